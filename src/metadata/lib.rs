@@ -20,6 +20,7 @@ pub mod leaders;
 mod lifecycle;
 pub mod membership;
 mod open;
+mod own_configs;
 mod placement;
 mod planner;
 pub mod quotas;

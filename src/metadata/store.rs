@@ -33,6 +33,7 @@ use super::image::Image;
 use super::journal::{AppendError, BatchWriter, Journal};
 use super::lifecycle::Node;
 use super::open::{self, OpenMetadata, OpenMetadataError, ValidatedLog};
+use super::own_configs::OwnConfigs;
 use super::placement::LogDirectories;
 use super::planner::{LocalBroker, Planner};
 use super::records::{FeatureLevel, MetadataRecord};
@@ -106,8 +107,12 @@ impl MetadataStore {
         args: OpenMetadata,
         validated: ValidatedLog,
     ) -> Result<Self, OpenMetadataError> {
-        let previous_broker_epoch =
-            validated.image().broker(args.node_id).map(|broker| broker.broker_epoch);
+        let previous = validated.image().broker(args.node_id);
+        let previous_broker_epoch = previous.map(|broker| broker.broker_epoch);
+        let was_kafka_last = previous.is_some_and(|broker| !broker.is_by_highwater());
+        let claimed =
+            OwnConfigs::new(args.env.files.as_ref(), &args.directory).claim(was_kafka_last);
+        claimed.map_err(OpenMetadataError::Journal)?;
         let opened = open::open(&args, validated)?;
         let store = Self::new(
             args,
@@ -117,7 +122,13 @@ impl MetadataStore {
             opened.journal.epoch(),
             Some(opened.journal),
         );
+        let set = |changes| store.change_configs(changes).map_err(io::Error::other);
+        store.own_configs().restore(&store.image(), set).map_err(OpenMetadataError::Journal)?;
         Ok(Self { previous_broker_epoch, ..store })
+    }
+
+    fn own_configs(&self) -> OwnConfigs<'_> {
+        OwnConfigs::new(self.env.files.as_ref(), &self.directory)
     }
 
     fn new(
@@ -381,6 +392,7 @@ impl MetadataStore {
         *fatal_error = Some(written.as_ref().err().cloned().unwrap_or(Arc::new(closed)));
         written.map_err(MetadataError::Journal)?;
         journal.release_preallocated().map_err(|e| MetadataError::Journal(Arc::new(e)))?;
+        self.own_configs().save(&image);
         self.write_auxiliary_files_locked(&writer)
     }
 

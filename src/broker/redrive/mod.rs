@@ -11,4 +11,4 @@ pub use self::chunks::{Chunk, Chunks};
 pub use self::filter::Filter;
 pub use self::letter::{Cause, Letter, Location};
 pub use self::positions::{LetterState, Positions};
-pub use self::source::{Content, SourceRange};
+pub use self::source::{Content, SourceRange, SourceRanges};

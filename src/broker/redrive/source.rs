@@ -1,5 +1,6 @@
 //! Resolves pointers: dead letters whose key and value are only in the source topic.
 
+use std::collections::VecDeque;
 use std::ops::Range;
 
 use highwater_log::OwnedRecord;
@@ -28,7 +29,49 @@ impl Content {
     }
 }
 
-/// The last read from a source partition. Consecutive dead letters tend to point to nearby records.
+/// The last read from each of several source partitions, with what keeps its memory. Consecutive
+/// dead letters of one partition tend to point to nearby records.
+#[derive(Debug)]
+pub struct SourceRanges<T> {
+    /// The least recently read first, each with its size.
+    ranges: VecDeque<(SourceRange, usize, T)>,
+    bytes_max: usize,
+}
+
+impl<T> SourceRanges<T> {
+    const RANGES_MAX: usize = 1_024;
+
+    pub fn new(bytes_max: usize) -> Self {
+        Self { ranges: VecDeque::new(), bytes_max }
+    }
+
+    /// Returns `None` if the record must be read first, and makes room for that.
+    pub fn resolve(&mut self, letter: &mut Letter) -> Option<Content> {
+        let at = &letter.source;
+        if let Some((range, ..)) = self.ranges.iter().rfind(|(range, ..)| range.covers(at)) {
+            return Some(range.resolve(letter));
+        }
+        self.ranges
+            .retain(|(range, ..)| range.partition != at.partition || range.topic != at.topic);
+        let mut bytes: usize = self.ranges.iter().map(|(_, bytes, _)| bytes).sum();
+        while (bytes > self.bytes_max || self.ranges.len() >= Self::RANGES_MAX)
+            && let Some((_, freed, _)) = self.ranges.pop_front()
+        {
+            bytes -= freed;
+        }
+        None
+    }
+
+    /// Adds the range that was read for `letter`, and resolves that.
+    pub fn add(&mut self, range: SourceRange, memory: T, letter: &mut Letter) -> Content {
+        let content = range.resolve(letter);
+        let bytes = range.records.iter().map(OwnedRecord::memory_bytes).sum();
+        self.ranges.push_back((range, bytes, memory));
+        content
+    }
+}
+
+/// One read from a source partition.
 #[derive(Debug)]
 pub struct SourceRange {
     topic: String,
@@ -72,14 +115,14 @@ impl SourceRange {
         }
     }
 
-    pub fn covers(&self, at: &Location) -> bool {
+    fn covers(&self, at: &Location) -> bool {
         self.topic == at.topic
             && self.partition == at.partition
             && self.offsets.contains(&at.offset)
     }
 
     /// Gives a pointer into this range the key, value and headers of its record.
-    pub fn resolve(&self, letter: &mut Letter) -> Content {
+    fn resolve(&self, letter: &mut Letter) -> Content {
         if !self.topic_id.is_some_and(|id| letter.may_be_from(id)) {
             return Content::Lost;
         }

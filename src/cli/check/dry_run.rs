@@ -7,12 +7,13 @@ use std::sync::Arc;
 
 use highwater_app::{self as app, Preflight, StartError};
 use highwater_broker::{Broker, Lookup};
-use highwater_config::BrokerSettings;
+use highwater_config::{BrokerSettings, Delivery};
 use highwater_coordinator::group_shard::GroupShard;
 use highwater_coordinator::runtime::ShardView;
+use highwater_coordinator::transactions::TransactionShard;
 use highwater_env::{Change, Env, FileSystem, Overlay};
 use highwater_log::moving::PARTITION_METADATA;
-use highwater_metadata::{Image, OpaqueKey, OpenMetadataError};
+use highwater_metadata::{ConfigResource, Image, OpaqueKey, OpenMetadataError};
 use highwater_observe::{Health, OfflineDirectory};
 use highwater_storage::{DirectoryName, LastShutdown};
 use highwater_types::PartitionIndex;
@@ -104,9 +105,21 @@ fn preflight_report(preflight: &Preflight) -> Report {
             quotas: count_opaque(|key| matches!(key, OpaqueKey::Quota(..))),
             tokens: count_opaque(|key| matches!(key, OpaqueKey::Token(_))),
         }),
+        timed_topics: timed_topics(image),
         directories: preflight.directories().iter().enumerate().map(directory).collect(),
         ..Report::default()
     }
+}
+
+fn timed_topics(image: &Image) -> Vec<String> {
+    let topics = image.configs.keys().filter_map(|resource| {
+        let ConfigResource::Topic(name) = resource else { return None };
+        let is_plain = matches!(Delivery::of(&image.overrides(resource)), Delivery::Immediate);
+        (!is_plain).then(|| name.to_string())
+    });
+    let mut topics: Vec<_> = topics.collect();
+    topics.sort_unstable();
+    topics
 }
 
 fn open_partitions(broker: &Arc<Broker>) -> PartitionTotals {
@@ -209,6 +222,11 @@ async fn add_coordinator_state(broker: &Arc<Broker>, report: &mut Report) {
         })
         .collect();
     report.transactions.sort_by(|a, b| a.id.cmp(&b.id));
+    let add_two_phase = |ids: &mut Vec<String>, shard: &ShardView<'_, TransactionShard>| {
+        ids.extend(shard.hard.two_phase_ids().map(ToString::to_string));
+    };
+    report.two_phase_transactions = broker.fold_shards(Vec::new(), add_two_phase).await.0;
+    report.two_phase_transactions.sort_unstable();
     let failed = [("groups", lags.shards_failed), ("transactions", open.shards_failed)];
     for (what, shards) in failed.into_iter().filter(|(_, shards)| *shards > 0) {
         report

@@ -25,6 +25,10 @@ pub(super) struct Report {
     pub(super) has_share_records: bool,
     /// The transactions that are not complete.
     pub(super) transactions: Vec<TransactionSummary>,
+    /// The ids of those that an external system decides.
+    pub(super) two_phase_transactions: Vec<String>,
+    /// The delay and schedule topics.
+    pub(super) timed_topics: Vec<String>,
     /// The reasons why the broker would refuse to start.
     pub(super) refusals: Vec<String>,
     /// The partitions, coordinators and log directories that would be offline.
@@ -155,6 +159,8 @@ impl Report {
             "bytes": self.opened.bytes,
             "remoteBytes": self.opened.remote_bytes,
             "groups": self.groups.iter().map(group).collect::<Vec<_>>(),
+            "twoPhaseTransactions": self.two_phase_transactions,
+            "delayAndScheduleTopics": self.timed_topics,
             "openTransactions": self.transactions.iter().map(transaction).collect::<Vec<_>>(),
             "refusals": self.refusals,
             "notServed": self.failures,
@@ -276,7 +282,11 @@ impl Report {
         self.write_groups(out)?;
         let open: Vec<String> =
             self.transactions.iter().map(|open| format!("{} ({})", open.id, open.state)).collect();
-        write_list(out, "Open transactions", &open)
+        write_list(out, "Open transactions", &open)?;
+        let title = "Two-phase transactions, which Kafka cannot recover";
+        write_list(out, title, &self.two_phase_transactions)?;
+        let title = "Delay and schedule topics, whose waiting records Kafka would expose or delete";
+        write_list(out, title, &self.timed_topics)
     }
 
     fn write_groups(&self, out: &mut dyn Write) -> io::Result<()> {

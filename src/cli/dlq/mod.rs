@@ -10,6 +10,7 @@ mod sources;
 use std::io::Write;
 
 use clap::{Args, Subcommand};
+use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{Cluster, ConfigResource, Topics};
 use highwater_log::Isolation;
 use highwater_types::PartitionIndex;
@@ -116,8 +117,31 @@ impl GroupArguments {
                 ))
             })?,
         };
-        let described = cluster.describe(Topics::Named(&[&topic])).await?;
+        let described = match cluster.describe(Topics::Named(&[&topic])).await {
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
+                return Err(CommandError::Failed(missing_topic(&topic)));
+            }
+            described => described?,
+        };
         let partitions = select_partitions(&described, &topic, &[])?;
         Ok((cluster, Queue { group, topic, partitions }))
+    }
+}
+
+pub(super) fn missing_topic(topic: &str) -> String {
+    let topic = topic.escape_debug();
+    format!(
+        "the dead-letter topic {topic} does not exist; create it with `highwater topic create \
+         {topic} --set errors.deadletterqueue.group.enable=true`"
+    )
+}
+
+/// Says so if the group's dead letters would have to wait for their topic. Failures are ignored.
+pub(super) async fn warn_if_topic_is_missing(cluster: &mut Cluster, group: &str) {
+    if let Ok(Some(topic)) = topic_of(cluster, group).await
+        && let Err(error) = cluster.describe(Topics::Named(&[&topic])).await
+        && error.code() == Some(ErrorCode::UnknownTopicOrPartition)
+    {
+        crate::output::progress::note(&format!("warning: {}", missing_topic(&topic)));
     }
 }

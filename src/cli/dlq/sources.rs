@@ -1,6 +1,6 @@
 //! Reads the records that pointer dead letters refer to.
 
-use highwater_broker::redrive::{Content, Letter, Location, SourceRange};
+use highwater_broker::redrive::{Content, Letter, Location, SourceRange, SourceRanges};
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{Cluster, Topics};
 use highwater_log::Isolation;
@@ -9,8 +9,16 @@ use highwater_types::TopicId;
 use crate::CommandError;
 use crate::consume::consumer::RangeReader;
 
-#[derive(Debug, Default)]
-pub(super) struct Sources(Option<SourceRange>);
+const CACHED_BYTES_MAX: usize = 64 << 20;
+
+#[derive(Debug)]
+pub(super) struct Sources(SourceRanges<()>);
+
+impl Default for Sources {
+    fn default() -> Self {
+        Self(SourceRanges::new(CACHED_BYTES_MAX))
+    }
+}
 
 impl Sources {
     /// Gives a pointer the key, value and headers of its record.
@@ -22,11 +30,11 @@ impl Sources {
         if !letter.is_pointer() {
             return Ok(Content::Present);
         }
-        let range = match self.0.take().filter(|range| range.covers(&letter.source)) {
-            Some(range) => range,
-            None => read(cluster, &letter.source).await?,
-        };
-        Ok(self.0.insert(range).resolve(letter))
+        if let Some(content) = self.0.resolve(letter) {
+            return Ok(content);
+        }
+        let range = read(cluster, &letter.source).await?;
+        Ok(self.0.add(range, (), letter))
     }
 }
 

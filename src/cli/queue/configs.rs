@@ -50,6 +50,7 @@ pub(super) async fn alter(
     let group = ConfigResource::Group(&arguments.group);
     let changes: Vec<_> = arguments.changes.to_vec().into_iter().map(with_plain_millis).collect();
     live::change(&mut cluster, group, &changes, out).await?;
+    crate::dlq::warn_if_topic_is_missing(&mut cluster, &arguments.group).await;
     if changes
         .iter()
         .any(|change| matches!(change, ConfigChange::Set(key, _) if key == OFFSET_RESET))

@@ -41,6 +41,7 @@ pub(super) async fn describe(
 ) -> Result<(), CommandError> {
     let mut cluster = arguments.address.cluster().await?;
     let group = cluster.describe_share_group(&arguments.group).await?;
+    crate::dlq::warn_if_topic_is_missing(&mut cluster, &arguments.group).await;
     let offsets = cluster.share_offsets(&arguments.group).await?;
     let logs =
         lag::log_offsets(&mut cluster, offsets.iter().map(|position| &position.partition)).await?;

@@ -59,6 +59,9 @@ pub(super) struct RepairArguments {
     #[arg(long, value_name = "OFFSET", requires = "partitions",
         value_parser = clap::value_parser!(i64).range(0..=1 << 62))]
     next_offset: Option<i64>,
+    /// Commit the transaction of this producer id if its marker is lost; may be repeated
+    #[arg(long, value_name = "PRODUCER_ID", requires = "partitions")]
+    commit: Vec<i64>,
     /// Apply the repair; without this flag the command is a dry run
     #[arg(long)]
     execute: bool,

@@ -12,7 +12,7 @@ use highwater_storage::journal::JournalDamage;
 use highwater_storage::{
     Checkpoint, DirectoryName, FoundDirectory, METADATA_DIRECTORY, OpenDirectoryError,
 };
-use highwater_types::Offset;
+use highwater_types::{Offset, ProducerId};
 
 use super::{Repair, Strategy, format_offsets};
 use crate::CommandError;
@@ -131,12 +131,20 @@ impl Repair<'_> {
         self.begin_log(&log.path)?;
         found.findings.iter().try_for_each(|finding| self.print_line(&format!("  {finding}")))?;
         for strategy in self.arguments.strategies_to_show() {
-            self.print_plan(strategy, &plan(&found, strategy))?;
+            self.print_plan(strategy, &self.plan(found.clone(), strategy))?;
         }
         match self.arguments.strategy() {
             _ if !self.arguments.execute => Ok(()),
             Some(strategy) => self.finish_log(self.execute(log, strategy)).map(drop),
             None => self.print_line("  not repaired: use --drop-damaged or --truncate"),
+        }
+    }
+
+    fn plan(&self, mut found: Survey, strategy: Strategy) -> Survey {
+        self.arguments.commit.iter().for_each(|id| found.commit(ProducerId::new(*id)));
+        match strategy {
+            Strategy::DropDamaged => found,
+            Strategy::Truncate => found.truncation_plan(),
         }
     }
 
@@ -147,8 +155,8 @@ impl Repair<'_> {
         self.print_line(&format!("  {flag} loses {lost}; the next record gets offset {end}"))?;
         for producer in plan.transactions_in_doubt() {
             self.print_line(&format!(
-                "    producer {producer} had an open transaction there; if its marker is lost, see \
-                 `highwater txn find-hanging`"
+                "    producer {producer} had an open transaction there; if its commit marker is \
+                 lost, pass --commit {producer}, or else see `highwater txn find-hanging`"
             ))?;
         }
         Ok(())
@@ -157,7 +165,7 @@ impl Repair<'_> {
     fn execute(&self, log: &StoredLog, strategy: Strategy) -> io::Result<Vec<PathBuf>> {
         let files = self.files.as_ref();
         // Scan again on the real disk, which also completes an interrupted compaction.
-        let plan = plan(&survey(files, &log.path, &log.rules)?, strategy);
+        let plan = self.plan(survey(files, &log.path, &log.rules)?, strategy);
         if strategy == Strategy::Truncate {
             self.raise_recovery_point(log, &plan)?;
         }
@@ -202,12 +210,5 @@ impl Repair<'_> {
             }
             (true, false) => self.print_line("  not repaired: use --recreate"),
         }
-    }
-}
-
-fn plan(found: &Survey, strategy: Strategy) -> Survey {
-    match strategy {
-        Strategy::DropDamaged => found.clone(),
-        Strategy::Truncate => found.truncation_plan(),
     }
 }

@@ -51,6 +51,16 @@ impl TransactionsHard {
         self.active.get(id).cloned().or_else(|| self.idle.get(id).map(unpack))
     }
 
+    /// Ids whose ongoing transaction an external system decides, in arbitrary order.
+    #[doc(hidden)]
+    pub fn two_phase_ids(&self) -> impl Iterator<Item = &TransactionalId> {
+        let is_two_phase = |transaction: &Transaction| {
+            transaction.state == super::TransactionState::Ongoing
+                && transaction.timeout_ms == super::two_phase::NO_TIMEOUT_MS
+        };
+        self.active().filter_map(move |(id, transaction)| is_two_phase(transaction).then_some(id))
+    }
+
     /// Ids whose transaction is ongoing or prepared, in arbitrary order.
     pub(super) fn active(&self) -> impl Iterator<Item = (&TransactionalId, &Transaction)> {
         self.active.iter()

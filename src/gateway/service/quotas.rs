@@ -1,5 +1,7 @@
 //! Applies client quotas. An HTTP client does not throttle itself, so its response is delayed.
 
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::{Arc, LazyLock};
 
 use highwater_broker::session::Session;
@@ -12,6 +14,16 @@ static SHARED_CLIENT_ID: LazyLock<Arc<str>> = LazyLock::new(|| CLIENT_ID.into())
 /// Returns the handle for one operation, which produces `bytes`.
 pub(crate) fn metered(session: &Session, bytes: usize) -> Session {
     session.metered(&SHARED_CLIENT_ID, bytes).unwrap_or_else(|| session.clone())
+}
+
+/// Runs a request, and charges its thread time to the caller's `request_percentage`.
+pub(crate) async fn measured<T>(session: &Session, request: impl Future<Output = T>) -> T {
+    let metered = session.metered(&SHARED_CLIENT_ID, 0);
+    let session = metered.as_ref().unwrap_or(session);
+    let mut request = pin!(request);
+    let response = poll_fn(|context| session.measure(|| request.as_mut().poll(context))).await;
+    session.throttle_time();
+    response
 }
 
 /// Waits for as long as the operations since the last call have throttled the caller.

@@ -7,13 +7,15 @@
 mod rewrite;
 mod survey;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
 use std::path::PathBuf;
 
 use highwater_records::batch::BatchHeader;
-use highwater_types::{LeaderEpoch, Offset, ProducerId, TransactionMarker};
+use highwater_types::{
+    LeaderEpoch, Offset, ProducerEpoch, ProducerId, TransactionMarker, TransactionResult,
+};
 
 use super::segment::{FileKind, file_name};
 pub use survey::survey;
@@ -39,7 +41,7 @@ pub struct Finding {
     offsets: Range<Offset>,
     /// Producers whose transactions were open there, and may have ended in it with an unknown
     /// outcome.
-    transactions_in_doubt: Vec<ProducerId>,
+    transactions_in_doubt: BTreeMap<ProducerId, ProducerEpoch>,
     segment: Offset,
     bytes: Range<u64>,
     kind: Kind,
@@ -65,6 +67,19 @@ impl Finding {
     /// False if a repair restores it without loss.
     fn loses_records(&self) -> bool {
         !matches!(self.kind, Kind::Header(_)) && !self.offsets.is_empty()
+    }
+
+    /// Puts a commit marker for a transaction in doubt at the first lost offset that has none.
+    fn commit(&mut self, producer: ProducerId) {
+        let Some(epoch) = self.transactions_in_doubt.get(&producer) else { return };
+        if self.markers.iter().any(|(_, marker)| marker.producer.id == producer) {
+            return;
+        }
+        let mut offsets = (self.offsets.start.get()..self.offsets.end.get()).map(Offset::new);
+        if let Some(free) = offsets.find(|offset| self.markers.iter().all(|(at, _)| at != offset)) {
+            self.markers.push((free, survey::marker(producer, *epoch, TransactionResult::Commit)));
+            self.markers.sort_by_key(|(offset, _)| *offset);
+        }
     }
 }
 
@@ -98,7 +113,7 @@ impl Survey {
         let from = first.offsets.start;
         let segment = self.segments.iter().find(|(base, _)| *base == first.segment);
         if let (Kind::Invalid, Some((_, len))) = (first.kind, segment) {
-            let transactions_in_doubt = Vec::new();
+            let transactions_in_doubt = BTreeMap::new();
             findings.push(Finding {
                 bytes: first.bytes.start..*len,
                 offsets: from..from,
@@ -120,10 +135,20 @@ impl Survey {
         Self { findings, discarded, ..self.clone() }
     }
 
+    /// Makes the plan commit the producer's first transaction in doubt.
+    #[doc(hidden)]
+    pub fn commit(&mut self, producer: ProducerId) {
+        let is_in_doubt =
+            |finding: &&mut Finding| finding.transactions_in_doubt.contains_key(&producer);
+        if let Some(finding) = self.findings.iter_mut().find(is_in_doubt) {
+            finding.commit(producer);
+        }
+    }
+
     /// The producers whose transaction the plan may leave without its marker.
     pub fn transactions_in_doubt(&self) -> BTreeSet<ProducerId> {
         let of_one = |finding: &Finding| {
-            let mut producers = finding.transactions_in_doubt.clone();
+            let mut producers: Vec<_> = finding.transactions_in_doubt.keys().copied().collect();
             producers
                 .retain(|id| finding.markers.iter().all(|(_, ended)| ended.producer.id != *id));
             producers

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use highwater_env::{File, FileSystem, OpenMode};
 use highwater_records::batch::BatchHeader;
-use highwater_records::format::aborted_index;
+use highwater_records::format::aborted_index::{self, AbortedEntry};
 use highwater_records::marker::read_marker;
 use highwater_records::scan::StoredBatch;
 use highwater_records::scan::resync::{BadRange, examine};
@@ -47,6 +47,7 @@ pub fn survey(files: &dyn FileSystem, directory: &Path, rules: &DamageRules) -> 
         log_end_offset: bases.first().copied().unwrap_or(Offset::ZERO),
         leader_epoch: LeaderEpoch::new(0),
         open: BTreeMap::new(),
+        later_aborts: Vec::new(),
         has_gaps: false,
     };
     let mut segments = Vec::new();
@@ -70,6 +71,7 @@ pub fn survey(files: &dyn FileSystem, directory: &Path, rules: &DamageRules) -> 
         let cause = "the newest segment is gone, and it may have had more offsets";
         surveyor.add_missing(base.plus(1), cause)?;
     }
+    surveyor.infer_commits(&bases)?;
     let Surveyor { findings, log_end_offset: end, .. } = surveyor;
     Ok(Survey { directory: directory.to_owned(), findings, end, segments, discarded: Vec::new() })
 }
@@ -89,8 +91,16 @@ struct Surveyor<'a> {
     leader_epoch: LeaderEpoch,
     /// Producers with an open transaction, and its first offset that still exists.
     open: BTreeMap<ProducerId, (ProducerEpoch, Offset)>,
+    later_aborts: Vec<LaterAbort>,
     /// Offsets were skipped inside a segment: the topic was once compacted.
     has_gaps: bool,
+}
+
+/// An abort that seems to end a transaction which was open at a loss.
+struct LaterAbort {
+    producer: ProducerId,
+    first_offset: Offset,
+    marker_offset: Offset,
 }
 
 impl Surveyor<'_> {
@@ -188,11 +198,18 @@ impl Surveyor<'_> {
             }
             return;
         }
-        self.open.remove(&id);
+        let open = self.open.remove(&id);
         let (Some(at), Some(ended)) = (self.first_loss, read_marker(header, batch)) else { return };
+        if let Some((_, first_offset)) = open
+            && ended.outcome == TransactionResult::Abort
+            && self.findings.last().is_some_and(|last| first_offset < last.offsets.start)
+        {
+            let marker_offset = header.base_offset;
+            self.later_aborts.push(LaterAbort { producer: id, first_offset, marker_offset });
+        }
         let first = &mut self.findings[at];
         let is_known = first.later_markers.iter().any(|(_, marker)| marker.producer.id == id);
-        if first.transactions_in_doubt.contains(&id) && !is_known {
+        if first.transactions_in_doubt.contains_key(&id) && !is_known {
             let marker = marker(id, header.producer_epoch, ended.outcome);
             first.later_markers.push((header.base_offset, marker));
         }
@@ -265,9 +282,7 @@ impl Surveyor<'_> {
         base: Offset,
         offsets: &Range<Offset>,
     ) -> io::Result<Vec<(Offset, TransactionMarker)>> {
-        let path = self.directory.join(file_name(base, FileKind::TransactionIndex));
-        let bytes = self.files.read(&path)?.unwrap_or_default();
-        let entries = aborted_index::decode(&bytes, base).unwrap_or_default();
+        let entries = self.aborted_transactions(base)?;
         let lost = entries.iter().filter(|entry| offsets.contains(&entry.last_offset));
         let abort = lost.filter_map(|entry| {
             // An aborted transaction that starts later is a different one.
@@ -278,6 +293,38 @@ impl Surveyor<'_> {
         // Only a producer's first abort ends its open transaction.
         let mut seen = BTreeSet::new();
         Ok(abort.filter(|(_, marker)| seen.insert(marker.producer.id)).collect())
+    }
+
+    /// If the index says that an aborted transaction began later than the producer's open one, that
+    /// one has ended in the loss. It was committed, because the index has no abort for it.
+    fn infer_commits(&mut self, bases: &[Offset]) -> io::Result<()> {
+        for LaterAbort { producer, first_offset, marker_offset } in
+            std::mem::take(&mut self.later_aborts)
+        {
+            let Some(base) = bases.iter().rfind(|base| **base <= marker_offset) else { continue };
+            let entries = self.aborted_transactions(*base)?;
+            let began_later = entries.iter().any(|entry| {
+                entry.last_offset == marker_offset && entry.first_offset > first_offset
+            });
+            let mut losses = self.findings.iter_mut().filter(|finding| {
+                (first_offset..marker_offset).contains(&finding.offsets.start)
+                    && finding.transactions_in_doubt.contains_key(&producer)
+            });
+            // The index of a missing segment may have had the abort.
+            if began_later
+                && let (Some(loss), None) = (losses.next(), losses.next())
+                && loss.kind == Kind::Invalid
+            {
+                loss.commit(producer);
+            }
+        }
+        Ok(())
+    }
+
+    fn aborted_transactions(&self, base: Offset) -> io::Result<Vec<AbortedEntry>> {
+        let path = self.directory.join(file_name(base, FileKind::TransactionIndex));
+        let bytes = self.files.read(&path)?.unwrap_or_default();
+        Ok(aborted_index::decode(&bytes, base).unwrap_or_default())
     }
 
     /// Recognizes a corrupt marker as a commit by its own bytes; the transaction index lists no
@@ -315,7 +362,7 @@ impl Surveyor<'_> {
     ) -> Finding {
         Finding {
             offsets,
-            transactions_in_doubt: Vec::new(),
+            transactions_in_doubt: BTreeMap::new(),
             segment,
             bytes,
             kind,
@@ -331,7 +378,8 @@ impl Surveyor<'_> {
             self.open.remove(&marker.producer.id);
         }
         if finding.loses_records() {
-            finding.transactions_in_doubt = self.open.keys().copied().collect();
+            finding.transactions_in_doubt =
+                self.open.iter().map(|(id, (epoch, _))| (*id, *epoch)).collect();
             self.first_loss.get_or_insert(self.findings.len());
         }
         self.log_end_offset = finding.offsets.end;
@@ -340,7 +388,11 @@ impl Surveyor<'_> {
 }
 
 /// Uses coordinator epoch 0, so that the marker fences no coordinator.
-fn marker(id: ProducerId, epoch: ProducerEpoch, outcome: TransactionResult) -> TransactionMarker {
+pub(super) fn marker(
+    id: ProducerId,
+    epoch: ProducerEpoch,
+    outcome: TransactionResult,
+) -> TransactionMarker {
     let producer = ProducerIdAndEpoch { id, epoch };
     TransactionMarker {
         producer,

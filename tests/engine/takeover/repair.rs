@@ -277,6 +277,16 @@ async fn a_transaction_keeps_its_outcome_when_its_marker_is_removed() {
         // The coordinator may repeat the last marker.
         assert!(next >= 8, "marker {marker}");
     }
+    // Nothing is left of the commit marker, and the producer's next marker is an abort.
+    stopped.use_disk(intact.copy());
+    let path = stopped.segment("t-0", 0);
+    let bytes = stopped.disk.read(&path).unwrap().unwrap();
+    let (position, _) = scan(&bytes).nth(3).unwrap();
+    let file = stopped.disk.open(&path, OpenMode::Existing).unwrap();
+    file.write_all_at(&[0xff; 61], position as u64 + 17).unwrap();
+    file.sync().unwrap();
+    stopped.repair(&["--drop-damaged", "--execute"]);
+    assert_eq!(stopped.restart_and_read().await.0, [2, 6]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_broker::OffsetQuery;
-use highwater_broker::redrive::{Content, Letter, Location, SourceRange};
+use highwater_broker::redrive::{Content, Letter, Location, SourceRange, SourceRanges};
 use highwater_broker::session::{Session, TopicRef};
-use highwater_env::{BytePermit, Shutdown};
+use highwater_env::{BytePermit, Pool, Shutdown};
 use highwater_log::{Isolation, OwnedRecord};
 use highwater_security::acl::Operation;
 use highwater_types::{Offset, PartitionIndex};
@@ -37,13 +37,16 @@ pub struct DeadLetterTopic {
     partitions: usize,
 }
 
+/// The records that a request keeps for further pointers take this fraction (1/n) of their pool.
+const SOURCES_DIVISOR: usize = 32;
+
 /// The reading of one request.
 pub(super) struct Scan<'a> {
     pub(super) session: &'a Session,
     pub(super) of: &'a DeadLetterTopic,
     stopping: &'a Shutdown,
     deadline: Duration,
-    source: Option<(SourceRange, Option<BytePermit>)>,
+    sources: SourceRanges<Option<BytePermit>>,
 }
 
 /// Consecutive records of the dead-letter topic.
@@ -74,7 +77,9 @@ impl DeadLetterTopic {
 impl<'a> Scan<'a> {
     pub(super) fn new(session: &'a Session, of: &'a DeadLetterTopic, stop: &'a Shutdown) -> Self {
         let deadline = session.clock().monotonic() + SCAN_TIME;
-        Self { session, of, stopping: stop, deadline, source: None }
+        let pool_bytes = session.memory_pool(Pool::DecodedRequests).limit_bytes();
+        let sources = SourceRanges::new(pool_bytes / SOURCES_DIVISOR);
+        Self { session, of, stopping: stop, deadline, sources }
     }
 
     pub(super) fn is_out_of_time(&self) -> bool {
@@ -130,11 +135,11 @@ impl<'a> Scan<'a> {
         if !letter.is_pointer() {
             return Ok(Content::Present);
         }
-        let source = match self.source.take().filter(|(range, _)| range.covers(&letter.source)) {
-            Some(source) => source,
-            None => self.read_source(&letter.source).await?,
-        };
-        Ok(self.source.insert(source).0.resolve(letter))
+        if let Some(content) = self.sources.resolve(letter) {
+            return Ok(content);
+        }
+        let (range, memory) = self.read_source(&letter.source).await?;
+        Ok(self.sources.add(range, memory, letter))
     }
 
     async fn read_source(

@@ -60,11 +60,12 @@ pub async fn enter(
     request.extensions_mut().insert(scope.clone());
     let is_grpc = reply::is_grpc(request.headers());
     let response = if is_grpc {
-        next.run(request).await
+        quotas::measured(&session, next.run(request)).await
     } else {
         let clock = context.sessions.clock();
         let request = drain_on_drop(request, clock);
-        let response = clock.timeout(REQUEST_TIMEOUT, next.run(request)).await;
+        let response =
+            clock.timeout(REQUEST_TIMEOUT, quotas::measured(&session, next.run(request))).await;
         response.unwrap_or_else(|_| ApiError::new(504, "the request timed out").into_response())
     };
     // A throttled caller must not hold memory.
