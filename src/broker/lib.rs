@@ -169,6 +169,7 @@ pub struct Broker {
     coordinators: Arc<Coordinators>,
     dead_letters: Arc<DeadLetters>,
     share_delivery: Arc<ShareDelivery>,
+    commit_audit_rate: highwater_security::audit::LineRate,
     background: Arc<Background>,
     sync_threads: Arc<SyncThreads>,
     /// Set in a cluster.
@@ -179,5 +180,6 @@ highwater_env::thread_safe! { Broker {
     env, settings, in_force, metadata, budget, answer_memory, coordinator_memory, metrics, health,
     changes, admin_turns, partitions, fetch_sessions, moves, shutdown, tls, sasl, peers, quotas,
     telemetry, tokens, bootstrap_loops, data_plane, coordinators, dead_letters, share_delivery,
+    commit_audit_rate,
     background, sync_threads, wal,
 }}

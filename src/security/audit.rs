@@ -42,7 +42,7 @@ pub fn log_change(Change { action, principal, host, resource, details }: &Change
 /// Limits the lines of one source. Each source has its own, so that a flood from one cannot hide
 /// the events of another.
 #[derive(Debug, Default)]
-pub(super) struct LineRate(Mutex<Counts>);
+pub struct LineRate(Mutex<Counts>);
 
 #[derive(Debug, Default)]
 struct Counts {
@@ -55,7 +55,7 @@ struct Counts {
 impl LineRate {
     /// If an event gets a line, returns the number suppressed since the previous line. `now` is
     /// monotonic.
-    pub(super) fn admit(&self, now: Duration) -> Option<u64> {
+    pub fn admit(&self, now: Duration) -> Option<u64> {
         let mut counts = self.0.lock();
         if now.as_secs() > counts.second {
             counts.second = now.as_secs();

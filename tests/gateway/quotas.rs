@@ -48,3 +48,13 @@ fn a_reader_over_its_quota_gets_429() {
     set_quota(&broker, "consumer_byte_rate", None);
     assert_eq!(client.read("t", "").ok()[0]["offset"], 0);
 }
+
+#[test]
+fn the_time_of_a_request_counts_against_request_percentage() {
+    let (broker, client) = start(&[]);
+    set_quota(&broker, "request_percentage", Some(0.000_001));
+    // Far more than the quota allows is used, so the response waits for a whole window.
+    let started = std::time::Instant::now();
+    client.get("/topics").ok();
+    assert!(started.elapsed() >= Duration::from_millis(900));
+}

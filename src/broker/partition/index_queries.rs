@@ -49,10 +49,10 @@ impl Partition {
         response
     }
 
-    /// Runs the first query if the index is ready for it. Blocks.
-    pub(crate) fn run_index_query(&self, index: &ScheduleIndex) {
+    /// Runs the first query if the index is ready for it, and returns true if so. Blocks.
+    pub(crate) fn run_index_query(&self, index: &ScheduleIndex) -> bool {
         if !self.has_index_queries() {
-            return;
+            return false;
         }
         let log_end = self.view().log_end;
         let ready = self.change_queries(|queries| {
@@ -62,10 +62,12 @@ impl Partition {
             queries.needed_end = None;
             queries.waiting.pop_front()
         });
-        if let Some(query) = ready.filter(|query| !query.is_abandoned()) {
+        let Some(query) = ready else { return false };
+        if !query.is_abandoned() {
             query.run(index);
             self.files_were_read();
         }
+        true
     }
 
     /// Fails the waiting queries, because the partition has no scheduler any more.

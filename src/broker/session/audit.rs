@@ -55,7 +55,8 @@ impl Session {
     }
 
     /// A consumer that assigns its own partitions commits in the same way as an administrator, so
-    /// a connection's repeated commits to one group get one line a minute.
+    /// a connection's repeated commits to one group get one line a minute, and all such lines are
+    /// limited in rate.
     fn is_new_commit(&self, group: &str) -> bool {
         let now = self.clock().monotonic();
         let mut last = self.inner.last_audited_commit.lock();
@@ -65,7 +66,7 @@ impl Session {
         if !is_repeated {
             *last = Some((audit::truncated(group).to_owned(), now));
         }
-        !is_repeated
+        !is_repeated && self.broker().commit_audit_rate.admit(now).is_some()
     }
 }
 

@@ -31,6 +31,9 @@ use super::term::{Goal, IndexSource, Term};
 use crate::leader_calls::PartitionRef;
 use crate::partition::{FiringToken, Hold, Partition, ScheduleProgress};
 
+/// Due records wait for at most this many index queries.
+const QUERIES_IN_ROW_MAX: usize = 64;
+
 /// What the task does after a step.
 #[derive(Debug)]
 pub(super) enum Next {
@@ -74,6 +77,8 @@ pub(super) struct Scheduler {
     leaders: Option<Arc<TargetLeaders>>,
     index_source: IndexSource,
     has_failed: bool,
+    /// The queries that have run since the last attempt to fire.
+    queries_in_row: usize,
     /// This partition's part of the pending gauge.
     counted: usize,
     memory: BytePermit,
@@ -97,6 +102,7 @@ impl Scheduler {
             leased: HashMap::new(),
             index_source: IndexSource::Checkpoint,
             has_failed: false,
+            queries_in_row: 0,
             counted: 0,
         }
     }
@@ -284,6 +290,11 @@ impl Scheduler {
             return Ok(Next::Again);
         }
         term.goal = None;
+        if self.queries_in_row < QUERIES_IN_ROW_MAX && self.partition.run_index_query(&term.index) {
+            self.queries_in_row += 1;
+            return Ok(Next::Again);
+        }
+        self.queries_in_row = 0;
         match self.fire_due(term, goal)? {
             // Records may have come due while the log was being replayed.
             Next::Idle { .. } if !is_fresh => Ok(Next::Again),

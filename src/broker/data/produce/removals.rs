@@ -4,6 +4,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use highwater_log::schedule::headers::TARGET_DENIED;
 use highwater_log::schedule::{RemovedTarget, ScheduleIndex};
@@ -13,9 +14,12 @@ use highwater_types::TopicName;
 
 use super::{AppendResult, Produce, ProduceBatch, ProduceError, Produced, append_blocking};
 use crate::data::DataPlane;
-use crate::partition::{Partition, PartitionAppendError};
+use crate::partition::{Partition, PartitionAppendError, SyncNeed};
 use crate::registry::Lookup;
 use crate::step::{Step, off_thread};
+
+/// A request's own timeout is for the sync, and may be zero.
+const WAIT_MIN: Duration = Duration::from_secs(5);
 
 /// Only an ACL for all topics allows writing to this name.
 const ANY_TOPIC: &str = "*";
@@ -51,7 +55,7 @@ impl DataPlane {
                     }
                 }
             };
-            let _ = this.env.clock.timeout(request.timeout, append_all).await;
+            let _ = this.env.clock.timeout(request.timeout.max(WAIT_MIN), append_all).await;
             this.respond(&request, appends)
         })
     }
@@ -73,7 +77,12 @@ impl DataPlane {
             let batch = &request.batches[number];
             let source = source.upgrade().ok_or(ProduceError::UnknownPartition)?;
             check_rights(&source, index, batch)?;
-            append_blocking(&this, batch, &request, this.env.clock.wall())
+            // The request may have timed out by now.
+            append_blocking(&this, batch, &request, this.env.clock.wall()).inspect(|append| {
+                if append.need > SyncNeed::None {
+                    append.partition.queue_sync();
+                }
+            })
         });
         appended.await.unwrap_or_else(|_| Err(unchecked()))
     }

@@ -13,7 +13,8 @@ use crate::session::{Denied, Inner, Session};
 impl Session {
     /// The caller's rights, for the targets that its records name. `None` if ACLs are not enforced.
     pub(in crate::session) fn write_rights(&self) -> Option<Arc<dyn WriteRights>> {
-        self.subject().map(|_| Arc::clone(&self.inner) as Arc<dyn WriteRights>)
+        let subject = self.subject().filter(|subject| !subject.identity.is_super_user);
+        subject.map(|_| Arc::clone(&self.inner) as Arc<dyn WriteRights>)
     }
 
     /// Setting the mode or the target of an existing topic sends records that it already holds to

@@ -101,6 +101,8 @@ pub(super) struct Target {
     pub(super) start_write: Option<WriteNumber>,
     /// The result of [`Self::check_for_records`].
     pub(super) has_records: bool,
+    /// That check found room in the window, so only an append or a release brings records.
+    pub(super) awaits_records: bool,
     /// The last read found no offset to acquire.
     found_nothing: bool,
 }
@@ -115,6 +117,7 @@ impl Target {
             acquired: Vec::new(),
             start_write: None,
             has_records: false,
+            awaits_records: false,
             found_nothing: false,
         }
     }
@@ -157,16 +160,16 @@ impl Target {
     pub(super) fn check_for_records(&mut self, reading: Reading<'_>) -> Outcome {
         let found = self.open_log(reading.source).and_then(|log| {
             let Some(log) = log else {
-                return Ok(self
-                    .next_offset(reading.settings, Offset::ZERO, Offset::ZERO)
-                    .map(|_| false)?);
+                let next = self.next_offset(reading.settings, Offset::ZERO, Offset::ZERO)?;
+                return Ok(next.map(|_| false));
             };
             let offsets = log.offsets();
             let end = log.readable_end(&offsets, reading.settings.isolation());
             let start = offsets.view.log_start;
-            Ok(self.next_offset(reading.settings, start, start)?.is_some_and(|next| next < end))
+            Ok(self.next_offset(reading.settings, start, start)?.map(|next| next < end))
         });
-        self.has_records = matches!(found, Ok(true));
+        self.has_records = matches!(found, Ok(Some(true)));
+        self.awaits_records = matches!(found, Ok(Some(false)));
         found.map_or_else(|interruption| self.interrupt(interruption), |_| Outcome::Finished)
     }
 

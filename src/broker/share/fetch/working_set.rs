@@ -11,7 +11,7 @@ use highwater_env::BytePermit;
 use highwater_metadata::Image;
 use highwater_types::LeaderEpoch;
 
-use super::read::{Outcome, Reading, Target};
+use super::read::{Reading, Target};
 use crate::partition::{DelayedFetch, SessionChanges, Watch, Watcher};
 use crate::share::group::{Group, GroupSettings};
 use crate::share::partition::Attachment;
@@ -131,10 +131,8 @@ impl WorkingSet {
             let watcher = Watcher { changes: Arc::clone(&self.changes), position };
             let _watches = [log.watch(watcher.clone()), target.share.waiters.watch(watcher)];
             // The watches miss what has changed since the last pass.
-            if matches!(target.check_for_records(reading), Outcome::Finished)
-                && !target.has_records
-                && target.error.is_none()
-            {
+            target.check_for_records(reading);
+            if target.awaits_records {
                 let (id, leader_epoch) = (target.share.id, target.share.leader_epoch);
                 self.visited.remove(&id);
                 self.parked.insert(position, Parked { id, leader_epoch, _watches });

@@ -97,7 +97,7 @@ impl StoredJournal<'_> {
         mut visit: impl FnMut(&Source, Pass<'_>, bool) -> io::Result<()>,
     ) -> io::Result<()> {
         let files = self.files.as_ref();
-        let sources = Source::all(JournalFiles::list(files, self.directory)?, self.history);
+        let sources = Source::all(files, JournalFiles::list(files, self.directory)?, self.history)?;
         if sources.is_empty() {
             return Ok(());
         }

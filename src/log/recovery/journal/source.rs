@@ -1,7 +1,9 @@
 //! Groups the journal files of a log directory into the sources that are replayed in turn.
 
+use std::io;
 use std::path::{Path, PathBuf};
 
+use highwater_env::FileSystem;
 use highwater_storage::journal::{
     DeferredJournal, ExistenceMark, JournalDamage, JournalFiles, JournalReader,
 };
@@ -29,16 +31,26 @@ pub(super) enum SourceKind {
 }
 
 impl Source {
-    /// Returns the sources, oldest first.
-    pub(super) fn all(found: JournalFiles, history: &dyn DirectoryHistory) -> Vec<Self> {
+    /// Returns the sources, oldest first. Blocks.
+    pub(super) fn all(
+        files: &dyn FileSystem,
+        found: JournalFiles,
+        history: &dyn DirectoryHistory,
+    ) -> io::Result<Vec<Self>> {
         let JournalFiles { paths, marks, held: found_held, deferred } = found;
         let held = |path| Self { kind: SourceKind::Held, paths: vec![path], ..Self::default() };
         let mut sources: Vec<_> = found_held.into_iter().map(held).collect();
         let mut last_run = Self { paths, marks, ..Self::default() };
+        let last_epoch = match deferred.is_empty() {
+            true => None,
+            false => last_run.broker_epoch(&JournalReader::open(files, &last_run.paths)?),
+        };
         for mut deferred in deferred.into_values() {
             let paths = std::mem::take(&mut deferred.paths);
-            // A crash may have interrupted the deferral, and no log has changed since.
-            if history.is_last_broker(deferred.broker_epoch) {
+            // The deferral may have been interrupted, and no log has changed since.
+            if history.is_last_broker(deferred.broker_epoch)
+                || last_epoch == Some(deferred.broker_epoch)
+            {
                 last_run.paths.extend(paths);
                 last_run.deferred = deferred;
             } else {
@@ -54,7 +66,7 @@ impl Source {
             && last_run.marks.is_empty()
             && last_run.deferred.logs.is_empty();
         sources.extend((!is_empty).then_some(last_run));
-        sources
+        Ok(sources)
     }
 
     /// The epoch of the run that wrote the files, if it is known.
