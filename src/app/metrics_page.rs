@@ -46,6 +46,7 @@ format.
 - The `highwater_tls_` metrics appear if a listener uses TLS, and those of SASL logins if one uses SASL.
 - The `highwater_quota_tenant_` metrics appear once a client has been charged to a [quota](../security/quotas.md#metrics).
 - The `highwater_share_` metrics appear while a [share group](../guides/queues.md#metrics) is in use.
+- `highwater_backup_newest_timestamp_seconds` appears if `highwater.backup.dir` is set.
 - The `kafka_client_` metrics are [pushed by clients](../operations/client-metrics.md); this page lists one as an example.
 - `highwater.metrics.group.series.max` limits the series by `consumergroup`.
 - Group and transaction metrics are omitted if the coordinators do not respond within five seconds, for example while they
@@ -112,6 +113,7 @@ async fn scrape_active_broker() -> String {
             concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden/tls/openssl-plain.p12"),
         ),
         ("highwater.http.listen", "127.0.0.1:0"),
+        ("highwater.backup.dir", directory.path().to_str().unwrap()),
         ("log.dirs", directory.path().to_str().unwrap()),
         ("offsets.topic.num.partitions", "1"),
         ("share.coordinator.state.topic.num.partitions", "1"),

@@ -1,13 +1,16 @@
 //! Reads and writes the log start offsets of a log directory, which are stored twice: in Kafka's
 //! checkpoint, and with a checksum and topic ids in [`LogStarts`].
 
+use std::collections::BTreeMap;
 use std::io;
 
 use highwater_env::FileSystem;
 use highwater_observe::error;
 use highwater_storage::log_starts::LogStarts;
 use highwater_storage::manifest::Manifest;
-use highwater_storage::{Checkpoint, LogDirectory, OffsetCheckpoint, OpenDirectoryError};
+use highwater_storage::{
+    Checkpoint, LastShutdown, LogDirectory, OffsetCheckpoint, OpenDirectoryError,
+};
 use highwater_types::{Offset, TopicName, TopicPartition, Uuid};
 
 use super::checkpoints::read_checkpoint;
@@ -83,10 +86,18 @@ impl LogDir {
         let entry = |(name, offset): (&TopicPartition, &Offset)| {
             (name.clone(), (self.manifest.topic_of(name).unwrap_or(Uuid::ZERO), *offset))
         };
-        let copy = LogStarts {
-            broker_epoch: Some(self.failures.metadata.broker_epoch()),
-            entries: offsets.iter().map(entry).collect(),
-        };
-        copy.write(self.env.files.as_ref(), &self.path)
+        let plausible = offsets.iter().filter(|(name, offset)| !self.is_beyond_log(name, **offset));
+        let entries: BTreeMap<_, _> = plausible.map(entry).collect();
+        let is_complete = entries.len() == offsets.len();
+        let broker_epoch = is_complete.then(|| self.failures.metadata.broker_epoch());
+        LogStarts { broker_epoch, entries }.write(self.env.files.as_ref(), &self.path)
+    }
+
+    /// True if the checkpoint had this offset at startup, although the log was closed below it. The
+    /// copy must not undo an operator's correction of such an entry.
+    fn is_beyond_log(&self, name: &TopicPartition, offset: Offset) -> bool {
+        matches!(self.last_shutdown, LastShutdown::Clean(_))
+            && self.log_start_offsets.get(name) == Some(&offset)
+            && self.recovery_points.get(name).is_some_and(|end| *end < offset)
     }
 }

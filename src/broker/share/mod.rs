@@ -4,7 +4,7 @@
 //! - `partition` guards it with a lock and writes its changes. `driver` is the task of a loaded
 //!   share-partition: it loads the state (`load`), awaits the writes and runs the timers.
 //! - `group` holds the loaded share-partitions and the share sessions of each group.
-//! - `sessions` has the share sessions.
+//! - `sessions` has the share sessions, and `working_set` the partitions that their fetches visit.
 //! - `request` serves ShareFetch and ShareAcknowledge, and `fetch` reads and waits for records.
 //!   `resolver` finds the partitions, and `reply` holds the response until it is durable.
 //! - `leadership` follows the leader changes of a cluster, and `routed` serves the gateway's
@@ -27,6 +27,7 @@ mod request;
 mod resolver;
 mod routed;
 mod sessions;
+mod working_set;
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};

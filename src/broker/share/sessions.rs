@@ -13,8 +13,8 @@ use highwater_env::BytePermit;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
-use super::fetch::WorkingSet;
 use super::group::Group;
+use super::working_set::WorkingSet;
 use super::{ShareRequestError, TopicIdPartition};
 use crate::partition::FetchPurgatory;
 

@@ -16,7 +16,7 @@ const BUNDLES: [&str; 4] = [
     "/etc/ssl/cert.pem",
 ];
 
-/// Reads the bundle in `SSL_CERT_FILE` or else the system's, or returns `None` if there is none. Blocks.
+/// Reads the bundle in `SSL_CERT_FILE`, or else the system's; `None` if there is none. Blocks.
 pub(crate) fn system_authorities() -> Option<Vec<CertificateDer<'static>>> {
     let read = |path: &str| env::read_regular_file(Path::new(path), STORE_BYTES_MAX).ok();
     let bundle = match env::variable("SSL_CERT_FILE") {

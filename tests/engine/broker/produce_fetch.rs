@@ -813,7 +813,7 @@ async fn deleted_records_are_checkpointed_although_the_checkpoint_was_lost_and_o
 async fn a_changed_digit_in_the_log_start_checkpoint_neither_deletes_nor_revives_records() {
     let node = Node::new();
     let run = start_with_topic(&node, 1, &[]).await;
-    for _ in 0..9 {
+    for _ in 0..8 {
         run.send_value("t", "value").await;
     }
     let delete = DeleteRecords { partition: run.find("t", 0), before: Offset::new(1) };

@@ -126,7 +126,7 @@ fn a_receive_locks_only_what_it_returns_and_reaches_every_broker() {
     assert_eq!((queue.total("lag"), queue.total("in_flight")), (6, 6));
     queue.finish(&rest);
     assert_eq!((queue.total("lag"), queue.total("in_flight")), (0, 0));
-    assert_eq!(queue.accept(&rest).1["error_code"], LOCK_NOT_HELD);
+    assert_eq!(queue.accept(&rest).1["failed"], 0, "a repeated acceptance");
 }
 
 #[test]

@@ -125,5 +125,5 @@ fn a_reset_whose_state_would_not_fit_writes_nothing() {
     };
     assert!(reset(&"g".repeat(32_000)).is_err());
     assert!(!cli(&broker, "queue list").unwrap().contains("ggg"));
-    cli(&broker, "group reset shop --topic t --to-latest --execute").unwrap();
+    cli(&broker, "group reset-offsets shop --topic t --to-latest --execute").unwrap();
 }

@@ -339,7 +339,7 @@ fn redrive_positions_outlast_the_retention_of_offsets() {
     api.produce("t", &["a"]);
     api.reject_all(1);
     assert_eq!(api.redrive(json!({}))["redriven"], 1);
-    cli(&broker, "group reset plain --topic dlq.t --to-latest --execute").unwrap();
+    cli(&broker, "group reset-offsets plain --topic dlq.t --to-latest --execute").unwrap();
     broker.advance_clock(std::time::Duration::from_secs(8 * 24 * 3_600));
     let has_expired = |body: &Value| !body.to_string().contains("plain");
     api.wait_for("groups", has_expired);

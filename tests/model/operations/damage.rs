@@ -6,9 +6,9 @@
 //! the intact copy.
 //!
 //! Three cases are excluded because Kafka's formats cannot detect them: a flipped bit in another
-//! text checkpoint; damage to the last batch of an internal log, which looks like a torn write; and,
-//! after a crash, a changed base offset in the last batch of a compacted log, which looks like a
-//! gap that the cleaner left.
+//! text checkpoint; damage to the last batch of an internal log, which looks like a torn write;
+//! and, after a crash, a changed base offset in the last batch of a compacted log, which looks like
+//! a gap that the cleaner left.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};

@@ -203,7 +203,11 @@ fn each_administrative_change_is_in_the_audit_log_with_its_principal() {
     let changes = [
         ("topic create orders", "created a topic", "orders"),
         ("topic alter orders --set retention.ms=987654321", "changed configs", "Topic:orders"),
-        ("group reset billing --topic orders --to-latest --execute", "set offsets", "billing"),
+        (
+            "group reset-offsets billing --topic orders --to-latest --execute",
+            "set offsets",
+            "billing",
+        ),
         ("group delete billing", "deleted a group", "billing"),
         ("queue reset jobs --topic orders --to-latest --execute", "reset offsets", "jobs"),
         ("topic delete orders", "deleted a topic", "orders"),

@@ -90,11 +90,11 @@ async fn replacing_or_cancelling_a_record_needs_write_on_its_target() {
     for (record, code) in [
         (record("own", "a"), TOPIC_AUTHORIZATION_FAILED),
         (Message::cancel("a"), TOPIC_AUTHORIZATION_FAILED),
-        (cancel_at(0), TOPIC_AUTHORIZATION_FAILED),
         (cancel_at(1), TOPIC_AUTHORIZATION_FAILED),
+        (cancel_at(2), TOPIC_AUTHORIZATION_FAILED),
         (record("own", "b"), 0),
         (record("own", "b"), 0),
-        (cancel_at(2), 0),
+        (cancel_at(3), 0),
     ] {
         assert_eq!(produce(&mut cluster.tenant, record.clone()).await, code, "{record:?}");
     }

@@ -163,7 +163,7 @@ async fn purging_keeps_the_records_of_others() {
 async fn a_trace_follows_a_record_to_its_dead_letter_and_back() {
     let queue = failed_jobs(&[TARGET]).await;
     assert_eq!(queue.run("queue receive g --topic t --ack release").await, "d\n");
-    let in_group = |state: &str, dead_letter: Value| json!([{"group": "g", "type": "share", "state": state, "deliveryCount": 1, "deadLetter": dead_letter}]);
+    let in_group = |state: &str, dead_letter: Value| json!([{"group": "g", "type": "share", "state": state, "deliveryCount": 1, "reason": null, "deadLetter": dead_letter}]);
     let at = |topic: &str| json!({"topic": topic, "partition": 0, "offset": 1});
     assert_eq!(queue.json("trace t 0 3").await["groups"], in_group("unfinished", Value::Null));
     assert_eq!(queue.json("trace dlq.g 0 1").await["origin"], at("t"));

@@ -1,12 +1,11 @@
 //! The fetch of a share request: passes over the partitions of the session, and the wait between
-//! them. `read` serves one partition, and `working_set` chooses the partitions.
+//! them. `read` serves one partition.
 //!
 //! A pass runs on the async thread, and is repeated on the blocking pool if it needs the disk. A
 //! fetch without records waits in the purgatories of its logs, its share-partitions and its
 //! session. It registers there, makes another pass, and only then waits.
 
 mod read;
-mod working_set;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,12 +13,11 @@ use std::time::Duration;
 use highwater_log::Isolation;
 
 use self::read::{Allowance, Outcome, Reading, Source, Target};
-use self::working_set::Resolved;
-pub(super) use self::working_set::WorkingSet;
 use super::group::GroupSettings;
 use super::reply::Reply;
 use super::resolver::{MayRead, Resolver};
 use super::sessions::ShareSession;
+use super::working_set::{Resolved, WorkingSet};
 use super::{AcquireMode, SharePartitionError, TopicIdPartition};
 use crate::data::fetch::DOWNLOAD_WAIT_MAX;
 use crate::partition::DelayedFetch;
@@ -101,7 +99,7 @@ impl Fetcher {
 
     fn add(&mut self, resolved: Resolved) {
         match resolved {
-            Ok(target) => self.targets.push(target),
+            Ok((share, log)) => self.targets.push(Target::new(share, log)),
             Err(failed) => self.unresolved.push(failed),
         }
     }
@@ -173,10 +171,8 @@ impl Fetcher {
 
     /// Adds the results to `reply`.
     pub(super) fn finish(mut self, reply: &mut Reply) {
-        let Self { session, settings, limits, set, targets, .. } = &mut self;
-        if !session.is_detached() {
-            let reading = Reading { session, settings, limits: *limits, source: Source::Cached };
-            set.park_drained(targets, reading);
+        if self.set.is_wide() && !self.session.is_detached() {
+            self.park_drained();
         }
         let metrics = &self.session.group.delivery.metrics;
         let mut state = self.session.lock();
@@ -198,6 +194,20 @@ impl Fetcher {
                 response.records = records;
                 response.acquired = acquired;
                 reply.fetched.extend(start_write.map(|write| (share, write)));
+            }
+        }
+    }
+
+    fn park_drained(&mut self) {
+        let Self { session, settings, limits, set, targets, .. } = self;
+        let reading = Reading { session, settings, limits: *limits, source: Source::Cached };
+        for target in targets.iter_mut().filter(|target| target.is_drained()) {
+            let Some(log) = target.purgatory() else { continue };
+            let watched = set.watch(&target.share, log);
+            // The watches miss what has changed since the last pass.
+            target.check_for_records(reading);
+            if target.awaits_records {
+                set.park(watched);
             }
         }
     }

@@ -142,11 +142,15 @@ async fn the_write_back_of_a_segment_starts_long_before_its_checkpoint() {
 /// A node after a power cut that left the record "kept" of topics `t` and `other` only in the
 /// journal.
 async fn after_power_cut() -> (Node, SimulatedDisk) {
+    after_power_cut_with("kept").await
+}
+
+async fn after_power_cut_with(value: &str) -> (Node, SimulatedDisk) {
     let (mut node, disk, _) = simulated(&[]);
     let run = node.start();
     for topic in ["t", "other"] {
         run.create(topic, 1, &[]);
-        run.send_value(topic, "kept").await;
+        run.send_value(topic, value).await;
     }
     let crashed = disk.crashed(0);
     run.stop().await;
@@ -164,8 +168,10 @@ fn segment(node: &Node, topic: &str) -> PathBuf {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replay_on_a_full_disk_holds_the_logs_that_do_not_fit_until_there_is_space() {
-    let (node, disk) = after_power_cut().await;
-    disk.set_capacity(disk.used_bytes() + 10);
+    let value = "kept".repeat(5_000);
+    let (node, disk) = after_power_cut_with(&value).await;
+    // This stands in for the space that a real metadata log has preallocated.
+    disk.set_capacity(disk.used_bytes() + 10_000);
     for _ in 0..2 {
         let run = node.start();
         assert_eq!(send_to_each(&run, "t", &["new".to_owned()]).await, [false]);
@@ -176,7 +182,7 @@ async fn a_replay_on_a_full_disk_holds_the_logs_that_do_not_fit_until_there_is_s
     disk.set_capacity(usize::MAX);
     let run = node.start();
     for topic in ["t", "other"] {
-        assert_eq!(values(&run, topic, 0).await, ["kept"]);
+        assert_eq!(values(&run, topic, 0).await, [value.as_str()]);
     }
     run.stop().await;
     assert_eq!(node.names(JOURNAL), [""; 0]);

@@ -48,6 +48,12 @@ async fn command(node: &Node, words: &[&str]) -> Result<String, String> {
     tokio::task::spawn_blocking(run).await.unwrap()
 }
 
+/// The file system of these brokers has no boot id.
+fn set_boot_mark(node: &Node) {
+    let mark = format!("highwater-boot 1 {}\n", Disk.boot_id().unwrap());
+    fs::write(node.path().join(".lock"), mark).unwrap();
+}
+
 async fn served(node: &Node) -> Vec<String> {
     let run = node.start();
     let found = values(&run, "t", 0).await;
@@ -196,9 +202,7 @@ async fn damage_to_the_journal_costs_nothing_without_a_reboot() {
     for position in [Some(35), None] {
         let node = killed().await;
         damage_journal(&node, position);
-        // The file system of these brokers has no boot id.
-        let mark = format!("highwater-boot 1 {}\n", Disk.boot_id().unwrap());
-        fs::write(node.path().join(".lock"), mark).unwrap();
+        set_boot_mark(&node);
         let report = command(&node, &["check"]).await.unwrap();
         assert!(report.contains(" 2 offsets "), "{report}");
     }
@@ -214,6 +218,7 @@ async fn a_newest_segment_that_is_removed_after_a_kill_is_damage() {
     }
     run.crash().await;
     fs::remove_file(node.path().join("t-0/00000000000000000001.log")).unwrap();
+    set_boot_mark(&node);
     assert!(command(&node, &["check"]).await.is_err());
     let repair = ["repair", "--drop-damaged", "--execute", "-p", "t-0", "--next-offset", "50"];
     command(&node, &repair).await.unwrap();

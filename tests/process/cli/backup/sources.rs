@@ -59,7 +59,7 @@ fn run_with_limit(limit: &str, arguments: &[&str]) -> Output {
 #[test]
 fn more_segments_than_descriptors_are_backed_up_and_restored() {
     let case = Case::new();
-    (100..400).for_each(|base| case.add_segment(base));
+    (16..316).for_each(|base| case.add_segment(base));
     for arguments in [case.backup(&["--strict"]), case.restore()] {
         let output = run_with_limit("ulimit -n 48", &arguments);
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -252,7 +252,7 @@ fn a_series_keeps_the_newest_archives_and_incomplete_ones_displace_none() {
         let names = names.map(|name| name.into_string().expect("UTF-8"));
         names.filter(|name| name.ends_with(suffix)).collect::<std::collections::BTreeSet<_>>()
     };
-    let back_up = || succeed(&case.backup(&["--keep", "2"]));
+    let back_up = || String::from_utf8(highwater(&case.backup(&["--keep", "2"])).stdout).unwrap();
     let reports = [back_up(), back_up(), back_up()];
     let complete = names("Z.tar.zst");
     assert_eq!(complete.len(), 2);

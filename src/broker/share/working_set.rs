@@ -11,12 +11,12 @@ use highwater_env::BytePermit;
 use highwater_metadata::Image;
 use highwater_types::LeaderEpoch;
 
-use super::read::{Reading, Target};
-use crate::partition::{DelayedFetch, SessionChanges, Watch, Watcher};
-use crate::share::group::{Group, GroupSettings};
-use crate::share::partition::Attachment;
-use crate::share::resolver::Resolver;
-use crate::share::{SharePartitionError, TopicIdPartition};
+use super::group::{Group, GroupSettings};
+use super::partition::{Attachment, SharePartition};
+use super::resolver::Resolver;
+use super::{SharePartitionError, TopicIdPartition};
+use crate::partition::{DelayedFetch, FetchPurgatory, SessionChanges, Watch, Watcher};
+use crate::registry::Lookup;
 
 /// Visiting this many partitions costs less than watching them.
 const NARROW_PARTITIONS_MAX: usize = 8;
@@ -25,9 +25,9 @@ const NARROW_PARTITIONS_MAX: usize = 8;
 const PARKED_BYTES: usize = 256;
 
 #[derive(Debug)]
-pub(in crate::share) struct WorkingSet {
+pub(super) struct WorkingSet {
     /// The version of the session's partitions that this set has.
-    pub(in crate::share) version: u64,
+    pub(super) version: u64,
     visited: BTreeMap<TopicIdPartition, Option<Attachment>>,
     /// By the position that their watches report.
     parked: HashMap<u32, Parked>,
@@ -39,7 +39,8 @@ pub(in crate::share) struct WorkingSet {
 }
 
 #[derive(Debug)]
-struct Parked {
+pub(super) struct Parked {
+    position: u32,
     id: TopicIdPartition,
     leader_epoch: LeaderEpoch,
     /// On the log and on the share-partition.
@@ -54,10 +55,11 @@ struct Basis {
 }
 
 /// A partition as a fetch visits it.
-pub(super) type Resolved = Result<Target, (TopicIdPartition, SharePartitionError)>;
+pub(super) type Resolved =
+    Result<(Arc<SharePartition>, Lookup), (TopicIdPartition, SharePartitionError)>;
 
 impl WorkingSet {
-    pub(in crate::share) fn new(
+    pub(super) fn new(
         version: u64,
         partitions: impl Iterator<Item = TopicIdPartition>,
         memory: BytePermit,
@@ -119,29 +121,22 @@ impl WorkingSet {
         }
     }
 
-    /// Parks the targets that have nothing to acquire.
-    pub(super) fn park_drained(&mut self, targets: &mut [Target], reading: Reading<'_>) {
-        if !self.is_wide() {
-            return;
-        }
-        for target in targets.iter_mut().filter(|target| target.is_drained()) {
-            let Some(log) = target.purgatory() else { continue };
-            let position = self.next_position;
-            self.next_position = position.wrapping_add(1);
-            let watcher = Watcher { changes: Arc::clone(&self.changes), position };
-            let _watches = [log.watch(watcher.clone()), target.share.waiters.watch(watcher)];
-            // The watches miss what has changed since the last pass.
-            target.check_for_records(reading);
-            if target.awaits_records {
-                let (id, leader_epoch) = (target.share.id, target.share.leader_epoch);
-                self.visited.remove(&id);
-                self.parked.insert(position, Parked { id, leader_epoch, _watches });
-            }
-        }
+    /// Starts to watch a partition. Park it only if it has nothing to acquire afterwards.
+    pub(super) fn watch(&mut self, share: &SharePartition, log: &FetchPurgatory) -> Parked {
+        let position = self.next_position;
+        self.next_position = position.wrapping_add(1);
+        let watcher = Watcher { changes: Arc::clone(&self.changes), position };
+        let _watches = [log.watch(watcher.clone()), share.waiters.watch(watcher)];
+        Parked { position, id: share.id, leader_epoch: share.leader_epoch, _watches }
+    }
+
+    pub(super) fn park(&mut self, watched: Parked) {
+        self.visited.remove(&watched.id);
+        self.parked.insert(watched.position, watched);
         self.memory.resize(self.parked.len() * PARKED_BYTES);
     }
 
-    fn is_wide(&self) -> bool {
+    pub(super) fn is_wide(&self) -> bool {
         self.visited.len() + self.parked.len() > NARROW_PARTITIONS_MAX
     }
 
@@ -182,7 +177,7 @@ fn resolve(
             Some(current) => current,
             None => group.attach(id, leader_epoch)?,
         };
-        Ok(Target::new(Arc::clone(attachment.insert(current).partition()), log))
+        Ok((Arc::clone(attachment.insert(current).partition()), log))
     });
     target.map_err(|error| (id, error))
 }
