@@ -131,7 +131,6 @@ fn entries_of(image: &Image) -> Vec<Entry> {
     entries
 }
 
-#[expect(clippy::ptr_arg, reason = "the encoding is that of a vector")]
 fn encode(entries: &Vec<Entry>) -> Vec<u8> {
     let mut writer = StructWriter::default();
     entries.write(&mut writer, 0);

@@ -10,6 +10,7 @@ use highwater_observe::warn;
 use highwater_records::format::{offset_index, time_index};
 use highwater_types::Offset;
 
+use super::failed_roll::overtaken_segments;
 use crate::segment::findings::is_damage;
 use crate::segment::index::{EntryCounts, SegmentIndex};
 use crate::segment::{FileKind, Segment, SegmentFiles, base_offset_of, file_name, txn_index};
@@ -53,6 +54,17 @@ pub(crate) fn discover_segments(
             }
             files.remove_file(&path)?;
         }
+    }
+    let lengths = found.iter().map(|found| (found.segment.base_offset, found.len));
+    for base in overtaken_segments(files.as_ref(), directory, lengths)? {
+        warn!(directory = %directory.display(), %base, "deleting an empty segment that a failed roll has left inside its predecessor");
+        for kind in
+            [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TransactionIndex, FileKind::Log]
+        {
+            files.remove_if_there(&directory.join(file_name(base, kind)))?;
+        }
+        files.sync_dir(directory)?;
+        found.retain(|found| found.segment.base_offset != base);
     }
     Ok(found)
 }

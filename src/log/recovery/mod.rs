@@ -19,6 +19,7 @@ pub(super) mod damage;
 pub(super) mod deferred_indexes;
 pub(super) mod discover;
 pub(super) mod disk_full;
+pub(super) mod failed_roll;
 pub(super) mod from_snapshot;
 pub(super) mod journal;
 pub(super) mod loader;

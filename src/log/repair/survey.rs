@@ -21,6 +21,7 @@ use highwater_types::{
 use super::{Finding, Kind, Survey};
 use crate::recovery::complete_swaps::complete_swaps;
 use crate::recovery::damage::{DamageRules, base_offsets_of};
+use crate::recovery::failed_roll::overtaken_segments;
 use crate::segment::batch_reader::BatchReader;
 use crate::segment::{FileKind, file_name};
 
@@ -34,7 +35,7 @@ const EPOCH_STEP_MAX: i32 = 1 << 16;
 pub fn survey(files: &dyn FileSystem, directory: &Path, rules: &DamageRules) -> io::Result<Survey> {
     let names = files.list(directory)?.into_iter().map(|entry| entry.name).collect();
     let names = complete_swaps(files, directory, names)?;
-    let bases: Vec<Offset> = base_offsets_of(&names, FileKind::Log).into_iter().collect();
+    let mut bases: Vec<Offset> = base_offsets_of(&names, FileKind::Log).into_iter().collect();
     let mut surveyor = Surveyor {
         files,
         directory,
@@ -55,6 +56,9 @@ pub fn survey(files: &dyn FileSystem, directory: &Path, rules: &DamageRules) -> 
         let stat = files.stat(&directory.join(file_name(*base, FileKind::Log)))?;
         segments.push((*base, stat.map_or(0, |stat| stat.len_bytes)));
     }
+    let overtaken = overtaken_segments(files, directory, segments.iter().copied())?;
+    segments.retain(|(base, _)| !overtaken.contains(base));
+    bases.retain(|base| !overtaken.contains(base));
     for (number, (base, len)) in segments.iter().enumerate() {
         if !surveyor.advance_to_segment(*base)?
             || !surveyor.survey_segment(*base, *len, bases.get(number + 1).copied())?

@@ -11,8 +11,6 @@ use super::share_groups::{configure_group, wait_for_long_poll};
 use crate::support::cluster::{HANG_TIMEOUT, TestCluster};
 use crate::support::scheduling::Message;
 
-const LOCK_NOT_HELD: u64 = 40910;
-
 /// The queue `g` on the controller's gateway.
 #[derive(Clone, Copy)]
 struct Queue(SocketAddr);
@@ -174,4 +172,14 @@ fn a_failover_of_the_controller_ends_all_locks_without_counting_them() {
     cluster.crash(1);
     let queue = Queue::of(&cluster);
     assert_eq!(deliveries(&queue.receive_all("a", 3)), ["0:1/1", "1:1/1", "2:1/1"]);
+}
+
+#[test]
+fn the_delay_of_a_release_reaches_the_leader_of_each_partition() {
+    let (_cluster, queue) = start(1);
+    let records = queue.receive_all("a", 3);
+    let receipts = Vec::from_iter(records.iter().map(|record| &record["receipt"]));
+    let release = json!({ "release": receipts, "reason": "busy", "delay_ms": 3_600_000 });
+    assert_eq!(queue.send("POST", "/acknowledge", &release).1["failed"], 0);
+    assert_eq!((queue.total("in_backoff"), queue.receive("a", 100, 0).len()), (3, 0));
 }

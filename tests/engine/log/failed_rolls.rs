@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use highwater::config::TopicSettings;
+use highwater::env::{FileSystem, OpenMode};
 use highwater::log::{AppendError, Log, OpenLog, StartMode};
 use highwater::types::{LeaderEpoch, Offset};
 
@@ -95,4 +96,25 @@ fn a_producer_snapshot_that_did_not_fit_is_written_before_the_next_append() {
     let producers: Vec<i64> =
         log.active_producers().iter().map(|producer| producer.id.get()).collect();
     assert_eq!(producers, [7]);
+}
+
+/// Release 18a26b4 went on appending to the old segment after such a roll.
+#[test]
+fn an_empty_segment_inside_its_predecessor_is_dropped() {
+    let disk = SimulatedDisk::new();
+    let mut log = open(&args(&disk, StartMode::Clean));
+    for size in [100, 100, 100, 1_900] {
+        append(&mut log, &one(size, NOW.get())).unwrap();
+    }
+    log.sync().unwrap();
+    let expected = read_all(log.view(), Offset::ZERO);
+    log.close().unwrap();
+    for start in [StartMode::Clean, StartMode::Unclean { recovery_point: Offset::ZERO }] {
+        let disk = disk.copy();
+        let empty = Path::new("/data/t-0/00000000000000000001.log");
+        disk.open(empty, OpenMode::CreateNew).unwrap();
+        let log = open(&args(&disk, start));
+        assert!(read_all(log.view(), Offset::ZERO) == expected, "{start:?}");
+        assert!(disk.stat(empty).unwrap().is_none());
+    }
 }

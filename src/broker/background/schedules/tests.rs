@@ -43,7 +43,7 @@ impl Leader {
     /// Returns true if the record was appended.
     async fn append(&self, token: &FiringToken) -> bool {
         let mut batch = BatchBuilder::new(BatchTemplate::default());
-        let headers = PROVENANCE.iter().zip(["timers", "0", "7"]);
+        let headers = PROVENANCE.iter().zip(["timers", "0", "7", "1", "1"]);
         let headers = headers.map(|(key, value)| (key.as_bytes(), Some(value.as_bytes())));
         batch.append_with_headers(Timestamp::new(1), None, None, headers.collect::<Vec<_>>());
         let batches = vec![batch.build().unwrap().into()];
