@@ -1,6 +1,10 @@
 //! Fetch sessions read only the partitions that changed: every kind of change reaches the client,
 //! idle partitions cost nothing, and sessions stay within their memory.
 
+use std::sync::Arc;
+
+use highwater::config::BrokerSettings;
+use highwater::env::{Env, ManualClock};
 use kafka_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
@@ -13,6 +17,7 @@ use kafka_protocol::messages::{
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::allocations::{allocated_bytes, live_bytes};
+use crate::broker::TestBroker;
 use crate::calls::{DELETE_RECORDS, FETCH, PRODUCE, Session, call};
 use crate::fetch::{fetch_partition, request};
 use crate::peer::Peer;
@@ -191,7 +196,12 @@ async fn clients_get_no_session_once_the_session_pool_is_full() {
     if !is_isolated() {
         return;
     }
-    let mut session = Session::start_with(|settings| settings.memory_bytes = BUDGET_BYTES).await;
+    // On a real clock, the first sessions could become idle, and be evicted.
+    let env =
+        Env { clock: Arc::new(ManualClock::new(Env::system().clock.wall())), ..Env::system() };
+    let limit = |settings: &mut BrokerSettings| settings.memory_bytes = BUDGET_BYTES;
+    let broker = TestBroker::start_in(env, BrokerSettings::default(), limit).await;
+    let mut session = Session::with(broker).await;
     session.create("t", 1_000, &[]).await;
     let first = Reader::open(&session, 2_000, 0).await;
     assert_ne!(first.next.session_id, 0);

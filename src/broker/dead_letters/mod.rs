@@ -191,6 +191,11 @@ impl DeadLetters {
         })
     }
 
+    /// A changed config reaches the logs only after the metadata has announced it.
+    pub(crate) fn retry_now(&self) {
+        self.metadata_changed.notify_waiters();
+    }
+
     /// Returns the ranges when their dead letters are durable, or are no longer wanted because the
     /// group has no dead-letter topic or the source topic is gone. Dropping the future
     /// ends the retries.

@@ -6,7 +6,7 @@
 use std::io;
 use std::sync::Arc;
 
-use highwater_env::File;
+use highwater_env::{File, is_disk_full};
 use highwater_storage::journal::JournalReader;
 
 use super::plan::Batches;
@@ -39,8 +39,13 @@ pub(super) fn restore(
     gaps: Gaps,
 ) -> io::Result<Difference> {
     bypass_cache(file.as_ref())?;
-    let difference =
-        compare(file, reader, batches, gaps, |batch, at| file.write_all_at(batch, at))?;
+    let len = file.len()?;
+    let restored = compare(file, reader, batches, gaps, |batch, at| file.write_all_at(batch, at));
+    if restored.as_ref().is_err_and(is_disk_full) {
+        // The log stays offline, so the others may as well have the space.
+        file.set_len(len)?;
+    }
+    let difference = restored?;
     if difference.lacking > 0 {
         sync_or_drop_cache(file.as_ref())?;
     }
