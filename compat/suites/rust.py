@@ -63,7 +63,8 @@ class CrateTests(Suite):
 class RustRdkafka(CrateTests):
     name = "rust-rdkafka"
     about = "rust-rdkafka 0.39.0's own tests"
-    settings = profile("num.partitions=3")
+    # A test produces records from 1970, which retention must not delete before it has read them.
+    settings = profile("num.partitions=3", "log.retention.check.interval.ms=3600000")
     port = 9092
     """One of the tests compares it."""
     crate, version = "rdkafka", "0.39.0"
