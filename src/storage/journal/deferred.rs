@@ -1,7 +1,7 @@
 //! A deferred journal: one that could not be replayed completely because the disk is full.
 //!
 //! Copying its batches would need space too, so its files are renamed, and an empty file marks each
-//! log that still needs them. Such a log is [held](super::held) until a startup has replayed them.
+//! log that still needs them. Such a log is [held] until a startup has replayed them.
 //!
 //! ```text
 //! highwater-journal.deferred.<broker epoch>.<0 or 1>
