@@ -8,6 +8,7 @@
 mod gzip;
 mod lz4;
 mod snappy;
+mod window;
 mod zstandard;
 
 #[cfg(test)]
@@ -18,6 +19,7 @@ use std::io;
 use highwater_config::Codec;
 
 pub use lz4::HeaderChecksum;
+pub(crate) use window::Window;
 
 /// The minimum output space that a streaming codec gets per call. A zstd frame that fits is
 /// decompressed in one pass, without a copy.
@@ -97,22 +99,35 @@ impl<'a> Decompressor<'a> {
     /// Appends the next output to `to`: depending on the codec, as much as fits its spare capacity
     /// or `CHUNK_LEN`, or one block. Returns false at the end.
     pub fn read_more(&mut self, to: &mut Vec<u8>) -> Result<bool, DecompressError> {
+        let mut window = Window::from(std::mem::take(to));
+        let has_more = self.fill(&mut window);
+        *to = window.into();
+        has_more
+    }
+
+    /// As [`Decompressor::read_more`], for a window that is reused.
+    pub(crate) fn fill(&mut self, to: &mut Window) -> Result<bool, DecompressError> {
         match &mut self.0 {
             Stream::Uncompressed(bytes) => {
-                to.extend_from_slice(bytes);
+                to.append(|to| to.extend_from_slice(bytes));
                 Ok(!std::mem::take(bytes).is_empty())
             }
-            Stream::Gzip(stream) => stream.read_more(to),
+            Stream::Gzip(stream) => to.append(|to| stream.read_more(to)),
             Stream::Snappy(stream) => stream.read_more(to),
             Stream::Lz4(stream) => stream.read_more(to),
-            Stream::Zstd(stream) => stream.read_more(to),
+            Stream::Zstd(stream) => to.append(|to| stream.read_more(to)),
         }
     }
 
     /// An approximate upper bound for the memory that `to` and the codec use after the next
     /// [`Decompressor::read_more`].
     pub fn held_bytes_max(&self, to: &Vec<u8>) -> usize {
-        let chunk = chunk_capacity(to);
+        self.held_bytes_max_with(to.len(), to.capacity())
+    }
+
+    /// As [`Decompressor::held_bytes_max`], for a buffer of this length and capacity.
+    pub(crate) fn held_bytes_max_with(&self, len: usize, capacity: usize) -> usize {
+        let chunk = chunk_capacity(len, capacity);
         let more = match &self.0 {
             Stream::Uncompressed(bytes) => bytes.len(),
             Stream::Gzip(_) => chunk,
@@ -120,7 +135,7 @@ impl<'a> Decompressor<'a> {
             Stream::Lz4(stream) => stream.next_len_max(),
             Stream::Zstd(stream) => chunk + stream.history_bytes(chunk),
         };
-        to.len() + more
+        len + more
     }
 
     /// Decompresses the rest; fails if it exceeds `limit` bytes.
@@ -137,12 +152,12 @@ impl<'a> Decompressor<'a> {
 
 /// Reserves capacity for one more chunk.
 fn reserve_chunk(to: &mut Vec<u8>) {
-    to.reserve_exact(chunk_capacity(to));
+    to.reserve_exact(chunk_capacity(to.len(), to.capacity()));
 }
 
-/// The spare capacity that `to` has when it is passed to a codec. It grows by only a quarter,
+/// The spare capacity that a buffer has when it is passed to a codec. It grows by only a quarter,
 /// because a codec fills all of it.
-fn chunk_capacity(to: &Vec<u8>) -> usize {
-    let spare = to.capacity() - to.len();
-    if spare >= CHUNK_LEN { spare } else { CHUNK_LEN.max(to.len() / 4) }
+fn chunk_capacity(len: usize, capacity: usize) -> usize {
+    let spare = capacity - len;
+    if spare >= CHUNK_LEN { spare } else { CHUNK_LEN.max(len / 4) }
 }

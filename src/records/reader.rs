@@ -11,7 +11,7 @@ use highwater_config::Codec;
 use highwater_env::{ByteBudget, GrowError, GrowingPermit};
 
 use super::batch::{BatchHeader, UnknownCodec};
-use super::compress::{DecompressError, Decompressor};
+use super::compress::{DecompressError, Decompressor, Window};
 use super::cursor::{Cursor, CursorError};
 use super::record::{Record, RecordDamage, Records, end_of_records};
 
@@ -32,7 +32,7 @@ pub const STORED_BYTES_MAX: usize = i32::MAX as usize;
 
 thread_local! {
     /// The window of the last reader of this thread.
-    static WINDOW: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+    static WINDOW: Cell<Window> = const { Cell::new(Window::EMPTY) };
 }
 
 /// Why the records of a batch cannot be read.
@@ -74,7 +74,7 @@ enum Source<'a> {
 
 struct Compressed<'a> {
     stream: Decompressor<'a>,
-    window: Vec<u8>,
+    window: Window,
     /// The position of the next record in the window.
     at: usize,
     /// Bytes decompressed so far.
@@ -203,7 +203,7 @@ impl Compressed<'_> {
         while !self.has_complete_record()? && !self.at_end {
             self.refill()?;
         }
-        let mut from = Cursor::new(&self.window[self.at..]);
+        let mut from = Cursor::new(&self.window.bytes()[self.at..]);
         let record = Record::read(&mut from)?;
         self.at = self.window.len() - from.rest().len();
         Ok(record)
@@ -212,7 +212,7 @@ impl Compressed<'_> {
     /// Visits up to `max` records that are complete in the window, in place, and returns their
     /// number. An incomplete or malformed record is left to [`Compressed::next`].
     fn each_in_window(&mut self, max: i32, visit: &mut impl FnMut(&Record<'_>)) -> i32 {
-        let mut rest = &self.window[self.at..];
+        let mut rest = &self.window.bytes()[self.at..];
         let mut count = 0;
         while count < max {
             let mut from = Cursor::new(rest);
@@ -230,7 +230,7 @@ impl Compressed<'_> {
     /// True if the window continues with a complete record, or with bytes that no further input can
     /// make valid.
     fn has_complete_record(&self) -> Result<bool, ReadRecordError> {
-        let mut from = Cursor::new(&self.window[self.at..]);
+        let mut from = Cursor::new(&self.window.bytes()[self.at..]);
         match from.varint() {
             Ok(size) => match usize::try_from(size) {
                 Ok(size) if size > self.record_limit => {
@@ -252,16 +252,17 @@ impl Compressed<'_> {
         while !self.at_end && self.at == self.window.len() {
             self.refill()?;
         }
-        Ok(&self.window[self.at..])
+        Ok(&self.window.bytes()[self.at..])
     }
 
     fn refill(&mut self) -> Result<(), ReadRecordError> {
-        self.window.drain(..self.at);
+        self.window.consume(self.at);
         self.at = 0;
-        let held = self.stream.held_bytes_max(&self.window).saturating_sub(UNCOUNTED_BYTES_MAX);
+        let held = self.stream.held_bytes_max_with(self.window.len(), self.window.capacity());
+        let held = held.saturating_sub(UNCOUNTED_BYTES_MAX);
         self.memory.grow_to(held + self.copies * self.decompressed)?;
         let before = self.window.len();
-        self.at_end = !self.stream.read_more(&mut self.window)?;
+        self.at_end = !self.stream.fill(&mut self.window)?;
         self.decompressed += self.window.len() - before;
         if self.decompressed > self.limit {
             return Err(DecompressError::TooLarge { limit: self.limit }.into());

@@ -13,7 +13,7 @@ use lz4_flex::block::decompress_into;
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 use twox_hash::XxHash32;
 
-use super::DecompressError;
+use super::{DecompressError, Window};
 use crate::cursor::Cursor;
 
 const MAGIC: u32 = 0x184D_2204;
@@ -71,7 +71,7 @@ impl<'a> Stream<'a> {
         })
     }
 
-    pub(super) fn read_more(&mut self, to: &mut Vec<u8>) -> Result<bool, DecompressError> {
+    pub(super) fn read_more(&mut self, to: &mut Window) -> Result<bool, DecompressError> {
         while !self.ended {
             let start = to.len();
             self.read_block(to)?;
@@ -87,7 +87,7 @@ impl<'a> Stream<'a> {
         self.block_len_max.min(self.input.rest().len().saturating_mul(RATIO_MAX))
     }
 
-    fn read_block(&mut self, to: &mut Vec<u8>) -> Result<(), DecompressError> {
+    fn read_block(&mut self, to: &mut Window) -> Result<(), DecompressError> {
         let prefix =
             u32::from_le_bytes(self.input.array().map_err(|_| corrupt("the stream is truncated"))?);
         let len = (prefix & !STORED) as usize;
@@ -110,15 +110,12 @@ impl<'a> Stream<'a> {
             }
         }
         if prefix & STORED != 0 {
-            to.extend_from_slice(block);
+            to.append(|to| to.extend_from_slice(block));
             return Ok(());
         }
-        let start = to.len();
-        to.resize(start + self.block_len_max.min(len * RATIO_MAX), 0);
-        let written = decompress_into(block, &mut to[start..])
-            .map_err(|error| corrupt(&error.to_string()))?;
-        to.truncate(start + written);
-        Ok(())
+        let len_max = self.block_len_max.min(len * RATIO_MAX);
+        to.append_block(len_max, |space| decompress_into(block, space))
+            .map_err(|error| corrupt(&error.to_string()))
     }
 }
 

@@ -7,7 +7,7 @@ use std::io;
 use highwater_config::Codec;
 use snap::raw::{Decoder, Encoder, decompress_len, max_compress_len};
 
-use super::DecompressError;
+use super::{DecompressError, Window};
 
 const MAGIC: [u8; 8] = *b"\x82SNAPPY\0";
 const HEADER_LEN: usize = 16;
@@ -48,13 +48,10 @@ impl<'a> Stream<'a> {
         Self { input, framed, decoder: Decoder::new() }
     }
 
-    pub(super) fn read_more(&mut self, to: &mut Vec<u8>) -> Result<bool, DecompressError> {
+    pub(super) fn read_more(&mut self, to: &mut Window) -> Result<bool, DecompressError> {
         while let Some(block) = self.next_block()? {
-            let start = to.len();
             let len = len_of(block)?;
-            to.resize(start + len, 0);
-            self.decoder
-                .decompress(block, &mut to[start..])
+            to.append_block(len, |space| self.decoder.decompress(block, space))
                 .map_err(|error| corrupt(&error.to_string()))?;
             if len > 0 {
                 return Ok(true);

@@ -80,3 +80,19 @@ fn an_unknown_codec_is_an_error() {
     header.attributes = 5;
     assert_eq!(read(&header, &records, 1000), Err(UnknownCodec(5).into()));
 }
+
+/// The window keeps the bytes of the previous batch, which may be another client's.
+#[test]
+fn an_lz4_match_cannot_copy_from_an_earlier_batch() {
+    for offset in [0_u16, 2, 100] {
+        let (header, records) = batch(Codec::Lz4, &[vec![7; 1000]]);
+        assert_eq!(read(&header, &records, usize::MAX).unwrap(), [vec![7; 1000]]);
+
+        // One literal, a match of 18 bytes at `offset`, and five more literals.
+        let block = [&[0x1e, 1][..], &offset.to_le_bytes(), &[0x50, 1, 2, 3, 4, 5]].concat();
+        let frame_header = &records[..7];
+        let frame = [frame_header, &(block.len() as u32).to_le_bytes(), &block, &[0; 4]].concat();
+        let result = read(&header, &frame, usize::MAX);
+        assert!(matches!(result, Err(ReadRecordError::Decompress(_))), "{offset}: {result:?}");
+    }
+}
