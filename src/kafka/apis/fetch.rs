@@ -205,13 +205,13 @@ impl Responder {
         session_id: i32,
         sent: Vec<(SessionPartition, Result<Fetched, FetchError>)>,
     ) -> Response {
-        let topic_run_lengths = topic_run_lengths(&sent);
+        let topics = topic_runs(&sent).count();
         let head = FetchHead { throttle_ms: 0, error: ErrorCode::None, session_id };
-        let mut response =
-            FetchResponse::new(self.version, head, topic_run_lengths.len(), sent.len());
+        let mut response = FetchResponse::new(self.version, head, topics, sent.len());
         let mut sent = sent.into_iter();
         let mut hints = LeaderHints::new(&self.session);
-        for run in topic_run_lengths {
+        for _ in 0..topics {
+            let run = topic_runs(sent.as_slice()).next().map_or(0, <[_]>::len);
             for (place, (partition, result)) in sent.by_ref().take(run).enumerate() {
                 if place == 0 {
                     response.topic(topic_key(&partition.topic), run);
@@ -299,10 +299,9 @@ fn write_partition(response: &mut FetchResponse, partition: &SessionPartition, f
     response.partition(&data, fetched.records);
 }
 
-/// The lengths of the runs of consecutive partitions with the same topic. Each run is one topic
-/// entry.
-fn topic_run_lengths<T>(sent: &[(SessionPartition, T)]) -> Vec<usize> {
-    sent.chunk_by(|(a, _), (b, _)| a.topic == b.topic).map(<[_]>::len).collect()
+/// The runs of consecutive partitions with the same topic. Each run is one topic entry.
+fn topic_runs<T>(sent: &[(SessionPartition, T)]) -> impl Iterator<Item = &[(SessionPartition, T)]> {
+    sent.chunk_by(|(a, _), (b, _)| a.topic == b.topic)
 }
 
 fn topic_key(topic: &SessionTopic) -> TopicKey<'_> {

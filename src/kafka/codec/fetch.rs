@@ -151,6 +151,8 @@ impl FetchResponse {
         self.fields(partition);
         self.writer.len(Some(records.len));
         if records.len > 0 {
+            // The fields before the records, the records, and the end of the response.
+            self.response.parts.reserve(3);
             self.response.parts.push(ResponsePart::Inline(self.writer.split()));
             self.response.parts.push(ResponsePart::Records(records));
         }

@@ -139,7 +139,11 @@ impl<'a> Walk<'a> {
         let version = self.version;
         for field in fields.iter().filter(|field| field.is_in(version)) {
             let start = self.reader.position();
-            self.value(&field.kind)?;
+            match field.kind {
+                // Most fields are numbers. `value` is recursive, so it is never inlined.
+                Kind::Fixed(len) => self.skip(len)?,
+                _ => self.value(&field.kind)?,
+            }
             let end = self.reader.position();
             if let Some(stripper) = &mut self.stripper {
                 stripper.visit(field, start..end);

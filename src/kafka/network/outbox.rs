@@ -27,6 +27,10 @@ const COPIED_BYTES_MAX: usize = 4 * 1024;
 /// The maximum number of elements in one vectored write.
 const SLICES_MAX: usize = 32;
 
+/// The free space that the buffer for small pieces has before a response, so that a typical one
+/// does not grow it piece by piece.
+const SMALL_BYTES_FREE: usize = 256;
+
 /// The maximum capacity that the buffer for small pieces keeps after a flush.
 const SMALL_BYTES_KEPT: usize = 16 * 1024;
 
@@ -98,6 +102,7 @@ impl Outbox {
     pub fn push(&mut self, head: &[u8], response: Response) {
         self.len += head.len() + response.len();
         self.unaccounted_len += head.len();
+        self.small.reserve(SMALL_BYTES_FREE);
         self.small.extend_from_slice(head);
         let permit = response.memory.map(Arc::new);
         for part in response.parts {

@@ -217,6 +217,16 @@ impl<'a> Reader<'a> {
     /// Reads an unsigned varint of at most 32 bits.
     #[inline]
     pub(super) fn varint(&mut self) -> Result<u32, Malformed> {
+        match self.bytes.get(self.at) {
+            Some(&only @ 0..=0x7f) => {
+                self.at += 1;
+                Ok(only.into())
+            }
+            _ => self.long_varint(),
+        }
+    }
+
+    fn long_varint(&mut self) -> Result<u32, Malformed> {
         let at = self.at;
         let mut value = 0_u64;
         for shift in [0, 7, 14, 21, 28] {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use highwater_log::Isolation;
 use highwater_metadata::Topic;
 use highwater_types::{Offset, TopicId};
+use smallvec::SmallVec;
 
 use super::sessions::{
     Included, MustSend, PartitionReads, ReadSummary, SessionError, SessionFetch, SessionPartition,
@@ -77,7 +78,7 @@ impl DataPlane {
         request: &Fetch,
         fetched: FetchedPartitions,
     ) -> Result<SessionFetched, SessionError> {
-        let summaries: Vec<ReadSummary> = fetched.iter().map(to_read_summary).collect();
+        let summaries: SmallVec<[ReadSummary; 8]> = fetched.iter().map(to_read_summary).collect();
         let readings = SessionReads { request, fetched: &fetched };
         let now = self.env.clock.monotonic();
         let random = self.env.random.as_ref();
