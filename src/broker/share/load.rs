@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_config::Durability;
 use highwater_config::share::ShareOffsetReset;
 use highwater_coordinator::share_state::{DeliveryState, ShareState, StateBatch};
 use highwater_log::Isolation;
@@ -23,9 +22,7 @@ pub(super) async fn load(partition: &SharePartition) -> Result<(), SharePartitio
     let delivery = &partition.group.delivery;
     let read = |leader_epoch| delivery.coordinators.read_share_state(partition.key(), leader_epoch);
     // A read stores its leader epoch, so a check against the previous one needs a read without any.
-    let checks_epoch = can_lose_records(partition);
-    let mut stored =
-        read(if checks_epoch { LeaderEpoch::NONE } else { partition.leader_epoch }).await?;
+    let mut stored = read(LeaderEpoch::NONE).await?;
     // The leader may have changed before this share-partition could be found and closed.
     if delivery.has_moved(partition.id) {
         return Err(SharePartitionError::NotLeader);
@@ -35,7 +32,7 @@ pub(super) async fn load(partition: &SharePartition) -> Result<(), SharePartitio
         // That was a reset, which closes this share-partition like any other.
         return Err(SharePartitionError::Fenced);
     }
-    if checks_epoch {
+    if stored.leader_epoch != partition.leader_epoch {
         stored = read(partition.leader_epoch).await?;
     }
     let settings = partition.group.settings();
@@ -83,14 +80,6 @@ async fn valid_end_within(
 fn valid_end(log: &Partition, state_written_in: LeaderEpoch) -> Offset {
     let view = log.offsets().view;
     view.end_of_epoch(state_written_in).map_or(view.log_end, |(_, end)| end)
-}
-
-/// True if a power cut can take records that the group has seen. Only then is the leader epoch of
-/// the state checked, because Kafka's periodic snapshot of a reset has an earlier one.
-fn can_lose_records(partition: &SharePartition) -> bool {
-    let TopicIdPartition { topic_id, partition: index } = partition.id;
-    let lookup = partition.group.delivery.partitions.find_by_id(topic_id, index);
-    lookup.topic().is_some_and(|topic| topic.policy().settings.durability != Durability::Fsync)
 }
 
 /// Removes the stored state from `valid_end` on, which would apply to the next records appended.

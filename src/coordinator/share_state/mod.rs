@@ -226,11 +226,7 @@ fn initialize(
             batches: Vec::new(),
         },
     };
-    // The snapshot is as Kafka writes it. The update tells in which epoch the offset was valid.
-    let update = (start_offset > Some(Offset::ZERO))
-        .then(|| epoch_update(&snapshot, leader_epoch.max(current_leader_epoch)));
-    turn.write(ShareRecord::Snapshot(key.clone(), snapshot));
-    update.into_iter().for_each(|update| turn.write(ShareRecord::Update(key.clone(), update)));
+    write_with_epoch(turn, key, snapshot, leader_epoch.max(current_leader_epoch));
     Ok(None)
 }
 
@@ -241,10 +237,27 @@ fn read(turn: &mut StateTurn<'_>, key: &SharePartitionKey, leader_epoch: LeaderE
         state.leader_epoch = leader_epoch;
         let update = epoch_update(stored, leader_epoch);
         turn.write(ShareRecord::Update(key.clone(), update));
-    } else if leader_epoch == LeaderEpoch::NONE && turn.hard().is_only_initialized(key) {
+    } else if leader_epoch == LeaderEpoch::NONE && !turn.hard().has_own_leader_epoch(key) {
         state.leader_epoch = LeaderEpoch::NONE;
     }
     Ok(Some(state))
+}
+
+/// Writes a snapshot as Kafka does. If that could be taken for a reset, an update follows, which
+/// tells in which leader epoch its start offset was valid.
+fn write_with_epoch(
+    turn: &mut StateTurn<'_>,
+    key: SharePartitionKey,
+    snapshot: Snapshot,
+    leader_epoch: LeaderEpoch,
+) {
+    let ShareState { start_offset, batches, .. } = &snapshot.state;
+    let update = (batches.is_empty() && *start_offset > Some(Offset::ZERO))
+        .then(|| epoch_update(&snapshot, leader_epoch));
+    turn.write(ShareRecord::Snapshot(key.clone(), snapshot));
+    if let Some(update) = update {
+        turn.write(ShareRecord::Update(key, update));
+    }
 }
 
 /// An update that changes only the leader epoch.
@@ -260,13 +273,14 @@ fn epoch_update(stored: &Snapshot, leader_epoch: LeaderEpoch) -> Update {
 
 fn replace(turn: &mut StateTurn<'_>, key: SharePartitionKey, state: ShareState) -> Reply {
     let stored = writable(turn, &key, &state)?;
+    let leader_epoch = state.leader_epoch;
     let snapshot = Snapshot {
         snapshot_epoch: stored.snapshot_epoch.wrapping_add(1),
         created: stored.created,
         written: turn.now.wall,
         state,
     };
-    turn.write(ShareRecord::Snapshot(key, snapshot));
+    write_with_epoch(turn, key, snapshot, leader_epoch);
     Ok(None)
 }
 
@@ -314,8 +328,13 @@ fn write_snapshot(turn: &mut StateTurn<'_>, key: SharePartitionKey) {
     let stored = turn.hard().get(&key).expect("only existing states are snapshotted");
     let snapshot = Snapshot {
         snapshot_epoch: stored.snapshot_epoch.wrapping_add(1),
-        written: if turn.hard().is_only_initialized(&key) { stored.written } else { turn.now.wall },
+        written: turn.now.wall,
         ..stored.clone()
     };
-    turn.write(ShareRecord::Snapshot(key, snapshot));
+    if turn.hard().has_own_leader_epoch(&key) {
+        let leader_epoch = snapshot.state.leader_epoch;
+        write_with_epoch(turn, key, snapshot, leader_epoch);
+    } else {
+        turn.write(ShareRecord::Snapshot(key, snapshot));
+    }
 }

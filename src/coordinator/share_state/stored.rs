@@ -48,12 +48,11 @@ impl StoredStates {
         self.states.get(key).map_or(0, |stored| stored.updates)
     }
 
-    /// True if no update has followed the initialization, whose leader epoch is not its own.
-    pub(super) fn is_only_initialized(&self, key: &SharePartitionKey) -> bool {
+    /// True if the offsets of the state are known to be from its leader epoch or earlier. A reset
+    /// keeps the previous epoch, and Kafka's later snapshots of it look like any without batches.
+    pub(super) fn has_own_leader_epoch(&self, key: &SharePartitionKey) -> bool {
         let stored = self.states.get(key);
-        stored.is_some_and(|stored| {
-            stored.updates == 0 && stored.current.created == stored.current.written
-        })
+        stored.is_some_and(|stored| stored.updates > 0 || !stored.current.state.batches.is_empty())
     }
 
     pub(super) fn records(&self) -> u64 {

@@ -180,6 +180,9 @@ fn the_leader_epoch_of_a_reset_is_known_only_if_an_update_follows_it() {
     let epoch = |shard: &mut Shard| read(shard, -1).unwrap().unwrap().leader_epoch;
     initialize(&mut shard, 1, Some(7)).unwrap();
     assert_eq!(epoch(&mut shard), partition().leader_epoch);
+    shard.call(Command::SnapshotAll).unwrap();
+    restart(&mut shard);
+    assert_eq!(epoch(&mut shard), partition().leader_epoch);
     // Kafka and earlier releases write only the snapshot.
     shard.log.pop();
     restart(&mut shard);
