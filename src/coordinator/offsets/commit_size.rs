@@ -14,16 +14,17 @@ const SPLIT_GROUP_ID_BYTES_MAX: usize = 255;
 /// The fixed-size fields in the key and value of an offset record.
 const FIXED_BYTES: usize = 52;
 
-/// `offsets` yields, for each partition, the length of the topic name plus that of the metadata.
-pub(super) fn check_size(
+/// `offsets` yields the topic, partition and metadata of each offset.
+pub(super) fn check_size<'a>(
     turn: &GroupTurn<'_>,
     group: &str,
-    offsets: impl Iterator<Item = usize>,
+    offsets: impl Iterator<Item = (&'a str, i32, Option<&'a str>)>,
 ) -> Result<(), ErrorCode> {
     if group.len() <= SPLIT_GROUP_ID_BYTES_MAX {
         return Ok(());
     }
-    let bytes = offsets.map(|own| RECORD_OVERHEAD_BYTES + FIXED_BYTES + group.len() + own).sum();
+    let sizes = offsets.map(|(topic, _, metadata)| topic.len() + metadata.map_or(0, str::len));
+    let bytes = sizes.map(|own| RECORD_OVERHEAD_BYTES + FIXED_BYTES + group.len() + own).sum();
     match turn.exceeded_limit(bytes, |limits| limits.message_bytes_max) {
         Some(_) => Err(ErrorCode::InvalidCommitOffsetSize),
         None => Ok(()),

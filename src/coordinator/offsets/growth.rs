@@ -2,8 +2,10 @@
 //! metadata.
 
 use highwater_types::PartitionIndex;
+use highwater_types::error_code::ErrorCode;
 use kafka_protocol::messages::{OffsetCommitRequest, TxnOffsetCommitRequest};
 
+use crate::group_state::GroupTurn;
 use crate::group_state::offsets::committed::CommittedOffsets;
 
 /// Non-empty metadata may vary up to this length without counting as growth.
@@ -30,6 +32,28 @@ pub(crate) fn transactional_commit_grows(
             offset_grows(offsets, &request.group_id, &topic.name, at.partition_index, metadata)
         })
     })
+}
+
+/// The positions of a redrive never expire, and any client can name such a group. They must leave
+/// room for the groups that do. `offsets` yields the topic, partition and metadata of each.
+pub(super) fn admit_lasting<'a>(
+    turn: &GroupTurn<'_>,
+    group: &str,
+    offsets: impl Iterator<Item = (&'a str, i32, Option<&'a str>)>,
+) -> Result<(), ErrorCode> {
+    if !group.starts_with(crate::REDRIVE_GROUP_PREFIX) {
+        return Ok(());
+    }
+    let known = &turn.hard().offsets;
+    let bytes: usize = offsets
+        .filter(|(topic, index, metadata)| offset_grows(known, group, topic, *index, *metadata))
+        .map(|(_, _, metadata)| CommittedOffsets::offset_bytes_max(metadata.unwrap_or("")))
+        .sum();
+    if bytes == 0 || turn.admit_lasting(group.len() + bytes) {
+        Ok(())
+    } else {
+        Err(ErrorCode::CoordinatorNotAvailable)
+    }
 }
 
 fn offset_grows(

@@ -136,6 +136,11 @@ impl CommittedOffsets {
         }
     }
 
+    /// The memory of an offset that is the first of its topic.
+    pub(crate) fn offset_bytes_max(metadata: &str) -> usize {
+        TOPIC_BYTES + OFFSET_BYTES + RARE_BYTES + metadata.len()
+    }
+
     /// The last committed offset of a partition, ignoring open transactions.
     pub fn get(
         &self,
