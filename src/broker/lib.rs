@@ -160,7 +160,7 @@ pub struct Broker {
     pub sasl: OnceLock<SaslListeners>,
     /// Set in a cluster.
     pub(crate) peers: Option<Arc<peers::Peers>>,
-    quotas: quotas::Quotas,
+    quotas: Arc<quotas::Quotas>,
     telemetry: telemetry::Telemetry,
     /// `None` if delegation tokens are disabled.
     tokens: Option<Arc<TokenStore>>,
@@ -169,7 +169,6 @@ pub struct Broker {
     coordinators: Arc<Coordinators>,
     dead_letters: Arc<DeadLetters>,
     share_delivery: Arc<ShareDelivery>,
-    commit_audit_rate: highwater_security::audit::LineRate,
     background: Arc<Background>,
     sync_threads: Arc<SyncThreads>,
     /// Set in a cluster.
@@ -180,6 +179,5 @@ highwater_env::thread_safe! { Broker {
     env, settings, in_force, metadata, budget, answer_memory, coordinator_memory, metrics, health,
     changes, admin_turns, partitions, fetch_sessions, moves, shutdown, tls, sasl, peers, quotas,
     telemetry, tokens, bootstrap_loops, data_plane, coordinators, dead_letters, share_delivery,
-    commit_audit_rate,
     background, sync_threads, wal,
 }}

@@ -46,8 +46,29 @@ impl Image {
     }
 
     pub fn quota_records(&self) -> impl Iterator<Item = &[u8]> {
+        self.quota_entries().map(|(_, record)| &**record)
+    }
+
+    /// The quotas that `other` lacks or has with another value. Only these are decoded.
+    #[doc(hidden)]
+    pub fn quotas_not_in<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = Quota> {
+        let mut others = other.quota_entries().peekable();
+        let changed = self.quota_entries().filter(move |(key, record)| {
+            // Successive images share their records, which saves most comparisons of keys.
+            if others.next_if(|(_, other)| Arc::ptr_eq(other, record)).is_some() {
+                return false;
+            }
+            while others.next_if(|(other_key, _)| other_key < key).is_some() {}
+            others
+                .next_if(|(other_key, _)| other_key == key)
+                .is_none_or(|(_, other)| other != *record)
+        });
+        changed.filter_map(|(_, record)| quotas::decode(record))
+    }
+
+    fn quota_entries(&self) -> impl Iterator<Item = (&OpaqueKey, &Arc<[u8]>)> {
         let from_first = self.opaque.range(OpaqueKey::Quota(Vec::new(), String::new())..);
-        from_first.map_while(|(key, value)| matches!(key, OpaqueKey::Quota(..)).then_some(&**value))
+        from_first.take_while(|(key, _)| matches!(key, OpaqueKey::Quota(..)))
     }
 
     /// Returns the records for each entity. An entity that is listed twice is not changed.

@@ -119,7 +119,6 @@ impl Broker {
         let dead_letters = DeadLetters::new(this, &context);
         Self {
             share_delivery: ShareDelivery::new(&context, &coordinators, &data_plane, &dead_letters),
-            commit_audit_rate: Default::default(),
             data_plane,
             answer_memory: ResponseMemory::with_clock(
                 Arc::clone(&context.budget),

@@ -1,8 +1,8 @@
 //! Enforces client quotas (Kafka's `ClientQuotaManager`): measures the usage of each tenant in a
 //! token bucket, and decides how long a client must wait.
 //!
-//! The table of quotas is an immutable snapshot, and each counter is locked briefly. `Session` is
-//! the only caller.
+//! The table of quotas follows the metadata. It and each counter are locked briefly, never both at
+//! once on a request's path. `Session` is the only caller.
 
 mod bucket;
 mod counters;
@@ -12,11 +12,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
 use highwater_config::QuotaWindows;
 use highwater_env::{Clock, Pool};
 use highwater_metadata::Image;
 use highwater_security::quota::{Match, QuotaKey, QuotaTable};
+use parking_lot::RwLock;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
@@ -37,7 +37,7 @@ const FETCH_BYTES_MIN: f64 = 1024.0 * 1024.0;
 pub(super) struct Quotas {
     /// A copy from `table`, and all that a request reads while there is no quota.
     has_client_quotas: AtomicBool,
-    table: ArcSwap<QuotaTable>,
+    table: RwLock<QuotaTable>,
     changed: Notify,
     windows: QuotaWindows,
     clock: Arc<dyn Clock>,
@@ -88,26 +88,48 @@ pub struct TenantStats {
 }
 
 impl Quotas {
-    pub(super) fn new(context: &Context) -> Self {
-        let table = QuotaTable::new(context.metadata.image().quotas());
-        Self {
-            has_client_quotas: AtomicBool::new(table.has_client_quotas()),
-            table: ArcSwap::from_pointee(table),
+    pub(super) fn new(context: &Context) -> Arc<Self> {
+        let this = Arc::new(Self {
+            has_client_quotas: AtomicBool::new(false),
+            table: RwLock::default(),
             changed: Notify::new(),
             windows: context.settings.quota_windows(),
             clock: Arc::clone(&context.env.clock),
             counters: Counters::new(context.budget.pool(Pool::Quotas)),
             totals: Default::default(),
-        }
+        });
+        let weak = Arc::downgrade(&this);
+        context.metadata.subscribe(Box::new(move |before, after| {
+            if !Arc::ptr_eq(&before.opaque, &after.opaque)
+                && let Some(this) = weak.upgrade()
+            {
+                this.apply(before, after);
+            }
+        }));
+        this.change_table(|table| *table = QuotaTable::new(context.metadata.image().quotas()));
+        this
     }
 
-    /// Applies the quotas of `image`, and forgets the usage under those that no longer apply.
-    pub(super) fn publish(&self, image: &Image) {
-        let table = Arc::new(QuotaTable::new(image.quotas()));
-        self.table.store(Arc::clone(&table));
-        self.has_client_quotas.store(table.has_client_quotas(), Relaxed);
+    /// Applies the changed quotas, and forgets the usage under those that no longer apply.
+    fn apply(&self, before: &Image, after: &Image) {
+        let removed: Vec<_> = before.quotas_not_in(after).collect();
+        let added: Vec<_> = after.quotas_not_in(before).collect();
+        if removed.is_empty() && added.is_empty() {
+            return;
+        }
+        self.change_table(|table| {
+            removed.iter().for_each(|quota| table.remove(quota));
+            added.iter().for_each(|quota| table.insert(quota));
+        });
+        let table = self.table.read();
         self.counters.retain(|key, tenant, _| is_limited(&table, key, tenant));
         self.changed.notify_waiters();
+    }
+
+    fn change_table(&self, change: impl FnOnce(&mut QuotaTable)) {
+        let mut table = self.table.write();
+        change(&mut table);
+        self.has_client_quotas.store(table.has_client_quotas(), Relaxed);
     }
 
     /// Completes at the first change after this call.
@@ -121,11 +143,11 @@ impl Quotas {
 
     /// Whether a quota of any kind applies to a client.
     pub(super) fn limits(&self, user: &str, client_id: &str) -> bool {
-        self.table.load().limits(user, client_id)
+        self.table.read().limits(user, client_id)
     }
 
     pub(super) fn applies(&self, key: QuotaKey, client: &Client) -> bool {
-        self.table.load().for_client(key, &client.user, &client.id).is_some()
+        self.table.read().for_client(key, &client.user, &client.id).is_some()
     }
 
     /// Records usage, and returns the throttle time if there is a debt afterwards.
@@ -183,7 +205,7 @@ impl Quotas {
     /// not count against it.
     pub(super) fn admit_connection(&self, address: IpAddr) -> ConnectionVerdict {
         const KEY: QuotaKey = QuotaKey::Connections;
-        let Some((value, _)) = self.table.load().for_address(Some(address)) else {
+        let Some((value, _)) = self.table.read().for_address(Some(address)) else {
             return ConnectionVerdict::ServeAfter(Duration::ZERO);
         };
         let id = (KEY, Tenant::Address(address));
@@ -228,7 +250,7 @@ impl Quotas {
         client: &Client,
         update: impl FnOnce(&mut Counter, Duration) -> T,
     ) -> Option<T> {
-        let applied = self.table.load().for_client(key, &client.user, &client.id)?;
+        let applied = self.table.read().for_client(key, &client.user, &client.id)?;
         let part = |matched, name: &Arc<str>| (matched != Match::Absent).then(|| Arc::clone(name));
         let tenant = Tenant::Client {
             user: part(applied.user, &client.user),

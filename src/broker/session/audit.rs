@@ -55,8 +55,7 @@ impl Session {
     }
 
     /// A consumer that assigns its own partitions commits in the same way as an administrator, so
-    /// a connection's repeated commits to one group get one line a minute, and all such lines are
-    /// limited in rate.
+    /// a connection's repeated commits to one group get one line a minute.
     fn is_new_commit(&self, group: &str) -> bool {
         let now = self.clock().monotonic();
         let mut last = self.inner.last_audited_commit.lock();
@@ -66,7 +65,7 @@ impl Session {
         if !is_repeated {
             *last = Some((audit::truncated(group).to_owned(), now));
         }
-        !is_repeated && self.broker().commit_audit_rate.admit(now).is_some()
+        !is_repeated
     }
 }
 

@@ -3,20 +3,21 @@
 //! Kafka's precedence is a nested order: the user's own name, then the default user, then entities
 //! without a user; and within each of those, the same three for the client id.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 
 use super::Quota;
-use super::entity::{EntityType, Name};
+use super::entity::{Entity, EntityType, Name};
 use super::key::QuotaKey;
 
 /// An index of the quotas that can be enforced. Lookups do not allocate.
 #[derive(Debug, Default)]
 pub struct QuotaTable {
     by_user: ByName<ByName<Values>>,
-    by_address: HashMap<IpAddr, f64>,
+    /// An address may have several spellings, of which the last applies.
+    by_address: HashMap<IpAddr, BTreeMap<String, f64>>,
     default_address: Option<f64>,
-    has_client_quotas: bool,
+    client_quotas: usize,
 }
 
 /// The quota of one kind that applies to a user and client id.
@@ -38,7 +39,7 @@ pub enum Match {
 
 type Values = [Option<f64>; QuotaKey::ALL.len()];
 
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq)]
 struct ByName<T> {
     named: HashMap<String, T>,
     default: T,
@@ -49,28 +50,59 @@ impl QuotaTable {
     /// Skips the quotas that [`QuotaKey::validate`] rejects.
     pub fn new(quotas: impl IntoIterator<Item = Quota>) -> Self {
         let mut table = Self::default();
-        for Quota { entity, key, value } in quotas {
-            let Ok(key) = QuotaKey::validate(&entity, &key, value) else { continue };
-            match entity.get(EntityType::Ip) {
-                Some(Name::Default) => table.default_address = Some(value),
-                Some(Name::Named(address)) => {
-                    let address = address.parse::<IpAddr>().ok();
-                    table.by_address.extend(address.map(|address| (address.to_canonical(), value)));
-                }
-                None => {
-                    let by_client_id = table.by_user.entry(entity.get(EntityType::User));
-                    by_client_id.entry(entity.get(EntityType::ClientId))[key as usize] =
-                        Some(value);
-                    table.has_client_quotas = true;
-                }
+        quotas.into_iter().for_each(|quota| table.insert(&quota));
+        table
+    }
+
+    /// Sets a quota, unless [`QuotaKey::validate`] rejects it.
+    #[doc(hidden)]
+    pub fn insert(&mut self, quota: &Quota) {
+        if let Ok(key) = QuotaKey::validate(&quota.entity, &quota.key, quota.value) {
+            self.set(&quota.entity, key, Some(quota.value));
+        }
+    }
+
+    /// Undoes [`Self::insert`].
+    #[doc(hidden)]
+    pub fn remove(&mut self, quota: &Quota) {
+        if let Ok(key) = QuotaKey::validate(&quota.entity, &quota.key, quota.value) {
+            self.set(&quota.entity, key, None);
+        }
+    }
+
+    fn set(&mut self, entity: &Entity, key: QuotaKey, value: Option<f64>) {
+        match entity.get(EntityType::Ip) {
+            Some(Name::Default) => self.default_address = value,
+            Some(Name::Named(spelling)) => self.set_for_address(spelling, value),
+            None => {
+                let user = entity.get(EntityType::User);
+                let client_id = entity.get(EntityType::ClientId);
+                let clients = self.by_user.entry(user);
+                let previous =
+                    std::mem::replace(&mut clients.entry(client_id)[key as usize], value);
+                self.client_quotas += usize::from(value.is_some());
+                self.client_quotas -= usize::from(previous.is_some());
+                clients.remove_if_empty(client_id);
+                self.by_user.remove_if_empty(user);
             }
         }
-        table
+    }
+
+    fn set_for_address(&mut self, spelling: &str, value: Option<f64>) {
+        let Ok(address) = spelling.parse::<IpAddr>() else { return };
+        let spellings = self.by_address.entry(address.to_canonical()).or_default();
+        match value {
+            Some(value) => spellings.insert(spelling.to_owned(), value),
+            None => spellings.remove(spelling),
+        };
+        if spellings.is_empty() {
+            self.by_address.remove(&address.to_canonical());
+        }
     }
 
     /// Whether any user or client id has a quota.
     pub fn has_client_quotas(&self) -> bool {
-        self.has_client_quotas
+        self.client_quotas > 0
     }
 
     /// Whether a quota of any kind applies to a client.
@@ -91,13 +123,13 @@ impl QuotaTable {
     /// The connection creation rate of a canonical address, or of any without its own quota.
     pub fn for_address(&self, address: Option<IpAddr>) -> Option<(f64, Match)> {
         let named = address
-            .and_then(|address| self.by_address.get(&address))
+            .and_then(|address| self.by_address.get(&address)?.values().next_back())
             .map(|value| (*value, Match::Named));
         named.or(self.default_address.map(|value| (value, Match::Default)))
     }
 }
 
-impl<T: Default> ByName<T> {
+impl<T: Default + PartialEq> ByName<T> {
     fn entry(&mut self, name: Option<&Name>) -> &mut T {
         match name {
             Some(Name::Named(name)) => self.named.entry(name.clone()).or_default(),
@@ -106,9 +138,43 @@ impl<T: Default> ByName<T> {
         }
     }
 
+    fn remove_if_empty(&mut self, name: Option<&Name>) {
+        if let Some(Name::Named(name)) = name
+            && self.named.get(name).is_some_and(|value| *value == T::default())
+        {
+            self.named.remove(name);
+        }
+    }
+
     /// In the order of precedence.
     fn candidates(&self, name: &str) -> impl Iterator<Item = (Match, &T)> {
         let named = self.named.get(name).map(|value| (Match::Named, value));
         named.into_iter().chain([(Match::Default, &self.default), (Match::Absent, &self.absent)])
     }
+}
+
+#[test]
+fn removing_every_quota_leaves_an_empty_table() {
+    let quota = |parts: &[(&str, Option<&str>)], key: &str| Quota {
+        entity: Entity::parse(parts.iter().copied()).unwrap(),
+        key: key.to_owned(),
+        value: 5.0,
+    };
+    let quotas = [
+        quota(&[("user", Some("a"))], "producer_byte_rate"),
+        quota(&[("user", Some("a")), ("client-id", Some("b"))], "producer_byte_rate"),
+        quota(&[("client-id", None)], "consumer_byte_rate"),
+        quota(&[("ip", Some("::1"))], "connection_creation_rate"),
+        quota(&[("ip", Some("0::1"))], "connection_creation_rate"),
+    ];
+    let mut table = QuotaTable::new(quotas.clone());
+    table.remove(&quotas[1]);
+    table.remove(&quotas[3]);
+    let applied = table.for_client(QuotaKey::Produce, "a", "b").unwrap();
+    assert_eq!(applied.client_id, Match::Absent);
+    assert_eq!(table.for_address("::1".parse().ok()), Some((5.0, Match::Named)));
+
+    quotas.iter().for_each(|quota| table.remove(quota));
+    assert!(!table.has_client_quotas());
+    assert!(table.by_user.named.is_empty() && table.by_address.is_empty());
 }

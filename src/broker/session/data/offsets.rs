@@ -86,7 +86,7 @@ impl Session {
         let find = |deletion: RecordDeletion<'t>| {
             let found = self.find_for_delete(&deletion);
             let topic = TopicName::new(deletion.topic).ok().filter(|_| found.1.is_none());
-            requested.push((topic, deletion.partition, deletion.before));
+            requested.push((topic, deletion.partition));
             found
         };
         let (deletions, refusals): (Vec<_>, Vec<_>) = deletions.map(find).unzip();
@@ -102,10 +102,14 @@ impl Session {
             let results = results.into_iter().zip(refusals);
             let results: Vec<_> =
                 results.map(|(result, refusal)| refusal.map_or(result, Err)).collect();
-            for (result, (topic, partition, before)) in results.iter().zip(requested) {
-                if let (Ok(_), Some(topic)) = (result, topic) {
+            for (result, (topic, partition)) in results.iter().zip(requested) {
+                if let (Ok(log_start), Some(topic)) = (result, topic) {
                     let name = format_args!("{topic}-{partition}");
-                    session.audit_with("deleted records", name, format_args!("before {before:?}"));
+                    session.audit_with(
+                        "deleted records",
+                        name,
+                        format_args!("before offset {log_start}"),
+                    );
                 }
             }
             results

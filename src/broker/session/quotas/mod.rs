@@ -49,7 +49,6 @@ impl Session {
         metadata
             .change_quotas(records)
             .map_err(|error| QuotaChangeError::Storage(Arc::new(error)))?;
-        self.quotas().publish(&metadata.image());
         Ok(())
     }
 
