@@ -128,8 +128,9 @@ pub(crate) struct DeadLetters {
     /// One batch is copied at a time, which bounds memory and keeps the order of the requests.
     copying: Arc<Semaphore>,
     sending: Semaphore,
-    /// Ends the retry delays, because a new topic or config may have removed their cause.
+    /// These end the retry delays, because a new topic or config may have removed their cause.
     metadata_changed: Arc<Notify>,
+    policy_changed: Arc<Notify>,
     stats: Arc<Stats>,
 }
 
@@ -187,13 +188,9 @@ impl DeadLetters {
             copying: Arc::new(Semaphore::new(1)),
             sending: Semaphore::new(SENDING_MAX),
             metadata_changed,
+            policy_changed: Arc::clone(&context.partitions.policy_changed),
             stats: Stats::new(Arc::clone(&context.health)),
         })
-    }
-
-    /// A changed config reaches the logs only after the metadata has announced it.
-    pub(crate) fn retry_now(&self) {
-        self.metadata_changed.notify_waiters();
     }
 
     /// Returns the ranges when their dead letters are durable, or are no longer wanted because the
@@ -210,7 +207,7 @@ impl DeadLetters {
             let hold_until = this.clock.monotonic() + HOLD_TIME_MAX;
             let mut hold = None;
             while !letter.remaining.is_empty() {
-                let changed = this.metadata_changed.notified();
+                let changed = this.changed();
                 let written = this.write_batch(letter.clone()).await;
                 // The attempt has opened the log.
                 hold = hold.or_else(|| this.hold_source(&letter));
@@ -240,6 +237,19 @@ impl DeadLetters {
     /// The counts of each group that has had dead letters since the start.
     pub(crate) fn counts(&self) -> Vec<(Arc<str>, DeadLetterCounts)> {
         self.stats.counts()
+    }
+
+    /// Completes at the first change of the metadata or of a topic's policy after this call.
+    fn changed(&self) -> impl Future<Output = ()> + Send {
+        let metadata = self.metadata_changed.notified();
+        let policy = self.policy_changed.notified();
+        async move {
+            tokio::select! {
+                biased;
+                () = metadata => {}
+                () = policy => {}
+            }
+        }
     }
 
     fn hold_source(&self, letter: &DeadLetter) -> Option<Hold> {

@@ -48,7 +48,7 @@ use highwater_observe::Health;
 use highwater_storage::remote::RemoteStorage;
 use highwater_types::{LeaderEpoch, PartitionIndex, Timestamp, TopicId, TopicPartition, Uuid};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 pub(super) use self::closed_size::size_on_disk;
 pub(super) use self::handover::ReleasedLog;
@@ -86,6 +86,8 @@ pub struct PartitionRegistry {
     /// When to next check each unopened log for retention. Cleared when configs may have changed.
     next_retention_check: Mutex<HashMap<TopicPartition, Timestamp>>,
     updating_policy: Mutex<()>,
+    /// Notified when a topic in use gets a new policy, which is after the metadata has changed.
+    pub(super) policy_changed: Arc<Notify>,
     /// The unopened logs that have already been checked for cleaning. Cleared when configs may have
     /// changed.
     checked_for_cleaning: Mutex<BTreeSet<TopicPartition>>,
@@ -99,7 +101,7 @@ pub struct PartitionRegistry {
 highwater_env::thread_safe! { PartitionRegistry {
     topics, metadata, placement, scheduler, listener, delivery_context, tail_pool, settings,
     dynamic_config, budget, health, remote_storage, next_retention_check, checked_for_cleaning,
-    updating_policy, orphaned_transactions, is_coordinator, closed,
+    updating_policy, policy_changed, orphaned_transactions, is_coordinator, closed,
 }}
 
 /// The arguments of [`PartitionRegistry::new`].
@@ -181,6 +183,7 @@ impl PartitionRegistry {
             remote_storage: args.remote_storage,
             next_retention_check: Mutex::default(),
             updating_policy: Mutex::new(()),
+            policy_changed: Arc::default(),
             checked_for_cleaning: Mutex::default(),
             orphaned_transactions: OrphanedTransactions::default(),
             closed: RwLock::new(false),
@@ -511,6 +514,7 @@ impl PartitionRegistry {
             || policy.valid_until != current.valid_until
         {
             partitions.set_policy(policy);
+            self.policy_changed.notify_waiters();
         }
     }
 }

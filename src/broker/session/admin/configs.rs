@@ -58,9 +58,6 @@ impl Session {
         let changes = request.resources.iter().filter(|_| request.mode == Mode::Apply);
         let keys: Vec<_> = changes.map(|change| describe_keys(&change.change)).collect();
         let outcomes = self.broker().admin().alter_configs(request);
-        if !keys.is_empty() {
-            self.broker().dead_letters.retry_now();
-        }
         for (outcome, keys) in
             outcomes.iter().zip(keys).filter(|(outcome, _)| outcome.result.is_ok())
         {
