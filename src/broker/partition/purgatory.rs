@@ -3,7 +3,11 @@
 //!
 //! The partition reports how many bytes have become visible, and the purgatory credits them to each
 //! delayed fetch. An entry is removed when its fetch is satisfied or dropped.
+//!
+//! The members of a share group compete for the same records, so they wait in a queue, and an
+//! append wakes only the first. That one wakes the next if it leaves records behind.
 
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use highwater_log::Isolation;
@@ -19,8 +23,18 @@ pub struct FetchPurgatory(Mutex<Waiters>);
 #[derive(Debug, Default)]
 struct Waiters {
     fetches: Vec<Registration>,
+    /// None of them is empty.
+    queues: BTreeMap<Competitors, VecDeque<Arc<DelayedFetch>>>,
     /// The sessions in which the partition is idle; allocated on first use.
     watchers: Option<Arc<Watchers>>,
+}
+
+/// Identifies the fetches of which only one can get a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Competitors {
+    /// The address of their share-partition.
+    pub(crate) owner: usize,
+    pub(crate) reads_committed: bool,
 }
 
 #[derive(Debug)]
@@ -54,6 +68,33 @@ impl FetchPurgatory {
         });
     }
 
+    /// Registers a fetch that any record satisfies, behind its competitors. Once it has left the
+    /// queue, it must call [`Self::wake_next`] if records remain.
+    pub(crate) fn join_queue(&self, competitors: Competitors, fetch: &Arc<DelayedFetch>) {
+        self.0.lock().queues.entry(competitors).or_default().push_back(Arc::clone(fetch));
+    }
+
+    pub(crate) fn leave_queue(&self, competitors: Competitors, fetch: &Arc<DelayedFetch>) {
+        self.change_queue(competitors, |queue| queue.retain(|other| !Arc::ptr_eq(other, fetch)));
+    }
+
+    pub(crate) fn wake_next(&self, competitors: Competitors) {
+        self.change_queue(competitors, wake_first);
+    }
+
+    fn change_queue(
+        &self,
+        competitors: Competitors,
+        change: impl FnOnce(&mut VecDeque<Arc<DelayedFetch>>),
+    ) {
+        let queues = &mut self.0.lock().queues;
+        let Some(queue) = queues.get_mut(&competitors) else { return };
+        change(queue);
+        if queue.is_empty() {
+            queues.remove(&competitors);
+        }
+    }
+
     /// Reports the partition's changes to a session until the returned watch is dropped.
     pub(crate) fn watch(&self, watcher: Watcher) -> Watch {
         self.0.lock().watchers.get_or_insert_default().add(watcher)
@@ -85,6 +126,14 @@ impl FetchPurgatory {
             registration.fetch.add(credited);
             !registration.fetch.is_satisfied()
         });
+        if !purgatory.queues.is_empty() {
+            purgatory.queues.retain(|competitors, queue| {
+                if !competitors.reads_committed || change != VisibilityChange::Uncommitted {
+                    wake_first(queue);
+                }
+                !queue.is_empty()
+            });
+        }
     }
 
     /// Wakes all fetches, because the partition failed, was deleted or has a new leader epoch.
@@ -96,15 +145,25 @@ impl FetchPurgatory {
         for registration in purgatory.fetches.drain(..) {
             registration.fetch.add(usize::MAX);
         }
+        for fetch in std::mem::take(&mut purgatory.queues).into_values().flatten() {
+            fetch.add(usize::MAX);
+        }
     }
 
     /// Returns the number of delayed fetches.
     pub fn len(&self) -> usize {
-        self.0.lock().fetches.len()
+        let purgatory = self.0.lock();
+        purgatory.fetches.len() + purgatory.queues.values().map(VecDeque::len).sum::<usize>()
     }
 
     pub fn is_empty(&self) -> bool {
         self.len() == 0
+    }
+}
+
+fn wake_first(queue: &mut VecDeque<Arc<DelayedFetch>>) {
+    if let Some(fetch) = queue.pop_front() {
+        fetch.add(usize::MAX);
     }
 }
 
@@ -159,6 +218,26 @@ mod tests {
         purgatory.on_visible(70, VisibilityChange::Released);
         assert!(committed.is_satisfied(), "the size of the released records is unknown");
         assert!(!uncommitted.is_satisfied());
+    }
+
+    #[test]
+    fn an_append_wakes_one_fetch_of_each_queue() {
+        let purgatory = FetchPurgatory::default();
+        let queue = |owner, reads_committed| Competitors { owner, reads_committed };
+        let fetches = [1, 1, 1, 2, 3].map(|owner| {
+            let fetch = DelayedFetch::new(1);
+            purgatory.join_queue(queue(owner, owner == 3), &fetch);
+            fetch
+        });
+        let woken = || fetches.each_ref().map(|fetch| fetch.is_satisfied());
+        purgatory.on_visible(10, VisibilityChange::Uncommitted);
+        assert_eq!(woken(), [true, false, false, true, false]);
+        purgatory.leave_queue(queue(1, false), &fetches[1]);
+        purgatory.wake_next(queue(1, false));
+        assert_eq!(woken(), [true, false, true, true, false]);
+        purgatory.wake_all();
+        assert_eq!(woken(), [true, false, true, true, true]);
+        assert!(purgatory.is_empty());
     }
 
     #[test]

@@ -197,6 +197,12 @@ impl ShareDelivery {
         permit.try_grow(bytes) || (self.make_room() && permit.try_grow(bytes))
     }
 
+    fn repay_overdraft(&self) {
+        if self.memory.used_bytes() > self.memory.limit_bytes() {
+            self.make_room();
+        }
+    }
+
     /// Unloads the share-partitions that nobody uses. Returns false if that has freed nothing.
     fn make_room(&self) -> bool {
         let now = self.env.clock.monotonic();

@@ -102,6 +102,7 @@ impl WorkingSet {
             self.visited.extend(ids.iter().map(|id| (*id, None)));
             // A waiting fetch must register with them.
             self.changes.wake();
+            self.charge();
         }
         ids
     }
@@ -133,6 +134,11 @@ impl WorkingSet {
     pub(super) fn park(&mut self, watched: Parked) {
         self.visited.remove(&watched.id);
         self.parked.insert(watched.position, watched);
+        self.charge();
+    }
+
+    /// This may overdraw the pool, since it lets a much larger share-partition be unloaded.
+    fn charge(&mut self) {
         self.memory.resize(self.parked.len() * PARKED_BYTES);
     }
 
@@ -160,6 +166,7 @@ impl WorkingSet {
             let outdated =
                 self.parked.extract_if(|_, parked| before.is_none() || !is_current(parked));
             self.visited.extend(outdated.map(|(_, parked)| (parked.id, None)));
+            self.charge();
         }
         self.basis = Some(now);
     }

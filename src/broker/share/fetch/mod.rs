@@ -1,11 +1,12 @@
 //! The fetch of a share request: passes over the partitions of the session, and the wait between
-//! them. `read` serves one partition.
+//! them. `read` serves one partition, and `registration` is the wait.
 //!
 //! A pass runs on the async thread, and is repeated on the blocking pool if it needs the disk. A
 //! fetch without records waits in the purgatories of its logs, its share-partitions and its
 //! session. It registers there, makes another pass, and only then waits.
 
 mod read;
+mod registration;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +14,7 @@ use std::time::Duration;
 use highwater_log::Isolation;
 
 use self::read::{Allowance, Outcome, Reading, Source, Target};
+use self::registration::Registration;
 use super::group::GroupSettings;
 use super::reply::Reply;
 use super::resolver::{MayRead, Resolver};
@@ -20,7 +22,6 @@ use super::sessions::ShareSession;
 use super::working_set::{Resolved, WorkingSet};
 use super::{AcquireMode, SharePartitionError, TopicIdPartition};
 use crate::data::fetch::DOWNLOAD_WAIT_MAX;
-use crate::partition::DelayedFetch;
 use crate::step::off_thread;
 
 /// A fetch that has waited this long completes early if other requests are waiting for memory.
@@ -133,11 +134,13 @@ impl Fetcher {
                     let clock = &self.session.group.delivery.env.clock;
                     download_deadline = Some(Box::pin(clock.sleep(DOWNLOAD_WAIT_MAX)));
                 }
-                match (progress, registration.take()) {
+                // It ends after the next pass, so that it passes on only the records that remain.
+                let previous = registration.take();
+                match (progress, &previous) {
                     (Progress::Done, _) => return self,
-                    (Progress::NeedsFiles, kept) => {
+                    (Progress::NeedsFiles, _) => {
                         (self, progress) = self.pass_on_blocking_pool().await;
-                        registration = kept;
+                        registration = previous;
                         continue;
                     }
                     (Progress::Again, _) => tokio::task::yield_now().await,
@@ -152,7 +155,7 @@ impl Fetcher {
                         () = async { download_deadline.as_mut().expect("it is set").await },
                             if progress == Progress::Downloading => return self,
                     },
-                    _ => registration = Some(self.register(progress)),
+                    _ => registration = Some(Registration::new(&self, progress)),
                 }
                 progress = self.pass(Source::Cached);
             }
@@ -210,6 +213,7 @@ impl Fetcher {
                 set.park(watched);
             }
         }
+        session.group.delivery.repay_overdraft();
     }
 
     fn pass(&mut self, source: Source) -> Progress {
@@ -304,27 +308,6 @@ impl Fetcher {
             }
         }
     }
-
-    fn register(&self, progress: Progress) -> Registration {
-        let missing = if let Progress::Waiting(bytes) = progress { bytes } else { 1 };
-        let waiter = DelayedFetch::new(missing);
-        let isolation = self.settings.isolation();
-        self.session.waiters.register(&waiter, isolation, usize::MAX);
-        self.set.wake_on_change(&waiter);
-        let mut targets = Vec::with_capacity(self.targets.len());
-        for target in self.targets.iter().filter(|target| target.error.is_none()) {
-            target.share.waiters.register(&waiter, isolation, usize::MAX);
-            // While the window is full, appends change nothing.
-            if let Some(purgatory) = target.purgatory()
-                && target.has_room(&self.settings)
-            {
-                purgatory.register(&waiter, isolation, usize::MAX);
-            }
-            targets.push(Target::new(Arc::clone(&target.share), target.log.clone()));
-        }
-        self.session.group.delivery.metrics.fetches_waiting.increment();
-        Registration { waiter, progress, session: Arc::clone(&self.session), targets }
-    }
 }
 
 impl GroupSettings {
@@ -366,24 +349,4 @@ fn check_for_records(reading: Reading<'_>, targets: &mut [Target]) -> Progress {
         }
     }
     progress
-}
-
-/// A waiting fetch's entries in the purgatories, removed on drop.
-struct Registration {
-    waiter: Arc<DelayedFetch>,
-    /// What the fetch waits for.
-    progress: Progress,
-    session: Arc<ShareSession>,
-    targets: Vec<Target>,
-}
-
-impl Drop for Registration {
-    fn drop(&mut self) {
-        let shares = self.targets.iter().map(|target| &target.share.waiters);
-        let logs = self.targets.iter().filter_map(Target::purgatory);
-        for purgatory in shares.chain(logs).chain([&self.session.waiters]) {
-            purgatory.deregister(&self.waiter);
-        }
-        self.session.group.delivery.metrics.fetches_waiting.decrement();
-    }
 }
