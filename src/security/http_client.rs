@@ -17,7 +17,6 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use crate::Lookup;
-use crate::stores::system_authorities;
 use crate::tls::ClientTls;
 
 type Fetched<T = Bytes> = Result<T, Box<dyn Error + Send + Sync>>;
@@ -57,8 +56,7 @@ impl Endpoint {
 
     /// Trusts the system's CA certificates; `None` if it has none. Blocks.
     pub fn https_with_system_trust(url: Uri) -> Option<Self> {
-        system_authorities()?;
-        Some(Self::https(url, ClientTls::for_http(&NoSettings).ok()?))
+        Some(Self::https(url, ClientTls::for_http(&NoSettings).ok()??))
     }
 
     /// Another URL with the same scheme and trust.

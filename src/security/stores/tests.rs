@@ -167,8 +167,8 @@ proptest! {
     )) {
         if let Ok(parsed) = Certificate::parse(&bytes) {
             prop_assert!(!parsed.subject.for_log().contains(char::is_control));
-            let _ = parsed.alternative_names();
-            if let Some(upgraded) = parsed.as_version_3() {
+            let _ = (parsed.alternative_names(), parsed.may_sign());
+            if let Some(upgraded) = parsed.for_webpki() {
                 prop_assert_eq!(Certificate::parse(&upgraded).unwrap().subject, parsed.subject);
             }
         }

@@ -68,24 +68,32 @@ impl ClientTls {
     /// Reads the stores. Blocks.
     pub(crate) fn load(settings: &ClientProperties) -> Result<Self, InvalidSetting> {
         settings.require_class("ssl.engine.factory.class", &[ENGINE_FACTORY])?;
-        Self::for_peer(settings, BROKER, verifies_host_name(settings)?)
+        let verifies_host_name = verifies_host_name(settings)?;
+        let StoreSources { keys, trust } = StoreSources::read(settings)?;
+        // Without authorities, every broker is reported as not trusted.
+        let trust = load_trust(trust.as_ref())?.unwrap_or_default();
+        Self::for_peer(settings, BROKER, keys.as_ref(), trust, verifies_host_name)
     }
 
-    /// For HTTPS, with the `ssl.*` options in `settings`. Blocks.
-    pub(crate) fn for_http(settings: &impl Lookup) -> Result<Self, InvalidSetting> {
-        Self::for_peer(settings, HTTP_SERVER, true)
+    /// For HTTPS, with the `ssl.*` options in `settings`. Returns `None` if neither they nor the
+    /// system have CA certificates. Blocks.
+    pub(crate) fn for_http(settings: &impl Lookup) -> Result<Option<Self>, InvalidSetting> {
+        let StoreSources { keys, trust } = StoreSources::read(settings)?;
+        let Some(trust) = load_trust(trust.as_ref())? else { return Ok(None) };
+        Self::for_peer(settings, HTTP_SERVER, keys.as_ref(), trust, true).map(Some)
     }
 
     fn for_peer(
         settings: &impl Lookup,
         peer: Peer,
+        keys: Option<&Source>,
+        trust: Trust,
         verifies_host_name: bool,
     ) -> Result<Self, InvalidSetting> {
-        let StoreSources { keys, trust } = StoreSources::read(settings)?;
-        let identities = keys.as_ref().map(Source::identities).transpose()?.unwrap_or_default();
+        let identities = keys.map(Source::identities).transpose()?.unwrap_or_default();
         let Protocols { provider, versions, .. } = Protocols::select(settings)?;
         let verifier = ServerVerifier {
-            trust: trust.as_ref().map_or_else(|| Ok(system_trust()), Trust::load)?,
+            trust,
             peer,
             verifies_host_name,
             algorithms: provider.signature_verification_algorithms,
@@ -138,12 +146,15 @@ fn verifies_host_name(settings: &ClientProperties) -> Result<bool, InvalidSettin
     }
 }
 
-/// On a system without authorities, every server is reported as not trusted.
-fn system_trust() -> Trust {
-    let certificates = system_authorities().unwrap_or_default();
+fn load_trust(store: Option<&Source>) -> Result<Option<Trust>, InvalidSetting> {
+    store.map_or_else(|| Ok(system_trust()), |store| Trust::load(store).map(Some))
+}
+
+fn system_trust() -> Option<Trust> {
+    let certificates = system_authorities()?;
     let anchor = |certificate| Some(webpki::anchor_from_trusted_cert(certificate).ok()?.to_owned());
     let anchors = certificates.iter().filter_map(anchor).collect();
-    Trust { certificates, anchors }
+    Some(Trust { certificates, anchors })
 }
 
 impl ServerCertVerifier for ServerVerifier {

@@ -74,14 +74,20 @@ impl ClientCertVerifier for ClientVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
         let presented = Presented { leaf, intermediates, usage: KeyUsage::client_auth(), now };
-        let Err(error) = self.trust.verify(&presented, self.algorithms.all) else {
-            return Ok(ClientCertVerified::assertion());
+        let parsed = Certificate::parse(leaf).map_err(|_| CertificateError::BadEncoding)?;
+        let reject = |error: &Error, cause| RejectedCertificate {
+            kind: discriminant(error),
+            subject: parsed.subject.for_log(),
+            cause,
         };
-        let leaf = Certificate::parse(leaf).map_err(|_| CertificateError::BadEncoding)?;
-        let rejected = RejectedCertificate {
-            kind: discriminant(&error),
-            subject: leaf.subject.for_log(),
-            cause: cause(&error, &leaf, now),
+        let rejected = match self.trust.verify(&presented, self.algorithms.all) {
+            Err(error) => reject(&error, cause(&error, &parsed, now)),
+            // `webpki` ignores the key usage. Java checks it, unless it trusts the certificate.
+            Ok(()) if parsed.may_sign() != Ok(true) && !self.trust.contains(leaf) => reject(
+                &Error::ExtensionValueInvalid,
+                "is not for signatures; issue it with the key usage digitalSignature".into(),
+            ),
+            Ok(()) => return Ok(ClientCertVerified::assertion()),
         };
         Err(CertificateError::Other(OtherError(Arc::new(rejected))).into())
     }
@@ -132,8 +138,13 @@ fn cause(error: &Error, leaf: &Certificate<'_>, now: UnixTime) -> String {
         }
         Error::UnsupportedSignatureAlgorithmContext(_)
         | Error::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => {
-            "has an unsupported signature, such as SHA-1 or P-521; issue it with SHA-256".into()
+            "has an unsupported signature, such as SHA-1, P-521 or ECDSA with SHA-512; issue it \
+             with SHA-256"
+                .into()
         }
         other => format!("is invalid: {other}"),
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,5 +1,6 @@
 //! Verifies a peer's certificate against a trust store, accepting what Java accepts and rustls'
-//! own verifiers do not: version 1 certificates, and certificates that are themselves in the store.
+//! own verifiers do not: version 1 certificates, critical policies, `anyExtendedKeyUsage`, and
+//! certificates that are themselves in the store.
 
 use std::borrow::Cow;
 
@@ -16,7 +17,7 @@ use crate::stores::Source;
 use crate::x509::Certificate;
 
 /// The certificates of a trust store.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Trust {
     pub(super) certificates: Vec<CertificateDer<'static>>,
     pub(super) anchors: Vec<TrustAnchor<'static>>,
@@ -42,6 +43,10 @@ impl Trust {
         Ok(Self { certificates, anchors })
     }
 
+    pub(super) fn contains(&self, certificate: &CertificateDer<'_>) -> bool {
+        self.certificates.iter().any(|trusted| trusted == certificate)
+    }
+
     pub(super) fn verify(
         &self,
         presented: &Presented<'_>,
@@ -49,23 +54,24 @@ impl Trust {
     ) -> Result<(), Error> {
         let Presented { leaf, intermediates, usage, now } = *presented;
         let original = Certificate::parse(leaf).map_err(|Malformed| Error::BadDer)?;
-        if self.certificates.iter().any(|trusted| trusted == leaf) {
+        if self.contains(leaf) {
             return check_validity(&original, now);
         }
-        let leaf = readable(leaf);
-        let rewritten = Certificate::parse(&leaf).map_err(|Malformed| Error::BadDer)?.signed;
-        let adapt = |inner| OriginalSignature { inner, rewritten, original: original.signed };
+        let chain: Vec<_> = std::iter::once(leaf).chain(intermediates).collect();
+        let converted: Vec<_> = chain.iter().map(|member| readable(member).into_owned()).collect();
+        let rewrites: Vec<_> = chain.iter().zip(&converted).filter_map(Rewrite::between).collect();
+        let adapt = |inner| OriginalSignature { inner, rewrites: &rewrites };
         let adapted: Vec<_> = algorithms.iter().copied().map(adapt).collect();
         let algorithms: Vec<_> = adapted.iter().map(|algorithm| algorithm as _).collect();
-        EndEntityCert::try_from(&*leaf)?
-            .verify_for_usage(&algorithms, &self.anchors, intermediates, now, usage, None, None)
+        EndEntityCert::try_from(&converted[0])?
+            .verify_for_usage(&algorithms, &self.anchors, &converted[1..], now, usage, None, None)
             .map(drop)
     }
 }
 
-/// Returns the certificate in a form that `webpki` parses, which is only version 3.
+/// Returns the certificate in a form that `webpki` accepts.
 pub(super) fn readable<'a>(certificate: &'a CertificateDer<'a>) -> Cow<'a, CertificateDer<'a>> {
-    let rewritten = Certificate::parse(certificate).ok().and_then(|parsed| parsed.as_version_3());
+    let rewritten = Certificate::parse(certificate).ok().and_then(|parsed| parsed.for_webpki());
     rewritten.map_or(Cow::Borrowed(certificate), |encoded| Cow::Owned(encoded.into()))
 }
 
@@ -77,13 +83,28 @@ fn check_validity(certificate: &Certificate<'_>, now: UnixTime) -> Result<(), Er
     certificate.validity_problem(timestamp(now)).map_or(Ok(()), |_| Err(Error::InvalidCertValidity))
 }
 
-/// Verifies the signature of a rewritten version 1 certificate over its original bytes, so that
-/// `webpki` performs the whole path validation. The two differ only in the version field.
+/// The signed part of a certificate, before and after [`readable`].
+#[derive(Debug)]
+struct Rewrite<'a> {
+    original: &'a [u8],
+    rewritten: &'a [u8],
+}
+
+impl<'a> Rewrite<'a> {
+    fn between(
+        (original, rewritten): (&&'a CertificateDer<'a>, &'a CertificateDer<'a>),
+    ) -> Option<Self> {
+        let signed = |encoded: &'a [u8]| Some(Certificate::parse(encoded).ok()?.signed);
+        Some(Self { original: signed(original)?, rewritten: signed(rewritten)? })
+    }
+}
+
+/// Verifies the signature of a rewritten certificate over its original bytes, so that `webpki`
+/// performs the whole path validation.
 #[derive(Debug)]
 struct OriginalSignature<'a> {
     inner: &'a dyn SignatureVerificationAlgorithm,
-    rewritten: &'a [u8],
-    original: &'a [u8],
+    rewrites: &'a [Rewrite<'a>],
 }
 
 impl SignatureVerificationAlgorithm for OriginalSignature<'_> {
@@ -93,7 +114,8 @@ impl SignatureVerificationAlgorithm for OriginalSignature<'_> {
         message: &[u8],
         signature: &[u8],
     ) -> Result<(), InvalidSignature> {
-        let message = if message == self.rewritten { self.original } else { message };
+        let rewrite = self.rewrites.iter().find(|rewrite| rewrite.rewritten == message);
+        let message = rewrite.map_or(message, |rewrite| rewrite.original);
         self.inner.verify_signature(public_key, message, signature)
     }
 

@@ -1,5 +1,6 @@
 //! The fields of an X.509 certificate (RFC 5280) that principals, reloads and metrics need.
 
+mod extensions;
 mod name;
 
 use highwater_types::Timestamp;
@@ -8,7 +9,6 @@ use jiff::civil::DateTime;
 pub(super) use self::name::Name;
 use super::der::{self, Malformed, Reader};
 
-const SUBJECT_ALTERNATIVE_NAME: &str = "2.5.29.17";
 const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
 
@@ -69,35 +69,6 @@ impl<'a> Certificate<'a> {
     /// Formats the end of the validity period.
     pub(super) fn expiry(&self) -> String {
         format_time(self.not_after)
-    }
-
-    /// Returns the encoded subject alternative names.
-    pub(super) fn alternative_names(&self) -> Result<Vec<&'a [u8]>, Malformed> {
-        let mut fields = self.trailing_fields;
-        let mut names = Vec::new();
-        let _unique_ids = (fields.optional(0x81)?, fields.optional(0x82)?);
-        let Some(extensions) = fields.optional(der::explicit(3))? else { return Ok(names) };
-        let mut extensions = Reader(extensions).sequence()?;
-        while !extensions.is_empty() {
-            let (id, mut extension) = extensions.identified()?;
-            if id == SUBJECT_ALTERNATIVE_NAME {
-                let _critical = extension.optional(0x01)?;
-                let mut list = extension.nested(der::OCTET_STRING)?.sequence()?;
-                while !list.is_empty() {
-                    names.push(list.element()?.encoded);
-                }
-            }
-        }
-        Ok(names)
-    }
-
-    /// Encodes a version 1 certificate as version 3 without extensions, or returns `None` for any
-    /// other version. The signature of the result is still that of [`Self::signed`].
-    pub(super) fn as_version_3(&self) -> Option<Vec<u8>> {
-        const VERSION_3: [u8; 5] = [der::explicit(0), 3, der::INTEGER, 1, 2];
-        let fields = Reader(self.signed).read(der::SEQUENCE).ok().filter(|_| self.is_version_1)?;
-        let signed = der::encode(der::SEQUENCE, &[&VERSION_3, fields]);
-        Some(der::encode(der::SEQUENCE, &[&signed, self.signature]))
     }
 }
 

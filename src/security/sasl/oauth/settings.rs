@@ -10,7 +10,6 @@ use super::exchange::OAuthExchange;
 use super::jwt::Validator;
 use super::key_source::{KeySource, Location, Schedule};
 use crate::http_client::Endpoint;
-use crate::stores::{StoreSources, system_authorities};
 use crate::tls::ClientTls;
 use crate::{InvalidSetting, Lookup};
 
@@ -112,9 +111,6 @@ fn key_source(
 }
 
 fn client_tls(options: &impl Lookup) -> Result<ClientTls, InvalidSetting> {
-    if StoreSources::read(options)?.trust.is_none() && system_authorities().is_none() {
-        let reason = "an HTTPS JWKS needs it, because the system has no CA certificates";
-        return Err(options.invalid("ssl.truststore.location", reason));
-    }
-    ClientTls::for_http(options)
+    let reason = "an HTTPS JWKS needs it, because the system has no CA certificates";
+    ClientTls::for_http(options)?.ok_or_else(|| options.invalid("ssl.truststore.location", reason))
 }
