@@ -159,20 +159,31 @@ impl Exporter {
             body = compressed.await.map_err(|error| error.to_string())?;
         }
         let body = Bytes::from(body);
+        let deadline = self.clock.monotonic().saturating_add(self.signal.timeout);
         let mut delay = FIRST_RETRY_DELAY;
         loop {
             let sent = endpoint.post_bytes(headers, body.clone(), RESPONSE_BYTES_MAX).await;
-            let Received { status, retry_after, body } = sent.map_err(|error| error.to_string())?;
-            if status.is_success() {
-                proto::rejection(&body).inspect(|cause| self.warn(cause));
-                return Ok(());
-            }
-            let wait = retry_after.map_or(delay, |asked| asked.max(FIRST_RETRY_DELAY));
-            let may_retry = matches!(status.as_u16(), 429 | 502..=504);
-            if !may_retry || wait >= self.signal.timeout || self.stopping.is_requested() {
-                return Err(format!("the response has the status {status}"));
-            }
-            self.clock.sleep(wait).await;
+            let (cause, wait) = match sent {
+                Ok(Received { status, body, .. }) if status.is_success() => {
+                    proto::rejection(&body).inspect(|cause| self.warn(cause));
+                    return Ok(());
+                }
+                Ok(Received { status, retry_after, .. }) => {
+                    let wait = retry_after.map_or(delay, |asked| asked.max(FIRST_RETRY_DELAY));
+                    let may_retry = matches!(status.as_u16(), 429 | 502..=504);
+                    (format!("the response has the status {status}"), may_retry.then_some(wait))
+                }
+                Err(error) => {
+                    let has_no_response = error.is::<io::Error>() || error.is::<hyper::Error>();
+                    (error.to_string(), has_no_response.then_some(delay))
+                }
+            };
+            let is_in_time =
+                |wait: &Duration| *wait < deadline.saturating_sub(self.clock.monotonic());
+            let wait = wait.filter(|wait| is_in_time(wait) && !self.stopping.is_requested());
+            let Some(wait) = wait else { return Err(cause) };
+            // A shutdown ends the wait, and leaves one more attempt.
+            let _ = self.clock.timeout(wait, self.stopping.requested()).await;
             delay = delay.saturating_mul(2);
         }
     }

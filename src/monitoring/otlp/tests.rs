@@ -1,13 +1,20 @@
 //! The variables and the conversion of metrics. `compat/otlp` decodes whole exports with
 //! OpenTelemetry's own message definitions.
 
-use highwater_observe::{HistogramSample, MetricKind, MetricSink};
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_env::{ManualClock, Shutdown};
+use highwater_observe::{HistogramSample, LogInterval, MetricKind, MetricSink};
 use highwater_types::Timestamp;
 use proptest::prelude::*;
 use prost::Message;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
 
+use super::Exporter;
 use super::metrics::OtlpEncoder;
-use super::proto::{HistogramPoint, KeyValue, Metric, NumberPoint};
+use super::proto::{HistogramPoint, KeyValue, Metric, NumberPoint, Resource};
 use super::settings::OtlpSettings;
 
 const ENDPOINT: (&str, &str) = ("OTEL_EXPORTER_OTLP_ENDPOINT", "http://127.0.0.1:1/base/");
@@ -91,6 +98,55 @@ fn large_families_are_split_and_empty_ones_are_omitted() {
     let size = |metric: &Metric| metric.sum.as_ref().unwrap().points.len();
     assert_eq!(metrics.iter().map(size).collect::<Vec<_>>(), [256, 44]);
     assert!(metrics.iter().all(|metric| metric.name == "large"));
+}
+
+#[test]
+fn a_metric_has_the_unit_that_its_name_ends_in() {
+    let metrics = encode(|out| {
+        for name in ["a_seconds", "a_bytes_total", "a_bytes_limit", "a_total"] {
+            out.family(name, MetricKind::Gauge, "Help.");
+            out.sample(&[], 1_u64);
+        }
+    });
+    assert_eq!(metrics.iter().map(|metric| &metric.unit).collect::<Vec<_>>(), ["s", "By", "", ""]);
+}
+
+/// The failures that OTLP/HTTP calls retryable, and then one that it does not.
+#[tokio::test]
+async fn an_export_is_repeated_until_it_fails_for_good() {
+    let collector = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", collector.local_addr().unwrap());
+    let (settings, _) = read(&[(ENDPOINT.0, &url), ("OTEL_EXPORTER_OTLP_TIMEOUT", "600000")]);
+    let clock = Arc::new(ManualClock::with_timers(Timestamp::new(0)));
+    let exporter = Exporter {
+        signal: settings.metrics.unwrap(),
+        resource: Resource::default(),
+        clock: Arc::clone(&clock) as _,
+        stopping: Shutdown::default(),
+        warnings: LogInterval::new(),
+    };
+    let respond = async {
+        let script =
+            [("", 1), ("429 Busy", 2), ("503 Busy\r\nretry-after: 30", 30), ("400 Invalid", 0)];
+        for (response, wait_seconds) in script {
+            let (mut socket, _) = collector.accept().await.unwrap();
+            let mut request = Vec::new();
+            while !request.ends_with(b"body") {
+                assert!(socket.read_buf(&mut request).await.unwrap() > 0);
+            }
+            if !response.is_empty() {
+                let response = format!("HTTP/1.1 {response}\r\ncontent-length: 0\r\n\r\n");
+                socket.write_all(response.as_bytes()).await.unwrap();
+            }
+            drop(socket);
+            if wait_seconds > 0 {
+                clock.wait_for_timer(Duration::from_secs(wait_seconds)).await;
+                clock.advance_ms(wait_seconds.cast_signed() * 1000);
+            }
+        }
+    };
+    let (sent, ()) = tokio::join!(biased; exporter.send(b"body".to_vec()), respond);
+    assert_eq!(sent, Err("the response has the status 400 Bad Request".to_owned()));
 }
 
 #[test]
