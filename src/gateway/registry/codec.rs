@@ -10,7 +10,7 @@ use super::errors;
 use super::queries::{Deleted, View, new_subject_name, subject_name};
 use super::register::{Submission, Wanted};
 use super::store::Registry;
-use super::store::model::{SchemaVersion, Spelling};
+use super::store::model::{Definition, SchemaVersion, Spelling};
 
 /// How a producer names its schema.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -93,6 +93,18 @@ impl Registry {
     pub async fn decoder(self: &Arc<Self>, session: &Session) -> Result<Decoder, ApiError> {
         self.catch_up().await?;
         Ok(Decoder { registry: Arc::clone(self), session: session.clone() })
+    }
+
+    /// The record name of a schema that need not be registered.
+    #[doc(hidden)]
+    pub async fn record_name(
+        self: &Arc<Self>,
+        format: Format,
+        text: String,
+    ) -> Result<Option<String>, ApiError> {
+        let parse = move |this: &Self| this.parse(&Definition::new(format, &text, Vec::new()));
+        let schema = self.work(parse).await.map_err(|error| ApiError::new(42201, error))?;
+        Ok(schema.record_name())
     }
 
     async fn select(

@@ -103,6 +103,19 @@ impl Schema {
         Ok(Schema { texts, model, source_bytes })
     }
 
+    /// Estimates the peak memory that [`Self::parse`] takes for a schema or for a reference.
+    #[doc(hidden)]
+    pub fn parsing_bytes(format: Format, text: &str) -> usize {
+        // Measured with the densest schemas of each format, under the longest namespace.
+        let weight = |byte| match (format, byte) {
+            (Format::Protobuf, b'{' | b';') => 3072,
+            (Format::Avro | Format::Json, b'{') => 1024,
+            (_, b',' | b'[') => 256,
+            _ => 16,
+        };
+        text.bytes().map(weight).sum()
+    }
+
     /// The checks that only a newly registered schema must pass: Avro's rules for names and default
     /// values. Older registries did not apply them, so `parse` does not either.
     pub fn check_new(&self) -> Result<(), InvalidSchema> {

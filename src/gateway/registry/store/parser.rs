@@ -17,9 +17,9 @@ use super::state::State;
 /// The memory of an entry besides its schema, which covers an error message.
 const ENTRY_BYTES: usize = 2048;
 
-/// Larger schemas are parsed one at a time. Parsing can take a hundred times the memory of the
-/// text, and any number of readers may need the same schema at once.
-const LARGE_BYTES: usize = 32 << 10;
+/// Work that needs more memory is done one at a time, since any number of readers may need the same
+/// schema at once.
+const LARGE_BYTES: usize = 1 << 20;
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum ParseError {
@@ -27,6 +27,10 @@ pub(crate) enum ParseError {
     MissingReference(SchemaReference),
     #[error("the schema has more than {REFERENCES_MAX} direct and indirect references")]
     TooManyReferences,
+    #[error(
+        "parsing the schema would take about {0} bytes of memory, more than half of the budget; raise highwater.memory.bytes"
+    )]
+    Memory(usize),
     #[error(transparent)]
     Invalid(#[from] InvalidSchema),
 }
@@ -52,7 +56,7 @@ struct Closure {
 const SMALL_TREE_BYTES: usize = 128 << 10;
 
 impl Registry {
-    /// Takes at most half of the memory budget, however many callers there are. Blocks.
+    /// Takes 128 KiB for each caller, and at most half of the memory budget for one of them. Blocks.
     pub(crate) fn decode(&self, schema: &Schema, payload: &[u8]) -> Result<String, InvalidRecord> {
         match schema.decode_within(payload, SMALL_TREE_BYTES) {
             Err((_, true)) => {}
@@ -71,10 +75,13 @@ impl Registry {
         if let Some(parsed) = cached() {
             return Ok(parsed?);
         }
-        let referenced_bytes: usize =
-            closure.found.iter().map(|(_, definition)| definition.text.len()).sum();
-        let is_large = definition.text.len() + referenced_bytes > LARGE_BYTES;
-        let _turn = is_large.then(|| self.large_parser.lock());
+        let texts = once(definition).chain(closure.found.iter().map(|(_, found)| &**found));
+        let bytes = texts.map(|of| Schema::parsing_bytes(definition.format, &of.text)).sum();
+        let pool = self.session.memory_pool(Pool::Decompression);
+        if bytes > pool.limit_bytes().max(LARGE_BYTES) {
+            return Err(ParseError::Memory(bytes));
+        }
+        let _turn = (bytes > LARGE_BYTES).then(|| self.large_parser.lock());
         if let Some(parsed) = cached() {
             return Ok(parsed?);
         }
@@ -83,6 +90,9 @@ impl Registry {
             text: Arc::clone(&definition.text),
         };
         let references: Vec<_> = closure.found.into_iter().map(reference).collect();
+        // Stored schemas must stay readable under load, so others wait for this memory instead.
+        let mut memory = pool.empty_permit();
+        memory.resize(bytes);
         let parsed = Schema::parse(definition.format, &definition.text, &references).map(Arc::new);
         self.cache.lock().insert(key, parsed.clone());
         Ok(parsed?)

@@ -3,10 +3,9 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use highwater_broker::off_thread;
 use highwater_broker::session::Session;
 use highwater_gateway_registry::{Encoder, Registry, SchemaSelector};
-use highwater_gateway_schema::{Format, Schema};
+use highwater_gateway_schema::Format;
 use highwater_gateway_service::error::ApiError;
 
 use super::record::{EmbeddedFormat, Encoding, ProduceRequestData, SubjectNameStrategy};
@@ -86,11 +85,7 @@ impl<'a> Schemas<'a> {
             Version::Id(id) => {
                 self.registry.encoder(self.session, SchemaSelector::Id(id)).await?.record_name()
             }
-            Version::Text(format, text) => {
-                let parse =
-                    move || Schema::parse(format, &text, &[]).map(|schema| schema.record_name());
-                off_thread(parse).await.map_err(|error| ApiError::new(42201, error))?
-            }
+            Version::Text(format, text) => self.registry.record_name(format, text).await?,
             Version::Number(_) => {
                 let message = "this subject_name_strategy needs schema or schema_id";
                 return Err(ApiError::new(400, message));
