@@ -83,6 +83,7 @@ pub(crate) fn write(
         "Operations denied by the authorizer, including those that the audit log suppressed.",
         session.denials(),
     );
+    held_offsets(out, session);
     topics::expose(out, session, &stats, &partitions);
     log_dirs::expose(out, session);
     super::tiering::expose(out, session);
@@ -106,6 +107,17 @@ pub(crate) fn write(
 fn build_info(out: &mut dyn MetricSink) {
     out.family("highwater_build_info", MetricKind::Gauge, "The version of the broker.");
     out.sample(&[("version", &env!("CARGO_PKG_VERSION"))], 1_u64);
+}
+
+fn held_offsets(out: &mut dyn MetricSink, session: &Session) {
+    out.family(
+        "highwater_log_held_offsets",
+        MetricKind::Gauge,
+        "Offsets that retention and compaction must keep for unfinished work, in all open logs.",
+    );
+    for (cause, count) in session.held_offsets() {
+        out.sample(&[("cause", &cause)], count);
+    }
 }
 
 /// The memory budget by use. Coordinator state is reported in full, even where it exceeds its share

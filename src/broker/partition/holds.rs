@@ -70,6 +70,23 @@ impl Partition {
         self.first_held_for(HoldReason::Firing).into_iter().chain(self.first_pending()).min()
     }
 
+    /// For each cause of a hold, its name and the number of offsets that it keeps.
+    pub(crate) fn held_offsets(&self) -> [(&'static str, u64); 3] {
+        let leased = self.holds.get().and_then(|holds| holds.borrow().leases.first_held());
+        let firing = self.first_held_for(HoldReason::Firing).into_iter().chain(leased).min();
+        let count = |first: Option<Offset>| {
+            first.map_or(0, |first| {
+                let view = self.view();
+                u64::try_from(view.log_end.get() - first.max(view.log_start).get()).unwrap_or(0)
+            })
+        };
+        [
+            ("pending", count(self.first_pending())),
+            ("firing", count(firing)),
+            ("dead_letter", count(self.first_held_for(HoldReason::DeadLetter))),
+        ]
+    }
+
     fn first_held_for(&self, reason: HoldReason) -> Option<Offset> {
         self.holds.get()?.borrow().first_for(reason)
     }

@@ -26,6 +26,22 @@ pub(crate) async fn measured<T>(session: &Session, request: impl Future<Output =
     response
 }
 
+/// Runs the task of a stream, and charges its thread time after each poll. The stream must call
+/// [`pause`] between its messages.
+#[doc(hidden)]
+pub async fn measured_stream<T>(session: Session, stream: impl Future<Output = T>) -> T {
+    let mut stream = pin!(stream);
+    let mut timed = None;
+    poll_fn(|context| {
+        // The quota may be set while the stream is open.
+        let metered = timed.take().or_else(|| session.metered(&SHARED_CLIENT_ID, 0));
+        let polled = metered.as_ref().unwrap_or(&session).measure(|| stream.as_mut().poll(context));
+        timed = metered.filter(Session::charge_stream_time);
+        polled
+    })
+    .await
+}
+
 /// Waits for as long as the operations since the last call have throttled the caller.
 pub async fn pause(session: &Session, stopping: &Shutdown) {
     let Some(pause) = session.take_pause() else { return };

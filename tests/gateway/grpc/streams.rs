@@ -1,5 +1,7 @@
 //! The number of streams, their quotas and their end, and the health service.
 
+use std::time::{Duration, Instant};
+
 use serde_json::{Value, json};
 use tonic::Code;
 
@@ -70,6 +72,20 @@ fn a_stream_over_its_quota_writes_nothing_more_until_the_quota_allows_it() {
     assert_eq!(client.read("t", "offset=2&timeout=200").ok(), json!([]));
     set_quota(&broker, "producer_byte_rate", None);
     assert_eq!(stream.next().unwrap()["results"][0]["offset"], "2");
+}
+
+#[test]
+fn an_open_stream_counts_against_request_percentage() {
+    let (broker, _) = start(&[]);
+    let mut stream = Channel::of(&broker).open("Producer/ProduceStream");
+    stream.send(&one_record(1)).next().unwrap();
+    set_quota(&broker, "request_percentage", Some(0.000_001));
+    // Far more than the quota allows is used, so each pause lasts for a whole window.
+    let started = Instant::now();
+    for _ in 0..4 {
+        stream.send(&one_record(1)).next().unwrap();
+    }
+    assert!(started.elapsed() >= Duration::from_millis(1_800));
 }
 
 #[test]

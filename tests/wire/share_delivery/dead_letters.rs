@@ -193,6 +193,8 @@ async fn retention_keeps_a_record_for_a_week_while_its_dead_letter_waits() {
         queue.wait_for_metric(FAILURES, Some(1.0)).await;
         queue.clock.advance_ms(days * DAY_MS);
         queue.wait_for_metric(FAILURES, Some(2.0)).await;
+        let held = queue.metric("highwater_log_held_offsets{cause=\"dead_letter\"}").await;
+        assert_eq!(held, Some(if days < 7 { 1.0 } else { 0.0 }));
         let broker = Arc::clone(queue.admin.broker.broker());
         tokio::task::spawn_blocking(move || broker.run_expiration()).await.unwrap();
         // The connection has been closed as idle.

@@ -3,6 +3,7 @@
 pub(super) mod inventory;
 pub(super) mod members;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -181,6 +182,18 @@ impl Session {
             untiered_bytes: views.iter().map(|view| view.untiered_bytes()).sum(),
             is_superseded: storage.is_superseded(),
         }
+    }
+
+    /// For each cause of a hold, the offsets of all open logs that it keeps from being deleted.
+    #[doc(hidden)]
+    pub fn held_offsets(&self) -> BTreeMap<&'static str, u64> {
+        let mut totals = BTreeMap::new();
+        let open = self.broker().partitions.open_partitions();
+        for (cause, count) in open.iter().flat_map(|partition| partition.held_offsets()) {
+            let total: &mut u64 = totals.entry(cause).or_default();
+            *total = total.saturating_add(count);
+        }
+        totals
     }
 
     pub fn memory_stats(&self) -> MemoryStats {

@@ -106,6 +106,20 @@ impl Session {
         *meter.throttle_time.lock()
     }
 
+    /// Charges the thread time of a stream so far. Returns false if this handle measures none.
+    #[doc(hidden)]
+    pub fn charge_stream_time(&self) -> bool {
+        let Some(meter) = self.meter.as_ref().filter(|meter| meter.thread_time.is_some()) else {
+            return false;
+        };
+        // Once the stream has taken its pause, any debt causes another.
+        if !self.inner.throttling.has_pause.load(Relaxed) {
+            *meter.throttle_time.lock() = Duration::ZERO;
+        }
+        self.throttle_time();
+        true
+    }
+
     /// If the caller was throttled since the last call, returns the wait that must precede its next
     /// request. The wait gets shorter if the quota is raised or removed.
     pub fn take_pause(&self) -> Option<BoxFuture<()>> {

@@ -12,6 +12,7 @@ use highwater_env::{self as env, BytePermit};
 use highwater_gateway_service::compute;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::Context;
+use highwater_gateway_service::quotas;
 use highwater_monitoring::connections::Peer;
 use prost::Message;
 use tokio::sync::mpsc;
@@ -97,7 +98,7 @@ impl Call {
         let (sender, receiver) = mpsc::channel(1);
         let inbox = Inbox { session: call.session.clone(), requests: request.into_inner() };
         let outbox = Outbox { call: call.clone(), responses: sender.clone(), message: PhantomData };
-        let running = run(call, inbox, outbox);
+        let running = quotas::measured_stream(call.session.clone(), run(call, inbox, outbox));
         let task = env::spawn(async move {
             tokio::select! {
                 ended = running => ended,

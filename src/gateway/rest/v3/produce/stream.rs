@@ -49,9 +49,10 @@ pub(super) async fn respond(
     let stopping = shared.context.stopping.clone();
     // The task ends with the request, when the response is dropped, or when the broker stops.
     drop(env::spawn(async move {
+        let running = run(&producer, &mut reader, round, &sender, &stopping);
         tokio::select! {
             () = sender.closed() => {}
-            () = run(&producer, &mut reader, round, &sender, &stopping) => {}
+            () = quotas::measured_stream(producer.session().clone(), running) => {}
         }
     }));
     let reports = futures_util::stream::poll_fn(move |cx| {
