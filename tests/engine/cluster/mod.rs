@@ -13,6 +13,7 @@ mod peers;
 mod placement;
 #[cfg(feature = "gateway")]
 mod queues;
+mod quotas;
 mod redirects;
 mod refusals;
 mod share_groups;

@@ -298,3 +298,15 @@ fn a_schema_that_is_larger_than_the_cache_stays_parsed_beside_one_other() {
     id_of(&client, "other", &fixed(2));
     assert!(used_bytes(&client) < alone / 2);
 }
+
+#[test]
+fn a_schema_that_cannot_be_parsed_within_the_memory_budget_is_refused() {
+    let (_broker, client) = start(&[("highwater.memory.bytes", "16MiB")]);
+    let messages = |count: usize| {
+        let text: String = (0..count).map(|n| format!("message M{n} {{}}")).collect();
+        json!({ "schemaType": "PROTOBUF", "schema": format!("syntax = 'proto3'; {text}") })
+    };
+    id_of(&client, "small", &messages(1_000));
+    let refused = register(&client, "large", &messages(10_000));
+    assert!(refused.status == 422 && refused.text().contains("highwater.memory.bytes"));
+}

@@ -68,6 +68,41 @@ fn a_confirmed_acknowledgement_survives_a_kill() {
     broker.stop();
 }
 
+#[test]
+fn records_that_refill_a_shortened_log_are_delivered_under_any_durability() {
+    const NOT_LEADER_OR_FOLLOWER: i16 = 6;
+    const RECORDS: i64 = BATCHES_PER_ROUND * BATCH_RECORDS;
+    let data = DataDirectories::one();
+    let address = free_address();
+    // No journal restores the records that the test removes.
+    let mut broker =
+        BrokerProcess::start(data.path(), &address, &["highwater.durability=os".into()]);
+    create_topic(&address, "jobs", 1);
+    let metadata = connect(&address).call(12, &MetadataRequest::default().with_topics(None));
+    let topic_id = metadata.unwrap().topics[0].topic_id;
+    connect(&address).call(0, &start_at("g", "jobs", 0, 0)).unwrap();
+    let accept_all = || {
+        let ledger = Mutex::new(Ledger::default());
+        work(&address, topic_id, "a", &ledger, &mpsc::channel().0).unwrap();
+        ledger.into_inner().unwrap().sent
+    };
+    produce(&address);
+    assert_eq!(accept_all(), BTreeSet::from_iter(0..RECORDS));
+    broker.kill();
+    let segment = data.path().join("jobs-0/00000000000000000000.log");
+    let bytes = std::fs::read(&segment).unwrap();
+    std::fs::write(&segment, &bytes[..bytes.len() / 2]).unwrap();
+
+    broker = BrokerProcess::start(data.path(), &address, &[]);
+    produce(&address);
+    // The truncation of the state is a reset, which makes the member fetch again.
+    let fetch = ShareMember::new("g", "b", topic_id, 0).fetch(5, &[]);
+    let response = connect(&address).call(1, &fetch).unwrap();
+    assert_eq!(response.responses[0].partitions[0].error_code, NOT_LEADER_OR_FOLLOWER);
+    assert_eq!(accept_all(), BTreeSet::from_iter(RECORDS / 2..RECORDS / 2 + RECORDS));
+    broker.stop();
+}
+
 pub(super) fn connect(address: &str) -> Connection {
     let started = Instant::now();
     loop {

@@ -25,6 +25,50 @@ async fn a_long_poll_wakes_for_the_first_record_of_a_partition_and_ends_at_its_d
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_woken_worker_wakes_the_next_for_the_records_that_it_leaves() {
+    let mut queue = Queue::start(&[("share.isolation.level", "read_committed")]).await;
+    let mut polls = Vec::new();
+    // The first two are woken too, but cannot take the records.
+    for (waiting, (id, bytes_min, bytes_max)) in (1..).zip([
+        ("patient", 1 << 20, 1 << 20),
+        ("full", 1, 0),
+        ("a", 1, 1 << 20),
+        ("b", 1, 1 << 20),
+        ("c", 1, 1 << 20),
+    ]) {
+        let mut worker = queue.worker(id).await;
+        assert_eq!(worker.fetch(1).await, []);
+        let request = worker.member.fetch(1, &[]).with_max_wait_ms(3_600_000);
+        let request = request.with_min_bytes(bytes_min).with_max_bytes(bytes_max);
+        polls.push(tokio::spawn(async move { (acquired(&worker.send(request).await), worker) }));
+        queue.wait_for_metric("highwater_fetches_waiting", Some(f64::from(waiting))).await;
+    }
+    // The commit reveals three batches at once.
+    let producer = Producer::init(&mut queue.admin, "id", 60_000).await;
+    let _: AddPartitionsToTxnResponse =
+        queue.admin.call(ADD_PARTITIONS_TO_TXN, 3, &producer.add("t", 0)).await;
+    for sequence in 0..3 {
+        let produce = producer.produce(("t", 0), sequence, &[queue.clock.wall()]);
+        let _: ProduceResponse = queue.admin.call(PRODUCE, 9, &produce).await;
+    }
+    let _: EndTxnResponse = queue.admin.call(END_TXN, 3, &producer.end(true)).await;
+    let mut workers = Vec::new();
+    let mut offsets = Vec::new();
+    for poll in polls.drain(2..) {
+        let (acquired, worker) = poll.await.unwrap();
+        offsets.extend(acquired.into_iter().map(|(offsets, _)| *offsets.start()));
+        workers.push(worker);
+    }
+    offsets.sort_unstable();
+    assert_eq!(offsets, [0, 1, 2]);
+    queue.clock.advance_ms(3_600_000);
+    for poll in polls {
+        poll.await.unwrap();
+    }
+    queue.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_acquired_below_min_bytes_until_the_deadline() {
     let mut queue = Queue::start(&[]).await;
     let bytes_min = 2 * batch(&[b"value"]).len() as i32;

@@ -78,3 +78,16 @@ fn the_metadata_of_a_repeated_partition_is_copied_once() {
     let copies: Vec<_> = rows.map(|row| row.metadata.as_ref().unwrap().as_ptr()).collect();
     assert_eq!(copies, [copies[0]; 4]);
 }
+
+#[test]
+fn new_positions_of_a_redrive_need_room_for_state_that_never_expires() {
+    const COORDINATOR_NOT_AVAILABLE: i16 = 15;
+    let mut shard = shard();
+    shard.topic("t", 2);
+    commit_simple(&mut shard, "__redrive.g", "t", 0, 1);
+    shard.has_memory = false;
+    for (partition, expected) in [(0, 0), (1, COORDINATOR_NOT_AVAILABLE)] {
+        let request = simple(&shard, "__redrive.g", "t", vec![at(partition, 2)]);
+        assert_eq!(commit(&mut shard, 8, request), [expected]);
+    }
+}
