@@ -38,6 +38,17 @@ impl LeaderEpochCache {
         Self { entries: before.copied().chain([EpochStart { epoch, start }]).collect() }
     }
 
+    /// Adds the epoch of a stored batch if it is newer. No checksum covers that field, so an epoch
+    /// is ignored if it is above the `current` one, or precedes the start of an older one.
+    pub(super) fn observe(&mut self, epoch: LeaderEpoch, at: Offset, current: Option<LeaderEpoch>) {
+        if self.is_newer(epoch)
+            && current.is_none_or(|current| epoch <= current)
+            && self.entries.last().is_none_or(|latest| latest.start <= at)
+        {
+            *self = self.with_epoch(epoch, at);
+        }
+    }
+
     /// Returns a copy truncated to `start..end`. The epoch that contains `start` now starts there,
     /// and epochs that start at or after `end` are dropped.
     pub(super) fn truncated(&self, start: Offset, end: Offset) -> Self {

@@ -162,7 +162,7 @@ impl<'a> Recovery<'a> {
         let stored = StoredSegments::of(&sealed, &recovered.active);
         let lost_start = self.lost_start(first_base);
         if lacks_epochs {
-            self.leader_epoch_cache = stored.rebuild_leader_epoch_cache()?;
+            self.leader_epoch_cache = stored.rebuild_leader_epoch_cache(self.args.leader_epoch)?;
         }
         let log_start_offset = self.recover_log_start_offset(
             &stored,

@@ -34,7 +34,10 @@ impl<'s> StoredSegments<'s> {
 
     /// Rebuilds the leader epoch cache from batch headers. Scans only the last segment and those in
     /// which the epoch changes. Blocks.
-    pub(crate) fn rebuild_leader_epoch_cache(&self) -> io::Result<LeaderEpochCache> {
+    pub(crate) fn rebuild_leader_epoch_cache(
+        &self,
+        current: Option<LeaderEpoch>,
+    ) -> io::Result<LeaderEpochCache> {
         let mut non_empty = Vec::new();
         for &(segment, len) in self.0.iter().filter(|(_, len)| *len > 0) {
             let first = segment.scan_once(segment.base_offset, len)?.next()?;
@@ -47,9 +50,7 @@ impl<'s> StoredSegments<'s> {
             while next_first_epoch.is_none_or(|next| epochs.is_newer(next))
                 && let Some(batch) = scan.next()?
             {
-                if epochs.is_newer(batch.leader_epoch) {
-                    epochs = epochs.with_epoch(batch.leader_epoch, batch.base_offset);
-                }
+                epochs.observe(batch.leader_epoch, batch.base_offset, current);
             }
         }
         Ok(epochs)

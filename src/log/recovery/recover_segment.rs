@@ -123,11 +123,8 @@ impl Recovery<'_> {
             },
         )?;
         let Some(header) = batch.header() else { return Ok(()) };
-        if self.leader_epoch_cache.is_newer(header.partition_leader_epoch) {
-            self.leader_epoch_cache = self
-                .leader_epoch_cache
-                .with_epoch(header.partition_leader_epoch, header.base_offset);
-        }
+        let current = self.args.leader_epoch;
+        self.leader_epoch_cache.observe(header.partition_leader_epoch, header.base_offset, current);
         let completed = rebuilt.producer_state.apply(&header, read_marker(&header, batch.bytes()));
         rebuilt.aborted.extend(completed.and_then(|completed| completed.aborted()));
         Ok(())

@@ -13,12 +13,15 @@ use highwater_env::{File, FileSystem, OpenMode};
 use highwater_records::batch::{
     BatchHeader, HEADER_LEN, LENGTH_PREFIX, MAGIC_V2, compute_crc, set_offset_and_epoch,
 };
+use highwater_records::format::leader_epochs;
 use highwater_records::marker::build_marker;
 use highwater_storage::quarantine;
 use highwater_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 use super::{Finding, Kind, Survey};
+use crate::leader_epochs::LeaderEpochCache;
 use crate::segment::{FileKind, Suffix, file_name};
+use crate::write::append::LEADER_EPOCH_CHECKPOINT;
 
 const COPY_BYTES: u64 = 1 << 20;
 /// The offsets that one segment can cover.
@@ -46,6 +49,7 @@ impl Survey {
                 format!("{} offsets cannot be missing: check the recovery point", span(lost));
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
+        let placeholders = Placeholders { epochs: self.leader_epochs(files)?, now };
         let mut saved = Vec::new();
         for base in self.discarded.iter().rev() {
             for kind in &FileKind::ALL[1..] {
@@ -58,7 +62,7 @@ impl Survey {
                 |finding: &&Finding| finding.segment == *base && finding.kind != Kind::Missing;
             let findings: Vec<&Finding> = self.findings.iter().filter(is_inside).collect();
             if !findings.is_empty() {
-                saved.extend(self.rewrite(files, *base, *len, &findings, now)?);
+                saved.extend(self.rewrite(files, *base, *len, &findings, &placeholders)?);
             }
         }
         for finding in self.findings.iter().filter(|finding| finding.kind == Kind::Missing) {
@@ -66,15 +70,19 @@ impl Survey {
             for base in
                 (start.get()..end.get()).step_by(SEGMENT_OFFSETS_MAX as usize).map(Offset::new)
             {
-                let batches = placeholder_batches(
-                    finding,
-                    base..end.min(base.plus(SEGMENT_OFFSETS_MAX)),
-                    now,
-                )?;
+                let batches =
+                    placeholders.batches(finding, base..end.min(base.plus(SEGMENT_OFFSETS_MAX)))?;
                 self.replace(files, base, |output| output.write(&batches))?;
             }
         }
         Ok(saved)
+    }
+
+    /// Empty if the checkpoint is missing or damaged, since the next startup then rebuilds it.
+    fn leader_epochs(&self, files: &dyn FileSystem) -> io::Result<LeaderEpochCache> {
+        let bytes = files.read(&self.directory.join(LEADER_EPOCH_CHECKPOINT))?;
+        let entries = bytes.and_then(|bytes| leader_epochs::decode(&bytes).ok());
+        Ok(LeaderEpochCache::new(entries.unwrap_or_default()))
     }
 
     fn rewrite(
@@ -83,7 +91,7 @@ impl Survey {
         base: Offset,
         len: u64,
         findings: &[&Finding],
-        now: Timestamp,
+        placeholders: &Placeholders,
     ) -> io::Result<Vec<PathBuf>> {
         let path = self.path(base, FileKind::Log);
         let mut saved = Vec::new();
@@ -99,7 +107,7 @@ impl Survey {
                     output.write(&encode(&header))?;
                     finding.bytes.start + HEADER_LEN as u64
                 } else {
-                    output.write(&placeholder_batches(finding, finding.offsets.clone(), now)?)?;
+                    output.write(&placeholders.batches(finding, finding.offsets.clone())?)?;
                     finding.bytes.end
                 };
             }
@@ -164,23 +172,32 @@ impl Output {
     }
 }
 
-/// Builds the batches that cover lost `offsets`: the known markers, and empty batches around them.
-fn placeholder_batches(
-    finding: &Finding,
-    offsets: Range<Offset>,
+struct Placeholders {
+    epochs: LeaderEpochCache,
     now: Timestamp,
-) -> io::Result<Vec<u8>> {
-    let mut batches = Vec::new();
-    let mut next = offsets.start;
-    for (offset, marker) in finding.markers.iter().filter(|(offset, _)| offsets.contains(offset)) {
-        batches.extend(empty_batch(next..*offset, finding.leader_epoch)?);
-        let mut batch = build_marker(marker, now)?;
-        set_offset_and_epoch(&mut batch, *offset, finding.leader_epoch);
-        batches.extend(batch);
-        next = offset.plus(1);
+}
+
+impl Placeholders {
+    /// Builds the batches that cover lost `offsets`: the known markers, and empty batches around
+    /// them.
+    fn batches(&self, finding: &Finding, offsets: Range<Offset>) -> io::Result<Vec<u8>> {
+        // A consumer validates its position with the epoch of the batch before it.
+        let epoch_before = |end: Offset| {
+            let known = self.epochs.epoch_at(end.plus(-1));
+            known.map_or(finding.leader_epoch, |known| known.max(finding.leader_epoch))
+        };
+        let mut batches = Vec::new();
+        let mut next = offsets.start;
+        for (offset, marker) in finding.markers.iter().filter(|(at, _)| offsets.contains(at)) {
+            batches.extend(empty_batch(next..*offset, epoch_before(*offset))?);
+            next = offset.plus(1);
+            let mut batch = build_marker(marker, self.now)?;
+            set_offset_and_epoch(&mut batch, *offset, epoch_before(next));
+            batches.extend(batch);
+        }
+        batches.extend(empty_batch(next..offsets.end, epoch_before(offsets.end))?);
+        Ok(batches)
     }
-    batches.extend(empty_batch(next..offsets.end, finding.leader_epoch)?);
-    Ok(batches)
 }
 
 /// Returns no bytes for an empty range.

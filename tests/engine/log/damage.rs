@@ -91,6 +91,24 @@ fn a_flipped_bit_never_truncates_later_batches() {
 }
 
 #[test]
+fn a_damaged_leader_epoch_of_a_batch_moves_the_end_of_no_epoch() {
+    let (intact, mut log) = synced_log();
+    for _ in 0..3 {
+        log.append(&checked(&one(600, NOW.get())), LeaderEpoch::new(1), NOW).unwrap();
+    }
+    log.sync().unwrap();
+    // The bytes 12 to 15 of a batch are its epoch. The current one is 5.
+    for (base, at, flip) in [(8, 12, 0x40), (8, 15, 0x02), (12, 12, 0x40)] {
+        let disk = intact.copy();
+        change(&disk, &segment(base), |log| log[batch_bytes() + at] ^= flip);
+        let args = OpenLog { leader_epoch: Some(LeaderEpoch::new(5)), ..args(&disk, killed(0)) };
+        let view = open(&args).view();
+        let ends = [0, 1].map(|epoch| view.end_of_epoch(LeaderEpoch::new(epoch)).unwrap().1.get());
+        assert_eq!(ends, [12, 15], "{base} {at}");
+    }
+}
+
+#[test]
 fn a_hole_is_truncated_above_the_recovery_point_and_refused_below_it() {
     let (disk, _) = synced_log();
     change(&disk, &segment(8), |log| log[1024..1536].fill(0));
