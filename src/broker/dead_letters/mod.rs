@@ -20,7 +20,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use highwater_coordinator::share_state::SharePartitionKey;
-use highwater_env::{Backoff, Clock, Pool};
+use highwater_env::{Backoff, BytePermit, Clock, Pool};
 use highwater_log::{BatchRejection, BatchRules, Origin, validate_batch};
 use highwater_types::{BrokerId, Offset, Timestamp};
 use tokio::sync::{Notify, Semaphore};
@@ -160,7 +160,8 @@ enum WriteError {
 enum Written {
     Nothing,
     Local(Appended),
-    Remote(BrokerId, BoxFuture<Result<AppendedDeadLetters, PeerError>>),
+    /// With the memory of the batch.
+    Remote(BrokerId, BoxFuture<Result<AppendedDeadLetters, PeerError>>, BytePermit),
 }
 
 /// A batch of dead letters that may not be durable yet.
@@ -281,7 +282,7 @@ impl DeadLetters {
                 drop(sending);
                 appended.until_durable().await?
             }
-            Written::Remote(leader, call) => {
+            Written::Remote(leader, call, _memory) => {
                 let failed = |reason| WriteError::Remote(leader, reason);
                 let response = call.await.map_err(|error| failed(error.to_string()))?;
                 response.error.map(failed).map_or(Ok(response.letters.unsigned_abs()), Err)?
@@ -332,8 +333,9 @@ fn append_batch(broker: &Broker, letter: &DeadLetter) -> Result<(Offset, Written
     let (next, batch) = built?;
     let Some(bytes) = batch else { return Ok((next, Written::Nothing)) };
     if let Some((leader, peers)) = target.remote_leader.zip(broker.peers.as_ref()) {
+        memory.resize(bytes.capacity());
         let request = AppendDeadLetters { target: target.partition, batch: bytes.into() };
-        return Ok((next, Written::Remote(leader, peers.call(leader, request))));
+        return Ok((next, Written::Remote(leader, peers.call(leader, request), memory)));
     }
     let partition = open(broker.partitions.find_by_id(topic_id, index))?;
     Ok((next, Written::Local(append(partition, bytes, now)?)))

@@ -56,15 +56,25 @@ struct Closure {
 const SMALL_TREE_BYTES: usize = 128 << 10;
 
 impl Registry {
-    /// Takes 128 KiB for each caller, and at most half of the memory budget for one of them. Blocks.
+    /// A small tree is outside the budget, and a larger one takes at most half of it. Blocks.
     pub(crate) fn decode(&self, schema: &Schema, payload: &[u8]) -> Result<String, InvalidRecord> {
         match schema.decode_within(payload, SMALL_TREE_BYTES) {
             Err((_, true)) => {}
             result => return result.map_err(|(error, _)| error),
         }
         let _turn = self.large_parser.lock();
-        let bytes_max = self.session.memory_pool(Pool::Decompression).limit_bytes();
-        schema.decode_within(payload, bytes_max).map_err(|(error, _)| error)
+        let pool = self.session.memory_pool(Pool::Decompression);
+        let mut memory = pool.empty_permit();
+        let mut bytes = SMALL_TREE_BYTES;
+        // A tree is measured before it is built, so an attempt that fails costs little.
+        loop {
+            bytes = bytes.saturating_mul(4).min(pool.limit_bytes());
+            memory.resize(bytes);
+            match schema.decode_within(payload, bytes) {
+                Err((_, true)) if bytes < pool.limit_bytes() => {}
+                result => return result.map_err(|(error, _)| error),
+            }
+        }
     }
 
     pub(crate) fn parse(&self, definition: &Definition) -> Result<Arc<Schema>, ParseError> {
