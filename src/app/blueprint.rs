@@ -4,6 +4,7 @@ use highwater_broker::Broker;
 use highwater_broker::topics::{CreateTopicError, CreateTopics, Mode, TopicSpec};
 use highwater_config::{self as config, BrokerSettings, Loaded, Sources};
 use highwater_env as env;
+use highwater_metadata::ChangeError;
 use highwater_observe::{info, warn};
 
 use super::BrokerError;
@@ -81,9 +82,9 @@ pub(super) fn create_topics(broker: &Broker, topics: Vec<Topic>) -> Result<(), B
         return Ok(());
     }
     let topics = topics.into_iter().map(|topic| topic.0).collect();
-    for outcome in broker.create_topics(CreateTopics { topics, mode: Mode::Apply }) {
+    for outcome in broker.add_topics(CreateTopics { topics, mode: Mode::Apply }) {
         match outcome.result {
-            Ok(_) | Err(CreateTopicError::Exists(_)) => {}
+            Ok(_) | Err(ChangeError::Failed(CreateTopicError::Exists(_))) => {}
             Err(error) => {
                 return Err(BrokerError::Topic { name: outcome.name, reason: error.to_string() });
             }

@@ -37,7 +37,8 @@ impl Broker {
 
     /// Creates topics in one append to the metadata log. Returns one outcome per name, in order of
     /// first appearance in the request. Blocks.
-    pub fn create_topics(&self, request: CreateTopics) -> Vec<CreateTopicOutcome> {
+    #[doc(hidden)]
+    pub fn add_topics(&self, request: CreateTopics) -> Vec<CreateTopicOutcome> {
         self.admin().create_topics(request)
     }
 

@@ -31,7 +31,7 @@
 mod admin;
 mod background;
 mod bootstrap_loops;
-mod compat;
+pub mod compat;
 mod context;
 mod coordinators;
 mod data;

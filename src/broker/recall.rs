@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use highwater_config::is_tiering_config;
 use highwater_log::tiering::TierError;
-use highwater_metadata::{ConfigChange, ConfigResource, MetadataError};
+use highwater_metadata::{ChangeError, ConfigChange, ConfigResource};
 use highwater_storage::remote::StoreError;
 use highwater_types::{PartitionIndex, TopicName};
 
@@ -21,7 +21,7 @@ pub enum RecallError {
     #[error(transparent)]
     Tier(#[from] TierError),
     #[error(transparent)]
-    Metadata(#[from] MetadataError),
+    Metadata(#[from] ChangeError),
     #[error("the log directory {directory} has {usable} bytes free, and needs {needed}")]
     NoSpace { directory: String, usable: u64, needed: u64 },
 }
@@ -83,7 +83,7 @@ impl<'a> Recall<'a> {
         let overrides = self.broker.metadata.image().overrides(&resource);
         let keys = overrides.keys().filter(|key| is_tiering_config(key)).cloned();
         let changes = keys.map(|key| ConfigChange { resource: resource.clone(), key, value: None });
-        self.broker.metadata.change_configs(changes.collect())?;
+        self.broker.metadata.alter_configs(changes.collect())?;
         Ok(are_deleted)
     }
 }

@@ -22,10 +22,10 @@ pub mod cluster {
 }
 
 pub mod configs {
+    pub use highwater_broker::compat::admin::AlterConfigOutcome;
     pub use highwater_broker::configs::{
-        AlterConfigError, AlterConfigOutcome, AlterConfigs, BrokerConfigs, ConfigOperation,
-        DescribeConfigError, KeyChange, ResourceChange, ResourceName, ResourceToDescribe,
-        ResourceType,
+        AlterConfigError, AlterConfigs, BrokerConfigs, ConfigOperation, DescribeConfigError,
+        KeyChange, ResourceChange, ResourceName, ResourceToDescribe, ResourceType,
     };
 }
 
@@ -39,12 +39,14 @@ pub mod fetch_sessions {
 }
 
 pub mod topics {
+    pub use highwater_broker::compat::admin::{
+        CreatePartitionsOutcome, CreatePartitionsOutcome as GrowTopicOutcome, CreateTopicOutcome,
+        NotCreated,
+    };
     pub use highwater_broker::topics::{
         Assignment, BATCH_RECORDS_MAX, CreatePartitions, CreatePartitionsError,
-        CreatePartitionsError as GrowTopicError, CreatePartitionsOutcome,
-        CreatePartitionsOutcome as GrowTopicOutcome, CreateTopicError, CreateTopicOutcome,
-        CreateTopics, CreatedTopic, DeleteTopicError, DeleteTopicOutcome, InvalidAssignment, Mode,
-        NewPartitions, NewPartitions as TopicGrowth, NotCreated, TopicSpec, TopicToDelete,
-        is_internal,
+        CreatePartitionsError as GrowTopicError, CreateTopicError, CreateTopics, CreatedTopic,
+        DeleteTopicError, DeleteTopicOutcome, InvalidAssignment, Mode, NewPartitions,
+        NewPartitions as TopicGrowth, TopicSpec, TopicToDelete, is_internal,
     };
 }

@@ -51,6 +51,38 @@ pub struct ProducerIdBlock {
     pub count: i64,
 }
 
+/// Why a change that can grow the metadata was not made. `E` has the reasons of the operation
+/// itself.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum ChangeError<E = MetadataError> {
+    /// POLICY_VIOLATION: a retry fails too, until an operator makes room.
+    #[error(transparent)]
+    OverLimit(SizeLimitExceeded),
+    #[error(transparent)]
+    Failed(#[from] E),
+}
+
+impl<E> ChangeError<E> {
+    /// Converts the operation's own reason.
+    pub fn map<F>(self, convert: impl FnOnce(E) -> F) -> ChangeError<F> {
+        match self {
+            Self::OverLimit(limit) => ChangeError::OverLimit(limit),
+            Self::Failed(error) => ChangeError::Failed(convert(error)),
+        }
+    }
+}
+
+/// A part of the metadata would outgrow its share of the memory budget.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error(
+    "{what} would use more than their memory limit of {limit_bytes} bytes; delete some, or raise \
+     highwater.memory.bytes"
+)]
+pub struct SizeLimitExceeded {
+    pub(super) what: &'static str,
+    pub(super) limit_bytes: usize,
+}
+
 /// Why a metadata change failed.
 #[derive(Debug, thiserror::Error)]
 pub enum MetadataError {

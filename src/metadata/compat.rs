@@ -1,13 +1,15 @@
-//! Released names of methods that were renamed. They keep compiling; new code does not use them.
+//! Released methods that were renamed, or whose error type lacks a case. They keep compiling; new
+//! code does not use them.
 
 use std::io;
+use std::sync::Arc;
 
-use highwater_types::{BrokerId, Timestamp};
+use highwater_types::{BrokerId, PartitionIndex, Timestamp, TopicId};
 
 use crate::journal::Journal;
 use crate::{
-    Image, ImageBuilder, MetadataError, MetadataStore, OpenMetadata, OpenMetadataError,
-    ValidatedLog,
+    ChangeError, ConfigChange, Image, ImageBuilder, MetadataError, MetadataStore, NewTopic,
+    OpenMetadata, OpenMetadataError, ValidatedLog,
 };
 
 impl ImageBuilder {
@@ -63,5 +65,37 @@ impl MetadataStore {
     #[doc(hidden)]
     pub fn settle(&self) -> Result<(), MetadataError> {
         self.write_auxiliary_files()
+    }
+
+    /// Creates topics in one append to the metadata log; one result per topic, in order. Blocks.
+    pub fn create_topics(&self, topics: Vec<NewTopic>) -> Vec<Result<TopicId, MetadataError>> {
+        self.add_topics(topics).into_iter().map(|result| result.map_err(Into::into)).collect()
+    }
+
+    /// Adds partitions to a topic that has `current_count` partitions. `added` holds the replicas
+    /// of each new one. Blocks.
+    pub fn create_partitions(
+        &self,
+        topic: TopicId,
+        current_count: PartitionIndex,
+        added: Vec<Vec<BrokerId>>,
+    ) -> Result<(), MetadataError> {
+        Ok(self.add_partitions(topic, current_count, added)?)
+    }
+
+    /// Changes configs in one append to the metadata log. Blocks.
+    pub fn change_configs(&self, changes: Vec<ConfigChange>) -> Result<(), MetadataError> {
+        Ok(self.alter_configs(changes)?)
+    }
+}
+
+impl From<ChangeError> for MetadataError {
+    fn from(error: ChangeError) -> Self {
+        match error {
+            ChangeError::OverLimit(limit) => {
+                Self::Journal(Arc::new(io::Error::new(io::ErrorKind::OutOfMemory, limit)))
+            }
+            ChangeError::Failed(error) => error,
+        }
     }
 }

@@ -39,7 +39,8 @@ pub use self::compatibility::NodeIdentity;
 pub use self::open::{MetadataLocation, OpenMetadata, OpenMetadataError, ValidatedLog};
 pub use apply::{ApplyError, ImageBuilder, Replay};
 pub use change::{
-    ConfigChange, DirectoryAssignment, MetadataError, NewTopic, ProducerIdBlock, TopicRef,
+    ChangeError, ConfigChange, DirectoryAssignment, MetadataError, NewTopic, ProducerIdBlock,
+    SizeLimitExceeded, TopicRef,
 };
 pub use collisions::CollisionIndex;
 pub use image::{ConfigResource, Image, PartitionState, QuorumState, Topic};
@@ -47,6 +48,8 @@ pub use records::{
     Endpoint, METADATA_VERSION, OpaqueKey, RegisterBroker as BrokerRegistration, SupportedFeature,
     Voter,
 };
+pub use size_limit::Addition;
+pub use store::additions::DryRun;
 pub use store::shared::ChangeLock;
 pub use store::shared::EncodedSnapshot;
 pub use store::{ImageListener, MetadataStore};

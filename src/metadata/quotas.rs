@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use highwater_security::quota::{Entity, InvalidEntity, InvalidQuota, Quota, QuotaKey};
 
-use super::change::MetadataError;
+use super::change::{ChangeError, MetadataError, SizeLimitExceeded};
 use super::image::Image;
 use super::records::{MetadataRecord, OpaqueKey, quotas};
 
@@ -36,7 +36,18 @@ pub enum QuotaChangeError {
     #[error("Unable to perform excessively large batch operation.")]
     TooMany,
     #[error(transparent)]
+    OverLimit(SizeLimitExceeded),
+    #[error(transparent)]
     Storage(Arc<MetadataError>),
+}
+
+impl From<ChangeError> for QuotaChangeError {
+    fn from(error: ChangeError) -> Self {
+        match error {
+            ChangeError::OverLimit(limit) => Self::OverLimit(limit),
+            ChangeError::Failed(error) => Self::Storage(Arc::new(error)),
+        }
+    }
 }
 
 impl Image {

@@ -10,7 +10,7 @@ use highwater_security::sasl::scram::{
     Credentials, InvalidCredential, ScramCredential, ScramMechanism, ScramUser,
 };
 
-use super::change::MetadataError;
+use super::change::{ChangeError, MetadataError, SizeLimitExceeded};
 use super::image::Image;
 use super::records::{MetadataRecord, OpaqueKey, scram, scram_supported};
 use super::tokens::TokenStore;
@@ -33,7 +33,18 @@ pub enum ScramChangeError {
     #[error("The current metadata.version does not support SCRAM")]
     MetadataVersion,
     #[error(transparent)]
+    OverLimit(SizeLimitExceeded),
+    #[error(transparent)]
     Storage(Arc<MetadataError>),
+}
+
+impl From<ChangeError> for ScramChangeError {
+    fn from(error: ChangeError) -> Self {
+        match error {
+            ChangeError::OverLimit(limit) => Self::OverLimit(limit),
+            ChangeError::Failed(error) => Self::Storage(Arc::new(error)),
+        }
+    }
 }
 
 impl Credentials for &Image {

@@ -4,13 +4,12 @@
 //! Instead, a change that would grow it beyond a limit is rejected. Changes that do not grow it
 //! always pass, and a metadata log that is already larger still loads.
 
-use std::sync::Arc;
-use std::{array, io, iter, mem};
+use std::{array, iter, mem};
 
 use highwater_observe::warn;
 use highwater_security::acl::Acl;
 
-use super::change::{ConfigChange, MetadataError, NewTopic};
+use super::change::{ConfigChange, NewTopic, SizeLimitExceeded};
 use super::image::{ConfigResource, Image};
 use super::records::{MetadataRecord, OpaqueKey};
 
@@ -100,7 +99,19 @@ impl Share {
 }
 
 /// A number of bytes for each [`Share`].
-type Sizes = [usize; Share::ALL.len()];
+pub(super) type Sizes = [usize; Share::ALL.len()];
+
+/// A change that can grow the image.
+#[derive(Clone, Copy, Debug)]
+pub enum Addition<'a> {
+    Topics(&'a [NewTopic]),
+    /// This many partitions of existing topics.
+    Partitions(usize),
+    Configs(&'a [ConfigChange]),
+    Acls(&'a [&'a Acl]),
+    Quotas(&'a [MetadataRecord]),
+    ScramUsers(&'a [MetadataRecord]),
+}
 
 /// The limits, and how much of them is in use.
 #[derive(Debug)]
@@ -123,118 +134,46 @@ impl SizeLimit {
         Self { budget_bytes, is_exempt, used, is_logged: false }
     }
 
-    pub(super) fn admit_topics(
+    /// Counts `addition` against the limits, unless it exceeds one.
+    pub(super) fn admit(
         &mut self,
         image: &Image,
-        topics: &[NewTopic],
+        addition: Addition<'_>,
     ) -> Result<(), SizeLimitExceeded> {
-        let mut growth = Sizes::default();
-        let mut is_exempt = true;
-        for topic in topics {
-            is_exempt &= (self.is_exempt)(topic.name.as_str());
-            growth[Share::Topics as usize] +=
-                TOPIC_BYTES + topic.partitions.len() * PARTITION_BYTES;
-            if !topic.configs.is_empty() {
-                let configs = topic.configs.iter().map(|(key, value)| (key, value));
-                growth[Share::Configs as usize] +=
-                    resource_bytes(&ConfigResource::Topic(topic.name.clone()), configs);
-            }
+        let growth = addition.growth(image);
+        if !self.exempts(addition) {
+            self.check(image, growth).inspect_err(|error| {
+                if !mem::replace(&mut self.is_logged, true) {
+                    warn!("rejecting a metadata change: {error}");
+                }
+            })?;
+            self.is_logged &= growth == Sizes::default();
         }
-        if is_exempt {
-            self.add(growth);
-            return Ok(());
+        self.used = sum(self.used, growth);
+        Ok(())
+    }
+
+    /// Decides like [`Self::admit`] would after the image has grown by `earlier`, but counts and
+    /// logs nothing. Returns the total growth.
+    pub(super) fn simulate(
+        &mut self,
+        image: &Image,
+        earlier: Sizes,
+        addition: Addition<'_>,
+    ) -> Result<Sizes, SizeLimitExceeded> {
+        let total = sum(earlier, addition.growth(image));
+        if !self.exempts(addition) {
+            self.check(image, total)?;
         }
-        self.admit(image, growth)
+        Ok(total)
     }
 
-    pub(super) fn admit_partitions(
-        &mut self,
-        image: &Image,
-        count: usize,
-    ) -> Result<(), SizeLimitExceeded> {
-        let mut growth = Sizes::default();
-        growth[Share::Topics as usize] = count * PARTITION_BYTES;
-        self.admit(image, growth)
+    fn exempts(&self, addition: Addition<'_>) -> bool {
+        let Addition::Topics(topics) = addition else { return false };
+        topics.iter().all(|topic| (self.is_exempt)(topic.name.as_str()))
     }
 
-    pub(super) fn admit_configs(
-        &mut self,
-        image: &Image,
-        changes: &[ConfigChange],
-    ) -> Result<(), SizeLimitExceeded> {
-        let mut added = Sizes::default();
-        let mut removed = Sizes::default();
-        for changes in changes.chunk_by(|a, b| a.resource == b.resource) {
-            let resource = &changes[0].resource;
-            let share = Share::of(resource) as usize;
-            let current = image.configs.get(resource);
-            for ConfigChange { key, value, .. } in changes {
-                let bytes =
-                    |value: Option<&String>| value.map_or(0, |value| entry_bytes(key, value));
-                added[share] += bytes(value.as_ref());
-                removed[share] += bytes(current.and_then(|configs| configs.get(key)));
-            }
-            if current.is_none() && changes.iter().any(|change| change.value.is_some()) {
-                added[share] += resource_bytes(resource, iter::empty());
-            }
-        }
-        self.admit(image, array::from_fn(|share| added[share].saturating_sub(removed[share])))
-    }
-
-    pub(super) fn admit_acls(
-        &mut self,
-        image: &Image,
-        acls: &[&Acl],
-    ) -> Result<(), SizeLimitExceeded> {
-        /// The bytes of a record apart from its strings, at most.
-        const RECORD_BYTES: usize = 33;
-        let mut growth = Sizes::default();
-        growth[Share::Acls as usize] =
-            acls.iter().map(|acl| acl_bytes(RECORD_BYTES + acl.text_len())).sum();
-        self.admit(image, growth)
-    }
-
-    pub(super) fn admit_quotas(
-        &mut self,
-        image: &Image,
-        records: &[MetadataRecord],
-    ) -> Result<(), SizeLimitExceeded> {
-        self.admit_opaque(image, Share::Quotas, records, |_, record| quota_bytes(record))
-    }
-
-    pub(super) fn admit_scram_users(
-        &mut self,
-        image: &Image,
-        records: &[MetadataRecord],
-    ) -> Result<(), SizeLimitExceeded> {
-        self.admit_opaque(image, Share::ScramUsers, records, |key, record| match key {
-            OpaqueKey::Scram(name, _) => credential_bytes(name, record),
-            _ => 0,
-        })
-    }
-
-    /// Admits records that add, replace or remove entries of `share`.
-    fn admit_opaque(
-        &mut self,
-        image: &Image,
-        share: Share,
-        records: &[MetadataRecord],
-        bytes: fn(&OpaqueKey, &[u8]) -> usize,
-    ) -> Result<(), SizeLimitExceeded> {
-        let mut added = 0_usize;
-        let mut removed = 0;
-        for record in records {
-            let MetadataRecord::Opaque(change) = record else { continue };
-            let Some(key) = &change.key else { continue };
-            added += if change.removes { 0 } else { bytes(key, &change.value) };
-            removed += image.opaque.get(key).map_or(0, |value| bytes(key, value));
-        }
-        let mut growth = Sizes::default();
-        growth[share as usize] = added.saturating_sub(removed);
-        self.admit(image, growth)
-    }
-
-    fn admit(&mut self, image: &Image, growth: Sizes) -> Result<(), SizeLimitExceeded> {
+    fn check(&mut self, image: &Image, growth: Sizes) -> Result<(), SizeLimitExceeded> {
         for (share, growth) in Share::ALL.into_iter().zip(growth).filter(|(_, bytes)| *bytes > 0) {
             let used = &mut self.used[share as usize];
             let limit_bytes = share.limit_bytes(self.budget_bytes);
@@ -242,44 +181,92 @@ impl SizeLimit {
                 *used = share.used_bytes(image);
             }
             if *used + growth > limit_bytes {
-                let error = SizeLimitExceeded { what: share.name(), limit_bytes };
-                if !mem::replace(&mut self.is_logged, true) {
-                    warn!("rejecting a metadata change: {error}");
-                }
-                return Err(error);
+                return Err(SizeLimitExceeded { what: share.name(), limit_bytes });
             }
         }
-        self.is_logged &= growth == Sizes::default();
-        self.add(growth);
         Ok(())
     }
+}
 
-    fn add(&mut self, growth: Sizes) {
-        self.used.iter_mut().zip(growth).for_each(|(used, growth)| *used += growth);
+impl Addition<'_> {
+    /// What it adds to each share, less what it removes there.
+    fn growth(self, image: &Image) -> Sizes {
+        /// The bytes of an ACL's record apart from its strings, at most.
+        const ACL_RECORD_BYTES: usize = 33;
+        match self {
+            Self::Topics(topics) => topics.iter().map(topic_growth).fold(Sizes::default(), sum),
+            Self::Partitions(count) => only(Share::Topics, count * PARTITION_BYTES),
+            Self::Configs(changes) => config_growth(image, changes),
+            Self::Acls(acls) => {
+                let sizes = acls.iter().map(|acl| acl_bytes(ACL_RECORD_BYTES + acl.text_len()));
+                only(Share::Acls, sizes.sum())
+            }
+            Self::Quotas(records) => {
+                only(Share::Quotas, opaque_growth(image, records, |_, record| quota_bytes(record)))
+            }
+            Self::ScramUsers(records) => {
+                let growth = opaque_growth(image, records, |key, record| match key {
+                    OpaqueKey::Scram(name, _) => credential_bytes(name, record),
+                    _ => 0,
+                });
+                only(Share::ScramUsers, growth)
+            }
+        }
     }
 }
 
-/// A change was rejected because it would exceed a limit.
-#[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error(
-    "{what} would use more than their memory limit of {limit_bytes} bytes; delete some, or raise \
-     highwater.memory.bytes"
-)]
-pub(super) struct SizeLimitExceeded {
-    what: &'static str,
-    limit_bytes: usize,
+fn topic_growth(topic: &NewTopic) -> Sizes {
+    let mut growth = only(Share::Topics, TOPIC_BYTES + topic.partitions.len() * PARTITION_BYTES);
+    if !topic.configs.is_empty() {
+        let configs = topic.configs.iter().map(|(key, value)| (key, value));
+        growth[Share::Configs as usize] =
+            resource_bytes(&ConfigResource::Topic(topic.name.clone()), configs);
+    }
+    growth
 }
 
-impl From<SizeLimitExceeded> for Arc<io::Error> {
-    fn from(full: SizeLimitExceeded) -> Self {
-        Arc::new(io::Error::new(io::ErrorKind::OutOfMemory, full))
+fn config_growth(image: &Image, changes: &[ConfigChange]) -> Sizes {
+    let mut added = Sizes::default();
+    let mut removed = Sizes::default();
+    for changes in changes.chunk_by(|a, b| a.resource == b.resource) {
+        let resource = &changes[0].resource;
+        let share = Share::of(resource) as usize;
+        let current = image.configs.get(resource);
+        for ConfigChange { key, value, .. } in changes {
+            let bytes = |value: Option<&String>| value.map_or(0, |value| entry_bytes(key, value));
+            added[share] += bytes(value.as_ref());
+            removed[share] += bytes(current.and_then(|configs| configs.get(key)));
+        }
+        if current.is_none() && changes.iter().any(|change| change.value.is_some()) {
+            added[share] += resource_bytes(resource, iter::empty());
+        }
     }
+    array::from_fn(|share| added[share].saturating_sub(removed[share]))
 }
 
-impl From<SizeLimitExceeded> for MetadataError {
-    fn from(full: SizeLimitExceeded) -> Self {
-        Self::Journal(full.into())
+/// For records that add, replace or remove entries of one share.
+fn opaque_growth(
+    image: &Image,
+    records: &[MetadataRecord],
+    bytes: fn(&OpaqueKey, &[u8]) -> usize,
+) -> usize {
+    let mut added = 0_usize;
+    let mut removed = 0;
+    for record in records {
+        let MetadataRecord::Opaque(change) = record else { continue };
+        let Some(key) = &change.key else { continue };
+        added += if change.removes { 0 } else { bytes(key, &change.value) };
+        removed += image.opaque.get(key).map_or(0, |value| bytes(key, value));
     }
+    added.saturating_sub(removed)
+}
+
+fn only(share: Share, bytes: usize) -> Sizes {
+    Share::ALL.map(|other| if other == share { bytes } else { 0 })
+}
+
+fn sum(first: Sizes, second: Sizes) -> Sizes {
+    array::from_fn(|share| first[share] + second[share])
 }
 
 fn resource_bytes<'a>(

@@ -5,6 +5,7 @@
 //! one append and one fsync, and the others find their change done. Readers take the latest image
 //! and never wait.
 
+pub(super) mod additions;
 pub(super) mod shared;
 
 use std::fmt;
@@ -15,19 +16,15 @@ use std::sync::{Arc, OnceLock};
 use arc_swap::ArcSwap;
 use highwater_env::{Env, is_resource_exhausted};
 use highwater_observe::{error, warn};
-use highwater_security::acl::{Acl, Authorizer};
+use highwater_security::acl::Authorizer;
 use highwater_storage::LogDirectory;
-use highwater_types::{
-    BrokerId, DirectoryId, LeaderEpoch, PartitionIndex, TopicId, TopicPartition, Uuid,
-};
+use highwater_types::{DirectoryId, LeaderEpoch, TopicId, TopicPartition, Uuid};
 use parking_lot::{Mutex, RwLock};
 
 use self::shared::Sharing;
 use super::acls;
-use super::apply::{ImageBuilder, Spares, removes_credential};
-use super::change::{
-    ConfigChange, DirectoryAssignment, MetadataError, NewTopic, ProducerIdBlock, TopicRef,
-};
+use super::apply::{ImageBuilder, Spares};
+use super::change::{DirectoryAssignment, MetadataError, ProducerIdBlock, TopicRef};
 use super::collisions::CollisionIndex;
 use super::image::Image;
 use super::journal::{AppendError, BatchWriter, Journal};
@@ -122,7 +119,7 @@ impl MetadataStore {
             opened.journal.epoch(),
             Some(opened.journal),
         );
-        let set = |changes| store.change_configs(changes).map_err(io::Error::other);
+        let set = |changes| store.alter_configs(changes).map_err(io::Error::other);
         store.own_configs().restore(&store.image(), set).map_err(OpenMetadataError::Journal)?;
         Ok(Self { previous_broker_epoch, ..store })
     }
@@ -171,12 +168,6 @@ impl MetadataStore {
         self.image.load_full()
     }
 
-    /// From now on, rejects changes that would grow the image beyond its share of a memory budget
-    /// of `budget_bytes`. Topics for which `is_exempt` holds can always be created.
-    pub fn limit_size(&self, budget_bytes: usize, is_exempt: fn(&str) -> bool) {
-        *self.size_limit.lock() = SizeLimit::new(&self.image(), budget_bytes, is_exempt);
-    }
-
     /// Gives `authorizer` the ACLs, now and after every change. Only the first call has an effect.
     pub fn publish_acls_to(&self, authorizer: Authorizer) {
         let _writer = self.writer.lock();
@@ -189,13 +180,6 @@ impl MetadataStore {
     /// `None` if ACLs are not enforced.
     pub fn authorizer(&self) -> Option<&Arc<Authorizer>> {
         self.authorizer.get()
-    }
-
-    /// Creates ACLs that do not exist yet, as one atomic change. Blocks.
-    pub fn create_acls(&self, acls: &[&Acl]) -> Result<(), MetadataError> {
-        self.size_limit.lock().admit_acls(&self.image(), acls)?;
-        let record = |acl: &&Acl| MetadataRecord::add_acl(self.env.random.uuid(), acl);
-        self.append(acls.iter().map(record).collect())
     }
 
     /// Deletes ACLs that exist and are distinct, as one atomic change. Blocks.
@@ -215,18 +199,6 @@ impl MetadataStore {
         self.listeners.write().push(listener);
     }
 
-    /// Creates topics in one append to the metadata log; one result per topic, in order. Blocks.
-    pub fn create_topics(&self, topics: Vec<NewTopic>) -> Vec<Result<TopicId, MetadataError>> {
-        let count = topics.len();
-        if let Err(full) = self.size_limit.lock().admit_topics(&self.image(), &topics) {
-            return fail_all(count, &full.into());
-        }
-        let plan = move |planner: &mut Planner| {
-            topics.into_iter().map(|topic| planner.create_topic(topic)).collect()
-        };
-        self.change(plan).unwrap_or_else(|e| fail_all(count, &e))
-    }
-
     /// Deletes topics in one append to the metadata log. Blocks.
     pub fn delete_topics(&self, topics: Vec<TopicRef>) -> Vec<Result<TopicId, MetadataError>> {
         let count = topics.len();
@@ -234,27 +206,6 @@ impl MetadataStore {
             topics.iter().map(|topic| planner.delete_topic(topic)).collect()
         };
         self.change(plan).unwrap_or_else(|e| fail_all(count, &e))
-    }
-
-    /// Adds partitions to a topic that has `current_count` partitions. `added` holds the replicas
-    /// of each new one. Blocks.
-    pub fn create_partitions(
-        &self,
-        topic: TopicId,
-        current_count: PartitionIndex,
-        added: Vec<Vec<BrokerId>>,
-    ) -> Result<(), MetadataError> {
-        self.size_limit.lock().admit_partitions(&self.image(), added.len())?;
-        let plan =
-            move |planner: &mut Planner| planner.create_partitions(topic, current_count, added);
-        self.change(plan).map_err(MetadataError::Journal)?
-    }
-
-    /// Changes configs in one append to the metadata log. Blocks.
-    pub fn change_configs(&self, changes: Vec<ConfigChange>) -> Result<(), MetadataError> {
-        self.size_limit.lock().admit_configs(&self.image(), &changes)?;
-        let plan = move |planner: &mut Planner| planner.change_configs(changes);
-        self.change(plan).map_err(MetadataError::Journal)?
     }
 
     /// Records the log directories of partitions, which commits a move between directories.
@@ -280,28 +231,6 @@ impl MetadataStore {
             self.snapshot_now();
         }
         Ok(())
-    }
-
-    /// Writes validated records of SCRAM credentials as one atomic change. Blocks.
-    pub fn change_scram_users(&self, records: Vec<MetadataRecord>) -> Result<(), MetadataError> {
-        self.size_limit.lock().admit_scram_users(&self.image(), &records)?;
-        let has_removal = records.iter().any(removes_credential);
-        self.append(records)?;
-        if has_removal {
-            // Kafka may lose other credentials when it replays a removal.
-            let mut writer = self.writer.lock();
-            if writer.fatal_error.is_none() {
-                writer.journal.iter_mut().for_each(Journal::require_snapshot_for_kafka);
-                self.snapshot_if_due(&mut writer, &self.image());
-            }
-        }
-        Ok(())
-    }
-
-    /// Writes validated records of client quotas as one atomic change. Blocks.
-    pub fn change_quotas(&self, records: Vec<MetadataRecord>) -> Result<(), MetadataError> {
-        self.size_limit.lock().admit_quotas(&self.image(), &records)?;
-        self.append(records)
     }
 
     /// Writes records that the caller has validated, as one atomic change. Blocks.

@@ -48,6 +48,7 @@ mod log_hints;
 mod manual_clock;
 mod member;
 mod messages;
+mod metadata_limits;
 mod new_versions;
 mod offsets;
 mod operator;

@@ -15,10 +15,8 @@ use highwater_metadata::{Image, MetadataError, PartitionState};
 use highwater_types::{PartitionIndex, ProducerId, TopicId, TopicPartition};
 
 use crate::cluster::{Endpoint, PartitionLeadership};
-use crate::configs::{AlterConfigOutcome, AlterConfigs, DescribeConfigError, ResourceToDescribe};
-use crate::topics::{
-    CreatePartitions, CreatePartitionsOutcome, DeleteTopicOutcome, NotCreated, TopicToDelete,
-};
+use crate::configs::{DescribeConfigError, ResourceToDescribe};
+use crate::topics::{DeleteTopicOutcome, TopicToDelete};
 use crate::{
     BoxFuture, Broker, Coordinated, CoordinatorError, DeleteRecords, DeletedRecords,
     DescribeProducersError, DirectoryUsage, Fetch, FetchedPartitions, GroupLags,
@@ -91,10 +89,6 @@ impl Broker {
         self.admin().broker_count()
     }
 
-    pub fn alter_configs(&self, request: AlterConfigs) -> Vec<AlterConfigOutcome> {
-        self.admin().alter_configs(request)
-    }
-
     pub fn describe_configs(
         &self,
         image: &Image,
@@ -113,14 +107,6 @@ impl Broker {
         names: impl Iterator<Item = &'a str>,
     ) -> bool {
         self.admin().would_auto_create(image, names)
-    }
-
-    pub fn auto_create<'a>(&self, names: impl Iterator<Item = &'a str>) -> Vec<NotCreated> {
-        self.admin().auto_create(names)
-    }
-
-    pub fn create_partitions(&self, request: CreatePartitions) -> Vec<CreatePartitionsOutcome> {
-        self.admin().create_partitions(request)
     }
 
     pub fn delete_topics(&self, topics: Vec<TopicToDelete>) -> Vec<DeleteTopicOutcome> {

@@ -1,5 +1,7 @@
-//! Released names of methods that were renamed. They keep compiling; new code does not use them.
+//! Released methods that were renamed, and released types that lack a case of today's. The facade
+//! exports these types under their released paths; new code does not use them.
 
+pub mod admin;
 mod api;
 mod log_dir;
 mod partition;

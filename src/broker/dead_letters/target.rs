@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use highwater_config::share::{check_dead_letter_name, creates_dead_letter_topics};
 use highwater_config::{SchemaValidation, TopicSettings};
+use highwater_metadata::ChangeError;
 use highwater_metadata::ConfigResource;
 use highwater_types::{BrokerId, PartitionIndex};
 
@@ -26,7 +27,7 @@ pub(super) enum TargetError {
     #[error("topic {0} does not exist; create it with {ENABLED}=true")]
     Missing(String),
     #[error("topic {0} cannot be created: {1}")]
-    NotCreated(String, CreateTopicError),
+    NotCreated(String, ChangeError<CreateTopicError>),
     #[error("topic {0} does not accept dead letters; set {ENABLED}=true on it")]
     NotEnabled(String),
     #[error("topic {0} is a schedule topic, which cannot take dead letters")]

@@ -4,8 +4,8 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use highwater_metadata::MetadataError;
 use highwater_metadata::records::cidr_acls_supported;
+use highwater_metadata::{ChangeError, MetadataError, SizeLimitExceeded};
 use highwater_security::acl::{
     Acl, AclFilter, AclIndex, Authorizer, InvalidAcl, Operation, Resource, StoredAcl,
 };
@@ -33,6 +33,8 @@ pub enum AclError {
         "One request can change at most {CHANGES_MAX} ACLs, and no more than fit in its response"
     )]
     TooMany,
+    #[error(transparent)]
+    OverLimit(SizeLimitExceeded),
     #[error("The change was not applied: {0}")]
     Storage(Arc<str>),
 }
@@ -83,7 +85,10 @@ impl AclEditor {
         let valid = checked.iter().flatten();
         let new: Vec<_> =
             valid.filter(|acl| !existing.contains(acl) && seen.insert(*acl)).collect();
-        let written = broker.metadata.create_acls(&new).map_err(storage);
+        let written = broker.metadata.create_acls(&new).map_err(|error| match error {
+            ChangeError::OverLimit(limit) => AclError::OverLimit(limit),
+            ChangeError::Failed(error) => storage(error),
+        });
         if written.is_ok() {
             new.iter().for_each(|acl| self.session.audit("created an ACL", acl));
         }

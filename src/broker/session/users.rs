@@ -83,12 +83,11 @@ impl Session {
         let _changes = broker.lock_changes();
         let planned = broker.metadata.image().plan_scram_changes(changes);
         let records: Vec<_> = planned.values().flatten().cloned().collect();
-        let written = broker.metadata.change_scram_users(records).map_err(Arc::new);
+        let written = broker.metadata.change_scram_users(records).map_err(ScramChangeError::from);
         for (user, _) in planned.iter().filter(|(_, plan)| written.is_ok() && plan.is_ok()) {
             self.audit("changed SCRAM credentials", user);
         }
-        let result =
-            |plan: Result<_, _>| plan.and(written.clone().map_err(ScramChangeError::Storage));
+        let result = |plan: Result<_, _>| plan.and(written.clone());
         Ok(planned.into_iter().map(|(name, plan)| (name, result(plan))).collect())
     }
 

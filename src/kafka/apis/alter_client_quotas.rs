@@ -67,7 +67,7 @@ fn code(error: &QuotaChangeError) -> ErrorCode {
         | QuotaChangeError::Value(_)
         | QuotaChangeError::RepeatedEntity(_)
         | QuotaChangeError::RepeatedKey(_) => ErrorCode::InvalidRequest,
-        QuotaChangeError::TooMany => ErrorCode::PolicyViolation,
+        QuotaChangeError::TooMany | QuotaChangeError::OverLimit(_) => ErrorCode::PolicyViolation,
         QuotaChangeError::Storage(_) => ErrorCode::KafkaStorageError,
     }
 }

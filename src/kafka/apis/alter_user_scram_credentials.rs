@@ -86,6 +86,7 @@ fn code(error: &ScramChangeError) -> ErrorCode {
         ScramChangeError::Duplicate => ErrorCode::DuplicateResource,
         ScramChangeError::NotFound => ErrorCode::ResourceNotFound,
         ScramChangeError::MetadataVersion => ErrorCode::UnsupportedVersion,
+        ScramChangeError::OverLimit(_) => ErrorCode::PolicyViolation,
         ScramChangeError::Storage(_) => ErrorCode::KafkaStorageError,
     }
 }

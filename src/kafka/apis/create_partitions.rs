@@ -7,6 +7,7 @@ use highwater_broker::session::TopicChanges;
 use highwater_broker::topics::{
     CreatePartitions, CreatePartitionsError, CreatePartitionsOutcome, Mode, NewPartitions,
 };
+use highwater_metadata::ChangeError;
 use highwater_types::BrokerId;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
@@ -69,8 +70,8 @@ fn result(outcome: CreatePartitionsOutcome) -> CreatePartitionsTopicResult {
     match outcome.result {
         Ok(()) => result,
         // Kafka sends no error message in this case.
-        Err(CreatePartitionsError::UnknownTopic) => {
-            result.with_error_code(code(&CreatePartitionsError::UnknownTopic).number())
+        Err(error @ ChangeError::Failed(CreatePartitionsError::UnknownTopic)) => {
+            result.with_error_code(code(&error).number())
         }
         Err(error) => result
             .with_error_code(code(&error).number())
@@ -78,7 +79,11 @@ fn result(outcome: CreatePartitionsOutcome) -> CreatePartitionsTopicResult {
     }
 }
 
-fn code(error: &CreatePartitionsError) -> ErrorCode {
+fn code(error: &ChangeError<CreatePartitionsError>) -> ErrorCode {
+    let error = match error {
+        ChangeError::OverLimit(_) => return ErrorCode::PolicyViolation,
+        ChangeError::Failed(error) => error,
+    };
     match error {
         CreatePartitionsError::Duplicate => ErrorCode::InvalidRequest,
         CreatePartitionsError::UnknownTopic => ErrorCode::UnknownTopicOrPartition,

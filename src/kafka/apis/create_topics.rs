@@ -8,6 +8,7 @@ use highwater_broker::topics::{
     Assignment, CreateTopicError, CreateTopicOutcome, CreateTopics, CreatedTopic, Mode, TopicSpec,
 };
 use highwater_config::DescribedConfig;
+use highwater_metadata::ChangeError;
 use highwater_types::{BrokerId, PartitionIndex};
 use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
@@ -103,7 +104,10 @@ fn result(
     let named = CreatableTopicResult::default().with_name(codec::topic_name(&outcome.name));
     match &outcome.result {
         Ok(created) => with_created(named, created, configs, version),
-        Err(error) => failed(&outcome.name, code(error), &error.message(brokers)),
+        Err(error @ ChangeError::Failed(cause)) => {
+            failed(&outcome.name, code(error), &cause.message(brokers))
+        }
+        Err(error) => failed(&outcome.name, code(error), &error.to_string()),
     }
 }
 
@@ -137,7 +141,11 @@ fn config(described: &DescribedConfig) -> CreatableTopicConfigs {
         .with_is_sensitive(described.sensitive)
 }
 
-pub(super) fn code(error: &CreateTopicError) -> ErrorCode {
+pub(super) fn code(error: &ChangeError<CreateTopicError>) -> ErrorCode {
+    let error = match error {
+        ChangeError::OverLimit(_) => return ErrorCode::PolicyViolation,
+        ChangeError::Failed(error) => error,
+    };
     match error {
         CreateTopicError::Duplicate
         | CreateTopicError::Prohibited

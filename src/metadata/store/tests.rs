@@ -1,9 +1,9 @@
 use std::path::Path;
 
-use highwater_types::{LeaderEpoch, ProducerId, TopicName};
+use highwater_types::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, TopicName};
 
 use super::*;
-use crate::ConfigResource;
+use crate::{Addition, ChangeError, ConfigChange, ConfigResource, NewTopic};
 
 const NODE: BrokerId = BrokerId::new(1);
 
@@ -45,12 +45,13 @@ fn a_fresh_directory_has_the_levels_of_kafka_4_0() {
 fn changes_survive_a_restart() {
     let root = tempfile::tempdir().unwrap();
     let node = open(root.path());
-    let created = node.store.create_topics(vec![topic("a", 3), topic("b", 1), topic("a", 1)]);
-    let [Ok(a), Ok(b), Err(MetadataError::TopicExists(_))] = created[..] else {
+    let created = node.store.add_topics(vec![topic("a", 3), topic("b", 1), topic("a", 1)]);
+    let [Ok(a), Ok(b), Err(ChangeError::Failed(MetadataError::TopicExists(_)))] = created[..]
+    else {
         panic!("{created:?}")
     };
     node.store.delete_topics(vec![TopicRef::Id(b)]).remove(0).unwrap();
-    node.store.create_partitions(a, PartitionIndex::new(3), vec![vec![NODE]; 2]).unwrap();
+    node.store.add_partitions(a, PartitionIndex::new(3), vec![vec![NODE]; 2]).unwrap();
     let block = node.store.allocate_producer_ids().unwrap();
     assert_eq!(block, ProducerIdBlock { first: ProducerId::new(0), count: 1000 });
     let before = node.store.image();
@@ -84,14 +85,14 @@ fn dynamic_configs_stop_growing_at_their_limit_but_can_be_changed_and_deleted() 
     let root = tempfile::tempdir().unwrap();
     let Node { store, _directory } = open(root.path());
     store.limit_size(BUDGET_BYTES, |_| false);
-    let set = |group, value| store.change_configs(group_config(group, value));
+    let set = |group, value| store.alter_configs(group_config(group, value));
     let stored = (0..100).take_while(|group| set(*group, Some("50000")).is_ok()).count();
     assert!(stored > 0 && stored * 20_000 <= BUDGET_BYTES / 4, "{stored} groups");
     let error = set(stored, Some("50000")).unwrap_err().to_string();
     assert!(error.contains("group configs") && error.contains("highwater.memory.bytes"));
     assert_eq!(store.image().configs.len(), stored);
 
-    store.create_topics(vec![topic("with-a-config", 1)]).remove(0).unwrap();
+    store.add_topics(vec![topic("with-a-config", 1)]).remove(0).unwrap();
     set(0, Some("60000")).unwrap();
     set(0, None).unwrap();
     set(stored, Some("50000")).unwrap();
@@ -102,11 +103,12 @@ fn topics_and_partitions_stop_growing_at_their_limit_except_for_exempt_topics() 
     let root = tempfile::tempdir().unwrap();
     let Node { store, _directory } = open(root.path());
     store.limit_size(BUDGET_BYTES, |name| name == "internal");
-    let create = |name, partitions| store.create_topics(vec![topic(name, partitions)]).remove(0);
+    let create = |name, partitions| store.add_topics(vec![topic(name, partitions)]).remove(0);
     let first = create("first", 3_000).unwrap();
     assert!(create("second", 3_000).unwrap_err().to_string().contains("topics and partitions"));
     let added = vec![vec![NODE]; 3_000];
-    assert!(store.create_partitions(first, PartitionIndex::new(3_000), added).is_err());
+    let grown = store.add_partitions(first, PartitionIndex::new(3_000), added);
+    assert!(matches!(grown, Err(ChangeError::OverLimit(_))), "{grown:?}");
     assert_eq!(store.image().partition_count, 3_000);
 
     store.delete_topics(vec![TopicRef::Id(first)]).remove(0).unwrap();
@@ -123,9 +125,23 @@ fn a_change_that_shrinks_the_configs_passes_above_the_limit() {
         key: key.to_owned(),
         value,
     };
-    store.change_configs(vec![change("large", Some("x".repeat(1000)))]).unwrap();
+    store.alter_configs(vec![change("large", Some("x".repeat(1000)))]).unwrap();
     store.limit_size(100, |_| false);
     let small = change("small", Some("x".to_owned()));
-    assert!(store.change_configs(vec![small.clone()]).is_err());
-    store.change_configs(vec![change("large", None), small]).unwrap();
+    assert!(store.alter_configs(vec![small.clone()]).is_err());
+    store.alter_configs(vec![change("large", None), small]).unwrap();
+}
+
+#[test]
+fn a_dry_run_counts_its_own_changes_and_leaves_the_limit_unused() {
+    let root = tempfile::tempdir().unwrap();
+    let Node { store, _directory } = open(root.path());
+    store.limit_size(BUDGET_BYTES, |name| name == "internal");
+    let mut dry_run = store.dry_run();
+    dry_run.admit(Addition::Topics(&[topic("first", 3_000)])).unwrap();
+    dry_run.admit(Addition::Partitions(3_000)).unwrap_err();
+    dry_run.admit(Addition::Partitions(500)).unwrap();
+    dry_run.admit(Addition::Topics(&[topic("internal", 3_000)])).unwrap();
+    store.add_topics(vec![topic("first", 3_000)]).remove(0).unwrap();
+    store.dry_run().admit(Addition::Partitions(3_000)).unwrap_err();
 }

@@ -5,6 +5,7 @@ mod access;
 mod client_metrics;
 mod configs;
 mod groups;
+mod limits;
 mod overview;
 mod produce;
 mod rights;

@@ -138,7 +138,7 @@ async fn quotas_that_cannot_be_enforced_or_stored_are_rejected() {
         let (code, message) =
             alter(vec![entry(&[("user", Some(&name))], FETCH_RATE, Some(1.0))]).await;
         if code != 0 {
-            assert!(code == 56 && message.contains("client quotas would use more"), "{message}");
+            assert!(code == 44 && message.contains("client quotas would use more"), "{message}");
             break;
         }
         assert!(number < 100, "the quotas take more than a quarter of the budget");

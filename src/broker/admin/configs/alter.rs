@@ -11,7 +11,7 @@ use highwater_config::{
     reject_restart_only, validate_broker_overrides, validate_changes, validate_group_overrides,
     validate_tiering_change, validate_tls_changes, validate_topic_overrides,
 };
-use highwater_metadata::{ConfigChange, ConfigResource, Image};
+use highwater_metadata::{Addition, ChangeError, ConfigChange, ConfigResource, Image};
 use highwater_observe as observe;
 use highwater_observe::warn;
 use highwater_security::tls::Prepared;
@@ -42,41 +42,40 @@ impl Admin<'_> {
         let broker_keys = tls::broker_keys(&request.resources);
         let mut planned = planner.plan_all(request.resources);
         let stores = self.prepare_tls(&planner.configs, broker_keys, &mut planned);
-        match request.mode {
-            Mode::ValidateOnly => planned.into_iter().map(PlannedChange::outcome).collect(),
-            Mode::Apply => self.write_changes(planned, stores),
-        }
+        let valid = planned.iter_mut().flat_map(|change| &mut change.result);
+        let changes: Vec<ConfigChange> = valid.flat_map(std::mem::take).collect();
+        let written = match request.mode {
+            Mode::ValidateOnly => {
+                let admitted = self.metadata.dry_run().admit(Addition::Configs(&changes));
+                admitted.map_err(ChangeError::OverLimit)
+            }
+            Mode::Apply => {
+                for (logger, level) in planned.iter().flat_map(|change| &change.log_levels) {
+                    observe::set_logger_level(logger, *level);
+                }
+                self.write_changes(changes, stores)
+            }
+        };
+        let written = written
+            .map_err(|error| error.map(|cause| AlterConfigError::Storage(cause.to_string())));
+        planned.into_iter().map(|change| change.outcome(&written)).collect()
     }
 
     fn write_changes(
         &self,
-        mut planned: Vec<PlannedChange>,
+        changes: Vec<ConfigChange>,
         stores: Prepared,
-    ) -> Vec<AlterConfigOutcome> {
-        for (logger, level) in planned.iter().flat_map(|p| &p.log_levels) {
-            observe::set_logger_level(logger, *level);
-        }
-        let valid = planned.iter_mut().filter_map(|p| p.result.as_mut().ok());
-        let changes: Vec<ConfigChange> = valid.flat_map(std::mem::take).collect();
+    ) -> Result<(), ChangeError> {
         if changes.is_empty() {
             self.tls.install(stores);
-            return planned.into_iter().map(PlannedChange::outcome).collect();
+            return Ok(());
         }
         changes.iter().for_each(|change| warn_if_ineffective(self.settings, change));
         let resources = changes.iter().map(|change| change.resource.clone()).collect();
-        match self.metadata.change_configs(changes) {
-            Ok(()) => {
-                self.tls.install(stores);
-                self.apply_configs(&resources);
-            }
-            Err(error) => {
-                let stored = |p: &&mut PlannedChange| p.result.is_ok() && p.log_levels.is_empty();
-                for change in planned.iter_mut().filter(stored) {
-                    change.result = Err(AlterConfigError::Storage(error.to_string()));
-                }
-            }
-        }
-        planned.into_iter().map(PlannedChange::outcome).collect()
+        self.metadata.alter_configs(changes)?;
+        self.tls.install(stores);
+        self.apply_configs(&resources);
+        Ok(())
     }
 
     /// Applies the changed configs. Only a change of the broker config affects all topics.
@@ -132,8 +131,14 @@ pub(super) struct PlannedChange {
 }
 
 impl PlannedChange {
-    fn outcome(self) -> AlterConfigOutcome {
-        AlterConfigOutcome { resource: self.resource, result: self.result.map(drop) }
+    /// `written` is the result of storing the changes of all resources. Log levels are not stored.
+    fn outcome(self, written: &Result<(), ChangeError<AlterConfigError>>) -> AlterConfigOutcome {
+        let result = match self.result {
+            Ok(_) if self.log_levels.is_empty() => written.clone(),
+            Ok(_) => Ok(()),
+            Err(error) => Err(error.into()),
+        };
+        AlterConfigOutcome { resource: self.resource, result }
     }
 }
 

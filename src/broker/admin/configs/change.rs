@@ -3,6 +3,7 @@
 use highwater_config::{
     InvalidBrokerOverride, InvalidGroupOverride, InvalidOverride, ListChangeError,
 };
+use highwater_metadata::ChangeError;
 use highwater_types::{BrokerId, InvalidTopicName, TopicName};
 
 use super::resource::ResourceName;
@@ -55,7 +56,7 @@ pub struct AlterConfigOutcome {
     /// The resource, as named in the request.
     pub resource: ResourceName,
     /// The result of the change.
-    pub result: Result<(), AlterConfigError>,
+    pub result: Result<(), ChangeError<AlterConfigError>>,
 }
 
 /// Why the configs of a resource were not changed. The messages are Kafka's.

@@ -1,7 +1,7 @@
 //! Automatic topic creation on first use (`auto.create.topics.enable`; Kafka's
 //! `AutoTopicCreationManager`).
 
-use highwater_metadata::Image;
+use highwater_metadata::{ChangeError, Image};
 use highwater_observe::warn;
 use highwater_types::TopicName;
 
@@ -15,7 +15,7 @@ pub struct NotCreated {
     /// The requested name.
     pub name: String,
     /// The cause.
-    pub error: CreateTopicError,
+    pub error: ChangeError<CreateTopicError>,
 }
 
 impl Admin<'_> {
@@ -48,6 +48,9 @@ impl Admin<'_> {
     pub(crate) fn create_internal_topic(&self, name: &'static str) -> Result<(), CreateTopicError> {
         let failed = self.auto_create(std::iter::once(name)).into_iter().next();
         let Some(NotCreated { error, .. }) = failed else { return Ok(()) };
+        let ChangeError::Failed(error) = error else {
+            unreachable!("internal topics are exempt from the size limits: {error}");
+        };
         // The metadata store logs its own failures.
         if !matches!(error, CreateTopicError::Storage(_)) {
             warn!(topic = name, %error, "cannot create internal topic; its coordinator is unavailable");
@@ -60,7 +63,7 @@ impl Admin<'_> {
         &self,
         name: &str,
         configs: &[(&str, &str)],
-    ) -> Result<(), CreateTopicError> {
+    ) -> Result<(), ChangeError<CreateTopicError>> {
         let configs =
             configs.iter().map(|&(key, value)| (key.into(), Some(value.into()))).collect();
         let topics = vec![TopicSpec { configs, ..TopicSpec::with_defaults(name) }];
@@ -81,9 +84,9 @@ fn is_missing(image: &Image, name: &str) -> bool {
     image.topic(name).is_none() && TopicName::new(name).is_ok()
 }
 
-fn not_created(name: String, error: CreateTopicError) -> Option<NotCreated> {
+fn not_created(name: String, error: ChangeError<CreateTopicError>) -> Option<NotCreated> {
     match error {
-        CreateTopicError::Exists(_) => None,
+        ChangeError::Failed(CreateTopicError::Exists(_)) => None,
         error => Some(NotCreated { name, error }),
     }
 }

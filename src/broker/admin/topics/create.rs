@@ -9,7 +9,7 @@ use highwater_config::{
     validate_tiering_change, validate_topic_overrides,
 };
 use highwater_metadata::replicas::ReplicaPlacer;
-use highwater_metadata::{CollisionIndex, Image, MetadataError, NewTopic};
+use highwater_metadata::{Addition, ChangeError, CollisionIndex, Image, MetadataError, NewTopic};
 use highwater_observe::warn;
 use highwater_types::{BrokerId, InvalidTopicName, TopicId, TopicName};
 
@@ -76,7 +76,7 @@ pub struct CreateTopicOutcome {
     /// The name in the request.
     pub name: String,
     /// The created topic, or the error.
-    pub result: Result<CreatedTopic, CreateTopicError>,
+    pub result: Result<CreatedTopic, ChangeError<CreateTopicError>>,
 }
 
 /// Why a topic was not created. The messages are Kafka's.
@@ -178,8 +178,9 @@ impl Admin<'_> {
             Mode::Apply => self.create_planned(planned),
             Mode::ValidateOnly => self.simulate_creation(planned),
         };
-        let to_outcome = |(name, result): (String, Result<IdentifiedTopic, CreateTopicError>)| {
-            CreateTopicOutcome { name, result: result.map(IdentifiedTopic::into_created) }
+        let to_outcome = |(name, result): (String, Creation)| CreateTopicOutcome {
+            name,
+            result: result.map(IdentifiedTopic::into_created),
         };
         created.into_iter().map(to_outcome).collect()
     }
@@ -189,33 +190,35 @@ impl Admin<'_> {
         plan(&rules, &mut self.replica_placer(image), specs)
     }
 
-    pub(super) fn create_planned(
-        &self,
-        planned: Vec<TopicPlan>,
-    ) -> Vec<(String, Result<IdentifiedTopic, CreateTopicError>)> {
-        let new: Vec<NewTopic> = planned
-            .iter()
-            .filter_map(|p| p.result.as_ref().ok().map(PlannedTopic::to_new_topic))
-            .collect();
-        let ids = if new.is_empty() { Vec::new() } else { self.metadata.create_topics(new) };
+    pub(super) fn create_planned(&self, planned: Vec<TopicPlan>) -> Vec<(String, Creation)> {
+        let new = new_topics(&planned);
+        let ids = if new.is_empty() { Vec::new() } else { self.metadata.add_topics(new) };
         let mut ids = ids.into_iter();
-        let mut assign_id = |topic: PlannedTopic| -> Result<IdentifiedTopic, CreateTopicError> {
-            let id = ids.next().expect("the store returns one result per topic")?;
+        let mut assign_id = |topic: Result<PlannedTopic, CreateTopicError>| -> Creation {
+            let topic = topic?;
+            let id = ids.next().expect("the store returns one result per topic");
+            let id = id.map_err(|error| error.map(CreateTopicError::from))?;
             for warning in ineffective_overrides(self.settings, &topic.configs, table::topic) {
                 warn!(topic = %topic.name, "topic config {warning}");
             }
             Ok(IdentifiedTopic { id, topic })
         };
-        planned.into_iter().map(|p| (p.name, p.result.and_then(&mut assign_id))).collect()
+        planned.into_iter().map(|plan| (plan.name, assign_id(plan.result))).collect()
     }
 
-    fn simulate_creation(
-        &self,
-        planned: Vec<TopicPlan>,
-    ) -> Vec<(String, Result<IdentifiedTopic, CreateTopicError>)> {
-        let assign_id = |topic| IdentifiedTopic { id: self.env.random.uuid(), topic };
-        planned.into_iter().map(|p| (p.name, p.result.map(assign_id))).collect()
+    fn simulate_creation(&self, planned: Vec<TopicPlan>) -> Vec<(String, Creation)> {
+        let admitted = self.metadata.dry_run().admit(Addition::Topics(&new_topics(&planned)));
+        let assign_id = |topic: Result<PlannedTopic, CreateTopicError>| -> Creation {
+            let topic = topic?;
+            admitted.map_err(ChangeError::OverLimit)?;
+            Ok(IdentifiedTopic { id: self.env.random.uuid(), topic })
+        };
+        planned.into_iter().map(|plan| (plan.name, assign_id(plan.result))).collect()
     }
+}
+
+fn new_topics(planned: &[TopicPlan]) -> Vec<NewTopic> {
+    planned.iter().flat_map(|plan| &plan.result).map(PlannedTopic::to_new_topic).collect()
 }
 
 /// The inputs against which new topics are validated.
@@ -260,6 +263,8 @@ pub(super) struct PlannedTopic {
     replication_factor: i16,
     configs: BTreeMap<String, String>,
 }
+
+pub(super) type Creation = Result<IdentifiedTopic, ChangeError<CreateTopicError>>;
 
 /// A validated topic and its assigned id.
 pub(super) struct IdentifiedTopic {

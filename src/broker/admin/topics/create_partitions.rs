@@ -4,7 +4,10 @@ use std::collections::HashSet;
 
 use highwater_config::{DELIVERY_ID_PARTITIONS, Delivery, id_partitions};
 use highwater_metadata::replicas::ReplicaPlacer;
-use highwater_metadata::{ConfigChange, ConfigResource, Image, MetadataError, Topic};
+use highwater_metadata::{
+    Addition, ChangeError, ConfigChange, ConfigResource, DryRun, Image, MetadataError,
+    SizeLimitExceeded, Topic,
+};
 use highwater_types::{BrokerId, PartitionIndex, TopicId};
 
 use super::assignment::InvalidAssignment;
@@ -37,7 +40,7 @@ pub struct CreatePartitionsOutcome {
     /// The name in the request.
     pub name: String,
     /// The result of adding the partitions.
-    pub result: Result<(), CreatePartitionsError>,
+    pub result: Result<(), ChangeError<CreatePartitionsError>>,
 }
 
 /// Why no partitions were added to a topic. The messages are Kafka's.
@@ -109,39 +112,29 @@ impl Admin<'_> {
             let image = self.metadata.image();
             plan(&image, &mut self.replica_placer(&image), request.topics)
         };
+        let mut dry_run = self.metadata.dry_run();
         let apply = |(name, result): (String, Result<PlannedPartitions, CreatePartitionsError>)| {
-            let result = result.and_then(|growth| match request.mode {
-                Mode::ValidateOnly => Ok(()),
-                Mode::Apply => self.add_partitions(growth),
-            });
+            let result =
+                result.map_err(ChangeError::Failed).and_then(|growth| match request.mode {
+                    Mode::ValidateOnly => {
+                        growth.check_size(&mut dry_run).map_err(ChangeError::OverLimit)
+                    }
+                    Mode::Apply => {
+                        self.add_partitions(growth).map_err(|error| error.map(Into::into))
+                    }
+                });
             CreatePartitionsOutcome { name, result }
         };
         planned.into_iter().map(apply).collect()
     }
 
-    fn add_partitions(&self, growth: PlannedPartitions) -> Result<(), CreatePartitionsError> {
-        self.fix_id_partitions(growth.topic)?;
-        Ok(self.metadata.create_partitions(growth.topic, growth.current_count, growth.added)?)
-    }
-
-    /// A record replaces another only in its partition, so the ids of a schedule topic stay where
-    /// they are.
-    fn fix_id_partitions(&self, topic: TopicId) -> Result<(), MetadataError> {
-        let image = self.metadata.image();
-        let topic = image.topic_by_id(topic).ok_or(MetadataError::UnknownTopic)?;
-        let resource = ConfigResource::Topic(topic.name.clone());
-        let overrides = image.overrides(&resource);
-        let count = topic.partitions.len();
-        let is_fixed = id_partitions(&overrides).is_some_and(|fixed| fixed <= count);
-        if is_fixed || Delivery::of(&overrides).schedule().is_none() {
-            return Ok(());
+    fn add_partitions(&self, growth: PlannedPartitions) -> Result<(), ChangeError> {
+        if let Some(config) = &growth.config {
+            // The config must not change if the partitions are then rejected.
+            growth.check_size(&mut self.metadata.dry_run()).map_err(ChangeError::OverLimit)?;
+            self.metadata.alter_configs(vec![config.clone()])?;
         }
-        let key = DELIVERY_ID_PARTITIONS.to_owned();
-        self.metadata.change_configs(vec![ConfigChange {
-            resource,
-            key,
-            value: Some(count.to_string()),
-        }])
+        self.metadata.add_partitions(growth.topic, growth.current_count, growth.added)
     }
 }
 
@@ -151,6 +144,15 @@ pub(super) struct PlannedPartitions {
     topic: TopicId,
     current_count: PartitionIndex,
     added: Vec<Vec<BrokerId>>,
+    /// See [`fix_id_partitions`].
+    config: Option<ConfigChange>,
+}
+
+impl PlannedPartitions {
+    fn check_size(&self, dry_run: &mut DryRun<'_>) -> Result<(), SizeLimitExceeded> {
+        dry_run.admit(Addition::Configs(self.config.as_slice()))?;
+        dry_run.admit(Addition::Partitions(self.added.len()))
+    }
 }
 
 /// Validates all topics of a request, without side effects.
@@ -201,7 +203,23 @@ fn plan_one(
         Some(assignments) => checked_assignments(placer, topic, additional, assignments)?,
     };
     let present = i32::try_from(topic.partitions.len()).expect("partitions are numbered with i32");
-    Ok(PlannedPartitions { topic: topic.id, current_count: PartitionIndex::new(present), added })
+    let current_count = PartitionIndex::new(present);
+    let config = fix_id_partitions(image, topic);
+    Ok(PlannedPartitions { topic: topic.id, current_count, added, config })
+}
+
+/// A record replaces another only in its partition, so the ids of a schedule topic stay where they
+/// are. Returns the config that ensures this, unless the topic needs none.
+fn fix_id_partitions(image: &Image, topic: &Topic) -> Option<ConfigChange> {
+    let resource = ConfigResource::Topic(topic.name.clone());
+    let overrides = image.overrides(&resource);
+    let count = topic.partitions.len();
+    let is_fixed = id_partitions(&overrides).is_some_and(|fixed| fixed <= count);
+    if is_fixed || Delivery::of(&overrides).schedule().is_none() {
+        return None;
+    }
+    let key = DELIVERY_ID_PARTITIONS.to_owned();
+    Some(ConfigChange { resource, key, value: Some(count.to_string()) })
 }
 
 fn checked_increase(topic: &Topic, growth: &NewPartitions) -> Result<usize, CreatePartitionsError> {

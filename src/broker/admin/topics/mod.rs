@@ -29,6 +29,8 @@ pub use auto_create::NotCreated;
 pub use create::{CreateTopicError, CreateTopicOutcome, CreateTopics, CreatedTopic, TopicSpec};
 pub use delete::{DeleteTopicError, DeleteTopicOutcome, TopicToDelete};
 
+pub use highwater_metadata::ChangeError;
+
 pub use super::Mode;
 pub use crate::internal_topics::is_internal;
 

@@ -11,6 +11,7 @@ use highwater_coordinator::streams::messages::{
 use highwater_coordinator::streams::{
     EARLY_HEARTBEAT_MS, HeartbeatReply, InvalidTopology, StreamsCommand, StreamsReply,
 };
+use highwater_metadata::ChangeError;
 use highwater_security::acl::{Operation, Resource};
 use highwater_types::TopicName;
 use highwater_types::error_code::ErrorCode;
@@ -157,8 +158,9 @@ impl Session {
         let changes = self.create_topics(request, OverQuota::Reject);
         let failed = changes.outcomes.iter().filter_map(|outcome| match &outcome.result {
             // Another member was faster.
-            Ok(_) | Err(CreateTopicError::Exists(_)) => None,
-            Err(error) => {
+            Ok(_) | Err(ChangeError::Failed(CreateTopicError::Exists(_))) => None,
+            Err(ChangeError::OverLimit(limit)) => Some(format!("{} ({limit})", outcome.name)),
+            Err(ChangeError::Failed(error)) => {
                 Some(format!("{} ({})", outcome.name, error.message(self.broker_count())))
             }
         });

@@ -4,10 +4,9 @@ mod mutations;
 pub(super) mod throttling;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
+use highwater_metadata::Addition;
 use highwater_metadata::quotas::{EntityParts, QuotaChange, QuotaChangeError};
-use highwater_metadata::records::MetadataRecord;
 use highwater_security::acl::{Operation, Resource};
 use highwater_security::quota::Quota;
 
@@ -34,22 +33,20 @@ impl Session {
         let records: Vec<_> = planned.values().flatten().flatten().cloned().collect();
         let written = match records.len() {
             count if count > BATCH_RECORDS_MAX => Err(QuotaChangeError::TooMany),
-            1.. if mode == Mode::Apply => self.write_quotas(records),
-            _ => Ok(()),
+            0 => Ok(()),
+            _ if mode == Mode::Apply => {
+                self.broker().metadata.change_quotas(records).map_err(QuotaChangeError::from)
+            }
+            _ => {
+                let admitted = self.broker().metadata.dry_run().admit(Addition::Quotas(&records));
+                admitted.map_err(QuotaChangeError::OverLimit)
+            }
         };
         if mode == Mode::Apply && written.is_ok() {
             let changed = planned.iter().filter(|(_, plan)| plan.iter().flatten().next().is_some());
             changed.for_each(|(entity, _)| self.audit("changed quotas", describe_entity(entity)));
         }
         Ok(planned.into_iter().map(|(entity, plan)| (entity, plan.and(written.clone()))).collect())
-    }
-
-    fn write_quotas(&self, records: Vec<MetadataRecord>) -> Result<(), QuotaChangeError> {
-        let metadata = &self.broker().metadata;
-        metadata
-            .change_quotas(records)
-            .map_err(|error| QuotaChangeError::Storage(Arc::new(error)))?;
-        Ok(())
     }
 
     pub fn quota_stats(&self) -> QuotaStats {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_config::{DescribedConfig, Source, Synonym};
+use highwater_metadata::ChangeError;
 use highwater_security::acl::{Operation, Resource};
 use highwater_types::BrokerId;
 use highwater_types::wire::wire_structs;
@@ -34,7 +35,7 @@ pub enum RemoteConfigError {
     /// With the message of [`AlterConfigError::Storage`].
     #[error("{0}")]
     Storage(String),
-    /// With the message of any other [`AlterConfigError`].
+    /// With the message of any other [`ChangeError`].
     #[error("{0}")]
     Invalid(String),
 }
@@ -184,7 +185,8 @@ pub(super) fn alter(broker: &Arc<Broker>, _: BrokerId, request: AlterOwnConfigs)
             broker.admin().alter_configs(AlterConfigs { resources, mode })
         });
         let error = outcomes.await.into_iter().find_map(|outcome| outcome.result.err());
-        let is_storage_error = matches!(error, Some(AlterConfigError::Storage(_)));
+        let is_storage_error =
+            matches!(error, Some(ChangeError::Failed(AlterConfigError::Storage(_))));
         Altered { error: error.map(|error| error.to_string()), is_storage_error }
     })
 }

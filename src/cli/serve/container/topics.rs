@@ -7,6 +7,7 @@ use std::sync::Arc;
 use highwater_broker::Broker;
 use highwater_broker::topics::{CreateTopicError, CreateTopics, Mode, TopicSpec};
 use highwater_env as env;
+use highwater_metadata::ChangeError;
 
 use super::start::warn;
 use super::variables::Variables;
@@ -88,10 +89,10 @@ pub(super) async fn create(
     }
     let broker = Arc::clone(broker);
     let request = CreateTopics { topics, mode: Mode::Apply };
-    let outcomes = env::spawn_blocking(move || broker.create_topics(request)).await;
+    let outcomes = env::spawn_blocking(move || broker.add_topics(request)).await;
     for outcome in outcomes.map_err(|error| CommandError::Failed(error.to_string()))? {
         match outcome.result {
-            Ok(_) | Err(CreateTopicError::Exists(_)) => {}
+            Ok(_) | Err(ChangeError::Failed(CreateTopicError::Exists(_))) => {}
             Err(error) => {
                 let text = format!("{VARIABLE}: failed to create {}: {error}", outcome.name);
                 return Err(CommandError::Failed(printable(&text).into_owned()));

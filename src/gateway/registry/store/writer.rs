@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_broker::session::{OverQuota, TopicRef};
-use highwater_broker::topics::{CreateTopicError, CreateTopics, Mode, TopicSpec};
+use highwater_broker::topics::{ChangeError, CreateTopicError, CreateTopics, Mode, TopicSpec};
 use highwater_broker::{Acks, off_thread};
 use highwater_env as env;
 use highwater_gateway_service::error::ApiError;
@@ -141,7 +141,7 @@ impl Registry {
             session.create_topics(request, OverQuota::Throttle)
         });
         match created.await.outcomes.into_iter().find_map(|outcome| outcome.result.err()) {
-            None | Some(CreateTopicError::Exists(_)) => Ok(()),
+            None | Some(ChangeError::Failed(CreateTopicError::Exists(_))) => Ok(()),
             Some(error) => Err(ApiError::new(503, format_args!("cannot create {TOPIC}: {error}"))),
         }
     }

@@ -182,7 +182,9 @@ impl From<AclError> for ApiError {
         use AclError::*;
         match error {
             Denied(denied) => denied.into(),
-            NoAuthorizer | Invalid(_) | RangesUnsupported | TooMany => Self::new(INVALID, error),
+            NoAuthorizer | Invalid(_) | RangesUnsupported | TooMany | OverLimit(_) => {
+                Self::new(INVALID, error)
+            }
             Storage(_) => Self::new(503, error),
         }
     }

@@ -7,6 +7,7 @@ use highwater_broker::configs::{
 use highwater_broker::session::{Denied, RemoteConfigError, Session};
 use highwater_broker::topics::Mode;
 use highwater_config::{DescribedConfig, Source};
+use highwater_metadata::ChangeError::{Failed, OverLimit};
 use highwater_security::acl;
 use highwater_types::BrokerId;
 
@@ -72,10 +73,10 @@ pub async fn alter(
     let request = AlterConfigs { resources: vec![ResourceChange { resource, change }], mode };
     let outcome = blocking(session, |session| session.alter_configs(request)).await.remove(0);
     outcome.map_err(|denied| owner.denied(session, denied))?.result.map_err(|error| match error {
-        InvalidTopicName(_) | UnknownTopic(_) => ApiError::unknown_topic(&name),
-        AnotherBroker { received, .. } => unknown_broker(received),
-        Storage(_) => ApiError::new(503, error),
-        _ => ApiError::new(INVALID, error),
+        Failed(InvalidTopicName(_) | UnknownTopic(_)) => ApiError::unknown_topic(&name),
+        Failed(AnotherBroker { received, .. }) => unknown_broker(received),
+        Failed(Storage(_)) => ApiError::new(503, error),
+        Failed(_) | OverLimit(_) => ApiError::new(INVALID, error),
     })
 }
 

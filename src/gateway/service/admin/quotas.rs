@@ -51,7 +51,7 @@ pub async fn alter(
         };
         let results = session.alter_quotas(once(change), Mode::Apply)?;
         results.into_values().collect::<Result<(), _>>().map_err(|error| match error {
-            Entity(_) | Value(_) | RepeatedEntity(_) | RepeatedKey(_) | TooMany => {
+            Entity(_) | Value(_) | RepeatedEntity(_) | RepeatedKey(_) | TooMany | OverLimit(_) => {
                 ApiError::new(INVALID, error)
             }
             Storage(_) => ApiError::new(503, error),

@@ -5,6 +5,7 @@ use highwater_broker::topics::{
     self, Assignment, CreatePartitions, CreatePartitionsError, CreateTopicError, CreateTopics,
     DeleteTopicError, Mode, NewPartitions, TopicToDelete, is_internal,
 };
+use highwater_metadata::ChangeError::{Failed, OverLimit};
 use highwater_metadata::{PartitionState, Topic};
 use highwater_security::acl::ResourceType;
 use highwater_types::{BrokerId, PartitionIndex, TopicId};
@@ -110,9 +111,10 @@ pub async fn create(
     .await;
     let outcome = changes.outcomes.pop().ok_or(Denied(ResourceType::Topic))?;
     let created = outcome.result.map_err(|error| match error {
-        CreateTopicError::Exists(_) => ApiError::new(ALREADY_EXISTS, error),
-        CreateTopicError::Storage(_) => ApiError::new(503, error),
-        _ => ApiError::new(INVALID, error.message(session.broker_count())),
+        Failed(CreateTopicError::Exists(_)) => ApiError::new(ALREADY_EXISTS, error),
+        Failed(CreateTopicError::Storage(_)) => ApiError::new(503, error),
+        Failed(error) => ApiError::new(INVALID, error.message(session.broker_count())),
+        OverLimit(_) => ApiError::new(INVALID, error),
     })?;
     Ok(TopicSummary {
         is_internal: is_internal(&outcome.name),
@@ -131,9 +133,9 @@ pub async fn add_partitions(session: &Session, name: &str, total: i32) -> Result
         blocking(session, |session| session.create_partitions(request, OverQuota::Throttle)).await;
     let outcome = changes.outcomes.pop().ok_or_else(|| topic_denied(session, name))?;
     outcome.result.map_err(|error| match error {
-        CreatePartitionsError::UnknownTopic => ApiError::unknown_topic(name),
-        CreatePartitionsError::Storage(_) => ApiError::new(503, error),
-        _ => ApiError::new(INVALID, error),
+        Failed(CreatePartitionsError::UnknownTopic) => ApiError::unknown_topic(name),
+        Failed(CreatePartitionsError::Storage(_)) => ApiError::new(503, error),
+        Failed(_) | OverLimit(_) => ApiError::new(INVALID, error),
     })
 }
 

@@ -107,7 +107,7 @@ fn apply(session: &Session, change: ScramChange<'_>) -> Result<(), ApiError> {
     let result: Result<(), _> = session.alter_scram_users(once(change))?.into_values().collect();
     result.map_err(|error| match error {
         NotFound => ApiError::new(404, error),
-        Invalid(_) | Duplicate | MetadataVersion => ApiError::new(INVALID, error),
+        Invalid(_) | Duplicate | MetadataVersion | OverLimit(_) => ApiError::new(INVALID, error),
         Storage(_) => ApiError::new(503, error),
     })
 }

@@ -9,6 +9,7 @@ use highwater_broker::configs::{
 };
 use highwater_broker::session::{Denied, Session};
 use highwater_broker::topics::Mode;
+use highwater_metadata::ChangeError;
 
 use crate::ErrorCode;
 
@@ -46,7 +47,7 @@ pub(crate) fn apply(
         let (code, message) = match ResourceType::from_code(resource_type) {
             Some(_) => code_and_message(outcomes.next().expect("one outcome per resource")),
             None if repeated.contains(&(resource_type, name.clone())) => {
-                failure(&AlterConfigError::DuplicateResource)
+                failure(&AlterConfigError::DuplicateResource.into())
             }
             None => {
                 (ErrorCode::InvalidRequest, Some(format!("Unknown resource type {resource_type}")))
@@ -79,11 +80,15 @@ fn code_and_message(outcome: Result<AlterConfigOutcome, Denied>) -> (ErrorCode, 
     }
 }
 
-fn failure(error: &AlterConfigError) -> (ErrorCode, Option<String>) {
+fn failure(error: &ChangeError<AlterConfigError>) -> (ErrorCode, Option<String>) {
     (code(error), Some(error.to_string()))
 }
 
-fn code(error: &AlterConfigError) -> ErrorCode {
+fn code(error: &ChangeError<AlterConfigError>) -> ErrorCode {
+    let error = match error {
+        ChangeError::OverLimit(_) => return ErrorCode::PolicyViolation,
+        ChangeError::Failed(error) => error,
+    };
     match error {
         AlterConfigError::DuplicateResource
         | AlterConfigError::DuplicateKeys
