@@ -97,7 +97,8 @@ pub use self::data::list_offsets::{
     ListOffsetsPartition, ListedOffset, ListedOffsets, OffsetQuery,
 };
 pub use self::data::produce::{
-    Acks, Produce, ProduceBatch, ProduceError, ProduceTransaction, Produced,
+    Acks, Produce, ProduceBatch, ProduceError, ProduceTransaction, Produced, Unchecked,
+    UnknownOutcome,
 };
 pub use self::dead_letters::DeadLetterCounts;
 use self::dead_letters::DeadLetters;

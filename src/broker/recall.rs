@@ -45,7 +45,7 @@ impl<'a> Recall<'a> {
         for index in indexes.filter(|index| broker.partitions.holds(topic, *index)) {
             partitions.push(match broker.partitions.find_replica(topic, index) {
                 Lookup::Open(partition) => partition,
-                Lookup::Closed(closed) => closed.open()?,
+                Lookup::Closed(closed) => closed.ensure_open()?,
                 Lookup::Unknown => continue,
             });
         }

@@ -12,7 +12,11 @@ use crate::{Broker, OpenBroker};
 
 /// Formats `path` as the only log directory, and opens a broker on it.
 pub(crate) fn open(path: &Path, settings: BrokerSettings) -> Arc<Broker> {
-    let env = Env::system();
+    open_in(Env::system(), path, settings)
+}
+
+/// Like [`open`], with the clock and files of `env`.
+pub(crate) fn open_in(env: Env, path: &Path, settings: BrokerSettings) -> Arc<Broker> {
     let settings = BrokerSettings {
         log_dirs: vec![path.to_owned()],
         metadata_log_dir: path.to_owned(),

@@ -1,5 +1,9 @@
 //! The released paths below `highwater::broker`.
 
+pub use highwater_broker::compat::errors::{
+    OpenPartitionError, PartitionAppendError, ProduceError, Produced, WriteMarkerError,
+    WriteMarkerError as MarkError,
+};
 pub use highwater_broker::{
     Acks, BoxFuture, Broker, CONSUMER_OFFSETS, CloseError, ClosedPartition, CoordinatorError,
     DeleteRecords, DeleteRecordsError, DeletedRecords, DescribeProducersError, DirectoryUsage,
@@ -7,11 +11,10 @@ pub use highwater_broker::{
     FetchPartition, Fetched, FetchedPartitions, GROUP_VERSION, GroupLag, GroupLags,
     ListOffsetsPartition, ListOffsetsPartition as OffsetQuestion, ListedOffset, ListedOffsets,
     Lookup, Move, MoveRequestError, Moves, OffsetQuery, OffsetSnapshot, OffsetSnapshot as Ends,
-    OpenBroker, OpenPartitionError, OpenTransactions, Partition, PartitionAppendError,
-    PartitionLag, PartitionRegistry, PartitionUsage, Produce, ProduceBatch, ProduceError,
-    ProduceTransaction, Produced, Reader, ResponseMemory, ResponseMemory as AnswerMemory,
-    ResponsePermit, ResponsePermit as AnswerPermit, Step, TRANSACTION_STATE, TRANSACTION_VERSION,
-    WriteMarker, WriteMarkerError, WriteMarkerError as MarkError, off_thread,
+    OpenBroker, OpenTransactions, Partition, PartitionLag, PartitionRegistry, PartitionUsage,
+    Produce, ProduceBatch, ProduceTransaction, Reader, ResponseMemory,
+    ResponseMemory as AnswerMemory, ResponsePermit, ResponsePermit as AnswerPermit, Step,
+    TRANSACTION_STATE, TRANSACTION_VERSION, WriteMarker, off_thread,
 };
 
 pub mod cluster {

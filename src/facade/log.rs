@@ -1,14 +1,16 @@
 //! The released paths below `highwater::log`.
 
-pub use highwater_log::{
-    AbortedTransaction, ActiveProducer, Admission, AppendError, Appended, BatchRejection,
-    BatchRules, Deleted, Isolation, Log, LogEntry, LogEntryKind, LogStartCheckpoint, LogView,
-    OffsetAtTime, OpenError, OpenLog, Origin, Part, ReadError, ReadLimit, RecoveryProgress,
-    Removal, Slice, StaleEpoch, StartMode, SyncWork, TailPool, TimeQuery, ValidatedBatch,
-    ValidatedBatch as CheckedBatch, VerificationGuard, VerificationGuard as JoinGuard,
-    begins_transactional, build_marker, validate_batch, validate_batch as check_batch,
+pub use highwater_log::compat::{
+    BatchRejection, begins_transactional, validate_batch, validate_batch as check_batch,
     validate_batch_inline, validate_batch_inline as check_batch_inline, validate_framing,
     validate_framing as check_form,
+};
+pub use highwater_log::{
+    AbortedTransaction, ActiveProducer, Admission, AppendError, Appended, BatchRules, Deleted,
+    Isolation, Log, LogEntry, LogEntryKind, LogStartCheckpoint, LogView, OffsetAtTime, OpenError,
+    OpenLog, Origin, Part, ReadError, ReadLimit, RecoveryProgress, Removal, Slice, StaleEpoch,
+    StartMode, SyncWork, TailPool, TimeQuery, ValidatedBatch, ValidatedBatch as CheckedBatch,
+    VerificationGuard, VerificationGuard as JoinGuard, build_marker,
 };
 
 pub mod batch {

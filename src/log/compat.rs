@@ -1,16 +1,19 @@
-//! Released names of methods that were renamed. They keep compiling; new code does not use them.
+//! Released methods that were renamed, and released types that lack a case of today's. The facade
+//! exports these types under their released paths; new code does not use them.
 
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use highwater_records::batch::BatchHeader;
+use highwater_records::reader::ReadRecordError;
 use highwater_types::{Offset, ProducerId, ProducerIdAndEpoch, Timestamp, TransactionVersion};
 
 use crate::compaction::{CleanError, CleanerStats, Round};
 use crate::moving::{CopyError, CopySource, FutureLog};
 use crate::{
-    Log, OpenError, OpenLog, RecoveryProgress, Removal, StaleEpoch, SyncWork, ValidatedBatch,
-    VerificationGuard,
+    BatchRules, Log, OpenError, OpenLog, RecoveryProgress, Removal, StaleEpoch, SyncWork,
+    ValidatedBatch, VerificationGuard,
 };
 
 impl CleanError {
@@ -141,4 +144,91 @@ impl ValidatedBatch<'_> {
     pub fn stamped(self, now: Timestamp) -> Self {
         self.with_log_append_time(now)
     }
+}
+
+/// Why a batch is rejected.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BatchRejection {
+    /// CORRUPT_MESSAGE.
+    #[error("{0}")]
+    Corrupt(String),
+    /// INVALID_RECORD: the bytes are not exactly one magic 2 batch.
+    #[error("{0}")]
+    NotOneBatch(String),
+    /// INVALID_RECORD, with (index in the batch, reason) of the offending records.
+    #[error("{reason}")]
+    InvalidRecord { reason: String, records: Vec<(i32, String)> },
+    /// INVALID_TIMESTAMP, as above.
+    #[error("{reason}")]
+    InvalidTimestamp { reason: String, records: Vec<(i32, String)> },
+    /// MESSAGE_TOO_LARGE.
+    #[error("{0}")]
+    TooLarge(String),
+    /// RECORD_LIST_TOO_LARGE.
+    #[error("{0}")]
+    LargerThanSegment(String),
+    /// UNSUPPORTED_COMPRESSION_TYPE: the request version does not allow the codec.
+    #[error("{0}")]
+    UnsupportedCompression(String),
+    /// UNSUPPORTED_COMPRESSION_TYPE: the codec is unknown.
+    #[error("{0}")]
+    UnknownCodec(String),
+    /// KAFKA_STORAGE_ERROR, which the client retries.
+    #[error("{}", crate::BatchRejection::NoMemory)]
+    NoMemory,
+}
+
+impl From<crate::BatchRejection> for BatchRejection {
+    fn from(rejection: crate::BatchRejection) -> Self {
+        use crate::BatchRejection::*;
+        match rejection {
+            Corrupt(reason) => Self::Corrupt(reason),
+            NotOneBatch(reason) => Self::NotOneBatch(reason),
+            InvalidRecord { reason, records } | TargetDenied { reason, records } => {
+                Self::InvalidRecord { reason, records }
+            }
+            InvalidTimestamp { reason, records } => Self::InvalidTimestamp { reason, records },
+            TooLarge(_) | OverOwnLimit(_) => Self::TooLarge(rejection.to_string()),
+            LargerThanSegment(reason) => Self::LargerThanSegment(reason),
+            UnsupportedCompression(reason) => Self::UnsupportedCompression(reason),
+            UnknownCodec(reason) => Self::UnknownCodec(reason),
+            NoMemory => Self::NoMemory,
+        }
+    }
+}
+
+impl From<ReadRecordError> for BatchRejection {
+    fn from(error: ReadRecordError) -> Self {
+        crate::BatchRejection::from(error).into()
+    }
+}
+
+/// See [`crate::validate_batch`].
+#[inline]
+pub fn validate_batch<'a>(
+    records: &'a [u8],
+    rules: &BatchRules,
+    now: Timestamp,
+) -> Result<ValidatedBatch<'a>, BatchRejection> {
+    Ok(crate::validate_batch(records, rules, now)?)
+}
+
+/// See [`crate::validate_batch_inline`].
+#[inline]
+pub fn validate_batch_inline<'a>(
+    records: &'a [u8],
+    rules: &BatchRules,
+    now: Timestamp,
+) -> Option<Result<ValidatedBatch<'a>, BatchRejection>> {
+    Some(crate::validate_batch_inline(records, rules, now)?.map_err(Into::into))
+}
+
+/// See [`crate::validate_framing`].
+pub fn validate_framing(records: &[u8], zstd_allowed: bool) -> Result<BatchHeader, BatchRejection> {
+    Ok(crate::validate_framing(records, zstd_allowed)?)
+}
+
+/// See [`crate::begins_transactional`].
+pub fn begins_transactional(records: &[u8]) -> Result<bool, BatchRejection> {
+    Ok(crate::begins_transactional(records)?)
 }

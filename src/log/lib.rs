@@ -22,7 +22,7 @@
 #![deny(unsafe_code)]
 
 pub mod compaction;
-mod compat;
+pub mod compat;
 mod error;
 mod leader_epochs;
 pub mod moving;

@@ -81,7 +81,7 @@ impl Admin<'_> {
         self.moves.cancel(name);
         let partition = match lookup {
             Lookup::Open(partition) => partition,
-            Lookup::Closed(closed) => closed.open()?,
+            Lookup::Closed(closed) => closed.ensure_open()?,
             Lookup::Unknown => return Err(MoveRequestError::UnknownPartition),
         };
         if partition.directory().is_offline() {
@@ -132,9 +132,10 @@ impl From<OpenPartitionError> for MoveRequestError {
         match error {
             OpenPartitionError::Removed => Self::UnknownPartition,
             OpenPartitionError::Offline | OpenPartitionError::NoSuchDirectory(_) => Self::Offline,
-            OpenPartitionError::Stopped | OpenPartitionError::Log(_) => {
-                Self::Failed(error.to_string())
-            }
+            OpenPartitionError::Stopped
+            | OpenPartitionError::NotLeader(_)
+            | OpenPartitionError::FailedBefore(_)
+            | OpenPartitionError::Log(_) => Self::Failed(error.to_string()),
         }
     }
 }

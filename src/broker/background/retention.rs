@@ -51,7 +51,7 @@ impl Background {
         }
         for closed in self.until_shutdown(self.partitions.due_for_cleaning(self.env.files.as_ref()))
         {
-            if let Err(error) = closed.open() {
+            if let Err(error) = closed.ensure_open() {
                 error!(partition = %closed.name(), %error, "failed to open a log for cleaning; it is not compacted until it can be opened");
             }
         }
@@ -62,7 +62,7 @@ impl Background {
     /// opened.
     fn apply_retention_to_closed(&self, due: Vec<ClosedPartition>) {
         for closed in self.until_shutdown(due) {
-            match closed.open() {
+            match closed.ensure_open() {
                 Ok(partition) => self.apply_retention_to(&partition),
                 Err(error) => {
                     error!(partition = %closed.name(), %error, "failed to open a log for retention; its old segments remain until it can be opened");

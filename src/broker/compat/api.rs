@@ -14,14 +14,14 @@ use highwater_log::{ActiveProducer, Isolation};
 use highwater_metadata::{Image, MetadataError, PartitionState};
 use highwater_types::{PartitionIndex, ProducerId, TopicId, TopicPartition};
 
+use super::errors::{Produced, WriteMarkerError, released_results};
 use crate::cluster::{Endpoint, PartitionLeadership};
 use crate::configs::{DescribeConfigError, ResourceToDescribe};
 use crate::topics::{DeleteTopicOutcome, TopicToDelete};
 use crate::{
     BoxFuture, Broker, Coordinated, CoordinatorError, DeleteRecords, DeletedRecords,
     DescribeProducersError, DirectoryUsage, Fetch, FetchedPartitions, GroupLags,
-    ListOffsetsPartition, ListedOffsets, Lookup, MoveRequestError, Produce, Produced, Step,
-    WriteMarker, WriteMarkerError,
+    ListOffsetsPartition, ListedOffsets, Lookup, MoveRequestError, Produce, Step, WriteMarker,
 };
 
 impl Broker {
@@ -62,7 +62,7 @@ impl Broker {
     }
 
     pub fn produce(self: &Arc<Self>, request: Produce) -> Step<Produced> {
-        self.data_plane.produce(request)
+        self.data_plane.produce(request).map(released_results)
     }
 
     pub fn invalid_topic_move_error(&self, topic: &str, directory: &str) -> MoveRequestError {
@@ -168,7 +168,8 @@ impl Broker {
         self: &Arc<Self>,
         requested: Vec<WriteMarker>,
     ) -> BoxFuture<Vec<Vec<Result<(), WriteMarkerError>>>> {
-        self.coordinators.write_transaction_markers(requested)
+        let written = self.coordinators.write_transaction_markers(requested);
+        Box::pin(async move { written.await.into_iter().map(released_results).collect() })
     }
 
     pub fn describe_producers(

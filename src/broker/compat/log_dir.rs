@@ -10,12 +10,13 @@ use highwater_config::TopicSettings;
 use highwater_storage::{Checkpoint, OffsetCheckpoint};
 use highwater_types::{DirectoryId, Offset, TopicPartition};
 
+use super::errors::OpenPartitionError;
+use crate::Partition;
 use crate::listeners::{DirectoryEventHandler, schedule_sync};
 use crate::log_dir::{FutureLogOffsets, LogDir};
 use crate::registry::Placement;
 use crate::scheduler::Job;
 use crate::sync::SyncQueues;
-use crate::{OpenPartitionError, Partition};
 
 impl LogDir {
     #[doc(hidden)]
@@ -111,6 +112,14 @@ impl Placement {
     #[doc(hidden)]
     pub fn of_new(&self, assigned: Option<DirectoryId>) -> Result<Arc<LogDir>, OpenPartitionError> {
         self.directory_for_new_log(assigned)
+    }
+
+    #[doc(hidden)]
+    pub fn directory_for_new_log(
+        &self,
+        assigned: Option<DirectoryId>,
+    ) -> Result<Arc<LogDir>, OpenPartitionError> {
+        Ok(self.place_new_log(assigned)?)
     }
 
     #[doc(hidden)]

@@ -3,6 +3,7 @@
 
 pub mod admin;
 mod api;
+pub mod errors;
 mod log_dir;
 mod partition;
 
@@ -13,9 +14,10 @@ use highwater_coordinator::transactions::{Partitions, TransactionError};
 use highwater_types::{Offset, TopicPartition};
 use tokio::sync::OwnedSemaphorePermit;
 
+use self::errors::OpenPartitionError;
 use crate::{
-    BoxFuture, Broker, ClosedPartition, Lookup, MoveRequestError, Moves, PartitionRegistry,
-    ResponseMemory,
+    BoxFuture, Broker, ClosedPartition, Lookup, MoveRequestError, Moves, Partition,
+    PartitionRegistry, ResponseMemory,
 };
 
 // Released with these auto traits, which its `dyn Clock` would take away. It only starts timers on
@@ -44,6 +46,11 @@ impl Broker {
 }
 
 impl ClosedPartition {
+    /// Opens the log, recovering it after an unclean shutdown. Blocks.
+    pub fn open(&self) -> Result<Arc<Partition>, OpenPartitionError> {
+        Ok(self.ensure_open()?)
+    }
+
     #[doc(hidden)]
     pub fn fetch_interests(&self) -> &crate::partition::FetchPurgatory {
         self.purgatory()

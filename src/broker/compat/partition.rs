@@ -3,13 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_log::{Appended, Isolation, Origin, StaleEpoch, VerificationGuard};
-use highwater_types::{Offset, ProducerId, ProducerIdAndEpoch, Timestamp, TransactionVersion};
+use highwater_log::{Appended, Isolation, Origin, StaleEpoch, ValidatedBatch, VerificationGuard};
+use highwater_types::{
+    Offset, ProducerId, ProducerIdAndEpoch, Timestamp, TransactionMarker, TransactionVersion,
+};
 
+use super::errors::PartitionAppendError;
 use crate::partition::{
     Appender, CleaningState, FetchPurgatory, Slot, SyncNeed, SyncWaiter, VisibilityChange,
 };
-use crate::{OffsetSnapshot, Partition, PartitionAppendError};
+use crate::{OffsetSnapshot, Partition};
 
 impl OffsetSnapshot {
     #[doc(hidden)]
@@ -19,6 +22,34 @@ impl OffsetSnapshot {
 }
 
 impl Partition {
+    /// Appends a validated batch. The second value says whether the caller must wait for a sync.
+    pub fn append(
+        self: &Arc<Self>,
+        batch: &ValidatedBatch<'_>,
+        now: Timestamp,
+    ) -> Result<(Appended, SyncNeed), PartitionAppendError> {
+        Ok(self.append_batch(batch, now)?)
+    }
+
+    /// Appends a batch that the broker has built, applying the topic's timestamp type.
+    pub fn append_internal(
+        self: &Arc<Self>,
+        bytes: Vec<u8>,
+        origin: Origin,
+        now: Timestamp,
+    ) -> Result<(Appended, SyncNeed), PartitionAppendError> {
+        Ok(self.append_built(bytes, origin, now)?)
+    }
+
+    /// Ends a producer's transaction in this partition by appending a transaction marker.
+    pub fn end_transaction(
+        self: &Arc<Self>,
+        marker: &TransactionMarker,
+        now: Timestamp,
+    ) -> Result<(Appended, SyncNeed), PartitionAppendError> {
+        Ok(self.append_marker(marker, now)?)
+    }
+
     #[doc(hidden)]
     pub fn begin_join(
         &self,

@@ -210,9 +210,9 @@ impl CoordinatorLog {
     fn open(&self) -> Result<Arc<Partition>, ShardLogError> {
         match self.find() {
             Lookup::Open(partition) => Ok(partition),
-            Lookup::Closed(closed) => {
-                closed.open().map_err(|error| ShardLogError(format!("{}: {error}", closed.name())))
-            }
+            Lookup::Closed(closed) => closed
+                .ensure_open()
+                .map_err(|error| ShardLogError(format!("{}: {error}", closed.name()))),
             Lookup::Unknown => {
                 Err(ShardLogError(format!("{} has no partition {}", self.topic, self.index)))
             }
@@ -252,7 +252,7 @@ fn append(
         LogBatch::Marker(marker) => build_marker(marker, now),
     };
     let bytes = bytes.map_err(|error| failed(&error))?;
-    partition.append_internal(bytes, Origin::Coordinator, now).map_err(|error| failed(&error))
+    partition.append_built(bytes, Origin::Coordinator, now).map_err(|error| failed(&error))
 }
 
 fn compression(partition: &Partition) -> Compression {

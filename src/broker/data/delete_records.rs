@@ -143,9 +143,10 @@ fn open_all(requested: Vec<DeleteRecords>) -> (Vec<OpenedPartition>, Arc<SyncWai
     let open = |entry: DeleteRecords| {
         let partition = match entry.partition {
             Lookup::Open(partition) => partition,
-            Lookup::Closed(closed) => closed.open().map_err(|error| match error {
-                OpenPartitionError::Removed => DeleteRecordsError::UnknownPartition,
-                error if error.is_not_leader() => DeleteRecordsError::UnknownPartition,
+            Lookup::Closed(closed) => closed.ensure_open().map_err(|error| match error {
+                OpenPartitionError::Removed | OpenPartitionError::NotLeader(_) => {
+                    DeleteRecordsError::UnknownPartition
+                }
                 _ => DeleteRecordsError::Storage,
             })?,
             Lookup::Unknown => return Err(DeleteRecordsError::UnknownPartition),

@@ -176,7 +176,7 @@ async fn open_and_sync(mut lookups: Vec<ListOffsetsPartition>) -> Vec<ListOffset
             let Lookup::Closed(closed) = &lookup.partition else { continue };
             let opened = match closed.readable() {
                 Readable::Open(partition) => Ok(partition),
-                Readable::OnDisk => closed.open(),
+                Readable::OnDisk => closed.ensure_open(),
                 Readable::NoLog(_) | Readable::Removed => continue,
             };
             if let Ok(partition) = opened {

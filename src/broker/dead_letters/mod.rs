@@ -353,7 +353,7 @@ fn append(
         BatchRules { max_message_bytes: i32::MAX, ..partition.topic().policy().rules.clone() };
     validate_batch(&batch, &rules, now)?;
     let spans = RecordSpans::start(&batch);
-    let (appended, need) = partition.append_internal(batch, Origin::Coordinator, now)?;
+    let (appended, need) = partition.append_built(batch, Origin::Coordinator, now)?;
     spans.finish("dead-letter", &partition.name(), appended.base_offset);
     if need > SyncNeed::None {
         partition.queue_sync();
@@ -377,7 +377,7 @@ fn rejection_cause(rejection: &BatchRejection) -> String {
 fn open(partition: Lookup) -> Result<Option<Arc<Partition>>, OpenPartitionError> {
     match partition {
         Lookup::Open(partition) => Ok(Some(partition)),
-        Lookup::Closed(closed) => closed.open().map(Some),
+        Lookup::Closed(closed) => closed.ensure_open().map(Some),
         Lookup::Unknown => Ok(None),
     }
 }

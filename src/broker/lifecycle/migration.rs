@@ -15,7 +15,7 @@ impl Broker {
         for directory in self.partitions.directories() {
             for closed in self.partitions.unopened(directory) {
                 let failed = |error| io::Error::other(format!("{}: {error}", closed.name()));
-                closed.open().map_err(failed)?;
+                closed.ensure_open().map_err(failed)?;
             }
         }
         let partitions = self.partitions.open_partitions();

@@ -73,7 +73,7 @@ impl DirectoryRecovery {
         while let Some(closed) = { self.remaining.lock().pop() }
             && !self.shutdown.is_requested()
         {
-            match closed.open() {
+            match closed.ensure_open() {
                 Ok(_) | Err(OpenPartitionError::Removed) => {}
                 Err(OpenPartitionError::Stopped) => return,
                 // A missing log was reported when it was detected.

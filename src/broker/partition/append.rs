@@ -11,7 +11,8 @@ use highwater_log::{
 };
 use highwater_records::batch::BatchHeader;
 use highwater_types::{
-    ProducerId, ProducerIdAndEpoch, Timestamp, TransactionMarker, TransactionVersion,
+    ProducerId, ProducerIdAndEpoch, Timestamp, TopicPartition, TransactionMarker,
+    TransactionVersion,
 };
 
 use super::{Partition, PartitionEvent};
@@ -30,6 +31,9 @@ pub enum PartitionAppendError {
     /// The log directory is offline, or the partition's own files are unusable.
     #[error("the log directory is offline")]
     Offline,
+    /// This broker has begun to give up the partition.
+    #[error("this broker no longer leads {0}")]
+    NotLeader(TopicPartition),
     /// The log rejected the batch.
     #[error(transparent)]
     Log(#[from] AppendError),
@@ -52,7 +56,7 @@ pub enum SyncNeed {
 impl Partition {
     /// Appends a validated batch, publishes it and wakes the delayed fetches that it satisfies.
     /// Never waits for a sync; the second value says whether the caller must.
-    pub fn append(
+    pub(crate) fn append_batch(
         self: &Arc<Self>,
         batch: &ValidatedBatch<'_>,
         now: Timestamp,
@@ -106,7 +110,7 @@ impl Partition {
 
     /// Appends a batch that the broker has built, applying the topic's timestamp type. Never waits
     /// for a sync.
-    pub fn append_internal(
+    pub(crate) fn append_built(
         self: &Arc<Self>,
         bytes: Vec<u8>,
         origin: Origin,
@@ -115,20 +119,22 @@ impl Partition {
         let header = BatchHeader::parse(&bytes).expect("a batch that was just built has a header");
         let batch = ValidatedBatch { header, bytes: bytes.into(), log_append_time: None, origin };
         match self.topic().policy().rules.timestamp_type {
-            TimestampType::CreateTime => self.append(&batch, now),
-            TimestampType::LogAppendTime => self.append(&batch.with_log_append_time(now), now),
+            TimestampType::CreateTime => self.append_batch(&batch, now),
+            TimestampType::LogAppendTime => {
+                self.append_batch(&batch.with_log_append_time(now), now)
+            }
         }
     }
 
     /// Ends a producer's transaction in this partition by appending a transaction marker (Kafka's
     /// `Partition.appendRecordsToLeader` for `WriteTxnMarkers`). Never waits for a sync.
-    pub fn end_transaction(
+    pub(crate) fn append_marker(
         self: &Arc<Self>,
         marker: &TransactionMarker,
         now: Timestamp,
     ) -> Result<(Appended, SyncNeed), PartitionAppendError> {
         let bytes = build_marker(marker, now).map_err(AppendError::Io)?;
-        self.append_internal(bytes, Origin::Marker(marker.version), now)
+        self.append_built(bytes, Origin::Marker(marker.version), now)
     }
 
     /// Starts transaction verification (KIP-890) for a producer whose next batch has this sequence

@@ -53,7 +53,7 @@ impl Partition {
 
     pub(super) fn check_open(&self) -> Result<(), PartitionAppendError> {
         if self.is_released() {
-            return Err(PartitionAppendError::Offline);
+            return Err(PartitionAppendError::NotLeader(self.name()));
         }
         if self.is_retired() {
             return Err(PartitionAppendError::Retired);

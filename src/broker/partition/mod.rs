@@ -268,7 +268,7 @@ impl Partition {
     }
 
     /// Returns true once this broker has begun to give up the partition. Appends then fail as
-    /// [`PartitionAppendError::Offline`]. It is retired once the earlier ones are durable.
+    /// [`PartitionAppendError::NotLeader`]. It is retired once the earlier ones are durable.
     pub(crate) fn is_released(&self) -> bool {
         self.released.load(Ordering::Acquire)
     }

@@ -46,7 +46,7 @@ impl PartitionRegistry {
     ) -> io::Result<()> {
         if self.lacks_log_start_offsets(directory) {
             // `open` reports its own failures.
-            self.unopened(directory).iter().for_each(|closed| drop(closed.open()));
+            self.unopened(directory).iter().for_each(|closed| drop(closed.ensure_open()));
         }
         self.write_checkpoint(directory, Checkpoint::LogStart)
     }

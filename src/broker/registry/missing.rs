@@ -139,7 +139,7 @@ impl PartitionRegistry {
         if !matches!(self.find_missing(&directory, name, topic.id), Ok(None)) {
             if let Lookup::Closed(closed) = self.find_replica(topic, name.partition) {
                 // `open` checks again under the slot's lock, and reports the failure.
-                let _ = closed.open();
+                let _ = closed.ensure_open();
             }
         } else if let Ok(Some(target)) = directory.env().files.link_target(&path) {
             info!(partition = %name, target = %target.display(), "following the symbolic link to the partition directory");
@@ -160,7 +160,7 @@ impl PartitionRegistry {
                 if (state.leader != node || is_unplaced)
                     && let Lookup::Closed(closed) = self.find(topic, index)
                     && (closed.lacks_leader() || self.placement.found(&topic.name, index).is_none())
-                    && let Err(error) = closed.open()
+                    && let Err(error) = closed.ensure_open()
                 {
                     closed.report_offline(&error);
                 }

@@ -131,7 +131,7 @@ pub struct NewRegistry {
 pub enum Lookup {
     /// The log is open.
     Open(Arc<Partition>),
-    /// Its log must be opened first, with [`ClosedPartition::open`] on a blocking thread.
+    /// Its log must be opened first, with [`ClosedPartition::ensure_open`] on a blocking thread.
     Closed(ClosedPartition),
     /// The topic or partition does not exist.
     Unknown,

@@ -16,7 +16,7 @@ pub enum Readable {
     /// The partition has no directory, records or producers. Its log start and end offsets are 0,
     /// in this leader epoch.
     NoLog(LeaderEpoch),
-    /// Its log must be opened first, with [`ClosedPartition::open`].
+    /// Its log must be opened first, with [`ClosedPartition::ensure_open`].
     OnDisk,
     /// The topic was deleted concurrently.
     Removed,

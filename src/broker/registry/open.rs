@@ -43,33 +43,25 @@ pub enum OpenPartitionError {
     /// The broker is shutting down, and another process may already own its directories.
     #[error("the broker is shutting down")]
     Stopped,
+    /// This node has no in-sync replica of the partition, or has given it up.
+    #[error("this broker does not lead {0}")]
+    NotLeader(TopicPartition),
+    /// A request tries only once to open a log.
+    #[error("an earlier attempt to open the log of {0} for this request failed")]
+    FailedBefore(TopicPartition),
     /// The log's files are unusable.
     #[error(transparent)]
     Log(#[from] OpenError),
 }
 
-/// Why one request may not use a log. It is carried as the source of an [`OpenError::Io`], because
-/// the released error enums cannot gain variants.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+/// Why one request may not use a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Rejection {
-    #[error("the partition has no leader: this node has no in-sync replica of it")]
     NotLeader,
-    #[error("an earlier attempt to open the log for this request failed")]
     FailedBefore,
 }
 
 impl OpenPartitionError {
-    /// The error for which [`Self::is_not_leader`] holds.
-    pub(crate) fn not_leader(partition: &TopicPartition) -> Self {
-        io_error(partition.to_string().into(), io::Error::other(Rejection::NotLeader))
-    }
-
-    /// Returns true if this node does not lead the partition (NOT_LEADER_OR_FOLLOWER).
-    pub fn is_not_leader(&self) -> bool {
-        let source = self.io_source().and_then(io::Error::get_ref);
-        source.and_then(|source| source.downcast_ref()) == Some(&Rejection::NotLeader)
-    }
-
     fn io_source(&self) -> Option<&io::Error> {
         match self {
             Self::Log(OpenError::Io { source, .. } | OpenError::Sync { source, .. }) => {
@@ -83,11 +75,14 @@ impl OpenPartitionError {
 impl ClosedPartition {
     /// Opens the log, recovering it after an unclean shutdown. Concurrent callers wait for the
     /// first. Blocks.
-    pub fn open(&self) -> Result<Arc<Partition>, OpenPartitionError> {
+    #[doc(hidden)]
+    pub fn ensure_open(&self) -> Result<Arc<Partition>, OpenPartitionError> {
         let _in_use = self.registry.enter().ok_or(OpenPartitionError::Stopped)?;
-        let rejected = |error| io_error(self.name().to_string().into(), io::Error::other(error));
         if let Some(rejection) = self.rejection {
-            return Err(rejected(rejection));
+            return Err(match rejection {
+                Rejection::NotLeader => OpenPartitionError::NotLeader(self.name()),
+                Rejection::FailedBefore => OpenPartitionError::FailedBefore(self.name()),
+            });
         }
         let mut state = self.slot.lock();
         if state.removed {
@@ -97,7 +92,7 @@ impl ClosedPartition {
             return Ok(partition);
         }
         if self.has_moved() {
-            return Err(rejected(Rejection::NotLeader));
+            return Err(OpenPartitionError::NotLeader(self.name()));
         }
         if let Some((file, reason)) = state.damage.clone() {
             return Err(OpenError::Damaged { file, reason }.into());
@@ -160,8 +155,8 @@ impl ClosedPartition {
     /// Runs the scheduled attempt to open an offline partition. Blocks.
     pub(crate) fn reopen(&self) {
         self.slot.lock().reopen_is_scheduled = false;
-        // `open` reports a failure and schedules the next attempt.
-        let _ = self.open();
+        // `ensure_open` reports a failure and schedules the next attempt.
+        let _ = self.ensure_open();
     }
 
     /// Returns a copy that refuses to open, for the rest of a request whose first attempt failed.
@@ -384,7 +379,7 @@ impl ClosedPartition {
         let topic = image.topic_by_id(self.topic.id).ok_or(OpenPartitionError::Removed)?;
         let state = topic.partition(self.slot.index).ok_or(OpenPartitionError::Removed)?;
         let assigned = state.directory_of(self.registry.settings.node_id);
-        let log_dir = self.registry.placement.directory_for_new_log(assigned)?;
+        let log_dir = self.registry.placement.place_new_log(assigned)?;
         if assigned.is_none() {
             self.registry.placement.moved(&self.name(), &log_dir);
             let partition = self.slot.index;

@@ -78,7 +78,7 @@ impl Lookup {
     fn get_or_open(&self) -> Option<Arc<Partition>> {
         match self {
             Self::Open(partition) => Some(Arc::clone(partition)),
-            Self::Closed(closed) => closed.open().ok(),
+            Self::Closed(closed) => closed.ensure_open().ok(),
             Self::Unknown => None,
         }
     }

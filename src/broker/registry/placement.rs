@@ -64,7 +64,7 @@ impl Placement {
 
     /// Chooses the directory for a new log: the assigned one, or else the one with the fewest
     /// partitions.
-    pub fn directory_for_new_log(
+    pub(crate) fn place_new_log(
         &self,
         assigned: Option<DirectoryId>,
     ) -> Result<Arc<LogDir>, OpenPartitionError> {

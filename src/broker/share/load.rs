@@ -66,7 +66,7 @@ async fn valid_end_within(
             Readable::Open(log) => end_of(log),
             Readable::NoLog(_) => Offset::ZERO,
             Readable::OnDisk => {
-                let opened = off_thread(move || closed.open()).await;
+                let opened = off_thread(move || closed.ensure_open()).await;
                 end_of(opened.map_err(|_| SharePartitionError::Storage)?)
             }
             Readable::Removed => return Err(SharePartitionError::UnknownPartition),

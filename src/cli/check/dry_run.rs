@@ -136,7 +136,7 @@ fn open_partitions(broker: &Arc<Broker>) -> PartitionTotals {
             }
             let partition = match broker.partitions.find(topic, index) {
                 Lookup::Open(partition) => Ok(partition),
-                Lookup::Closed(closed) => closed.open(),
+                Lookup::Closed(closed) => closed.ensure_open(),
                 Lookup::Unknown => continue,
             };
             match partition {

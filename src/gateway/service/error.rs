@@ -141,8 +141,14 @@ impl From<ProduceError> for ApiError {
             ProduceError::InternalTopic => 40301,
             ProduceError::Rejected(rejection) => code_of_rejection(rejection),
             ProduceError::Append(cause) => code_of_append(cause),
-            ProduceError::Open(_) | ProduceError::SyncFailed => 503,
-            ProduceError::TimedOut => 504,
+            ProduceError::Open(_)
+            | ProduceError::SyncFailed
+            | ProduceError::LeadershipLost(_)
+            | ProduceError::Unchecked(_)
+            | ProduceError::NoLeader
+            | ProduceError::LeaderFailed(_)
+            | ProduceError::NotDurable => 503,
+            ProduceError::TimedOut | ProduceError::OutcomeUnknown(_) => 504,
             ProduceError::SeveralProducers | ProduceError::UndefinedAcks => 500,
         };
         Self::new(code, error)
@@ -152,8 +158,8 @@ impl From<ProduceError> for ApiError {
 fn code_of_rejection(rejection: &BatchRejection) -> u32 {
     use BatchRejection::*;
     match rejection {
-        TooLarge(_) | LargerThanSegment(_) => 413,
-        _ if rejection.is_target_denied() => 40301,
+        TooLarge(_) | OverOwnLimit(_) | LargerThanSegment(_) => 413,
+        TargetDenied { .. } => 40301,
         InvalidRecord { .. } | InvalidTimestamp { .. } => 422,
         NoMemory => 503,
         // The gateway built the batch.
@@ -165,7 +171,9 @@ fn code_of_append(error: &PartitionAppendError) -> u32 {
     use AppendError::*;
     match error {
         PartitionAppendError::Retired => 40402,
-        PartitionAppendError::Offline | PartitionAppendError::Log(NoRoom(_) | Io(_)) => 503,
+        PartitionAppendError::Offline
+        | PartitionAppendError::NotLeader(_)
+        | PartitionAppendError::Log(NoRoom(_) | Io(_)) => 503,
         PartitionAppendError::Log(
             OutOfOrderSequence(_)
             | InvalidProducerEpoch(_)

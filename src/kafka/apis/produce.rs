@@ -331,8 +331,8 @@ fn has_message(error: &ProduceError, code: ErrorCode) -> bool {
     let is_translated = matches!(code, ErrorCode::InvalidTxnState | ErrorCode::NotEnoughReplicas);
     match error {
         ProduceError::Transaction(_) => is_translated,
-        ProduceError::SeveralProducers => true,
-        ProduceError::Rejected(rejection) if rejection.is_own_limit() => true,
+        ProduceError::SeveralProducers
+        | ProduceError::Rejected(BatchRejection::OverOwnLimit(_)) => true,
         _ => !record_errors(error).is_empty(),
     }
 }
@@ -345,18 +345,24 @@ fn reports_log_start_offset(error: &ProduceError) -> bool {
         ProduceError::Rejected(rejection) => match rejection {
             BatchRejection::InvalidRecord { .. }
             | BatchRejection::InvalidTimestamp { .. }
+            | BatchRejection::TargetDenied { .. }
             | BatchRejection::UnknownCodec(_) => true,
             BatchRejection::NotOneBatch(_)
             | BatchRejection::NoMemory
             | BatchRejection::Corrupt(_)
             | BatchRejection::TooLarge(_)
+            | BatchRejection::OverOwnLimit(_)
             | BatchRejection::LargerThanSegment(_)
             | BatchRejection::UnsupportedCompression(_) => false,
         },
         ProduceError::Append(PartitionAppendError::Log(cause)) => {
             !matches!(cause, AppendError::NoRoom(_) | AppendError::Io(_))
         }
-        ProduceError::Append(PartitionAppendError::Retired | PartitionAppendError::Offline)
+        ProduceError::Append(
+            PartitionAppendError::Retired
+            | PartitionAppendError::Offline
+            | PartitionAppendError::NotLeader(_),
+        )
         | ProduceError::UnknownPartition
         | ProduceError::Open(_)
         | ProduceError::Transaction(_)
@@ -364,7 +370,13 @@ fn reports_log_start_offset(error: &ProduceError) -> bool {
         | ProduceError::UndefinedAcks
         | ProduceError::InternalTopic
         | ProduceError::SyncFailed
-        | ProduceError::TimedOut => false,
+        | ProduceError::TimedOut
+        | ProduceError::LeadershipLost(_)
+        | ProduceError::Unchecked(_)
+        | ProduceError::NoLeader
+        | ProduceError::LeaderFailed(_)
+        | ProduceError::NotDurable
+        | ProduceError::OutcomeUnknown(_) => false,
     }
 }
 
@@ -372,7 +384,8 @@ fn record_errors(error: &ProduceError) -> &[(i32, String)] {
     match error {
         ProduceError::Rejected(
             BatchRejection::InvalidRecord { records, .. }
-            | BatchRejection::InvalidTimestamp { records, .. },
+            | BatchRejection::InvalidTimestamp { records, .. }
+            | BatchRejection::TargetDenied { records, .. },
         ) => records,
         _ => &[],
     }
@@ -382,23 +395,30 @@ fn code(error: &ProduceError, version: i16) -> ErrorCode {
     match error {
         ProduceError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
         ProduceError::Rejected(rejection) => match rejection {
-            _ if rejection.is_target_denied() => ErrorCode::TopicAuthorizationFailed,
+            BatchRejection::TargetDenied { .. } => ErrorCode::TopicAuthorizationFailed,
             BatchRejection::NoMemory => ErrorCode::KafkaStorageError,
             BatchRejection::Corrupt(_) => ErrorCode::CorruptMessage,
             BatchRejection::NotOneBatch(_) | BatchRejection::InvalidRecord { .. } => {
                 ErrorCode::InvalidRecord
             }
             BatchRejection::InvalidTimestamp { .. } => ErrorCode::InvalidTimestamp,
-            BatchRejection::TooLarge(_) => ErrorCode::MessageTooLarge,
+            BatchRejection::TooLarge(_) | BatchRejection::OverOwnLimit(_) => {
+                ErrorCode::MessageTooLarge
+            }
             BatchRejection::LargerThanSegment(_) => ErrorCode::RecordListTooLarge,
             BatchRejection::UnsupportedCompression(_) | BatchRejection::UnknownCodec(_) => {
                 ErrorCode::UnsupportedCompressionType
             }
         },
         ProduceError::Append(cause) => append_errors::code(cause),
-        ProduceError::Open(error) if error.is_not_leader() => ErrorCode::NotLeaderOrFollower,
-        ProduceError::Open(_) | ProduceError::SyncFailed => ErrorCode::KafkaStorageError,
-        ProduceError::TimedOut => ErrorCode::RequestTimedOut,
+        ProduceError::Open(cause) => append_errors::open_code(cause),
+        ProduceError::LeadershipLost(_) | ProduceError::NoLeader | ProduceError::NotDurable => {
+            ErrorCode::NotLeaderOrFollower
+        }
+        ProduceError::SyncFailed | ProduceError::Unchecked(_) | ProduceError::LeaderFailed(_) => {
+            ErrorCode::KafkaStorageError
+        }
+        ProduceError::TimedOut | ProduceError::OutcomeUnknown(_) => ErrorCode::RequestTimedOut,
         ProduceError::Transaction(cause) => transaction_code(*cause, version),
         ProduceError::SeveralProducers => ErrorCode::InvalidProducerIdMapping,
         ProduceError::UndefinedAcks => ErrorCode::InvalidRequiredAcks,

@@ -111,13 +111,13 @@ fn error_code(error: &WriteMarkerError) -> ErrorCode {
     match error {
         WriteMarkerError::Gone => ErrorCode::UnknownTopicOrPartition,
         WriteMarkerError::NoProducer => ErrorCode::UnknownServerError,
-        WriteMarkerError::Open(error) if error.is_not_leader() => ErrorCode::NotLeaderOrFollower,
-        WriteMarkerError::Open(_) | WriteMarkerError::Offline => ErrorCode::KafkaStorageError,
+        WriteMarkerError::Open(error) => append_errors::open_code(error),
+        WriteMarkerError::Offline => ErrorCode::KafkaStorageError,
         WriteMarkerError::Append(refusal) => append_errors::code(refusal),
         WriteMarkerError::Refused(MarkerError::ProducerEpoch) => ErrorCode::InvalidProducerEpoch,
         WriteMarkerError::Refused(MarkerError::CoordinatorFenced) => {
             ErrorCode::TransactionCoordinatorFenced
         }
-        WriteMarkerError::Shard(_) => ErrorCode::NotLeaderOrFollower,
+        WriteMarkerError::Shard(_) | WriteMarkerError::NotLeader => ErrorCode::NotLeaderOrFollower,
     }
 }

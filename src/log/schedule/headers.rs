@@ -6,8 +6,6 @@ use highwater_records::record::Record;
 use highwater_types::{Offset, PartitionIndex, Timestamp, TopicName, TopicPartition};
 use jiff::{Span, SpanRelativeTo};
 
-use crate::validation::BatchRejection;
-
 pub const DELIVER_AT: &str = "x-deliver-at";
 pub const DELIVER_AFTER: &str = "x-deliver-after";
 pub const DELIVER_TOPIC: &str = "x-deliver-topic";
@@ -38,10 +36,6 @@ pub const PROVENANCE: [&str; 5] = [
 
 /// The most bytes of a header's value that an error quotes.
 const QUOTED_BYTES_MAX: usize = 64;
-
-/// The start of the reason for TOPIC_AUTHORIZATION_FAILED. [`BatchRejection`] cannot gain variants,
-/// so the text carries the distinction.
-pub const TARGET_DENIED: &str = "Not authorized to write to the target topic";
 
 /// What a record of a schedule topic asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -173,13 +167,6 @@ pub fn provenance_bytes(schedule_topic: &str) -> usize {
     const DIGITS_AND_LENGTHS: usize = 22;
     schedule_topic.len()
         + PROVENANCE.iter().map(|name| name.len() + DIGITS_AND_LENGTHS).sum::<usize>()
-}
-
-impl BatchRejection {
-    /// True if the producer lacks Write on the target of a scheduled record.
-    pub fn is_target_denied(&self) -> bool {
-        matches!(self, Self::InvalidRecord { reason, .. } if reason.starts_with(TARGET_DENIED))
-    }
 }
 
 #[derive(Clone, Copy)]

@@ -253,9 +253,17 @@ pub enum BatchRejection {
     /// INVALID_TIMESTAMP, as above.
     #[error("{reason}")]
     InvalidTimestamp { reason: String, records: Vec<(i32, String)> },
+    /// TOPIC_AUTHORIZATION_FAILED: the producer lacks Write on the target of a scheduled record.
+    /// The records are as above.
+    #[error("{reason}")]
+    TargetDenied { reason: String, records: Vec<(i32, String)> },
     /// MESSAGE_TOO_LARGE.
     #[error("{0}")]
     TooLarge(String),
+    /// MESSAGE_TOO_LARGE, although Kafka would have accepted the batch. The client and the operator
+    /// therefore need the reason.
+    #[error("{0}; this limit is independent of max.message.bytes: send smaller batches")]
+    OverOwnLimit(String),
     /// RECORD_LIST_TOO_LARGE.
     #[error("{0}")]
     LargerThanSegment(String),
@@ -274,16 +282,7 @@ pub enum BatchRejection {
     NoMemory,
 }
 
-/// The suffix of the message for a limit that Kafka does not have. [`BatchRejection`] cannot gain
-/// variants, so the text carries the distinction.
-const OWN_LIMIT: &str = "; this limit is independent of max.message.bytes: send smaller batches";
-
 impl BatchRejection {
-    /// True if Kafka would have accepted the batch, so that client and operator need the reason.
-    pub fn is_own_limit(&self) -> bool {
-        matches!(self, Self::TooLarge(message) if message.ends_with(OWN_LIMIT))
-    }
-
     fn invalid(reason: impl Into<String>) -> Self {
         Self::InvalidRecord { reason: reason.into(), records: Vec::new() }
     }
@@ -295,7 +294,7 @@ impl From<ReadRecordError> for BatchRejection {
             ReadRecordError::Memory(GrowError::Now) => Self::NoMemory,
             ReadRecordError::Memory(GrowError::Ever { .. })
             | ReadRecordError::Decompress(DecompressError::TooLarge { .. }) => {
-                Self::TooLarge(format!("{error}{OWN_LIMIT}"))
+                Self::OverOwnLimit(error.to_string())
             }
             // The checksum is valid, so the client sent these bytes. CORRUPT_MESSAGE would suggest
             // a retry, which cannot help.
@@ -325,7 +324,9 @@ pub fn validate_batch<'a>(
 /// Logs at most once in ten seconds, since any client can cause it.
 fn warn_of_own_limit(rejection: &BatchRejection, now: Timestamp) {
     static WARNING: LogInterval<10> = LogInterval::new();
-    if rejection.is_own_limit() && WARNING.is_due(now.get().unsigned_abs() / 1000) {
+    if matches!(rejection, BatchRejection::OverOwnLimit(_))
+        && WARNING.is_due(now.get().unsigned_abs() / 1000)
+    {
         warn!(reason = %rejection, "rejecting a batch with MESSAGE_TOO_LARGE: it exceeds a limit that Kafka does not have");
     }
 }

@@ -58,7 +58,8 @@ fn reason(result: Result<ValidatedBatch<'_>, BatchRejection>) -> String {
         BatchRejection::Corrupt(_) => "CORRUPT_MESSAGE",
         BatchRejection::NotOneBatch(_) | BatchRejection::InvalidRecord { .. } => "INVALID_RECORD",
         BatchRejection::InvalidTimestamp { .. } => "INVALID_TIMESTAMP",
-        BatchRejection::TooLarge(_) => "MESSAGE_TOO_LARGE",
+        BatchRejection::TargetDenied { .. } => "TOPIC_AUTHORIZATION_FAILED",
+        BatchRejection::TooLarge(_) | BatchRejection::OverOwnLimit(_) => "MESSAGE_TOO_LARGE",
         BatchRejection::LargerThanSegment(_) => "RECORD_LIST_TOO_LARGE",
         BatchRejection::UnsupportedCompression(_) | BatchRejection::UnknownCodec(_) => {
             "UNSUPPORTED_COMPRESSION_TYPE"
@@ -438,7 +439,7 @@ fn a_highly_compressible_batch_is_accepted_within_a_small_budget() {
     assert!(validate_batch(&batch, &rules, NOW).is_ok());
     assert!(rules.decompressed_bytes_max > 150_000_000, "Kafka takes that at its defaults");
     let bounded = BatchRules { decompressed_bytes_max: 1 << 20, ..rules };
-    assert!(validate_batch(&batch, &bounded, NOW).unwrap_err().is_own_limit());
+    assert!(matches!(validate_batch(&batch, &bounded, NOW), Err(BatchRejection::OverOwnLimit(_))));
 }
 
 #[test]

@@ -153,7 +153,9 @@ impl Moves {
         let topic = image.topic_by_id(job.topic).ok_or_else(stopped)?;
         match self.shared.registry.find(topic, job.name.partition) {
             Lookup::Open(partition) => Ok(partition),
-            Lookup::Closed(closed) => closed.open().map_err(|e| MoveError::Open(e.to_string())),
+            Lookup::Closed(closed) => {
+                closed.ensure_open().map_err(|e| MoveError::Open(e.to_string()))
+            }
             Lookup::Unknown => Err(stopped()),
         }
     }

@@ -66,7 +66,7 @@ impl Appends {
             log_append_time: None,
             origin: Origin::Coordinator,
         };
-        let appended = self.partition.append(&batch.with_log_append_time(now), now);
+        let appended = self.partition.append_batch(&batch.with_log_append_time(now), now);
         let (appended, _) = appended.map_err(io::Error::other)?;
         spans.finish("fire", &self.partition.name(), appended.base_offset);
         self.offsets

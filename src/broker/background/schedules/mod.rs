@@ -255,7 +255,7 @@ fn open(lookup: Lookup) -> Result<Arc<Partition>, String> {
     let partition = match lookup {
         Lookup::Open(partition) => partition,
         Lookup::Closed(closed) => {
-            closed.open().map_err(|error| format!("{}: {error}", closed.name()))?
+            closed.ensure_open().map_err(|error| format!("{}: {error}", closed.name()))?
         }
         Lookup::Unknown => return Err("the partition does not exist".to_owned()),
     };

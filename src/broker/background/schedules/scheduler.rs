@@ -417,8 +417,7 @@ impl Scheduler {
         self.partition.wait_for_descriptors();
         // A backup relies on this time being later than everything that the event reports.
         let now = self.schedules.env.clock.wall();
-        let appended =
-            self.partition.append_internal(event.to_batch(now)?, Origin::Coordinator, now);
+        let appended = self.partition.append_built(event.to_batch(now)?, Origin::Coordinator, now);
         appended.map(drop).map_err(io::Error::other)
     }
 

@@ -217,7 +217,7 @@ impl Worker {
             {
                 if let Lookup::Closed(closed) = self.registry.find_replica(topic, index) {
                     // `open` reports its own failures.
-                    let _ = closed.open();
+                    let _ = closed.ensure_open();
                 }
             }
         }

@@ -8,7 +8,7 @@ use highwater_types::{ProducerEpoch, TopicPartition, TransactionMarker};
 
 use super::markers::WriteMarkerError;
 use crate::coordinators::Coordinators;
-use crate::registry::{Lookup, Readable};
+use crate::registry::{Lookup, OpenPartitionError, Readable};
 use crate::step::BoxFuture;
 
 /// One producer's entry in a WriteTxnMarkers request.
@@ -66,9 +66,9 @@ impl Coordinators {
             Lookup::Closed(closed) => match closed.readable() {
                 Readable::Open(partition) => partition,
                 Readable::NoLog(_) => return Ok(Vec::new()),
-                Readable::OnDisk => closed.open().map_err(|error| match error.is_not_leader() {
-                    true => DescribeProducersError::UnknownPartition,
-                    false => DescribeProducersError::Storage,
+                Readable::OnDisk => closed.ensure_open().map_err(|error| match error {
+                    OpenPartitionError::NotLeader(_) => DescribeProducersError::UnknownPartition,
+                    _ => DescribeProducersError::Storage,
                 })?,
                 Readable::Removed => return Err(DescribeProducersError::UnknownPartition),
             },

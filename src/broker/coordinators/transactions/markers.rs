@@ -33,7 +33,7 @@ pub enum WriteMarkerError {
     /// UNKNOWN_TOPIC_OR_PARTITION: there is no transaction left to end.
     #[error("there is no such partition")]
     Gone,
-    /// KAFKA_STORAGE_ERROR: the log could not be opened.
+    /// The log could not be opened.
     #[error(transparent)]
     Open(#[from] OpenPartitionError),
     /// The append failed.
@@ -51,12 +51,12 @@ pub enum WriteMarkerError {
     /// KAFKA_STORAGE_ERROR: the log directory went offline before the marker was synced.
     #[error("the log directory went offline")]
     Offline,
+    /// NOT_LEADER_OR_FOLLOWER.
+    #[error("another broker leads the partition, or soon will")]
+    NotLeader,
 }
 
 impl WriteMarkerError {
-    /// Another broker leads the partition, or soon will. The released enum cannot gain a variant.
-    pub(super) const NOT_LEADER: Self = Self::Shard(CallError::GivenUp);
-
     /// Returns true if the partition exists, and will never accept the marker.
     pub(super) fn is_fenced(&self) -> bool {
         self.is_final() && !matches!(self, Self::Gone | Self::Append(PartitionAppendError::Retired))
@@ -76,7 +76,8 @@ impl WriteMarkerError {
                 }
                 AppendError::NoRoom(_) | AppendError::Io(_) => false,
             },
-            Self::Append(PartitionAppendError::Offline)
+            Self::Append(PartitionAppendError::Offline | PartitionAppendError::NotLeader(_))
+            | Self::NotLeader
             | Self::Open(_)
             | Self::Shard(_)
             | Self::Offline => false,
@@ -174,7 +175,7 @@ impl Coordinators {
     fn start_marker_write(&self, marker: &MarkerAppend, target: MarkerTarget) -> MarkerWrite {
         if let Some(shard) = target.group_shard {
             if !self.partitions.is_coordinator() {
-                return MarkerWrite::Done(Err(WriteMarkerError::NOT_LEADER));
+                return MarkerWrite::Done(Err(WriteMarkerError::NotLeader));
             }
             return MarkerWrite::Group(self.write_group_marker(&marker.marker, shard));
         }
@@ -226,7 +227,7 @@ fn append_blocking(
 fn append_marker(target: MarkerTarget, marker: &MarkerAppend, now: Timestamp) -> MarkerWrite {
     let partition = match target.lookup {
         Lookup::Open(partition) => partition,
-        Lookup::Closed(closed) => match closed.open() {
+        Lookup::Closed(closed) => match closed.ensure_open() {
             Ok(partition) => partition,
             Err(OpenPartitionError::Removed) => {
                 return MarkerWrite::Done(Err(WriteMarkerError::Gone));
@@ -236,10 +237,10 @@ fn append_marker(target: MarkerTarget, marker: &MarkerAppend, now: Timestamp) ->
         Lookup::Unknown => return MarkerWrite::Done(Err(WriteMarkerError::Gone)),
     };
     if target.leader_epoch.is_some_and(|epoch| partition.leader_epoch() > epoch) {
-        return MarkerWrite::Done(Err(WriteMarkerError::NOT_LEADER));
+        return MarkerWrite::Done(Err(WriteMarkerError::NotLeader));
     }
-    match partition.end_transaction(&marker.marker, now) {
-        Err(_) if partition.is_released() => MarkerWrite::Done(Err(WriteMarkerError::NOT_LEADER)),
+    match partition.append_marker(&marker.marker, now) {
+        Err(_) if partition.is_released() => MarkerWrite::Done(Err(WriteMarkerError::NotLeader)),
         Err(error) => MarkerWrite::Done(Err(error.into())),
         Ok((appended, need)) => {
             let need = need.max(marker.need);
@@ -287,7 +288,7 @@ async fn write_result(write: MarkerWrite) -> Result<(), WriteMarkerError> {
         MarkerWrite::Done(outcome) => outcome,
         MarkerWrite::Appended(partition, end) if partition.synced_offset() >= end => Ok(()),
         MarkerWrite::Appended(partition, _) if partition.is_released() => {
-            Err(WriteMarkerError::NOT_LEADER)
+            Err(WriteMarkerError::NotLeader)
         }
         MarkerWrite::Appended(partition, _) if partition.is_retired() => {
             Err(WriteMarkerError::Gone)

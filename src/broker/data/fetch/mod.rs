@@ -235,7 +235,7 @@ fn open_closed(mut request: Arc<Fetch>) -> Arc<Fetch> {
         for requested in &mut request.partitions {
             if let Lookup::Closed(closed) = &requested.partition
                 && let Readable::OnDisk = closed.readable()
-                && let Ok(partition) = closed.open()
+                && let Ok(partition) = closed.ensure_open()
             {
                 requested.partition = Lookup::Open(partition);
             }

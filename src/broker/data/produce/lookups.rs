@@ -5,17 +5,16 @@
 //! lookup, while the connection's next request waits.
 
 use std::collections::{HashMap, HashSet};
-use std::io;
 use std::sync::Arc;
 
-use highwater_log::AppendError;
 use parking_lot::Mutex;
 
 use super::schema_cache::SchemaKey;
 use super::schemas::Registration;
-use super::{AppendResult, ListedRecordErrors, Produce, ProduceError, Produced, append_blocking};
+use super::{
+    AppendResult, ListedRecordErrors, Produce, ProduceError, Produced, Unchecked, append_blocking,
+};
 use crate::data::DataPlane;
-use crate::partition::PartitionAppendError;
 use crate::step::{Step, off_thread};
 
 /// The most schema ids that one request looks up. The producer's retry finds them in the cache.
@@ -36,11 +35,6 @@ struct State {
     /// The batch that is being checked lacks something.
     is_lacking: bool,
 }
-
-/// The source of the error of a batch that must be checked again.
-#[derive(Debug, thiserror::Error)]
-#[error("the schema ids or target topics of the batch have not been looked up")]
-struct LookupNeeded;
 
 impl Lookups {
     /// Returns `None`, and records the need, if the controller has not been asked.
@@ -66,7 +60,7 @@ impl Lookups {
         if !std::mem::take(&mut self.0.lock().is_lacking) {
             return checked;
         }
-        Err(PartitionAppendError::Log(AppendError::Io(io::Error::other(LookupNeeded))).into())
+        Err(Unchecked::Lookups.into())
     }
 }
 
@@ -129,13 +123,5 @@ impl DataPlane {
 }
 
 fn needs_lookup(append: &AppendResult) -> bool {
-    has_source::<LookupNeeded>(append)
-}
-
-pub(super) fn has_source<E: std::error::Error + 'static>(append: &AppendResult) -> bool {
-    let Err(ProduceError::Append(PartitionAppendError::Log(AppendError::Io(error)))) = append
-    else {
-        return false;
-    };
-    error.get_ref().is_some_and(|source| source.is::<E>())
+    matches!(append, Err(ProduceError::Unchecked(Unchecked::Lookups)))
 }

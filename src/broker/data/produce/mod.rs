@@ -9,6 +9,7 @@
 //! `ReplicaManager.handleProduceAppend`): partition, batch framing, transaction, acks, internal
 //! topic, batch contents, producer state.
 
+mod error;
 mod lookups;
 mod removals;
 mod schedule;
@@ -31,6 +32,7 @@ use highwater_log::{
 use highwater_records::batch::BatchHeader;
 use highwater_types::{Timestamp, TransactionVersion};
 
+pub use self::error::{ProduceError, Unchecked, UnknownOutcome};
 use self::lookups::Lookups;
 use self::schedule::ScheduleCheck;
 pub(crate) use self::schedule::WriteRights;
@@ -38,7 +40,7 @@ pub(crate) use self::schema_cache::{SchemaCache, look_up_schemas};
 pub use self::schemas::SchemaIds;
 use super::metrics::GaugeGuard;
 use super::{DataPlane, metrics};
-use crate::partition::{Partition, PartitionAppendError, SyncNeed, SyncWaiter, TopicPolicy};
+use crate::partition::{Partition, SyncNeed, SyncWaiter, TopicPolicy};
 use crate::registry::{Lookup, OpenPartitionError};
 use crate::step::{Step, off_thread};
 
@@ -135,41 +137,6 @@ impl ProduceBatch {
         let rejection = framing_error.or_else(|| self.admission.err().map(Into::into));
         Some(rejection.unwrap_or(fallback))
     }
-}
-
-/// Why a batch was not acknowledged.
-#[derive(Debug, thiserror::Error)]
-pub enum ProduceError {
-    /// The partition does not exist.
-    #[error("there is no such partition")]
-    UnknownPartition,
-    /// The batch failed validation.
-    #[error(transparent)]
-    Rejected(#[from] BatchRejection),
-    /// The log could not be opened.
-    #[error(transparent)]
-    Open(#[from] OpenPartitionError),
-    /// The append failed.
-    #[error(transparent)]
-    Append(#[from] PartitionAppendError),
-    /// The coordinator did not add the partition to the transaction, or did not verify it.
-    #[error("the partition is not part of the transaction: {0}")]
-    Transaction(#[from] TransactionError),
-    /// The request has transactional batches of several producers, and is rejected as a whole.
-    #[error("transactional batches of more than one producer")]
-    SeveralProducers,
-    /// The value of `acks` is invalid ([`Acks::Undefined`]).
-    #[error("acks must be -1, 0 or 1")]
-    UndefinedAcks,
-    /// The topic is internal, so only its coordinator may write to it.
-    #[error("the topic is internal")]
-    InternalTopic,
-    /// The batch was appended, but the sync failed.
-    #[error("the log directory went offline before the data was synced")]
-    SyncFailed,
-    /// The batch was appended, but not synced within the timeout.
-    #[error("the sync did not complete within the request timeout")]
-    TimedOut,
 }
 
 /// The result for each batch, in request order.
@@ -290,7 +257,8 @@ impl ListedRecordErrors {
     fn limit(&mut self, mut result: AppendResult) -> AppendResult {
         if let Err(ProduceError::Rejected(
             BatchRejection::InvalidRecord { records, .. }
-            | BatchRejection::InvalidTimestamp { records, .. },
+            | BatchRejection::InvalidTimestamp { records, .. }
+            | BatchRejection::TargetDenied { records, .. },
         )) = &mut result
         {
             records.truncate(Self::MAX.saturating_sub(self.0).max(1));
@@ -332,7 +300,7 @@ fn append_inline(
     let partition = match &batch.partition {
         Lookup::Open(partition) => partition,
         Lookup::Closed(closed) if closed.lacks_leader() => {
-            return Some(Err(OpenPartitionError::not_leader(&closed.name()).into()));
+            return Some(Err(OpenPartitionError::NotLeader(closed.name()).into()));
         }
         Lookup::Closed(_) => return None,
         Lookup::Unknown => return Some(Err(ProduceError::UnknownPartition)),
@@ -358,7 +326,7 @@ fn append_blocking(
     }
     let partition = match &batch.partition {
         Lookup::Open(partition) => Arc::clone(partition),
-        Lookup::Closed(closed) => closed.open().map_err(|error| match error {
+        Lookup::Closed(closed) => closed.ensure_open().map_err(|error| match error {
             OpenPartitionError::Removed => ProduceError::UnknownPartition,
             error => ProduceError::Open(error),
         })?,
@@ -410,25 +378,11 @@ fn append(
             |rules| schemas::check_batch(data_plane, lookups, topic.as_str(), rules, &checked);
         lookups.settle(schedule.and_then(|()| policy.schemas.map_or(Ok(()), check)))?;
         if may_remove && rights.is_some() && !batch.may_remove_schedules {
-            return Err(removals::unchecked());
+            return Err(Unchecked::Removals.into());
         }
     }
-    let (appended, need) = partition.append(&checked, now).map_err(|error| match error {
-        PartitionAppendError::Log(_) => error.into(),
-        PartitionAppendError::Offline | PartitionAppendError::Retired => {
-            unless_released(partition, error.into())
-        }
-    })?;
+    let (appended, need) = partition.append_batch(&checked, now)?;
     Ok(Append { partition: Arc::clone(partition), appended, need })
-}
-
-/// A released partition looks offline or deleted, but the producer must only find the new leader.
-fn unless_released(partition: &Partition, error: ProduceError) -> ProduceError {
-    if partition.is_released() {
-        OpenPartitionError::not_leader(&partition.name()).into()
-    } else {
-        error
-    }
 }
 
 fn awaits_sync(append: &Append, acks: Acks) -> bool {
@@ -445,12 +399,13 @@ fn result_after_wait(append: Append, acks: Acks) -> Result<Appended, ProduceErro
         return Ok(append.appended);
     }
     let partition = &append.partition;
-    let error = if partition.is_offline() {
+    Err(if partition.is_released() {
+        ProduceError::LeadershipLost(partition.name())
+    } else if partition.is_offline() {
         ProduceError::SyncFailed
     } else if partition.is_retired() {
         ProduceError::UnknownPartition
     } else {
         ProduceError::TimedOut
-    };
-    Err(unless_released(partition, error))
+    })
 }

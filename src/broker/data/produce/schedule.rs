@@ -7,9 +7,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use highwater_config::ScheduleSettings;
-use highwater_log::schedule::headers::{
-    Deliver, Instruction, TARGET_DENIED, provenance_bytes, record_bytes,
-};
+use highwater_log::schedule::headers::{Deliver, Instruction, provenance_bytes, record_bytes};
 use highwater_log::{BatchRejection, ValidatedBatch};
 use highwater_records::batch::HEADER_LEN;
 use highwater_records::reader::RecordReader;
@@ -50,6 +48,7 @@ pub(super) struct ScheduleCheck<'a> {
 enum Refusal {
     Invalid(String),
     TooLate(String),
+    Denied(String),
 }
 
 /// A target's config and partition count, by its name.
@@ -88,7 +87,8 @@ impl ScheduleCheck<'_> {
                 Err(invalid) => Err(Refusal::Invalid(invalid.to_string())),
             };
             if let Err(refusal) = checked {
-                let (Refusal::Invalid(reason) | Refusal::TooLate(reason)) = &refusal;
+                let (Refusal::Invalid(reason) | Refusal::TooLate(reason) | Refusal::Denied(reason)) =
+                    &refusal;
                 records.push((record.offset_delta, reason.clone()));
                 first.get_or_insert(refusal);
             }
@@ -100,6 +100,9 @@ impl ScheduleCheck<'_> {
             }
             Some(Refusal::TooLate(reason)) => {
                 Err(BatchRejection::InvalidTimestamp { reason, records }.into())
+            }
+            Some(Refusal::Denied(reason)) => {
+                Err(BatchRejection::TargetDenied { reason, records }.into())
             }
         }
     }
@@ -184,7 +187,9 @@ impl ScheduleCheck<'_> {
     /// Rights come first, so that a producer cannot learn which topics exist.
     fn find_target(&self, name: &str) -> Result<(Arc<TopicPolicy>, usize), Refusal> {
         if self.rights.is_some_and(|rights| !rights.may_write(name)) {
-            return Err(Refusal::Invalid(format!("{TARGET_DENIED} {name}")));
+            return Err(Refusal::Denied(format!(
+                "Not authorized to write to the target topic {name}"
+            )));
         }
         let image = self.data_plane.metadata.image();
         if image.topic(name).is_none() {

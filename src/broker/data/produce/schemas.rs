@@ -2,19 +2,17 @@
 //! Confluent's framing: a zero byte and the id as a big-endian `i32`. The rest is not examined.
 
 use std::fmt::Debug;
-use std::io;
 
 use highwater_config::{SchemaRequirement, SchemaValidation};
-use highwater_log::{AppendError, BatchRejection, ValidatedBatch};
+use highwater_log::{BatchRejection, ValidatedBatch};
 use highwater_records::batch::HEADER_LEN;
 use highwater_records::reader::RecordReader;
 use highwater_records::record::Record;
 
-use super::ProduceError;
 use super::lookups::Lookups;
 use super::schema_cache::SchemaKey;
+use super::{ProduceError, Unchecked};
 use crate::data::DataPlane;
-use crate::partition::PartitionAppendError;
 
 /// The most records that a rejection lists.
 const LISTED_MAX: usize = 100;
@@ -125,7 +123,7 @@ impl FieldCheck<'_> {
                 self.accepted = Some(id);
                 return Ok(None);
             }
-            Some(Registration::NotLoaded) => return Err(not_loaded()),
+            Some(Registration::NotLoaded) => return Err(Unchecked::SchemaRegistry.into()),
             Some(Registration::Disabled) => {
                 let cause = "the gateway and its schema registry are disabled";
                 return Ok(Some(format!("{} cannot be checked, because {cause}", config())));
@@ -164,11 +162,4 @@ impl Registration {
         let known = [Self::Registered, Self::Unregistered, Self::Disabled];
         known.into_iter().find(|error| *error as i8 == code).unwrap_or(Self::NotLoaded)
     }
-}
-
-/// KAFKA_STORAGE_ERROR, which producers retry.
-fn not_loaded() -> ProduceError {
-    let cause =
-        io::Error::other("the schema registry is unreachable or has not read all of _schemas");
-    PartitionAppendError::Log(AppendError::Io(cause)).into()
 }

@@ -202,7 +202,7 @@ fn with_open_partitions(mut request: Produce) -> Produce {
             && batch.transactional.is_some()
         {
             let reject = |_| Lookup::Closed(closed.after_failed_open());
-            batch.partition = closed.open().map_or_else(reject, Lookup::Open);
+            batch.partition = closed.ensure_open().map_or_else(reject, Lookup::Open);
         }
     }
     request

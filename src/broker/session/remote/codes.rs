@@ -5,7 +5,7 @@ use std::io;
 use highwater_coordinator::transactions::TransactionError;
 use highwater_log::{AppendError, BatchRejection};
 
-use crate::{DeleteRecordsError, FetchError, PartitionAppendError, ProduceError};
+use crate::{DeleteRecordsError, FetchError, PartitionAppendError, ProduceError, UnknownOutcome};
 
 /// An error without fields. Its code is its position in the list, from 1.
 pub(super) trait Coded: Copy + PartialEq + 'static {
@@ -74,10 +74,12 @@ pub(super) fn encode_produce_error(error: ProduceError) -> (i8, String) {
             BatchRejection::InvalidRecord { reason, .. } => (3, reason),
             BatchRejection::InvalidTimestamp { reason, .. } => (4, reason),
             BatchRejection::TooLarge(message) => (5, message),
+            BatchRejection::OverOwnLimit(_) => (5, rejection.to_string()),
             BatchRejection::LargerThanSegment(message) => (6, message),
             BatchRejection::UnsupportedCompression(message) => (7, message),
             BatchRejection::UnknownCodec(message) => (8, message),
             BatchRejection::NoMemory => (9, String::new()),
+            BatchRejection::TargetDenied { reason, .. } => (16, reason),
         },
         ProduceError::Append(PartitionAppendError::Log(cause)) => match cause {
             AppendError::OutOfOrderSequence(message) => (10, message),
@@ -89,12 +91,22 @@ pub(super) fn encode_produce_error(error: ProduceError) -> (i8, String) {
         },
         ProduceError::UnknownPartition
         | ProduceError::Open(_)
-        | ProduceError::Append(PartitionAppendError::Retired | PartitionAppendError::Offline)
+        | ProduceError::Append(
+            PartitionAppendError::Retired
+            | PartitionAppendError::Offline
+            | PartitionAppendError::NotLeader(_),
+        )
         | ProduceError::SeveralProducers
         | ProduceError::UndefinedAcks
         | ProduceError::InternalTopic
         | ProduceError::SyncFailed
-        | ProduceError::TimedOut => (15, error.to_string()),
+        | ProduceError::Unchecked(_)
+        | ProduceError::NoLeader
+        | ProduceError::LeaderFailed(_)
+        | ProduceError::NotDurable => (15, error.to_string()),
+        ProduceError::TimedOut
+        | ProduceError::LeadershipLost(_)
+        | ProduceError::OutcomeUnknown(_) => (17, error.to_string()),
     }
 }
 
@@ -116,13 +128,11 @@ pub(super) fn decode_produce_error(code: i8, message: String) -> ProduceError {
         12 => of_log(AppendError::InvalidTransactionState(message)),
         13 => of_log(AppendError::CoordinatorFenced(message)),
         14 => of_log(AppendError::NoRoom(io::Error::other(message))),
-        _ => write_failure(message),
+        16 => BatchRejection::TargetDenied { reason: message, records: Vec::new() }.into(),
+        // A leader does not wait for durability in the request that appends.
+        17 => UnknownOutcome::AppendPending.into(),
+        _ => ProduceError::LeaderFailed(message),
     }
-}
-
-/// A retriable error. The released enum cannot gain a variant for the failures of a cluster.
-pub(super) fn write_failure(message: impl Into<String>) -> ProduceError {
-    PartitionAppendError::Log(AppendError::Io(io::Error::other(message.into()))).into()
 }
 
 #[cfg(test)]
@@ -131,11 +141,17 @@ mod tests {
 
     #[test]
     fn a_produce_error_keeps_its_kind_and_message() {
-        for code in (-9..=15).filter(|code| *code != 0) {
+        for code in (-9..=16).filter(|code| *code != 0) {
             let message = if code < 0 || code == 9 { "" } else { "why" };
             let error = decode_produce_error(code, message.to_owned());
             assert_eq!(encode_produce_error(error), (code, message.to_owned()));
         }
+    }
+
+    #[test]
+    fn an_unknown_outcome_stays_unknown() {
+        let (code, message) = encode_produce_error(UnknownOutcome::AppendPending.into());
+        assert!(matches!(decode_produce_error(code, message), ProduceError::OutcomeUnknown(_)));
     }
 
     #[test]

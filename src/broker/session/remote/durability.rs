@@ -10,10 +10,9 @@ use highwater_log::Appended;
 use highwater_types::wire::wire_structs;
 use highwater_types::{LeaderEpoch, Offset};
 
-use super::codes::write_failure;
 use super::route::{Located, Operation, Target, Unserved, from_ms, open_logs, route, to_ms};
 use crate::partition::SyncWaiter;
-use crate::{Broker, Partition, ProduceError, Produced};
+use crate::{Broker, Partition, ProduceError, Produced, UnknownOutcome};
 
 /// A batch that a leader has appended.
 #[derive(Debug)]
@@ -58,10 +57,8 @@ pub(super) async fn wait(
         match outcomes.next().expect("one outcome per appended batch") {
             Ok(Durability { is_durable: true, .. }) => Ok(appended),
             Ok(Durability { is_in_log: true, .. }) => Err(ProduceError::TimedOut),
-            Ok(_) => Err(write_failure("the leader failed before the records were durable")),
-            Err(Unserved::NoLeader) => Err(write_failure(
-                "the partition has lost its leader, so the records may or may not be durable",
-            )),
+            Ok(_) => Err(ProduceError::NotDurable),
+            Err(Unserved::NoLeader) => Err(UnknownOutcome::LeaderLost.into()),
             Err(unserved) => Err(unserved.into()),
         }
     };

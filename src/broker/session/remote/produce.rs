@@ -13,13 +13,13 @@ use highwater_security::Principal;
 use highwater_types::wire::wire_structs;
 use highwater_types::{LeaderEpoch, Offset, Timestamp, TransactionVersion};
 
-use super::codes::{decode_produce_error, encode_produce_error, write_failure};
+use super::codes::{decode_produce_error, encode_produce_error};
 use super::durability::{self, Written};
 use super::route::{Located, Operation, Target, Unserved, open_logs, route};
 use crate::session::{Caller, ListenerId, Session};
 use crate::{
     Acks, Broker, PartitionAppendError, Produce, ProduceBatch, ProduceError, ProduceTransaction,
-    Produced, Step,
+    Produced, Step, UnknownOutcome,
 };
 
 wire_structs! {
@@ -108,9 +108,12 @@ impl Operation for Append {
     }
 }
 
-/// Only a failed write can have left a batch in the log.
+/// Only a failed or pending write can have left a batch in the log.
 fn has_no_effect(error: &ProduceError) -> bool {
-    !matches!(error, ProduceError::Append(PartitionAppendError::Log(_)))
+    !matches!(
+        error,
+        ProduceError::Append(PartitionAppendError::Log(_)) | ProduceError::OutcomeUnknown(_)
+    )
 }
 
 impl Append {
@@ -189,10 +192,8 @@ impl From<Unserved> for ProduceError {
     fn from(unserved: Unserved) -> Self {
         match unserved {
             Unserved::UnknownPartition => Self::UnknownPartition,
-            Unserved::NoLeader => write_failure("the partition has no leader"),
-            Unserved::NoResponse(leader) => write_failure(format!(
-                "broker {leader} did not respond, so the records may or may not have been written"
-            )),
+            Unserved::NoLeader => Self::NoLeader,
+            Unserved::NoResponse(leader) => UnknownOutcome::NoResponse(leader).into(),
         }
     }
 }

@@ -119,7 +119,11 @@ pub(super) async fn route<O: Operation>(
         });
         let responses = join_all(calls.collect::<Vec<_>>()).await;
         for (index, result) in leaders.values().flatten().zip(responses.into_iter().flatten()) {
-            results[*index] = result;
+            // An attempt that found no leader says nothing about the effect of an earlier one.
+            let may_have_had_effect = matches!(results[*index], Err(Unserved::NoResponse(_)));
+            if !(may_have_had_effect && matches!(result, Err(Unserved::NoLeader))) {
+                results[*index] = result;
+            }
         }
         pending.retain(|index| match results[*index] {
             Err(Unserved::NoLeader) => true,
@@ -306,7 +310,7 @@ pub(super) async fn open_logs<Part: Send + 'static>(
         for (located, _) in &mut parts {
             if let Lookup::Closed(closed) = &located.lookup {
                 let reject = |_| Lookup::Closed(closed.after_failed_open());
-                located.lookup = closed.open().map_or_else(reject, Lookup::Open);
+                located.lookup = closed.ensure_open().map_or_else(reject, Lookup::Open);
             }
         }
         parts

@@ -337,7 +337,7 @@ impl Target {
                 (Readable::NoLog(_), _) => return Ok(None),
                 (Readable::OnDisk, Source::Cached) => return Err(Interruption::NeedsFiles),
                 (Readable::OnDisk, Source::Files) => {
-                    closed.open().map_err(|_| SharePartitionError::Storage)?
+                    closed.ensure_open().map_err(|_| SharePartitionError::Storage)?
                 }
                 (Readable::Removed, _) => return Err(SharePartitionError::UnknownPartition.into()),
             },

@@ -2,19 +2,21 @@
 //! schedule topic. Only the partition's scheduler knows that target, so with ACLs it checks and
 //! appends such a batch, while the connection's next request waits.
 
-use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use highwater_log::schedule::headers::TARGET_DENIED;
+use highwater_log::BatchRejection;
 use highwater_log::schedule::{RemovedTarget, ScheduleIndex};
-use highwater_log::{AppendError, BatchRejection};
 use highwater_records::scan::StoredBatch;
 use highwater_types::TopicName;
 
-use super::{AppendResult, Produce, ProduceBatch, ProduceError, Produced, append_blocking};
+use super::{
+    AppendResult, Produce, ProduceBatch, ProduceError, Produced, Unchecked, UnknownOutcome,
+    append_blocking,
+};
 use crate::data::DataPlane;
-use crate::partition::{Partition, PartitionAppendError, SyncNeed};
+use crate::partition::{Partition, SyncNeed};
 use crate::registry::Lookup;
 use crate::step::{Step, off_thread};
 
@@ -24,18 +26,19 @@ const WAIT_MIN: Duration = Duration::from_secs(5);
 /// Only an ACL for all topics allows writing to this name.
 const ANY_TOPIC: &str = "*";
 
-/// The source of the error of a batch that its scheduler has not checked.
-#[derive(Debug, thiserror::Error)]
-#[error("the scheduler has not looked up the records that the batch replaces or cancels")]
-struct Unchecked;
+/// Decides the race between a scheduler that is about to append a batch and the timeout of its
+/// request: only the first to take it may append the batch, or report that it was not appended.
+#[derive(Clone, Debug, Default)]
+struct Claim(Arc<AtomicBool>);
 
-/// If it is the last word, this is KAFKA_STORAGE_ERROR, which producers retry.
-pub(super) fn unchecked() -> ProduceError {
-    storage_error(io::Error::other(Unchecked))
+impl Claim {
+    fn take(&self) -> bool {
+        !self.0.swap(true, Ordering::AcqRel)
+    }
 }
 
 impl DataPlane {
-    /// Responds, after the schedulers have appended the batches that are [`unchecked`].
+    /// Responds, after the schedulers have appended the batches that have [`Unchecked::Removals`].
     pub(super) fn respond_after_removals(
         self: &Arc<Self>,
         mut request: Produce,
@@ -48,14 +51,23 @@ impl DataPlane {
         let request = Arc::new(request);
         let this = Arc::clone(self);
         Step::serial(async move {
-            let append_all = async {
-                for (number, append) in appends.iter_mut().enumerate() {
-                    if is_unchecked(append) {
-                        *append = this.append_by_scheduler(&request, number).await;
-                    }
+            let clock = &this.env.clock;
+            let deadline = clock.monotonic() + request.timeout.max(WAIT_MIN);
+            for (number, append) in appends.iter_mut().enumerate() {
+                if !is_unchecked(append) {
+                    continue;
                 }
-            };
-            let _ = this.env.clock.timeout(request.timeout.max(WAIT_MIN), append_all).await;
+                let claim = Claim::default();
+                let appended = this.append_by_scheduler(&request, number, claim.clone());
+                let time_left = deadline.saturating_sub(clock.monotonic());
+                let Ok(result) = clock.timeout(time_left, appended).await else {
+                    if !claim.take() {
+                        *append = Err(UnknownOutcome::AppendPending.into());
+                    }
+                    break;
+                };
+                *append = result;
+            }
             this.respond(&request, appends)
         })
     }
@@ -64,10 +76,11 @@ impl DataPlane {
         self: &Arc<Self>,
         request: &Arc<Produce>,
         number: usize,
+        claim: Claim,
     ) -> AppendResult {
         let partition = match request.batches[number].partition.clone() {
             Lookup::Open(partition) => partition,
-            Lookup::Closed(closed) => off_thread(move || closed.open()).await?,
+            Lookup::Closed(closed) => off_thread(move || closed.ensure_open()).await?,
             Lookup::Unknown => return Err(ProduceError::UnknownPartition),
         };
         let this = Arc::clone(self);
@@ -77,14 +90,17 @@ impl DataPlane {
             let batch = &request.batches[number];
             let source = source.upgrade().ok_or(ProduceError::UnknownPartition)?;
             check_rights(&source, index, batch)?;
-            // The request may have timed out by now.
+            if !claim.take() {
+                return Err(Unchecked::Removals.into());
+            }
+            // The request may time out meanwhile, and then requests no sync.
             append_blocking(&this, batch, &request, this.env.clock.wall()).inspect(|append| {
                 if append.need > SyncNeed::None {
                     append.partition.queue_sync();
                 }
             })
         });
-        appended.await.unwrap_or_else(|_| Err(unchecked()))
+        appended.await.unwrap_or_else(|_| Err(Unchecked::Removals.into()))
     }
 }
 
@@ -97,8 +113,9 @@ fn check_rights(
     let (Some(rights), Some(stored)) = (&batch.rights, StoredBatch::first(&batch.records)) else {
         return Ok(());
     };
-    let targets =
-        index.targets_removed_by(&source.offsets().view, &stored).map_err(storage_error)?;
+    let targets = index
+        .targets_removed_by(&source.offsets().view, &stored)
+        .map_err(Unchecked::RemovedRecords)?;
     let policy = source.topic().policy();
     let default = policy.delivery.schedule().and_then(|settings| settings.target.as_ref());
     let is_allowed = |target: &RemovedTarget| match target {
@@ -111,14 +128,13 @@ fn check_rights(
     if targets.iter().all(is_allowed) {
         return Ok(());
     }
-    let reason = format!("{TARGET_DENIED} of a record that the batch would replace or cancel");
-    Err(BatchRejection::InvalidRecord { reason, records: Vec::new() }.into())
-}
-
-fn storage_error(error: io::Error) -> ProduceError {
-    PartitionAppendError::Log(AppendError::Io(error)).into()
+    let reason = "Not authorized to write to the target topic of a record that the batch would replace or cancel";
+    Err(BatchRejection::TargetDenied { reason: reason.to_owned(), records: Vec::new() }.into())
 }
 
 fn is_unchecked(append: &AppendResult) -> bool {
-    super::lookups::has_source::<Unchecked>(append)
+    matches!(append, Err(ProduceError::Unchecked(Unchecked::Removals)))
 }
+
+#[cfg(test)]
+mod tests;
