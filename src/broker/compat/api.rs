@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use highwater_config::DescribedConfig;
 use highwater_coordinator::groups::{GroupCommand, GroupReply};
 use highwater_coordinator::runtime::{CallError, Inspected, ShardView};
@@ -126,7 +127,7 @@ impl Broker {
         group: &str,
         command: GroupCommand,
     ) -> BoxFuture<Result<GroupReply, CoordinatorError>> {
-        self.coordinators.group_call(group, command)
+        self.coordinators.group_call(group, command, Bytes::new())
     }
 
     pub fn group_call_each(

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use highwater_config::Overrides;
 use highwater_coordinator::group_shard::{GroupShard, ShardCommand, ShardEffect, ShardReply};
 use highwater_coordinator::groups::{
@@ -85,8 +86,10 @@ impl Coordinators {
         self: &Arc<Self>,
         group: &str,
         command: GroupCommand,
+        caller: Bytes,
     ) -> BoxFuture<Result<GroupReply, CoordinatorError>> {
-        let reply = self.call_shard_of::<GroupShard>(group, ShardCommand::Groups(command));
+        let reply =
+            self.call_shard_of::<GroupShard>(group, ShardCommand::Groups { command, caller });
         Box::pin(async move { reply.await.map(group_reply) })
     }
 
@@ -95,7 +98,7 @@ impl Coordinators {
         &self,
         command: impl Fn() -> GroupCommand,
     ) -> BoxFuture<Vec<Result<GroupReply, CoordinatorError>>> {
-        let replies = self.call_each_shard_of::<GroupShard>(|| ShardCommand::Groups(command()));
+        let replies = self.call_each_shard_of::<GroupShard>(|| command().into());
         Box::pin(
             async move { replies.await.into_iter().map(|reply| reply.map(group_reply)).collect() },
         )
@@ -132,7 +135,7 @@ impl Coordinators {
             let verified =
                 GroupCommand::TransactionVerified { errand: effect, producer, verdict: result };
             // A shard that was unloaded in the meantime no longer has the pending request.
-            let _ = self.groups.call(shard, ShardCommand::Groups(verified)).await;
+            let _ = self.groups.call(shard, verified.into()).await;
         }));
     }
 

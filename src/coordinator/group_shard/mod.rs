@@ -8,6 +8,7 @@
 
 mod part;
 
+use bytes::Bytes;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 
 use self::part::{Part, ShardPart};
@@ -50,9 +51,20 @@ pub enum PartKind {
 
 #[derive(Debug)]
 pub enum ShardCommand {
-    Groups(GroupCommand),
+    Groups {
+        command: GroupCommand,
+        /// For `TopicVisibility`; empty unless ACLs apply and the command needs it.
+        caller: Bytes,
+    },
     Share(ShareGroupCommand),
     Streams(StreamsCommand),
+}
+
+impl From<GroupCommand> for ShardCommand {
+    /// A command without a caller.
+    fn from(command: GroupCommand) -> Self {
+        Self::Groups { command, caller: Bytes::new() }
+    }
 }
 
 /// The response to the [`ShardCommand`] of the same name.
@@ -110,7 +122,13 @@ impl GroupShard {
         hard.share.contains(id) && self.owner(hard, id) == Some(PartKind::Share)
     }
 
-    fn decide_groups(&mut self, turn: &mut Turn<'_, Self>, command: GroupCommand, token: Token) {
+    fn decide_groups(
+        &mut self,
+        turn: &mut Turn<'_, Self>,
+        command: GroupCommand,
+        caller: Bytes,
+        token: Token,
+    ) {
         if let GroupCommand::List { states, types } = &command {
             let filter = GroupFilter::new(states, types);
             let wanted = self.summaries(turn.hard()).filter(|group| filter.matches(group));
@@ -132,7 +150,7 @@ impl GroupShard {
         if let Some(reply) = self.guard_streams_group(turn, &command) {
             return turn.respond(token, ShardReply::Groups(reply));
         }
-        self.groups.run(turn, |groups, turn| groups.decide(turn, command, token));
+        self.groups.run(turn, |groups, turn| groups.decide_for(caller, turn, command, token));
         self.finish_deletions(turn);
     }
 
@@ -218,7 +236,9 @@ impl Machine for GroupShard {
 
     fn decide(&mut self, turn: &mut Turn<'_, Self>, command: ShardCommand, token: Token) {
         match command {
-            ShardCommand::Groups(command) => self.decide_groups(turn, command, token),
+            ShardCommand::Groups { command, caller } => {
+                self.decide_groups(turn, command, caller, token)
+            }
             ShardCommand::Share(command) => self.decide_share(turn, command, token),
             ShardCommand::Streams(command) => self.decide_streams(turn, command, token),
         }
@@ -290,7 +310,9 @@ impl Machine for GroupShard {
 
     fn grows(&self, hard: &ShardHard, command: &ShardCommand) -> bool {
         match command {
-            ShardCommand::Groups(command) => self.groups.machine.grows(&hard.groups, command),
+            ShardCommand::Groups { command, .. } => {
+                self.groups.machine.grows(&hard.groups, command)
+            }
             ShardCommand::Share(command) => self.share.machine.grows(&hard.share, command),
             ShardCommand::Streams(command) => {
                 self.streams.machine.grows(&hard.groups.streams, command)
@@ -300,7 +322,7 @@ impl Machine for GroupShard {
 
     fn is_slow(&self, hard: &ShardHard, command: &ShardCommand, now: Now) -> bool {
         match command {
-            ShardCommand::Groups(command) => {
+            ShardCommand::Groups { command, .. } => {
                 self.groups.machine.is_slow(&hard.groups, command, now)
             }
             ShardCommand::Share(command) => self.share.machine.is_slow(&hard.share, command, now),

@@ -1,9 +1,7 @@
 //! The commands and responses of the group coordinator, which wrap Kafka protocol messages.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use highwater_types::{
     ProducerId, ProducerIdAndEpoch, TransactionMarker, TransactionVersion, Uuid,
 };
@@ -103,29 +101,11 @@ pub enum GroupCommand {
     Overview,
 }
 
-/// The released [`Call`] cannot gain a field, so the caller is kept under this tag of the request.
-const CALLER_TAG: i32 = -1;
-
 impl GroupCommand {
-    /// Attaches the caller to a command that can resolve regular expressions. This replaces
-    /// anything that the client has sent in its place.
-    pub fn set_caller(&mut self, caller: impl FnOnce() -> Bytes) {
-        if let Some(tags) = self.caller_tags() {
-            tags.insert(CALLER_TAG, caller());
-        }
-    }
-
-    /// Removes the caller; empty if there is none.
-    pub(crate) fn take_caller(&mut self) -> Bytes {
-        self.caller_tags().and_then(|tags| tags.remove(&CALLER_TAG)).unwrap_or_default()
-    }
-
-    fn caller_tags(&mut self) -> Option<&mut BTreeMap<i32, Bytes>> {
-        match self {
-            Self::Join(call) => Some(&mut call.request.unknown_tagged_fields),
-            Self::ConsumerHeartbeat(call) => Some(&mut call.request.unknown_tagged_fields),
-            _ => None,
-        }
+    /// Whether the command can resolve regular expressions, whose matches depend on the caller.
+    #[doc(hidden)]
+    pub fn needs_caller(&self) -> bool {
+        matches!(self, Self::Join(_) | Self::ConsumerHeartbeat(_))
     }
 
     /// The group that the command addresses, if any.

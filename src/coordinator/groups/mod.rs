@@ -14,6 +14,8 @@ pub mod plain_member;
 #[cfg(test)]
 mod tests;
 
+use bytes::Bytes;
+
 pub(super) use self::other_type::reply_for_other_type;
 pub use super::group_state::consumer::seen_topics::TopicVisibility;
 use super::group_state::with_group;
@@ -31,6 +33,26 @@ fn is_consumer(turn: &GroupTurn<'_>, group: &str) -> bool {
 }
 
 impl Groups {
+    /// Decides a command of `caller`, which is empty if there is none.
+    pub(super) fn decide_for(
+        &mut self,
+        caller: Bytes,
+        turn: &mut GroupTurn<'_>,
+        command: GroupCommand,
+        token: Token,
+    ) {
+        self.consumer_topics.caller = caller;
+        if let Some(refusal) = oversized::error_response(turn, &command) {
+            return turn.respond(token, refusal);
+        }
+        match command.group_id() {
+            Some(id) => {
+                with_group(self, turn, &id, |shard, turn| shard.dispatch(turn, command, token))
+            }
+            None => self.dispatch(turn, command, token),
+        }
+    }
+
     /// Applies a record that is not part of a transaction.
     pub(super) fn apply_record(hard: &mut GroupsHard, record: &GroupRecord) {
         match record {
@@ -120,19 +142,8 @@ impl Machine for Groups {
     type Timer = GroupTimer;
     type Errand = GroupEffect;
 
-    fn decide(&mut self, turn: &mut GroupTurn<'_>, mut command: GroupCommand, token: Token) {
-        if self.consumer_topics.visibility.is_some() {
-            self.consumer_topics.caller = command.take_caller();
-        }
-        if let Some(refusal) = oversized::error_response(turn, &command) {
-            return turn.respond(token, refusal);
-        }
-        match command.group_id() {
-            Some(id) => {
-                with_group(self, turn, &id, |shard, turn| shard.dispatch(turn, command, token))
-            }
-            None => self.dispatch(turn, command, token),
-        }
+    fn decide(&mut self, turn: &mut GroupTurn<'_>, command: GroupCommand, token: Token) {
+        self.decide_for(Bytes::new(), turn, command, token);
     }
 
     fn expired(&mut self, turn: &mut GroupTurn<'_>, timer: GroupTimer) {

@@ -12,7 +12,7 @@
 
 use std::sync::Arc;
 
-use highwater_coordinator::group_shard::{ShardCommand, ShardReply};
+use highwater_coordinator::group_shard::ShardReply;
 use highwater_coordinator::groups::{GroupCommand, GroupReply, MarkerError};
 use highwater_coordinator::runtime::CallError;
 use highwater_log::AppendError;
@@ -196,8 +196,7 @@ impl Coordinators {
         marker: &TransactionMarker,
         shard: PartitionIndex,
     ) -> BoxFuture<Result<(), WriteMarkerError>> {
-        let result =
-            self.groups.call(shard, ShardCommand::Groups(GroupCommand::EndTransaction(*marker)));
+        let result = self.groups.call(shard, GroupCommand::EndTransaction(*marker).into());
         Box::pin(async move {
             match result.await? {
                 ShardReply::Groups(GroupReply::EndTransaction(taken)) => Ok(taken?),

@@ -31,7 +31,7 @@ impl Session {
     pub fn group_request(
         &self,
         group: &str,
-        mut command: GroupCommand,
+        command: GroupCommand,
     ) -> Result<BoxFuture<Result<GroupReply, CoordinatorError>>, GroupRequestError> {
         self.authorize_command(group, &command).map_err(GroupRequestError::Denied)?;
         if needs_consumer_protocol(&command)
@@ -42,11 +42,11 @@ impl Session {
         if group.is_empty() && needs_group_id(&command) {
             return Err(GroupRequestError::EmptyGroupId);
         }
-        if let Some(subject) = self.subject() {
-            command.set_caller(|| regex_rights::encode_caller(&subject.identity));
-        }
+        let subject = self.subject().filter(|_| command.needs_caller());
+        let caller = subject.map(|subject| regex_rights::encode_caller(&subject.identity));
         let action = audit::group_action(&command);
-        let reply = self.broker().coordinators.group_call(group, command);
+        let reply =
+            self.broker().coordinators.group_call(group, command, caller.unwrap_or_default());
         Ok(match action {
             Some(action) => self.audit_group_reply(action, group, reply),
             None => reply,

@@ -27,6 +27,6 @@ pub struct SeenTopics {
 
 /// Decides which of the topics that match a regular expression a caller may subscribe to.
 pub trait TopicVisibility: std::fmt::Debug + Send + Sync {
-    /// `caller` is what the broker has passed to `GroupCommand::set_caller`.
+    /// `caller` is what the broker has passed in `ShardCommand::Groups`.
     fn retain_visible(&self, caller: &[u8], topics: &mut Vec<TopicName>);
 }
