@@ -14,24 +14,19 @@ use highwater_metadata::{Image, Topic, transitions};
 use highwater_observe::info;
 use highwater_storage::remote::wal::{Extent, LogId, Section, SourceWal, SummaryWriter, WalId};
 
-use super::Worker;
 use super::plan::Partitions;
+use super::{WorkError, Worker};
 use crate::registry::ClosedPartition;
 
 /// The subdirectory in which logs are written before they are adopted.
 const STAGING_DIRECTORY: &str = "adopting";
 
-/// A source WAL that cannot be read, as the source of an error of the kind `InvalidData`.
-#[derive(Debug, thiserror::Error)]
-#[error("{cause}")]
-pub(super) struct DamagedSource {
-    pub(super) source_wal: WalId,
-    cause: io::Error,
-}
-
 impl Worker {
     /// After an error nothing has changed, or the incarnation has ended.
-    pub(super) fn adopt(&mut self, source_wals: &BTreeMap<WalId, Partitions>) -> io::Result<()> {
+    pub(super) fn adopt(
+        &mut self,
+        source_wals: &BTreeMap<WalId, Partitions>,
+    ) -> Result<(), WorkError> {
         let clock = SystemClock::default();
         let staging = self.metadata.directory().join(STAGING_DIRECTORY);
         let started = clock.monotonic();
@@ -46,8 +41,8 @@ impl Worker {
         });
         let adopted = imports.and_then(|imports| {
             // The next summary would lack a log that is not open.
-            self.take_lead(source_wals, &imports)
-                .inspect_err(|error| self.wal.incarnation.step_down(error))
+            let won = self.take_lead(source_wals, &imports);
+            Ok(won.inspect_err(|error| self.wal.incarnation.step_down(error))?)
         });
         files.remove_dir_all(&staging)?;
         let partitions = adopted?;
@@ -63,7 +58,7 @@ impl Worker {
         partitions: &Partitions,
         writer: &mut SummaryWriter,
         imports: &mut LogImports<'_>,
-    ) -> io::Result<()> {
+    ) -> Result<(), WorkError> {
         let read_key = || {
             self.wal.incarnation.view().map(|view| view.wal(source_wal)).map_err(io::Error::other)
         };
@@ -88,12 +83,12 @@ impl Worker {
         let copied = SourceWal::find(store, source_wal, key.summary)
             .and_then(|found| found.read(store, extent, |log| wanted.contains(&log), copy));
         match copied {
-            Err(cause) if cause.kind() != io::ErrorKind::InvalidData => Err(cause),
+            Err(cause) if cause.kind() != io::ErrorKind::InvalidData => Err(cause.into()),
             // The objects that were being read are deleted after either of these.
             Err(_) if read_key()? != key || self.has_any_moved(partitions) => {
-                Err(io::ErrorKind::Interrupted.into())
+                Err(WorkError::Overtaken)
             }
-            Err(cause) => Err(io::Error::new(cause.kind(), DamagedSource { source_wal, cause })),
+            Err(cause) => Err(WorkError::DamagedSource { source_wal, cause }),
             Ok(()) => Ok(()),
         }
     }

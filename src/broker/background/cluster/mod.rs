@@ -28,7 +28,6 @@ use highwater_storage::remote::wal::WalId;
 use highwater_storage::remote::{RemoteStorage, is_store_error};
 use tokio::sync::watch;
 
-use self::adoption::DamagedSource;
 use self::plan::Plan;
 use self::replaced::ReplacedObjects;
 use super::tiering::TaskQueue;
@@ -47,6 +46,36 @@ const LOGGED_TOPICS_MAX: usize = 50;
 const RETRY_BACKOFF: Duration = Duration::from_millis(250);
 /// A broker whose summaries or adoptions fail for this long leaves the cluster.
 const FAILING_MAX: Duration = Duration::from_secs(60);
+
+/// Why a step of the [`Worker`] failed.
+#[derive(Debug, thiserror::Error)]
+enum WorkError {
+    #[error("another broker has changed a source WAL or adopted its partitions meanwhile")]
+    Overtaken,
+    #[error("{cause}")]
+    DamagedSource { source_wal: WalId, cause: io::Error },
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+impl From<WorkError> for io::Error {
+    fn from(error: WorkError) -> Self {
+        match error {
+            WorkError::Io(error) => error,
+            WorkError::Overtaken | WorkError::DamagedSource { .. } => Self::other(error),
+        }
+    }
+}
+
+impl WorkError {
+    fn is_transient(&self) -> bool {
+        match self {
+            Self::Overtaken => true,
+            Self::DamagedSource { .. } => false,
+            Self::Io(error) => is_store_error(error) || is_resource_exhausted(error),
+        }
+    }
+}
 
 /// Is called once, when this broker has the partitions of the coordinators.
 pub(crate) type OnCoordinator = Box<dyn Fn() + Send + Sync>;
@@ -169,26 +198,27 @@ impl Worker {
         }
     }
 
-    fn work(&mut self, needs_summary: bool) -> io::Result<()> {
+    fn work(&mut self, needs_summary: bool) -> Result<(), WorkError> {
         // Only an adoption can restore an offline partition.
         let partitions = self.registry.open_partitions();
         if let Some(failed) =
             partitions.iter().find(|partition| partition.is_offline() && !partition.is_retired())
         {
-            return Err(io::Error::other(format!("{} is offline", failed.name())));
+            return Err(io::Error::other(format!("{} is offline", failed.name())).into());
         }
         if self.wal.queue.take_woken() {
             self.reconcile()?;
         }
         if needs_summary {
             self.retry_transient(|this| {
-                this.tier_largest().and_then(|()| this.summarize(|_, _| Ok(())))
+                this.tier_largest()?;
+                this.summarize(|_, _| Ok(()))
             })?;
         }
         Ok(())
     }
 
-    fn reconcile(&mut self) -> io::Result<()> {
+    fn reconcile(&mut self) -> Result<(), WorkError> {
         self.members.mark_unchanged();
         self.metadata.fence_abandoned()?;
         self.metadata.admit_joining()?;
@@ -203,11 +233,10 @@ impl Worker {
     }
 
     /// A damaged source WAL leaves only its own partitions without a leader.
-    fn adopt_undamaged(&mut self) -> io::Result<()> {
+    fn adopt_undamaged(&mut self) -> Result<(), WorkError> {
         while let Err(error) = self.retry_transient(Self::adopt_all) {
-            let error = error.downcast::<DamagedSource>()?;
-            let source_wal = error.source_wal;
-            let partitions = self.plan().adoptions.remove(&error.source_wal);
+            let WorkError::DamagedSource { source_wal, .. } = error else { return Err(error) };
+            let partitions = self.plan().adoptions.remove(&source_wal);
             let topics: BTreeSet<_> =
                 partitions.iter().flatten().map(|(topic, _)| topic.name.as_str()).collect();
             let topics = Vec::from_iter(topics.into_iter().take(LOGGED_TOPICS_MAX));
@@ -217,7 +246,7 @@ impl Worker {
         Ok(())
     }
 
-    fn adopt_all(&mut self) -> io::Result<()> {
+    fn adopt_all(&mut self) -> Result<(), WorkError> {
         self.metadata.catch_up().map_err(io::Error::other)?;
         let mut adoptions = self.plan().adoptions;
         // This follows the plan, so that a log that is adopted again has no old copy.
@@ -239,22 +268,22 @@ impl Worker {
     }
 
     /// Retries an attempt for as long as its failure is transient.
-    fn retry_transient(&mut self, attempt: impl Fn(&mut Self) -> io::Result<()>) -> io::Result<()> {
+    fn retry_transient(
+        &mut self,
+        attempt: impl Fn(&mut Self) -> Result<(), WorkError>,
+    ) -> Result<(), WorkError> {
         let clock = SystemClock::default();
         let deadline = clock.monotonic() + FAILING_MAX;
         loop {
             let Err(error) = attempt(self) else { return Ok(()) };
-            let is_overtaken = error.kind() == io::ErrorKind::Interrupted;
-            let is_transient =
-                is_overtaken || is_store_error(&error) || is_resource_exhausted(&error);
-            if !is_transient || self.wal.incarnation.ended().is_requested() {
+            if !error.is_transient() || self.wal.incarnation.ended().is_requested() {
                 return Err(error);
             }
             if clock.monotonic() >= deadline {
                 self.wal.incarnation.step_down(&format!("cannot write a summary: {error}"));
                 return Err(error);
             }
-            if !is_overtaken {
+            if !matches!(error, WorkError::Overtaken) {
                 if self.warnings.is_due(clock.monotonic().as_secs()) {
                     warn!(%error, "failed to write a summary of the write-ahead log; retrying");
                 }

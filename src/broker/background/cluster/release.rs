@@ -7,15 +7,15 @@ use std::sync::Arc;
 use highwater_metadata::transitions;
 use highwater_observe::info;
 
-use super::Worker;
 use super::plan::Partitions;
+use super::{WorkError, Worker};
 use crate::registry::{ClosedPartition, ReleasedLog};
 
 impl Worker {
     /// An error must end the incarnation, because the partitions stay unavailable.
-    pub(super) fn release(&mut self, partitions: &Partitions) -> io::Result<()> {
+    pub(super) fn release(&mut self, partitions: &Partitions) -> Result<(), WorkError> {
         // This shortens the pause, which begins below.
-        self.retry_transient(|this| this.tier_largest())?;
+        self.retry_transient(|this| Ok(this.tier_largest()?))?;
         let withheld: Vec<_> = partitions
             .iter()
             .filter_map(|(topic, index)| self.registry.withhold(topic, *index))

@@ -17,8 +17,8 @@ use highwater_log::tiering::{LogOwner, TierError};
 use highwater_observe::warn;
 use highwater_storage::remote::wal::{SummaryId, SummaryWriter};
 
-use super::Worker;
 use super::replaced::Replaced;
+use super::{WorkError, Worker};
 use crate::background::summary::write_logs;
 use crate::background::tiering::Task;
 use crate::partition::Partition;
@@ -105,8 +105,8 @@ impl Worker {
     /// adds.
     pub(super) fn summarize<T>(
         &mut self,
-        extend: impl FnOnce(&Self, &mut SummaryWriter) -> io::Result<T>,
-    ) -> io::Result<T> {
+        extend: impl FnOnce(&Self, &mut SummaryWriter) -> Result<T, WorkError>,
+    ) -> Result<T, WorkError> {
         let segments = self.storage.take_deferred_deletions();
         let position = self.wal.queue.position();
         self.sequence += 1;
@@ -117,7 +117,7 @@ impl Worker {
             let released = self.released.iter().map(|log| Arc::clone(&log.partition));
             let logs = self.registry.open_partitions().into_iter().chain(released);
             write_logs(&mut writer, logs, &self.metadata)?;
-            let carried = writer.finish()?;
+            let carried = writer.finish().map_err(io::Error::from)?;
             self.wal.incarnation.commit(summary).map_err(io::Error::other)?;
             self.wal.queue.summarized(position, carried);
             Ok(extended)
