@@ -95,6 +95,15 @@ pub enum StartError {
     Metadata(#[from] OpenMetadataError),
 }
 
+/// The object store or etcd does not let this broker start. `compat` converts it for [`start`].
+#[derive(Debug)]
+enum ServiceRefusal {
+    /// The store of a single node.
+    Store { url: highwater_config::StoreUrl, source: io::Error },
+    /// The store or the etcd of a cluster, as `subject` names it.
+    Cluster { subject: String, reason: String },
+}
+
 /// A running broker.
 ///
 /// Dropping it without calling [`Running::stop`] leaves the log directories as a crash would, and

@@ -11,7 +11,7 @@ use highwater_observe::warn;
 use highwater_storage::remote::{Admitted, NodeFacts, RemoteStorage, bound_url};
 use highwater_storage::{FoundDirectory, OpenDirectoryError};
 
-use super::{Preflight, StartError};
+use super::{Preflight, ServiceRefusal, StartError};
 
 /// A store that has passed the checks of startup.
 #[derive(Debug)]
@@ -74,7 +74,6 @@ impl CheckedStore {
     }
 }
 
-/// The released [`StartError`] cannot gain a variant, so the store counts as a directory.
 fn refusal(url: &StoreUrl, source: io::Error) -> StartError {
-    OpenDirectoryError::Io { path: url.to_string().into(), source }.into()
+    ServiceRefusal::Store { url: url.clone(), source }.into()
 }

@@ -28,7 +28,7 @@ use highwater_storage::remote::{RemoteStorage, Store};
 pub(crate) use self::services::JoinError;
 pub use self::services::Services;
 use super::cache_directory::CacheDirectory;
-use super::{Running, StartArgs, StartError};
+use super::{Running, ServiceRefusal, StartArgs, StartError};
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 /// The multiple of `highwater.wal.replay.bytes` that the logs take while uploads lag.
@@ -76,13 +76,12 @@ enum Failure {
 }
 
 impl From<JoinError> for Failure {
-    /// The released [`StartError`] cannot gain a variant, so the services count as directories.
     fn from(error: JoinError) -> Self {
         match error {
             JoinError::Unavailable(text) => Self::Transient(text),
             JoinError::Overtaken => Self::Overtaken,
             JoinError::Refused { subject, reason } => {
-                OpenDirectoryError::CannotServe { path: subject.into(), reason }.into()
+                Self::Final(ServiceRefusal::Cluster { subject, reason }.into())
             }
         }
     }
