@@ -80,18 +80,39 @@ const FETCH: i16 = 1;
 const SHARE_FETCH: i16 = 78;
 const INIT_PRODUCER_ID: i16 = 22;
 
-/// An API together with its handler.
+/// Where clients send an API.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SentTo {
+    /// Also to a bootstrap address.
+    AnyAddress,
+    /// Only to a partition leader or a coordinator.
+    AdvertisedAddress,
+}
+
+/// What a broker of a cluster confirms before it handles an API.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Confirms {
+    /// For Produce and the fetches, which confirm what they need, and for heartbeats, the handshake
+    /// and telemetry.
+    Nothing,
+    Leadership,
+    /// Its leadership, and that a new controller has loaded its coordinators.
+    Coordinator,
+}
+
+/// An API together with its handler, and the columns that only dispatch needs.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Route {
     pub(crate) api: &'static Api,
     pub(crate) handler: Handler,
+    pub(crate) sent_to: SentTo,
+    pub(crate) confirms: Confirms,
 }
 
 impl Route {
     /// The route of the API with this key, if the API is supported.
     pub(crate) fn find(key: i16) -> Option<Self> {
-        let index = usize::from(*BY_KEY.get(usize::try_from(key).ok()?)?);
-        Some(Self { api: APIS.get(index)?, handler: rows::HANDLERS[index] })
+        rows::route(usize::from(*BY_KEY.get(usize::try_from(key).ok()?)?))
     }
 }
 
@@ -142,26 +163,6 @@ impl Api {
     /// coordinator.
     pub const fn is_long_poll(&self) -> bool {
         matches!(self.key, FETCH | SHARE_FETCH)
-    }
-
-    /// Whether clients send this API only to a partition leader or a coordinator, and so only to an
-    /// address that the broker has advertised.
-    pub(crate) fn needs_advertised_address(&self) -> bool {
-        matches!(self.key, 0..=2 | 8 | 9 | 11..=15 | 21 | 23..=28 | 42 | 47 | 61 | 65 | 68 | 69)
-            || matches!(self.key, 76..=79 | 88..=93)
-    }
-
-    /// Whether a cluster's leader must confirm its leadership before it handles this API. Not so
-    /// for Produce and the fetches, which confirm what they need, nor for heartbeats, the handshake
-    /// and telemetry.
-    pub(crate) fn needs_confirmed_leadership(&self) -> bool {
-        !matches!(self.key, 0 | 1 | 12 | 17 | 18 | 36 | 68 | 71 | 72 | 76 | 78 | 79 | 88)
-    }
-
-    /// Whether clients send this API to the coordinator of a group or a transaction.
-    pub(crate) fn needs_coordinator(&self) -> bool {
-        matches!(self.key, 8 | 9 | 11..=15 | 22 | 24..=26 | 28 | 42 | 47 | 65 | 68 | 69)
-            || matches!(self.key, 76 | 77 | 88..=92)
     }
 
     /// Whether `version` has compact lengths and tagged fields.

@@ -3,9 +3,21 @@
 use highwater_broker::session::ApiRights;
 
 use super::rights::{self, Rights};
-use super::{Access, Api, Body, Throttle, advertised_versions};
+use super::{Access, Api, Body, Confirms, Route, SentTo, Throttle, advertised_versions};
 use crate::request::{Handler, RequestContext};
 use crate::{apis, guard};
+
+struct Columns {
+    handler: Handler,
+    sent_to: SentTo,
+    confirms: Confirms,
+}
+
+/// The route of the entry of [`APIS`] at `index`.
+pub(super) fn route(index: usize) -> Option<Route> {
+    let Columns { handler, sent_to, confirms } = *COLUMNS.get(index)?;
+    Some(Route { api: &APIS[index], handler, sent_to, confirms })
+}
 
 /// The first of its arguments.
 macro_rules! first {
@@ -26,8 +38,9 @@ macro_rules! handler {
 /// Splits the rows into [`APIS`] and the columns that the released [`Api`] cannot gain. Its
 /// `handle` becomes an adapter that opens a session and calls the row's handler.
 ///
-/// By default an API is advertised from its first version, needs authentication and counts against
-/// the request quota. Its rights have no default.
+/// By default an API is advertised from its first version, needs authentication, counts against
+/// the request quota, may be sent to any address, and confirms the broker's leadership. Its rights
+/// have no default.
 macro_rules! api_table {
     ($(Api {
         key: $key:expr,
@@ -37,6 +50,8 @@ macro_rules! api_table {
         flexible_from: $flexible_from:expr,
         $(access: $access:expr,)?
         $(throttle: $throttle:expr,)?
+        $(sent_to: $sent_to:expr,)?
+        $(confirms: $confirms:expr,)?
         rights: $rights:expr,
         body: $body:expr,
         handle: $handler:expr,
@@ -56,8 +71,12 @@ macro_rules! api_table {
             },
         },)*];
 
-        /// The handler of each entry of [`APIS`].
-        pub(super) static HANDLERS: &[Handler] = &[$(handler!($name, $rights, $handler),)*];
+        /// The further columns of each entry of [`APIS`].
+        static COLUMNS: &[Columns] = &[$(Columns {
+            handler: handler!($name, $rights, $handler),
+            sent_to: first!($($sent_to,)? SentTo::AnyAddress),
+            confirms: first!($($confirms,)? Confirms::Leadership),
+        },)*];
 
         /// The rights of each entry of [`APIS`].
         #[cfg(test)]
@@ -73,6 +92,8 @@ api_table! {
         advertised_from: 0,
         flexible_from: 9,
         throttle: Throttle::Produce,
+        sent_to: SentTo::AdvertisedAddress,
+        confirms: Confirms::Nothing,
         rights: rights::PRODUCE,
         body: Body::OwnReader,
         handle: apis::produce::handle,
@@ -83,6 +104,8 @@ api_table! {
         versions: 4..=18,
         flexible_from: 12,
         throttle: Throttle::Fetch,
+        sent_to: SentTo::AdvertisedAddress,
+        confirms: Confirms::Nothing,
         rights: rights::FETCH,
         body: Body::Guarded(guard::FETCH),
         handle: apis::fetch::handle,
@@ -92,6 +115,7 @@ api_table! {
         name: "ListOffsets",
         versions: 1..=11,
         flexible_from: 6,
+        sent_to: SentTo::AdvertisedAddress,
         rights: rights::LIST_OFFSETS,
         body: Body::Guarded(guard::LIST_OFFSETS),
         handle: apis::list_offsets::handle,
@@ -110,6 +134,8 @@ api_table! {
         name: "OffsetCommit",
         versions: 2..=10,
         flexible_from: 8,
+        sent_to: SentTo::AdvertisedAddress,
+        confirms: Confirms::Coordinator,
         rights: rights::OFFSET_COMMIT,
         body: Body::Guarded(guard::OFFSET_COMMIT),
         handle: apis::offset_commit::handle,
@@ -119,6 +145,8 @@ api_table! {
         name: "OffsetFetch",
         versions: 1..=10,
         flexible_from: 6,
+        sent_to: SentTo::AdvertisedAddress,
+        confirms: Confirms::Coordinator,
         rights: rights::OFFSET_FETCH,
         body: Body::Guarded(guard::OFFSET_FETCH),
         handle: apis::offset_fetch::handle,
@@ -137,6 +165,8 @@ api_table! {
         name: "JoinGroup",
         versions: 0..=9,
         flexible_from: 6,
+        sent_to: SentTo::AdvertisedAddress,
+        confirms: Confirms::Coordinator,
         rights: rights::READ_GROUP,
         body: Body::Guarded(guard::JOIN_GROUP),
         handle: apis::join_group::handle,
@@ -146,6 +176,8 @@ api_table! {
         name: "Heartbeat",
         versions: 0..=4,
         flexible_from: 4,
+        sent_to: SentTo::AdvertisedAddress,
+        confirms: Confirms::Nothing,
         rights: rights::READ_GROUP,
         body: Body::Guarded(guard::HEARTBEAT),
         handle: apis::heartbeat::handle,
@@ -155,6 +187,8 @@ api_table! {
         name: "LeaveGroup",
         versions: 0..=5,
         flexible_from: 4,
+        sent_to: SentTo::AdvertisedAddress,
+        confirms: Confirms::Coordinator,
         rights: rights::READ_GROUP,
         body: Body::Guarded(guard::LEAVE_GROUP),
         handle: apis::leave_group::handle,
@@ -164,6 +198,8 @@ api_table! {
         name: "SyncGroup",
         versions: 0..=5,
         flexible_from: 4,
+        sent_to: SentTo::AdvertisedAddress,
+        confirms: Confirms::Coordinator,
         rights: rights::READ_GROUP,
         body: Body::Guarded(guard::SYNC_GROUP),
         handle: apis::sync_group::handle,
@@ -173,6 +209,8 @@ api_table! {
         name: "DescribeGroups",
         versions: 0..=6,
         flexible_from: 5,
+        sent_to: SentTo::AdvertisedAddress,
+        confirms: Confirms::Coordinator,
         rights: rights::DESCRIBE_GROUP,
         body: Body::Guarded(guard::DESCRIBE_GROUPS),
         handle: apis::describe_groups::handle,
@@ -192,6 +230,7 @@ api_table! {
         versions: 0..=1,
         flexible_from: i16::MAX,
         access: Access::Anyone,
+        confirms: Confirms::Nothing,
         rights: rights::NONE,
         body: Body::Guarded(guard::SASL_HANDSHAKE),
         handle: apis::sasl_handshake::handle,
@@ -202,6 +241,7 @@ api_table! {
         versions: 0..=5,
         flexible_from: 3,
         access: Access::Anyone,
+        confirms: Confirms::Nothing,
         rights: rights::NONE,
         body: Body::Guarded(guard::API_VERSIONS),
         handle: |request| apis::api_versions::handle(request, advertised_versions),
@@ -231,6 +271,7 @@ api_table! {
         name: "DeleteRecords",
         versions: 0..=2,
         flexible_from: 2,
+        sent_to: SentTo::AdvertisedAddress,
         rights: rights::DELETE_RECORDS,
         body: Body::Guarded(guard::DELETE_RECORDS),
         handle: apis::delete_records::handle,
@@ -240,6 +281,7 @@ api_table! {
         name: "InitProducerId",
         versions: 0..=5,
         flexible_from: 2,
+        confirms: Confirms::Coordinator,
         rights: rights::INIT_PRODUCER_ID,
         body: Body::Guarded(guard::INIT_PRODUCER_ID),
         handle: apis::init_producer_id::handle,
@@ -249,6 +291,7 @@ api_table! {
         name: "OffsetForLeaderEpoch",
         versions: 2..=4,
         flexible_from: 4,
+        sent_to: SentTo::AdvertisedAddress,
         rights: rights::OFFSET_FOR_LEADER_EPOCH,
         body: Body::Guarded(guard::OFFSET_FOR_LEADER_EPOCH),
         handle: apis::offset_for_leader_epoch::handle,
@@ -258,6 +301,8 @@ api_table! {
         name: "AddPartitionsToTxn",
         versions: 0..=5,
         flexible_from: 3,
+        sent_to: SentTo::AdvertisedAddress,
+        confirms: Confirms::Coordinator,
         rights: rights::ADD_PARTITIONS_TO_TXN,
         body: Body::Guarded(guard::ADD_PARTITIONS_TO_TXN),
         handle: apis::add_partitions_to_txn::handle,
@@ -267,6 +312,8 @@ api_table! {
         name: "AddOffsetsToTxn",
         versions: 0..=4,
         flexible_from: 3,
+        sent_to: SentTo::AdvertisedAddress,
+        confirms: Confirms::Coordinator,
         rights: rights::ADD_OFFSETS_TO_TXN,
         body: Body::Guarded(guard::ADD_OFFSETS_TO_TXN),
         handle: apis::add_offsets_to_txn::handle,
@@ -276,6 +323,8 @@ api_table! {
         name: "EndTxn",
         versions: 0..=5,
         flexible_from: 3,
+        sent_to: SentTo::AdvertisedAddress,
+        confirms: Confirms::Coordinator,
         rights: rights::END_TXN,
         body: Body::Guarded(guard::END_TXN),
         handle: apis::end_txn::handle,
@@ -285,6 +334,7 @@ api_table! {
         name: "WriteTxnMarkers",
         versions: 1..=2,
         flexible_from: 1,
+        sent_to: SentTo::AdvertisedAddress,
         rights: rights::WRITE_TXN_MARKERS,
         body: Body::Guarded(guard::WRITE_TXN_MARKERS),
         handle: apis::write_txn_markers::handle,
@@ -294,6 +344,8 @@ api_table! {
         name: "TxnOffsetCommit",
         versions: 0..=6,
         flexible_from: 3,
+        sent_to: SentTo::AdvertisedAddress,
+        confirms: Confirms::Coordinator,
         rights: rights::TXN_OFFSET_COMMIT,
         body: Body::Guarded(guard::TXN_OFFSET_COMMIT),
         handle: apis::txn_offset_commit::handle,
@@ -367,6 +419,7 @@ api_table! {
         versions: 0..=2,
         flexible_from: 2,
         access: Access::Anyone,
+        confirms: Confirms::Nothing,
         rights: rights::NONE,
         body: Body::Guarded(guard::SASL_AUTHENTICATE),
         handle: apis::sasl_authenticate::handle,
@@ -422,6 +475,8 @@ api_table! {
         name: "DeleteGroups",
         versions: 0..=3,
         flexible_from: 2,
+        sent_to: SentTo::AdvertisedAddress,
+        confirms: Confirms::Coordinator,
         rights: rights::DELETE_GROUPS,
         body: Body::Guarded(guard::DELETE_GROUPS),
         handle: apis::delete_groups::handle,
@@ -467,6 +522,8 @@ api_table! {
         name: "OffsetDelete",
         versions: 0..=0,
         flexible_from: 1,
+        sent_to: SentTo::AdvertisedAddress,
+        confirms: Confirms::Coordinator,
         rights: rights::OFFSET_DELETE,
         body: Body::Guarded(guard::OFFSET_DELETE),
         handle: apis::offset_delete::handle,
@@ -539,6 +596,7 @@ api_table! {
         name: "DescribeProducers",
         versions: 0..=0,
         flexible_from: 0,
+        sent_to: SentTo::AdvertisedAddress,
         rights: rights::DESCRIBE_PRODUCERS,
         body: Body::Guarded(guard::DESCRIBE_PRODUCERS),
         handle: apis::describe_producers::handle,
@@ -557,6 +615,8 @@ api_table! {
         name: "DescribeTransactions",
         versions: 0..=0,
         flexible_from: 0,
+        sent_to: SentTo::AdvertisedAddress,
+        confirms: Confirms::Coordinator,
         rights: rights::DESCRIBE_TRANSACTIONS,
         body: Body::Guarded(guard::DESCRIBE_TRANSACTIONS),
         handle: apis::describe_transactions::handle,
@@ -575,6 +635,8 @@ api_table! {
         name: "ConsumerGroupHeartbeat",
         versions: 0..=1,
         flexible_from: 0,
+        sent_to: SentTo::AdvertisedAddress,
+        confirms: Confirms::Nothing,
         rights: rights::CONSUMER_GROUP_HEARTBEAT,
         body: Body::Guarded(guard::CONSUMER_GROUP_HEARTBEAT),
         handle: apis::consumer_group_heartbeat::handle,
@@ -584,6 +646,8 @@ api_table! {
         name: "ConsumerGroupDescribe",
         versions: 0..=1,
         flexible_from: 0,
+        sent_to: SentTo::AdvertisedAddress,
+        confirms: Confirms::Coordinator,
         rights: rights::CONSUMER_GROUP_DESCRIBE,
         body: Body::Guarded(guard::CONSUMER_GROUP_DESCRIBE),
         handle: apis::consumer_group_describe::handle,
@@ -593,6 +657,7 @@ api_table! {
         name: "GetTelemetrySubscriptions",
         versions: 0..=0,
         flexible_from: 0,
+        confirms: Confirms::Nothing,
         rights: rights::NONE,
         body: Body::Guarded(guard::GET_TELEMETRY_SUBSCRIPTIONS),
         handle: apis::get_telemetry_subscriptions::handle,
@@ -602,6 +667,7 @@ api_table! {
         name: "PushTelemetry",
         versions: 0..=0,
         flexible_from: 0,
+        confirms: Confirms::Nothing,
         rights: rights::NONE,
         body: Body::Guarded(guard::PUSH_TELEMETRY),
         handle: apis::push_telemetry::handle,
@@ -629,6 +695,8 @@ api_table! {
         name: "ShareGroupHeartbeat",
         versions: 1..=1,
         flexible_from: 0,
+        sent_to: SentTo::AdvertisedAddress,
+        confirms: Confirms::Nothing,
         rights: rights::SHARE_GROUP_HEARTBEAT,
         body: Body::Guarded(guard::SHARE_GROUP_HEARTBEAT),
         handle: apis::share_group_heartbeat::handle,
@@ -638,6 +706,8 @@ api_table! {
         name: "ShareGroupDescribe",
         versions: 1..=1,
         flexible_from: 0,
+        sent_to: SentTo::AdvertisedAddress,
+        confirms: Confirms::Coordinator,
         rights: rights::CONSUMER_GROUP_DESCRIBE,
         body: Body::Guarded(guard::SHARE_GROUP_DESCRIBE),
         handle: apis::share_group_describe::handle,
@@ -648,6 +718,8 @@ api_table! {
         versions: 1..=2,
         flexible_from: 0,
         throttle: Throttle::Fetch,
+        sent_to: SentTo::AdvertisedAddress,
+        confirms: Confirms::Nothing,
         rights: rights::SHARE_RECORDS,
         body: Body::Guarded(guard::SHARE_FETCH),
         handle: apis::share_fetch::handle,
@@ -657,6 +729,8 @@ api_table! {
         name: "ShareAcknowledge",
         versions: 1..=2,
         flexible_from: 0,
+        sent_to: SentTo::AdvertisedAddress,
+        confirms: Confirms::Nothing,
         rights: rights::SHARE_RECORDS,
         body: Body::Guarded(guard::SHARE_ACKNOWLEDGE),
         handle: apis::share_acknowledge::handle,
@@ -684,6 +758,8 @@ api_table! {
         name: "StreamsGroupHeartbeat",
         versions: 0..=1,
         flexible_from: 0,
+        sent_to: SentTo::AdvertisedAddress,
+        confirms: Confirms::Nothing,
         rights: rights::STREAMS_GROUP_HEARTBEAT,
         body: Body::Guarded(guard::STREAMS_GROUP_HEARTBEAT),
         handle: apis::streams_group_heartbeat::handle,
@@ -693,6 +769,8 @@ api_table! {
         name: "StreamsGroupDescribe",
         versions: 0..=1,
         flexible_from: 0,
+        sent_to: SentTo::AdvertisedAddress,
+        confirms: Confirms::Coordinator,
         rights: rights::STREAMS_GROUP_DESCRIBE,
         body: Body::Guarded(guard::STREAMS_GROUP_DESCRIBE),
         handle: apis::streams_group_describe::handle,
@@ -702,6 +780,8 @@ api_table! {
         name: "DescribeShareGroupOffsets",
         versions: 0..=1,
         flexible_from: 0,
+        sent_to: SentTo::AdvertisedAddress,
+        confirms: Confirms::Coordinator,
         rights: rights::OFFSET_FETCH,
         body: Body::Guarded(guard::DESCRIBE_SHARE_GROUP_OFFSETS),
         handle: apis::describe_share_group_offsets::handle,
@@ -711,6 +791,8 @@ api_table! {
         name: "AlterShareGroupOffsets",
         versions: 0..=0,
         flexible_from: 0,
+        sent_to: SentTo::AdvertisedAddress,
+        confirms: Confirms::Coordinator,
         rights: rights::OFFSET_COMMIT,
         body: Body::Guarded(guard::ALTER_SHARE_GROUP_OFFSETS),
         handle: apis::alter_share_group_offsets::handle,
@@ -720,6 +802,8 @@ api_table! {
         name: "DeleteShareGroupOffsets",
         versions: 0..=0,
         flexible_from: 0,
+        sent_to: SentTo::AdvertisedAddress,
+        confirms: Confirms::Coordinator,
         rights: rights::OFFSET_DELETE,
         body: Body::Guarded(guard::DELETE_SHARE_GROUP_OFFSETS),
         handle: apis::delete_share_group_offsets::handle,
@@ -729,6 +813,7 @@ api_table! {
         name: "StreamsGroupTopologyDescriptionUpdate",
         versions: 0..=0,
         flexible_from: 0,
+        sent_to: SentTo::AdvertisedAddress,
         rights: rights::READ_GROUP,
         body: Body::Guarded(guard::STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE),
         handle: apis::streams_group_topology_description_update::handle,

@@ -15,7 +15,7 @@ use super::header::{RequestHead, ResponseHead};
 use super::sasl::{Gate, GatedRequest, LoginError, Reply};
 use super::throttle::Metered;
 use crate::admission::{self, Admitted};
-use crate::api_table::{self, API_VERSIONS, Api, Route};
+use crate::api_table::{self, API_VERSIONS, Api, Confirms, Route, SentTo};
 use crate::faults::Faults;
 use crate::handler::{Disconnect, Outcome};
 use crate::removed_versions;
@@ -129,7 +129,7 @@ impl Dispatch {
         {
             return started(reply.outcome, 0, reply.failure.map(Box::new));
         }
-        if !self.is_past_bootstrap && api.needs_advertised_address() {
+        if !self.is_past_bootstrap && route.sent_to == SentTo::AdvertisedAddress {
             self.is_past_bootstrap = true;
             self.session.record_connected();
         }
@@ -183,11 +183,12 @@ impl Dispatch {
     fn admit(&self, route: Route, request: RequestContext) -> Admitted {
         let faults = &self.faults;
         let pool = &self.decoded_requests;
-        let confirm = || match route.api.needs_coordinator() {
-            true => self.session.confirm_coordinator(),
-            false => self.session.confirm_leadership(),
+        let confirmed = match route.confirms {
+            Confirms::Nothing => None,
+            Confirms::Leadership => self.session.confirm_leadership(),
+            Confirms::Coordinator => self.session.confirm_coordinator(),
         };
-        let Some(confirmed) = route.api.needs_confirmed_leadership().then(confirm).flatten() else {
+        let Some(confirmed) = confirmed else {
             return start_handler(faults.as_ref(), route, request, pool);
         };
         let faults = faults.clone();

@@ -26,7 +26,7 @@ use super::close_reason::CloseReason;
 use super::connection::Connection;
 use super::control::{ShutdownMode, ShutdownSignal};
 use super::frame::READ_BYTES;
-use crate::api_table::{Access, Api, Body, Route, Throttle};
+use crate::api_table::{Access, Api, Body, Confirms, Route, SentTo, Throttle};
 use crate::handler::{Disconnect, Outcome, Peer, Response, ResponsePart};
 use crate::request::Handler;
 
@@ -112,9 +112,12 @@ fn thread_name() -> String {
 }
 
 fn find(key: i16) -> Option<Route> {
-    ROWS.iter()
-        .find(|(api, _)| api.key == key)
-        .map(|(api, handler)| Route { api, handler: *handler })
+    ROWS.iter().find(|(api, _)| api.key == key).map(|(api, handler)| Route {
+        api,
+        handler: *handler,
+        sent_to: SentTo::AnyAddress,
+        confirms: Confirms::Nothing,
+    })
 }
 
 fn echo(body: &[u8]) -> Response {

@@ -56,7 +56,7 @@ fn handler(key: i16) -> Option<Handler> {
 }
 
 fn translate(key: i16, translations: &[Translation], mut request: RequestContext) -> HandlerResult {
-    let Route { api, handler } = Route::find(key).expect("only supported APIs are translated");
+    let Route { api, handler, .. } = Route::find(key).expect("only supported APIs are translated");
     let translation = translations.iter().find(|row| row.version == request.version);
     let translation = translation.expect("every removed version has a row");
     request.version = *api.versions.start();
