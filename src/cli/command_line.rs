@@ -1,10 +1,9 @@
-//! The complete command line. [`Arguments`] and [`Command`] are released types that cannot gain a
-//! field or a variant, so newer commands are added around them.
+//! The command line: every subcommand, and the module that runs it.
 
 use std::io::Write;
 use std::sync::Arc;
 
-use clap::{ArgMatches, CommandFactory, FromArgMatches, Subcommand};
+use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use highwater_env::{Disk, FileSystem};
 
 use super::acl::{self, AclCommand};
@@ -24,7 +23,43 @@ use super::tier::{self, TierCommand};
 use super::token::{self, TokenCommand};
 use super::trace::{self, TraceArguments};
 use super::user::{self, UserCommand};
-use super::{Arguments, BrokerArguments, Command, CommandError};
+use super::{
+    BrokerArguments, CommandError, backup, check, config, consume, dirs, dump, group, produce,
+    topic, txn,
+};
+
+pub(super) const EXAMPLES: &str = "\
+Examples:
+  # run a broker on 127.0.0.1:9092
+  highwater
+  # listen on all interfaces and store data in /data
+  highwater --listen 0.0.0.0:9092 --data-dir /data
+  # run tests against a throwaway broker
+  highwater dev -- pytest
+  # use a Kafka configuration file
+  highwater --config server.properties
+  # override one setting
+  highwater --set num.partitions=4
+  # explain a setting
+  highwater config explain log.retention.hours
+  # create a topic on the local broker, produce to it and consume it
+  highwater topic create orders --partitions 6
+  echo hello | highwater produce orders
+  highwater consume orders
+  # show consumer lag
+  highwater group describe shipping
+  # check the log directory of a stopped Kafka broker before migrating
+  highwater check /var/lib/kafka
+  # move partitions to another log directory
+  highwater dirs move orders --to /disk2/data
+  # find hanging transactions
+  highwater txn find-hanging
+  # verify all files
+  highwater dump --verify /data
+  # show the damaged logs of a stopped node and the repair options
+  highwater repair /data
+  # back up a running broker
+  highwater backup all.tar.zst --data-dir /data";
 
 /// The parsed command line.
 #[derive(Debug)]
@@ -36,19 +71,58 @@ pub struct CommandLine {
     pub broker: BrokerArguments,
 }
 
-/// Any subcommand, including those that [`Command`] lacks.
+/// Any subcommand.
 #[derive(Debug)]
-pub struct AnyCommand(Kind);
+pub struct AnyCommand(Box<Action>);
 
-#[derive(Debug)]
-enum Kind {
-    Released(Box<Command>),
-    Added(Box<AddedCommand>),
+/// A Kafka-compatible broker in one binary.
+///
+/// Without a command, runs a broker. By default it listens on 127.0.0.1:9092 and stores its data in
+/// ./highwater-data.
+#[derive(Debug, Parser)]
+#[command(
+    name = "highwater",
+    version,
+    max_term_width = 100,
+    args_conflicts_with_subcommands = true,
+    after_help = EXAMPLES
+)]
+struct Root {
+    #[command(subcommand)]
+    action: Option<Action>,
+    #[command(flatten)]
+    broker: BrokerArguments,
 }
 
-// The subcommands that `Command` lacks. A doc comment here would replace the program's help text.
 #[derive(Debug, Subcommand)]
-enum AddedCommand {
+pub(super) enum Action {
+    /// Verify the log directories of a stopped node and report what startup would do; read-only
+    Check(check::CheckArguments),
+    /// List, explain and validate settings, and change those of a running broker
+    #[command(subcommand)]
+    Config(config::ConfigCommand),
+    /// Create, list, describe, alter and delete topics
+    #[command(subcommand)]
+    Topic(topic::TopicCommand),
+    /// List, describe, reset and delete consumer groups
+    #[command(subcommand)]
+    Group(group::GroupCommand),
+    /// List, describe and abort transactions
+    #[command(subcommand)]
+    Txn(txn::TransactionCommand),
+    /// List and describe log directories, and move partitions between them
+    #[command(subcommand)]
+    Dirs(dirs::DirsCommand),
+    /// Produce each line of standard input as a record
+    Produce(produce::ProduceArguments),
+    /// Print the records of a topic
+    Consume(consume::ConsumeArguments),
+    /// Print and verify segments, indexes, snapshots and checkpoints
+    Dump(dump::DumpArguments),
+    /// Write a consistent snapshot of a node to an archive while the broker runs
+    Backup(backup::BackupArguments),
+    /// Restore log directories from an archive, optionally to a point in time
+    Restore(backup::restore::RestoreArguments),
     Dev(DevArguments),
     /// List, describe, reset and delete share groups
     #[command(subcommand)]
@@ -105,22 +179,19 @@ impl CommandLine {
     }
 
     fn from_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        if matches.subcommand_name().is_some_and(AddedCommand::has_subcommand) {
-            let command =
-                AnyCommand(Kind::Added(Box::new(AddedCommand::from_arg_matches(matches)?)));
-            return Ok(Self { command: Some(command), broker: BrokerArguments::default() });
-        }
-        let Arguments { command, broker } = Arguments::from_arg_matches(matches)?;
-        let command = command.map(|command| AnyCommand(Kind::Released(Box::new(command))));
-        Ok(Self { command, broker: broker.with_gateway(matches) })
+        let Root { action, broker } = Root::from_arg_matches(matches)?;
+        Ok(Self { command: action.map(AnyCommand::new), broker: broker.with_gateway(matches) })
     }
 }
 
 impl AnyCommand {
+    pub(super) fn new(action: Action) -> Self {
+        Self(Box::new(action))
+    }
+
     /// The options of `dev`, which runs a broker and chooses the exit code itself.
     pub(super) fn as_dev(&self) -> Option<&DevArguments> {
-        let Kind::Added(command) = &self.0 else { return None };
-        let AddedCommand::Dev(arguments) = &**command else { return None };
+        let Action::Dev(arguments) = &*self.0 else { return None };
         Some(arguments)
     }
 
@@ -135,37 +206,41 @@ impl AnyCommand {
         disk: Arc<dyn FileSystem>,
         out: &mut dyn Write,
     ) -> Result<(), CommandError> {
-        match self.0 {
-            Kind::Released(command) => super::run(*command, out),
-            Kind::Added(command) => match *command {
-                AddedCommand::Dev(_) => {
-                    Err(CommandError::Usage("dev can only run as a process".to_owned()))
-                }
-                AddedCommand::Queue(command) => queue::run(&command, out),
-                AddedCommand::Acl(command) => acl::run(&command, out),
-                AddedCommand::User(command) => user::run(&command, out),
-                AddedCommand::Quota(command) => quota::run(&command, out),
-                AddedCommand::Token(command) => token::run(&command, out),
-                AddedCommand::Schedule(command) => schedule::run(&command, out),
-                AddedCommand::Dlq(command) => dlq::run(&command, out),
-                #[cfg(feature = "gateway")]
-                AddedCommand::Schema(command) => schema::run(&command, out),
-                AddedCommand::Store(command) => store::run(&command, out),
-                AddedCommand::Tier(command) => tier::run(&command, out),
-                AddedCommand::Cluster(command) => cluster::run(&command, out),
-                AddedCommand::Trace(arguments) => trace::run(&arguments, out),
-                AddedCommand::Repair(arguments) => repair::run(&arguments, &disk, out),
-                AddedCommand::Bench(command) => bench::run(&command, out),
-                AddedCommand::Completion(arguments) => {
-                    completion::completion(&arguments, parser(), out)
-                }
-                AddedCommand::Man(arguments) => completion::man(&arguments, parser(), out),
-            },
+        match *self.0 {
+            Action::Check(arguments) => check::run(&arguments, out),
+            Action::Config(command) => config::run(command, out),
+            Action::Topic(command) => topic::run(command, out),
+            Action::Group(command) => group::run(command, out),
+            Action::Txn(command) => txn::run(command, out),
+            Action::Dirs(command) => dirs::run(command, out),
+            Action::Produce(arguments) => produce::run(&arguments, out),
+            Action::Consume(arguments) => consume::run(&arguments, out),
+            Action::Dump(arguments) => dump::run(&arguments, out),
+            Action::Backup(arguments) => backup::run(&arguments, out),
+            Action::Restore(arguments) => backup::restore::run(&arguments, out),
+            Action::Dev(_) => Err(CommandError::Usage("dev can only run as a process".to_owned())),
+            Action::Queue(command) => queue::run(&command, out),
+            Action::Acl(command) => acl::run(&command, out),
+            Action::User(command) => user::run(&command, out),
+            Action::Quota(command) => quota::run(&command, out),
+            Action::Token(command) => token::run(&command, out),
+            Action::Schedule(command) => schedule::run(&command, out),
+            Action::Dlq(command) => dlq::run(&command, out),
+            #[cfg(feature = "gateway")]
+            Action::Schema(command) => schema::run(&command, out),
+            Action::Store(command) => store::run(&command, out),
+            Action::Tier(command) => tier::run(&command, out),
+            Action::Cluster(command) => cluster::run(&command, out),
+            Action::Trace(arguments) => trace::run(&arguments, out),
+            Action::Repair(arguments) => repair::run(&arguments, &disk, out),
+            Action::Bench(command) => bench::run(&command, out),
+            Action::Completion(arguments) => completion::completion(&arguments, parser(), out),
+            Action::Man(arguments) => completion::man(&arguments, parser(), out),
         }
     }
 }
 
 /// The definition of all commands and flags.
 pub(super) fn parser() -> clap::Command {
-    AddedCommand::augment_subcommands(Arguments::command()).arg(BrokerArguments::gateway_option())
+    Root::command().arg(BrokerArguments::gateway_option())
 }

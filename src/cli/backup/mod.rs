@@ -60,6 +60,19 @@ const LISTED_MAX: usize = 20;
 const CHUNK_BYTES: usize = 1 << 20;
 
 #[derive(Clone, Debug, Args)]
+#[command(after_help = "\
+The archive is a zstd-compressed tar file with topics, configs, records, producer state, \
+transactions, groups and their offsets, ACLs, SCRAM users and quotas. Only its owner can read it. \
+An interrupted backup resumes when the command is repeated. Run it on the broker's host.
+
+Examples:
+  highwater backup orders.tar.zst --data-dir /data
+  highwater backup all.tar.zst --data-dir /disk1/data --data-dir /disk2/data
+  highwater backup all.tar.zst --config server.properties
+  # list the contents of an archive
+  tar --zstd -tvf orders.tar.zst
+  # verify an archive
+  highwater restore orders.tar.zst --check")]
 pub struct BackupArguments {
     /// Archive to write, a zstd-compressed tar file; `-` for standard output. With --keep, a
     /// directory

@@ -47,6 +47,17 @@ const IDENTITY_BYTES_MAX: u64 = 64 * 1024;
 const LOST_AND_FOUND: &str = "lost+found";
 
 #[derive(Clone, Debug, Args)]
+#[command(after_help = "\
+All files are verified against their checksums, and a broker cannot start on the directory until \
+the restore is complete. An interrupted restore resumes when the command is repeated. The first \
+startup on a restored directory reads all logs and rebuilds their indexes.
+
+Examples:
+  highwater restore orders.tar.zst --data-dir /new
+  # restore to a point in time (UTC)
+  highwater restore orders.tar.zst --data-dir /new --at 2026-05-01T14:02:00
+  # run a broker on the result; Apache Kafka can start on it too
+  highwater --data-dir /new")]
 pub struct RestoreArguments {
     /// Archive written by `highwater backup`
     #[arg(value_name = "ARCHIVE")]

@@ -32,6 +32,22 @@ use super::CommandError;
 
 #[derive(Clone, Debug, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command line")]
+#[command(after_help = "\
+The command is read-only and can run while the broker is running. The exit code is 1 if \
+anything is damaged, with or without --verify.
+
+Examples:
+  # print the files of a partition
+  highwater dump /data/orders-0
+  highwater dump --records /data/orders-0/00000000000000000000.log
+  # the record at one offset
+  highwater dump --records --offsets 4711 /data/orders-0
+  # verify a whole log directory
+  highwater dump --verify /data
+  # offset commits as JSON
+  highwater dump -r --json /data/__consumer_offsets-12
+  # the history of topics, configs and ACLs
+  highwater dump -r /data/__cluster_metadata-0")]
 pub struct DumpArguments {
     /// Files, partition directories or log directories
     #[arg(value_name = "PATH", required = true)]
