@@ -3,7 +3,7 @@
 //! Sent by brokers, and by tools that abort hanging transactions. The transaction coordinator is
 //! not involved. Deviation: there is one result per marker; Kafka has one per producer.
 
-use highwater_broker::session::Denied;
+use highwater_broker::session::{Denied, MetadataView, TxnRequester};
 use highwater_broker::{WriteMarker, WriteMarkerError};
 use highwater_coordinator::groups::MarkerError;
 use highwater_types::{
@@ -21,6 +21,9 @@ use crate::codec::txn_markers::{self, WritableMarker};
 use crate::request::{HandlerResult, RequestContext};
 use crate::{ErrorCode, Outcome};
 
+/// Kafka's `TransactionVersion.TV_UNKNOWN`. Its log rejects such a marker with an internal error.
+const UNKNOWN_VERSION: i8 = -1;
+
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let version = request.version;
     let mut markers = txn_markers::request(request.body.clone(), version)?;
@@ -36,14 +39,15 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
             Ok(written) => Ok(written.await),
             Err(denied) => Err(denied),
         };
-        newer_versions::respond(&response(markers, written), version)
+        newer_versions::respond(&response(markers, written, &request.session.metadata()), version)
     })))
 }
 
 fn to_write_marker(marker: &WritableMarker) -> WriteMarker {
     let WritableMarker { marker, transaction_version } = marker;
     let is_commit = marker.transaction_result;
-    let is_version_2 = *transaction_version >= 2;
+    let transaction_version = transaction_version.cast_signed();
+    let is_version_2 = transaction_version >= 2;
     WriteMarker {
         marker: TransactionMarker {
             producer: transactions::producer(marker.producer_id.0, marker.producer_epoch),
@@ -55,7 +59,11 @@ fn to_write_marker(marker: &WritableMarker) -> WriteMarker {
             coordinator_epoch: marker.coordinator_epoch,
             version: if is_version_2 { TransactionVersion::V2 } else { TransactionVersion::V1 },
         },
-        partitions: partitions(marker),
+        partitions: if transaction_version == UNKNOWN_VERSION {
+            Vec::new()
+        } else {
+            partitions(marker)
+        },
     }
 }
 
@@ -75,20 +83,27 @@ fn partitions(marker: &WritableTxnMarker) -> Vec<TopicPartition> {
 fn response(
     markers: Vec<WritableMarker>,
     written: Result<Vec<Vec<Result<(), WriteMarkerError>>>, Denied>,
+    metadata: &MetadataView,
 ) -> WriteTxnMarkersResponse {
     let denied = written.as_ref().err().map(|denied| ErrorCode::from(*denied));
     let mut written = written.unwrap_or_default().into_iter();
     let results = markers.into_iter().map(|marker| {
         let mut written = written.next().unwrap_or_default().into_iter();
         let producer = marker.marker.producer_id;
+        let has_version = marker.transaction_version.cast_signed() != UNKNOWN_VERSION;
         let topics = marker.marker.topics.into_iter().map(|topic| {
             let is_valid = TopicName::new(&topic.name).is_ok();
             let mut next_result = || if is_valid { written.next() } else { None };
             let partitions = topic.partition_indexes.iter();
             let partitions = partitions.map(|index| {
+                let code = match denied {
+                    Some(denied) => denied,
+                    None if has_version => code(next_result()),
+                    None => code_without_version(metadata, &topic.name, *index),
+                };
                 WritableTxnMarkerPartitionResult::default()
                     .with_partition_index(*index)
-                    .with_error_code(denied.unwrap_or_else(|| code(next_result())).number())
+                    .with_error_code(code.number())
             });
             WritableTxnMarkerTopicResult::default()
                 .with_partitions(partitions.collect())
@@ -97,6 +112,18 @@ fn response(
         WritableTxnMarkerResult::default().with_topics(topics.collect()).with_producer_id(producer)
     });
     WriteTxnMarkersResponse::default().with_markers(results.collect())
+}
+
+/// Kafka looks up the partition before it appends.
+fn code_without_version(metadata: &MetadataView, topic: &str, index: i32) -> ErrorCode {
+    match metadata.partition_for_transaction(
+        topic,
+        PartitionIndex::new(index),
+        TxnRequester::Broker,
+    ) {
+        Ok(_) => ErrorCode::UnknownServerError,
+        Err(_) => ErrorCode::UnknownTopicOrPartition,
+    }
 }
 
 fn code(result: Option<Result<(), WriteMarkerError>>) -> ErrorCode {
