@@ -159,17 +159,25 @@ impl ScramUser {
     }
 }
 
-/// Formats random bits as Kafka's salts and nonces are: as a number in base 36.
-pub(super) fn printable(mut bits: u128) -> String {
+/// Formats 130 random bits as a number in base 36, which is the form of Kafka's salts and nonces
+/// (`ScramFormatter.secureRandomString`). The number is big-endian, and its top 6 bits are ignored.
+pub(super) fn printable(mut number: [u8; 17]) -> String {
     const DIGITS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
+    number[0] &= 0b11;
     let mut digits = Vec::new();
-    while bits > 0 || digits.is_empty() {
-        digits.push(char::from(DIGITS[(bits % 36) as usize]));
-        bits /= 36;
+    while number != [0; 17] || digits.is_empty() {
+        let mut remainder = 0;
+        for byte in &mut number {
+            let dividend = remainder << 8 | usize::from(*byte);
+            *byte = u8::try_from(dividend / 36).expect("the remainder is below 36");
+            remainder = dividend % 36;
+        }
+        digits.push(char::from(DIGITS[remainder]));
     }
     digits.into_iter().rev().collect()
 }
 
 pub(super) fn random_text(random: &dyn Random) -> String {
-    printable(u128::from(random.next_u64()) << 64 | u128::from(random.next_u64()))
+    let words = [(); 3].map(|()| random.next_u64().to_be_bytes());
+    printable(*words.as_flattened().first_chunk().expect("three words have 24 bytes"))
 }

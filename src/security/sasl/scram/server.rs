@@ -169,9 +169,9 @@ impl ScramExchange {
 
     fn decoy(&self, user: &str, node_secret: &[u8]) -> ScramCredential {
         let key = self.mechanism.hmac(node_secret, user.as_bytes());
-        let bits = key.expose().first_chunk().expect("a digest has at least 16 bytes");
+        let bits = key.expose().first_chunk().expect("a digest has at least 32 bytes");
         ScramCredential {
-            salt: printable(u128::from_be_bytes(*bits)).into_bytes(),
+            salt: printable(*bits).into_bytes(),
             stored_key: key.clone(),
             server_key: key,
             iterations: ITERATIONS_MIN,

@@ -109,6 +109,20 @@ fn an_unknown_user_gets_a_steady_salt_of_its_own_and_fails_at_the_proof() {
 }
 
 #[test]
+fn decoy_salts_have_the_range_of_kafkas() {
+    assert_eq!(credential::printable([0; 17]), "0");
+    assert_eq!(credential::printable([0xff; 17]), "1omfro7zwmumr3umxudzyj6scf");
+    let has_26_digits = |number: &usize| {
+        let challenge = begin(format!("n,,n=nobody{number},r=x").as_bytes()).unwrap().1;
+        let salt = challenge.split(',').find_map(|field| field.strip_prefix("s=")).unwrap();
+        STANDARD.decode(salt).unwrap().len() == 26
+    };
+    // Of the numbers below 2^130, 40.6% are at least 36^25.
+    let count = (0..1000).filter(has_26_digits).count();
+    assert!((340..470).contains(&count), "{count}");
+}
+
+#[test]
 fn a_user_who_is_deleted_during_the_exchange_is_rejected() {
     let (mut exchange, _) = begin(CLIENT_FIRST.as_bytes()).unwrap();
     let last = exchange.step(CLIENT_FINAL.as_bytes(), &context(None));
