@@ -13,9 +13,10 @@ import tempfile
 import time
 from pathlib import Path
 
+from harness.differential import restart
 from harness.differential.kinds import KINDS
 from harness.differential.lab import Lab
-from harness.differential.script import REQUESTS, Chapter, play, play_chapter
+from harness.differential.script import REQUESTS, Chapter, play, play_chapters
 from harness.differential.tally import Tally
 from harness.script import end, leave, progress
 
@@ -25,7 +26,7 @@ def main():
     seed = options.seed if options.seed is not None else time.time_ns() % 1_000_000
     progress(f"--seed {seed}")
     work = Path(tempfile.mkdtemp(prefix="highwater-differential-"))
-    tally, lab, began = Tally(seed, options.restricted, options.kind), None, time.monotonic()
+    tally, lab, began = Tally(seed, options.restricted, options.kind, options.restart_every), None, time.monotonic()
     try:
         lab = Lab.start(work, options.other, options.texts, options.restricted)
         if options.trace:
@@ -36,7 +37,7 @@ def main():
         if options.chapter is None:
             play(lab, tally, options.requests, kind)
         else:
-            play_chapter(lab, tally, options.chapter, options.upto, kind)
+            play_chapters(lab, tally, [options.chapter], options.upto, kind)
     except KeyboardInterrupt:
         progress("interrupted: what follows is what was found until then")
     finally:
@@ -57,6 +58,8 @@ def arguments():
                         "what differs is the comparison's own fault")
     parser.add_argument("--restricted", action="store_true", help="with an authorizer, as a user whose random ACLs keep changing")
     parser.add_argument("--kind", choices=list(KINDS), help="chapters of this kind instead of the general ones")
+    parser.add_argument("--restart-every", type=int, default=restart.EVERY, metavar="ROUNDS",
+                        help=f"restart both brokers in one of so many rounds of {restart.ROUND} chapters; {restart.EVERY} by default, 0 for never")
     parser.add_argument("--texts", action="store_true", help="compare the words of error messages too")
     parser.add_argument("--trace", action="store_true", help="print every request and both answers")
     parser.add_argument("--keep", action="store_true", help="keep data directories and logs")

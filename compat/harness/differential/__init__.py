@@ -8,5 +8,6 @@
     wire      both brokers, in lock step: frames, connections, answers that are still to come
     compare   answers field by field, with what must differ between two brokers taken for the same
     settle    waits until a change is seen everywhere, and compares what it led to
+    restart   restarts both brokers within a chapter, and compares their state before and after
     reasons   the differences that are meant, each with its reason
 """

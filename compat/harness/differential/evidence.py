@@ -60,7 +60,9 @@ def lacks_partitions(value: Any) -> bool:
 
 
 def of_heartbeat(chapter: Any, value: dict[str, Any]) -> list[str]:
-    group = list_groups(chapter)[KAFKA].get(value["GroupId"])
+    # Both brokers replace the bytes of a name that are not UTF-8.
+    name = (value["GroupId"] or "").encode(errors="surrogateescape").decode(errors="replace")
+    group = list_groups(chapter)[KAFKA].get(name)
     tags = [CLASSIC_GROUP] if group and group["GroupType"].lower() == "classic" else []
     names = value["SubscribedTopicNames"] or ()
     if not all(map(is_legal_topic, names)):

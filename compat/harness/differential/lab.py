@@ -5,6 +5,7 @@ import subprocess
 import time
 
 from harness.brokers import Highwater, Kafka
+from harness.script import progress
 from harness.secured import authorizer, sasl
 from harness.served import served
 from harness.tools import KAFKA as RELEASE, kafka_libraries, run
@@ -28,6 +29,7 @@ RESTRICTED = [*authorizer("ANONYMOUS", allow_without_acls=False), *sasl(SASL, {U
 OURS = ["highwater.durability=os"]
 """As Kafka does it: what is appended is seen at once."""
 START_SECONDS = 60
+COORDINATOR_NOT_AVAILABLE = 15
 OWN_CHAPTERS = re.compile("UpdateFeatures|RaftVoter|Unregister|Share|Streams|Telemetry")
 """APIs that the general chapters leave to those of `kinds.py`."""
 
@@ -68,6 +70,8 @@ class Lab:
         directories = {side: str(servers[side].work / "data") for side in SIDES}
         self.wire, self.broker, self.directory, self.trace = Wire(addresses), NODE, Pair(*directories.values()), None
         self.is_restricted = SASL in servers[KAFKA].addresses
+        self.has_restarted, self.paused = False, set()
+        """`paused` has the prefixes of the chapters that wait for a restart, or for their turn after it."""
         self.client = self.wire
         """Sends the script. `wire` observes and cleans up, as a super user if there is an authorizer."""
         if self.is_restricted:
@@ -77,6 +81,8 @@ class Lab:
         self.known = {api.name: api for api in known.values()}
         self.versions = self.advertised(known)
         self.by_name = {api.name: api for api in known.values() if api.name in self.versions}
+        self.general = list(self.by_name)
+        """The APIs of the general chapters."""
         self.wake()
 
     def advertised(self, known):
@@ -114,7 +120,9 @@ class Lab:
                  Request(self.by_name["OffsetCommit"], 9, {"GroupId": "awake", "GenerationIdOrMemberEpoch": -1, "Topics": []}),
                  Request(self.by_name["FindCoordinator"], 4, {"KeyType": 0, "CoordinatorKeys": ["awake"]}),
                  Request(self.by_name["Heartbeat"], 4, {"GroupId": "awake", "MemberId": "awake", "GenerationId": 1}),
-                 Request(self.by_name["FindCoordinator"], 4, {"KeyType": 1, "CoordinatorKeys": ["awake"]})]
+                 Request(self.by_name["FindCoordinator"], 4, {"KeyType": 1, "CoordinatorKeys": ["awake"]}),
+                 # After a restart, Kafka has no block of producer ids until it is asked for a new id.
+                 Request(self.by_name["InitProducerId"], 5, {"TransactionalId": None, "TransactionTimeoutMs": 60_000})]
         limit = time.monotonic() + START_SECONDS
         for request in asked:
             while any(code in (14, 15, 16, 51) for answer in self.wire.ask(request).answers.values() for code in codes(answer)):
@@ -123,6 +131,31 @@ class Lab:
                 if time.monotonic() > limit:
                     raise SystemExit(f"{request.name}: the coordinators did not come up")
                 time.sleep(0.1)
+
+    def restart(self, kills):
+        """Returns when the coordinators have loaded. `kills` applies to the broker that is compared with Kafka."""
+        progress(f"restarting both brokers{', one after kill -9' * kills}")
+        self.stop_kafka()
+        other = self.servers[HIGHWATER]
+        if kills:
+            # Twice, because a crash raises Highwater's leader epochs by one, and a clean restart raises Kafka's by two.
+            other.kill()
+            other.start()
+            other.kill()
+        other.stop()
+        for server in self.servers.values():
+            server.start()
+        self.has_restarted = True
+        self.wake()
+
+    def start_afresh(self):
+        """On empty directories, so that later chapters do not depend on the epochs that a restart has raised."""
+        self.wire.close()
+        self.client.close()
+        for server in self.servers.values():
+            server.start_afresh()
+        self.has_restarted, self.comparison.twins = False, Twins()
+        self.wake()
 
     def stop(self):
         self.stop_kafka()
@@ -139,6 +172,9 @@ def has_level(answer, feature, level):
 
 
 def codes(answer):
+    if not isinstance(answer, dict):
+        yield COORDINATOR_NOT_AVAILABLE
+        return
     yield answer.get("ErrorCode", 0)
     for one in answer.get("Coordinators", ()):
         yield one["ErrorCode"]

@@ -38,6 +38,7 @@ def described(world, request, kafka, highwater):
         if topic is None:
             world.topics.append(topic := Topic(name))
         topic.partitions = len(one["Partitions"])
+        topic.leader_epoch = max((part.get("LeaderEpoch", topic.leader_epoch) for part in one["Partitions"]), default=0)
         if "TopicId" in one:
             topic.id = Pair(one["TopicId"], others[name]["TopicId"])
 
@@ -80,7 +81,7 @@ def entered(world, batch, place, error):
 
 
 def cut(world, request, kafka, highwater):
-    world.cut |= {(topic["Name"], part["PartitionIndex"]) for topic in kafka["Topics"] for part in topic["Partitions"]
+    world.cut |= {(topic["Name"], part["PartitionIndex"]): part["LowWatermark"] for topic in kafka["Topics"] for part in topic["Partitions"]
                   if not part["ErrorCode"] and part["LowWatermark"] > 0}
 
 

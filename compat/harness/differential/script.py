@@ -3,7 +3,6 @@
 A chapter is the same for a seed and a number, as long as the brokers answer the same: later requests are about what earlier ones made.
 """
 
-import itertools
 import random
 import re
 import time
@@ -12,7 +11,7 @@ from dataclasses import dataclass
 from harness.acls import acl_filter
 from harness.script import progress
 
-from . import evidence, security
+from . import evidence, restart, security
 from .learn import learn
 from .left_behind import left_behind
 from .requests import Maker
@@ -33,18 +32,41 @@ AGAIN_SECONDS = 2
 
 def play(lab, tally, requests, kind=None):
     """Chapter after chapter, until there were so many requests."""
-    for number in itertools.count():
-        if tally.requests >= requests:
-            return
+    number = 0
+    while tally.requests < requests:
         if number % 20 == 0:
             progress(f"chapter {number}: {tally.requests} requests, {len(tally.unreasoned)} kinds of differences")
-        play_chapter(lab, tally, number, kind=kind)
+        together = restart.ROUND if restart.is_planned(number, tally.restart_every) else 1
+        play_chapters(lab, tally, range(number, number + together), kind=kind)
+        number += together
 
 
-def play_chapter(lab, tally, number, count=REQUESTS, kind=None):
-    chapter = (kind or Chapter)(tally.seed, number, lab)
-    for request, findings in chapter.run(count):
-        chapter.is_over = tally.add(request, findings)
+def play_chapters(lab, tally, numbers, count=REQUESTS, kind=None):
+    """Those that have a restart share it."""
+    kind = kind or Chapter
+    if lab.has_restarted:
+        lab.start_afresh()
+        kind.enable(lab)
+    paused = []
+    for number in numbers:
+        chapter = kind(tally.seed, number, lab)
+        steps = chapter.run(count, restart.position(tally.seed, number) if restart.is_planned(number, tally.restart_every) else None)
+        if advance(chapter, steps, tally):
+            paused.append((chapter, steps))
+    if paused:
+        lab.restart(restart.kills(tally.seed, numbers[0]))
+    for chapter, steps in paused:
+        advance(chapter, steps, tally)
+
+
+def advance(chapter, steps, tally):
+    """Runs a chapter to its restart or its end; returns whether it waits for the restart."""
+    chapter.lab.comparison.is_foreign = chapter.is_foreign
+    for step in steps:
+        if step is None:
+            return True
+        chapter.is_over = tally.add(*step)
+    return False
 
 
 @dataclass
@@ -68,8 +90,7 @@ class Chapter:
         self.world = World(f"c{number}-")
         self.maker = Maker(self.random, self.world, lab.broker, lab.directory)
         self.settler = Settler(lab.wire, lab.comparison, lab.by_name)
-        self.asked, self.is_over = 0, False
-        lab.comparison.is_foreign = self.is_foreign
+        self.asked, self.is_over, self.has_restarted = 0, False, False
 
     @staticmethod
     def enable(lab):
@@ -80,24 +101,61 @@ class Chapter:
         names = [element.get(name) for name in ("Name", "Topic", "TopicName", "GroupId", "TransactionalId", "ResourceName", "User")]
         return any(is_of_a_chapter(name) and not name.startswith(self.world.prefix) and name not in named for name in names)
 
-    def run(self, count=REQUESTS):
+    def run(self, count=REQUESTS, restart_position=None):
         """Yields each request with its findings. Whoever gets them may end the chapter: what comes after a difference that leaves
-        the brokers with different data would only tell of it again."""
+        the brokers with different data would only tell of it again. Yields None where the brokers are to be restarted."""
         for request in self.requests(count):
             self.asked += 1
             yield from self.step(request)
+            if restart_position == self.asked and not self.is_over:
+                yield from self.around_restart()
             if self.is_over:
                 break
         self.clear()
         self.lab.wire.close()
         self.lab.client.close()
 
+    def around_restart(self):
+        yield from self.compare_state(restart.BEFORE)
+        if self.is_over:
+            return
+        self.before_restart()
+        self.lab.paused.add(self.world.prefix)
+        yield None
+        self.lab.paused.remove(self.world.prefix)
+        self.has_restarted = True
+        self.after_restart()
+        yield from self.compare_state(restart.AFTER)
+
+    def before_restart(self):
+        self.lab.wire.close()
+        self.lab.client.close()
+
+    def after_restart(self):
+        """Waits until the brokers have loaded the chapter's state."""
+        self.settler.topics(self.world)
+
+    def compare_state(self, tag):
+        """As a super user, if there is an authorizer."""
+        client, self.lab.client = self.lab.client, self.lab.wire
+        for request in self.state_requests():
+            if not self.is_over:
+                request.oddities.append(tag)
+                yield from self.step(request)
+        self.lab.client = client
+
+    def state_requests(self):
+        return restart.state_requests(self)
+
+    def group_names(self):
+        return [group.name for group in self.world.groups]
+
     def clear(self):
         """What chapters share: the list of topics, the configs of the broker, and quotas."""
         self.clear_quotas()
         asked = self.lab.wire.ask(self.settler.request("Metadata", 12, Topics=None, AllowAutoTopicCreation=False))
         names = {topic["Name"] for answer in asked.answers.values() if isinstance(answer, dict) for topic in answer["Topics"]
-                 if not topic["IsInternal"]}
+                 if not topic["IsInternal"] and not topic["Name"].startswith(tuple(self.lab.paused))}
         for name in sorted(names):
             self.lab.wire.ask(self.maker.plain(self.lab.by_name["DeleteTopics"], 5, TopicNames=[name]))
         none = [{"ResourceType": BROKER, "ResourceName": name, "Configs": []} for name in ("", str(self.lab.broker))]
@@ -125,7 +183,7 @@ class Chapter:
         self.grant(security.all_rights())
         yield from self.beginning()
         first = self.asked
-        weights = {name: WEIGHTS.get(name, 1) for name in self.lab.by_name}
+        weights = {name: WEIGHTS.get(name, 1) for name in self.lab.general}
         while self.asked < count:
             if self.lab.is_restricted and (self.asked - first) % NEW_RIGHTS_EVERY == 0:
                 self.grant(security.some_rights(self.random, self.world))
@@ -148,7 +206,7 @@ class Chapter:
             yield self.maker.plain(self.lab.by_name["Produce"], version)
 
     def step(self, request):
-        request.oddities += left_behind(self.world, request) + evidence.before(self, request)
+        request.oddities += left_behind(self.world, request) + evidence.before(self, request) + [restart.RESTARTED] * self.has_restarted
         if self.lab.trace:
             self.lab.trace(f"{self.number}:{self.asked} {request.name} {request.value} {request.oddities}")
         exchange = self.lab.client.ask(request)

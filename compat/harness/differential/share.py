@@ -12,9 +12,12 @@ from typing import Any
 from harness.expect import wait_until
 
 from . import batches
+from .compare import errors_in
 from .lab import START_SECONDS, Lab, codes
 from .requests import Maker, Request
+from .restart import query
 from .script import Chapter, Finding
+from .settle import UNCERTAIN
 from .share_evidence import Fields, ShareEvidence, partitions, sender
 from .values import GROUP, Focus, records
 from .wire import Exchange, Wire
@@ -128,12 +131,16 @@ class ShareChapter(Chapter):
     def __init__(self, seed: int, number: int, lab: Lab) -> None:
         super().__init__(seed, number, lab)
         self.connections: dict[tuple[str, str], Wire] = {}
-        self.evidence = ShareEvidence()
+        self.evidence = ShareEvidence(self.world)
 
     @staticmethod
     def enable(lab: Lab) -> None:
         lab.add(WEIGHTS)
         lab.raise_feature("share.version", 2)
+        ShareChapter.wait_for_coordinators(lab)
+
+    @staticmethod
+    def wait_for_coordinators(lab: Lab) -> None:
         key = "awake:AAAAAAAAAAAAAAAAAAAAAg:0"
         find = Request(lab.by_name["FindCoordinator"], 6, {"KeyType": 2, "CoordinatorKeys": [key]})
         wait_until(
@@ -154,6 +161,30 @@ class ShareChapter(Chapter):
             self.lab.client = self.connections.setdefault(sender(request), new)
         yield from super().step(request)
         self.lab.client = self.lab.wire
+
+    def before_restart(self) -> None:
+        # Whether a shutdown stores the release of a session's records depends on timing.
+        self.disconnect(list(self.connections))
+        super().before_restart()
+
+    def after_restart(self) -> None:
+        super().after_restart()
+        self.wait_for_coordinators(self.lab)
+        self.settler.until(
+            self.describe_offsets(), lambda answers: not UNCERTAIN & set(errors_in(answers))
+        )
+
+    def state_requests(self) -> Iterator[Request]:
+        yield from super().state_requests()
+        yield query(self, "ShareGroupDescribe", 1, GroupIds=self.group_names())
+        yield self.describe_offsets()
+
+    def describe_offsets(self) -> Request:
+        groups = [{"GroupId": group, "Topics": None} for group in self.group_names()]
+        return query(self, "DescribeShareGroupOffsets", 1, Groups=groups)
+
+    def group_names(self) -> list[str]:
+        return sorted({f"{self.world.prefix}idle", *(one.group for one in self.maker.workers)})
 
     def clear(self) -> None:
         for connection in self.connections.values():

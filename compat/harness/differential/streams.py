@@ -12,10 +12,11 @@ from typing import Any
 from .evidence import list_groups
 from .lab import Lab
 from .requests import Maker, Request
+from .restart import BEFORE, query
 from .script import Chapter, Finding
 from .values import GROUP, Focus
 from .wire import Exchange
-from .world import KAFKA, SIDES, Pair, Topic
+from .world import HIGHWATER, KAFKA, SIDES, Pair, Topic, resolved
 
 Fields = dict[str, Any]
 
@@ -40,6 +41,8 @@ MISSING_INTERNAL_TOPICS = 3
 REBALANCING = "the group is rebalancing on Kafka"
 CREATES_TOPICS = "internal topics are missing on Kafka"
 OTHER_TASKS = "it reports other tasks than it was assigned"
+CURRENT_ENDPOINTS = "Highwater's endpoint epoch stands for the endpoints that Kafka describes"
+SAME_TOPOLOGIES = "Highwater has the topologies that Kafka described before the restart"
 
 
 @dataclass
@@ -78,6 +81,21 @@ def subtopology(name: str, **given: list[Any]) -> Fields:
 def internal_topic(name: str) -> Fields:
     configs = [{"Key": "cleanup.policy", "Value": "compact"}]
     return {"Name": name, "Partitions": 0, "ReplicationFactor": 1, "TopicConfigs": configs}
+
+
+def sent_endpoint(entry: Fields) -> tuple[Any, ...]:
+    return endpoint(entry["UserEndpoint"], entry["ActivePartitions"], entry["StandbyPartitions"])
+
+
+def described_endpoint(member: Fields) -> tuple[Any, ...]:
+    active, standby, warmup = (member["Assignment"][role] for role in ROLES)
+    return endpoint(member["UserEndpoint"], active, standby + warmup)
+
+
+def endpoint(address: Fields, *roles: list[Fields]) -> tuple[Any, ...]:
+    """The address, and the partition numbers of each role: a task has those of its topics."""
+    numbers = (sorted({index for one in role for index in one["Partitions"]}) for role in roles)
+    return (address["Host"], address["Port"], *numbers)
 
 
 class StreamsMaker(Maker):
@@ -140,6 +158,13 @@ class StreamsChapter(Chapter):
     has_stranger = False
     """True once an altered heartbeat may have added a member, which allows ties."""
 
+    def __init__(self, seed: int, number: int, lab: Lab) -> None:
+        super().__init__(seed, number, lab)
+        self.endpoints: dict[tuple[str, int], list[Any]] = {}
+        """The lists that Highwater has sent, by group and endpoint epoch."""
+        self.topologies: dict[str, Any] = {}
+        """By group, as Kafka described them just before the restart."""
+
     @staticmethod
     def enable(lab: Lab) -> None:
         lab.add(WEIGHTS)
@@ -175,12 +200,16 @@ class StreamsChapter(Chapter):
     def compared(self, exchange: Exchange) -> list[Finding]:
         request, answer = exchange.request, exchange.answers[KAFKA]
         is_answered = all(isinstance(one, dict) for one in exchange.answers.values())
+        if request.api.name == "StreamsGroupDescribe" and is_answered:
+            request.oddities += self.topology_tags(exchange)
         if request.api.name != HEARTBEAT or not is_answered:
             findings: list[Finding] = super().compared(exchange)
             return findings
         sender = (request.value["GroupId"], request.value["MemberId"])
         member = next((one for one in self.maker.instances if (one.group, one.id) == sender), None)
         request.oddities += self.tags(request, answer, member)
+        if self.has_current_endpoints(request, exchange.answers[HIGHWATER]):
+            request.oddities.append(CURRENT_ENDPOINTS)
         findings = super().compared(exchange)
         is_stranger = member is None or "another byte" in request.oddities
         self.has_stranger |= is_stranger and answer["MemberEpoch"] > 0
@@ -192,6 +221,41 @@ class StreamsChapter(Chapter):
             findings += [Finding(place, request, *one) for one in self.settler.topics(self.world)]
             self.wait_for_coordinator()
         return findings
+
+    def state_requests(self) -> Iterator[Request]:
+        yield from super().state_requests()
+        yield query(self, "StreamsGroupDescribe", 1, GroupIds=self.group_names())
+
+    def group_names(self) -> list[str]:
+        return sorted({member.group for member in self.maker.instances})
+
+    def topology_tags(self, describe: Exchange) -> list[str]:
+        kafka, highwater = (
+            {one["GroupId"]: one["Topology"] for one in describe.answers[side]["Groups"]}
+            for side in SIDES
+        )
+        if BEFORE in describe.request.oddities:
+            self.topologies = kafka
+        are_same = all(
+            not any(self.lab.comparison.values("", "Topology", self.topologies.get(group), one))
+            for group, one in highwater.items()
+        )
+        return [SAME_TOPOLOGIES] if self.has_restarted and are_same else []
+
+    def has_current_endpoints(self, request: Request, highwater: Fields) -> bool:
+        """Whether the member is up to date after Highwater's response. The epoch itself is opaque:
+        without a list it must be the member's own, and stand for a list that is still right."""
+        group, epoch = request.value["GroupId"], highwater["EndpointInformationEpoch"]
+        if highwater["ErrorCode"]:
+            return False
+        if (sent := highwater["PartitionsByUserEndpoint"]) is not None:
+            self.endpoints[group, epoch] = sorted(map(sent_endpoint, sent))
+        elif epoch != resolved(request.value["EndpointInformationEpoch"], HIGHWATER):
+            return False
+        describe = query(self, "StreamsGroupDescribe", 1, GroupIds=[group])
+        members = self.lab.wire.ask(describe).answers[KAFKA]["Groups"][0]["Members"]
+        described = sorted(described_endpoint(one) for one in members if one["UserEndpoint"])
+        return self.endpoints.get((group, epoch), []) == described
 
     def wait_for_coordinator(self) -> None:
         """Kafka shows a metadata change before it passes it to the coordinator, but has done so

@@ -2,8 +2,9 @@
 
 from collections import Counter, defaultdict
 
-from harness.script import table
+from harness.script import progress, table
 
+from . import restart
 from .reasons import Reasons
 
 SHOWN = 3
@@ -15,9 +16,9 @@ def parent(path):
 
 
 class Tally:
-    def __init__(self, seed, restricted=False, kind=None):
+    def __init__(self, seed, restricted=False, kind=None, restart_every=restart.EVERY):
         self.seed, self.restricted, self.reasons = seed, restricted, Reasons()
-        self.kind = kind
+        self.kind, self.restart_every = kind, restart_every
         self.by_api = defaultdict(Counter)
         self.unreasoned = defaultdict(list)
         """Findings by kind."""
@@ -37,6 +38,8 @@ class Tally:
             reasons.update({id(one): over for one in findings if one.shown_by or parent(one.difference.path) in beside})
         for finding in findings:
             if reasons[id(finding)] is None:
+                if finding.kind not in self.unreasoned:
+                    progress(f"{finding.place} {finding.request.name}: {finding.difference}; {finding.request.oddities}"[:500])
                 self.unreasoned[finding.kind].append(finding)
         if findings:
             counts = self.by_api[findings[0].request.api.name, findings[0].request.version]
@@ -58,7 +61,8 @@ class Tally:
                 yield f"    {self.place(one)}  {one.request.name}; {'; '.join(one.request.oddities)[:300]}"
 
     def place(self, finding):
-        return f"{'--restricted ' * self.restricted}{f'--kind {self.kind} ' if self.kind else ''}--seed {self.seed} --chapter {finding.place}"
+        restarts = f"--restart-every {self.restart_every} " * (self.restart_every != restart.EVERY)
+        return f"{'--restricted ' * self.restricted}{f'--kind {self.kind} ' if self.kind else ''}{restarts}--seed {self.seed} --chapter {finding.place}"
 
     def first(self, api, version):
         """Of an API in a version, a difference in words."""

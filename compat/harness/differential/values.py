@@ -4,14 +4,16 @@ A request is about one group, member and producer, and each struct in it about o
 fit together. Fields are found by name, or, where APIs mean different things by the same name, by API and name.
 """
 
+import time
 import uuid
 
 from . import security
 from .batches import TRANSACTIONAL, Batch
 from .world import Member, Producer, Topic
 
-THEN = 1_700_000_000_000
-"""The time of the first record of a topic; each has one a second later than the record before."""
+THEN = (int(time.time()) - 3 * 3600) * 1000
+"""The time of the first record of a topic; each has one a second later than the record before. It is too old to be taken for
+the current time, and so recent that a restart expires no producer."""
 NEVER = uuid.UUID("00000000-0000-4000-8000-00000000beef")
 TOPIC_CONFIGS = [("retention.ms", ["3600000", "-1", "604800000"]), ("cleanup.policy", ["delete", "compact", "compact,delete"]),
                  ("max.message.bytes", ["1048588", "2000"]), ("compression.type", ["producer", "uncompressed"]),
@@ -148,7 +150,7 @@ FIELDS = {
     "ProducerEpoch": lambda f: f.producer.epoch,
     "InitProducerId.ProducerEpoch": lambda f: f.producer.epoch if f.often(0.4) else -1,
     "V3AndBelowProducerEpoch": lambda f: f.producer.epoch,
-    "TransactionTimeoutMs": lambda f: 60_000,
+    "TransactionTimeoutMs": lambda f: 600_000,
     "Acks": lambda f: f.one_of(-1, -1, 1, 1, 0),
     "TimeoutMs": lambda f: 30_000,
     "timeoutMs": lambda f: 30_000,
@@ -175,7 +177,7 @@ FIELDS = {
     "PartitionMaxBytes": lambda f: f.one_of(1 << 20, 1 << 20, 100, 0),
     "IsolationLevel": lambda f: f.one_of(0, 1),
     "SessionId": session_id, "SessionEpoch": session_epoch,
-    "CurrentLeaderEpoch": lambda f: f.one_of(-1, 0), "LeaderEpoch": lambda f: 0,
+    "CurrentLeaderEpoch": lambda f: f.one_of(-1, f.topic.leader_epoch), "LeaderEpoch": lambda f: 0,
     "LastFetchedEpoch": lambda f: f.one_of(-1, -1, 0),
     "FetchOffset": lambda f: f.random.randint(0, f.end()),
     "LogStartOffset": lambda f: -1,

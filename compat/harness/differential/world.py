@@ -59,6 +59,8 @@ class Topic:
     name: str
     id: object = uuid.UUID(int=0)
     partitions: int = 1
+    leader_epoch: int = 0
+    """The highest of its partitions; a restart raises it."""
     records: dict = field(default_factory=dict)
     """By partition, how many were written."""
 
@@ -129,8 +131,8 @@ class World:
         self.groups = [Group(f"{prefix}classic", "classic"), Group(f"{prefix}other", "classic"),
                        Group(f"{prefix}consumer", "consumer"), Group(f"{prefix}offsets", "simple")]
         self.sessions = []
-        self.cut = set()
-        """Topics and partitions from which records were deleted."""
+        self.cut = {}
+        """The log start offset, by topic and partition from which records were deleted."""
         self.sent_to = set()
         """Groups that a transaction has sent offsets to."""
         self.has_foreign_marker = False
