@@ -42,6 +42,11 @@ COMMANDS = {
         "compat/suites/differential_replay.py",
         "a seed or chapter of the differential suites, with every difference",
     ),
+    "differential-short": Command(
+        "compat/suites/differential_short.py",
+        "fixed chapters of the differential suites, with a restart; CI runs it",
+        has_help=False,
+    ),
     "gateway-grpc": Command(
         "compat/suites/gateway_grpc.py",
         "every gRPC method, with a generated client and grpcurl",
