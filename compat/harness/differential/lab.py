@@ -14,7 +14,7 @@ from . import schema
 from .compare import Comparison
 from .requests import Request
 from .security import PASSWORD, USER
-from .wire import Wire
+from .wire import PROBE, Line, Wire
 from .world import HIGHWATER, KAFKA, SIDES, Pair, Twins
 
 NODE = 0
@@ -141,6 +141,7 @@ class Lab:
             # Twice, because a crash raises Highwater's leader epochs by one, and a clean restart raises Kafka's by two.
             other.kill()
             other.start()
+            wait_for_response(other.address)
             other.kill()
         other.stop()
         for server in self.servers.values():
@@ -165,6 +166,15 @@ class Lab:
         self.wire.close()
         self.client.close()
         self.servers[KAFKA].stop()
+
+
+def wait_for_response(address):
+    """A broker may listen before it has become the leader of its partitions."""
+    line = Line(address)
+    line.send(PROBE)
+    if not isinstance(line.poll(START_SECONDS), bytes):
+        raise SystemExit(f"the broker at {address} did not respond after its restart")
+    line.close()
 
 
 def has_level(answer, feature, level):

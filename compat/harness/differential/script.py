@@ -151,8 +151,9 @@ class Chapter:
         return [group.name for group in self.world.groups]
 
     def clear(self):
-        """What chapters share: the list of topics, the configs of the broker, and quotas."""
+        """What chapters share: the list of topics, the configs of the broker, quotas, and credentials."""
         self.clear_quotas()
+        self.clear_credentials()
         asked = self.lab.wire.ask(self.settler.request("Metadata", 12, Topics=None, AllowAutoTopicCreation=False))
         names = {topic["Name"] for answer in asked.answers.values() if isinstance(answer, dict) for topic in answer["Topics"]
                  if not topic["IsInternal"] and not topic["Name"].startswith(tuple(self.lab.paused))}
@@ -168,6 +169,14 @@ class Chapter:
             entries = [{"Entity": one["Entity"], "Ops": [{"Key": quota["Key"], "Remove": True} for quota in one["Values"]]}
                        for one in answer["Entries"]]
             self.lab.wire.ask(self.settler.request("AlterClientQuotas", 1, Entries=entries))
+
+    def clear_credentials(self):
+        """One by one, because the brokers may have different ones after a difference that ended the chapter."""
+        answers = self.lab.wire.ask(self.settler.request("DescribeUserScramCredentials", 0, Users=None)).answers
+        credentials = {(user["User"], one["Mechanism"]) for answer in answers.values() for user in answer["Results"]
+                       for one in user["CredentialInfos"] if not user["User"].startswith(tuple(self.lab.paused))}
+        for name, mechanism in sorted(credentials):
+            self.lab.wire.ask(self.settler.request("AlterUserScramCredentials", 0, Deletions=[{"Name": name, "Mechanism": mechanism}]))
 
     def grant(self, acls):
         """Replaces all ACLs, in a run with a restricted user."""

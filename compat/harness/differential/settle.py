@@ -29,6 +29,8 @@ class Settler:
         name, value = request.api.name, request.value
         if name in ("InitProducerId", "EndTxn") and value["TransactionalId"]:
             self.transaction(value["TransactionalId"])
+        if name == "JoinGroup" and value["GroupId"] and value.get("RebalanceTimeoutMs", 1) <= 0:
+            self.sync_timeout(value["GroupId"])
         if request.mangle:
             return []
         found = []
@@ -71,6 +73,11 @@ class Settler:
         asked = self.request("DescribeTransactions", 0, TransactionalIds=[transactional_id])
         self.until(asked, lambda answers: not any(one["TransactionState"] in ENDING for answer in answers.values()
                                                   for one in answer["TransactionStates"]))
+
+    def sync_timeout(self, group):
+        """Without a rebalance timeout, a member is removed right after its join, before it can sync."""
+        self.until(self.request("DescribeGroups", 5, Groups=[group]), lambda answers: not any(
+            one["GroupState"] == "CompletingRebalance" for answer in answers.values() for one in answer["Groups"]))
 
     def until_same(self, request, world, is_settled):
         found = []
