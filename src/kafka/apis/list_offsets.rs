@@ -31,14 +31,16 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let RequestContext { version, session, .. } = request;
     let isolation = isolation(&body);
     let mut topics = body.topics;
-    let (lookups, errors) = match isolation {
-        Some(_) => {
-            let repeated_partitions = remove_duplicates(&mut topics);
-            // Kafka omits topics without partitions from the response.
-            topics.retain(|topic| !topic.partitions.is_empty());
-            lookups(&session, &topics, &repeated_partitions, version)
-        }
-        None => (Vec::new(), vec![Some(ErrorCode::UnknownServerError); partition_count(&topics)]),
+    // Kafka reads the level only if some topic is allowed, and then fails the whole request.
+    let fails = isolation.is_none()
+        && topics.iter().any(|topic| session.topic_for_offsets(&topic.name).is_ok());
+    let (lookups, errors) = if fails {
+        (Vec::new(), vec![Some(ErrorCode::UnknownServerError); partition_count(&topics)])
+    } else {
+        let repeated_partitions = remove_duplicates(&mut topics);
+        // Kafka omits topics without partitions from the response.
+        topics.retain(|topic| !topic.partitions.is_empty());
+        lookups(&session, &topics, &repeated_partitions, version)
     };
     let isolation = isolation.unwrap_or(Isolation::ReadUncommitted);
     let run_lookups = move || session.list_offsets(lookups, isolation);

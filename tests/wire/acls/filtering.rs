@@ -77,6 +77,16 @@ async fn a_denied_topic_or_group_does_not_fail_the_others_in_the_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn list_offsets_reports_a_denial_before_an_unknown_isolation_level() {
+    let mut cluster = Cluster::start().await;
+    let request = Request::new(2, 7, "-1 17");
+    assert_eq!(request.codes(&mut cluster.tenant).await, [29]);
+    cluster.grant(&[(DESCRIBE, TOPIC)]).await;
+    assert_eq!(request.codes(&mut cluster.tenant).await, [-1]);
+    cluster.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn creating_and_deleting_a_topic_have_rights_of_their_own() {
     let mut cluster = Cluster::start().await;
     let delete = Request::new(20, 5, "_ _ 0 _ _ 30000");
