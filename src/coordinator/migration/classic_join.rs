@@ -116,10 +116,10 @@ fn check(
         let error = ErrorCode::MemberIdRequired;
         return Err(JoinError { member: member.to_string(), error });
     }
+    let admitted_member = admitted_member(group, request, member).map_err(join_error)?;
     let first = request.protocols.first().map(|protocol| &protocol.metadata);
     let subscription = consumer_protocol::read_subscription(first.map_or(&[][..], |bytes| bytes))
         .map_err(|_| join_error(ErrorCode::InconsistentGroupProtocol))?;
-    let admitted_member = admitted_member(group, request, member).map_err(join_error)?;
     Ok(ValidatedJoin { admitted_member, subscription })
 }
 

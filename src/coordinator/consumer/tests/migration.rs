@@ -287,6 +287,25 @@ fn classic_member_joins_a_consumer_group_unless_migration_is_disabled() {
 }
 
 #[test]
+fn a_static_member_is_identified_before_its_subscription_is_read() {
+    let mut fixture = with_topic(settings());
+    fixture.join(&mut Consumer::new("n", &["t"]));
+    let mut owner = Classic::with_instance("known");
+    fixture.rejoin(&mut owner);
+    for (id, instance, error) in [
+        ("stranger", "known", E::FencedInstanceId),
+        ("stranger", "unknown", E::UnknownMemberId),
+        (owner.id.as_str(), "known", E::InconsistentGroupProtocol),
+    ] {
+        let member = Classic { id: id.to_owned(), ..Classic::with_instance(instance) };
+        let GroupCommand::Join(mut call) = member.join() else { panic!("not a join") };
+        call.request.protocols[0].metadata = Bytes::new();
+        let response = joined(fixture.shard.call(GroupCommand::Join(call)));
+        assert_eq!(response.error_code, error.number(), "{id} as {instance}");
+    }
+}
+
+#[test]
 fn an_empty_group_takes_the_protocol_of_the_next_member() {
     let mut fixture = with_topic(settings());
     let new = Consumer::new("n", &["t"]);
