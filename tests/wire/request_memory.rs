@@ -4,6 +4,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use highwater::kafka::api_table::{APIS, Api};
 use highwater::kafka::guard::{Field, Kind};
+use highwater_kafka::guard::TAGGED_FIELDS;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -99,6 +100,7 @@ impl Generator {
     fn value(&mut self, kind: &Kind, element: Option<usize>) {
         let number = element.filter(|_| self.amplification != Amplification::Repeats);
         match kind {
+            Kind::Fixed(TAGGED_FIELDS) => self.out.put_u8(0),
             // Use 1 for 16-bit fields, so that Produce has acks=1 and gets a response.
             Kind::Fixed(2) => self.out.put_i16(1),
             Kind::Fixed(4) => self.out.put_i32(number.unwrap_or(0) as i32),

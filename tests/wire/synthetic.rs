@@ -4,6 +4,10 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use highwater::kafka::api_table::{APIS, Api, Body};
 use highwater::kafka::guard::{self, Field, Kind};
+use highwater_kafka::guard::TAGGED_FIELDS;
+
+/// One tagged field, 99, of two bytes.
+const UNKNOWN_TAG: &[u8] = &[1, 99, 2, 7, 7];
 
 /// The layout of an API's requests.
 pub(crate) fn layout(api: &Api) -> &'static [Field] {
@@ -69,13 +73,13 @@ impl Builder {
             self.value(&field.kind);
         }
         if self.flexible {
-            // One unknown tag, 99, of two bytes.
-            self.out.put_slice(&[1, 99, 2, 7, 7]);
+            self.out.put_slice(UNKNOWN_TAG);
         }
     }
 
     fn value(&mut self, kind: &Kind) {
         match kind {
+            Kind::Fixed(TAGGED_FIELDS) => self.out.put_slice(UNKNOWN_TAG),
             Kind::Fixed(len) => self.out.put_bytes(0, *len),
             Kind::Text if self.flexible => self.out.put_slice(&[3, b'a', b'b']),
             Kind::Text => self.out.put_slice(&[0, 2, b'a', b'b']),

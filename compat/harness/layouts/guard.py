@@ -2,7 +2,15 @@
 
 from harness.differential.schema import Field
 from harness.layouts.definitions import supported_apis
-from harness.layouts.rust import block, constant_name, has_last, layout_kind, named, wrap
+from harness.layouts.rust import (
+    block,
+    constant_name,
+    has_last,
+    layout_kind,
+    named,
+    snake_case,
+    wrap,
+)
 from harness.tools import ROOT
 
 
@@ -14,7 +22,7 @@ def table() -> list[str]:
         "//! The layout of each request body, field by field in wire order.",
         "",
         "use super::schema::Kind::{Blob, Fixed, List, Optional, Structs, Text};",
-        "use super::schema::{Field, always, between, since, until};",
+        "use super::schema::{Field, TAGGED_FIELDS, always, between, since, until};",
     ]
     for api in supported_apis():
         name = constant_name(api.name)
@@ -40,9 +48,10 @@ def struct(parent: Field, oldest: int) -> list[str]:
 def entries(field: Field, oldest: int) -> list[str]:
     first = max(field.versions.first, oldest)
     if field.fields and not field.is_array and first not in field.nullable:
-        # `Kind` has no variant for a struct that cannot be null. It is listed as its fields and one
-        # byte, which is right as long as the struct is in every version and has no tagged fields.
-        return [*struct(field, oldest), "always(Fixed(1)),\tno tagged fields"]
+        # `Kind` has no variant for a struct that cannot be null. It is listed as its fields and its
+        # tags, which is right as long as the struct is in every version and all are flexible.
+        tags = f"always(Fixed(TAGGED_FIELDS)),\tof {snake_case(field.name)}"
+        return [*struct(field, oldest), tags]
     if has_last(field.versions):
         last = field.versions.last
         prefix = f"between({first}, {last}, " if first > oldest else f"until({last}, "

@@ -19,7 +19,7 @@ mod walk;
 
 pub(super) use footprint::{Footprint, Weights};
 pub use generated::*;
-pub use schema::{Field, Kind};
+pub use schema::{Field, Kind, TAGGED_FIELDS};
 pub use walk::{ELEMENTS_MAX, Stripped, check, strip_new_fields};
 pub(super) use walk::{measure, with_valid_text};
 

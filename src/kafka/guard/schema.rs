@@ -19,6 +19,11 @@ pub enum Kind {
     Optional(&'static [Field]),
 }
 
+/// As the length of a [`Kind::Fixed`]: the tagged fields that end a struct which cannot be null.
+/// Such a struct is listed field by field, because the released `Kind` cannot gain a variant.
+#[doc(hidden)]
+pub const TAGGED_FIELDS: usize = 0;
+
 /// A field of a struct, and the versions that have it. Tagged fields are not listed: they are
 /// skipped by size, and none in a supported request contains an array.
 #[derive(Debug)]

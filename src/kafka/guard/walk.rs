@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use highwater_types::wire::{Malformed, Reader, TEXT_BYTES_MAX, Writer};
 
 use super::footprint::{Footprint, Weights};
-use super::schema::{Field, Kind};
+use super::schema::{Field, Kind, TAGGED_FIELDS};
 
 /// The maximum number of array elements and tagged fields that [`check`] accepts. The broker limits
 /// requests by memory instead, which allows about as many at the default budget.
@@ -154,6 +154,7 @@ impl<'a> Walk<'a> {
 
     fn value(&mut self, kind: &Kind) -> Result<(), Malformed> {
         match kind {
+            Kind::Fixed(TAGGED_FIELDS) => self.tags(),
             Kind::Fixed(len) => self.skip(*len),
             Kind::Text => self.text(),
             Kind::Blob => self.reader.nullable_bytes().map(|_| ()),
@@ -236,8 +237,8 @@ impl<'a> Walk<'a> {
     /// Returns the minimum encoded size of a value.
     fn min_size(&self, kind: &Kind) -> usize {
         match kind {
+            Kind::Fixed(TAGGED_FIELDS) | Kind::Optional(_) => 1,
             Kind::Fixed(len) => *len,
-            Kind::Optional(_) => 1,
             Kind::Text | Kind::Blob | Kind::Structs(_) | Kind::List(_)
                 if self.reader.is_flexible() =>
             {

@@ -69,6 +69,19 @@ async fn error(session: &Session, words: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn unknown_tagged_fields_in_a_topology_description_are_skipped() {
+    const DESCRIPTION_UPDATE: i16 = 93;
+    let mut session = Session::start().await;
+    let update = api(DESCRIPTION_UPDATE);
+    // Every struct in it has an unknown tagged field.
+    let body = crate::synthetic::body(update, 0);
+    let response = session.peer.round_trip(update, 0, &body).await.expect("a response");
+    let response = Schema::response(DESCRIPTION_UPDATE, 0).decode(&response).unwrap().0;
+    assert_eq!(response["ErrorCode"], UNSUPPORTED_VERSION);
+    session.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_internal_topic_is_created_with_its_configs_or_the_status_says_why_not() {
     let mut session = Session::with(TestBroker::start_with_flags(&[NO_DELAY]).await).await;
     session.create("in", 3, &[]).await;
