@@ -73,6 +73,20 @@ impl Instances {
         self.by_id.get(&id).is_some_and(|instance| instance.selection.version >= version)
     }
 
+    /// The identity with which the instance registered, if that was on the same connection and with
+    /// another client id. Kafka matches changed subscriptions against that one.
+    pub(super) fn first_identity(
+        &self,
+        id: Uuid,
+        client: &ClientIdentity,
+    ) -> Option<Arc<ClientIdentity>> {
+        let first = &self.by_id.get(&id)?.identity;
+        let is_renamed = first.address == client.address
+            && first.principal == client.principal
+            && first.client_id != client.bounded().client_id;
+        is_renamed.then(|| Arc::clone(first))
+    }
+
     /// Adds an instance, or replaces the selection of an existing one.
     pub(super) fn register(
         &mut self,

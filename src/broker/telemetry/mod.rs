@@ -208,6 +208,8 @@ impl Telemetry {
         let now = self.env.clock.monotonic();
         let mut instances = self.instances.lock();
         if !instances.is_current(id, subscriptions.version(), now) {
+            let first = instances.first_identity(id, client);
+            let client = first.as_deref().unwrap_or(client);
             let selection =
                 MutexGuard::unlocked(&mut instances, || subscriptions.select(id, client));
             instances.register(id, client, selection, now)?;

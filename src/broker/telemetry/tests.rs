@@ -207,6 +207,18 @@ fn another_principal_cannot_use_an_instance_id() {
     assert_eq!(registered, Err(TelemetryError::ForeignId));
 }
 
+#[test]
+fn an_instance_keeps_its_first_client_id_while_its_connection_lasts() {
+    let (mut instances, _) = table(4 << 20, 0);
+    let first = client("User:a");
+    instances.register(id(2), &first, selection("*"), NOW).unwrap();
+    assert!(instances.first_identity(id(2), &first).is_none());
+    let renamed = ClientIdentity { client_id: "other".to_owned(), ..first };
+    assert!(instances.first_identity(id(2), &renamed).unwrap().client_id.starts_with("ccc"));
+    let reconnected = ClientIdentity { address: ([127, 0, 0, 1], 2).into(), ..renamed };
+    assert!(instances.first_identity(id(2), &reconnected).is_none());
+}
+
 /// Overwrites, removes or repeats a few ranges.
 fn mutated(random: &SeededRandom, seed: &[u8]) -> Vec<u8> {
     let below = |end: usize| random.next_u64() as usize % end;
