@@ -75,9 +75,8 @@ def summary(suites):
              "[run manually](../../compat/README.md#manual-runs).", "",
              "Commit is the source that was tested. `before X` means that only X, the commit that added the results, is known.",
              "A range means that some tests were run again later.", "",
-             "A differential result holds for one seed at that commit. With the seeds 761885, 38695 and 157591 the brokers differ: in the",
-             "transaction version of a marker, and in responses whose cause is not known. They also differ with the seed 226310 of",
-             "`differential-acls` and 632987 of `differential-telemetry`.", ""]
+             "A differential result holds for one seed at that commit. The brokers have differed with the seed 157591, and with 226310 of",
+             "`differential-acls`, in responses whose cause is not known.", ""]
     return "\n".join([*lines, *notes])
 
 
