@@ -141,7 +141,7 @@ impl<'a> Walk<'a> {
             let start = self.reader.position();
             match field.kind {
                 // Most fields are numbers. `value` is recursive, so it is never inlined.
-                Kind::Fixed(len) => self.skip(len)?,
+                Kind::Fixed(len) if len != TAGGED_FIELDS => self.skip(len)?,
                 _ => self.value(&field.kind)?,
             }
             let end = self.reader.position();
