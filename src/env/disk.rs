@@ -33,11 +33,17 @@ impl FileSystem for Disk {
     }
 
     fn open_restricted(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
+        if mode == OpenMode::CreateOrTruncate {
+            self.remove_if_there(path)?;
+        }
         let file = open_options(mode).mode(OWNER_AND_GROUP).open(path)?;
+        // A new file has the mode that was asked for, if its file system has modes at all.
+        if matches!(mode, OpenMode::CreateNew | OpenMode::CreateOrTruncate) {
+            return Ok(Arc::new(DiskFile(file)));
+        }
         let permissions = file.metadata()?.permissions().mode();
         if permissions & OTHERS != 0 {
-            // Only its owner may change the mode of a file, and some file systems have none.
-            let _ = file.set_permissions(fs::Permissions::from_mode(permissions & !OTHERS));
+            file.set_permissions(fs::Permissions::from_mode(permissions & !OTHERS))?;
         }
         Ok(Arc::new(DiskFile(file)))
     }
@@ -309,6 +315,18 @@ mod tests {
             let expected =
                 if most == 0 { Err(io::ErrorKind::WriteZero) } else { Ok(*b"..headbody..") };
             assert_eq!(written.map(|()| file).map_err(|error| error.kind()), expected);
+        }
+    }
+
+    #[test]
+    fn others_lose_their_access_to_a_restricted_file_that_existed() {
+        let directory = tempfile::TempDir::new().unwrap();
+        let path = directory.path().join("secret");
+        for mode in [OpenMode::Existing, OpenMode::CreateOrKeep, OpenMode::CreateOrTruncate] {
+            let file = open_options(OpenMode::CreateOrKeep).open(&path).unwrap();
+            file.set_permissions(fs::Permissions::from_mode(0o666)).unwrap();
+            Disk.open_restricted(&path, mode).unwrap();
+            assert_eq!(path.metadata().unwrap().permissions().mode() & OTHERS, 0, "{mode:?}");
         }
     }
 

@@ -49,6 +49,8 @@ pub struct Faults {
     pub no_descriptors: AtomicBool,
     /// Only directory syncs fail with EMFILE.
     pub no_descriptor_for_directory_sync: AtomicBool,
+    /// The mode of an existing file cannot be changed, as if another user owned it.
+    pub chmod_fails: AtomicBool,
     /// Number of syncs of `.log` files.
     pub syncs: AtomicUsize,
     /// Runs before the next read of a `.log` file, which then fails.
@@ -228,6 +230,13 @@ impl FileSystem for FaultyFiles {
             }));
         }
         Ok(file)
+    }
+
+    fn open_restricted(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
+        if mode == OpenMode::Existing && self.0.chmod_fails.load(Ordering::SeqCst) {
+            return Err(io::Error::from_raw_os_error(libc::EPERM));
+        }
+        self.open(path, mode)
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {

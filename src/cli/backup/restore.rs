@@ -431,7 +431,11 @@ impl Sink {
             };
             let is_metadata =
                 path.parent().is_some_and(|parent| parent.ends_with(METADATA_DIRECTORY));
-            let open = if is_metadata { FileSystem::open_restricted } else { FileSystem::open };
+            // An existing file was restricted by the attempt that created it.
+            let open = match is_metadata && !exists {
+                true => FileSystem::open_restricted,
+                false => FileSystem::open,
+            };
             let file = open(files, &name, mode)?;
             Ok::<_, io::Error>(Target { path: path.to_owned(), file, exists })
         };

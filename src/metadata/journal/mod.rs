@@ -112,7 +112,7 @@ impl Journal {
     ) -> io::Result<Self> {
         let end = loaded.image.end_offset;
         let active = match loaded.active {
-            Some(active) => reopen(files.as_ref(), &directory, active)?,
+            Some(active) => reopen(files.as_ref(), &directory, active, end)?,
             None => {
                 let active = create_segment(files.as_ref(), &directory, end)?;
                 // Segments that end below the snapshot are obsolete and would leave a gap.
@@ -344,24 +344,43 @@ fn write_snapshot_file(
     files.sync_dir(directory)
 }
 
-/// Opens the last segment for writing, without its torn tail.
+/// Opens the last segment for writing, without its torn tail. If it cannot be protected from other
+/// users, the log continues in a new segment at `end`, because any change may hold a secret.
 fn reopen(
     files: &dyn FileSystem,
     directory: &Path,
     active: ActiveSegment,
+    end: Offset,
 ) -> io::Result<ActiveSegment> {
     let path = directory.join(segment(active.base));
     // Kafka and earlier releases create it readable for everyone.
-    let file = files.open_restricted(&path, OpenMode::Existing)?;
+    match files.open_restricted(&path, OpenMode::Existing) {
+        Ok(file) => without_torn_tail(files, &path, ActiveSegment { file, ..active }),
+        Err(error) if is_resource_exhausted(&error) => Err(error),
+        Err(error) => {
+            let file = files.open(&path, OpenMode::Existing)?;
+            warn!(file = %path.display(), %error, "cannot remove the access of other users from the metadata segment; continuing in a new one. If the file system has no modes, restrict its mount, because the metadata log holds SCRAM keys");
+            without_torn_tail(files, &path, ActiveSegment { file, ..active })?.file.sync()?;
+            create_segment(files, directory, end)
+        }
+    }
+}
+
+fn without_torn_tail(
+    files: &dyn FileSystem,
+    path: &Path,
+    active: ActiveSegment,
+) -> io::Result<ActiveSegment> {
+    let file = &active.file;
     let len = file.len()?;
     if len > active.good_bytes {
-        quarantine::save_torn_tail(files, &path, active.good_bytes..len);
+        quarantine::save_torn_tail(files, path, active.good_bytes..len);
         file.set_len(active.good_bytes)?;
         // Without this, a power loss could leave batches of the torn append after those of the next
         // one.
         file.sync()?;
     }
-    Ok(ActiveSegment { file, ..active })
+    Ok(active)
 }
 
 /// Deletes the files that a snapshot covers, oldest first, so that a crash leaves no gap.

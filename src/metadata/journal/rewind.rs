@@ -256,7 +256,7 @@ fn preserve_producer_ids(
     let level = loaded.image.metadata_version();
     let base = loaded.image.end_offset;
     let Some(active) = loaded.active else { return Ok(()) };
-    let active = super::reopen(files, directory, active)?;
+    let active = super::reopen(files, directory, active, base)?;
     let record = MetadataRecord::ProducerIds(ProducerIds {
         broker_id: BrokerId::new(-1),
         broker_epoch: -1,

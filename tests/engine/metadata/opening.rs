@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 
 use highwater::env::{Disk, Env};
 use highwater::log::scan::scan;
@@ -12,6 +13,7 @@ use highwater::storage::LogDirectory;
 use highwater::types::{BrokerId, DirectoryId, LeaderEpoch, Offset, Timestamp, Uuid};
 use tempfile::TempDir;
 
+use crate::support::broker::Node;
 use crate::support::metadata_logs::MetadataLog;
 
 const NODE: BrokerId = BrokerId::new(1);
@@ -315,4 +317,21 @@ fn a_truncated_snapshot_is_refused() {
     }
     fs::write(snapshot.unwrap(), &whole).unwrap();
     open(root.path()).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_appended_to_a_segment_whose_mode_cannot_be_restricted() {
+    let node = Node::new();
+    let run = node.start();
+    run.create("before", 1, &[]);
+    run.crash().await;
+    let exposed = fs::read(node.path().join(LOG)).unwrap();
+    node.faults.chmod_fails.store(true, Ordering::SeqCst);
+    for (topics, new) in (1..).zip(["second", "third"]) {
+        let run = node.start();
+        assert_eq!(run.broker.metadata.image().topics.len(), topics);
+        run.create(new, 1, &[]);
+        run.stop().await;
+    }
+    assert!(fs::read(node.path().join(LOG)).unwrap() == exposed);
 }
