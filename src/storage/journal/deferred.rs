@@ -4,7 +4,7 @@
 //! log that still needs them. Such a log is [held] until a startup has replayed them.
 //!
 //! ```text
-//! highwater-journal.deferred.<broker epoch>.<0 or 1>
+//! highwater-journal.deferred.<broker epoch>.<0 or 1>.bytes-<length>
 //! highwater-journal.held.<topic id>.<partition>.deferred.<broker epoch>
 //! ```
 
@@ -15,6 +15,7 @@ use highwater_env::{FileSystem, OpenMode};
 use highwater_types::{PartitionIndex, TopicId};
 
 use super::held::{self, HeldLogs};
+use super::reader::{len_to_record, name_with_len};
 use super::{FILE_NAMES, JournalDamage};
 
 const PREFIX: &str = "highwater-journal.deferred.";
@@ -56,7 +57,9 @@ impl DeferredJournal {
         for (slot, name) in FILE_NAMES.into_iter().enumerate() {
             let path = directory.join(name);
             if paths.contains(&path) {
-                files.rename(&path, &self.file_path(directory, slot))?;
+                let len_bytes = len_to_record(files, &path)?;
+                let name = name_with_len(&self.file_name(slot), len_bytes);
+                files.rename(&path, &directory.join(name))?;
             }
         }
         files.sync_dir(directory)
@@ -65,7 +68,7 @@ impl DeferredJournal {
     /// Reports the journal as missing if logs need it and `paths` is empty.
     pub fn check(&self, directory: &Path, paths: &[PathBuf]) -> Option<JournalDamage> {
         let is_missing = paths.is_empty() && !self.logs.is_empty();
-        is_missing.then(|| JournalDamage::Missing { path: self.file_path(directory, 0) })
+        is_missing.then(|| JournalDamage::Missing { path: directory.join(self.file_name(0)) })
     }
 
     /// Returns the broker epoch, if `name` is that of a journal file.
@@ -78,8 +81,8 @@ impl DeferredJournal {
         name.rsplit_once(MARK_INFIX)?.1.parse().ok()
     }
 
-    fn file_path(&self, directory: &Path, slot: usize) -> PathBuf {
-        directory.join(format!("{PREFIX}{}.{slot}", self.broker_epoch))
+    fn file_name(&self, slot: usize) -> String {
+        format!("{PREFIX}{}.{slot}", self.broker_epoch)
     }
 
     fn mark_path(&self, directory: &Path, (topic, index): (TopicId, PartitionIndex)) -> PathBuf {

@@ -1,11 +1,13 @@
-//! Empty files that record that a journal file exists, so that its loss is noticed:
+//! Empty files that record that a journal file exists and how long it is, so that its loss or
+//! truncation is noticed:
 //!
 //! ```text
-//! highwater-journal-exists.v1.<0 or 1>.<broker epoch>
+//! highwater-journal-exists.v1.<0 or 1>.<broker epoch>.<length>
 //! ```
 //!
-//! A mark is durable only while its file is, and begins with a header. The epoch identifies one
-//! that a release without marks has left behind when it deleted the journal.
+//! A mark is durable only while its file is, begins with a header, and has at least that length.
+//! The epoch identifies one that a release without marks has left behind when it deleted the
+//! journal.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -17,16 +19,17 @@ use super::{FILE_NAMES, JournalDamage, JournalReader};
 const PREFIX: &str = "highwater-journal-exists.v1.";
 
 /// The record that a journal file exists.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct ExistenceMark {
     /// The registration of the broker that created the file.
     pub broker_epoch: i64,
     slot: usize,
+    len_bytes: u64,
 }
 
 impl ExistenceMark {
-    pub(super) fn new(slot: usize, broker_epoch: i64) -> Self {
-        Self { broker_epoch, slot }
+    pub(super) fn new(slot: usize, broker_epoch: i64, len_bytes: u64) -> Self {
+        Self { broker_epoch, slot, len_bytes }
     }
 
     /// Removes marks durably, which must precede the removal of their files. Blocks.
@@ -35,24 +38,51 @@ impl ExistenceMark {
         if marks.is_empty() { Ok(()) } else { files.sync_dir(directory) }
     }
 
-    /// Reports the file if it is not among those of `reader`, or has lost its start.
+    /// Reports the file if it is not among those of `reader`, or has lost its start or its end.
     pub fn check(&self, directory: &Path, reader: &JournalReader) -> Option<JournalDamage> {
-        reader.check_has_header(directory.join(FILE_NAMES[self.slot]))
+        reader.check_file(self.journal_path(directory), self.len_bytes)
     }
 
-    /// The name and the first header of the journal file must be durable. Blocks.
+    pub(super) fn journal_path(&self, directory: &Path) -> PathBuf {
+        directory.join(FILE_NAMES[self.slot])
+    }
+
+    pub(super) fn len_bytes(&self) -> u64 {
+        self.len_bytes
+    }
+
+    /// The name, the first header and the length of the journal file must be durable. Blocks.
     pub(super) fn write(&self, files: &dyn FileSystem, directory: &Path) -> io::Result<()> {
         files.open(&self.path(directory), OpenMode::CreateOrTruncate)?;
         files.sync_dir(directory)
     }
 
+    /// Records a greater length, which must be durable. May be repeated after an error. Blocks.
+    pub(super) fn extend(
+        &mut self,
+        files: &dyn FileSystem,
+        directory: &Path,
+        len_bytes: u64,
+    ) -> io::Result<()> {
+        let extended = Self { len_bytes, ..*self };
+        // Of two marks for one file, the stricter one counts, so a failed attempt does no harm.
+        extended.write(files, directory)?;
+        let replaced = std::mem::replace(self, extended);
+        files.remove_if_there(&replaced.path(directory))
+    }
+
     pub(super) fn parse(name: &str) -> Option<Self> {
-        let (slot, broker_epoch) = name.strip_prefix(PREFIX)?.split_once('.')?;
-        let slot = slot.parse().ok().filter(|slot| *slot < FILE_NAMES.len())?;
-        Some(Self { broker_epoch: broker_epoch.parse().ok()?, slot })
+        let (slot, rest) = name.strip_prefix(PREFIX)?.split_once('.')?;
+        let (broker_epoch, len_bytes) = rest.split_once('.')?;
+        Some(Self {
+            broker_epoch: broker_epoch.parse().ok()?,
+            slot: slot.parse().ok().filter(|slot| *slot < FILE_NAMES.len())?,
+            len_bytes: len_bytes.parse().ok()?,
+        })
     }
 
     fn path(&self, directory: &Path) -> PathBuf {
-        directory.join(format!("{PREFIX}{}.{}", self.slot, self.broker_epoch))
+        let Self { broker_epoch, slot, len_bytes } = self;
+        directory.join(format!("{PREFIX}{slot}.{broker_epoch}.{len_bytes}"))
     }
 }

@@ -2,6 +2,10 @@
 //!
 //! It uses direct I/O where the system has it. The journal is read only after a crash, so caching
 //! it would cost a copy and the memory for nothing.
+//!
+//! No block is written beyond the length that the file's [`ExistenceMark`] records, so a shorter
+//! file is damaged. The length doubles, which costs two more syncs each time. The new part is a
+//! hole, and takes no disk space until it is written.
 
 use std::io;
 use std::path::Path;
@@ -9,6 +13,7 @@ use std::sync::Arc;
 
 use highwater_env::{File, FileSystem, OpenMode};
 
+use super::ExistenceMark;
 use super::block::padding_before;
 use super::format::{self, ALIGNMENT, BLOCK_HEADER_LEN, Generation};
 
@@ -16,25 +21,71 @@ use super::format::{self, ALIGNMENT, BLOCK_HEADER_LEN, Generation};
 /// commit has to sync the file's metadata, which doubles the time of a sync.
 const GROWTH_BYTES: usize = 256 << 10;
 
+const FIRST_LEN_BYTES: u64 = 32 << 10;
+
 /// The smallest unit that a disk writes whole.
 const SECTOR_BYTES: usize = 512;
+
+/// The limits of a journal file.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct FileLimits {
+    /// A file with this many bytes of blocks is full.
+    pub(super) full_at: u64,
+    /// This leaves space for the two blocks that may be under way when the file becomes full.
+    pub(super) len_max: u64,
+}
 
 #[derive(Clone, Debug)]
 pub(super) struct JournalFile {
     file: Arc<dyn File>,
-    len: u64,
-    len_max: u64,
+    mark: ExistenceMark,
+    /// The bytes that have been written, and so have disk space.
+    allocated: u64,
+    limits: FileLimits,
     /// The first [`ALIGNMENT`] bytes, once they have been written.
     start: Vec<u8>,
 }
 
 impl JournalFile {
-    /// Creates an empty file and makes its name durable.
-    pub(super) fn create(files: &dyn FileSystem, path: &Path, len_max: u64) -> io::Result<Self> {
-        let file = files.open(path, OpenMode::CreateOrTruncate)?;
-        path.parent().map_or(Ok(()), |directory| files.sync_dir(directory))?;
+    /// Creates a retired file and its mark, durably.
+    pub(super) fn create(
+        files: &dyn FileSystem,
+        directory: &Path,
+        slot: usize,
+        generation: Generation,
+        limits: FileLimits,
+    ) -> io::Result<Self> {
+        let mark = ExistenceMark::new(slot, generation.broker_epoch, FIRST_LEN_BYTES);
+        let file = files.open(&mark.journal_path(directory), OpenMode::CreateOrTruncate)?;
+        files.sync_dir(directory)?;
         file.set_direct_io(true);
-        Ok(Self { file, len: 0, len_max, start: Vec::new() })
+        let created = Self { file, mark, allocated: 0, limits, start: Vec::new() };
+        created.write_retirement(generation)?;
+        created.set_len_durably(FIRST_LEN_BYTES)?;
+        created.mark.write(files, directory)?;
+        Ok(created)
+    }
+
+    /// Makes the recorded length at least `end`.
+    pub(super) fn extend_to(
+        &mut self,
+        files: &dyn FileSystem,
+        directory: &Path,
+        end: u64,
+    ) -> io::Result<()> {
+        if end <= self.mark.len_bytes() {
+            return Ok(());
+        }
+        let len = end.next_power_of_two().min(self.limits.len_max).max(end);
+        self.set_len_durably(len)?;
+        self.mark.extend(files, directory, len)
+    }
+
+    /// Never shortens the file, whose length a failed attempt may have recorded.
+    fn set_len_durably(&self, len: u64) -> io::Result<()> {
+        self.file.set_len(len.max(self.file.len()?))?;
+        // Not to be mistaken for a write that may be retried.
+        self.sync().map_err(io::Error::other)
     }
 
     /// The address, length and position of `block` must be multiples of [`ALIGNMENT`].
@@ -44,16 +95,16 @@ impl JournalFile {
         }
         self.write(block, position)?;
         let end = position + block.len() as u64;
-        if end <= self.len {
+        if end <= self.allocated {
             return Ok(());
         }
-        self.len = end;
+        self.allocated = end;
         let growth = GROWTH_BYTES as u64;
         if block.len() <= GROWTH_BYTES / 8
-            && (growth..self.len_max.saturating_sub(growth)).contains(&end)
+            && (growth..self.limits.full_at.saturating_sub(growth)).contains(&end)
         {
             self.write_zeros(GROWTH_BYTES, end)?;
-            self.len += growth;
+            self.allocated += growth;
         }
         Ok(())
     }
@@ -66,6 +117,12 @@ impl JournalFile {
     /// longer write could be torn, and would then look like damage. The disk space stays allocated,
     /// because a sync after an overwrite need not write the file's metadata.
     pub(super) fn retire(&self, current: Generation) -> io::Result<()> {
+        self.write_retirement(current)?;
+        // Not to be mistaken for a write that may be retried.
+        self.sync().map_err(io::Error::other)
+    }
+
+    fn write_retirement(&self, current: Generation) -> io::Result<()> {
         let mut buffer = vec![0; 2 * ALIGNMENT];
         let padding = padding_before(&buffer);
         let start = &mut buffer[padding..][..ALIGNMENT];
@@ -74,9 +131,7 @@ impl JournalFile {
         // No other block may share the salt, or damage to this one would revive them.
         let unused = Generation { salt: !current.salt, ..current };
         format::seal_block(&mut start[..BLOCK_HEADER_LEN], unused);
-        self.write(start, 0)?;
-        // Not to be mistaken for a write that may be retried.
-        self.sync().map_err(io::Error::other)
+        self.write(start, 0)
     }
 
     fn write_zeros(&self, len: usize, position: u64) -> io::Result<()> {

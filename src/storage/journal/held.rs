@@ -5,7 +5,7 @@
 //! sort in replay order:
 //!
 //! ```text
-//! highwater-journal.held.<topic id>.<partition>.<segment base offset>.<first position>
+//! highwater-journal.held.<topic id>.<partition>.<segment base offset>.<first position>.bytes-<length>
 //! ```
 
 use std::collections::HashSet;
@@ -18,6 +18,7 @@ use highwater_types::{PartitionIndex, TopicId};
 use super::format::{
     self, ALIGNMENT, BLOCK_BYTES_MAX, BLOCK_HEADER_LEN, BatchLocation, Generation,
 };
+use super::reader::name_with_len;
 use super::{JournalReader, JournaledBatch};
 
 pub(super) const PREFIX: &str = "highwater-journal.held.";
@@ -65,7 +66,7 @@ pub fn hold(
     file.sync()?;
     let BatchLocation { topic_id, partition, segment_base, position, .. } = first;
     let name = format!("{PREFIX}{topic_id}.{partition}.{:020}.{position:010}", segment_base.get());
-    files.rename(&directory.join(TEMPORARY), &directory.join(name))
+    files.rename(&directory.join(TEMPORARY), &directory.join(name_with_len(&name, written)))
 }
 
 /// Returns the files that hold a log, including the marks of a deferred journal.

@@ -37,7 +37,7 @@ use tokio::sync::Notify;
 use self::block::Block;
 pub use self::deferred::DeferredJournal;
 pub use self::existence_mark::ExistenceMark;
-use self::file::JournalFile;
+use self::file::{FileLimits, JournalFile};
 pub use self::format::BatchLocation;
 use self::format::{BLOCK_BYTES_MAX, Generation};
 pub use self::listing::JournalFiles;
@@ -68,8 +68,7 @@ pub struct Journal {
     env: Env,
     directory: PathBuf,
     batch_bytes_max: usize,
-    /// A file of this length is full. It leaves space for the two blocks that may be under way.
-    full_at: u64,
+    limits: FileLimits,
     staging: Mutex<Staging>,
     writer: Mutex<Writer>,
     checkpointing: Mutex<()>,
@@ -144,7 +143,7 @@ impl Journal {
             env: env.clone(),
             directory: directory.to_owned(),
             batch_bytes_max: if settings.total_bytes == 0 { 0 } else { settings.batch_bytes_max },
-            full_at: file_bytes - 2 * block_bytes,
+            limits: FileLimits { full_at: file_bytes - 2 * block_bytes, len_max: file_bytes },
             staging: Mutex::new(Staging { block: block(), is_open: true }),
             writer: Mutex::new(Writer {
                 block: block(),
@@ -177,7 +176,7 @@ impl Journal {
     pub fn commit(&self) -> Result<u64, CommitError> {
         let mut writer = self.writer.lock();
         let written = self.write_staged(&mut writer)?;
-        if writer.position >= self.full_at {
+        if writer.position >= self.limits.full_at {
             self.rotate(&mut writer);
         }
         Ok(written)
@@ -225,7 +224,7 @@ impl Journal {
             return Ok(());
         }
         let files = self.env.files.as_ref();
-        let marks = [0, 1].map(|slot| ExistenceMark::new(slot, writer.generation.broker_epoch));
+        let marks = JournalFiles::list(files, &self.directory)?.marks;
         ExistenceMark::remove(files, &self.directory, &marks)?;
         FILE_NAMES
             .into_iter()
@@ -249,29 +248,29 @@ impl Journal {
         if writer.position == 0 {
             writer.generation.salt = self.env.random.next_u64();
         }
+        let files = self.env.files.as_ref();
         let slot = writer.active_slot();
         let file = match &mut writer.files[slot] {
             Some(file) => file,
             vacant => {
-                let created = self.create_file(slot, writer.generation);
+                let created = JournalFile::create(
+                    files,
+                    &self.directory,
+                    slot,
+                    writer.generation,
+                    self.limits,
+                );
                 vacant.insert(created.map_err(|error| self.classify(error))?)
             }
         };
         let bytes = writer.block.seal(writer.generation);
-        file.write_block(bytes, writer.position).map_err(|error| self.classify(error))?;
+        file.extend_to(files, &self.directory, writer.position + bytes.len() as u64)
+            .and_then(|()| file.write_block(bytes, writer.position))
+            .map_err(|error| self.classify(error))?;
         file.sync().map_err(CommitError::Io)?;
         writer.position += bytes.len() as u64;
         self.written_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         Ok(bytes.len() as u64)
-    }
-
-    fn create_file(&self, slot: usize, generation: Generation) -> io::Result<JournalFile> {
-        let files = self.env.files.as_ref();
-        let file =
-            JournalFile::create(files, &self.directory.join(FILE_NAMES[slot]), self.full_at)?;
-        file.retire(generation)?;
-        ExistenceMark::new(slot, generation.broker_epoch).write(files, &self.directory)?;
-        Ok(file)
     }
 
     fn classify(&self, error: io::Error) -> CommitError {
@@ -328,7 +327,7 @@ impl Journal {
         writer.files[slot] = sealed.file;
         writer.sealed = None;
         writer.is_suspended &= !sealed.ends_suspension;
-        if writer.position >= self.full_at {
+        if writer.position >= self.limits.full_at {
             self.rotate(&mut writer);
         }
         self.staging.lock().is_open = !writer.is_suspended;

@@ -1,21 +1,29 @@
 //! Reads the journal that an unclean shutdown has left in a log directory.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use highwater_env::{File, FileSystem, OpenMode};
+use highwater_env::{File, FileSystem, OpenMode, is_path_error};
 
 use super::format::{self, ALIGNMENT, BLOCK_HEADER_LEN, BatchLocation, BlockHeader, Generation};
+
+const LEN_INFIX: &str = ".bytes-";
 
 /// The files that have not been retired, oldest first.
 #[derive(Debug)]
 pub struct JournalReader {
     generations: Vec<StoredGeneration>,
-    /// A file of which nothing can be read.
+    /// A file that has lost its start or its end.
     unreadable: Option<JournalDamage>,
-    /// Every file, and whether it begins with a header.
-    files: Vec<(PathBuf, bool)>,
+    files: Vec<FoundFile>,
+}
+
+#[derive(Debug)]
+struct FoundFile {
+    path: PathBuf,
+    has_header: bool,
+    len_bytes: u64,
 }
 
 /// A part of a journal is lost, and no crash explains that.
@@ -27,6 +35,8 @@ pub enum JournalDamage {
     Header { path: PathBuf },
     #[error("{} is missing", path.display())]
     Missing { path: PathBuf },
+    #[error("{} is truncated to {found} of at least {recorded} bytes", path.display())]
+    Truncated { path: PathBuf, found: u64, recorded: u64 },
 }
 
 /// What the start of a file says about it.
@@ -61,9 +71,13 @@ impl JournalReader {
         let mut unreadable = None;
         let mut found = Vec::new();
         for path in paths.iter().cloned() {
-            let file = files.open(&path, OpenMode::ReadOnly)?;
-            let start = read_start(file.as_ref())?;
-            found.push((path.clone(), !matches!(start, FileStart::Zeros)));
+            let named = |error| naming_file(&path, error);
+            let file = files.open(&path, OpenMode::ReadOnly).map_err(named)?;
+            let start = read_start(file.as_ref()).map_err(named)?;
+            let has_header = !matches!(start, FileStart::Zeros);
+            let len_bytes = file.len()?;
+            found.push(FoundFile { path: path.clone(), has_header, len_bytes });
+            unreadable = check_named_len(&path, &start, len_bytes).or(unreadable);
             match start {
                 FileStart::Empty | FileStart::Zeros => {}
                 FileStart::Of(generation) => {
@@ -76,12 +90,15 @@ impl JournalReader {
         Ok(Self { generations, unreadable, files: found })
     }
 
-    /// Checks a file that is known to have had a header.
-    pub fn check_has_header(&self, path: PathBuf) -> Option<JournalDamage> {
-        match self.files.iter().find(|(found, _)| *found == path) {
+    /// Checks a file that is known to have had a header, and at least `recorded` bytes.
+    pub fn check_file(&self, path: PathBuf, recorded: u64) -> Option<JournalDamage> {
+        match self.files.iter().find(|file| file.path == path) {
             None => Some(JournalDamage::Missing { path }),
-            Some((_, false)) => Some(JournalDamage::Header { path }),
-            Some((_, true)) => None,
+            Some(file) if !file.has_header => Some(JournalDamage::Header { path }),
+            Some(file) if file.len_bytes < recorded => {
+                Some(JournalDamage::Truncated { path, found: file.len_bytes, recorded })
+            }
+            Some(_) => None,
         }
     }
 
@@ -140,6 +157,10 @@ impl StoredGeneration {
             visit(to, &block)?;
             from = to + block.len().next_multiple_of(ALIGNMENT) as u64;
         }
+        // A held file was complete before it got its name, so its last block cannot be torn.
+        if let Some(to) = recorded_len(&self.path).filter(|to| is_held(&self.path) && from < *to) {
+            damage.get_or_insert(JournalDamage::Blocks { path: self.path.clone(), from, to });
+        }
         Ok(damage)
     }
 }
@@ -162,6 +183,46 @@ impl From<JournalDamage> for io::Error {
     fn from(damage: JournalDamage) -> Self {
         Self::new(io::ErrorKind::InvalidData, DamagedJournal(damage))
     }
+}
+
+/// Records the length of a file that no longer changes in its name.
+pub(super) fn name_with_len(name: &str, len_bytes: u64) -> String {
+    format!("{name}{LEN_INFIX}{len_bytes}")
+}
+
+/// Returns the length to record for a file: 0 if it has no header, and so nothing to lose. Blocks.
+pub(super) fn len_to_record(files: &dyn FileSystem, path: &Path) -> io::Result<u64> {
+    let file = files.open(path, OpenMode::ReadOnly)?;
+    if matches!(read_start(file.as_ref())?, FileStart::Zeros) { Ok(0) } else { file.len() }
+}
+
+fn check_named_len(path: &Path, start: &FileStart, found: u64) -> Option<JournalDamage> {
+    let recorded = recorded_len(path).filter(|recorded| *recorded > 0)?;
+    let path = path.to_owned();
+    match start {
+        _ if found < recorded => Some(JournalDamage::Truncated { path, found, recorded }),
+        FileStart::Zeros => Some(JournalDamage::Header { path }),
+        FileStart::Empty if is_held(&path) => {
+            Some(JournalDamage::Blocks { path, from: 0, to: recorded })
+        }
+        FileStart::Empty | FileStart::Of(_) | FileStart::Destroyed => None,
+    }
+}
+
+fn is_held(path: &Path) -> bool {
+    super::held::log_of(path).is_some()
+}
+
+/// The caller's error names only the log directory.
+fn naming_file(path: &Path, error: io::Error) -> io::Error {
+    match is_path_error(&error) {
+        true => io::Error::new(error.kind(), format!("{}: {error}", path.display())),
+        false => error,
+    }
+}
+
+fn recorded_len(path: &Path) -> Option<u64> {
+    path.file_name()?.to_str()?.rsplit_once(LEN_INFIX)?.1.parse().ok()
 }
 
 fn read_start(file: &dyn File) -> io::Result<FileStart> {

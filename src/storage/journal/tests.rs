@@ -111,7 +111,9 @@ fn version_1_is_read_and_written_byte_for_byte() {
         block.iter().for_each(|entry| assert!(stage(&journal, entry)));
         assert_eq!(journal.commit().unwrap(), ALIGNMENT as u64);
     }
-    assert_eq!(env.files.read(&path(0)).unwrap().unwrap(), FIXTURE);
+    let mut expected = FIXTURE.to_vec();
+    expected.resize(32 << 10, 0);
+    assert_eq!(env.files.read(&path(0)).unwrap().unwrap(), expected);
 }
 
 #[test]
@@ -159,7 +161,7 @@ fn an_overwritten_first_header_is_reported() {
 
 #[test]
 fn zeros_at_the_start_are_damage_only_in_a_marked_file() {
-    let mark = Path::new(DIRECTORY).join("highwater-journal-exists.v1.0.492");
+    let mark = Path::new(DIRECTORY).join("highwater-journal-exists.v1.0.492.32768");
     let mut zeroed = FIXTURE.to_vec();
     zeroed[..512].fill(0);
     for bytes in [zeroed, Vec::new()] {
@@ -171,6 +173,52 @@ fn zeros_at_the_start_are_damage_only_in_a_marked_file() {
     let env = in_memory();
     commit(&smallest(&env), [0]);
     assert!(env.files.stat(&mark).unwrap().is_some());
+}
+
+#[test]
+fn a_file_that_is_truncated_anywhere_is_reported_and_keeps_its_other_blocks() {
+    for commits in [1, 8, 9, 70] {
+        let env = in_memory();
+        commit(&Journal::new(&env, Path::new(DIRECTORY), &settings(4 << 20)), 0..commits);
+        assert_eq!(stored_numbers(&env), Vec::from_iter(0..commits));
+        let file = env.files.open(&path(0), OpenMode::Existing).unwrap();
+        let recorded = file.len().unwrap();
+        for blocks in (0..commits).rev() {
+            // Within a block, and at its start.
+            for extra in [100, 0] {
+                let found = u64::from(blocks) * ALIGNMENT as u64 + extra;
+                file.set_len(found).unwrap();
+                let expected = match found {
+                    0 => JournalDamage::Header { path: path(0) },
+                    _ => JournalDamage::Truncated { path: path(0), found, recorded },
+                };
+                let (entries, damage) = read(&env).unwrap();
+                assert_eq!((entries.len(), damage), (blocks as usize, Some(expected)));
+            }
+        }
+    }
+}
+
+#[test]
+fn a_file_with_its_length_in_its_name_loses_no_block_silently() {
+    let damage_of = |name: &str, bytes: &[u8]| {
+        let env = with_file(bytes);
+        let named = Path::new(DIRECTORY).join(format!("{name}.bytes-{}", FIXTURE.len()));
+        env.files.rename(&path(0), &named).unwrap();
+        let reader = JournalReader::open(env.files.as_ref(), &[named]).unwrap();
+        reader.for_each(|_, _| Ok(())).unwrap()
+    };
+    let held = "highwater-journal.held.AQEBAQEBAQEBAQEBAQEBAQ.0.00000000000000000000.0000000000";
+    for name in [held, "highwater-journal.deferred.492.0"] {
+        assert_eq!(damage_of(name, FIXTURE), None);
+        assert!(damage_of(name, &FIXTURE[..ALIGNMENT]).is_some(), "{name}");
+        assert!(damage_of(name, &vec![0; FIXTURE.len()]).is_some(), "{name}");
+    }
+    let mut bytes = FIXTURE.to_vec();
+    for position in [ALIGNMENT + 100, 100] {
+        bytes[position] ^= 1;
+        assert!(damage_of(held, &bytes).is_some(), "byte {position}");
+    }
 }
 
 #[test]

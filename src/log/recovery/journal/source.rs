@@ -82,7 +82,7 @@ impl Source {
         history: &dyn DirectoryHistory,
     ) -> Option<JournalDamage> {
         if self.kind == SourceKind::Held {
-            return self.paths.iter().find_map(|path| reader.check_has_header(path.clone()));
+            return self.paths.iter().find_map(|path| reader.check_file(path.clone(), 0));
         }
         let mut current =
             self.marks.iter().filter(|mark| !history.was_used_since(mark.broker_epoch));

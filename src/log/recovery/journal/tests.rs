@@ -130,8 +130,7 @@ fn batches_of_a_missing_or_replaced_log_are_held_until_it_is_back() {
     for directory in [Directory::new(), Directory::new().with_log(Uuid::from_bytes([2; 16]), &[])] {
         for _ in 0..2 {
             assert_eq!(directory.replay(false), (0, Vec::new()));
-            let held =
-                "highwater-journal.held.AQEBAQEBAQEBAQEBAQEBAQ.0.00000000000000000000.0000000000";
+            let held = "highwater-journal.held.AQEBAQEBAQEBAQEBAQEBAQ.0.00000000000000000000.0000000000.bytes-4096";
             assert_eq!(directory.files(), [held]);
         }
         let directory = directory.with_log(TOPIC, &[]);

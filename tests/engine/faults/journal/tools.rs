@@ -198,6 +198,21 @@ async fn a_damaged_journal_is_kept_until_a_repair_restores_the_rest() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_truncated_journal_is_kept_until_a_repair_restores_the_rest() {
+    let cases: [(_, &[&str]); 3] = [(100, &[]), (4096, &["a"]), (2 * 4096 + 100, &["a", "b"])];
+    for (len, kept) in cases {
+        let node = after_reboot().await;
+        let path = node.path().join("highwater-journal.0");
+        fs::File::options().write(true).open(path).unwrap().set_len(len).unwrap();
+        let refusal = node.try_start().err().expect("startup fails").to_string();
+        assert!(refusal.contains("highwater-journal.0 is truncated"), "{refusal}");
+        command(&node, &["check"]).await.unwrap_err();
+        command(&node, &["repair", "--drop-damaged", "--execute"]).await.unwrap();
+        assert_eq!(served(&node).await, kept, "{len}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn damage_to_the_journal_costs_nothing_without_a_reboot() {
     for position in [Some(35), None] {
         let node = killed().await;
