@@ -4,6 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_coordinator::transactions::{OutcomeQuery, RecordedOutcome};
+
 use crate::topics::{CreateTopicOutcome, CreateTopics};
 use crate::{BoxFuture, Broker, OpenTransactions};
 
@@ -51,6 +53,16 @@ impl Broker {
     /// Collects the open transactions from every shard that has a log.
     pub fn open_transactions(self: &Arc<Self>) -> BoxFuture<OpenTransactions> {
         self.coordinators.open_transactions()
+    }
+
+    /// Looks up transactions in `__transaction_state`. A result is `None` if a partition that may
+    /// have it cannot be read. Blocks.
+    #[doc(hidden)]
+    pub fn read_transaction_outcomes(
+        &self,
+        queries: &[OutcomeQuery],
+    ) -> Vec<Option<RecordedOutcome>> {
+        self.coordinators.read_outcomes(queries)
     }
 
     /// Stops the transaction coordinator. Pending and future requests fail with NOT_COORDINATOR.

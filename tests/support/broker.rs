@@ -70,6 +70,14 @@ impl Node {
         (Self { clock: Arc::<ManualClock>::clone(&clock), ..Self::new() }, clock)
     }
 
+    /// Replaces the settings with the defaults and these.
+    pub fn set(&mut self, settings: &[(&str, &str)]) {
+        use highwater::config::{Sources, load};
+        let flags = settings.iter().map(|(key, value)| (key.to_string(), value.to_string()));
+        let sources = Sources { flags: flags.collect(), ..Sources::default() };
+        self.settings = load(sources).expect("valid").settings;
+    }
+
     pub fn path(&self) -> &Path {
         self.directories.path()
     }

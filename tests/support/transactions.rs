@@ -9,6 +9,7 @@ use highwater::coordinator::transactions::{
     End, InitProducer, Partitions, TransactionCommand, TransactionDescription, TransactionError,
     TransactionReply,
 };
+use highwater::env::{Clock, ManualClock};
 use highwater::log::Appended;
 use highwater::log::builder::{BatchBuilder, BatchTemplate};
 use highwater::types::{
@@ -40,10 +41,19 @@ impl Producer {
 
     /// Initializes the producer. Any open transaction of this id has ended when this returns.
     pub async fn init(life: &BrokerRun, id: &str, version: TransactionVersion) -> Self {
+        Self::init_with_timeout(life, id, version, 60_000).await
+    }
+
+    /// With a timeout of `i32::MAX`, the coordinator's records are those of a two-phase commit.
+    pub async fn init_with_timeout(
+        life: &BrokerRun,
+        id: &str,
+        version: TransactionVersion,
+        timeout_ms: i32,
+    ) -> Self {
         life.broker.ensure_producer_ids().finish().await.unwrap();
         let id = TransactionalId::new(id);
-        let request =
-            InitProducer { id: id.clone(), timeout_ms: 60_000, current: None, version: 5 };
+        let request = InitProducer { id: id.clone(), timeout_ms, current: None, version: 5 };
         let reply = call_coordinator(life, &id, TransactionCommand::InitProducer(request)).await;
         let TransactionReply::InitProducer(me) = reply else { panic!("{reply:?}") };
         Self { id, identity: me.unwrap(), version, sequence: 0 }
@@ -152,6 +162,28 @@ impl Producer {
 
     pub async fn end(&mut self, life: &BrokerRun, outcome: TransactionResult) {
         self.try_end(life, outcome).await.unwrap();
+    }
+
+    /// Begins a transaction with one record in `t-0`, a second later.
+    pub async fn begin(&mut self, life: &BrokerRun, clock: &ManualClock) {
+        clock.advance_ms(1_000);
+        self.add(life, &[("t", 0)]).await;
+        self.send_at(life, clock.wall().get()).await;
+    }
+
+    /// Runs a transaction with one record in `t-0`, and waits until it is complete.
+    pub async fn transact(
+        &mut self,
+        life: &BrokerRun,
+        clock: &ManualClock,
+        outcome: TransactionResult,
+    ) {
+        self.begin(life, clock).await;
+        clock.advance_ms(1_000);
+        self.end(life, outcome).await;
+        while describe(life, self.id.as_str()).await.state.is_ending() {
+            tokio::task::yield_now().await;
+        }
     }
 }
 

@@ -189,7 +189,7 @@ impl Coordinators {
 }
 
 /// Returns the partitions of an internal topic that have a log.
-fn shards_on_disk(
+pub(super) fn shards_on_disk(
     image: &Image,
     partitions: &PartitionRegistry,
     topic: &str,

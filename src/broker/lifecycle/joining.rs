@@ -50,6 +50,7 @@ impl Broker {
             let _ = broker.close();
             return Err(OpenDirectoryError::Io { path, source });
         }
+        broker.coordinators.start_reconciliation(&context);
         Ok(broker)
     }
 

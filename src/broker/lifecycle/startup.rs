@@ -56,7 +56,8 @@ impl Broker {
         args: OpenBroker,
         store: Option<Arc<RemoteStorage>>,
     ) -> Result<Arc<Self>, OpenDirectoryError> {
-        let (broker, _, moves) = Self::open_with_interrupted_moves(args, store, None)?;
+        let (broker, context, moves) = Self::open_with_interrupted_moves(args, store, None)?;
+        broker.coordinators.start_reconciliation(&context);
         broker.resume_moves(moves);
         broker.background.start_tiering().map_err(|source| OpenDirectoryError::Io {
             path: broker.settings.metadata_log_dir.clone(),
@@ -66,7 +67,7 @@ impl Broker {
     }
 
     /// As [`Broker::open_with_store`], but resumes no interrupted move and starts no tiering, so
-    /// that every segment stays where it is.
+    /// that every segment stays where it is. It also reconciles no transaction.
     pub fn open_for_inspection(
         args: OpenBroker,
         store: Option<Arc<RemoteStorage>>,

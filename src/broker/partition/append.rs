@@ -7,15 +7,17 @@ use std::time::Duration;
 
 use highwater_config::{Durability, TimestampType};
 use highwater_log::{
-    AppendError, Appended, Origin, StaleEpoch, ValidatedBatch, VerificationGuard, build_marker,
+    ActiveProducer, AppendError, Appended, Origin, StaleEpoch, ValidatedBatch, VerificationGuard,
+    build_marker,
 };
 use highwater_records::batch::BatchHeader;
 use highwater_types::{
     ProducerId, ProducerIdAndEpoch, Timestamp, TopicPartition, TransactionMarker,
     TransactionVersion,
 };
+use parking_lot::MutexGuard;
 
-use super::{Partition, PartitionEvent};
+use super::{Appender, Partition, PartitionEvent};
 use crate::log_dir::open_logs::WRITER_DESCRIPTORS;
 
 /// Larger batches are appended on the blocking pool, because writing them takes a large part of a
@@ -61,8 +63,17 @@ impl Partition {
         batch: &ValidatedBatch<'_>,
         now: Timestamp,
     ) -> Result<(Appended, SyncNeed), PartitionAppendError> {
+        self.append_locked(self.appender.lock(), batch, now)
+    }
+
+    #[inline]
+    fn append_locked(
+        self: &Arc<Self>,
+        mut appender: MutexGuard<'_, Appender>,
+        batch: &ValidatedBatch<'_>,
+        now: Timestamp,
+    ) -> Result<(Appended, SyncNeed), PartitionAppendError> {
         let durability = self.topic.policy().settings.durability;
-        let mut appender = self.appender.lock();
         self.check_open()?;
         if self.sync_is_stalled() {
             let cause = io::Error::other(
@@ -116,13 +127,20 @@ impl Partition {
         origin: Origin,
         now: Timestamp,
     ) -> Result<(Appended, SyncNeed), PartitionAppendError> {
+        self.append_batch(&self.internal_batch(bytes, origin, now), now)
+    }
+
+    fn internal_batch(
+        &self,
+        bytes: Vec<u8>,
+        origin: Origin,
+        now: Timestamp,
+    ) -> ValidatedBatch<'static> {
         let header = BatchHeader::parse(&bytes).expect("a batch that was just built has a header");
         let batch = ValidatedBatch { header, bytes: bytes.into(), log_append_time: None, origin };
         match self.topic().policy().rules.timestamp_type {
-            TimestampType::CreateTime => self.append_batch(&batch, now),
-            TimestampType::LogAppendTime => {
-                self.append_batch(&batch.with_log_append_time(now), now)
-            }
+            TimestampType::CreateTime => batch,
+            TimestampType::LogAppendTime => batch.with_log_append_time(now),
         }
     }
 
@@ -135,6 +153,27 @@ impl Partition {
     ) -> Result<(Appended, SyncNeed), PartitionAppendError> {
         let bytes = build_marker(marker, now).map_err(AppendError::Io)?;
         self.append_built(bytes, Origin::Marker(marker.version), now)
+    }
+
+    /// Like [`Self::append_marker`], but only if the producer still has the state `expected`, so
+    /// that the marker decides no other records. Returns whether it was appended, and requests its
+    /// sync. Blocks.
+    pub(crate) fn append_marker_if_unchanged(
+        self: &Arc<Self>,
+        marker: &TransactionMarker,
+        expected: &ActiveProducer,
+        now: Timestamp,
+    ) -> Result<bool, PartitionAppendError> {
+        let bytes = build_marker(marker, now).map_err(AppendError::Io)?;
+        let batch = self.internal_batch(bytes, Origin::Marker(marker.version), now);
+        let appender = self.appender.lock();
+        if appender.log.producer_in_transaction(expected.id) != Some(*expected) {
+            return Ok(false);
+        }
+        self.append_locked(appender, &batch, now)?;
+        self.queue_sync();
+        self.wait_for_descriptors();
+        Ok(true)
     }
 
     /// Starts transaction verification (KIP-890) for a producer whose next batch has this sequence

@@ -11,6 +11,7 @@
 //! - `placement`: which log directory holds which partition.
 //! - `checkpoints`: collects and writes the offset checkpoints.
 //! - `remove`, `stray`, `orphaned_transactions`: deleted topics and unknown directories.
+//! - `recovered_transactions`: the open transactions of logs that were just opened.
 //! - `missing`, `stored`: lost logs, and the list of logs for offline tools.
 //! - `closed_retention`, `closed_cleaning`: which unopened logs need retention or cleaning.
 
@@ -28,6 +29,7 @@ mod open;
 mod orphaned_transactions;
 mod parallel;
 mod placement;
+mod recovered_transactions;
 mod recovery_progress;
 mod remove;
 mod stored;
@@ -58,6 +60,8 @@ pub use self::open::OpenPartitionError;
 use self::open::Rejection;
 use self::orphaned_transactions::OrphanedTransactions;
 pub use self::placement::Placement;
+pub(super) use self::recovered_transactions::RecoveredTransaction;
+use self::recovered_transactions::RecoveredTransactions;
 pub(super) use self::remove::remove_deleted_directory;
 pub use self::stored::StoredLog;
 use super::delivery_context::DeliveryContext;
@@ -92,6 +96,7 @@ pub struct PartitionRegistry {
     /// changed.
     checked_for_cleaning: Mutex<BTreeSet<TopicPartition>>,
     pub(super) orphaned_transactions: OrphanedTransactions,
+    pub(super) recovered_transactions: RecoveredTransactions,
     /// In a cluster, set once this broker serves the partitions of the controller.
     is_coordinator: watch::Sender<bool>,
     /// Read-locked while a log is being opened or removed, and write-locked by shutdown.
@@ -101,7 +106,8 @@ pub struct PartitionRegistry {
 highwater_env::thread_safe! { PartitionRegistry {
     topics, metadata, placement, scheduler, listener, delivery_context, tail_pool, settings,
     dynamic_config, budget, health, remote_storage, next_retention_check, checked_for_cleaning,
-    updating_policy, policy_changed, orphaned_transactions, is_coordinator, closed,
+    updating_policy, policy_changed, orphaned_transactions, recovered_transactions, is_coordinator,
+    closed,
 }}
 
 /// The arguments of [`PartitionRegistry::new`].
@@ -186,6 +192,7 @@ impl PartitionRegistry {
             policy_changed: Arc::default(),
             checked_for_cleaning: Mutex::default(),
             orphaned_transactions: OrphanedTransactions::default(),
+            recovered_transactions: RecoveredTransactions::default(),
             closed: RwLock::new(false),
         })
     }

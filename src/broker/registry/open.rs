@@ -124,6 +124,7 @@ impl ClosedPartition {
         // values from the open partitions.
         partition.request_cleaning_check();
         partition.request_tiering();
+        self.registry.recovered_transactions.add_those_of(partition);
     }
 
     /// Moves an imported log to its place in `log_dir`, and recovers it. Blocks.

@@ -62,7 +62,8 @@ impl TransactionsHard {
     }
 
     /// Ids whose transaction is ongoing or prepared, in arbitrary order.
-    pub(super) fn active(&self) -> impl Iterator<Item = (&TransactionalId, &Transaction)> {
+    #[doc(hidden)]
+    pub fn active(&self) -> impl Iterator<Item = (&TransactionalId, &Transaction)> {
         self.active.iter()
     }
 

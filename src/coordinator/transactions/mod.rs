@@ -9,7 +9,8 @@
 //! This module dispatches commands. `metadata` defines the state transitions; `init_producer_id`,
 //! `add_partitions` and `end_txn` choose the transition for a request; `markers` completes prepared
 //! transactions; `delayed` holds requests until then; `expiry` handles timeouts and unused ids;
-//! `two_phase` hands an ongoing transaction to a new producer.
+//! `two_phase` hands an ongoing transaction to a new producer; `outcome` searches the log for a
+//! transaction that a partition still has open.
 
 mod add_partitions;
 mod commands;
@@ -22,6 +23,7 @@ mod hard_state;
 mod init_producer_id;
 mod markers;
 mod metadata;
+mod outcome;
 mod record;
 mod settings;
 mod shard;
@@ -56,6 +58,8 @@ pub use describe::for_each_listed;
 pub use error::TransactionError;
 pub use hard_state::TransactionsHard;
 pub use metadata::Transaction;
+#[doc(hidden)]
+pub use outcome::{OutcomeQuery, OutcomeSearch, RecordedOutcome};
 pub use record::{TRANSACTION_VERSION, TransactionRecord, ValueFormat, decode, encode};
 pub use settings::TransactionSettings;
 pub use shard::{TransactionRequest, TransactionShard};

@@ -4,6 +4,7 @@
 //! - `batches`: whole batches with their offsets, for share fetches.
 //! - `by_time`, `record_time`: timestamp to offset (ListOffsets), and offset to timestamp.
 //! - `entries`: a record-by-record scan, with which coordinators load their state.
+//! - `previous_marker`: which of a producer's transactions is the open one.
 //! - `records`: the records in a range of offsets, for the broker to copy them.
 //! - `remote`: segments in the object store.
 //! - `aborted_txns`: the aborted transactions for a `read_committed` fetch.
@@ -15,6 +16,7 @@ pub(super) mod batches;
 pub(super) mod by_offset;
 pub(super) mod by_time;
 pub(super) mod entries;
+pub(super) mod previous_marker;
 pub(super) mod record_time;
 pub(super) mod records;
 pub(super) mod remote;

@@ -22,11 +22,11 @@ use super::retention::PendingDeletion;
 use super::unsynced::{Unsynced, sync_or_drop_cache};
 use crate::error::AppendError;
 use crate::leader_epochs::LeaderEpochCache;
-use crate::producer_state::ProducerState;
 use crate::producer_state::memory::{Eviction, IdleCensus};
 use crate::producer_state::snapshots::{self, SnapshotBatches};
 use crate::producer_state::unreplicated::UnreplicatedTxns;
 use crate::producer_state::verification::StaleEpoch;
+use crate::producer_state::{ProducerState, ProducerStateEntry};
 use crate::read::view::{LogView, index_gap_bytes_max};
 use crate::segment::active::ActiveSegment;
 use crate::segment::{FileKind, SegmentFiles, SegmentList};
@@ -119,6 +119,19 @@ pub struct ActiveProducer {
     /// −1 before the first marker.
     pub coordinator_epoch: i32,
     pub transaction_start: Option<Offset>,
+}
+
+impl ActiveProducer {
+    fn of(id: ProducerId, producer: &ProducerStateEntry) -> Self {
+        Self {
+            id,
+            epoch: producer.epoch,
+            last_sequence: producer.recent_batches.last().map_or(-1, |batch| batch.last_sequence),
+            last_timestamp: producer.last_timestamp,
+            coordinator_epoch: producer.coordinator_epoch,
+            transaction_start: producer.transaction_first_offset,
+        }
+    }
 }
 
 impl Log {
@@ -301,19 +314,14 @@ impl Log {
     /// All producers with state in this log, in id order.
     pub fn active_producers(&self) -> Vec<ActiveProducer> {
         let producers = self.producer_state.sorted();
-        producers
-            .map(|(id, producer)| ActiveProducer {
-                id,
-                epoch: producer.epoch,
-                last_sequence: producer
-                    .recent_batches
-                    .last()
-                    .map_or(-1, |batch| batch.last_sequence),
-                last_timestamp: producer.last_timestamp,
-                coordinator_epoch: producer.coordinator_epoch,
-                transaction_start: producer.transaction_first_offset,
-            })
-            .collect()
+        producers.map(|(id, producer)| ActiveProducer::of(id, &producer)).collect()
+    }
+
+    /// The state of a producer that has an open transaction.
+    #[doc(hidden)]
+    pub fn producer_in_transaction(&self, id: ProducerId) -> Option<ActiveProducer> {
+        let producer = ActiveProducer::of(id, &self.producer_state.get_or_unknown(id));
+        producer.transaction_start.map(|_| producer)
     }
 
     /// Drops the cached tail; reads go to the files until new batches are cached.

@@ -13,6 +13,7 @@ use kafka_protocol::messages::txn_offset_commit_request::{
 
 use TransactionVersion::{V1, V2};
 
+use super::reconciliation::{LogEnd, wait_until};
 use crate::support::broker::{BrokerRun, Node};
 use crate::support::group_requests::{call, text};
 use crate::support::logs::bytes_of;
@@ -218,4 +219,24 @@ async fn cleaning_preserves_committed_and_pending_offsets() {
     assert_eq!(fetch(&run, true).await, [(590, 0), (9_999, 0)]);
     assert_no_append_failed(&run);
     run.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn offsets_of_a_transaction_that_its_coordinator_has_forgotten_are_discarded() {
+    for version in [V1, V2] {
+        let node = Node::new();
+        let run = node.start();
+        run.create("t", 2, &[]);
+        let producer = Committer::init(&run, "tx", version).await;
+        let end = LogEnd::of_coordinator(&node, &run, "tx");
+        producer.begin(&run).await;
+        assert_eq!(producer.commit(&run, 0, 5).await, 0);
+        run.stop().await;
+        end.revert(&node);
+        let run = node.start();
+        wait_until(async || fetch(&run, true).await[0].1 != UNSTABLE_OFFSET_COMMIT).await;
+        assert_eq!(fetch(&run, true).await, [(-1, 0), (-1, 0)]);
+        assert_no_append_failed(&run);
+        run.stop().await;
+    }
 }

@@ -15,6 +15,7 @@ mod log_dirs;
 mod missing_logs;
 mod produce_fetch;
 mod producer_memory;
+mod reconciliation;
 mod recovery;
 mod recreated_topics;
 mod retention;

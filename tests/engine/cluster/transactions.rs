@@ -343,6 +343,20 @@ fn a_prepared_transaction_is_kept_and_committed_by_the_next_controller() {
 }
 
 #[test]
+fn a_new_leader_lists_a_transaction_that_the_controller_does_not_know_and_leaves_it_open() {
+    let mut cluster = start(&[("transaction.partition.verification.enable", "false")]);
+    let mut producer = Producer::init(&cluster, Version::One);
+    assert_eq!(producer.send(&cluster, 1, "a"), 0);
+    assert_ne!(cluster.controller(), 3);
+    cluster.reassign("t", 1, 3);
+    cluster.wait_until("the transaction is listed", || {
+        let notes = cluster.running(3).broker().health.notes_summary().unwrap_or_default();
+        notes.contains("in t-1: open since offset 0, and its outcome is unknown")
+    });
+    assert_eq!(committed(&cluster, 1), None);
+}
+
+#[test]
 fn a_follower_describes_the_producers_as_its_leader_does() {
     let cluster = start(&[]);
     cluster.set_replicas("t", 1, &[2, 3]);

@@ -3,6 +3,9 @@
 
 use std::time::Duration;
 
+use highwater::app::Running;
+use highwater::broker::Lookup;
+use highwater::types::PartitionIndex;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{FetchRequest, TopicName};
@@ -44,7 +47,30 @@ async fn damage_after_a_kill_is_served_as_kafka_serves_it() {
     for (topic, index) in [("plain", "0"), ("three", "1")] {
         topics[topic]["partitions"].as_object_mut().unwrap().remove(index).unwrap();
     }
-    assert!(serve_and_compare(&golden, topics, &[CLEANED_SINCE, FLIPPED_OFFSET]).await >= 24);
+    // The torn tail was a marker, without which Kafka's transaction hangs. It is written again, so
+    // the partition is as Kafka serves it without the damage.
+    let undamaged = Golden::unpack("killed-4.4", "data.tar.gz");
+    let whole = &kafka_results(&undamaged.expected)["topics"]["txn"]["partitions"]["0"];
+    topics["txn"]["partitions"]["0"] = whole.clone();
+    let running = serve(golden.root()).await;
+    wait_for_end_offset(&running, "txn", whole["highWatermark"].as_i64().unwrap()).await;
+    assert!(compare_and_stop(running, topics, &[CLEANED_SINCE, FLIPPED_OFFSET]).await >= 24);
+}
+
+/// Waits until recovery has opened the topic's first partition, and it is synced up to `end`.
+async fn wait_for_end_offset(running: &Running, topic: &str, end: i64) {
+    let broker = running.broker();
+    let image = broker.metadata.image();
+    let has_reached = || {
+        let found = broker.partitions.find(image.topic(topic).unwrap(), PartitionIndex::new(0));
+        matches!(found, Lookup::Open(partition) if partition.synced_offset().get() >= end)
+    };
+    let wait = async {
+        while !has_reached() {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(TIMEOUT, wait).await.expect("the marker is written");
 }
 
 /// Partitions whose damage loses data on any broker: a truncated batch, a flipped bit, a missing
@@ -144,7 +170,10 @@ fn kafka_results(expected: &Value) -> &Value {
 /// Serves a directory and compares what a consumer reads with Kafka's results. Returns the number
 /// of comparisons.
 async fn serve_and_compare(golden: &Golden, topics: Value, skipped: &'static [&str]) -> usize {
-    let running = serve(golden.root()).await;
+    compare_and_stop(serve(golden.root()).await, topics, skipped).await
+}
+
+async fn compare_and_stop(running: Running, topics: Value, skipped: &'static [&str]) -> usize {
     let address = running.addresses()[0].to_string();
     let compare = move || compare(&address, &topics, skipped);
     let compared = tokio::task::spawn_blocking(compare).await.unwrap();

@@ -4,6 +4,7 @@
 //! - `markers` appends a transaction marker to partitions.
 //! - `cluster_markers` and `cluster_verification` connect the coordinator with other brokers.
 //! - `admin` serves WriteTxnMarkers and DescribeProducers.
+//! - `reconciliation` ends transactions that would hang, with what `outcomes` finds out.
 //! - `metrics` reports open and hanging transactions.
 
 mod admin;
@@ -12,6 +13,8 @@ mod cluster_verification;
 mod marker_writer;
 mod markers;
 mod metrics;
+mod outcomes;
+mod reconciliation;
 
 use std::sync::Arc;
 

@@ -1,0 +1,70 @@
+//! Finds the marker that precedes a producer's open transaction. In transaction version 1 all
+//! transactions of a producer share an epoch, so only that marker tells which of them is open.
+
+use std::collections::HashMap;
+use std::io;
+
+use highwater_records::batch::BatchHeader;
+use highwater_types::{Offset, ProducerId, Timestamp};
+
+use super::view::LogView;
+
+/// The time of each producer's last marker, as far as consecutive batches show it.
+#[derive(Debug)]
+pub(crate) struct LastMarkers {
+    times: HashMap<ProducerId, Timestamp>,
+    next_offset: Offset,
+    /// No batch since offset 0 is missing.
+    is_complete: bool,
+}
+
+impl LastMarkers {
+    pub(crate) fn new() -> Self {
+        Self { times: HashMap::new(), next_offset: Offset::ZERO, is_complete: true }
+    }
+
+    pub(crate) fn visit(&mut self, header: &BatchHeader) {
+        // Compaction and repair leave gaps and empty batches, where a marker may have been.
+        if header.base_offset != self.next_offset || header.records_count == 0 {
+            self.times.clear();
+            self.is_complete = false;
+        } else if header.is_control() {
+            self.times.insert(header.producer_id, header.max_timestamp);
+        }
+        self.next_offset = header.last_offset().plus(1);
+    }
+
+    /// Returns [`Timestamp::NONE`] if the producer has no marker, and `None` if that is unknown.
+    pub(crate) fn time_of(&self, producer: ProducerId) -> Option<Timestamp> {
+        self.times.get(&producer).copied().or(self.is_complete.then_some(Timestamp::NONE))
+    }
+}
+
+impl LogView {
+    /// Returns the time of the producer's last marker before the batch at `offset`:
+    /// [`Timestamp::NONE`] if it has none, and `None` if that is unknown. Reads the batch headers
+    /// of up to two segments. Blocks.
+    #[doc(hidden)]
+    pub fn previous_marker_time(
+        &self,
+        producer: ProducerId,
+        offset: Offset,
+    ) -> io::Result<Option<Timestamp>> {
+        let last = self.segments.number_of(offset);
+        let mut markers = LastMarkers::new();
+        for (number, segment) in self.segments.iter_local() {
+            let len = self.segment_len(number);
+            if len == 0 || !(last.saturating_sub(1)..=last).contains(&number) {
+                continue;
+            }
+            let mut scan = segment.scan_once(segment.base_offset, len)?;
+            while let Some(batch) = scan.next()? {
+                batch.header.iter().for_each(|header| markers.visit(header));
+                if batch.base_offset >= offset {
+                    return Ok(markers.time_of(producer).filter(|_| batch.base_offset == offset));
+                }
+            }
+        }
+        Ok(None)
+    }
+}
