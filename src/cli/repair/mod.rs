@@ -6,6 +6,7 @@
 
 mod metadata;
 mod partitions;
+mod transactions;
 
 use std::io::{self, Write};
 use std::ops::Range;
@@ -59,9 +60,17 @@ pub(super) struct RepairArguments {
     #[arg(long, value_name = "OFFSET", requires = "partitions",
         value_parser = clap::value_parser!(i64).range(0..=1 << 62))]
     next_offset: Option<i64>,
-    /// Commit the transaction of this producer id if its marker is lost; may be repeated
+    /// Commit this producer's transaction if its marker may be lost and its outcome is unknown; may
+    /// be repeated
     #[arg(long, value_name = "PRODUCER_ID", requires = "partitions")]
     commit: Vec<i64>,
+    /// Abort such a transaction; may be repeated
+    #[arg(long, value_name = "PRODUCER_ID", requires = "partitions")]
+    abort: Vec<i64>,
+    /// Let the other such transactions end with the next marker of their producer, whatever its
+    /// outcome
+    #[arg(long)]
+    leave_undecided: bool,
     /// Apply the repair; without this flag the command is a dry run
     #[arg(long)]
     execute: bool,
@@ -95,6 +104,9 @@ pub(super) fn run(
         let text = "--execute requires --drop-damaged, --truncate or --recreate. Without \
                     --execute the command shows what each would lose";
         return Err(CommandError::Usage(text.to_owned()));
+    }
+    if let Some(id) = arguments.commit.iter().find(|id| arguments.abort.contains(id)) {
+        return Err(CommandError::Usage(format!("producer {id} has both --commit and --abort")));
     }
     let mut node = arguments.node.clone();
     // A repair serves no clients, so a configured authorizer is not a reason to fail.

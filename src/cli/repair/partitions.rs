@@ -5,21 +5,24 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use highwater_app::{self as app, Preflight, StartError};
-use highwater_broker::{MissingLog, StoredLog};
+use highwater_broker::{Broker, MissingLog, StoredLog};
 use highwater_env::{Env, Overlay};
 use highwater_log::repair::{Survey, survey};
 use highwater_storage::journal::JournalDamage;
 use highwater_storage::{
     Checkpoint, DirectoryName, FoundDirectory, METADATA_DIRECTORY, OpenDirectoryError,
 };
-use highwater_types::{Offset, ProducerId};
+use highwater_types::Offset;
 
+use super::transactions::Decisions;
 use super::{Repair, Strategy, format_offsets};
 use crate::CommandError;
 use crate::stopped_node::find_damage;
 
 /// The partitions of a node, as a startup finds them.
 struct Logs {
+    /// Has been asked to shut down, and can only read logs.
+    broker: Arc<Broker>,
     stored: Vec<StoredLog>,
     missing: Vec<MissingLog>,
     /// The name of each offline partition, with the cause. Those that are in neither of the other
@@ -27,9 +30,18 @@ struct Logs {
     unavailable: Vec<(String, String)>,
 }
 
+impl Strategy {
+    fn plan(self, found: Survey) -> Survey {
+        match self {
+            Self::DropDamaged => found,
+            Self::Truncate => found.truncation_plan(),
+        }
+    }
+}
+
 impl Repair<'_> {
     pub(super) fn repair_partitions(&mut self) -> Result<(), CommandError> {
-        let Logs { mut stored, mut missing, mut unavailable } = self.list_logs()?;
+        let Logs { broker, mut stored, mut missing, mut unavailable } = self.list_logs()?;
         unavailable.retain(|(name, _)| self.arguments.selects(name));
         stored.retain(|log| self.arguments.selects(&log.name.to_string()));
         missing.retain(|log| self.arguments.selects(&log.name.to_string()));
@@ -45,7 +57,7 @@ impl Repair<'_> {
         }
         for log in &mut stored {
             log.rules = log.rules.reaching(Offset::new(self.arguments.next_offset.unwrap_or(0)));
-            self.repair_stored_log(log)?;
+            self.repair_stored_log(log, &broker)?;
         }
         missing.iter().try_for_each(|log| self.repair_missing_log(log))?;
         unavailable.iter().try_for_each(|(name, cause)| {
@@ -79,6 +91,7 @@ impl Repair<'_> {
                 let mut unavailable = broker.health.problems();
                 unavailable.retain(|(name, _)| DirectoryName::parse(name).partition().is_some());
                 let listed = Logs {
+                    broker: Arc::clone(&broker),
                     stored: broker.partitions.stored_logs(),
                     missing: broker.partitions.missing_logs(),
                     unavailable,
@@ -119,7 +132,7 @@ impl Repair<'_> {
         Ok(())
     }
 
-    fn repair_stored_log(&mut self, log: &StoredLog) -> Result<(), CommandError> {
+    fn repair_stored_log(&mut self, log: &StoredLog, broker: &Broker) -> Result<(), CommandError> {
         let found = match find_damage(&self.files, log) {
             Ok(None) => return Ok(()),
             Ok(Some(found)) => found,
@@ -131,41 +144,46 @@ impl Repair<'_> {
         self.begin_log(&log.path)?;
         found.findings.iter().try_for_each(|finding| self.print_line(&format!("  {finding}")))?;
         for strategy in self.arguments.strategies_to_show() {
-            self.print_plan(strategy, &self.plan(found.clone(), strategy))?;
+            let plan = strategy.plan(found.clone());
+            let decisions = Decisions::of(&plan, &log.name, broker, self.arguments);
+            self.print_plan(strategy, &plan, &decisions)?;
+            if !self.arguments.execute || self.arguments.strategy().is_none() {
+                continue;
+            }
+            return match decisions.need_choice() {
+                true => self.print_line("  not repaired: a transaction needs an outcome"),
+                false => self.finish_log(self.execute(log, strategy, &decisions)).map(drop),
+            };
         }
-        match self.arguments.strategy() {
-            _ if !self.arguments.execute => Ok(()),
-            Some(strategy) => self.finish_log(self.execute(log, strategy)).map(drop),
-            None => self.print_line("  not repaired: use --drop-damaged or --truncate"),
+        match self.arguments.execute {
+            true => self.print_line("  not repaired: use --drop-damaged or --truncate"),
+            false => Ok(()),
         }
     }
 
-    fn plan(&self, mut found: Survey, strategy: Strategy) -> Survey {
-        self.arguments.commit.iter().for_each(|id| found.commit(ProducerId::new(*id)));
-        match strategy {
-            Strategy::DropDamaged => found,
-            Strategy::Truncate => found.truncation_plan(),
-        }
-    }
-
-    fn print_plan(&mut self, strategy: Strategy, plan: &Survey) -> Result<(), CommandError> {
+    fn print_plan(
+        &mut self,
+        strategy: Strategy,
+        plan: &Survey,
+        decisions: &Decisions,
+    ) -> Result<(), CommandError> {
         let flag = strategy.flag();
         let lost = format_offsets(&plan.lost_offsets());
         let end = plan.end;
         self.print_line(&format!("  {flag} loses {lost}; the next record gets offset {end}"))?;
-        for producer in plan.transactions_in_doubt() {
-            self.print_line(&format!(
-                "    producer {producer} had an open transaction there; if its commit marker is \
-                 lost, pass --commit {producer}, or else see `highwater txn find-hanging`"
-            ))?;
-        }
-        Ok(())
+        decisions.lines().iter().try_for_each(|line| self.print_line(&format!("    {line}")))
     }
 
-    fn execute(&self, log: &StoredLog, strategy: Strategy) -> io::Result<Vec<PathBuf>> {
+    fn execute(
+        &self,
+        log: &StoredLog,
+        strategy: Strategy,
+        decisions: &Decisions,
+    ) -> io::Result<Vec<PathBuf>> {
         let files = self.files.as_ref();
         // Scan again on the real disk, which also completes an interrupted compaction.
-        let plan = self.plan(survey(files, &log.path, &log.rules)?, strategy);
+        let mut plan = strategy.plan(survey(files, &log.path, &log.rules)?);
+        decisions.apply_to(&mut plan);
         if strategy == Strategy::Truncate {
             self.raise_recovery_point(log, &plan)?;
         }

@@ -14,7 +14,8 @@ use std::path::PathBuf;
 
 use highwater_records::batch::BatchHeader;
 use highwater_types::{
-    LeaderEpoch, Offset, ProducerEpoch, ProducerId, TransactionMarker, TransactionResult,
+    LeaderEpoch, Offset, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp,
+    TransactionMarker, TransactionResult,
 };
 
 use super::segment::{FileKind, file_name};
@@ -41,7 +42,7 @@ pub struct Finding {
     offsets: Range<Offset>,
     /// Producers whose transactions were open there, and may have ended in it with an unknown
     /// outcome.
-    transactions_in_doubt: BTreeMap<ProducerId, ProducerEpoch>,
+    transactions_in_doubt: BTreeMap<ProducerId, OpenTransaction>,
     segment: Offset,
     bytes: Range<u64>,
     kind: Kind,
@@ -52,6 +53,28 @@ pub struct Finding {
     markers: Vec<(Offset, TransactionMarker)>,
     /// The later markers that ended the transactions in doubt.
     later_markers: Vec<(Offset, TransactionMarker)>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct OpenTransaction {
+    epoch: ProducerEpoch,
+    /// Its first offset that still exists.
+    first_offset: Offset,
+    last_timestamp: Timestamp,
+    previous_marker: Option<Timestamp>,
+}
+
+/// A transaction that was open before lost offsets, which may have had its marker.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct TransactionInDoubt {
+    pub producer: ProducerIdAndEpoch,
+    pub first_offset: Offset,
+    pub last_timestamp: Timestamp,
+    /// As [`crate::LogView::previous_marker_time`].
+    pub previous_marker: Option<Timestamp>,
+    /// The outcome of the producer's next marker, which ends the transaction unless it gets one.
+    pub next_outcome: Option<TransactionResult>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,16 +92,66 @@ impl Finding {
         !matches!(self.kind, Kind::Header(_)) && !self.offsets.is_empty()
     }
 
-    /// Puts a commit marker for a transaction in doubt at the first lost offset that has none.
-    fn commit(&mut self, producer: ProducerId) {
-        let Some(epoch) = self.transactions_in_doubt.get(&producer) else { return };
-        if self.markers.iter().any(|(_, marker)| marker.producer.id == producer) {
-            return;
+    /// The transactions that were open before the lost offsets, and have no marker among them.
+    fn undecided(&self) -> Vec<TransactionInDoubt> {
+        let in_doubt = |(id, open): (&ProducerId, &OpenTransaction)| {
+            let later = self.later_marker(*id);
+            let is_own = |entry: &(Offset, TransactionMarker)| {
+                entry.1.producer.id == *id && Some(entry) != later
+            };
+            (!self.markers.iter().any(is_own)).then(|| TransactionInDoubt {
+                producer: ProducerIdAndEpoch { id: *id, epoch: open.epoch },
+                first_offset: open.first_offset,
+                last_timestamp: open.last_timestamp,
+                previous_marker: open.previous_marker,
+                next_outcome: later.map(|(_, marker)| marker.outcome),
+            })
+        };
+        self.transactions_in_doubt.iter().filter_map(in_doubt).collect()
+    }
+
+    fn later_marker(&self, producer: ProducerId) -> Option<&(Offset, TransactionMarker)> {
+        self.later_markers.iter().find(|(_, marker)| marker.producer.id == producer)
+    }
+
+    /// Records a marker that follows the lost offsets, unless an earlier one is known. Returns
+    /// false if it cannot be the one that ends a transaction in doubt.
+    fn add_later_marker(&mut self, offset: Offset, marker: TransactionMarker) -> bool {
+        let id = marker.producer.id;
+        let is_first = self.transactions_in_doubt.contains_key(&id)
+            && self.later_marker(id).is_none_or(|(known, _)| *known > offset);
+        if is_first {
+            self.later_markers.retain(|(_, known)| known.producer.id != id);
+            self.later_markers.push((offset, marker));
+            self.later_markers.sort_by_key(|(offset, _)| *offset);
         }
-        let mut offsets = (self.offsets.start.get()..self.offsets.end.get()).map(Offset::new);
-        if let Some(free) = offsets.find(|offset| self.markers.iter().all(|(at, _)| at != offset)) {
-            self.markers.push((free, survey::marker(producer, *epoch, TransactionResult::Commit)));
-            self.markers.sort_by_key(|(offset, _)| *offset);
+        is_first
+    }
+
+    /// Puts a marker for a transaction in doubt at the first lost offset that has none, and returns
+    /// both. Returns `None` if there is no such offset, so that its marker cannot have been there.
+    fn end(
+        &mut self,
+        producer: ProducerId,
+        outcome: TransactionResult,
+    ) -> Option<(Offset, TransactionMarker)> {
+        let epoch = self.transactions_in_doubt.get(&producer)?.epoch;
+        let is_its_marker = |entry: &&(Offset, TransactionMarker)| entry.1.producer.id == producer;
+        let end = self.markers.iter().find(is_its_marker).map_or(self.offsets.end, |entry| entry.0);
+        let mut offsets = (self.offsets.start.get()..end.get()).map(Offset::new);
+        let free = offsets.find(|offset| self.markers.iter().all(|(at, _)| at != offset))?;
+        let marker = survey::marker(producer, epoch, outcome);
+        self.markers.push((free, marker));
+        self.markers.sort_by_key(|(offset, _)| *offset);
+        Some((free, marker))
+    }
+}
+
+/// Records a marker in the findings that precede it.
+fn add_later_marker(findings: &mut [Finding], offset: Offset, marker: TransactionMarker) {
+    for finding in findings.iter_mut().rev().filter(|finding| finding.loses_records()) {
+        if !finding.add_later_marker(offset, marker) {
+            return;
         }
     }
 }
@@ -135,13 +208,29 @@ impl Survey {
         Self { findings, discarded, ..self.clone() }
     }
 
-    /// Makes the plan commit the producer's first transaction in doubt.
+    /// The transactions whose marker may be lost, and whose outcome the log itself does not show.
     #[doc(hidden)]
-    pub fn commit(&mut self, producer: ProducerId) {
-        let is_in_doubt =
-            |finding: &&mut Finding| finding.transactions_in_doubt.contains_key(&producer);
-        if let Some(finding) = self.findings.iter_mut().find(is_in_doubt) {
-            finding.commit(producer);
+    pub fn undecided(&self) -> Vec<TransactionInDoubt> {
+        self.findings.iter().flat_map(Finding::undecided).collect()
+    }
+
+    /// Makes the plan end each undecided transaction with the outcome that `outcome_of` returns.
+    #[doc(hidden)]
+    pub fn decide(
+        &mut self,
+        mut outcome_of: impl FnMut(&TransactionInDoubt) -> Option<TransactionResult>,
+    ) {
+        // Last first, because a new marker becomes the next one of earlier transactions.
+        for number in (0..self.findings.len()).rev() {
+            for transaction in self.findings[number].undecided() {
+                if let Some(outcome) = outcome_of(&transaction)
+                    && transaction.next_outcome != Some(outcome)
+                    && let Some((offset, marker)) =
+                        self.findings[number].end(transaction.producer.id, outcome)
+                {
+                    add_later_marker(&mut self.findings[..number], offset, marker);
+                }
+            }
         }
     }
 

@@ -18,7 +18,8 @@ use highwater_types::{
     TransactionResult, TransactionVersion,
 };
 
-use super::{Finding, Kind, Survey};
+use super::{Finding, Kind, OpenTransaction, Survey, add_later_marker};
+use crate::read::previous_marker::LastMarkers;
 use crate::recovery::complete_swaps::complete_swaps;
 use crate::recovery::damage::{DamageRules, base_offsets_of};
 use crate::recovery::failed_roll::overtaken_segments;
@@ -44,10 +45,10 @@ pub fn survey(files: &dyn FileSystem, directory: &Path, rules: &DamageRules) -> 
         orphans: &base_offsets_of(&names, FileKind::OffsetIndex)
             - &base_offsets_of(&names, FileKind::Log),
         findings: Vec::new(),
-        first_loss: None,
         log_end_offset: bases.first().copied().unwrap_or(Offset::ZERO),
         leader_epoch: LeaderEpoch::new(0),
         open: BTreeMap::new(),
+        last_markers: LastMarkers::new(),
         later_aborts: Vec::new(),
         has_gaps: false,
     };
@@ -89,12 +90,10 @@ struct Surveyor<'a> {
     /// Those of them that have no `.log`.
     orphans: BTreeSet<Offset>,
     findings: Vec<Finding>,
-    /// The index of the first finding that loses records.
-    first_loss: Option<usize>,
     log_end_offset: Offset,
     leader_epoch: LeaderEpoch,
-    /// Producers with an open transaction, and its first offset that still exists.
-    open: BTreeMap<ProducerId, (ProducerEpoch, Offset)>,
+    open: BTreeMap<ProducerId, OpenTransaction>,
+    last_markers: LastMarkers,
     later_aborts: Vec<LaterAbort>,
     /// Offsets were skipped inside a segment: the topic was once compacted.
     has_gaps: bool,
@@ -194,29 +193,37 @@ impl Surveyor<'_> {
     /// Tracks leader epochs and transactions.
     fn track(&mut self, header: &BatchHeader, batch: &[u8]) {
         self.leader_epoch = self.leader_epoch.max(header.partition_leader_epoch);
+        self.last_markers.visit(header);
         let id = header.producer_id;
         if !header.is_control() {
             if header.is_transactional() {
-                let first = self.open.get(&id).map_or(header.base_offset, |(_, first)| *first);
-                self.open.insert(id, (header.producer_epoch, first));
+                self.track_records(header);
             }
             return;
         }
         let open = self.open.remove(&id);
-        let (Some(at), Some(ended)) = (self.first_loss, read_marker(header, batch)) else { return };
-        if let Some((_, first_offset)) = open
-            && ended.outcome == TransactionResult::Abort
+        let (Some(open), Some(ended)) = (open, read_marker(header, batch)) else { return };
+        let first_offset = open.first_offset;
+        if ended.outcome == TransactionResult::Abort
             && self.findings.last().is_some_and(|last| first_offset < last.offsets.start)
         {
             let marker_offset = header.base_offset;
             self.later_aborts.push(LaterAbort { producer: id, first_offset, marker_offset });
         }
-        let first = &mut self.findings[at];
-        let is_known = first.later_markers.iter().any(|(_, marker)| marker.producer.id == id);
-        if first.transactions_in_doubt.contains_key(&id) && !is_known {
-            let marker = marker(id, header.producer_epoch, ended.outcome);
-            first.later_markers.push((header.base_offset, marker));
-        }
+        let marker = marker(id, header.producer_epoch, ended.outcome);
+        add_later_marker(&mut self.findings, header.base_offset, marker);
+    }
+
+    fn track_records(&mut self, header: &BatchHeader) {
+        let open = self.open.get(&header.producer_id);
+        let open = OpenTransaction {
+            epoch: header.producer_epoch,
+            first_offset: open.map_or(header.base_offset, |open| open.first_offset),
+            last_timestamp: header.max_timestamp,
+            // After a loss this is unknown: the records may belong to the next transaction.
+            previous_marker: self.last_markers.time_of(header.producer_id),
+        };
+        self.open.insert(header.producer_id, open);
     }
 
     fn on_damaged_range(
@@ -290,9 +297,9 @@ impl Surveyor<'_> {
         let lost = entries.iter().filter(|entry| offsets.contains(&entry.last_offset));
         let abort = lost.filter_map(|entry| {
             // An aborted transaction that starts later is a different one.
-            let (epoch, first) = *self.open.get(&entry.producer_id)?;
-            let marker = marker(entry.producer_id, epoch, TransactionResult::Abort);
-            (entry.first_offset <= first).then_some((entry.last_offset, marker))
+            let open = self.open.get(&entry.producer_id)?;
+            let marker = marker(entry.producer_id, open.epoch, TransactionResult::Abort);
+            (entry.first_offset <= open.first_offset).then_some((entry.last_offset, marker))
         });
         // Only a producer's first abort ends its open transaction.
         let mut seen = BTreeSet::new();
@@ -319,7 +326,7 @@ impl Surveyor<'_> {
                 && let (Some(loss), None) = (losses.next(), losses.next())
                 && loss.kind == Kind::Invalid
             {
-                loss.commit(producer);
+                loss.end(producer, TransactionResult::Commit);
             }
         }
         Ok(())
@@ -335,7 +342,7 @@ impl Surveyor<'_> {
     /// abort for it.
     fn commit_in(&self, bytes: &[u8]) -> Option<TransactionMarker> {
         let header = BatchHeader::parse(bytes)?;
-        let (epoch, _) = *self.open.get(&header.producer_id)?;
+        let epoch = self.open.get(&header.producer_id)?.epoch;
         let is_commit = read_marker(&header, bytes)?.outcome == TransactionResult::Commit;
         is_commit.then(|| marker(header.producer_id, epoch, TransactionResult::Commit))
     }
@@ -378,13 +385,12 @@ impl Surveyor<'_> {
     }
 
     fn add(&mut self, mut finding: Finding) {
-        for (_, marker) in &finding.markers {
+        for (offset, marker) in &finding.markers {
             self.open.remove(&marker.producer.id);
+            add_later_marker(&mut self.findings, *offset, *marker);
         }
         if finding.loses_records() {
-            finding.transactions_in_doubt =
-                self.open.iter().map(|(id, (epoch, _))| (*id, *epoch)).collect();
-            self.first_loss.get_or_insert(self.findings.len());
+            finding.transactions_in_doubt = self.open.clone();
         }
         self.log_end_offset = finding.offsets.end;
         self.findings.push(finding);

@@ -6,3 +6,4 @@ mod golden;
 mod incomplete_directories;
 mod refusals;
 mod repair;
+mod repair_transactions;

@@ -21,7 +21,7 @@ use crate::support::transactions::Producer;
 
 const METADATA: &str = "__cluster_metadata-0";
 
-fn run(disk: Arc<dyn FileSystem>, words: &[&str]) -> (String, Result<(), CommandError>) {
+pub(super) fn run(disk: Arc<dyn FileSystem>, words: &[&str]) -> (String, Result<(), CommandError>) {
     let line = CommandLine::try_parse_from(&[&["highwater"], words].concat()).unwrap();
     let mut out = Vec::new();
     // Commands create their own runtime, so they need a separate thread.
@@ -33,18 +33,19 @@ fn run(disk: Arc<dyn FileSystem>, words: &[&str]) -> (String, Result<(), Command
 }
 
 /// A stopped node on a simulated disk.
-struct StoppedNode {
-    node: Node,
-    disk: SimulatedDisk,
+pub(super) struct StoppedNode {
+    pub(super) node: Node,
+    pub(super) disk: SimulatedDisk,
+    pub(super) clock: Arc<ManualClock>,
 }
 
 impl StoppedNode {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         let disk = SimulatedDisk::new();
-        let node =
-            Node::on_simulated_disk(&disk, &Arc::new(ManualClock::new(Timestamp::new(now()))));
+        let clock = Arc::new(ManualClock::new(Timestamp::new(now())));
+        let node = Node::on_simulated_disk(&disk, &clock);
         node.directories.skip_verification();
-        Self { node, disk }
+        Self { node, disk, clock }
     }
 
     /// Writes offsets 0 to 11 of `t-0` in segments of four batches and leaves the broker running.
@@ -58,17 +59,17 @@ impl StoppedNode {
         (stopped, broker_run)
     }
 
-    fn use_disk(&mut self, disk: SimulatedDisk) {
+    pub(super) fn use_disk(&mut self, disk: SimulatedDisk) {
         self.node.faults = Arc::new(Faults::of(Arc::new(disk.clone())));
         self.disk = disk;
     }
 
-    fn segment(&self, partition: &str, base: i64) -> PathBuf {
+    pub(super) fn segment(&self, partition: &str, base: i64) -> PathBuf {
         self.node.path().join(format!("{partition}/{base:020}.log"))
     }
 
     /// Flips a bit in byte `at` of the batch with index `batch` in a segment.
-    fn flip_bit(&self, path: &Path, batch: usize, at: usize) {
+    pub(super) fn flip_bit(&self, path: &Path, batch: usize, at: usize) {
         let bytes = self.disk.read(path).unwrap().unwrap();
         let position = scan(&bytes).nth(batch).unwrap().0 + at;
         let file = self.disk.open(path, OpenMode::Existing).unwrap();
@@ -76,7 +77,7 @@ impl StoppedNode {
         file.sync().unwrap();
     }
 
-    fn repair(&self, more: &[&str]) -> String {
+    pub(super) fn repair(&self, more: &[&str]) -> String {
         let words = ["repair", "--data-dir", self.node.path().to_str().unwrap()];
         let (text, result) = run(Arc::new(self.disk.clone()), &[&words, more].concat());
         result.unwrap_or_else(|error| panic!("{error}\n{text}"));
@@ -90,7 +91,7 @@ impl StoppedNode {
 
     /// Restarts the broker and returns the committed record offsets and the next offset to be
     /// assigned.
-    async fn restart_and_read(&self) -> (Vec<i64>, i64) {
+    pub(super) async fn restart_and_read(&self) -> (Vec<i64>, i64) {
         let broker_run = self.node.start();
         let offsets = consume(&view(&broker_run).unwrap(), Isolation::ReadCommitted).offsets;
         let next = broker_run.send_value("t", "next").await.get();
@@ -191,12 +192,8 @@ async fn a_lost_commit_is_not_replaced_by_the_abort_of_a_later_transaction() {
     let mut producer = Producer::init(&broker_run, "id", TransactionVersion::V1).await;
     for outcome in [TransactionResult::Commit, TransactionResult::Abort, TransactionResult::Commit]
     {
-        producer.add(&broker_run, &[("t", 0)]).await;
-        producer.send(&broker_run).await.unwrap();
-        producer.end(&broker_run, outcome).await;
+        producer.transact(&broker_run, &stopped.clock, outcome).await;
     }
-    // EndTxn responds before the marker is written; the next transaction waits for the marker.
-    producer.add(&broker_run, &[("t", 0)]).await;
     broker_run.stop().await;
     let path = stopped.segment("t-0", 0);
     let bytes = stopped.disk.read(&path).unwrap().unwrap();

@@ -1,0 +1,105 @@
+//! `highwater repair` on a marker of which nothing is left, not even in the transaction index.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use highwater::env::{FileSystem, OpenMode};
+use highwater::log::scan::scan;
+use highwater::types::{TransactionResult, TransactionVersion};
+
+use TransactionResult::{Abort, Commit};
+use TransactionVersion::{V1, V2};
+
+use super::repair::{StoppedNode, run};
+use crate::support::transactions::Producer;
+
+/// Three transactions with records at 0, 2 and 4, of which the second has lost its marker.
+struct LostMarker {
+    stopped: StoppedNode,
+    producer_id: String,
+    coordinator_log: PathBuf,
+}
+
+impl LostMarker {
+    async fn new(version: TransactionVersion, outcomes: [TransactionResult; 3]) -> Self {
+        let stopped = StoppedNode::new();
+        let broker_run = stopped.node.start();
+        broker_run.create("t", 1, &[]);
+        let mut producer = Producer::init(&broker_run, "x", version).await;
+        for outcome in outcomes {
+            producer.transact(&broker_run, &stopped.clock, outcome).await;
+        }
+        let shard = broker_run.broker.transaction_shard("x").unwrap();
+        broker_run.stop().await;
+        let path = stopped.segment("t-0", 0);
+        let position = scan(&stopped.disk.read(&path).unwrap().unwrap()).nth(3).unwrap().0;
+        let file = stopped.disk.open(&path, OpenMode::Existing).unwrap();
+        file.write_all_at(&[0xff; 61], position as u64 + 17).unwrap();
+        file.sync().unwrap();
+        stopped.disk.remove_file(&path.with_extension("txnindex")).unwrap();
+        Self {
+            producer_id: producer.identity.id.to_string(),
+            coordinator_log: stopped.segment(&format!("__transaction_state-{shard}"), 0),
+            stopped,
+        }
+    }
+
+    /// Damages the coordinator's log, or undoes that.
+    fn flip_coordinator_bit(&self) {
+        self.stopped.flip_bit(&self.coordinator_log, 0, 70);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_outcome_is_taken_from_the_coordinators_log() {
+    let cases: [(_, _, &[i64]); 4] = [
+        ([Abort, Commit, Abort], "--drop-damaged", &[2]),
+        ([Abort, Commit, Abort], "--truncate", &[2]),
+        ([Commit, Abort, Commit], "--drop-damaged", &[0, 4]),
+        ([Commit, Abort, Commit], "--truncate", &[0]),
+    ];
+    for version in [V1, V2] {
+        for (outcomes, strategy, committed) in cases {
+            let stopped = LostMarker::new(version, outcomes).await.stopped;
+            let report = stopped.repair(&[strategy, "--execute"]);
+            assert!(report.contains("as __transaction_state shows"), "{report}");
+            assert_eq!(stopped.restart_and_read().await.0, committed, "{version:?} {strategy}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_the_coordinators_log_the_operator_must_choose() {
+    let cases: [(_, _, &[i64]); 4] = [
+        ([Abort, Commit, Abort], "--commit", &[2]),
+        ([Abort, Commit, Abort], "--leave-undecided", &[]),
+        ([Commit, Abort, Commit], "--abort", &[0, 4]),
+        ([Commit, Abort, Commit], "--leave-undecided", &[0, 2, 4]),
+    ];
+    for (outcomes, choice, committed) in cases {
+        let lost = LostMarker::new(V2, outcomes).await;
+        let LostMarker { stopped, producer_id, .. } = &lost;
+        lost.flip_coordinator_bit();
+        let damaged = stopped.disk.read(&stopped.segment("t-0", 0)).unwrap();
+        let root = stopped.node.path().to_str().unwrap();
+        let mut words = vec!["-p", "t-0", "--drop-damaged", "--execute"];
+        let line = [&["repair", root], &words[..]].concat();
+        let (report, result) = run(Arc::new(stopped.disk.clone()), &line);
+        assert_eq!(result.unwrap_err().exit_code(), 1, "{report}");
+        assert!(report.contains(&format!("pass --commit {producer_id}, --abort")), "{report}");
+        assert!(stopped.disk.read(&stopped.segment("t-0", 0)).unwrap() == damaged);
+
+        words.push(choice);
+        words.extend((choice != "--leave-undecided").then_some(producer_id.as_str()));
+        stopped.repair(&words);
+        lost.flip_coordinator_bit();
+        assert_eq!(stopped.restart_and_read().await.0, committed, "{choice}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_choice_does_not_override_a_recorded_outcome() {
+    let LostMarker { stopped, producer_id, .. } = LostMarker::new(V2, [Abort; 3]).await;
+    stopped.repair(&["-p", "t-0", "--drop-damaged", "--execute", "--commit", &producer_id]);
+    assert_eq!(stopped.restart_and_read().await.0, [0; 0]);
+}
