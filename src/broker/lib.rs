@@ -107,7 +107,7 @@ pub use self::internal_topics::GATEWAY_TRANSACTIONS;
 pub use self::internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 pub use self::lifecycle::Joining;
 pub use self::lifecycle::{CloseError, OpenBroker};
-pub use self::log_dir::FailedDirectory;
+pub use self::log_dir::{FailedDirectory, LogStartCorrection};
 pub use self::partition::{OffsetSnapshot, Partition, PartitionAppendError};
 pub use self::quotas::{ConnectionVerdict, QuotaStats, Tenant, TenantStats};
 pub use self::recall::Recall;

@@ -24,6 +24,8 @@ mod meta_properties;
 pub mod mirrored_file;
 pub mod quarantine;
 pub mod remote;
+#[doc(hidden)]
+pub mod space_reserve;
 
 pub use self::inspect::FoundDirectory;
 pub use checkpoint_file::{CheckpointError, OffsetCheckpoint};

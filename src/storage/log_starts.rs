@@ -16,6 +16,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use highwater_env::{FileSystem, OpenMode, write_atomically};
+use highwater_observe::error;
 use highwater_types::{Offset, PartitionIndex, TopicId, TopicName, TopicPartition, Uuid};
 
 use crate::OffsetCheckpoint;
@@ -37,14 +38,15 @@ impl LogStarts {
         directory.join(FILE_NAME)
     }
 
-    /// Returns `None` if there is no file, and an error of kind `InvalidData` if it is damaged.
-    /// Blocks.
+    /// Returns `None` if there is no file. A damaged one is logged, and counts as a copy without
+    /// entries that is not complete, so that it corrects nothing. Blocks.
     pub fn read(files: &dyn FileSystem, directory: &Path) -> io::Result<Option<Self>> {
-        let Some(bytes) = files.read(&Self::path_in(directory))? else { return Ok(None) };
-        let reason = "the file is damaged, or a later release wrote it";
-        Self::decode(&bytes)
-            .map(Some)
-            .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, reason))
+        let path = Self::path_in(directory);
+        let Some(bytes) = files.read(&path)? else { return Ok(None) };
+        Ok(Some(Self::decode(&bytes).unwrap_or_else(|| {
+            error!(file = %path.display(), "ignoring a file that is damaged or of a later release; log-start-offset-checkpoint is used unverified");
+            Self::default()
+        })))
     }
 
     /// Replaces the file durably. Without entries, none is created. Blocks.
@@ -128,6 +130,10 @@ fn decode_entry(line: &str) -> Option<(TopicPartition, (TopicId, Offset))> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use highwater_env::{Disk, Overlay};
+
     use super::*;
 
     /// Version 1. The checksum was computed with an independent CRC-32C implementation.
@@ -164,6 +170,19 @@ mod tests {
             assert!(found.is_none_or(|found| found.entries == fixture().entries), "bit {bit}");
             assert_eq!(LogStarts::decode(&FIXTURE[..bit / 8]), None);
         }
+    }
+
+    #[test]
+    fn a_damaged_file_corrects_nothing() {
+        let files = Overlay::new(Arc::new(Disk));
+        let directory = Path::new("/in-memory");
+        files.create_dir_all(directory).unwrap();
+        assert_eq!(LogStarts::read(&files, directory).unwrap(), None);
+        write_atomically(&files, &LogStarts::path_in(directory), &FIXTURE[..40]).unwrap();
+        let damaged = LogStarts::read(&files, directory).unwrap().unwrap();
+        let mut offsets = checkpoint(&[(0, 900)]);
+        damaged.correct(&mut offsets, Some(492), |_| Some(ORDERS));
+        assert_eq!(offsets, checkpoint(&[(0, 900)]));
     }
 
     #[test]

@@ -18,6 +18,7 @@ use crate::scheduler::Job;
 impl Background {
     pub(super) fn apply_retention(&self) {
         self.renew_expired_policies();
+        self.partitions.directories().iter().for_each(|directory| directory.refill_reserve());
         // List these first. In the other order, a log that is opened meanwhile is in neither list.
         let closed =
             self.partitions.due_for_retention(self.env.files.as_ref(), self.env.clock.wall());
@@ -134,6 +135,7 @@ impl Background {
             }
         }
         write_missing_snapshot(partition);
+        partition.directory().refill_reserve();
     }
 
     /// Removes expired segments from the tier manifest, after which their objects can be deleted.

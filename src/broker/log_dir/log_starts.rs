@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use highwater_env::FileSystem;
-use highwater_observe::error;
+use highwater_observe::{Health, error};
 use highwater_storage::log_starts::LogStarts;
 use highwater_storage::manifest::Manifest;
 use highwater_storage::{
@@ -23,6 +23,7 @@ pub(super) struct StoredLogStarts {
     pub(super) is_lost: bool,
     /// The two files do not both have `offsets`.
     pub(super) needs_rewrite: bool,
+    pub(super) corrections: Vec<LogStartCorrection>,
 }
 
 impl StoredLogStarts {
@@ -35,19 +36,25 @@ impl StoredLogStarts {
     ) -> Result<Self, OpenDirectoryError> {
         let checkpoint = read_checkpoint(directory, Checkpoint::LogStart)?;
         let mut offsets = checkpoint.clone().unwrap_or_default();
-        let Some(copy) = read_copy(files, directory)? else {
+        let path = LogStarts::path_in(directory.path());
+        let copy = LogStarts::read(files, directory.path());
+        let Some(copy) = copy.map_err(|source| OpenDirectoryError::Io { path, source })? else {
             let needs_rewrite = !offsets.is_empty();
-            return Ok(Self { offsets, is_lost: checkpoint.is_none(), needs_rewrite });
+            let is_lost = checkpoint.is_none();
+            return Ok(Self { offsets, is_lost, needs_rewrite, corrections: Vec::new() });
         };
         let metadata = &context.metadata;
         let image = metadata.image();
         let topic_id = |name: &TopicName| image.topic(name.as_str()).map(|topic| topic.id);
-        let too_high = copy.correct(&mut offsets, metadata.previous_broker_epoch(), topic_id);
+        copy.correct(&mut offsets, metadata.previous_broker_epoch(), topic_id);
+        let is_complete = copy.is_complete(metadata.previous_broker_epoch());
+        let was_closed = is_complete && matches!(directory.last_shutdown(), LastShutdown::Clean(_));
+        let mut corrections = Vec::new();
         for name in directory.partitions() {
-            if let Some(offset) = too_high.get(name) {
-                error!(partition = %name, %offset, "log-start-offset-checkpoint is damaged: no records were deleted up to this offset; correcting it");
-                let text = format!("ignored the wrong log start offset {offset} in its checkpoint");
-                context.health.note(name, text);
+            // A lost checkpoint has been reported as a whole.
+            if let Some(checkpoint) = checkpoint.as_ref().filter(|_| is_complete) {
+                let found = LogStartCorrection::between(name, checkpoint, &offsets, was_closed);
+                corrections.extend(found.inspect(|found| found.report(&context.health)));
             }
             // This shows whose the checkpoint entries are, if the manifest was lost.
             if let Some((id, _)) = copy.entries.get(name)
@@ -57,30 +64,59 @@ impl StoredLogStarts {
                 let _ = manifest.record(*id, std::slice::from_ref(name));
             }
         }
-        let is_complete = copy.is_complete(metadata.previous_broker_epoch());
         let is_renewed = is_complete
             && LogStarts::renew(files, directory.path(), metadata.broker_epoch()).is_ok();
         let is_lost = checkpoint.is_none() && !is_complete;
         let is_unchanged = is_renewed && checkpoint.as_ref() == Some(&offsets);
-        Ok(Self { offsets, is_lost, needs_rewrite: !is_lost && !is_unchanged })
+        Ok(Self { offsets, is_lost, needs_rewrite: !is_lost && !is_unchanged, corrections })
     }
 }
 
-fn read_copy(
-    files: &dyn FileSystem,
-    directory: &LogDirectory,
-) -> Result<Option<LogStarts>, OpenDirectoryError> {
-    let path = LogStarts::path_in(directory.path());
-    match LogStarts::read(files, directory.path()) {
-        Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-            error!(file = %path.display(), %error, "ignoring the file; log-start-offset-checkpoint is used unverified");
-            Ok(Some(LogStarts::default()))
+/// An entry of `log-start-offset-checkpoint` that startup has corrected.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct LogStartCorrection {
+    pub partition: TopicPartition,
+    pub found: Offset,
+    pub corrected: Offset,
+    /// False if a crash between the writes of the two files explains the difference.
+    pub is_damage: bool,
+}
+
+impl LogStartCorrection {
+    fn between(
+        partition: &TopicPartition,
+        found: &OffsetCheckpoint,
+        corrected: &OffsetCheckpoint,
+        was_closed: bool,
+    ) -> Option<Self> {
+        let found = found.get(partition).copied().unwrap_or(Offset::ZERO);
+        let corrected = corrected.get(partition).copied().unwrap_or(Offset::ZERO);
+        let is_damage = was_closed || found > corrected;
+        (found != corrected).then(|| Self {
+            partition: partition.clone(),
+            found,
+            corrected,
+            is_damage,
+        })
+    }
+
+    fn report(&self, health: &Health) {
+        let Self { partition, found, corrected, is_damage } = self;
+        if *is_damage {
+            error!(%partition, %found, %corrected, "log-start-offset-checkpoint has a wrong offset; correcting it");
+            let text = format!("ignored the wrong log start offset {found} in its checkpoint");
+            health.note(partition, text);
         }
-        read => read.map_err(|source| OpenDirectoryError::Io { path, source }),
     }
 }
 
 impl LogDir {
+    #[doc(hidden)]
+    pub fn log_start_corrections(&self) -> &[LogStartCorrection] {
+        &self.log_start_corrections
+    }
+
     /// Must precede the write of Kafka's checkpoint. Blocks.
     pub(super) fn write_log_start_copy(&self, offsets: &OffsetCheckpoint) -> io::Result<()> {
         let entry = |(name, offset): (&TopicPartition, &Offset)| {

@@ -35,7 +35,7 @@ use highwater_storage::journal::{Journal, JournalSettings};
 use highwater_storage::manifest::Manifest;
 use highwater_storage::{
     Checkpoint, CleanShutdown, LastShutdown, LogDirectory, OffsetCheckpoint, OpenDirectoryError,
-    boot_mark,
+    boot_mark, space_reserve,
 };
 use highwater_types::{DirectoryId, PartitionIndex, TopicId, TopicPartition};
 use parking_lot::Mutex;
@@ -46,6 +46,7 @@ use self::disk_full::DiskFullState;
 pub(super) use self::events::{DirectoryEvent, DirectoryListener};
 pub(super) use self::failures::DirectoryFailures;
 pub use self::failures::FailedDirectory;
+pub use self::log_starts::LogStartCorrection;
 use self::log_starts::StoredLogStarts;
 use self::open_logs::OpenLogs;
 use self::stale_entries::StaleEntries;
@@ -67,6 +68,7 @@ pub struct LogDir {
     recovery_points: OffsetCheckpoint,
     log_start_offsets: OffsetCheckpoint,
     log_start_checkpoint: LogStartCheckpoint,
+    log_start_corrections: Vec<LogStartCorrection>,
     high_watermarks: OffsetCheckpoint,
     cleaner_offsets: OffsetCheckpoint,
     stale: StaleEntries,
@@ -94,7 +96,7 @@ pub struct LogDir {
 
 highwater_env::thread_safe! { LogDir {
     env, path, id, last_shutdown, cache_survived, recovery_points, log_start_offsets,
-    log_start_checkpoint, high_watermarks, cleaner_offsets, stale, manifest, journal, held_logs,
+    log_start_checkpoint, log_start_corrections, high_watermarks, cleaner_offsets, stale, manifest, journal, held_logs,
     future_logs, checkpointing, files, listener, offline, failures, changed, active,
     stalled_until_ms, disk_full,
 }}
@@ -132,6 +134,7 @@ impl LogDir {
                 false => LogStartCheckpoint::Read,
             },
             log_start_offsets: log_starts.offsets,
+            log_start_corrections: log_starts.corrections,
             high_watermarks: high_watermarks.unwrap_or_default(),
             cleaner_offsets: cleaner_offsets.unwrap_or_default(),
             stale: StaleEntries::default(),
@@ -159,7 +162,16 @@ impl LogDir {
             // Rewrite lost checkpoints even if no offset changes.
             directory.mark_changed();
         }
+        directory.refill_reserve();
         Ok(directory)
+    }
+
+    /// Sets disk space aside for producer snapshots, if there is any. Blocks.
+    pub(super) fn refill_reserve(&self) {
+        if !self.is_offline() {
+            // Each retention pass tries again, and reports a snapshot that does not fit.
+            let _ = space_reserve::refill(self.env.files.as_ref(), &self.path);
+        }
     }
 
     pub fn path(&self) -> &Path {

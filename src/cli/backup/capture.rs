@@ -8,7 +8,6 @@
 //!    no longer in the metadata is omitted, together with its log start offset.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
-use std::io;
 use std::path::{Path, PathBuf};
 
 use highwater_coordinator::records::{self, GroupRecord};
@@ -107,10 +106,8 @@ fn log_start_copies(
     files: &dyn FileSystem,
     log_dirs: &LogDirs,
 ) -> Result<Vec<LogStarts>, BackupError> {
-    let read = |root: &PathBuf| match LogStarts::read(files, root) {
-        // The broker also ignores a damaged one.
-        Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(LogStarts::default()),
-        read => read.map(Option::unwrap_or_default).map_err(BackupError::at(root)),
+    let read = |root: &PathBuf| {
+        LogStarts::read(files, root).map(Option::unwrap_or_default).map_err(BackupError::at(root))
     };
     log_dirs.paths.iter().map(read).collect()
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use highwater_app::{self as app, Preflight, StartError};
-use highwater_broker::{Broker, Lookup};
+use highwater_broker::{Broker, LogStartCorrection, Lookup};
 use highwater_config::{BrokerSettings, Delivery};
 use highwater_coordinator::group_shard::GroupShard;
 use highwater_coordinator::runtime::ShardView;
@@ -56,6 +56,7 @@ pub(super) fn run(
         let found = highwater_env::spawn_blocking(move || open_partitions(&inspected)).await;
         report.opened(found.expect("opening the partitions does not panic"));
         add_coordinator_state(&broker, &mut report).await;
+        add_log_start_corrections(&broker, &mut report);
         add_health(&broker.health, &mut report);
         Ok(())
     });
@@ -183,6 +184,22 @@ fn read_all_logs(disk: &Arc<dyn FileSystem>, broker: &Broker) -> Vec<String> {
         damage.extend(findings.iter().map(|finding| format!("{}: {finding}", log.name)));
     }
     damage
+}
+
+fn add_log_start_corrections(broker: &Broker, report: &mut Report) {
+    let directories = broker.partitions.directories().iter();
+    for correction in directories.flat_map(|directory| directory.log_start_corrections()) {
+        let LogStartCorrection { partition, found, corrected, is_damage } = correction;
+        match is_damage {
+            true => report.damage.push(format!(
+                "{partition}: log-start-offset-checkpoint has offset {found} instead of \
+                 {corrected}; start the broker to correct it, before Kafka uses it"
+            )),
+            false => report.repairs.push(format!(
+                "raise the log start offset of {partition} in its checkpoint to {corrected}"
+            )),
+        }
+    }
 }
 
 /// Adds the problems and notes that `/readyz` would list.

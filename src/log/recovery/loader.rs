@@ -57,6 +57,8 @@ pub(crate) struct LoadedLog {
     pub(crate) producer_state: ProducerState,
     /// The offset of the producer snapshot at the end of the log, if there is one.
     pub(crate) snapshot_offset: Option<Offset>,
+    /// The previous run ended between a roll on a full disk and its producer snapshot.
+    pub(crate) lacks_base_snapshot: bool,
     pub(crate) interim: InterimSnapshots,
     /// The base offset of the first damaged batch that was kept.
     pub(crate) first_damaged: Option<Offset>,
@@ -180,6 +182,9 @@ impl<'a> Recovery<'a> {
             self.prune_snapshots(bases.collect(), &recovered, resumed_at)?;
         recovered.active.release_files()?;
         let RecoveredSegment { active, log_end_offset, .. } = recovered;
+        let lacks_base_snapshot = active.segment.base_offset == log_end_offset
+            && self.snapshots.newest() != Some(log_end_offset)
+            && producer_state.len() > 0;
         Ok(LoadedLog {
             sealed,
             active,
@@ -187,6 +192,7 @@ impl<'a> Recovery<'a> {
             log_end_offset,
             producer_state,
             snapshot_offset,
+            lacks_base_snapshot,
             interim,
             first_damaged: self.first_damaged,
             lost_start,
@@ -234,29 +240,6 @@ impl<'a> Recovery<'a> {
         self.unsynced.directories.push(self.directory.to_path_buf());
         self.quarantine_segments(sealed.iter().chain([&active.segment]))?;
         Ok(recovered)
-    }
-
-    /// Deletes unneeded snapshots. Returns the offset of the snapshot at the end of the log, and
-    /// the interim snapshots, which the shutdown deletes.
-    fn prune_snapshots(
-        &mut self,
-        mut needed: BTreeSet<Offset>,
-        RecoveredSegment { active, log_end_offset, is_in_memory, .. }: &RecoveredSegment,
-        resumed_at: Option<Offset>,
-    ) -> io::Result<(Option<Offset>, InterimSnapshots)> {
-        let base = active.segment.base_offset;
-        // Until the recovery point advances, the next recovery needs this snapshot too.
-        let resumed_at = resumed_at.filter(|at| (base..*log_end_offset).contains(at));
-        needed.extend(resumed_at);
-        self.snapshots.delete_stray(&needed, *log_end_offset)?;
-        let newest = self.snapshots.newest();
-        let (at_end, interim_at) = match is_in_memory {
-            // Recovery wrote no snapshot, and an existing one may not have been synced.
-            true => (None, newest.filter(|at| *at > base)),
-            false => (newest.filter(|at| at == log_end_offset), resumed_at),
-        };
-        let covered_bytes = if self.args.start == StartMode::Clean { active.position } else { 0 };
-        Ok((at_end, InterimSnapshots { offsets: Vec::from_iter(interim_at), covered_bytes }))
     }
 
     /// Takes the files and directories that recovery has written and not yet synced.

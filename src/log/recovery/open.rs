@@ -236,7 +236,7 @@ impl Log {
             directory_is_new: false,
             snapshot_offset: loaded.snapshot_offset,
             snapshot_batches: SnapshotBatches::Newest,
-            lacks_base_snapshot: false,
+            lacks_base_snapshot: loaded.lacks_base_snapshot,
             interim_snapshots: loaded.interim,
             pending_deletions: Vec::new(),
             failure: None,

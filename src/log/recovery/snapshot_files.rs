@@ -10,10 +10,12 @@ use highwater_env::{FileSystem, OpenMode};
 use highwater_observe::warn;
 use highwater_types::{Offset, Timestamp};
 
-use super::open::OpenLog;
+use super::loader::{RecoveredSegment, Recovery};
+use super::open::{OpenLog, StartMode};
 use crate::producer_state::snapshots::{self, SnapshotBatches};
 use crate::producer_state::{ProducerMemory, ProducerState};
 use crate::segment::{FileKind, base_offset_of, file_name};
+use crate::write::interim_snapshot::InterimSnapshots;
 use crate::write::unsynced::Unsynced;
 
 /// The snapshot files of one partition during recovery.
@@ -118,5 +120,30 @@ impl SnapshotFiles {
 
     fn path(&self, offset: Offset) -> PathBuf {
         self.directory.join(file_name(offset, FileKind::Snapshot))
+    }
+}
+
+impl Recovery<'_> {
+    /// Deletes unneeded snapshots. Returns the offset of the snapshot at the end of the log, and
+    /// the interim snapshots, which the shutdown deletes.
+    pub(super) fn prune_snapshots(
+        &mut self,
+        mut needed: BTreeSet<Offset>,
+        RecoveredSegment { active, log_end_offset, is_in_memory, .. }: &RecoveredSegment,
+        resumed_at: Option<Offset>,
+    ) -> io::Result<(Option<Offset>, InterimSnapshots)> {
+        let base = active.segment.base_offset;
+        // Until the recovery point advances, the next recovery needs this snapshot too.
+        let resumed_at = resumed_at.filter(|at| (base..*log_end_offset).contains(at));
+        needed.extend(resumed_at);
+        self.snapshots.delete_stray(&needed, *log_end_offset)?;
+        let newest = self.snapshots.newest();
+        let (at_end, interim_at) = match is_in_memory {
+            // Recovery wrote no snapshot, and an existing one may not have been synced.
+            true => (None, newest.filter(|at| *at > base)),
+            false => (newest.filter(|at| at == log_end_offset), resumed_at),
+        };
+        let covered_bytes = if self.args.start == StartMode::Clean { active.position } else { 0 };
+        Ok((at_end, InterimSnapshots { offsets: Vec::from_iter(interim_at), covered_bytes }))
     }
 }

@@ -1,11 +1,14 @@
 //! Rolling a segment on a full disk, so that retention can delete it and free space.
 //!
 //! The segment is sealed without its indexes. Its time index is deleted, so that the next startup
-//! rebuilds the indexes instead of trusting incomplete ones.
+//! rebuilds the indexes instead of trusting incomplete ones. Its producer snapshot may be missing
+//! too, but the segment is then deleted only once that has been written, if necessary with space
+//! from the log directory's reserve.
 
 use std::io;
 
-use highwater_env::is_disk_full;
+use highwater_env::{OpenMode, is_disk_full};
+use highwater_storage::space_reserve;
 use highwater_types::Timestamp;
 
 use super::log::Log;
@@ -24,9 +27,7 @@ impl Log {
     }
 
     /// Rolls the active segment so that retention can delete it. On a full disk the indexes are
-    /// omitted, and if necessary the producer snapshot; a crash before
-    /// [`Log::write_missing_base_snapshot`] then loses the state of producers whose records were
-    /// all deleted.
+    /// omitted, and if necessary the producer snapshot.
     pub(crate) fn roll_for_deletion(&mut self, now: Timestamp) -> io::Result<()> {
         match self.roll(now) {
             Err(error) if is_disk_full(&error) => {}
@@ -45,23 +46,47 @@ impl Log {
         }
     }
 
-    /// Writes the producer snapshot at the base offset of the active segment, if it did not fit
-    /// when the segment was rolled. Nothing is appended until it has been written. Returns true if
-    /// it wrote the snapshot, which then needs a sync.
+    /// Returns how many of the first `due` segments can be deleted without a crash forgetting their
+    /// producers. Fails if the disk is too full for any.
+    pub(super) fn count_replaced_by_snapshots(&mut self, due: usize) -> io::Result<usize> {
+        if due == 0 || due < self.segments.sealed.len() || self.producer_state.len() == 0 {
+            return Ok(due);
+        }
+        loop {
+            match self.write_missing_base_snapshot() {
+                Ok(_) => return Ok(due),
+                // Another log may take the block first, so this can take several.
+                Err(error) if is_disk_full(&error) && self.release_reserved_block() => {}
+                Err(error) if is_disk_full(&error) && due > 1 => return Ok(due - 1),
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    fn release_reserved_block(&self) -> bool {
+        let release = |log_dir| space_reserve::release_block(self.env.files.as_ref(), log_dir);
+        self.directory.parent().is_some_and(release)
+    }
+
+    /// Writes and syncs the producer snapshot at the base offset of the active segment, if it did
+    /// not fit when the segment was rolled. Nothing is appended until it has been written. Returns
+    /// true if it wrote the snapshot.
     pub fn write_missing_base_snapshot(&mut self) -> io::Result<bool> {
         if !self.lacks_base_snapshot {
             return Ok(false);
         }
-        match self.take_producer_snapshot() {
-            Ok(()) => {
-                self.lacks_base_snapshot = false;
-                Ok(true)
-            }
-            Err(error) => {
-                let snapshot = file_name(self.log_end_offset, FileKind::Snapshot);
-                self.env.files.remove_if_there(&self.directory.join(snapshot))?;
-                Err(error)
-            }
+        let path = self.directory.join(file_name(self.log_end_offset, FileKind::Snapshot));
+        // The sealed segment may count as synced already, so retention would not wait for a sync.
+        let written = self.take_producer_snapshot().and_then(|()| {
+            self.env.files.open(&path, OpenMode::ReadOnly)?.sync()?;
+            self.env.files.sync_dir(&self.directory)
+        });
+        if let Err(error) = written {
+            self.snapshot_offset = None;
+            self.env.files.remove_if_there(&path)?;
+            return Err(error);
         }
+        self.lacks_base_snapshot = false;
+        Ok(true)
     }
 }

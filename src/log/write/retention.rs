@@ -143,8 +143,9 @@ impl Log {
         if due > self.segments.sealed.len() {
             self.roll_for_deletion(now)?;
         }
-        let count = self.count_synced(due);
-        let deleted = Deleted { segments: count, more_after_sync: count < due };
+        let synced = self.count_synced(due);
+        let count = self.count_replaced_by_snapshots(synced)?;
+        let deleted = Deleted { segments: count, more_after_sync: synced < due };
         if count == 0 {
             return Ok(deleted);
         }

@@ -9,6 +9,7 @@ use highwater::log::scan::scan;
 use highwater::log::{Log, OpenError, OpenLog, StartMode};
 use highwater::types::{LeaderEpoch, Offset};
 
+use super::failed_rolls::add_reserve;
 use crate::support::batches::{Sender, batch, checked, marker, one};
 use crate::support::logs::{NOW, env, open, open_args, read_all};
 use crate::support::simulated_disk::{DiskOp, Fault, SimulatedDisk};
@@ -249,6 +250,7 @@ fn recovery_on_a_full_disk_serves_from_memory_and_leaves_nothing_half_written() 
 #[test]
 fn retention_can_delete_the_active_segment_on_a_full_disk() {
     let disk = killed_with_aborts();
+    add_reserve(&disk);
     disk.set_capacity(disk.used_bytes());
     let mut log = open(&args(&disk, killed(0)));
     let keeps_nothing =

@@ -1,5 +1,6 @@
 //! Segment rolls that fail, or omit files, for lack of disk space.
 
+use std::io;
 use std::path::Path;
 
 use highwater::config::TopicSettings;
@@ -75,27 +76,81 @@ fn appends_after_a_failed_roll_for_retention_survive_a_restart() {
     sweep(|log| _ = log.apply_retention(NOW, Offset::new(1)));
 }
 
-#[test]
-fn a_producer_snapshot_that_did_not_fit_is_written_before_the_next_append() {
-    let disk = SimulatedDisk::new();
-    let mut log = open(&args(&disk, StartMode::Clean));
+/// Sets disk space aside, as the broker does in each log directory.
+pub(super) fn add_reserve(disk: &SimulatedDisk) {
+    let file = disk.open(Path::new("/data/highwater-reserve"), OpenMode::CreateNew).unwrap();
+    file.write_all_at(&[0; 8192], 0).unwrap();
+    file.sync().unwrap();
+}
+
+/// Returns a log with one batch of producer 7, on a disk that is full.
+fn on_full_disk(disk: &SimulatedDisk) -> Log {
+    let mut log = open(&args(disk, StartMode::Clean));
     let sender = Sender { id: 7, epoch: 0, sequence: 0, transactional: false };
     append(&mut log, &batch(&[(&[0; 1_000], NOW.get())], Some(sender))).unwrap();
     log.sync().unwrap();
     disk.set_capacity(disk.used_bytes());
-    while log.apply_retention(NOW, Offset::new(1)).unwrap().more_after_sync {
-        log.sync().unwrap();
-    }
-    log.take_removal(NOW).run().unwrap();
-    append(&mut log, &one(10, NOW.get())).unwrap();
-    log.sync().unwrap();
+    log
+}
 
-    let start = StartMode::Unclean { recovery_point: Offset::ZERO };
-    let log = open(&args(&disk.crashed(1), start));
-    assert_eq!(log.view().log_start, Offset::new(1));
-    let producers: Vec<i64> =
-        log.active_producers().iter().map(|producer| producer.id.get()).collect();
-    assert_eq!(producers, [7]);
+fn delete_all(log: &mut Log) -> io::Result<()> {
+    while log.apply_retention(NOW, Offset::new(1))?.more_after_sync {
+        log.sync()?;
+    }
+    log.take_removal(NOW).run().map(drop)
+}
+
+/// Recovers the log, and requires that it knows the producer.
+#[track_caller]
+fn recover(disk: &SimulatedDisk) -> Log {
+    let log = open(&args(disk, StartMode::Unclean { recovery_point: Offset::ZERO }));
+    let producers = log.active_producers();
+    assert_eq!(producers.iter().map(|producer| producer.id.get()).collect::<Vec<_>>(), [7]);
+    log
+}
+
+#[test]
+fn a_producer_snapshot_that_did_not_fit_is_written_before_the_next_append() {
+    let disk = SimulatedDisk::new();
+    let mut log = on_full_disk(&disk);
+    delete_all(&mut log).expect_err("the snapshot does not fit");
+    disk.set_capacity(usize::MAX);
+    append(&mut log, &one(10, NOW.get())).unwrap();
+    delete_all(&mut log).unwrap();
+    log.sync().unwrap();
+    assert_eq!(recover(&disk.crashed(1)).view().log_start, Offset::new(1));
+}
+
+#[test]
+fn records_stay_while_the_snapshot_of_their_producer_does_not_fit_also_after_a_restart() {
+    let disk = SimulatedDisk::new();
+    let mut log = on_full_disk(&disk);
+    for _ in 0..2 {
+        assert_eq!(delete_all(&mut log).unwrap_err().kind(), io::ErrorKind::StorageFull);
+        assert_eq!(log.view().log_start, Offset::ZERO);
+        drop(log);
+        log = recover(&disk);
+    }
+}
+
+#[test]
+fn a_power_cut_at_any_step_of_retention_on_a_full_disk_forgets_no_producer() {
+    for changes in 0.. {
+        let disk = SimulatedDisk::new();
+        disk.create_dir_all(Path::new("/data")).unwrap();
+        add_reserve(&disk);
+        let mut log = on_full_disk(&disk);
+        disk.cut_power_at(changes);
+        delete_all(&mut log).unwrap();
+        log.sync().unwrap();
+        assert_eq!(log.view().log_start, Offset::new(1));
+        for seed in 0..8 {
+            recover(&disk.after_power_cut(seed).unwrap_or_else(|| disk.crashed(seed)));
+        }
+        if disk.after_power_cut(0).is_none() {
+            break;
+        }
+    }
 }
 
 /// Release 18a26b4 went on appending to the old segment after such a roll.

@@ -5,12 +5,16 @@ use std::fs;
 use std::path::Path;
 
 use clap::Parser;
+use highwater::broker::DeleteRecords;
 use highwater::cli::{self, Arguments};
-use serde_json::Value;
+use highwater::types::Offset;
+use highwater::types::TransactionVersion::V2;
+use serde_json::{Value, json};
 
-use crate::support::broker::Node;
+use crate::support::broker::{LONG_TIMEOUT, Node, only};
 use crate::support::contents::snapshot_directory;
 use crate::support::golden::Golden;
+use crate::support::transactions::Producer;
 
 /// Returns the command's output and whether it succeeded, which means that every partition can be
 /// served.
@@ -139,10 +143,10 @@ fn a_damaged_leader_epoch_checkpoint_is_reported_as_a_repair() {
     let golden = Golden::unpack("clean-4.4", "data.tar.gz");
     fs::write(golden.root().join("plain-0/leader-epoch-checkpoint"), "nonsense\n").unwrap();
     let report = check_json(golden.root());
-    assert_eq!(report["notServed"], serde_json::json!([]), "{report:#}");
+    assert_eq!(report["notServed"], json!([]), "{report:#}");
     let file = golden.root().join("plain-0/leader-epoch-checkpoint");
     let repair = format!("remove {}, which is damaged", file.display());
-    assert_eq!(report["repairs"], serde_json::json!([repair]), "{report:#}");
+    assert_eq!(report["repairs"], json!([repair]), "{report:#}");
 }
 
 #[test]
@@ -177,4 +181,67 @@ async fn an_interrupted_move_is_not_resumed_and_its_source_is_read() {
     let (report, is_served) = tokio::task::spawn_blocking(run_check).await.unwrap();
     assert!(!is_served && report.contains("Damaged or missing"), "{report}");
     assert!(!report.contains("-future") && !report.contains("-delete"), "{report}");
+}
+
+/// The command has its own runtime.
+async fn check_json_of(node: &Node) -> Value {
+    let path = node.path().to_owned();
+    tokio::task::spawn_blocking(move || check_json(&path)).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_report_lists_what_kafka_would_not_take_over() {
+    let (mut node, clock) = Node::with_manual_clock();
+    node.set(&[("transaction.max.timeout.ms", "2147483647")]);
+    let run = node.start();
+    run.create("t", 1, &[]);
+    run.create("delayed", 1, &[("highwater.delivery.delay.ms", "1000")]);
+    run.create("timers", 1, &[("highwater.delivery.mode", "schedule")]);
+    for (id, timeout_ms) in [("ordinary", 600_000), ("prepared", i32::MAX)] {
+        let mut producer = Producer::init_with_timeout(&run, id, V2, timeout_ms).await;
+        producer.begin(&run, &clock).await;
+    }
+    Producer::init_with_timeout(&run, "idle", V2, i32::MAX).await;
+    run.stop().await;
+
+    let report = check_json_of(&node).await;
+    assert_eq!(report["served"], true, "{report:#}");
+    assert_eq!(report["twoPhaseTransactions"], json!(["prepared"]));
+    assert_eq!(report["openTransactions"].as_array().unwrap().len(), 2);
+    assert_eq!(report["delayAndScheduleTopics"], json!(["delayed", "timers"]));
+    let path = node.path().to_owned();
+    let text = tokio::task::spawn_blocking(move || check(&[&path], &[]).0).await.unwrap();
+    assert!(text.contains("which Kafka cannot recover:\n  prepared\n"), "{text}");
+    assert!(text.contains("expose or delete:\n  delayed\n  timers\n"), "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_log_start_offset_that_startup_would_correct_is_reported() {
+    // A crash can leave Kafka's checkpoint behind its copy, but never ahead of it.
+    for (is_clean, offset, list) in
+        [(true, 3, "losses"), (true, 0, "losses"), (false, 3, "losses"), (false, 0, "repairs")]
+    {
+        let node = Node::new();
+        let run = node.start();
+        run.create("t", 1, &[]);
+        for _ in 0..4 {
+            run.send_value("t", "value").await;
+        }
+        let delete = DeleteRecords { partition: run.find("t", 0), before: Offset::new(1) };
+        only(run.broker.delete_records(vec![delete], LONG_TIMEOUT).finish().await).unwrap();
+        if is_clean {
+            run.stop().await
+        } else {
+            run.crash().await
+        }
+        assert_eq!(check_json_of(&node).await["served"], true);
+        let checkpoint = node.path().join("log-start-offset-checkpoint");
+        fs::write(checkpoint, format!("0\n1\nt 0 {offset}\n")).unwrap();
+
+        let report = check_json_of(&node).await;
+        assert_eq!(report["served"], list == "repairs", "{report:#}");
+        assert!(report[list].to_string().contains("t-0"), "{report:#}");
+        node.start().stop().await;
+        assert_eq!(check_json_of(&node).await["served"], true);
+    }
 }
