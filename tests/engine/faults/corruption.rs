@@ -1,5 +1,5 @@
 //! Damages each file of a data directory in each way, after a clean shutdown and after a kill, and
-//! starts a broker on it.
+//! each file of the journal after a power cut, and starts a broker on it.
 //!
 //! The broker must not panic or hang, and must name the file if anything is lost. Data in other
 //! files must remain readable and writable. Only damage to the metadata log or to files in the root
@@ -11,23 +11,26 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater::broker::{Acks, FetchError, OffsetQuery};
+use highwater::broker::{Acks, DeleteRecords, FetchError, OffsetQuery};
 use highwater::coordinator::groups::{GroupCommand, GroupReply};
-use highwater::env::{FileSystem, OpenMode};
+use highwater::env::{FileSystem, ManualClock, OpenMode};
+use highwater::log::builder::BatchTemplate;
 use highwater::log::{Isolation, scan};
-use highwater::types::{TransactionResult, TransactionVersion};
+use highwater::types::{Offset, TransactionResult, TransactionVersion};
 use kafka_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
 
 use super::captured_log;
+use super::file_kinds::{DAMAGES, Damage, Source, assert_covers};
 use super::panics;
 use crate::support::batches::batch;
-use crate::support::broker::{BrokerRun, Node, now, only, values_in};
+use crate::support::broker::{BrokerRun, LONG_TIMEOUT, Node, now, only, values_in};
 use crate::support::faulty_files::Faults;
 use crate::support::group_requests::{call, commit_request, offset_of, text};
 use crate::support::isolation::is_isolated;
 use crate::support::logs::bytes_of;
+use crate::support::scheduling::{Message, encode};
 use crate::support::simulated_disk::SimulatedDisk;
 use crate::support::tier;
 use crate::support::transactions::Producer;
@@ -36,60 +39,6 @@ use crate::support::transactions::Producer;
 const TIMEOUT: Duration = Duration::from_secs(60);
 const SEGMENTS: (&str, &str) = ("internal.segment.bytes", "400");
 const CLEAN_SHUTDOWN_MARKER: &str = ".kafka_cleanshutdown";
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Damage {
-    Missing,
-    Empty,
-    Truncated,
-    Zeroed,
-    FlippedBit,
-    Garbage,
-    GarbageAppended,
-    ZerosAppended,
-    Directory,
-    Unreadable,
-}
-
-const DAMAGES: [Damage; 10] = [
-    Damage::Missing,
-    Damage::Empty,
-    Damage::Truncated,
-    Damage::Zeroed,
-    Damage::FlippedBit,
-    Damage::Garbage,
-    Damage::GarbageAppended,
-    Damage::ZerosAppended,
-    Damage::Directory,
-    Damage::Unreadable,
-];
-
-impl Damage {
-    fn inflict(self, disk: &SimulatedDisk, path: &Path) {
-        let mut bytes = disk.read(path).unwrap().expect("the file exists");
-        let garbage = || (0..97u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 24) as u8);
-        match self {
-            Self::Missing => return disk.remove_file(path).unwrap(),
-            Self::Unreadable => return disk.deny(path),
-            Self::Directory => {
-                disk.remove_file(path).unwrap();
-                return disk.create_dir_all(path).unwrap();
-            }
-            Self::Empty => bytes.clear(),
-            Self::Truncated => bytes.truncate(bytes.len() / 2),
-            Self::Zeroed => bytes.fill(0),
-            Self::FlippedBit => {
-                let middle = bytes.len() / 2;
-                bytes.iter_mut().skip(middle).take(1).for_each(|byte| *byte ^= 0x10);
-            }
-            Self::Garbage => bytes = garbage().collect(),
-            Self::GarbageAppended => bytes.extend(garbage()),
-            Self::ZerosAppended => bytes.extend([0; 100]),
-        }
-        let file = disk.open(path, OpenMode::CreateOrTruncate).unwrap();
-        file.write_all_at(&bytes, 0).unwrap();
-    }
-}
 
 /// Which directory a file is in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -102,6 +51,8 @@ enum Location {
     /// The partition `other-0`, which shows that damage does not spread. Its files are damaged in
     /// turn too.
     Other,
+    /// The partition `timers-0`, of a schedule topic.
+    Timers,
     Offsets,
     Transactions,
 }
@@ -114,6 +65,7 @@ impl Location {
             Some("__cluster_metadata-0") => Self::Metadata,
             Some("t-0") => Self::Partition,
             Some("other-0") => Self::Other,
+            Some("timers-0") => Self::Timers,
             Some(name) if name.starts_with("__consumer_offsets-") => Self::Offsets,
             Some(name) if name.starts_with("__transaction_state-") => Self::Transactions,
             Some(name) => panic!("unexpected directory {name}"),
@@ -221,7 +173,7 @@ async fn committed(run: &BrokerRun) -> Option<i64> {
 }
 
 /// Creates a cleanly shut down directory with every kind of file.
-async fn populate(node: &mut Node) -> SimulatedDisk {
+async fn populate(node: &mut Node, clock: &ManualClock) -> SimulatedDisk {
     let disk = SimulatedDisk::new();
     node.faults = Arc::new(Faults::of(Arc::new(disk.clone())));
     let run = node.start();
@@ -243,12 +195,66 @@ async fn populate(node: &mut Node) -> SimulatedDisk {
     let request = commit_request("g", "other", vec![offset_of(0, 2)]);
     let command = GroupCommand::CommitOffsets(call(8, request));
     run.broker.group_call("g", command).await.unwrap();
+    add_timers(&run, clock).await;
     run.stop().await;
     // The cleaner never ran, so write its checkpoint by hand.
     let checkpoint = node.path().join("cleaner-offset-checkpoint");
     let file = disk.open(&checkpoint, OpenMode::CreateOrTruncate).unwrap();
     file.write_all_at(b"0\n1\nother 0 1\n", 0).unwrap();
     disk
+}
+
+/// Adds a partition with a log start offset above 0 and a schedule index.
+async fn add_timers(run: &BrokerRun, clock: &ManualClock) {
+    let target = ("highwater.delivery.target.topic", "other");
+    run.create("timers", 1, &[("highwater.delivery.mode", "schedule"), target]);
+    for message in [Message::cancel("deleted"), Message::after(3_600_000, "pending")] {
+        let records = encode(&[Message { timestamp: now(), ..message }], BatchTemplate::default());
+        run.send("timers", 0, Acks::All, &records).await.unwrap();
+    }
+    for step_ms in [0, 60_000] {
+        clock.advance_ms(step_ms);
+        let broker = Arc::clone(&run.broker);
+        tokio::task::spawn_blocking(move || broker.run_expiration()).await.unwrap();
+    }
+    let delete = DeleteRecords { partition: run.find("timers", 0), before: Offset::new(1) };
+    only(run.broker.delete_records(vec![delete], LONG_TIMEOUT).finish().await).unwrap();
+}
+
+/// Returns a disk on which only the journal has the records, and the same after a startup without
+/// the directory of `other-0`, and after one without space.
+async fn after_power_cut(node: &mut Node) -> [SimulatedDisk; 3] {
+    let disk = SimulatedDisk::new();
+    node.faults = Arc::new(Faults::of(Arc::new(disk.clone())));
+    let run = node.start();
+    for topic in ["t", "other"] {
+        run.create(topic, 1, &[]);
+        // The middle of each file is then not in its last block, where damage looks like a tear.
+        for n in 0..4 {
+            run.send_value(topic, &n.to_string().repeat(5_000)).await;
+        }
+    }
+    run.crash().await;
+    let root = node.path().to_owned();
+    for topic in ["t", "other"] {
+        Damage::Empty.inflict(&disk, &root.join(format!("{topic}-0/{:020}.log", 0)));
+    }
+    disk.write_back_all();
+
+    let held = disk.copy();
+    let away = root.with_extension("away");
+    held.rename(&root.join("other-0"), &away).unwrap();
+    node.faults = Arc::new(Faults::of(Arc::new(held.clone())));
+    node.start().crash().await;
+    held.rename(&away, &root.join("other-0")).unwrap();
+
+    let deferred = disk.copy();
+    // This stands in for the space that a real metadata log has preallocated.
+    deferred.set_capacity(deferred.used_bytes() + 10_000);
+    node.faults = Arc::new(Faults::of(Arc::new(deferred.clone())));
+    node.start().crash().await;
+    deferred.set_capacity(usize::MAX);
+    [disk, held, deferred]
 }
 
 /// One combination of file, damage and kind of shutdown.
@@ -264,8 +270,8 @@ struct Case<'a> {
 impl fmt::Display for Case<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let file = self.file.strip_prefix(self.root).unwrap().display();
-        let stop = if self.killed { "after a kill" } else { "after a clean shutdown" };
-        write!(f, "{file} {:?} {stop}", self.damage)
+        let stop = if self.killed { " after a kill" } else { "" };
+        write!(f, "{file} {:?}{stop}", self.damage)
     }
 }
 
@@ -289,6 +295,8 @@ impl Case<'_> {
     /// Whether `output` names this file or its partition.
     fn is_named(&self, output: &str) -> bool {
         let name = self.file.file_name().unwrap().to_str().unwrap();
+        // A missing journal file cannot be named with its length.
+        let name = name.split(".bytes-").next().unwrap();
         let directory = self.file.parent().unwrap().file_name().unwrap().to_str().unwrap();
         output.contains(name) || (self.place != Location::Root && output.contains(directory))
     }
@@ -374,34 +382,78 @@ async fn a_damaged_file_is_reported_and_affects_only_its_own_data() {
     if !is_isolated() {
         return;
     }
-    let panics = panics::watch();
     captured_log::install();
-    let mut node = Node::new();
-    let root = node.path().to_owned();
-    let disk = populate(&mut node).await;
-    node.faults = Arc::new(Faults::of(Arc::new(disk.copy())));
-    let run = node.start();
-    let intact = Served::of(&run).await;
+    let (mut node, clock) = Node::with_manual_clock();
+    let disk = populate(&mut node, &clock).await;
+    let intact = served_from(&mut node, &disk).await;
     assert_eq!(intact.committed, Some(2));
     let aborted = intact.topics["t"].as_ref().map(|consumed| consumed.aborted.len());
     assert_eq!(aborted, Ok(2), "{intact:?}");
-    run.crash().await;
-    let files: Vec<PathBuf> =
-        disk.all_files().into_iter().filter(|f| f.starts_with(&root)).collect();
-    assert!(files.len() > 30, "{files:?}");
-    let mut outcomes = Vec::new();
-    let mut violations = Vec::new();
+    let files = files_of(&node, &disk);
+    assert_covers(Source::Shutdown, &files);
     let damages = DAMAGES.into_iter().flat_map(|damage| [(damage, false), (damage, true)]);
     let cases = files.iter().flat_map(|file| damages.clone().map(move |damage| (file, damage)));
-    for (file, (damage, killed)) in cases.step_by(tier::sweep_stride()) {
+    let cases = cases.step_by(tier::sweep_stride());
+    let violations = sweep(&mut node, &disk, &intact, cases.collect()).await;
+    assert!(violations.is_empty(), "{} violations:\n{}", violations.len(), violations.join("\n"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_file_of_the_journal_loses_no_record_silently() {
+    if !is_isolated() {
+        return;
+    }
+    captured_log::install();
+    let mut node = Node::new();
+    let mut all_files = Vec::new();
+    let mut violations = Vec::new();
+    for disk in after_power_cut(&mut node).await {
+        let intact = served_from(&mut node, &disk).await;
+        assert!(intact.topics.values().all(|topic| topic.as_ref().unwrap().records.len() == 4));
+        let files = files_of(&node, &disk);
+        let is_named = |file: &Path, part| file.to_str().unwrap().contains(part);
+        let journal = files.iter().filter(|file| is_named(file, "/highwater-journal"));
+        let cases = journal.flat_map(|file| DAMAGES.map(|damage| (file, (damage, false))));
+        // Removing a held file is how an operator gives up its records.
+        let cases = cases
+            .filter(|(file, (damage, _))| *damage != Damage::Missing || !is_named(file, ".held."));
+        violations.extend(sweep(&mut node, &disk, &intact, cases.collect()).await);
+        all_files.extend(files);
+    }
+    assert_covers(Source::PowerCut, &all_files);
+    assert!(violations.is_empty(), "{} violations:\n{}", violations.len(), violations.join("\n"));
+}
+
+async fn served_from(node: &mut Node, disk: &SimulatedDisk) -> Served {
+    node.faults = Arc::new(Faults::of(Arc::new(disk.copy())));
+    let run = node.start();
+    let served = Served::of(&run).await;
+    run.crash().await;
+    served
+}
+
+fn files_of(node: &Node, disk: &SimulatedDisk) -> Vec<PathBuf> {
+    disk.all_files().into_iter().filter(|file| file.starts_with(node.path())).collect()
+}
+
+/// Runs each case on a copy of `disk`, and returns the violations.
+async fn sweep(
+    node: &mut Node,
+    disk: &SimulatedDisk,
+    intact: &Served,
+    cases: Vec<(&PathBuf, (Damage, bool))>,
+) -> Vec<String> {
+    let panics = panics::watch();
+    let root = node.path().to_owned();
+    let mut violations = Vec::new();
+    for (file, (damage, killed)) in cases {
         let place = Location::of(&root, file);
         let mut case = Case { root: &root, file, place, damage, killed, violations: Vec::new() };
-        node.faults = Arc::new(Faults::of(Arc::new(case.disk(&disk))));
-        let outcome = case.run_case(&node, &intact).await;
-        outcomes.push(format!("{case}: {outcome}"));
+        node.faults = Arc::new(Faults::of(Arc::new(case.disk(disk))));
+        let outcome = case.run_case(node, intact).await;
+        println!("{case}: {outcome}");
         panics.assert_quiet(&case.to_string());
         violations.append(&mut case.violations);
     }
-    println!("{}", outcomes.join("\n"));
-    assert!(violations.is_empty(), "{} violations:\n{}", violations.len(), violations.join("\n"));
+    violations
 }

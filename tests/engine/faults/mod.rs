@@ -7,6 +7,7 @@ mod cleaning;
 mod clock_jumps;
 mod corruption;
 mod directory_moves;
+pub mod file_kinds;
 mod full_volume;
 mod io_errors;
 mod journal;

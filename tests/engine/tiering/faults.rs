@@ -7,6 +7,7 @@ use kafka_protocol::ResponseError::KafkaStorageError;
 
 use super::client::{Configs, TIERED};
 use super::node::{DELETE_DELAY_MS, Node};
+use crate::faults::file_kinds::{DAMAGES, Damage, Source, assert_covers};
 use crate::support::scheduling::decode;
 use crate::support::tier::sweep_stride;
 
@@ -63,16 +64,24 @@ fn a_damaged_segment_and_those_after_it_are_not_uploaded() {
 }
 
 #[test]
-fn one_lost_or_damaged_copy_of_the_manifest_is_harmless() {
+fn one_lost_or_damaged_copy_of_the_manifest_or_of_the_store_state_is_harmless() {
     let mut original = Node::simulated().offloaded();
     original.stop();
-    for (copy, is_lost) in [(0, false), (0, true), (1, false), (1, true)] {
+    let copies_of = |node: &Node| {
+        let mut copies = node.files("highwater-tier");
+        copies.extend([0, 1].map(|copy| node.data().join(format!("highwater-store.{copy}"))));
+        copies
+    };
+    let mut files = original.disk().all_files();
+    files.retain(|file| file.starts_with(original.data()));
+    assert_covers(Source::Tiering, &files);
+    // A file that cannot be opened may be the newer copy.
+    let damages = DAMAGES.into_iter().filter(|damage| *damage < Damage::Directory);
+    for (copy, damage) in damages.flat_map(|damage| (0..4).map(move |copy| (copy, damage))) {
         let mut node = original.copy();
-        let path = &node.files("highwater-tier")[copy];
-        match is_lost {
-            true => node.disk().remove_file(path).unwrap(),
-            false => node.disk().flip_bit(path, 100, 0),
-        }
+        let path = &copies_of(&node)[copy];
+        println!("{} {damage:?}", path.display());
+        damage.inflict(node.disk(), path);
         node.start();
         node.settle_after(DELETE_DELAY_MS);
         node.assert_whole_from(0);
