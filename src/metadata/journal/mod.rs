@@ -99,6 +99,7 @@ pub struct Journal {
     needs_snapshot_for_kafka: bool,
     /// The end of the preallocated space.
     preallocated_to: u64,
+    synced_offset: synced_offset::Recorder,
 }
 
 impl Journal {
@@ -140,6 +141,7 @@ impl Journal {
             bytes_since_snapshot: loaded.bytes_since_snapshot,
             needs_snapshot_for_kafka: loaded.misleads_kafka,
             preallocated_to: 0,
+            synced_offset: synced_offset::Recorder::default(),
         })
     }
 
@@ -157,7 +159,7 @@ impl Journal {
         }
         self.write(bytes)?;
         self.sync()?;
-        synced_offset::record(self.files.as_ref(), &self.directory, batches.next_offset());
+        self.synced_offset.record(self.files.as_ref(), &self.directory, batches.next_offset());
         if self.epochs.last().is_none_or(|last| last.epoch < self.epoch) {
             self.epochs.push(EpochStart { epoch: self.epoch, start: self.end_offset });
         }

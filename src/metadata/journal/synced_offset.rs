@@ -9,18 +9,28 @@
 
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
-use highwater_env::{FileSystem, OpenMode};
+use highwater_env::{File, FileSystem, OpenMode};
 use highwater_observe::debug;
 use highwater_types::Offset;
 
 const FILE_NAME: &str = "highwater-synced-offset";
 
-/// Records that everything below `offset` is on disk. A failure is not an error of the append.
-pub(super) fn record(files: &dyn FileSystem, directory: &Path, offset: Offset) {
-    let file = files.open(&directory.join(FILE_NAME), OpenMode::CreateOrKeep);
-    if let Err(error) = file.and_then(|file| file.write_all_at(&encode(offset), 0)) {
-        debug!(%error, "failed to record the synced offset of the metadata log");
+/// Keeps the file open, so that a lack of descriptors does not leave appends unrecorded.
+#[derive(Debug, Default)]
+pub(super) struct Recorder(Option<Arc<dyn File>>);
+
+impl Recorder {
+    /// Records that everything below `offset` is on disk. A failure is not an error of the append.
+    pub(super) fn record(&mut self, files: &dyn FileSystem, directory: &Path, offset: Offset) {
+        let open = || files.open(&directory.join(FILE_NAME), OpenMode::CreateOrKeep);
+        let file = self.0.take().map_or_else(open, Ok);
+        if let Err(error) =
+            file.and_then(|file| self.0.insert(file).write_all_at(&encode(offset), 0))
+        {
+            debug!(%error, "failed to record the synced offset of the metadata log");
+        }
     }
 }
 
