@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use highwater_env::{FileSystem, OpenMode};
 use highwater_records::scan::{StoredBatch, scan};
-use highwater_types::{BrokerId, LeaderEpoch, Offset, ProducerId, Timestamp, TopicId};
+use highwater_types::{BrokerId, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
 
 use super::BatchWriter;
 use super::batches;
@@ -19,7 +19,7 @@ use super::file_names::{FileKind, SnapshotId, segment};
 use super::load::{LoadError, LoadedLog, load};
 use super::walk::{Verdict, WalkError, walk};
 use crate::image::Image;
-use crate::records::{ControlRecord, MetadataRecord, ProducerIds, Versioned};
+use crate::records::{ControlRecord, MetadataRecord, PartitionRecord, ProducerIds, Versioned};
 
 /// Why the log cannot be rewound.
 #[derive(Debug, thiserror::Error)]
@@ -59,7 +59,7 @@ pub struct Rewound {
 /// A smaller backward step is treated as an ordinary clock adjustment.
 pub const CLOCK_TOLERANCE_MS: i64 = 1_000;
 
-/// Removes what was appended after `at`. Producer ids allocated since then stay allocated. Syncs
+/// Removes what was appended after `at`. Producer ids and leader epochs are not used again. Syncs
 /// everything except `directory` itself. Blocks.
 pub fn rewind(
     files: &dyn FileSystem,
@@ -83,10 +83,10 @@ pub fn rewind(
     let loaded = load(files, directory, cluster_id)?;
     let image = loaded.image.clone();
     let end = latest.image;
-    if image.next_producer_id < end.next_producer_id {
+    let preserved = preserved_counters(&image, &end);
+    if !preserved.is_empty() {
         let epoch = loaded.last_epoch.max(latest.last_epoch);
-        preserve_producer_ids(files, directory, loaded, epoch, end.next_producer_id, at)
-            .map_err(io_error(directory))?;
+        append(files, directory, loaded, epoch, preserved, at).map_err(io_error(directory))?;
     }
     Ok(Rewound { image, latest: end, removed: point.removed })
 }
@@ -243,27 +243,48 @@ impl Truncation {
     }
 }
 
-/// Appends a record that restores the next producer id, so that the ids of removed records and of
-/// live producers are not reused.
-fn preserve_producer_ids(
+/// Returns the records that restore the next producer id and the leader epochs of `latest`. Clients
+/// remember them, and so do the batches that a restore keeps from after its point in time.
+fn preserved_counters(image: &Image, latest: &Image) -> Vec<MetadataRecord> {
+    let mut records = Vec::new();
+    if image.next_producer_id < latest.next_producer_id {
+        records.push(MetadataRecord::ProducerIds(ProducerIds {
+            broker_id: BrokerId::new(-1),
+            broker_epoch: -1,
+            next_producer_id: latest.next_producer_id,
+        }));
+    }
+    for topic in image.topics.values() {
+        let Some(later) = latest.topic_by_id(topic.id) else { continue };
+        let states = topic.partitions.iter().zip(later.partitions.iter());
+        for ((state, later), index) in states.zip((0..).map(PartitionIndex::new)) {
+            if state.leader_epoch < later.leader_epoch {
+                records.push(MetadataRecord::Partition(PartitionRecord {
+                    leader_epoch: later.leader_epoch,
+                    partition_epoch: later.partition_epoch,
+                    ..state.to_record(topic, index)
+                }));
+            }
+        }
+    }
+    records
+}
+
+fn append(
     files: &dyn FileSystem,
     directory: &Path,
     loaded: LoadedLog,
     epoch: LeaderEpoch,
-    next_producer_id: ProducerId,
+    records: Vec<MetadataRecord>,
     at: Timestamp,
 ) -> io::Result<()> {
     let level = loaded.image.metadata_version();
     let base = loaded.image.end_offset;
     let Some(active) = loaded.active else { return Ok(()) };
     let active = super::reopen(files, directory, active, base)?;
-    let record = MetadataRecord::ProducerIds(ProducerIds {
-        broker_id: BrokerId::new(-1),
-        broker_epoch: -1,
-        next_producer_id,
-    });
+    let values = records.into_iter().map(|record| record.at_level(level).encode());
     let mut batch = BatchWriter::new(base, epoch, at);
-    batch.data(&[record.at_level(level).encode()]);
+    batch.data(&values.collect::<Vec<_>>());
     active.file.write_all_at(batch.bytes(), active.good_bytes)?;
     active.file.sync()?;
     files.sync_dir(directory)

@@ -176,7 +176,7 @@ fn opaque_records(
 }
 
 impl PartitionState {
-    fn to_record(&self, topic: &Topic, partition: PartitionIndex) -> PartitionRecord {
+    pub(super) fn to_record(&self, topic: &Topic, partition: PartitionIndex) -> PartitionRecord {
         let some = |ids: &Vec<BrokerId>| (!ids.is_empty()).then(|| ids.clone());
         PartitionRecord {
             partition,

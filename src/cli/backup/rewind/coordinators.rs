@@ -6,6 +6,7 @@ use std::io;
 
 use highwater_coordinator::records::{self, GroupRecord};
 use highwater_coordinator::transactions::{self, Transaction, TransactionState};
+use highwater_metadata::Image;
 use highwater_types::{Offset, ProducerEpoch, ProducerId, ProducerIdAndEpoch, TopicPartition};
 
 use super::point::Decision;
@@ -31,14 +32,18 @@ pub(in crate::backup) struct Constraints {
 
 impl Coordinators {
     /// Reads a partition of `__consumer_offsets`. Transactional offsets count even if their
-    /// transaction was not committed, because the consumed records must have existed.
-    pub fn read_groups(&mut self, log: &RestoredLog<'_>) -> io::Result<()> {
+    /// transaction was not committed, because the consumed records must have existed. Those for
+    /// another topic of the same name do not.
+    pub fn read_groups(&mut self, log: &RestoredLog<'_>, image: &Image) -> io::Result<()> {
         read(log, |key, value| {
             let Ok(Some(GroupRecord::OffsetCommit { group, topic, partition, value })) =
                 records::decode(key, value)
             else {
                 return;
             };
+            let topic_id = image.topic(topic.as_str()).map(|topic| topic.id);
+            let value = value
+                .filter(|commit| commit.topic_id.is_zero() || Some(commit.topic_id) == topic_id);
             let key = (group.as_str().to_owned(), TopicPartition { topic, partition });
             match value {
                 Some(commit) => self.commits.insert(key, commit.offset),

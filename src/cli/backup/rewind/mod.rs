@@ -239,7 +239,7 @@ impl<'a> Rewinder<'a> {
             let log = self.truncate(kept, &Constraints::default())?;
             let read = match kept.role {
                 Role::Transactions => coordinators.read_transactions(&log),
-                Role::Groups | Role::Records => coordinators.read_groups(&log),
+                Role::Groups | Role::Records => coordinators.read_groups(&log, image),
             };
             read.map_err(failed(&kept.directory))?;
         }
