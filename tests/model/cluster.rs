@@ -21,6 +21,7 @@ pub fn interleave(seed: u64, operations: Vec<Operation>) -> Vec<Operation> {
     let adapt = |operation| match operation {
         Operation::Move(..) | Operation::Delivery(scheduling::Step::Move(_)) => None,
         Operation::AwaitMoves | Operation::Backup | Operation::Restore => None,
+        Operation::MarkRestorePoint | Operation::RestoreToPoint => None,
         // A fault of the cache may end the incarnation at any time. Only a new one is free of it.
         Operation::Restart(shutdown, _)
         | Operation::Damage(shutdown, _)

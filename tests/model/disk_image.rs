@@ -61,6 +61,8 @@ impl DiskImage {
             let path = directory.join(entry.name);
             match entry.kind {
                 EntryKind::Directory => self.export_directory(disk, &path),
+                // A restore has put the real machine's boot id there, which no power cut changes.
+                EntryKind::File if path.ends_with(".lock") => {}
                 EntryKind::File => {
                     fs::write(self.path(&path), disk.read(&path).unwrap().unwrap()).unwrap();
                 }

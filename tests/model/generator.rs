@@ -20,8 +20,16 @@ const AIMED_FAULT_ONE_IN: usize = 6;
 
 type Draw = fn(&Dice) -> Operation;
 
-/// Relative frequency, and how to draw the operation.
-const CHOICES: &[(usize, Draw)] = &[
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Choices {
+    /// Only those from which the regression seeds draw.
+    Pinned,
+    All,
+}
+
+/// Relative frequency, and how to draw the operation. Any change here gives the regression seeds
+/// other operations.
+const PINNED_CHOICES: &[(usize, Draw)] = &[
     (3, |d| Operation::CreateTopic(d.topic(), 1 + d.below(2), d.config())),
     (1, |d| Operation::DeleteTopic(d.topic())),
     (3, |d| Operation::RecreateTopic(d.topic(), 1 + d.below(2), d.config())),
@@ -48,14 +56,22 @@ const CHOICES: &[(usize, Draw)] = &[
     (1, |_| Operation::EvictPageCache),
     (5, |d| Operation::Restart(d.shutdown(), (d.below(4) == 0).then(|| d.fault(40)))),
     (6, |d| Operation::Inject(d.fault(12))),
-    (2, |d| Operation::Damage(d.shutdown(), d.pick(Damage::ALL))),
+    (2, |d| Operation::Damage(d.shutdown(), d.pick(Damage::OF_OTHER_FILES))),
     (1, |d| if d.below(2) == 0 { Operation::Backup } else { Operation::Restore }),
 ];
 
-pub fn generate(seed: u64, count: usize) -> Vec<Operation> {
+const FURTHER_CHOICES: &[(usize, Draw)] = &[
+    (3, |d| Operation::RecoverPrepared(d.pick(&[Outcome::Commit, Outcome::Abort]))),
+    (3, |_| Operation::MarkRestorePoint),
+    (3, |_| Operation::RestoreToPoint),
+    (1, |d| Operation::Damage(Shutdown::PowerCut, d.pick(Damage::OF_JOURNAL))),
+];
+
+pub fn generate(seed: u64, count: usize, choices: Choices) -> Vec<Operation> {
     let mut dice = Dice { random: SeededRandom::new(seed), topics: TOPICS.len() };
     dice.topics = 1 + dice.below(TOPICS.len());
-    let weighted = CHOICES.iter().flat_map(|(weight, draw)| {
+    let further = if choices == Choices::All { FURTHER_CHOICES } else { &[] };
+    let weighted = PINNED_CHOICES.iter().chain(further).flat_map(|(weight, draw)| {
         std::iter::repeat_n(*draw, weight * dice.pick(&[0, 1, 1, 1, 1, 3]))
     });
     let draws: Vec<Draw> = weighted.collect();
@@ -115,6 +131,7 @@ impl Dice {
             retention_bytes: self.pick(&[-1, -1, -1, 1_000]),
             segment_bytes: self.pick(&[600, 600, 1_500, 1 << 20]),
             local_retention_bytes: None,
+            durability: None,
         }
     }
 

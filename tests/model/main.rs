@@ -12,13 +12,12 @@
 //! | none | runs the `scenarios` and the fixed seeds |
 //! | `MODEL_SEED=7` | runs one seed, or a comma-separated list |
 //! | `MODEL_SECONDS=3600` | runs new seeds for that long and lists those that failed; with `MODEL_SEED`, repeats those |
-//! | `MODEL_ONLY=gateway` | skips the cases whose name does not contain this text |
+//! | `MODEL_ONLY=Gateway` | skips the cases whose name does not contain this text |
 //!
 //! A seed fixes the operations, the faults and the broker's random numbers, but not the
 //! interleaving of its threads, so a failure may need several runs to recur.
 //!
-//! To cover a new feature, add a variant to `operations::Operation`, a row to `generator::CHOICES`,
-//! the acknowledged state to the ledger, and its check to `oracles::audit`.
+//! docs/internals/model-test.md lists the cases and their checks, and says how to add a feature.
 #![allow(
     missing_docs,
     clippy::unwrap_used,
@@ -36,6 +35,7 @@ mod cluster;
 mod disk_image;
 mod gateway;
 mod generator;
+mod jobs;
 mod ledger;
 mod mixed_durability;
 mod node;
@@ -45,6 +45,7 @@ mod records;
 mod runner;
 mod scenarios;
 mod scheduling;
+mod settings;
 mod streams;
 mod tiering;
 mod trace;
@@ -57,7 +58,8 @@ use highwater::env::{Random, SystemRandom};
 use self::runner::Case;
 
 const FIXED_SEEDS: u64 = 20;
-/// Seeds that found bugs. They are useful only while the generator draws the same operations.
+/// Seeds that found bugs. They are useful only while the generator draws the same operations, so
+/// they keep the default profile and its first table of choices.
 const REGRESSION_SEEDS: [u64; 12] = [
     1_591_224_681,
     1_591_224_724,
@@ -72,6 +74,8 @@ const REGRESSION_SEEDS: [u64; 12] = [
     1_970_934_480,
     1_970_935_286,
 ];
+/// The other regression seeds run only their main case, in which they found their bug.
+const REGRESSION_SEEDS_WITH_FEATURES: [u64; 2] = [1_591_224_681, 1_591_224_724];
 
 #[test]
 fn the_broker_keeps_everything_it_acknowledged() {
@@ -82,7 +86,7 @@ fn the_broker_keeps_everything_it_acknowledged() {
         .ok()
         .map(|seconds| Duration::from_secs(seconds.parse().expect("MODEL_SECONDS")))
         .map(|duration| Instant::now() + duration);
-    let scenarios = if chosen.is_none() && deadline.is_none() { scenarios::ALL } else { &[] };
+    let scenarios = if chosen.is_none() && deadline.is_none() { scenarios::all() } else { vec![] };
     let seeds: Box<dyn Iterator<Item = u64>> = match (chosen, deadline) {
         (None, None) => Box::new(support::tier::seeds(FIXED_SEEDS).chain(REGRESSION_SEEDS)),
         (Some(chosen), None) => Box::new(chosen.into_iter()),
@@ -90,6 +94,5 @@ fn the_broker_keeps_everything_it_acknowledged() {
         (None, Some(_)) => Box::new(u64::from(SystemRandom.next_u64() as u32)..),
     };
     let seeds = seeds.take_while(|_| deadline.is_none_or(|end| Instant::now() < end));
-    let scenarios = scenarios.iter().map(|(name, operations)| Case::scripted(name, operations));
-    runner::run_all(scenarios.chain(seeds.flat_map(Case::of_seed)));
+    runner::run_all(scenarios.into_iter().chain(seeds.flat_map(Case::of_seed)));
 }

@@ -1,170 +1,133 @@
-//! Power cuts while logs of different durability depend on each other. A topic with `os` durability
-//! may lose any record that it has acknowledged, and nothing else may go wrong.
-//!
-//! These topics are outside the ledger, so each operation deletes its own.
+//! Cases in which each topic and each coordinator draws its `highwater.durability`. A power cut may
+//! take from a log without `fsync` whatever it has received since the last clean shutdown. Nothing
+//! else may go wrong, so all other checks apply as before.
 
-use std::collections::BTreeSet;
+use highwater::env::SeededRandom;
 
-use uuid::Uuid;
-
-use crate::client::coordinators::{self, Session};
-use crate::client::data::{self, Acks, Isolation, LATEST};
-use crate::client::{TopicPartition, TransactionalId, admin, check};
-use crate::ledger::Outcome;
+use crate::client::{admin, coordinators};
+use crate::generator::TOPICS;
+use crate::ledger::{Partition, ShareLedger, TopicConfig};
 use crate::node::Shutdown;
-use crate::oracles::scan;
-use crate::records::{self, Record, Sequence};
-use crate::support::share::{ACCEPT, ShareMember, acquired, start_at};
+use crate::operations::{Operation, Target};
+use crate::support::simulated_disk::below;
 use crate::world::World;
 
-const ROUNDS: usize = 10;
-const PARTITIONS: [TopicPartition; 2] =
-    [TopicPartition { topic: "x", index: 0 }, TopicPartition { topic: "y", index: 0 }];
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Durability {
+    Fsync,
+    Interval,
+    Os,
+}
 
-/// The values of `highwater.durability`.
-#[derive(Clone, Copy, Debug)]
+impl Durability {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Fsync => "fsync",
+            Self::Interval => "interval",
+            Self::Os => "os",
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Modes {
-    pub coordinator: &'static str,
-    pub topics: [&'static str; 2],
+    /// The broker's default, which `__transaction_state` inherits.
+    pub transactions: Durability,
+    /// Of `__consumer_offsets` and `__share_group_state`.
+    pub groups: Durability,
+    /// In the order of [`TOPICS`].
+    pub topics: [Durability; 3],
 }
 
-/// Every topic shows only committed records, an `fsync` topic shows all of them, and no transaction
-/// hangs.
-pub fn transactions(world: &mut World, modes: Modes) {
-    for (at, mode) in PARTITIONS.iter().zip(modes.topics) {
-        admin::create_topic(&mut world.node, at.topic, 1, &durability(mode)).unwrap();
+impl Modes {
+    pub const FSYNC: Self = Self {
+        transactions: Durability::Fsync,
+        groups: Durability::Fsync,
+        topics: [Durability::Fsync; 3],
+    };
+
+    /// The first topic, which every seed uses, differs from the transaction coordinator.
+    pub fn draw(seed: u64) -> Self {
+        use Durability::{Fsync, Interval, Os};
+        let random = SeededRandom::new(seed.rotate_left(51));
+        let draw = || [Fsync, Fsync, Interval, Os][below(&random, 4)];
+        let transactions = draw();
+        let first = if transactions == Fsync { [Interval, Os][below(&random, 2)] } else { Fsync };
+        Self { transactions, groups: draw(), topics: [first, draw(), draw()] }
     }
-    let ids = [false, true].map(|uses_version_2| TransactionalId {
-        name: if uses_version_2 { "mixed-2" } else { "mixed-1" },
-        uses_version_2,
-    });
-    let mut sessions = ids.map(|id| start_producer(world, id));
-    let configs = durability(modes.coordinator);
-    admin::alter_configs(&mut world.node, "__transaction_state", &configs).unwrap();
-    let mut committed = [BTreeSet::new(), BTreeSet::new()];
-    for _ in 0..ROUNDS {
-        for session in sessions {
-            run_transactions(world, session, &mut committed);
-        }
-        cut_power(world);
-        sessions = ids.map(|id| start_producer(world, id));
-        for ((at, mode), committed) in PARTITIONS.into_iter().zip(modes.topics).zip(&committed) {
-            let served = committed_records(world, at);
-            assert!(served.is_subset(committed), "{at:?} has {served:?} of {committed:?}");
-            assert!(mode != "fsync" || served == *committed, "{at:?} has only {served:?}");
-        }
+
+    fn of_topic(self, name: &str) -> Durability {
+        self.topics[TOPICS.iter().position(|topic| *topic == name).unwrap()]
     }
-    for at in PARTITIONS {
-        admin::delete_topic(&mut world.node, at.topic).unwrap();
-    }
-}
 
-/// A share group receives every record that is acknowledged after a power cut, however many
-/// restarts and records precede its next fetch.
-pub fn share_group(world: &mut World) {
-    let at = PARTITIONS[0];
-    let topic_id = admin::create_topic(&mut world.node, at.topic, 1, &durability("os")).unwrap();
-    world.request("AlterShareGroupOffsets", |world| {
-        check(world.node.call(0, &start_at("mixed", at.topic, at.index, 0))?.error_code)
-    });
-    for round in 0..ROUNDS {
-        cut_power(world);
-        let produced = BTreeSet::from_iter((0..round + 3).map(|_| produce(world, at, None).1));
-        if round % 2 == 1 {
-            world.node.shut_down(Shutdown::Kill);
-            world.node.start().unwrap();
-        }
-        let delivered = accept_all(world, topic_id);
-        assert!(produced.is_subset(&delivered), "{delivered:?} lacks some of {produced:?}");
-    }
-    admin::delete_topic(&mut world.node, at.topic).unwrap();
-}
-
-fn durability(mode: &str) -> admin::Configs {
-    [("highwater.durability".to_owned(), mode.to_owned())].into()
-}
-
-fn cut_power(world: &mut World) {
-    world.node.shut_down(Shutdown::PowerCut);
-    world.node.start().unwrap();
-}
-
-/// Also ends the transactions of the previous instance.
-fn start_producer(world: &mut World, id: TransactionalId) -> Session {
-    let init = |world: &mut World| coordinators::init_producer(&mut world.node, Some(id));
-    Session { id, producer: world.request("InitProducerId", init).unwrap() }
-}
-
-/// Runs one to three transactions over both partitions. The last one may stay open.
-fn run_transactions(world: &mut World, mut session: Session, committed: &mut [BTreeSet<i64>; 2]) {
-    let mut base = 0;
-    for _ in 0..=world.below(3) {
-        let sent = PARTITIONS.map(|at| produce(world, at, Some((session, base))).0);
-        if world.below(3) == 0 {
-            world.node.disk.write_back_all();
-        }
-        let outcomes = [Some(Outcome::Commit), Some(Outcome::Abort), None];
-        let Some(outcome) = world.pick(&outcomes).flatten() else { return };
-        let end =
-            |world: &mut World| coordinators::end_transaction(&mut world.node, session, outcome);
-        let producer = world.request("EndTxn", end).unwrap();
-        base = if producer == session.producer { base + 1 } else { 0 };
-        session.producer = producer;
-        if outcome == Outcome::Commit {
-            committed.iter_mut().zip(sent).for_each(|(ids, id)| ids.extend([id]));
-        }
+    /// The outcome of a transaction is promised in a log only if that or the coordinator is synced.
+    fn keeps_outcome_in(self, log: Durability) -> bool {
+        log == Durability::Fsync || self.transactions == Durability::Fsync
     }
 }
 
-/// Returns the id and the offset of a new record. A transaction comes with the next sequence.
-fn produce(world: &mut World, at: TopicPartition, within: Option<(Session, i32)>) -> (i64, i64) {
-    let timestamp = world.node.now_ms();
-    let record = Record { id: world.next_id(), key: 0, is_tombstone: false, timestamp };
-    let sequence = within.map(|(Session { producer, .. }, base)| Sequence {
-        producer,
-        base,
-        is_transactional: true,
-    });
-    let batch = records::encode(&[record], sequence);
-    let session = within.map(|(session, _)| session);
-    let offset = world.request(("Produce", at), |world| {
-        if let Some(session) = session {
-            coordinators::add_partition(&mut world.node, session, at)?;
-        }
-        let id = session.map(|session| session.id);
-        data::produce(&mut world.node, at, batch.clone(), Acks::All, id)
-    });
-    (record.id, offset.unwrap())
-}
-
-/// Returns the ids that a `read_committed` consumer gets. No transaction may be open.
-fn committed_records(world: &mut World, at: TopicPartition) -> BTreeSet<i64> {
-    let [stable, end] = [Isolation::ReadCommitted, Isolation::ReadUncommitted].map(|level| {
-        world.request("ListOffsets", |world| data::list_offset(&mut world.node, at, LATEST, level))
-    });
-    assert_eq!(stable, end, "{at:?}: a transaction hangs");
-    let records = scan(world, at, 0, Isolation::ReadCommitted).records.into_values();
-    records.filter(|consumed| !consumed.is_aborted).map(|consumed| consumed.record.id).collect()
-}
-
-/// Returns the offsets that the group had not finished.
-fn accept_all(world: &mut World, topic_id: Uuid) -> BTreeSet<i64> {
-    let mut delivered = BTreeSet::new();
-    loop {
-        let fetched = world.request("ShareFetch", |world| {
-            let mut member = ShareMember::new("mixed", "m", topic_id, 0);
-            let mut response = world.node.call(1, &member.fetch(100, &[]))?;
-            check(response.error_code)?;
-            let partition = response.responses.remove(0).partitions.remove(0);
-            check(partition.error_code).map(|()| (member, acquired(&partition)))
+/// Gives the topics their modes, and adds write-backs and power cuts. Damage is left out, because
+/// its oracles take every stored batch for synced.
+pub fn interleave(seed: u64, modes: Modes, operations: Vec<Operation>) -> Vec<Operation> {
+    let random = SeededRandom::new(seed.rotate_left(29));
+    let with_mode = |name, config: TopicConfig| TopicConfig {
+        durability: Some(modes.of_topic(name)),
+        ..config
+    };
+    let mut all = vec![Operation::ConfigureCoordinators];
+    for operation in operations {
+        all.push(match operation {
+            Operation::Damage(shutdown, _) => Operation::Restart(shutdown, None),
+            Operation::MarkRestorePoint | Operation::RestoreToPoint => Operation::WriteBack,
+            Operation::ProduceTransactional(_, Target(name, _), _)
+                if !modes.keeps_outcome_in(modes.of_topic(name)) =>
+            {
+                continue;
+            }
+            Operation::CommitOffsetTransactional(..) if !modes.keeps_outcome_in(modes.groups) => {
+                continue;
+            }
+            other => other.with_topic_config(with_mode),
         });
-        let (mut member, ranges) = fetched.unwrap();
-        if ranges.is_empty() {
-            return delivered;
+        match below(&random, 12) {
+            0 => all.push(Operation::Restart(Shutdown::PowerCut, None)),
+            1 | 2 => all.push(Operation::WriteBack),
+            _ => {}
         }
-        let verdicts = Vec::from_iter(ranges.into_iter().map(|(offsets, _)| (offsets, ACCEPT)));
-        let response = world.node.call(1, &member.acknowledge(&verdicts)).unwrap();
-        assert_eq!(response.responses[0].partitions[0].error_code, 0);
-        delivered.extend(verdicts.into_iter().flat_map(|(offsets, _)| offsets));
+    }
+    all
+}
+
+pub fn configure_coordinators(world: &mut World) {
+    world.request("FindCoordinator", |world| coordinators::create_group_topics(&mut world.node));
+    let configs =
+        admin::configs(&[("highwater.durability", world.node.profile.modes.groups.name())]);
+    for topic in ["__consumer_offsets", "__share_group_state"] {
+        admin::alter_configs(&mut world.node, topic, &configs).unwrap();
+    }
+}
+
+/// Called when the page cache was lost. The producers crash too, as their sequences may have gaps.
+pub fn forget_unsynced(world: &mut World) {
+    let modes = world.node.profile.modes;
+    if modes == Modes::FSYNC {
+        return;
+    }
+    let ledger = &mut world.ledger;
+    ledger.end_producers();
+    if modes.transactions != Durability::Fsync {
+        ledger.forget_producers();
+    }
+    for (name, topic) in &mut ledger.topics {
+        if modes.of_topic(name) != Durability::Fsync {
+            topic.partitions.iter_mut().for_each(Partition::forget_since_shutdown);
+        }
+    }
+    if modes.groups != Durability::Fsync {
+        for partition in ledger.all_partitions() {
+            partition.share = ShareLedger::default();
+            let commits = partition.commits.iter_mut().flatten();
+            commits.for_each(|commit| commit.is_acknowledged = false);
+        }
     }
 }

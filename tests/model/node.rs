@@ -8,18 +8,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater::app::{Running, StartArgs};
-use highwater::config::{BrokerSettings, Sources, load};
+use highwater::config::BrokerSettings;
 use highwater::env::{Clock, Env, ManualClock, Random, SeededRandom};
 use highwater::types::Timestamp;
+use highwater_broker::DeadLetterCounts;
+use highwater_broker::session::{Caller, ListenerId, Session};
 use kafka_protocol::protocol::Request;
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
 use crate::client::{Failure, Reply, http};
+use crate::settings::{self, Profile};
 use crate::support::fake_etcd::FakeEtcd;
 use crate::support::raw::Connection;
-use crate::support::simulated_disk::{self, DiskOp, SimulatedDisk, below};
+use crate::support::simulated_disk::{self, DiskOp, SimulatedDisk};
 use crate::{access, trace};
 
 pub const LOG_DIRS: [&str; 2] = ["/data/first", "/data/second"];
@@ -74,6 +77,7 @@ pub struct Injected {
 
 pub struct Node {
     pub disk: SimulatedDisk,
+    pub profile: Profile,
     pub injected: Injected,
     /// A full disk was injected at some time, also before a restart.
     pub has_been_full: bool,
@@ -91,7 +95,7 @@ pub struct Node {
 impl Node {
     pub fn new(
         seed: u64,
-        has_gateway: bool,
+        profile: Profile,
         store: Option<TempDir>,
         etcd: Option<FakeEtcd>,
     ) -> Self {
@@ -99,13 +103,14 @@ impl Node {
         let cluster = etcd.as_ref().map(|etcd| crate::cluster::settings(seed, etcd));
         Self {
             disk: SimulatedDisk::new(),
+            profile,
             injected: Injected::default(),
             has_been_full: false,
             clock: Arc::new(ManualClock::new(Timestamp::new(1_700_000_000_000))),
-            settings: settings(
+            settings: settings::of_broker(
                 seed,
                 &random,
-                has_gateway,
+                profile,
                 store.as_ref(),
                 &cluster.unwrap_or_default(),
             ),
@@ -257,6 +262,14 @@ impl Node {
         assert!(finishes(runtime, move || broker.wait_for_tiering()), "tiering hangs");
     }
 
+    /// Those of the only share group with a dead-letter topic, since the last startup.
+    pub fn dead_letter_counts(&self) -> DeadLetterCounts {
+        let running = &self.process.as_ref().unwrap().broker.as_ref().unwrap().1;
+        let caller = Caller::anonymous(running.addresses()[0], ListenerId::Http);
+        let counts = Session::new(Arc::clone(running.broker()), caller).dead_letter_counts();
+        counts.first().map(|(_, counts)| *counts).unwrap_or_default()
+    }
+
     pub fn call<R: Request>(&mut self, version: i16, request: &R) -> Reply<R::Response> {
         self.call_on(Listener::Plaintext, version, request)
     }
@@ -370,49 +383,4 @@ impl Drop for Process {
 fn finishes(runtime: &Runtime, work: impl FnOnce() + Send + 'static) -> bool {
     let work = runtime.spawn_blocking(work);
     runtime.block_on(async { tokio::time::timeout(HANG_TIMEOUT, work).await.is_ok() })
-}
-
-fn settings(
-    seed: u64,
-    random: &SeededRandom,
-    has_gateway: bool,
-    store: Option<&TempDir>,
-    cluster: &[(&str, String)],
-) -> BrokerSettings {
-    let pick = |choices: &[&'static str]| choices[below(random, choices.len())];
-    // A separate stream, so that the regression seeds keep their other choices.
-    let for_journal = SeededRandom::new(!seed);
-    let pick_for_journal = |choices: &[&'static str]| choices[below(&for_journal, choices.len())];
-    let log_dirs = LOG_DIRS.join(",");
-    let store = store.map(|store| format!("file://{}", store.path().display())).unwrap_or_default();
-    let flags = [
-        ("highwater.store", &*store),
-        ("listeners", "PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0"),
-        ("highwater.gateway.listen", if has_gateway { "127.0.0.1:0" } else { "" }),
-        ("highwater.gateway.security.listener", if has_gateway { "PLAINTEXT" } else { "" }),
-        ("log.dirs", &log_dirs),
-        ("auto.create.topics.enable", "false"),
-        // The ledger does not model the expiry of producers and offsets.
-        ("producer.id.expiration.ms", "2147483647"),
-        ("offsets.retention.minutes", "1000000"),
-        ("offsets.topic.num.partitions", "2"),
-        ("share.coordinator.state.topic.num.partitions", "2"),
-        ("transaction.state.log.num.partitions", "2"),
-        ("log.cleaner.min.cleanable.ratio", "0.01"),
-        ("log.cleaner.delete.retention.ms", "10000"),
-        ("metadata.log.max.record.bytes.between.snapshots", pick(&["1500", "20971520"])),
-        ("log.index.interval.bytes", pick(&["1", "300", "4096"])),
-        ("log.retention.check.interval.ms", pick(&["10000", "300000"])),
-        ("log.flush.offset.checkpoint.interval.ms", pick(&["1000", "60000", "60000"])),
-        ("log.segment.delete.delay.ms", pick(&["0", "60000"])),
-        // The smallest journal wraps every eight commits.
-        ("highwater.journal.bytes", pick_for_journal(&["128KiB", "128KiB", "256MiB", "0"])),
-        ("highwater.journal.batch.max.bytes", pick_for_journal(&["200", "32KiB", "32KiB"])),
-    ];
-    trace::line(format!("settings: {flags:?} {cluster:?}"));
-    let cluster = cluster.iter().map(|(key, value)| (*key, value.as_str()));
-    let flags =
-        flags.into_iter().chain(access::SETTINGS).chain(crate::streams::SETTINGS).chain(cluster);
-    let flags = flags.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-    load(Sources { flags, ..Sources::default() }).expect("valid settings").settings
 }

@@ -40,6 +40,7 @@ pub struct Sequence {
 #[derive(Debug)]
 pub struct Batch {
     pub offsets: Range<i64>,
+    pub leader_epoch: i32,
     /// The producer id, if the batch belongs to a transaction.
     pub transaction: Option<i64>,
     pub is_abort_marker: bool,
@@ -113,7 +114,9 @@ pub fn decode(batch: &[u8]) -> Option<Batch> {
     let attributes = (&batch[21..]).get_i16();
     let base_timestamp = (&batch[27..]).get_i64();
     let transaction = (attributes & TRANSACTIONAL != 0).then(|| (&batch[43..]).get_i64());
-    let mut decoded = Batch { offsets, transaction, is_abort_marker: false, records: Vec::new() };
+    let leader_epoch = (&batch[PREFIX_LEN..]).get_i32();
+    let mut decoded =
+        Batch { offsets, leader_epoch, transaction, is_abort_marker: false, records: Vec::new() };
     let mut rest = &batch[HEADER_LEN..];
     for _ in 0..(&batch[57..]).get_i32() {
         let mut fields = &get_bytes(&mut rest).unwrap()[1..];

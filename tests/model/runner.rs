@@ -1,68 +1,129 @@
 //! Runs cases one after the other and reports those that fail.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Instant;
 
+use crate::generator::{self, Choices};
+use crate::mixed_durability::{self, Modes};
 use crate::node::Node;
 use crate::operations::{self, Operation};
+use crate::settings::Profile;
 use crate::support::fake_etcd::FakeEtcd;
 use crate::world::World;
-use crate::{access, cluster, gateway, generator, oracles, scheduling, streams, tiering, trace};
+use crate::{
+    REGRESSION_SEEDS, REGRESSION_SEEDS_WITH_FEATURES, access, cluster, gateway, jobs, oracles,
+    scheduling, streams, tiering, trace,
+};
 
-/// Operations generated for each seed.
+/// Operations generated for the main case of a seed. The other cases start from half as many.
 const OPERATIONS: usize = 150;
 
 pub struct Case {
     name: String,
-    /// Also determines the broker's settings and which writes survive a power cut.
+    /// Also determines the broker's other settings and which writes survive a power cut.
     seed: u64,
+    profile: Profile,
     operations: Vec<Operation>,
     is_in_cluster: bool,
 }
 
-impl Case {
-    /// Small seeds get four more, shorter cases: with delayed and scheduled records, with the
-    /// gateway, with tiered topics and in a cluster. Every fourth other seed gets each of them.
-    pub fn of_seed(seed: u64) -> impl Iterator<Item = Self> {
-        let with = |what, remainder, interleave: fn(u64, Vec<Operation>) -> Vec<Operation>| {
-            (seed < 100 || seed % 4 == remainder).then(|| {
-                let operations = interleave(seed, generator::generate(seed, OPERATIONS / 2));
-                let name = format!("MODEL_SEED={seed} (with {what})");
-                Self { name, seed, operations, is_in_cluster: false }
-            })
+/// What a case adds to the generated operations.
+#[derive(Clone, Copy, Debug)]
+enum Feature {
+    Deliveries,
+    Gateway,
+    Tiering,
+    Cluster,
+    Jobs,
+    MixedDurability,
+}
+
+impl Feature {
+    /// Small seeds get all features, and the others take turns.
+    fn of_seed(seed: u64) -> Vec<Self> {
+        let first = [Self::Deliveries, Self::Gateway, Self::Tiering, Self::Cluster];
+        let second = [Self::Jobs, Self::MixedDurability];
+        let turn = (seed % 4) as usize;
+        let mut features = match seed {
+            0..100 => [&first[..], &second].concat(),
+            _ if REGRESSION_SEEDS_WITH_FEATURES.contains(&seed) => vec![first[turn]],
+            _ if REGRESSION_SEEDS.contains(&seed) => Vec::new(),
+            _ => vec![first[turn], second[turn / 2]],
         };
-        let deliveries = with("deliveries", 0, scheduling::interleave);
-        let gateway = with("the gateway", 1, gateway::interleave);
-        let tiering = with("tiering", 2, tiering::interleave).filter(|_| cfg!(feature = "store"));
-        let cluster = with("a cluster", 3, cluster::interleave).filter(|_| cfg!(feature = "store"));
-        let cluster = cluster.map(|case| Self { is_in_cluster: true, ..case });
-        [Some(Self::generated(seed)), deliveries, gateway, tiering, cluster].into_iter().flatten()
+        let needs_store = |feature: &Self| matches!(feature, Self::Tiering | Self::Cluster);
+        features.retain(|feature| cfg!(feature = "store") || !needs_store(feature));
+        features
     }
+}
 
-    fn generated(seed: u64) -> Self {
-        let mut operations = generator::generate(seed, OPERATIONS);
-        if !crate::REGRESSION_SEEDS.contains(&seed) {
-            operations = streams::interleave(seed, access::interleave(seed, operations));
+impl Case {
+    /// The main case, and a shorter one for each feature of the seed.
+    pub fn of_seed(seed: u64) -> impl Iterator<Item = Self> {
+        let mut main = Self::generated(seed, OPERATIONS);
+        if !REGRESSION_SEEDS.contains(&seed) {
+            main.operations = streams::interleave(seed, access::interleave(seed, main.operations));
         }
-        Self { name: format!("MODEL_SEED={seed}"), seed, operations, is_in_cluster: false }
+        main.name += " (Main)";
+        let features = Feature::of_seed(seed).into_iter();
+        let others =
+            features.map(move |feature| Self::generated(seed, OPERATIONS / 2).with(feature));
+        std::iter::once(main).chain(others)
     }
 
-    pub fn scripted(name: &str, operations: &[Operation]) -> Self {
+    pub fn scripted(name: &str, profile: Profile, operations: &[Operation]) -> Self {
+        let operations = operations.to_vec();
         Self {
-            name: name.to_owned(),
+            name: format!("scenario: {name}"),
             seed: 0,
-            operations: operations.to_vec(),
+            profile,
+            operations,
             is_in_cluster: false,
         }
     }
 
+    fn generated(seed: u64, count: usize) -> Self {
+        let is_pinned = REGRESSION_SEEDS.contains(&seed);
+        let choices = if is_pinned { Choices::Pinned } else { Choices::All };
+        Self {
+            name: format!("MODEL_SEED={seed}"),
+            seed,
+            profile: if is_pinned { Profile::DEFAULT } else { Profile::draw(seed) },
+            operations: generator::generate(seed, count, choices),
+            is_in_cluster: false,
+        }
+    }
+
+    fn with(self, feature: Feature) -> Self {
+        let Self { name, seed, mut profile, operations, .. } = self;
+        let operations = match feature {
+            Feature::Deliveries => scheduling::interleave(seed, operations),
+            Feature::Gateway => gateway::interleave(seed, operations),
+            Feature::Tiering => tiering::interleave(seed, operations),
+            Feature::Cluster => cluster::interleave(seed, operations),
+            Feature::Jobs => {
+                profile.memory_mib = jobs::MEMORY_MIB;
+                jobs::generate(seed)
+            }
+            Feature::MixedDurability => {
+                profile.modes = Modes::draw(seed);
+                mixed_durability::interleave(seed, profile.modes, operations)
+            }
+        };
+        let is_in_cluster = matches!(feature, Feature::Cluster);
+        Self { name: format!("{name} ({feature:?})"), seed, profile, operations, is_in_cluster }
+    }
+
     fn run(&self) {
-        let has_gateway =
-            self.operations.iter().any(|operation| matches!(operation, Operation::Gateway(_)));
+        let has_gateway = self
+            .operations
+            .iter()
+            .any(|operation| matches!(operation, Operation::Gateway(_) | Operation::Job(_)));
+        let profile = Profile { has_gateway, ..self.profile };
         let has_store =
             self.operations.iter().any(|operation| matches!(operation, Operation::AwaitTiering));
         let store = (has_store || self.is_in_cluster).then(tiering::empty_store);
         let etcd = self.is_in_cluster.then(FakeEtcd::start);
-        let mut world = World::new(self.seed, Node::new(self.seed, has_gateway, store, etcd));
+        let mut world = World::new(self.seed, Node::new(self.seed, profile, store, etcd));
         for (index, &operation) in self.operations.iter().enumerate() {
             trace::line(format!("{index}: {operation:?}"));
             operations::apply(&mut world, operation);
@@ -84,7 +145,9 @@ pub fn run_all(cases: impl Iterator<Item = Case>) {
     for case in cases.filter(|case| case.name.contains(&only)) {
         count += 1;
         trace::clear();
+        let started = Instant::now();
         let _ = catch_unwind(AssertUnwindSafe(|| case.run()));
+        println!("{:.1?} {}", started.elapsed(), case.name);
         if let Some(violation) = trace::first_panic() {
             let failure = format!("{} failed: {violation}", case.name);
             println!("==== {}\n{}\n==== {failure}\n", case.name, trace::text());

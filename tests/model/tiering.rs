@@ -28,17 +28,8 @@ pub fn interleave(seed: u64, operations: Vec<Operation>) -> Vec<Operation> {
     let mut all = Vec::new();
     for operation in operations {
         all.push(match operation {
-            Operation::CreateTopic(name, count, config) => {
-                Operation::CreateTopic(name, count, tiered(name, config))
-            }
-            Operation::RecreateTopic(name, count, config) => {
-                Operation::RecreateTopic(name, count, tiered(name, config))
-            }
-            Operation::AlterConfig(name, config) => {
-                Operation::AlterConfig(name, tiered(name, config))
-            }
             Operation::Damage(shutdown, _) => Operation::Restart(shutdown, None),
-            other => other,
+            other => other.with_topic_config(tiered),
         });
         all.extend((below(&random, 3) == 0).then_some(Operation::AwaitTiering));
     }

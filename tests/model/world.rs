@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use highwater::env::SeededRandom;
 
 use crate::client::{Failure, Reply};
-use crate::ledger::Ledger;
+use crate::ledger::{Ledger, TWO_PHASE_CLIENT};
 use crate::node::Node;
 use crate::support::simulated_disk::{SimulatedDisk, below};
 use crate::trace;
@@ -21,6 +21,8 @@ pub struct World {
     pub ledger: Ledger,
     /// The disk restored from the last backup, and the ledger at the time of that backup.
     pub backup: Option<(SimulatedDisk, Ledger)>,
+    /// A time for `restore --at`, and the ledger at that time.
+    pub restore_point: Option<(i64, Ledger)>,
     /// Data that the broker cannot rebuild was damaged, so it may report errors.
     pub damaged: bool,
     /// The warning count before damage that loses records was injected. The broker must log a
@@ -35,10 +37,13 @@ pub struct World {
 impl World {
     pub fn new(seed: u64, mut node: Node) -> Self {
         node.start().expect("startup on an empty disk");
+        let mut ledger = Ledger::default();
+        ledger.transactional_clients[TWO_PHASE_CLIENT].is_two_phase = node.profile.has_two_phase;
         Self {
             node,
-            ledger: Ledger::default(),
+            ledger,
             backup: None,
+            restore_point: None,
             damaged: false,
             unreported_damage: None,
             failures: 0,

@@ -54,6 +54,19 @@ pub fn create_partitions(node: &mut Node, name: &str, count: usize) -> Reply<()>
     check(node.call(3, &request.with_timeout_ms(TIMEOUT_MS))?.results[0].error_code)
 }
 
+pub fn add_partition(node: &mut Node, name: &str) -> Reply<()> {
+    let count = partition_count(node, name)?;
+    create_partitions(node, name, count + 1)
+}
+
+pub fn partition_count(node: &mut Node, name: &str) -> Reply<usize> {
+    Ok(list_topics(node)?[name].1)
+}
+
+pub fn configs(entries: &[(&str, &str)]) -> Configs {
+    entries.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+}
+
 pub fn alter_configs(node: &mut Node, name: &str, configs: &Configs) -> Reply<()> {
     let configs = configs.iter().map(|(key, value)| {
         AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)))

@@ -7,8 +7,9 @@ use kafka_protocol::messages::txn_offset_commit_request::{
 };
 use kafka_protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, FindCoordinatorRequest,
-    InitProducerIdRequest, OffsetFetchRequest, TxnOffsetCommitRequest,
+    InitProducerIdRequest, InitProducerIdResponse, OffsetFetchRequest, TxnOffsetCommitRequest,
 };
+use kafka_protocol::protocol::{Decodable, Encodable, Request};
 
 use super::{
     Producer, Reply, TopicPartition, TransactionalId, check, share_offsets, text, topic_name,
@@ -24,6 +25,14 @@ pub const SHARE_GROUP: &str = "share-resets";
 
 const GROUP_KEY: i8 = 0;
 const TRANSACTION_KEY: i8 = 1;
+const SHARE_KEY: i8 = 2;
+
+/// What a new producer does with the transaction of its predecessor.
+#[derive(Clone, Copy, Debug)]
+pub enum Ongoing {
+    Abort = 0,
+    Keep = 1,
+}
 
 /// One instance of a transactional producer.
 #[derive(Clone, Copy, Debug)]
@@ -77,6 +86,40 @@ pub fn init_producer(node: &mut Node, id: Option<TransactionalId>) -> Reply<Prod
     let response = node.call(4, &request)?;
     check(response.error_code)?;
     Ok(Producer { id: response.producer_id.0, epoch: response.producer_epoch })
+}
+
+/// InitProducerId with `Enable2Pc` (KIP-939). Returns the new producer, and with `Ongoing::Keep`
+/// the one that wrote the ongoing transaction.
+pub fn init_two_phase(
+    node: &mut Node,
+    id: TransactionalId,
+    ongoing: Ongoing,
+) -> Reply<(Producer, Option<Producer>)> {
+    find_coordinator(node, TRANSACTION_KEY, id.name)?;
+    let request = InitProducerIdRequest::default()
+        .with_transactional_id(Some(text(id.name).into()))
+        .with_transaction_timeout_ms(TRANSACTION_TIMEOUT_MS);
+    // The codec cannot encode version 6. Its two flags precede the tagged fields.
+    let mut body = Vec::new();
+    request.encode(&mut body, 5).unwrap();
+    body.splice(body.len() - 1.., [1, ongoing as u8, 0]);
+    let mut response = node.call_raw(InitProducerIdRequest::KEY, 6, &body)?;
+    let response = InitProducerIdResponse::decode(&mut response, 6).unwrap();
+    check(response.error_code)?;
+    let new = Producer { id: response.producer_id.0, epoch: response.producer_epoch };
+    let writer = Producer {
+        id: response.ongoing_txn_producer_id.0,
+        epoch: response.ongoing_txn_producer_epoch,
+    };
+    Ok((new, (writer.id >= 0).then_some(writer)))
+}
+
+/// Creates the topics of the group and share coordinators.
+pub fn create_group_topics(node: &mut Node) -> Reply<()> {
+    find_coordinator(node, GROUP_KEY, "any")?;
+    let key = text("any:AAAAAAAAAAAAAAAAAAAAAg:0");
+    let request = FindCoordinatorRequest::default().with_key_type(SHARE_KEY);
+    check(node.call(6, &request.with_coordinator_keys(vec![key]))?.coordinators[0].error_code)
 }
 
 /// Sends nothing where the protocol version adds partitions implicitly.

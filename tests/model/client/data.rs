@@ -73,6 +73,22 @@ pub fn fetch(
         .with_partition(partition.index)
         .with_fetch_offset(offset)
         .with_partition_max_bytes(bytes_max);
+    fetch_from(node, partition, position, isolation)
+}
+
+/// Fetches as a consumer that takes `epoch` for the current leader epoch.
+pub fn fetch_in_epoch(node: &mut Node, partition: TopicPartition, epoch: i32) -> Reply<()> {
+    let position =
+        FetchPartition::default().with_partition(partition.index).with_current_leader_epoch(epoch);
+    fetch_from(node, partition, position, Isolation::ReadUncommitted).map(drop)
+}
+
+fn fetch_from(
+    node: &mut Node,
+    partition: TopicPartition,
+    position: FetchPartition,
+    isolation: Isolation,
+) -> Reply<PartitionData> {
     let topic = FetchTopic::default()
         .with_topic(topic_name(partition.topic))
         .with_partitions(vec![position]);

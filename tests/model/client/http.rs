@@ -25,7 +25,7 @@ pub fn exchange(
     let mut response = String::new();
     stream.read_to_string(&mut response)?;
     let (head, body) = response.split_once("\r\n\r\n").ok_or(ErrorKind::UnexpectedEof)?;
-    let body: Value = serde_json::from_str(body)?;
+    let body: Value = if body.is_empty() { Value::Null } else { serde_json::from_str(body)? };
     if head.split(' ').nth(1).unwrap().starts_with('2') {
         return Ok(Ok(body));
     }

@@ -5,6 +5,7 @@ pub mod admin;
 pub mod coordinators;
 pub mod data;
 pub mod http;
+pub mod messages;
 pub mod quotas;
 mod share_offsets;
 

@@ -39,6 +39,10 @@ pub fn create_topic(world: &mut World) {
     admin::create_topic(&mut world.node, TOPIC, 1, &configs).unwrap();
 }
 
+pub fn add_partition(world: &mut World) -> Option<()> {
+    world.request("CreatePartitions", |world| admin::add_partition(&mut world.node, TOPIC))
+}
+
 /// Sends are not idempotent, so they are not retried.
 pub fn send(world: &mut World, client: usize) -> Option<()> {
     let value = world.next_id();

@@ -18,6 +18,7 @@ use crate::world::World;
 #[derive(Clone, Copy, Debug)]
 pub enum Step {
     CreateTopic,
+    AddPartition,
     RegisterSchema(usize),
     /// Deletes a subject's newest version permanently.
     DeleteSchema(usize),
@@ -50,6 +51,7 @@ pub fn interleave(seed: u64, operations: Vec<Operation>) -> Vec<Operation> {
             4..8 => Step::Send(draw(2)),
             8 | 9 => Step::End(draw(2), Outcome::Commit),
             10 => Step::End(draw(2), Outcome::Abort),
+            _ if draw(3) == 0 => Step::AddPartition,
             _ => Step::Audit,
         });
         if draw(5) == 0 {
@@ -72,6 +74,7 @@ pub fn apply(world: &mut World, step: Step) -> Option<()> {
             world.ledger.gateway.is_in_use = true;
             Some(())
         }
+        Step::AddPartition => half_messages::add_partition(world),
         Step::RegisterSchema(subject) => schemas::register(world, subject),
         Step::DeleteSchema(subject) => schemas::delete(world, subject),
         Step::Send(client) => half_messages::send(world, client),

@@ -10,7 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
 
-pub use self::partition::{Commit, IdempotentBatch, Partition, Sent};
+pub use self::partition::{Commit, IdempotentBatch, Partition, Position, Sent};
+pub use self::share::{Acquired, ShareLedger};
 pub use self::topic::{CleanupPolicy, Topic, TopicChange, TopicConfig};
 pub use self::transactions::{Outcome, TransactionNumber, TransactionalClient, Transactions};
 use crate::access::AccessLedger;
@@ -19,6 +20,8 @@ use crate::client::quotas::Quota;
 use crate::client::{Producer, TopicPartition};
 
 pub const GROUPS: [&str; 3] = ["g0", "g1", SHARE_GROUP];
+/// The transactional client that uses two-phase commit if the broker allows it.
+pub const TWO_PHASE_CLIENT: usize = 1;
 
 #[derive(Clone, Debug, Default)]
 pub struct Ledger {
@@ -37,6 +40,7 @@ pub struct Ledger {
     pub access: AccessLedger,
     pub deliveries: crate::scheduling::Deliveries,
     pub gateway: crate::gateway::GatewayLedger,
+    pub jobs: crate::jobs::Queue,
     pub streams: crate::streams::StreamsLedger,
     topic_ids: BTreeSet<Uuid>,
     producers: BTreeSet<Producer>,
@@ -97,11 +101,18 @@ impl Ledger {
         assert!(self.producers.insert(producer), "{producer:?} was handed out twice");
     }
 
-    /// All producers exit. Their open transactions can only be aborted from now on.
+    /// The coordinator may have lost epochs that no transaction has used yet.
+    pub fn forget_producers(&mut self) {
+        self.producers.clear();
+        self.all_partitions().for_each(|partition| partition.next_sequences.clear());
+    }
+
+    /// All producers crash. Their open transactions can only be aborted from now on, unless they
+    /// are prepared.
     pub fn end_producers(&mut self) {
         self.idempotent_producers = [None; 2];
         for client in &mut self.transactional_clients {
-            client.exit(&mut self.transactions);
+            client.crash(&mut self.transactions);
         }
     }
 }

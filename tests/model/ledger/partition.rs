@@ -20,8 +20,11 @@ pub struct Partition {
     pub sent: BTreeMap<i64, Sent>,
     /// The id of the record at each offset that was acknowledged or served.
     pub stored: BTreeMap<i64, i64>,
-    /// All records below this offset are durable: they were served, or acknowledged with acks=all.
+    /// All records below this offset were served, or acknowledged with acks=all. With `fsync`
+    /// durability that makes them durable.
     pub durable_end: i64,
+    /// All records below this offset preceded a clean shutdown, so they are durable in every mode.
+    pub synced_end: i64,
     /// An upper bound on the log end offset. `None` once the log may hold transaction markers.
     pub end_max: Option<i64>,
     /// The highest log start offset that DeleteRecords acknowledged.
@@ -34,8 +37,8 @@ pub struct Partition {
     pub has_lost_marker: bool,
     /// An upper bound on the bytes ever appended.
     pub appended_bytes_max: i64,
-    /// The leader epoch and the log end offset that the last audit has seen.
-    pub position: Option<(i32, i64)>,
+    /// Those of the consumers that the last audit has left at the end of the log.
+    pub positions: Vec<Position>,
     /// The offset commits of each group, in the order they were sent.
     pub commits: [Vec<Commit>; 3],
     pub share: ShareLedger,
@@ -60,6 +63,16 @@ impl Sent {
     pub fn may_be_deleted(&self, deleted_below: i64) -> bool {
         self.may_expire || self.offset.is_some_and(|offset| offset < deleted_below)
     }
+}
+
+/// The position of a consumer, with the leader epoch by which it validates that (KIP-320).
+#[derive(Clone, Copy, Debug)]
+pub struct Position {
+    pub epoch: i32,
+    pub offset: i64,
+    /// The records with higher ids were sent after the consumer had reached `offset`.
+    pub last_id: i64,
+    pub may_be_truncated: bool,
 }
 
 /// The batch that an idempotent producer keeps for retries.
@@ -149,10 +162,18 @@ impl Partition {
         }
     }
 
+    /// Without `fsync` durability, so does that of all records since the last clean shutdown.
+    pub fn forget_since_shutdown(&mut self) {
+        self.durable_end = self.durable_end.min(self.synced_end);
+        self.forget_unsynced();
+        self.share.held = Default::default();
+        self.positions.iter_mut().for_each(|position| position.may_be_truncated = true);
+    }
+
     /// The log may have lost its tail from `offset` on, and may assign these offsets again.
     pub fn forget_from(&mut self, offset: i64) {
         self.stored.split_off(&offset);
-        self.position = None;
+        self.positions.clear();
         self.durable_end = self.durable_end.min(offset);
     }
 }

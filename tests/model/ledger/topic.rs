@@ -4,6 +4,7 @@ use uuid::Uuid;
 
 use super::Partition;
 use crate::client::admin::Configs;
+use crate::mixed_durability::Durability;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CleanupPolicy {
@@ -20,6 +21,8 @@ pub struct TopicConfig {
     pub segment_bytes: i64,
     /// Set for a tiered topic.
     pub local_retention_bytes: Option<i64>,
+    /// `None` for the broker's default.
+    pub durability: Option<Durability>,
 }
 
 impl TopicConfig {
@@ -43,8 +46,10 @@ impl TopicConfig {
                 ("file.delete.delay.ms", "1".to_owned()),
             ]
         });
+        let durability = self.durability.map(|mode| ("highwater.durability", mode.name().into()));
         entries
             .into_iter()
+            .chain(durability)
             .chain(tiering.into_iter().flatten())
             .map(|(key, value)| (key.to_owned(), value))
             .collect()

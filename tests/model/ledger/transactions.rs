@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::client::Producer;
+use crate::client::coordinators::TRANSACTION_TIMEOUT_MS;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
@@ -63,6 +64,10 @@ impl Transactions {
 
 #[derive(Clone, Debug, Default)]
 pub struct TransactionalClient {
+    /// Its transactions have no timeout, and its next instance completes them.
+    pub is_two_phase: bool,
+    /// The instance that wrote the current transaction, once it has crashed.
+    pub prepared_by: Option<Producer>,
     /// `None` until InitProducerId has succeeded.
     pub producer: Option<Producer>,
     /// The current transaction, and when it began.
@@ -74,9 +79,34 @@ pub struct TransactionalClient {
 }
 
 impl TransactionalClient {
+    /// The application crashes. With two-phase commit, it has prepared its transaction.
+    pub fn crash(&mut self, transactions: &mut Transactions) {
+        if self.is_two_phase && self.current.is_some() {
+            self.prepared_by = self.prepared_by.or(self.producer);
+            self.producer = None;
+        } else {
+            self.exit(transactions);
+        }
+    }
+
+    /// The current transaction has ended, and `producer` runs the next one.
+    pub fn complete(&mut self, producer: Producer) {
+        self.producer = Some(producer);
+        self.prepared_by = None;
+        self.current = None;
+        self.ending = None;
+    }
+
+    /// Whether the broker may have aborted the current transaction.
+    pub fn may_have_timed_out(&self, now_ms: i64) -> bool {
+        let is_late = |(_, began_ms)| now_ms - began_ms >= i64::from(TRANSACTION_TIMEOUT_MS);
+        !self.is_two_phase && self.current.is_some_and(is_late)
+    }
+
     /// The application exits, as it must after a failed send.
     pub fn exit(&mut self, transactions: &mut Transactions) {
         self.producer = None;
+        self.prepared_by = None;
         self.ending = None;
         if let Some((number, _)) = self.current.take()
             && transactions.0[number.0] == State::Open

@@ -2,22 +2,15 @@
 
 use super::faults;
 use crate::disk_image::DiskImage;
+use crate::ledger::Ledger;
 use crate::node::Shutdown;
+use crate::support::simulated_disk::SimulatedDisk;
 use crate::trace;
 use crate::world::World;
 
 pub fn back_up(world: &mut World) {
-    let source = DiskImage::export(&world.node.disk);
-    if world.may_fail() {
-        return;
-    }
-    let archive = source.path("/backup.tar.zst").display().to_string();
-    source.run(&["backup", &archive, "--level", "1"], Some("--data-dir")).expect("a backup");
-    let target = DiskImage::empty();
-    target.run(&["restore", &archive], Some("--data-dir")).expect("a restore");
-    let mut ledger = world.ledger.clone();
-    ledger.end_producers();
-    world.backup = Some((target.import(), ledger));
+    let Some(restored) = copy_disk(world, &[]) else { return };
+    world.backup = Some((restored.expect("a restore"), world.ledger.clone()));
 }
 
 /// Restores the last backup, taking one first if there is none.
@@ -27,10 +20,29 @@ pub fn restore(world: &mut World) {
     }
     let Some((disk, ledger)) = world.backup.take() else { return };
     trace::cover("restores");
+    replace_disk(world, disk, ledger);
+}
+
+/// Takes a backup, unless there is a fault, and restores it to a new disk with `flags`.
+pub fn copy_disk(world: &World, flags: &[&str]) -> Option<Result<SimulatedDisk, String>> {
+    let source = DiskImage::export(&world.node.disk);
+    if world.may_fail() {
+        return None;
+    }
+    let archive = source.path("/backup.tar.zst").display().to_string();
+    source.run(&["backup", &archive, "--level", "1"], Some("--data-dir")).expect("a backup");
+    let target = DiskImage::empty();
+    let restored = target.run(&[&["restore", &archive], flags].concat(), Some("--data-dir"));
+    Some(restored.map(|_| target.import()))
+}
+
+pub fn replace_disk(world: &mut World, disk: SimulatedDisk, ledger: Ledger) {
     faults::shut_down(world, Shutdown::Kill);
     world.node.disk = disk;
-    world.ledger = ledger;
     world.node.store.iter().for_each(|store| crate::tiering::clear_store(store.path()));
+    world.restore_point = None;
+    world.ledger = ledger;
+    world.ledger.end_producers();
     world.ledger.restarted_since_doubt = true;
     world.ledger.apply_retention(world.node.now_ms());
     faults::start(world);

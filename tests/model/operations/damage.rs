@@ -5,14 +5,12 @@
 //! and complete except for the damaged records. The disk is then repaired, and the run resumes from
 //! the intact copy.
 //!
-//! Three cases are excluded because Kafka's formats cannot detect them: a flipped bit in another
-//! text checkpoint; damage to the last batch of an internal log, which looks like a torn write;
-//! and, after a crash, a changed base offset in the last batch of a compacted log, which looks like
-//! a gap that the cleaner left.
+//! docs/internals/model-test.md lists the damage that is left out because it cannot be detected.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use bytes::Buf;
 use highwater::env::FileSystem;
 
 use super::{faults, repair, write_everywhere};
@@ -27,6 +25,7 @@ const METADATA_SNAPSHOT: &str = ".checkpoint";
 /// Not a derived file: it is the evidence of which partitions have had a log.
 const MANIFEST: &str = "-manifest";
 const COORDINATOR_LOGS: [&str; 2] = ["__consumer_offsets-", "__transaction_state-"];
+const JOURNAL_HEADER_LEN: usize = 40;
 /// A change in the higher bytes is too large for a gap.
 const BASE_OFFSET_LOW_BYTES: Range<usize> = 4..8;
 const BINARY_DERIVED_FILES: [&str; 4] = [".index", ".timeindex", ".txnindex", ".snapshot"];
@@ -48,10 +47,15 @@ pub enum Damage {
     FlipInNodeFile,
     /// A log directory, its identity, its manifest, the metadata directory or a metadata snapshot.
     LoseNodeFile,
+    FlipInFirstJournalHeader,
+    FlipInJournalBlock,
+    LoseJournalFile,
 }
 
 impl Damage {
-    pub const ALL: &[Self] = &[
+    pub const OF_JOURNAL: &[Self] =
+        &[Self::FlipInFirstJournalHeader, Self::FlipInJournalBlock, Self::LoseJournalFile];
+    pub const OF_OTHER_FILES: &[Self] = &[
         Self::FlipInDerivedFile,
         Self::LoseDerivedFile,
         Self::FlipInPartitionLog,
@@ -70,6 +74,7 @@ impl Damage {
 pub enum Victim {
     Log(TopicPartition),
     Directory(TopicPartition),
+    /// The metadata log, the log of a coordinator, or the journal.
     InternalLog,
     /// `highwater repair` cannot fix this damage.
     Irreparable,
@@ -85,7 +90,8 @@ struct StoredBatch {
 }
 
 pub fn run(world: &mut World, shutdown: Shutdown, damage: Damage) {
-    faults::shut_down(world, shutdown);
+    let had_io_error = world.node.injected.io_error;
+    let ended = faults::shut_down(world, shutdown);
     // Flush and evict the page cache, because damage applies to the device.
     world.node.disk.write_back_all();
     world.node.disk.evict();
@@ -100,13 +106,19 @@ pub fn run(world: &mut World, shutdown: Shutdown, damage: Damage) {
         Damage::FlipInPartitionLog => flip_in_partition_log(world, shutdown),
         Damage::LoseSegment => lose_segment(world),
         Damage::LosePartitionDirectory => lose_partition_directory(world),
-        Damage::FlipInMetadataLog => flip_in_internal_log(world, &[METADATA_LOG]),
-        Damage::FlipInCoordinatorLog => flip_in_internal_log(world, &COORDINATOR_LOGS),
+        Damage::FlipInMetadataLog => {
+            let may_be_torn = ended == Shutdown::PowerCut || had_io_error;
+            flip_in_metadata_log(world, may_be_torn)
+        }
+        Damage::FlipInCoordinatorLog => flip_before_last_batch(world, &COORDINATOR_LOGS),
         Damage::LoseCoordinatorDirectory => lose_coordinator_directory(world),
         Damage::FlipInNodeFile => {
             flip_in_file(world, &[METADATA_SNAPSHOT, MANIFEST]).map(|()| Victim::Irreparable)
         }
         Damage::LoseNodeFile => lose_node_file(world),
+        Damage::FlipInFirstJournalHeader | Damage::FlipInJournalBlock | Damage::LoseJournalFile => {
+            damage_journal(world, damage)
+        }
     };
     if let Some(victim) = primary {
         trace::cover("damage to primary data");
@@ -157,6 +169,42 @@ fn flip_in_file(world: &mut World, suffixes: &[&str]) -> Option<()> {
     Some(())
 }
 
+fn damage_journal(world: &mut World, damage: Damage) -> Option<Victim> {
+    let files = non_empty_files(&world.node.disk, &["journal.0", "journal.1"]).into_iter();
+    let journals = files.map(|file| (early_journal_blocks(&world.node.disk, &file), file));
+    let journals = Vec::from_iter(journals.filter(|(blocks, _)| !blocks.is_empty()));
+    let (blocks, file) = world.pick(&journals)?;
+    match damage {
+        Damage::FlipInFirstJournalHeader => drop(flip(world, &file, 0..JOURNAL_HEADER_LEN)),
+        Damage::FlipInJournalBlock => drop(flip(world, &file, world.pick(&blocks)?)),
+        _ => lose(world, &file),
+    }
+    trace::cover("damage to the journal");
+    Some(Victim::InternalLog)
+}
+
+/// The blocks that a valid one of their generation follows. The last one looks like a torn write.
+fn early_journal_blocks(disk: &SimulatedDisk, file: &Path) -> Vec<Range<usize>> {
+    const ALIGNMENT: usize = 4096;
+    const GENERATION_AND_SALT: Range<usize> = 24..40;
+    let bytes = disk.read(file).unwrap().unwrap();
+    let mut blocks = Vec::new();
+    let mut position = 0;
+    while let Some(header) = bytes.get(position..position + JOURNAL_HEADER_LEN)
+        && header.starts_with(b"HWJL")
+        && header[GENERATION_AND_SALT] == bytes[GENERATION_AND_SALT]
+    {
+        let end = position + JOURNAL_HEADER_LEN + (&header[12..]).get_u32() as usize;
+        if bytes.get(position + 12..end).map(crc32c::crc32c) != Some((&header[8..]).get_u32()) {
+            break;
+        }
+        blocks.push(position..end);
+        position = end.next_multiple_of(ALIGNMENT);
+    }
+    blocks.pop();
+    blocks
+}
+
 fn lose_derived_file(world: &mut World) -> Option<()> {
     let suffixes =
         world.pick(&[&BINARY_DERIVED_FILES[..], &TEXT_DERIVED_FILES, &LOG_START_FILES])?;
@@ -198,7 +246,19 @@ fn lose_partition_directory(world: &mut World) -> Option<Victim> {
     Some(Victim::Directory(at))
 }
 
-fn flip_in_internal_log(world: &mut World, prefixes: &[&str]) -> Option<Victim> {
+/// The broker records where the last append has ended, but does not sync that.
+fn flip_in_metadata_log(world: &mut World, may_be_torn: bool) -> Option<Victim> {
+    if may_be_torn {
+        return flip_before_last_batch(world, &[METADATA_LOG]);
+    }
+    let batches = batches_in(&world.node.disk, |name| name == METADATA_LOG);
+    let batch =
+        world.pick(world.pick(&[&batches[..], &batches[batches.len().checked_sub(1)?..]])?)?;
+    flip(world, &batch.file, batch.bytes);
+    Some(Victim::InternalLog)
+}
+
+fn flip_before_last_batch(world: &mut World, prefixes: &[&str]) -> Option<Victim> {
     let prefix = world.pick(prefixes)?;
     let batches = batches_in(&world.node.disk, |name| name.starts_with(prefix));
     let followed = batches.windows(2).filter(|pair| pair[0].file.parent() == pair[1].file.parent());

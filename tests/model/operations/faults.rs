@@ -3,7 +3,7 @@
 use crate::ledger::Partition;
 use crate::node::{Fault, Shutdown};
 use crate::world::World;
-use crate::{oracles, trace};
+use crate::{mixed_durability, oracles, trace};
 
 /// Restarts a broker that has crashed or exited, as a supervisor does.
 pub fn supervise(world: &mut World) {
@@ -49,7 +49,13 @@ pub fn restart(world: &mut World, shutdown: Shutdown, fault: Option<Fault>) {
 
 /// Returns how the process actually ended.
 pub fn shut_down(world: &mut World, shutdown: Shutdown) -> Shutdown {
+    let had_io_error = world.node.injected.io_error;
     let shutdown = world.node.shut_down(shutdown);
+    if shutdown == Shutdown::PowerCut || had_io_error {
+        mixed_durability::forget_unsynced(world);
+    } else if shutdown.is_clean() {
+        world.ledger.all_partitions().for_each(|log| log.synced_end = log.end_min());
+    }
     if shutdown == Shutdown::PowerCut {
         world.ledger.all_partitions().for_each(Partition::forget_unsynced);
     }

@@ -8,6 +8,7 @@ mod offsets;
 mod produce;
 mod quotas;
 mod repair;
+mod rewind;
 mod share;
 mod topics;
 mod transactions;
@@ -48,11 +49,15 @@ pub enum Operation {
     EndTransaction(Index, Outcome),
     /// A new instance fences the transactional producer.
     RestartProducer(Index),
+    /// The producer with two-phase commit crashes, and a new instance completes its transaction.
+    RecoverPrepared(Outcome),
     /// Index 2 resets the start offset of a share group.
     CommitOffset(Index, Target),
     /// The index selects the member of the share group.
     ShareConsume(Index, Target),
     ShareAcknowledge(Index, Target),
+    /// Accepts everything, and checks that nothing was skipped. Needs a broker without faults.
+    ShareDrain,
     /// Deletes up to this percentage of the log end offset.
     DeleteRecords(Target, i64),
     Move(Target, Index),
@@ -73,16 +78,40 @@ pub enum Operation {
     Damage(Shutdown, Damage),
     Backup,
     Restore,
+    MarkRestorePoint,
+    /// Takes a backup, and restores it with `--at`.
+    RestoreToPoint,
     /// An operation on a delay topic or a schedule topic.
     Delivery(crate::scheduling::Step),
     /// An operation on the schema registry or on half messages.
     Gateway(crate::gateway::Step),
     /// An operation of a member of a streams group.
     Streams(crate::streams::Step),
-    /// Transactions and power cuts, with these durability modes.
-    MixedTransactions(crate::mixed_durability::Modes),
-    /// A share group on a topic with `os` durability, and power cuts.
-    MixedShareGroup,
+    /// Gives the topics of the group and share coordinators their durability.
+    ConfigureCoordinators,
+    /// Writes the page cache to the disk, as the kernel does at any time.
+    WriteBack,
+    /// An operation on a job queue with dead letters.
+    Job(crate::jobs::Step),
+}
+
+impl Operation {
+    /// Changes the config that the operation gives to a topic, if any.
+    pub fn with_topic_config(
+        self,
+        adapt: impl Fn(&'static str, TopicConfig) -> TopicConfig,
+    ) -> Self {
+        match self {
+            Self::CreateTopic(name, count, config) => {
+                Self::CreateTopic(name, count, adapt(name, config))
+            }
+            Self::RecreateTopic(name, count, config) => {
+                Self::RecreateTopic(name, count, adapt(name, config))
+            }
+            Self::AlterConfig(name, config) => Self::AlterConfig(name, adapt(name, config)),
+            other => other,
+        }
+    }
 }
 
 /// A topic, and a partition index that is taken modulo its partition count.
@@ -108,6 +137,7 @@ pub fn finish(world: &mut World) {
     write_everywhere(world);
     faults::restart(world, Shutdown::PowerCut, None);
     write_everywhere(world);
+    transactions::recover(world, Outcome::Commit);
     for client in 0..world.ledger.transactional_clients.len() {
         transactions::restart_producer(world, client);
     }
@@ -156,11 +186,13 @@ fn try_apply(world: &mut World, operation: Operation) -> Option<()> {
         }
         Operation::EndTransaction(client, outcome) => transactions::end(world, client, outcome)?,
         Operation::RestartProducer(client) => transactions::restart_producer(world, client)?,
+        Operation::RecoverPrepared(outcome) => transactions::recover(world, outcome)?,
         Operation::CommitOffset(group, at) => offsets::commit(world, group, at.resolve(world)?)?,
         Operation::ShareConsume(member, at) => share::consume(world, member, at.resolve(world)?)?,
         Operation::ShareAcknowledge(member, at) => {
             share::acknowledge(world, member, at.resolve(world)?)?;
         }
+        Operation::ShareDrain => share::drain(world),
         Operation::DeleteRecords(at, percent) => {
             topics::delete_records(world, at.resolve(world)?, percent)?;
         }
@@ -178,8 +210,11 @@ fn try_apply(world: &mut World, operation: Operation) -> Option<()> {
         Operation::Delivery(step) => crate::scheduling::apply(world, step)?,
         Operation::Gateway(step) => crate::gateway::apply(world, step)?,
         Operation::Streams(step) => crate::streams::apply(world, step)?,
-        Operation::MixedTransactions(modes) => crate::mixed_durability::transactions(world, modes),
-        Operation::MixedShareGroup => crate::mixed_durability::share_group(world),
+        Operation::ConfigureCoordinators => crate::mixed_durability::configure_coordinators(world),
+        Operation::WriteBack => world.node.disk.write_back_all(),
+        Operation::Job(step) => crate::jobs::apply(world, step),
+        Operation::MarkRestorePoint => rewind::mark(world)?,
+        Operation::RestoreToPoint => rewind::restore(world)?,
         Operation::Backup => backup::back_up(world),
         Operation::Restore => backup::restore(world),
     }

@@ -1,5 +1,6 @@
 //! Two members of a share group, with their oracles: a record whose acknowledgement was confirmed
-//! is never delivered again, and no record is skipped.
+//! is never delivered again, no record is skipped, and none is charged an attempt that no member
+//! had.
 //!
 //! Every operation opens a new share session, which keeps the member's locks if it has any.
 
@@ -10,6 +11,7 @@ use kafka_protocol::messages::share_fetch_response::PartitionData;
 
 use crate::client::data::Isolation;
 use crate::client::{Failure, Reply, TopicPartition, check};
+use crate::ledger::Acquired;
 use crate::oracles::scan;
 use crate::support::share::{ACCEPT, REJECT, RELEASE, ShareMember, Verdict, acquired, start_at};
 use crate::world::World;
@@ -18,8 +20,7 @@ use crate::{records, trace};
 const GROUP: &str = "share";
 const MEMBERS: [&str; 2] = ["m0", "m1"];
 
-/// The broker's defaults.
-const DELIVERY_COUNT_LIMIT: usize = 5;
+/// The broker's default.
 const LOCK_MS: i64 = 30_000;
 
 /// Acquires records, and acknowledges them at once or leaves that to [`acknowledge`].
@@ -56,15 +57,16 @@ pub fn drain(world: &mut World) {
         }
         // The scan comes last, because compaction may remove records until they are delivered.
         let log = scan(world, at, 0, Isolation::ReadUncommitted);
+        let limit = world.node.profile.delivery_limit;
         let partition = world.ledger.partition(at);
+        let share = &partition.share;
+        // A DeleteRecords that was not acknowledged may have hidden these for a while.
+        let in_doubt = partition.start_min..partition.deleted_below;
         for (offset, consumed) in log.records {
-            let share = &partition.share;
-            let attempts = share.deliveries.get(&offset).unwrap_or(&0) + share.lost_fetches;
-            let is_settled = share.finishing.contains(&offset)
-                || attempts >= DELIVERY_COUNT_LIMIT
-                // A crash or a restore can bring deleted records back.
-                || offset < partition.deleted_below
-                || partition.sent[&consumed.record.id].may_expire;
+            let record = Acquired { offset, id: Some(consumed.record.id) };
+            let is_settled = share.finishing.contains(&record)
+                || share.attempts_max(record) >= limit
+                || in_doubt.contains(&offset);
             assert!(is_settled, "{at:?}: the share group has skipped offset {offset}");
         }
     }
@@ -88,8 +90,9 @@ fn fetch(world: &mut World, member: usize, at: TopicPartition, records_max: i32)
         fetched
     })?;
     trace::detail(format_args!("{at:?}: {} acquires {:?}", MEMBERS[member], acquired(&fetched)));
-    let offsets =
-        BTreeSet::from_iter(acquired(&fetched).into_iter().flat_map(|(offsets, _)| offsets));
+    let ranges = acquired(&fetched).into_iter();
+    let counts = ranges.flat_map(|(offsets, count)| offsets.map(move |offset| (offset, count)));
+    let limit = world.node.profile.delivery_limit;
     let partition = world.ledger.partition(at);
     let bytes = fetched.records.unwrap_or_default();
     let mut served = BTreeSet::new();
@@ -99,25 +102,31 @@ fn fetch(world: &mut World, member: usize, at: TopicPartition, records_max: i32)
         partition.durable_end = partition.durable_end.max(batch.offsets.end);
         served.extend(batch.offsets);
     }
-    assert!(offsets.is_subset(&served), "{at:?}: {offsets:?} are acquired but not all are sent");
-    for offset in &offsets {
-        let is_finished = partition.share.finished.contains(offset);
+    let share = &mut partition.share;
+    share.held[member].clear();
+    for (offset, count) in counts {
+        assert!(served.contains(&offset), "{at:?}: offset {offset} is acquired but not sent");
+        let record = Acquired { offset, id: partition.stored.get(&offset).copied() };
+        let is_finished = share.finished.contains(&record);
         assert!(!is_finished, "{at:?}: the acknowledged offset {offset} is delivered again");
-        *partition.share.deliveries.entry(*offset).or_default() += 1;
+        *share.deliveries.entry(record).or_default() += 1;
+        let is_possible = record.id.is_none() || count as usize <= share.attempts_max(record);
+        assert!(is_possible && count as usize <= limit, "{at:?}: delivery {count} of {record:?}");
+        share.held[member].insert(record);
         trace::cover("share deliveries");
     }
-    partition.share.held[member] = offsets;
-    Some(partition.share.held[member].len())
+    Some(share.held[member].len())
 }
 
 fn send_verdicts(world: &mut World, member: usize, at: TopicPartition, kinds: &[i8]) -> Option<()> {
     use ResponseError::{InvalidRecordState, InvalidRequest, UnknownTopicOrPartition};
     let held = std::mem::take(&mut world.ledger.partition(at).share.held[member]);
     held.first()?;
-    let verdict = |offset| (offset..=offset, kinds[world.below(kinds.len())]);
-    let verdicts: Vec<Verdict> = held.into_iter().map(verdict).collect();
-    let finishing = verdicts.iter().filter(|(_, kind)| *kind != RELEASE);
-    let finishing = Vec::from_iter(finishing.map(|(offsets, _)| *offsets.start()));
+    let verdict =
+        |record: &Acquired| (record.offset..=record.offset, kinds[world.below(kinds.len())]);
+    let verdicts: Vec<Verdict> = held.iter().map(verdict).collect();
+    let finishing = held.into_iter().zip(&verdicts).filter(|(_, (_, kind))| *kind != RELEASE);
+    let finishing = Vec::from_iter(finishing.map(|(record, _)| record));
     let is_confirmed = world.request(("ShareAcknowledge", at, &verdicts), |world| {
         let mut session = session(world, member, at);
         check(world.node.call(1, &session.fetch(0, &[]))?.error_code)?;

@@ -1,15 +1,18 @@
 //! Two transactional producers, one for each version of the protocol. Transactions stay open across
 //! restarts of the broker. After a failed send the application exits, and its next instance aborts.
+//!
+//! With two-phase commit, the second producer's transaction is prepared whenever all its sends are
+//! acknowledged. It then outlives the producer and any timeout.
 
 use std::fmt::Debug;
 
 use kafka_protocol::ResponseError;
 
 use super::{Payload, offsets, produce};
-use crate::client::coordinators::{self, Session, TRANSACTION_TIMEOUT_MS};
+use crate::client::coordinators::{self, Ongoing, Session};
 use crate::client::data::{self, Acks};
 use crate::client::{Failure, Reply, TopicPartition, TransactionalId};
-use crate::ledger::{GROUPS, Outcome, TransactionNumber};
+use crate::ledger::{GROUPS, Outcome, TWO_PHASE_CLIENT, TransactionNumber};
 use crate::records::{self, Sequence};
 use crate::trace;
 use crate::world::World;
@@ -71,6 +74,10 @@ pub fn commit_offset(
 
 /// If an earlier EndTxn has an unknown outcome, repeats that one instead.
 pub fn end(world: &mut World, client: usize, outcome: Outcome) -> Option<()> {
+    let state = &world.ledger.transactional_clients[client];
+    if state.prepared_by.is_some() && state.producer.is_none() {
+        take_over(world, client)?;
+    }
     let state = &mut world.ledger.transactional_clients[client];
     let session = Session { id: IDS[client], producer: state.producer? };
     let (number, _) = state.current?;
@@ -91,18 +98,46 @@ pub fn end(world: &mut World, client: usize, outcome: Outcome) -> Option<()> {
     trace::detail(format_args!("{outcome:?} of {number:?} acknowledged"));
     trace::cover("ended transactions");
     world.ledger.transactions.observe(number, outcome, "EndTxn");
+    world.ledger.transactional_clients[client].complete(producer);
+    Some(())
+}
+
+/// The database has decided on `outcome`, unless the crashed instance had already sent another.
+pub fn recover(world: &mut World, outcome: Outcome) -> Option<()> {
+    let state = &mut world.ledger.transactional_clients[TWO_PHASE_CLIENT];
+    state.is_two_phase.then(|| state.crash(&mut world.ledger.transactions))?;
+    end(world, TWO_PHASE_CLIENT, outcome)
+}
+
+/// A new instance must find the prepared transaction, unless an EndTxn has completed it.
+fn take_over(world: &mut World, client: usize) -> Option<()> {
+    let (producer, writer) = world.request("InitProducerId with KeepPreparedTxn", |world| {
+        coordinators::init_two_phase(&mut world.node, IDS[client], Ongoing::Keep)
+    })?;
+    world.ledger.register_producer(producer);
     let state = &mut world.ledger.transactional_clients[client];
-    state.producer = Some(producer);
-    state.current = None;
-    state.ending = None;
+    if let Some(outcome) = state.ending.filter(|_| writer.is_none()) {
+        world.ledger.transactions.observe(state.current?.0, outcome, "InitProducerId");
+        state.complete(producer);
+    } else {
+        assert_eq!(writer, state.prepared_by, "the prepared transaction is lost or misnamed");
+        trace::cover("prepared transactions taken over");
+        state.producer = Some(producer);
+    }
     Some(())
 }
 
 /// Starts a new producer instance. On success, all earlier transactions of its id are complete.
 pub fn restart_producer(world: &mut World, client: usize) -> Option<()> {
     world.ledger.transactional_clients[client].exit(&mut world.ledger.transactions);
-    let producer = world.request(("InitProducerId", IDS[client].name), |world| {
-        coordinators::init_producer(&mut world.node, Some(IDS[client]))
+    let id = IDS[client];
+    let is_two_phase = world.ledger.transactional_clients[client].is_two_phase;
+    let producer = world.request(("InitProducerId", id.name), |world| {
+        if is_two_phase {
+            Ok(coordinators::init_two_phase(&mut world.node, id, Ongoing::Abort)?.0)
+        } else {
+            coordinators::init_producer(&mut world.node, Some(id))
+        }
     })?;
     world.ledger.register_producer(producer);
     let state = &mut world.ledger.transactional_clients[client];
@@ -113,8 +148,9 @@ pub fn restart_producer(world: &mut World, client: usize) -> Option<()> {
 
 /// The open transaction of the client, or a new one.
 fn begin(world: &mut World, client: usize) -> Option<(Session, TransactionNumber)> {
-    if let Some(outcome) = world.ledger.transactional_clients[client].ending {
-        end(world, client, outcome)?;
+    let state = &world.ledger.transactional_clients[client];
+    if state.ending.is_some() || state.prepared_by.is_some() {
+        end(world, client, Outcome::Commit)?;
     }
     if world.ledger.transactional_clients[client].producer.is_none() {
         restart_producer(world, client)?;
@@ -140,9 +176,9 @@ fn expect_or_exit<T>(
         return reply.ok();
     }
     let state = &mut world.ledger.transactional_clients[client];
-    let age_ms = world.node.now_ms() - state.current?.1;
+    let may_have_timed_out = state.may_have_timed_out(world.node.now_ms());
     state.exit(&mut world.ledger.transactions);
-    if age_ms >= TRANSACTION_TIMEOUT_MS.into() {
+    if may_have_timed_out {
         trace::cover("transactions that timed out");
         return None;
     }

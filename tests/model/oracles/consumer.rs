@@ -26,12 +26,19 @@ pub struct Scan {
     pub records: BTreeMap<i64, Consumed>,
     /// The highest log start offset seen.
     pub log_start: i64,
+    /// The leader epoch and the end offset of the last batch.
+    pub last_batch: Option<(i32, i64)>,
     pub reached_end: bool,
 }
 
 pub fn scan(world: &mut World, at: TopicPartition, from: i64, isolation: Isolation) -> Scan {
-    let mut scan =
-        Scan { covered: from..from, records: BTreeMap::new(), log_start: 0, reached_end: false };
+    let mut scan = Scan {
+        covered: from..from,
+        records: BTreeMap::new(),
+        log_start: 0,
+        last_batch: None,
+        reached_end: false,
+    };
     let bytes_max = world.pick(&[700, 1 << 20]).unwrap();
     while !scan.reached_end {
         let fetched = world.request(("Fetch", at, scan.covered.end, isolation), |world| {
@@ -82,6 +89,7 @@ impl Scan {
                 self.records.insert(offset, Consumed { record, is_aborted });
             }
             self.covered.end = self.covered.end.max(batch.offsets.end);
+            self.last_batch = Some((batch.leader_epoch, batch.offsets.end));
         }
         self.reached_end = self.covered.end >= end;
         if !self.reached_end && self.covered.end == position {

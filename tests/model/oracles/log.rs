@@ -3,10 +3,12 @@
 //! committed transactions.
 
 use super::consumer::{Scan, scan};
+use super::positions::check_positions;
 use crate::client::TopicPartition;
-use crate::client::coordinators::TRANSACTION_TIMEOUT_MS;
 use crate::client::data::{self, Isolation, LATEST};
-use crate::ledger::{Outcome, Partition, Sent, TransactionNumber, Transactions};
+use crate::ledger::{
+    Outcome, Partition, Sent, TransactionNumber, TransactionalClient, Transactions,
+};
 use crate::trace;
 use crate::world::World;
 
@@ -34,29 +36,10 @@ pub fn check_log(world: &mut World, at: TopicPartition) -> Option<()> {
         assert!(start >= start_min, "{at:?}: starts at {start} after DeleteRecords to {start_min}");
         let from = world.pick(&[0, world.below(end as usize + 1) as i64])?;
         check_scan(world, at, from, Isolation::ReadCommitted);
-        check_positions(world, at, end);
+        check_positions(world, at, &all);
     } else if !damaged.is_empty() {
         check_scan(world, at, damaged.end, Isolation::ReadUncommitted);
     }
-    Some(())
-}
-
-/// A consumer that was at the end of the log in an earlier leader epoch keeps its position when it
-/// validates that (KIP-320), whether or not the epoch has records.
-fn check_positions(world: &mut World, at: TopicPartition, end: i64) -> Option<()> {
-    let epoch = world.request(("Metadata", at), |world| data::leader_epoch(&mut world.node, at))?;
-    let partition = world.ledger.partition(at);
-    let Some((earlier_epoch, position)) = partition.position.replace((epoch, end)) else {
-        return Some(());
-    };
-    let epoch_end = world.request(("OffsetForLeaderEpoch", at, earlier_epoch), |world| {
-        data::end_of_epoch(&mut world.node, at, earlier_epoch)
-    })?;
-    trace::cover("validated positions");
-    assert!(
-        epoch_end >= position,
-        "{at:?}: epoch {earlier_epoch} ends at {epoch_end}, below {position}"
-    );
     Some(())
 }
 
@@ -113,10 +96,10 @@ fn check_scan(world: &mut World, at: TopicPartition, from: i64, isolation: Isola
 /// The transactions that can have neither ended nor timed out.
 fn open_transactions(world: &World) -> Vec<TransactionNumber> {
     let clients = world.ledger.transactional_clients.iter();
-    let current =
-        clients.filter(|client| client.ending.is_none()).filter_map(|client| client.current);
-    let is_in_time = |began_ms| world.node.now_ms() - began_ms < i64::from(TRANSACTION_TIMEOUT_MS);
-    current.filter_map(|(number, began_ms)| is_in_time(began_ms).then_some(number)).collect()
+    let is_open = |client: &&TransactionalClient| {
+        client.ending.is_none() && !client.may_have_timed_out(world.node.now_ms())
+    };
+    clients.filter(is_open).filter_map(|client| client.current).map(|(number, _)| number).collect()
 }
 
 /// Decides whether a record may be missing from a scan.

@@ -4,6 +4,7 @@
 mod consumer;
 mod log;
 mod offsets;
+mod positions;
 mod quotas;
 mod topics;
 

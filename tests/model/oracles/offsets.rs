@@ -39,11 +39,10 @@ fn check_offset(ledger: &mut Ledger, group: usize, at: TopicPartition, offset: i
     let evidence = format!("offset {offset} of {} for {at:?}", GROUPS[group]);
     if offset != NO_OFFSET {
         let Some(index) = commits.iter().position(|commit| commit.offset == offset) else {
-            panic!("{evidence} was superseded, or never committed for this topic: {commits:?}");
+            panic!("{evidence} was never committed for this topic: {commits:?}");
         };
-        commits.drain(..index);
-        commits[0].is_acknowledged = true;
-        if let Some(number) = commits[0].transaction {
+        commits[index].is_acknowledged = true;
+        if let Some(number) = commits[index].transaction {
             ledger.transactions.observe(number, Outcome::Commit, &evidence);
         }
     }

@@ -1,18 +1,23 @@
 //! Short sequences that once lost data or failed, reduced from failing seeds. Unlike a seed, they
 //! keep their meaning when the generator changes.
 
+mod deliveries;
+mod durability;
+mod jobs;
+
 use crate::access::AccessChange::{Delete, Put};
 use crate::access::Entry::{Acl, Token, User};
 use crate::client::quotas::QUOTAS;
 use crate::ledger::{CleanupPolicy, TopicConfig};
-use crate::mixed_durability::Modes;
 use crate::node::Fault;
 use crate::node::Shutdown::{Clean, Kill, PowerCut};
 use crate::operations::Operation::{
     AlterQuota, Audit, Backup, ChangeAccess, CommitOffset, CreateTopic, DeleteRecords, Inject,
-    MixedTransactions, Move, Produce, RecreateTopic, Restart, Restore,
+    Move, Produce, RecreateTopic, Restart, Restore,
 };
 use crate::operations::{Acks, Damage, Operation, Payload, Target};
+use crate::runner::Case;
+use crate::settings::Profile;
 use crate::support::simulated_disk::DiskOp;
 
 const CONFIG: TopicConfig = TopicConfig {
@@ -21,6 +26,7 @@ const CONFIG: TopicConfig = TopicConfig {
     retention_bytes: -1,
     segment_bytes: 1 << 20,
     local_retention_bytes: None,
+    durability: None,
 };
 const PARTITION: Target = Target("a", 0);
 const CREATE: Operation = CreateTopic("a", 1, CONFIG);
@@ -30,7 +36,20 @@ const CHECKPOINT: Operation = Restart(Clean, None);
 const FAIL_NEXT_SYNC: Operation =
     Inject(Fault::IoError { op: DiskOp::Sync, after: 0, persistent: false, errno: libc::EIO });
 
-pub const ALL: &[(&str, &[Operation])] = &[
+pub fn all() -> Vec<Case> {
+    let case = |(name, operations): &(&str, &[Operation])| {
+        Case::scripted(name, Profile::DEFAULT, operations)
+    };
+    ON_DEFAULTS
+        .iter()
+        .map(case)
+        .chain(durability::all())
+        .chain(deliveries::all())
+        .chain(jobs::all())
+        .collect()
+}
+
+const ON_DEFAULTS: &[(&str, &[Operation])] = &[
     (
         "a re-created topic does not inherit the log start offset",
         &[
@@ -48,15 +67,6 @@ pub const ALL: &[(&str, &[Operation])] = &[
         "a consumer keeps its position through leader epochs without records",
         &[CREATE, PRODUCE, CHECKPOINT, Audit, CHECKPOINT, Audit, Restart(Kill, None), Audit],
     ),
-    (
-        "a synced coordinator keeps the outcome of transactions in a topic that is not synced",
-        &[MixedTransactions(Modes { coordinator: "fsync", topics: ["os", "fsync"] })],
-    ),
-    (
-        "synced topics keep their transactions under a coordinator that is not synced",
-        &[MixedTransactions(Modes { coordinator: "os", topics: ["fsync", "fsync"] })],
-    ),
-    ("a share group gets the records that refill a shortened log", &[Operation::MixedShareGroup]),
     (
         "retention leaves the records of an open transaction",
         &[

@@ -3,6 +3,8 @@
 //! They use three topics of their own, and are mixed into the operations of a seed, so they meet
 //! all its faults, restarts and restores.
 
+mod delays;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
@@ -11,23 +13,23 @@ use highwater::log::builder::BatchTemplate;
 use highwater::types::{ProducerEpoch, ProducerId};
 use kafka_protocol::ResponseError;
 
+pub use self::delays::DELAYS_MS;
+use self::delays::Delays;
 use crate::client::coordinators::{self, Session};
 use crate::client::data::{self, Acks, Isolation};
-use crate::client::{Failure, Reply, TopicPartition, TransactionalId, admin};
+use crate::client::{Failure, Reply, TopicPartition, TransactionalId, admin, messages};
 use crate::ledger::Outcome;
 use crate::node::{Fault, LOG_DIRS, Shutdown};
 use crate::operations::Operation;
-use crate::support::scheduling::{Message, decode, encode};
+use crate::support::scheduling::{Message, encode};
 use crate::support::simulated_disk::below;
 use crate::trace;
 use crate::world::World;
 
+/// Gets the schedules with an id, which is unique only within a partition.
 const TIMERS: TopicPartition = TopicPartition { topic: "timers", index: 0 };
-const FIRED: TopicPartition = TopicPartition { topic: "fired", index: 0 };
-const DELAYED: TopicPartition = TopicPartition { topic: "delayed", index: 0 };
-const DELAY_MS: i64 = 30_000;
-/// A delayed record may be this much later than its delay.
-const RESOLUTION_MS: i64 = DELAY_MS / 1_000;
+const FIRED: &str = "fired";
+const TOPICS: [&str; 3] = [TIMERS.topic, FIRED, delays::TOPIC];
 const PRODUCER: TransactionalId = TransactionalId { name: "scheduling", uses_version_2: false };
 
 #[derive(Clone, Copy, Debug)]
@@ -38,6 +40,9 @@ pub enum Step {
     ScheduleInTransaction(i64, Outcome),
     Cancel(usize),
     ProduceDelayed,
+    /// In milliseconds.
+    ChangeDelay(i64),
+    AddPartition(&'static str),
     /// Advances the clock by this many milliseconds, and waits for what comes due.
     Fire(i64),
     /// Moves the schedule partition to this log directory.
@@ -49,10 +54,9 @@ pub enum Step {
 pub struct Deliveries {
     is_in_use: bool,
     scheduled: BTreeMap<i64, Scheduled>,
-    /// What the target has served, in order.
-    fired: Vec<i64>,
-    /// When each delayed record was sent, and whether it was acknowledged.
-    delayed: BTreeMap<i64, (i64, bool)>,
+    /// What each partition of the target has served, in order.
+    fired: Vec<Vec<i64>>,
+    pub delays: Delays,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -75,6 +79,8 @@ enum Fires {
 /// the main ledger. Crashes are aimed at firings, which would otherwise rarely be hit.
 pub fn interleave(seed: u64, operations: Vec<Operation>) -> Vec<Operation> {
     let random = SeededRandom::new(seed);
+    // A separate stream, so that the regression seeds keep their other steps.
+    let for_changes = SeededRandom::new(!seed);
     let draw = |bound| below(&random, bound);
     let delay_ms = || [0, 500, 5_000, 20_000, 100_000, 2_000_000][draw(6)];
     let mut mixed = vec![Operation::Delivery(Step::CreateTopics)];
@@ -101,8 +107,17 @@ pub fn interleave(seed: u64, operations: Vec<Operation>) -> Vec<Operation> {
             }
         };
         mixed.push(Operation::Delivery(step));
+        mixed.extend(draw_change(&for_changes).map(Operation::Delivery));
     }
     mixed
+}
+
+fn draw_change(random: &SeededRandom) -> Option<Step> {
+    match below(random, 30) {
+        0 | 1 => Some(Step::AddPartition(TOPICS[below(random, TOPICS.len())])),
+        2..5 => Some(Step::ChangeDelay(DELAYS_MS[below(random, DELAYS_MS.len())])),
+        _ => None,
+    }
 }
 
 pub fn apply(world: &mut World, step: Step) -> Option<()> {
@@ -115,13 +130,11 @@ pub fn apply(world: &mut World, step: Step) -> Option<()> {
         Step::ScheduleInTransaction(delay_ms, outcome) => {
             send_in_transaction(world, delay_ms, outcome)
         }
-        Step::ProduceDelayed => world.request(step, |world| {
-            let value = world.next_id();
-            let now_ms = world.node.now_ms();
-            let sent = produce(world, DELAYED, Message::new(value));
-            world.ledger.deliveries.delayed.insert(value, (now_ms, sent.is_ok()));
-            sent
-        }),
+        Step::ProduceDelayed => world.request(step, delays::send),
+        Step::ChangeDelay(delay_ms) => delays::change(world, delay_ms),
+        Step::AddPartition(topic) => {
+            world.request(step, |world| admin::add_partition(&mut world.node, topic))
+        }
         Step::Fire(step_ms) => {
             world.advance_clock(step_ms);
             audit(world)
@@ -135,18 +148,20 @@ pub fn audit(world: &mut World) -> Option<()> {
     if !world.ledger.deliveries.is_in_use {
         return None;
     }
-    check_delayed(world)?;
+    delays::audit(world)?;
     let now_ms = world.node.now_ms();
     world.request("the due records are fired", |world| {
         // The manual clock wakes no timer, so an append has to.
-        produce(world, TIMERS, Message::cancel("none"))?;
+        for at in messages::partitions(&mut world.node, TIMERS.topic)? {
+            produce(world, at, Message::cancel("none"))?;
+        }
         let served = read(world, FIRED)?;
         let ledger = &mut world.ledger.deliveries;
         ledger.check_fired(&served);
         let is_missing = |(value, record): (&i64, &Scheduled)| {
             record.fires == Fires::Surely
                 && record.due_ms <= now_ms
-                && !ledger.fired.contains(value)
+                && !ledger.fired.iter().any(|log| log.contains(value))
         };
         // This error makes the client try again, also under a fault.
         let not_yet = Failure::Error(ResponseError::CoordinatorLoadInProgress);
@@ -155,53 +170,51 @@ pub fn audit(world: &mut World) -> Option<()> {
 }
 
 impl Deliveries {
-    fn check_fired(&mut self, served: &[Message]) {
-        let values: Vec<i64> = served.iter().map(value_of).collect();
-        assert!(values.starts_with(&self.fired), "{values:?} has lost some of {:?}", self.fired);
-        assert_eq!(BTreeSet::from_iter(&values).len(), values.len(), "a duplicate in {values:?}");
-        let mut previous_due_ms = 0;
-        for message in served {
-            let record = self.scheduled[&value_of(message)];
-            assert!(record.fires != Fires::Never, "{message:?} was cancelled, replaced or aborted");
-            assert!(message.timestamp >= record.due_ms, "{message:?} is early: {record:?}");
-            if !record.is_transactional {
-                assert!(record.due_ms >= previous_due_ms, "{message:?} is out of order");
-                previous_due_ms = record.due_ms;
+    /// Whether a record has come due, so that retention may have deleted it.
+    pub fn may_have_fired(&self, now_ms: i64) -> bool {
+        self.scheduled.values().any(|record| record.due_ms <= now_ms)
+    }
+
+    /// `served` has the records of each target partition.
+    fn check_fired(&mut self, served: &[Vec<Message>]) {
+        let values =
+            Vec::from_iter(served.iter().map(|log| Vec::from_iter(log.iter().map(value_of))));
+        for (index, earlier) in self.fired.iter().enumerate() {
+            assert!(values[index].starts_with(earlier), "{values:?} has lost some of {earlier:?}");
+        }
+        let all = values.concat();
+        assert_eq!(BTreeSet::from_iter(&all).len(), all.len(), "a duplicate in {values:?}");
+        for log in served {
+            let mut previous_due_ms = BTreeMap::new();
+            for message in log {
+                let record = self.scheduled[&value_of(message)];
+                let may_fire = record.fires != Fires::Never;
+                assert!(may_fire, "{message:?} was cancelled, replaced or aborted");
+                assert!(message.timestamp >= record.due_ms, "{message:?} is early: {record:?}");
+                if !record.is_transactional {
+                    let source = message.header("x-scheduled-partition");
+                    let previous = previous_due_ms.insert(source, record.due_ms);
+                    assert!(previous <= Some(record.due_ms), "{message:?} is out of order");
+                }
             }
         }
-        (self.fired.len()..values.len()).for_each(|_| trace::cover("scheduled records fired"));
+        let known = self.fired.concat().len();
+        (known..all.len()).for_each(|_| trace::cover("scheduled records fired"));
         self.fired = values;
     }
 }
 
-fn check_delayed(world: &mut World) -> Option<()> {
-    let served = world.request("Fetch of the delay topic", |world| read(world, DELAYED))?;
-    let visible: BTreeSet<i64> = served.iter().map(value_of).collect();
-    for (value, (sent_ms, is_acknowledged)) in &world.ledger.deliveries.delayed {
-        let overdue_ms = world.node.now_ms() - sent_ms - DELAY_MS;
-        if visible.contains(value) {
-            assert!(overdue_ms >= 0, "delayed record {value} is {} ms early", -overdue_ms);
-        } else if *is_acknowledged && !world.may_fail() {
-            assert!(overdue_ms < RESOLUTION_MS, "delayed record {value} is {overdue_ms} ms late");
-        }
-    }
-    Some(())
-}
-
 fn create_topics(world: &mut World) -> Option<()> {
-    let delay_ms = DELAY_MS.to_string();
     let timers = [
         ("highwater.delivery.mode", "schedule"),
-        ("highwater.delivery.target.topic", FIRED.topic),
+        ("highwater.delivery.target.topic", FIRED),
         ("retention.ms", "10000"),
     ];
-    let delayed = [("highwater.delivery.delay.ms", delay_ms.as_str())];
-    for (at, own) in [(FIRED, &[][..]), (TIMERS, &timers), (DELAYED, &delayed)] {
-        let configs = [("retention.ms", "-1"), ("internal.segment.bytes", "600")];
-        let configs =
-            configs.iter().chain(own).map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
-        admin::create_topic(&mut world.node, at.topic, 1, &configs.collect()).unwrap();
+    for (topic, own) in [(FIRED, &[("retention.ms", "-1")][..]), (TIMERS.topic, &timers)] {
+        let configs = admin::configs(&[own, &[("internal.segment.bytes", "600")]].concat());
+        admin::create_topic(&mut world.node, topic, 1, &configs).unwrap();
     }
+    delays::create_topic(world);
     world.ledger.deliveries.is_in_use = true;
     Some(())
 }
@@ -212,9 +225,10 @@ fn send(world: &mut World, delay_ms: Option<i64>, id: Option<usize>) -> Reply<()
     let now_ms = world.node.now_ms();
     let message =
         delay_ms.map_or_else(Message::default, |delay_ms| Message::after(delay_ms, value));
+    let partitions = messages::partitions(&mut world.node, TIMERS.topic)?;
     let sent = produce(
         world,
-        TIMERS,
+        if id.is_some() { TIMERS } else { partitions[value as usize % partitions.len()] },
         id.iter().fold(message, |message, id| message.with("x-schedule-id", id)),
     );
     let scheduled = &mut world.ledger.deliveries.scheduled;
@@ -269,23 +283,14 @@ fn send_in_transaction(world: &mut World, delay_ms: i64, outcome: Outcome) -> Op
 }
 
 fn produce(world: &mut World, to: TopicPartition, message: Message) -> Reply<()> {
-    let batch = encode(&[message], BatchTemplate::default());
-    data::produce(&mut world.node, to, batch.into(), Acks::All, None).map(drop)
+    messages::produce(&mut world.node, to, &[message], BatchTemplate::default()).map(drop)
 }
 
-/// Reads a whole partition, with either isolation level.
-fn read(world: &mut World, at: TopicPartition) -> Reply<Vec<Message>> {
+/// Reads each partition of a topic, with either isolation level.
+fn read(world: &mut World, topic: &'static str) -> Reply<Vec<Vec<Message>>> {
     let isolation = [Isolation::ReadUncommitted, Isolation::ReadCommitted][world.below(2)];
-    let mut all = Vec::new();
-    let mut offset = 0;
-    loop {
-        let fetched = data::fetch(&mut world.node, at, offset, isolation, 1 << 20)?;
-        let (messages, Some(next)) = decode(&fetched.records.unwrap_or_default()) else {
-            return Ok(all);
-        };
-        all.extend(messages);
-        offset = next;
-    }
+    let partitions = messages::partitions(&mut world.node, topic)?.into_iter();
+    partitions.map(|at| messages::read(&mut world.node, at, 0, isolation)).collect()
 }
 
 fn value_of(message: &Message) -> i64 {

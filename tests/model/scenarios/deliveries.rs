@@ -1,0 +1,40 @@
+//! Retention beside delayed and scheduled records.
+
+use crate::operations::Operation::{
+    AdvanceClock, Audit, Delivery, MarkRestorePoint, RestoreToPoint,
+};
+use crate::runner::Case;
+use crate::scheduling::DELAYS_MS;
+use crate::scheduling::Step::{ChangeDelay, CreateTopics, Fire, ProduceDelayed, Schedule};
+use crate::settings::Profile;
+
+pub fn all() -> [Case; 2] {
+    let shorter_delay = [
+        Delivery(CreateTopics),
+        Delivery(ChangeDelay(DELAYS_MS[1])),
+        Delivery(ProduceDelayed),
+        AdvanceClock(2_000_000),
+        Delivery(ChangeDelay(DELAYS_MS[0])),
+        AdvanceClock(301_000),
+        Audit,
+    ];
+    let pending_at_restore_point = [
+        Delivery(CreateTopics),
+        Delivery(Schedule(5_000, None)),
+        MarkRestorePoint,
+        Delivery(Fire(5_000)),
+        RestoreToPoint,
+        Delivery(Schedule(5_000, None)),
+        MarkRestorePoint,
+        Delivery(Fire(5_000)),
+        Delivery(Fire(301_000)),
+        Delivery(Fire(301_000)),
+        Delivery(Fire(301_000)),
+        RestoreToPoint,
+    ];
+    [
+        ("records that a shorter delay releases get their retention time", &shorter_delay[..]),
+        ("a restore loses no record that was pending at its point", &pending_at_restore_point),
+    ]
+    .map(|(name, operations)| Case::scripted(name, Profile::DEFAULT, operations))
+}
