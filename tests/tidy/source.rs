@@ -87,13 +87,24 @@ impl Tree {
         fs::read_to_string(self.root.join(path)).unwrap_or_else(|e| panic!("{path}: {e}"))
     }
 
+    /// True for a folder such as a data directory, which a user has created in the clone.
+    fn is_users_folder(&self, path: &Path) -> bool {
+        let is_known = crate::top_level::FOLDERS.iter().any(|known| path.starts_with(known));
+        let is_tracked = || {
+            let mut git = std::process::Command::new("git");
+            let listed = git.arg("ls-files").arg(path).current_dir(&self.root).output();
+            listed.is_ok_and(|listed| !listed.stdout.is_empty())
+        };
+        !is_known && !is_tracked()
+    }
+
     fn walk(&self, folder: &Path, found: &mut Vec<String>) {
         let entries = fs::read_dir(self.root.join(folder)).expect("a folder of the project");
         for entry in entries.map(|e| e.expect("an entry of the project")) {
             let name = entry.file_name().into_string().expect("names are plain text");
             let path = folder.join(&name);
             if entry.file_type().expect("a type").is_dir() {
-                if !is_excluded(&name) {
+                if !is_excluded(&name) && !self.is_users_folder(&path) {
                     self.walk(&path, found);
                 }
             } else {

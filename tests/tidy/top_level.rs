@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::crates;
 
-const FOLDERS: &[&str] =
+pub(crate) const FOLDERS: &[&str] =
     &["benches", "compat", "docker", "docs", "examples", "packaging", "src", "tests"];
 
 /// The root package has only the library's facade and the binary.
