@@ -79,8 +79,6 @@ pub struct Node {
     pub disk: SimulatedDisk,
     pub profile: Profile,
     pub injected: Injected,
-    /// A full disk was injected at some time, also before a restart.
-    pub has_been_full: bool,
     clock: Arc<ManualClock>,
     random: SeededRandom,
     settings: BrokerSettings,
@@ -105,7 +103,6 @@ impl Node {
             disk: SimulatedDisk::new(),
             profile,
             injected: Injected::default(),
-            has_been_full: false,
             clock: Arc::new(ManualClock::new(Timestamp::new(1_700_000_000_000))),
             settings: settings::of_broker(
                 seed,
@@ -198,7 +195,6 @@ impl Node {
             }
             Fault::DiskFull { free_bytes } => {
                 self.injected.exhaustion = true;
-                self.has_been_full = true;
                 self.disk.set_capacity(self.disk.used_bytes() + free_bytes);
             }
             Fault::NoDescriptors { after, persistent: lasting } => {

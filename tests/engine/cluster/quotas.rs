@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use highwater::broker::session::{Caller, ListenerId, Session};
+use highwater_broker::session::{Caller, ListenerId, Session};
 use kafka_protocol::messages::AlterClientQuotasRequest;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 

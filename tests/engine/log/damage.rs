@@ -103,7 +103,8 @@ fn a_damaged_leader_epoch_of_a_batch_moves_the_end_of_no_epoch() {
         let disk = intact.copy();
         change(&disk, &segment(base), |log| log[batch_bytes() + at] ^= flip);
         let args = OpenLog { leader_epoch: Some(LeaderEpoch::new(5)), ..args(&disk, killed(0)) };
-        let view = open(&args).view();
+        let log = open(&args);
+        let view = log.view();
         let ends = [0, 1].map(|epoch| view.end_of_epoch(LeaderEpoch::new(epoch)).unwrap().1.get());
         assert_eq!(ends, [12, 15], "{base} {at}");
     }

@@ -58,13 +58,6 @@ pub struct Sent {
     pub may_be_compacted: bool,
 }
 
-impl Sent {
-    /// Whether retention or DeleteRecords may have removed the record.
-    pub fn may_be_deleted(&self, deleted_below: i64) -> bool {
-        self.may_expire || self.offset.is_some_and(|offset| offset < deleted_below)
-    }
-}
-
 /// The position of a consumer, with the leader epoch by which it validates that (KIP-320).
 #[derive(Clone, Copy, Debug)]
 pub struct Position {

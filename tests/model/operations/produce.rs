@@ -65,15 +65,6 @@ pub fn idempotent(
 pub fn send_last_batch(world: &mut World, client: usize, to: TopicPartition) -> Option<()> {
     let producer = world.ledger.idempotent_producers[client]?;
     let batch = world.ledger.partition(to).last_batches.get(&producer)?.clone();
-    // A full disk may drop deleted records without a producer snapshot (docs/internals/faults.md),
-    // and a crash then forgets their producer.
-    let partition = world.ledger.partition(to);
-    let may_be_deleted =
-        |record: &Record| partition.sent[&record.id].may_be_deleted(partition.deleted_below);
-    if world.node.has_been_full && batch.is_acknowledged && batch.records.iter().all(may_be_deleted)
-    {
-        return None;
-    }
     // A retry may be appended after batches that were sent later.
     world.ledger.partition(to).appended_bytes_max += batch.bytes.len() as i64;
     let base_offset = world.request(("idempotent Produce", to, producer), |world| {

@@ -23,7 +23,7 @@ pub fn run(world: &mut World, victim: Victim) {
     assert!(contents(&world.node.disk) == before, "a dry run of repair changed the disk");
 
     let choice = choose(world, victim);
-    let flags: Vec<&str> = choice.split(' ').chain(["--execute"]).collect();
+    let flags: Vec<&str> = choice.split(' ').chain(["--leave-undecided", "--execute"]).collect();
     world.node.disk.cut_power_at(world.below(60));
     command(&world.node.disk, &flags).expect("a repair");
     let was_interrupted = world.node.has_crashed();

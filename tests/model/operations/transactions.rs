@@ -6,8 +6,6 @@
 
 use std::fmt::Debug;
 
-use kafka_protocol::ResponseError;
-
 use super::{Payload, offsets, produce};
 use crate::client::coordinators::{self, Ongoing, Session};
 use crate::client::data::{self, Acks};
@@ -35,21 +33,12 @@ pub fn produce(
     let base = partition.take_sequence(session.producer, records.len());
     let sequence = Sequence { producer: session.producer, base, is_transactional: true };
     let batch = records::encode(&records, Some(sequence));
-    // A full disk may drop deleted records without a producer snapshot (docs/internals/faults.md),
-    // and a crash then forgets their producer.
-    let mut earlier = partition.sent.values().filter(|sent| sent.transaction == Some(number));
-    let may_be_forgotten = world.node.has_been_full
-        && earlier.all(|sent| sent.may_be_deleted(partition.deleted_below));
     partition.expect_marker();
     partition.send(&records, batch.len(), Some(number));
     let reply = world.retry(|world| {
         coordinators::add_partition(&mut world.node, session, to)?;
         data::produce(&mut world.node, to, batch.clone(), Acks::All, Some(session.id))
     });
-    if may_be_forgotten && reply == Err(Failure::Error(ResponseError::OutOfOrderSequenceNumber)) {
-        world.ledger.transactional_clients[client].exit(&mut world.ledger.transactions);
-        return None;
-    }
     let base_offset = expect_or_exit(world, client, ("transactional Produce", to), reply)?;
     produce::acknowledge(world, to, &records, base_offset, Acks::All);
     Some(())
