@@ -5,7 +5,7 @@
 //! sort in replay order:
 //!
 //! ```text
-//! highwater-journal.held.<topic id>.<partition>.<segment base offset>.<first position>.bytes-<length>
+//! highwater-journal.held.<topic id>.<partition>.<segment base>.<first position>.bytes-<length>
 //! ```
 
 use std::collections::HashSet;
