@@ -203,14 +203,14 @@ impl DeadLetters {
     ) -> BoxFuture<Arc<[Undeliverable]>> {
         let this = Arc::clone(self);
         let mut waiting = self.stats.begin(&letter);
+        let mut hold = self.hold_source(&letter);
         Box::pin(async move {
             let mut backoff = RETRY_BACKOFF;
             let hold_until = this.clock.monotonic() + HOLD_TIME_MAX;
-            let mut hold = None;
             while !letter.remaining.is_empty() {
                 let changed = this.changed();
                 let written = this.write_batch(letter.clone()).await;
-                // The attempt has opened the log.
+                // The attempt has opened the log if it was closed.
                 hold = hold.or_else(|| this.hold_source(&letter));
                 hold.take_if(|_| this.clock.monotonic() >= hold_until);
                 match written {

@@ -22,7 +22,10 @@ pub(super) async fn load(partition: &SharePartition) -> Result<(), SharePartitio
     let delivery = &partition.group.delivery;
     let read = |leader_epoch| delivery.coordinators.read_share_state(partition.key(), leader_epoch);
     // A read stores its leader epoch, so a check against the previous one needs a read without any.
-    let mut stored = read(LeaderEpoch::NONE).await?;
+    // The logs of a cluster lose no records, and its controller fences such a read.
+    let first_epoch =
+        if delivery.wal.is_some() { partition.leader_epoch } else { LeaderEpoch::NONE };
+    let mut stored = read(first_epoch).await?;
     // The leader may have changed before this share-partition could be found and closed.
     if delivery.has_moved(partition.id) {
         return Err(SharePartitionError::NotLeader);

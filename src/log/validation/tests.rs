@@ -465,7 +465,7 @@ fn rewriting_counts_against_the_memory_budget() {
     assert_eq!(budget.used_bytes(), of_others.bytes());
     let never = rewritten(&ByteBudget::new(5_000_000));
     assert!(
-        matches!(never, Err(BatchRejection::TooLarge(_))),
+        matches!(never, Err(BatchRejection::OverOwnLimit(_))),
         "the error must not be retriable: {never:?}"
     );
 }
@@ -490,7 +490,7 @@ fn with_half_the_budget_free_a_rewrite_never_fails_retriably() {
         });
         assert!(!outcomes.contains(&Some(BatchRejection::NoMemory)), "{codec:?}: {outcomes:?}");
         assert!(
-            matches!(outcomes, [Some(BatchRejection::TooLarge(_)), .., None]),
+            matches!(outcomes, [Some(BatchRejection::OverOwnLimit(_)), .., None]),
             "{codec:?}: {outcomes:?}"
         );
     }

@@ -254,7 +254,10 @@ fn preserved_counters(image: &Image, latest: &Image) -> Vec<MetadataRecord> {
             next_producer_id: latest.next_producer_id,
         }));
     }
-    for topic in image.topics.values() {
+    let mut topics: Vec<_> = image.topics.values().collect();
+    // A restore is deterministic.
+    topics.sort_unstable_by_key(|topic| &topic.name);
+    for topic in topics {
         let Some(later) = latest.topic_by_id(topic.id) else { continue };
         let states = topic.partitions.iter().zip(later.partitions.iter());
         for ((state, later), index) in states.zip((0..).map(PartitionIndex::new)) {

@@ -42,6 +42,6 @@ fn every_kind_of_change_is_invalid_over_its_limit() {
         api.post("~/acls:batch", json!({ "data": (0..50).map(on_topic).collect::<Value>() }))
     });
     assert_limited("SCRAM users", |number| {
-        api.send("PUT", &format!("/api/v1/users/{number:04000}"), json!({ "password": "secret" }))
+        api.send("PUT", &format!("/api/v1/users/{number:01000}"), json!({ "password": "secret" }))
     });
 }

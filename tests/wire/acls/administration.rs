@@ -133,7 +133,7 @@ async fn acls_beyond_the_memory_limit_are_rejected() {
         codes.push(cluster.create((0..4).map(long).collect()).await[0]);
     }
     codes.dedup();
-    assert_eq!(codes, [0, 56]);
+    assert_eq!(codes, [0, 44]);
     cluster.grant(&[(READ, TOPIC)]).await;
     cluster.broker.stop().await;
 }

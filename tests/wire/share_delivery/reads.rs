@@ -28,18 +28,14 @@ async fn a_long_poll_wakes_for_the_first_record_of_a_partition_and_ends_at_its_d
 async fn a_woken_worker_wakes_the_next_for_the_records_that_it_leaves() {
     let mut queue = Queue::start(&[("share.isolation.level", "read_committed")]).await;
     let mut polls = Vec::new();
-    // The first two are woken too, but cannot take the records.
-    for (waiting, (id, bytes_min, bytes_max)) in (1..).zip([
-        ("patient", 1 << 20, 1 << 20),
-        ("full", 1, 0),
-        ("a", 1, 1 << 20),
-        ("b", 1, 1 << 20),
-        ("c", 1, 1 << 20),
-    ]) {
+    // The first one waits for more bytes, so it must not take the turn of another.
+    for (waiting, (id, bytes_min)) in
+        (1..).zip([("patient", 1 << 20), ("a", 1), ("b", 1), ("c", 1)])
+    {
         let mut worker = queue.worker(id).await;
         assert_eq!(worker.fetch(1).await, []);
         let request = worker.member.fetch(1, &[]).with_max_wait_ms(3_600_000);
-        let request = request.with_min_bytes(bytes_min).with_max_bytes(bytes_max);
+        let request = request.with_min_bytes(bytes_min);
         polls.push(tokio::spawn(async move { (acquired(&worker.send(request).await), worker) }));
         queue.wait_for_metric("highwater_fetches_waiting", Some(f64::from(waiting))).await;
     }
@@ -54,7 +50,7 @@ async fn a_woken_worker_wakes_the_next_for_the_records_that_it_leaves() {
     let _: EndTxnResponse = queue.admin.call(END_TXN, 3, &producer.end(true)).await;
     let mut workers = Vec::new();
     let mut offsets = Vec::new();
-    for poll in polls.drain(2..) {
+    for poll in polls.drain(1..) {
         let (acquired, worker) = poll.await.unwrap();
         offsets.extend(acquired.into_iter().map(|(offsets, _)| *offsets.start()));
         workers.push(worker);

@@ -112,10 +112,10 @@ impl Session {
         let Some(meter) = self.meter.as_ref().filter(|meter| meter.thread_time.is_some()) else {
             return false;
         };
-        // Once the stream has taken its pause, any debt causes another.
-        if !self.inner.throttling.has_pause.load(Relaxed) {
-            *meter.throttle_time.lock() = Duration::ZERO;
-        }
+        // Only what extends the next pause is new throttle time.
+        let until = self.inner.throttling.pause.lock().as_ref().map(|pause| pause.until);
+        let left = until.unwrap_or_default().saturating_sub(self.clock().monotonic());
+        *meter.throttle_time.lock() = left;
         self.throttle_time();
         true
     }
