@@ -80,9 +80,10 @@ fn an_open_stream_counts_against_request_percentage() {
     let mut stream = Channel::of(&broker).open("Producer/ProduceStream");
     stream.send(&one_record(1)).next().unwrap();
     set_quota(&broker, "request_percentage", Some(0.000_001));
-    // Far more than the quota allows is used, so each pause lasts for a whole window.
+    // Far more than the quota allows is used, so a pause lasts for a whole window. A message is
+    // charged after its poll, which lets two pass between pauses.
     let started = Instant::now();
-    for _ in 0..4 {
+    for _ in 0..6 {
         stream.send(&one_record(1)).next().unwrap();
     }
     assert!(started.elapsed() >= Duration::from_millis(1_800));

@@ -34,7 +34,8 @@ async fn a_woken_worker_wakes_the_next_for_the_records_that_it_leaves() {
     {
         let mut worker = queue.worker(id).await;
         assert_eq!(worker.fetch(1).await, []);
-        let request = worker.member.fetch(1, &[]).with_max_wait_ms(3_600_000);
+        let records_max = if bytes_min == 1 { 1 } else { 500 };
+        let request = worker.member.fetch(records_max, &[]).with_max_wait_ms(3_600_000);
         let request = request.with_min_bytes(bytes_min);
         polls.push(tokio::spawn(async move { (acquired(&worker.send(request).await), worker) }));
         queue.wait_for_metric("highwater_fetches_waiting", Some(f64::from(waiting))).await;
