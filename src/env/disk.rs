@@ -323,8 +323,8 @@ mod tests {
         let directory = tempfile::TempDir::new().unwrap();
         let path = directory.path().join("secret");
         for mode in [OpenMode::Existing, OpenMode::CreateOrKeep, OpenMode::CreateOrTruncate] {
-            let file = open_options(OpenMode::CreateOrKeep).open(&path).unwrap();
-            file.set_permissions(fs::Permissions::from_mode(0o666)).unwrap();
+            Disk.open(&path, OpenMode::CreateOrKeep).unwrap();
+            rustix::fs::chmod(&path, rustix::fs::Mode::from_raw_mode(0o666)).unwrap();
             Disk.open_restricted(&path, mode).unwrap();
             assert_eq!(path.metadata().unwrap().permissions().mode() & OTHERS, 0, "{mode:?}");
         }
