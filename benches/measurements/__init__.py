@@ -17,6 +17,10 @@ COMMANDS = {
         "benches/measurements/instructions.py",
         "Instructions for one Produce and one Fetch request",
     ),
+    "scaling": Command(
+        "benches/measurements/scaling/main.py",
+        "Whether the cost of one operation grows with the state beside it",
+    ),
     "security": Command(
         "benches/measurements/security.py",
         "The cost of TLS, SCRAM and ACLs, compared with Apache Kafka",
