@@ -102,7 +102,8 @@ impl Registry {
         format: Format,
         text: String,
     ) -> Result<Option<String>, ApiError> {
-        let parse = move |this: &Self| this.parse(&Definition::new(format, &text, Vec::new()));
+        let parse =
+            move |this: &Self| this.parse_sent(None, &Definition::new(format, &text, Vec::new()));
         let schema = self.work(parse).await.map_err(|error| ApiError::new(42201, error))?;
         Ok(schema.record_name())
     }

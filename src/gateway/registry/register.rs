@@ -139,7 +139,9 @@ impl Registry {
         if candidate.definition.text.trim().is_empty() {
             return Err(errors::invalid_schema("it is empty"));
         }
-        let parsed = self.parse(&candidate.definition).map_err(errors::invalid_schema)?;
+        let parsed = self
+            .parse_sent(Some(&candidate.subject), &candidate.definition)
+            .map_err(errors::invalid_schema)?;
         Ok((candidate.definition.respelled(&parsed, candidate.spelling), parsed))
     }
 

@@ -9,7 +9,7 @@ use kafka_protocol::messages::{DeleteTopicsRequest, TopicName};
 use serde_json::{Value, json};
 
 use super::{
-    avro, connect, fixed, id_of, post, purge, put, register, remove, set_config, start_in,
+    avro, connect, fixed, id_of, post, purge, put, register, remove, set_config, start_in, with,
 };
 use crate::client::{Client, base64};
 use crate::process::run_command;
@@ -300,13 +300,40 @@ fn a_schema_that_is_larger_than_the_cache_stays_parsed_beside_one_other() {
 }
 
 #[test]
-fn a_schema_that_cannot_be_parsed_within_the_memory_budget_is_refused() {
-    let (_broker, client) = start(&[("highwater.memory.bytes", "16MiB")]);
-    let messages = |count: usize| {
-        let text: String = (0..count).map(|n| format!("message M{n} {{}}")).collect();
-        json!({ "schemaType": "PROTOBUF", "schema": format!("syntax = 'proto3'; {text}") })
+fn the_limits_on_parsing_refuse_new_schemas_and_spare_stored_ones() {
+    let (_broker, client) = start_with_topic(&[("highwater.memory.bytes", "32MiB")]);
+    let booleans = |count: usize| {
+        let schema = json!({ "examples": vec![true; count] });
+        json!({ "schemaType": "JSON", "schema": schema.to_string() })
     };
-    id_of(&client, "small", &messages(1_000));
-    let refused = register(&client, "large", &messages(10_000));
-    assert!(refused.status == 422 && refused.text().contains("highwater.memory.bytes"));
+    id_of(&client, "few-messages", &messages(1_000));
+    id_of(&client, "few-booleans", &booleans(30_000));
+    let cases =
+        [(100, messages(6_000), "highwater.memory.bytes"), (101, booleans(30_001), "30000")];
+    for (id, schema, cause) in cases {
+        let refused = register(&client, "new", &schema);
+        assert!(refused.status == 422 && refused.text().contains(cause), "{}", refused.text());
+
+        let subject = format!("stored-{id}");
+        let key = json!({ "keytype": "SCHEMA", "subject": subject, "version": 1 });
+        append(&client, &format!("{key}\t{}", with(schema.clone(), "id", id)));
+        client.get(&format!("/schemas/ids/{id}?format=serialized")).ok();
+        let respelled = format!(" {}", schema["schema"].as_str().unwrap());
+        assert_eq!(id_of(&client, &subject, &with(schema, "schema", respelled)), id);
+    }
+}
+
+#[test]
+fn parsed_schemas_leave_memory_for_requests() {
+    let (_broker, client) = start(&[("highwater.memory.bytes", "16MiB")]);
+    for (subject, count) in [("a", 1_500), ("b", 1_600), ("c", 2_400), ("d", 2_500)] {
+        id_of(&client, subject, &messages(count));
+        let used = used_bytes(&client);
+        assert!(used < 9 << 20, "{subject}: {used}");
+    }
+}
+
+fn messages(count: usize) -> Value {
+    let text: String = (0..count).map(|n| format!("message M{n} {{}}")).collect();
+    json!({ "schemaType": "PROTOBUF", "schema": format!("syntax = 'proto3'; {text}") })
 }

@@ -70,7 +70,7 @@ impl Registry {
             reader: Arc::new(AsyncMutex::new(Reader::new(pool.empty_permit()))),
             writer: Arc::default(),
             is_behind: Notify::new(),
-            cache: Mutex::new(Cache::new(pool.empty_permit(), pool.limit_bytes() / 4)),
+            cache: Mutex::new(Cache::new(pool.empty_permit(), pool.limit_bytes())),
             large_parser: Mutex::new(()),
             workers: Arc::new(Semaphore::new(WORKERS_MAX)),
             pool_bytes: pool.limit_bytes(),

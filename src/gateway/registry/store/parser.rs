@@ -21,18 +21,31 @@ const ENTRY_BYTES: usize = 2048;
 /// schema at once.
 const LARGE_BYTES: usize = 1 << 20;
 
+/// `true` and `false` can be subschemas, and compiling a JSON Schema takes quadratic time in those.
+const BOOLEANS_MAX: usize = 30_000;
+
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum ParseError {
     #[error("No schema reference found for subject \"{}\" and version {}", .0.subject, .0.version)]
     MissingReference(SchemaReference),
     #[error("the schema has more than {REFERENCES_MAX} direct and indirect references")]
     TooManyReferences,
+    #[error(transparent)]
+    TooCostly(#[from] TooCostly),
+    #[error(transparent)]
+    Invalid(#[from] InvalidSchema),
+}
+
+/// A limit on the schemas that clients send. Stored schemas are exempt, because they may have been
+/// registered under a larger budget, or by another registry.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub(crate) enum TooCostly {
     #[error(
         "parsing the schema would take about {0} bytes of memory, more than half of the budget; raise highwater.memory.bytes"
     )]
     Memory(usize),
-    #[error(transparent)]
-    Invalid(#[from] InvalidSchema),
+    #[error("the schema has the words true and false more than {BOOLEANS_MAX} times")]
+    Booleans,
 }
 
 /// Evicts in the order of insertion. A key covers the referenced texts, so it is never stale.
@@ -43,6 +56,8 @@ pub(super) struct Cache {
     sizes: VecDeque<(Digest, usize)>,
     memory: BytePermit,
     bytes_max: usize,
+    /// The limit for the two newest entries, which may exceed `bytes_max`.
+    newest_bytes_max: usize,
 }
 
 /// The direct and indirect references of a definition, dependencies first.
@@ -77,20 +92,53 @@ impl Registry {
         }
     }
 
+    /// Parses a schema that a client has sent. A subject that has a schema beyond the limits may
+    /// be sent such schemas, since its producers look theirs up in their own spelling.
+    pub(crate) fn parse_sent(
+        &self,
+        subject: Option<&str>,
+        definition: &Definition,
+    ) -> Result<Arc<Schema>, ParseError> {
+        let closure = Closure::of(&self.state(), definition)?;
+        if let Err(error) = self.check_cost(&closure, definition)
+            && !subject.is_some_and(|subject| self.has_costly_version(subject))
+        {
+            return Err(error.into());
+        }
+        self.parse(definition)
+    }
+
+    fn has_costly_version(&self, subject: &str) -> bool {
+        let versions: Vec<_> = self.state().versions(subject).cloned().collect();
+        versions.iter().any(|version| {
+            let closure = Closure::of(&self.state(), &version.definition);
+            closure.is_ok_and(|closure| self.check_cost(&closure, &version.definition).is_err())
+        })
+    }
+
+    fn check_cost(&self, closure: &Closure, definition: &Definition) -> Result<(), TooCostly> {
+        let bytes = closure.parsing_bytes(definition);
+        if bytes > self.session.memory_pool(Pool::Decompression).limit_bytes().max(LARGE_BYTES) {
+            return Err(TooCostly::Memory(bytes));
+        }
+        let booleans = closure
+            .definitions(definition)
+            .map(|found| found.text.matches("true").count() + found.text.matches("false").count());
+        if definition.format == Format::Json && booleans.sum::<usize>() > BOOLEANS_MAX {
+            return Err(TooCostly::Booleans);
+        }
+        Ok(())
+    }
+
+    /// Parses a schema that is stored, or has passed [`Self::parse_sent`].
     pub(crate) fn parse(&self, definition: &Definition) -> Result<Arc<Schema>, ParseError> {
-        let mut closure = Closure::default();
-        closure.visit(&self.state(), definition)?;
+        let closure = Closure::of(&self.state(), definition)?;
         let key = closure.key(definition);
         let cached = || self.cache.lock().entries.get(&key).cloned();
         if let Some(parsed) = cached() {
             return Ok(parsed?);
         }
-        let texts = once(definition).chain(closure.found.iter().map(|(_, found)| &**found));
-        let bytes = texts.map(|of| Schema::parsing_bytes(definition.format, &of.text)).sum();
-        let pool = self.session.memory_pool(Pool::Decompression);
-        if bytes > pool.limit_bytes().max(LARGE_BYTES) {
-            return Err(ParseError::Memory(bytes));
-        }
+        let bytes = closure.parsing_bytes(definition);
         let _turn = (bytes > LARGE_BYTES).then(|| self.large_parser.lock());
         if let Some(parsed) = cached() {
             return Ok(parsed?);
@@ -101,7 +149,7 @@ impl Registry {
         };
         let references: Vec<_> = closure.found.into_iter().map(reference).collect();
         // Stored schemas must stay readable under load, so others wait for this memory instead.
-        let mut memory = pool.empty_permit();
+        let mut memory = self.session.memory_pool(Pool::Decompression).empty_permit();
         memory.resize(bytes);
         let parsed = Schema::parse(definition.format, &definition.text, &references).map(Arc::new);
         self.cache.lock().insert(key, parsed.clone());
@@ -164,6 +212,12 @@ impl Definition {
 }
 
 impl Closure {
+    fn of(state: &State, definition: &Definition) -> Result<Self, ParseError> {
+        let mut closure = Self::default();
+        closure.visit(state, definition)?;
+        Ok(closure)
+    }
+
     /// Recurses at most [`REFERENCES_MAX`] deep, also if the references form a cycle.
     fn visit(&mut self, state: &State, definition: &Definition) -> Result<(), ParseError> {
         for reference in &definition.references {
@@ -185,27 +239,40 @@ impl Closure {
         if self.found.is_empty() {
             return definition.digest;
         }
-        let digests =
-            once(definition).chain(self.found.iter().map(|(_, definition)| &**definition));
-        digest_of(digests.map(|definition| definition.digest.as_slice()))
+        digest_of(self.definitions(definition).map(|found| found.digest.as_slice()))
+    }
+
+    fn parsing_bytes(&self, root: &Definition) -> usize {
+        self.definitions(root).map(|found| Schema::parsing_bytes(root.format, &found.text)).sum()
+    }
+
+    fn definitions<'a>(&'a self, root: &'a Definition) -> impl Iterator<Item = &'a Definition> {
+        once(root).chain(self.found.iter().map(|(_, definition)| &**definition))
     }
 }
 
 impl Cache {
-    pub(super) fn new(memory: BytePermit, bytes_max: usize) -> Self {
-        Self { entries: HashMap::new(), sizes: VecDeque::new(), memory, bytes_max }
+    /// `pool_bytes` is the limit of the registry's pool, which is a quarter of the budget.
+    pub(super) fn new(memory: BytePermit, pool_bytes: usize) -> Self {
+        Self {
+            entries: HashMap::new(),
+            sizes: VecDeque::new(),
+            memory,
+            bytes_max: pool_bytes / 4,
+            newest_bytes_max: pool_bytes.saturating_mul(2),
+        }
     }
 
     /// Keeps the two newest entries even if they are larger than the cache. Otherwise the schemas
     /// of a topic's keys and values could evict each other, and be parsed again for every record.
+    /// They must still leave memory for requests, since only a request can evict them.
     fn insert(&mut self, key: Digest, parsed: Result<Arc<Schema>, InvalidSchema>) {
         let size = ENTRY_BYTES + parsed.as_ref().map_or(0, |schema| schema.memory_bytes());
-        if self.entries.insert(key, parsed).is_some() {
+        if size > self.newest_bytes_max || self.entries.insert(key, parsed).is_some() {
             return;
         }
         let mut bytes = self.memory.bytes() + size;
-        while bytes > self.bytes_max
-            && self.sizes.len() > 1
+        while (bytes > self.newest_bytes_max || (bytes > self.bytes_max && self.sizes.len() > 1))
             && let Some((oldest, size)) = self.sizes.pop_front()
         {
             self.entries.remove(&oldest);

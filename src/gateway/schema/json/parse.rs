@@ -40,7 +40,6 @@ pub(super) fn graph(root: &Value, references: &[(&str, Value)]) -> Result<Graph,
         resolver: &resolver,
         nodes,
         ids: HashMap::default(),
-        booleans: 0,
         pending: Vec::new(),
         patterns: Patterns::default(),
     };
@@ -62,8 +61,6 @@ struct Parser<'a> {
     resolver: &'a Resolver<'a>,
     nodes: Vec<Node>,
     ids: HashMap<*const Value, NodeId>,
-    /// The subschemas `true` and `false`, which have no node of their own.
-    booleans: usize,
     /// Subschemas that have an id, but whose node is still empty.
     pending: Vec<(NodeId, &'a Keywords, &'a Scope)>,
     patterns: Patterns,
@@ -72,16 +69,16 @@ struct Parser<'a> {
 impl<'a> Parser<'a> {
     fn subschema(&mut self, value: &'a Value, location: &str) -> Result<NodeId, InvalidSchema> {
         let (keywords, scope) = match (value, self.resolver.scope(value)) {
-            (Value::Bool(allows), _) => {
-                self.booleans += 1;
-                check_count(self.booleans)?;
-                return Ok(if *allows { ANY } else { NEVER });
-            }
+            (Value::Bool(allows), _) => return Ok(if *allows { ANY } else { NEVER }),
             (Value::Object(keywords), Some(scope)) => (keywords, scope),
             _ => return Err(InvalidSchema::new(format_args!("'{location}' is not a schema"))),
         };
         let id = *self.ids.entry(value).or_insert(self.nodes.len());
-        check_count(self.ids.len())?;
+        if self.ids.len() > SUBSCHEMAS_MAX {
+            let cause =
+                format_args!("the number of subschemas exceeds the limit of {SUBSCHEMAS_MAX}");
+            return Err(InvalidSchema::new(cause));
+        }
         if id == self.nodes.len() {
             self.nodes.push(Node { location: abbreviate(location), ..Node::default() });
             self.pending.push((id, keywords, scope));
@@ -165,14 +162,6 @@ impl<'a> Parser<'a> {
         }
         Ok(())
     }
-}
-
-fn check_count(subschemas: usize) -> Result<(), InvalidSchema> {
-    if subschemas <= SUBSCHEMAS_MAX {
-        return Ok(());
-    }
-    let cause = format_args!("the number of subschemas exceeds the limit of {SUBSCHEMAS_MAX}");
-    Err(InvalidSchema::new(cause))
 }
 
 enum Form {

@@ -69,10 +69,8 @@ fn names_and_options_cannot_be_multiplied() {
     let options = format!("message M {{ extensions {ranges} [(a) = '{}']; }}", long.repeat(100));
     assert_invalid(Format::Protobuf, &options, "exceeds the limit");
     assert_invalid(Format::Protobuf, &";".repeat(250_001), "tokens exceeds");
-    for (subschema, count) in [("{}", 10_000), ("true", 10_001), ("false", 10_001)] {
-        let wide = format!(r#"{{"anyOf":[{}]}}"#, join(count, ",", |_| subschema.into()));
-        assert_invalid(Format::Json, &wide, "subschemas exceeds");
-    }
+    let wide = format!(r#"{{"anyOf":[{}]}}"#, join(10_000, ",", |_| "{}".into()));
+    assert_invalid(Format::Json, &wide, "subschemas exceeds");
 }
 
 /// Each record has two fields of the record before it.
