@@ -68,7 +68,8 @@ impl TransactionsHard {
     }
 
     /// Ids without an open transaction, in arbitrary order.
-    pub(super) fn idle(&self) -> impl Iterator<Item = (&str, Transaction)> {
+    #[doc(hidden)]
+    pub fn idle(&self) -> impl Iterator<Item = (&str, Transaction)> {
         self.idle.iter().map(|(id, packed)| (id, unpack(packed)))
     }
 

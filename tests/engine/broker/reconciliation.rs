@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use highwater::broker::{Lookup, WriteMarker};
 use highwater::cli::CommandLine;
+use highwater::coordinator::transactions::TransactionError;
 use highwater::env::{Disk, ManualClock};
 use highwater::log::{Isolation, LogView};
 use highwater::types::{Timestamp, TransactionMarker, TransactionResult, TransactionVersion};
@@ -142,6 +143,25 @@ async fn a_transaction_that_its_coordinator_has_forgotten_is_aborted() {
             assert_eq!(committed(&run).await, [0, 2][..commits], "{version:?} {commits}");
             run.stop().await;
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_producer_of_a_forgotten_transaction_cannot_commit_the_rest_of_it() {
+    for version in [V1, V2] {
+        let (node, clock, run) = start(&[]);
+        let mut producer = Producer::init(&run, "x", version).await;
+        let end = LogEnd::of_coordinator(&node, &run, "x");
+        producer.begin(&run, &clock).await;
+        run.stop().await;
+        end.revert(&node);
+        let run = node.start();
+        assert_eq!(committed(&run).await, [0; 0]);
+        let ended = producer.try_end(&run, Commit).await;
+        assert_eq!(ended, Err(TransactionError::ProducerFenced), "{version:?}");
+        Producer::init(&run, "x", version).await.transact(&run, &clock, Commit).await;
+        assert_eq!(committed(&run).await, [2], "{version:?}");
+        run.stop().await;
     }
 }
 

@@ -5,11 +5,13 @@
 //! - `cluster_markers` and `cluster_verification` connect the coordinator with other brokers.
 //! - `admin` serves WriteTxnMarkers and DescribeProducers.
 //! - `reconciliation` ends transactions that would hang, with what `outcomes` finds out.
+//! - `fencing` stops the producer of a transaction that `reconciliation` aborts.
 //! - `metrics` reports open and hanging transactions.
 
 mod admin;
 mod cluster_markers;
 mod cluster_verification;
+mod fencing;
 mod marker_writer;
 mod markers;
 mod metrics;

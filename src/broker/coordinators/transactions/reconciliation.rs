@@ -2,8 +2,9 @@
 //! send no marker, because a crash or damage has taken the marker or the coordinator's records.
 //!
 //! One task does this for all logs. A transaction gets the outcome that `__transaction_state` has
-//! for it, and is aborted if that log shows that it never had one. In any other case it stays open
-//! and is listed in `/readyz` (`docs/internals/decisions/10-transactions.md`).
+//! for it, and is aborted if that log shows that it never had one; its producer is fenced first. In
+//! any other case it stays open and is listed in `/readyz`
+//! (`docs/internals/decisions/10-transactions.md`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -120,7 +121,17 @@ impl Reconciler {
             return remaining;
         }
         let views = self.ask(asked.iter().map(|(open, _)| open.clone()).collect()).await;
-        for ((open, unresolved), view) in asked.into_iter().zip(views) {
+        let is_forgotten = |view: &CoordinatorView| {
+            *view == CoordinatorView::Recorded(RecordedOutcome::NeverEnded)
+                && self.absence_is_evidence()
+        };
+        let forgotten = asked.iter().zip(&views).filter(|(_, view)| is_forgotten(view));
+        let forgotten = forgotten.map(|((open, _), _)| open.query().producer).collect();
+        let fenced = self.coordinators.fence_producers(forgotten).await;
+        for ((open, unresolved), mut view) in asked.into_iter().zip(views) {
+            if is_forgotten(&view) && !fenced.contains(&open.producer.id) {
+                view = CoordinatorView::Unavailable;
+            }
             remaining.extend(self.act(open, unresolved, view).await);
         }
         remaining
