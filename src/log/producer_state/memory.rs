@@ -223,6 +223,11 @@ impl ProducerState {
         }
     }
 
+    /// Creates an empty state that is charged to the same pool as this one.
+    pub(crate) fn loading_beside(&self, now: Timestamp) -> Self {
+        self.memory.as_ref().map_or_else(Self::default, |(memory, _)| Self::loading(memory, now))
+    }
+
     /// Rejects a client's batch if there is no memory for its producer. Transaction markers and
     /// coordinator batches are never rejected.
     pub(crate) fn admit_batch(

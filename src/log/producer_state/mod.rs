@@ -8,11 +8,12 @@
 //! - `checks`: duplicate, epoch, sequence and transaction checks.
 //! - `verification`: transaction verification (KIP-890).
 //! - `unreplicated`: completed transactions whose markers are above the high watermark.
-//! - `snapshots`: reading and writing `.snapshot` files.
+//! - `snapshots`, `replay`: reading and writing `.snapshot` files, and applying the batches since.
 //! - `table`, `memory`: compact storage, and eviction under the memory limit.
 
 pub(super) mod checks;
 pub(super) mod memory;
+pub(super) mod replay;
 pub(super) mod snapshots;
 mod table;
 pub(super) mod unreplicated;

@@ -48,18 +48,38 @@ impl Log {
 
     /// Returns how many of the first `due` segments can be deleted without a crash forgetting their
     /// producers. Fails if the disk is too full for any.
-    pub(super) fn count_replaced_by_snapshots(&mut self, due: usize) -> io::Result<usize> {
-        if due == 0 || due < self.segments.sealed.len() || self.producer_state.len() == 0 {
+    pub(super) fn count_replaced_by_snapshots(
+        &mut self,
+        due: usize,
+        now: Timestamp,
+    ) -> io::Result<usize> {
+        if self.producer_state.len() == 0 {
             return Ok(due);
         }
-        loop {
-            match self.write_missing_base_snapshot() {
-                Ok(_) => return Ok(due),
+        let mut count = due;
+        while count > 0 {
+            match self.ensure_snapshot_after(count, now) {
+                Ok(()) => break,
                 // Another log may take the block first, so this can take several.
                 Err(error) if is_disk_full(&error) && self.release_reserved_block() => {}
-                Err(error) if is_disk_full(&error) && due > 1 => return Ok(due - 1),
+                Err(error) if is_disk_full(&error) && count > 1 => count -= 1,
                 Err(error) => return Err(error),
             }
+        }
+        Ok(count)
+    }
+
+    /// Makes sure that the producer snapshot at the end of the first `count` segments is on disk.
+    fn ensure_snapshot_after(&mut self, count: usize, now: Timestamp) -> io::Result<()> {
+        if count == self.segments.sealed.len() && self.write_missing_base_snapshot()? {
+            return Ok(());
+        }
+        match self.segments.get(count) {
+            // The object store has the producer state of a tiered log.
+            Some(next) if self.remote.is_none() => {
+                self.rebuild_lost_snapshot(next.base_offset, now)
+            }
+            _ => Ok(()),
         }
     }
 

@@ -6,6 +6,7 @@
 //! - `interim_snapshot`: producer snapshots within the active segment, which shorten recovery.
 //! - `index_rewrite`: persisting the indexes that readers have rebuilt.
 //! - `disk_full`: rolling a segment without disk space, so that retention can free some.
+//! - `lost_snapshot`: rebuilding a producer snapshot that retention relies on.
 //! - `directory_sync`, `unsynced`: fsync of directories, and the files that still need an fsync.
 
 pub(super) mod append;
@@ -15,6 +16,7 @@ pub(super) mod index_rewrite;
 pub(super) mod interim_snapshot;
 #[allow(clippy::module_inception)]
 pub(super) mod log;
+mod lost_snapshot;
 pub(super) mod remote;
 pub(super) mod retention;
 pub(super) mod unsynced;

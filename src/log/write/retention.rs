@@ -144,7 +144,7 @@ impl Log {
             self.roll_for_deletion(now)?;
         }
         let synced = self.count_synced(due);
-        let count = self.count_replaced_by_snapshots(synced)?;
+        let count = self.count_replaced_by_snapshots(synced, now)?;
         let deleted = Deleted { segments: count, more_after_sync: synced < due };
         if count == 0 {
             return Ok(deleted);

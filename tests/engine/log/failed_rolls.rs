@@ -1,7 +1,7 @@
 //! Segment rolls that fail, or omit files, for lack of disk space.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use highwater::config::TopicSettings;
 use highwater::env::{FileSystem, OpenMode};
@@ -150,6 +150,30 @@ fn a_power_cut_at_any_step_of_retention_on_a_full_disk_forgets_no_producer() {
         if disk.after_power_cut(0).is_none() {
             break;
         }
+    }
+}
+
+#[test]
+fn retention_rebuilds_a_lost_snapshot_before_it_deletes_its_batches() {
+    let snapshot = |offset: i64| PathBuf::from(format!("/data/t-0/{offset:020}.snapshot"));
+    for (missing, corrupt) in [(&[2][..], &[][..]), (&[1, 2], &[]), (&[], &[2]), (&[2], &[1])] {
+        let disk = SimulatedDisk::new();
+        let mut log = on_full_disk(&disk);
+        disk.set_capacity(usize::MAX);
+        // Each of these begins a segment.
+        for _ in 0..2 {
+            append(&mut log, &one(1_500, NOW.get())).unwrap();
+        }
+        log.sync().unwrap();
+        for offset in missing {
+            disk.remove_file(&snapshot(*offset)).unwrap();
+        }
+        for offset in corrupt {
+            disk.open(&snapshot(*offset), OpenMode::CreateOrTruncate).unwrap().sync().unwrap();
+        }
+        assert_eq!(log.apply_retention(NOW, Offset::new(2)).unwrap().segments, 2);
+        log.sync().unwrap();
+        assert_eq!(recover(&disk.crashed(1)).view().log_start, Offset::new(2));
     }
 }
 
