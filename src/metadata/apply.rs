@@ -50,7 +50,15 @@ pub struct ImageBuilder {
     /// The ids of the drafts by name, excluding removed topics.
     draft_names: HashMap<TopicName, TopicId>,
     changed_acls: BTreeSet<Uuid>,
+    changed_quotas: BTreeSet<OpaqueKey>,
     spares: Spares,
+}
+
+/// What the records since the previous image have created, changed or removed.
+pub(super) struct ChangedKeys {
+    pub(super) topics: Vec<TopicId>,
+    pub(super) acls: Vec<Uuid>,
+    pub(super) quotas: Vec<OpaqueKey>,
 }
 
 /// Earlier versions of the image's large maps, passed from one builder to the next.
@@ -82,6 +90,7 @@ impl ImageBuilder {
             drafts: HashMap::new(),
             draft_names: HashMap::new(),
             changed_acls: BTreeSet::new(),
+            changed_quotas: BTreeSet::new(),
             spares,
         }
     }
@@ -148,14 +157,12 @@ impl ImageBuilder {
         Ok((image, spares))
     }
 
-    /// Returns the topics created, changed or removed so far.
-    pub(super) fn changed_topics(&self) -> Vec<TopicId> {
-        self.drafts.keys().copied().collect()
-    }
-
-    /// Returns the ACLs created or removed so far.
-    pub(super) fn changed_acls(&self) -> Vec<Uuid> {
-        self.changed_acls.iter().copied().collect()
+    pub(super) fn changed_keys(&self) -> ChangedKeys {
+        ChangedKeys {
+            topics: self.drafts.keys().copied().collect(),
+            acls: self.changed_acls.iter().copied().collect(),
+            quotas: self.changed_quotas.iter().cloned().collect(),
+        }
     }
 
     /// Looks up a topic id, including pending changes.
@@ -338,8 +345,10 @@ impl ImageBuilder {
 
     fn apply_opaque(&mut self, record: &OpaqueChange) {
         let Some(key) = &record.key else { return };
-        if let OpaqueKey::Acl(id) = key {
-            self.changed_acls.insert(*id);
+        match key {
+            OpaqueKey::Acl(id) => _ = self.changed_acls.insert(*id),
+            OpaqueKey::Quota(..) => _ = self.changed_quotas.insert(key.clone()),
+            _ => {}
         }
         let opaque = self.spares.opaque.make_mut(&mut self.image.opaque, key);
         if record.removes {

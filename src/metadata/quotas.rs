@@ -22,6 +22,17 @@ pub struct QuotaChange<'a> {
     pub values: Vec<(&'a str, Option<f64>)>,
 }
 
+/// One quota before and after a change; `None` where it does not exist.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct QuotaUpdate {
+    pub before: Option<Quota>,
+    pub after: Option<Quota>,
+}
+
+#[doc(hidden)]
+pub type QuotaListener = Box<dyn Fn(&[QuotaUpdate]) + Send + Sync>;
+
 /// Why the quotas of an entity were not changed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum QuotaChangeError {
@@ -57,29 +68,16 @@ impl Image {
     }
 
     pub fn quota_records(&self) -> impl Iterator<Item = &[u8]> {
-        self.quota_entries().map(|(_, record)| &**record)
-    }
-
-    /// The quotas that `other` lacks or has with another value. Only these are decoded.
-    #[doc(hidden)]
-    pub fn quotas_not_in<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = Quota> {
-        let mut others = other.quota_entries().peekable();
-        let changed = self.quota_entries().filter(move |(key, record)| {
-            // Successive images share their records, which saves most comparisons of keys.
-            if others.next_if(|(_, other)| Arc::ptr_eq(other, record)).is_some() {
-                return false;
-            }
-            while others.next_if(|(other_key, _)| other_key < key).is_some() {}
-            others
-                .next_if(|(other_key, _)| other_key == key)
-                .is_none_or(|(_, other)| other != *record)
-        });
-        changed.filter_map(|(_, record)| quotas::decode(record))
-    }
-
-    fn quota_entries(&self) -> impl Iterator<Item = (&OpaqueKey, &Arc<[u8]>)> {
         let from_first = self.opaque.range(OpaqueKey::Quota(Vec::new(), String::new())..);
-        from_first.take_while(|(key, _)| matches!(key, OpaqueKey::Quota(..)))
+        let entries = from_first.take_while(|(key, _)| matches!(key, OpaqueKey::Quota(..)));
+        entries.map(|(_, record)| &**record)
+    }
+
+    /// How the quotas with these keys differ in the `next` image.
+    pub(super) fn quota_updates(&self, next: &Self, keys: &[OpaqueKey]) -> Vec<QuotaUpdate> {
+        let find = |image: &Self, key: &OpaqueKey| quotas::decode(image.opaque.get(key)?);
+        let update = |key| QuotaUpdate { before: find(self, key), after: find(next, key) };
+        keys.iter().map(update).collect()
     }
 
     /// Returns the records for each entity. An entity that is listed twice is not changed.

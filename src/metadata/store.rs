@@ -23,7 +23,7 @@ use parking_lot::{Mutex, RwLock};
 
 use self::shared::Sharing;
 use super::acls;
-use super::apply::{ImageBuilder, Spares};
+use super::apply::{ChangedKeys, ImageBuilder, Spares};
 use super::change::{DirectoryAssignment, MetadataError, ProducerIdBlock, TopicRef};
 use super::collisions::CollisionIndex;
 use super::image::Image;
@@ -33,6 +33,7 @@ use super::open::{self, OpenMetadata, OpenMetadataError, ValidatedLog};
 use super::own_configs::OwnConfigs;
 use super::placement::LogDirectories;
 use super::planner::{LocalBroker, Planner};
+use super::quotas::QuotaListener;
 use super::records::{FeatureLevel, MetadataRecord};
 use super::size_limit::SizeLimit;
 
@@ -62,6 +63,7 @@ pub struct MetadataStore {
     queue: Mutex<Vec<QueuedChange>>,
     writer: Mutex<Writer>,
     listeners: RwLock<Vec<ImageListener>>,
+    quota_listeners: RwLock<Vec<QuotaListener>>,
     /// Set in a cluster.
     shared: Option<Sharing>,
 }
@@ -159,6 +161,7 @@ impl MetadataStore {
                 spares: Spares::default(),
             }),
             listeners: RwLock::new(Vec::new()),
+            quota_listeners: RwLock::new(Vec::new()),
             shared: None,
         }
     }
@@ -197,6 +200,12 @@ impl MetadataStore {
     /// must not change the store.
     pub fn subscribe(&self, listener: ImageListener) {
         self.listeners.write().push(listener);
+    }
+
+    /// As [`Self::subscribe`], with only the quotas that a change has touched.
+    #[doc(hidden)]
+    pub fn subscribe_to_quotas(&self, listener: QuotaListener) {
+        self.quota_listeners.write().push(listener);
     }
 
     /// Deletes topics in one append to the metadata log. Blocks.
@@ -400,8 +409,7 @@ impl MetadataStore {
             batches.change(planner.take_records(), level);
         }
         let builder = planner.into_builder();
-        let changed_topics = builder.changed_topics();
-        let changed_acls = builder.changed_acls();
+        let changed = builder.changed_keys();
         let built = builder.finish_with_spares(batches.next_offset());
         let (new, spares) =
             built.expect("changes are validated before their records are generated");
@@ -412,12 +420,12 @@ impl MetadataStore {
         if let Some(Sharing { log, .. }) = &self.shared {
             let id = log.append([&old, &new], &batches).map_err(ended)?;
             writer.spares = spares;
-            self.publish(&old, new, changed_topics, changed_acls);
+            self.publish(&old, new, changed);
             log.incarnation.set_applied(id);
         } else if let Some(journal) = &mut writer.journal {
             journal.append(&batches, now)?;
             writer.spares = spares;
-            let new = self.publish(&old, new, changed_topics, changed_acls);
+            let new = self.publish(&old, new, changed);
             journal.preallocate();
             self.snapshot_if_due(writer, &new);
         }
@@ -425,19 +433,17 @@ impl MetadataStore {
     }
 
     /// Requires the writer lock.
-    fn publish(
-        &self,
-        old: &Arc<Image>,
-        new: Image,
-        changed_topics: Vec<TopicId>,
-        changed_acls: Vec<Uuid>,
-    ) -> Arc<Image> {
+    fn publish(&self, old: &Arc<Image>, new: Image, changed: ChangedKeys) -> Arc<Image> {
         let new = Arc::new(new);
         self.image.store(Arc::clone(&new));
-        self.update_indexes(old, &new, &changed_topics);
-        if let Some(authorizer) = self.authorizer().filter(|_| !changed_acls.is_empty()) {
+        self.update_indexes(old, &new, &changed.topics);
+        if let Some(authorizer) = self.authorizer().filter(|_| !changed.acls.is_empty()) {
             let index = authorizer.acls().as_ref().clone();
-            authorizer.publish(acls::updated(index, [old, &new], changed_acls));
+            authorizer.publish(acls::updated(index, [old, &new], changed.acls));
+        }
+        if !changed.quotas.is_empty() {
+            let updates = old.quota_updates(&new, &changed.quotas);
+            self.quota_listeners.read().iter().for_each(|listener| listener(&updates));
         }
         for listener in self.listeners.read().iter() {
             listener(old, &new);

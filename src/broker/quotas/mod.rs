@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use highwater_config::QuotaWindows;
 use highwater_env::{Clock, Pool};
-use highwater_metadata::Image;
+use highwater_metadata::quotas::QuotaUpdate;
 use highwater_security::quota::{Match, QuotaKey, QuotaTable};
 use parking_lot::RwLock;
 use tokio::sync::Notify;
@@ -99,11 +99,9 @@ impl Quotas {
             totals: Default::default(),
         });
         let weak = Arc::downgrade(&this);
-        context.metadata.subscribe(Box::new(move |before, after| {
-            if !Arc::ptr_eq(&before.opaque, &after.opaque)
-                && let Some(this) = weak.upgrade()
-            {
-                this.apply(before, after);
+        context.metadata.subscribe_to_quotas(Box::new(move |updates| {
+            if let Some(this) = weak.upgrade() {
+                this.apply(updates);
             }
         }));
         this.change_table(|table| *table = QuotaTable::new(context.metadata.image().quotas()));
@@ -111,18 +109,18 @@ impl Quotas {
     }
 
     /// Applies the changed quotas, and forgets the usage under those that no longer apply.
-    fn apply(&self, before: &Image, after: &Image) {
-        let removed: Vec<_> = before.quotas_not_in(after).collect();
-        let added: Vec<_> = after.quotas_not_in(before).collect();
-        if removed.is_empty() && added.is_empty() {
-            return;
-        }
+    fn apply(&self, updates: &[QuotaUpdate]) {
         self.change_table(|table| {
-            removed.iter().for_each(|quota| table.remove(quota));
-            added.iter().for_each(|quota| table.insert(quota));
+            for QuotaUpdate { before, after } in updates {
+                before.iter().for_each(|quota| table.remove(quota));
+                after.iter().for_each(|quota| table.insert(quota));
+            }
         });
-        let table = self.table.read();
-        self.counters.retain(|key, tenant, _| is_limited(&table, key, tenant));
+        // A new value applies to the same tenants as the old one.
+        if updates.iter().any(|update| update.before.is_some() != update.after.is_some()) {
+            let table = self.table.read();
+            self.counters.retain(|key, tenant, _| is_limited(&table, key, tenant));
+        }
         self.changed.notify_waiters();
     }
 

@@ -155,12 +155,11 @@ impl MetadataStore {
             replay_batches(&batches, old.end_offset..offsets.end, &mut replay)
                 .map_err(|reason| shared.log.fail(&reason))?;
             let builder = replay.into_builder();
-            let changed_topics = builder.changed_topics();
-            let changed_acls = builder.changed_acls();
+            let changed = builder.changed_keys();
             let built = builder.finish_with_spares(offsets.end);
             let (new, spares) = built.map_err(|reason| shared.log.fail(&reason))?;
             writer.spares = spares;
-            let new = self.publish(&old, new, changed_topics, changed_acls);
+            let new = self.publish(&old, new, changed);
             shared.on_remote_change.get().into_iter().for_each(|listener| listener(&old, &new));
             shared.log.incarnation.set_applied(id);
         }
