@@ -41,6 +41,16 @@ pub(super) fn update(
     displaces_another || !keeps_assignment
 }
 
+/// True if the heartbeat has a field that members send only when they join, or when it changes.
+pub(super) fn describes_member(request: &HeartbeatRequest) -> bool {
+    request.member_epoch == JOIN_EPOCH
+        || request.rebalance_timeout_ms != -1
+        || request.process_id.is_some()
+        || request.rack_id.is_some()
+        || request.client_tags.is_some()
+        || request.user_endpoint.is_some()
+}
+
 fn assignor_input(member: &StreamsMemberValue) -> impl PartialEq {
     (member.topology_epoch, &member.rack_id, &member.process_id, &member.client_tags)
 }

@@ -287,7 +287,7 @@ impl Machine for StreamsGroups {
             return group.is_some() || command.is_join();
         };
         let request = &call.request;
-        let is_routine = request.active_tasks.is_none()
+        let is_routine = !membership::describes_member(request)
             && activity.endpoints.is_known_to(request)
             && group.map(StreamsGroup::state) == Some(GroupState::Stable);
         request.heap_bytes() >= SLOW_BYTES
