@@ -60,7 +60,7 @@ use self::runner::Case;
 const FIXED_SEEDS: u64 = 20;
 /// Seeds that found bugs. They are useful only while the generator draws the same operations, so
 /// they keep the default profile and its first table of choices.
-const REGRESSION_SEEDS: [u64; 12] = [
+const REGRESSION_SEEDS: [u64; 15] = [
     1_591_224_681,
     1_591_224_724,
     1_970_935_971,
@@ -73,6 +73,9 @@ const REGRESSION_SEEDS: [u64; 12] = [
     440_083_098,
     1_970_934_480,
     1_970_935_286,
+    1_637_893_286,
+    1_637_893_295,
+    1_637_893_305,
 ];
 /// The other regression seeds run only their main case, in which they found their bug.
 const REGRESSION_SEEDS_WITH_FEATURES: [u64; 2] = [1_591_224_681, 1_591_224_724];
