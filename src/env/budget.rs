@@ -49,6 +49,12 @@ impl ByteBudget {
         self.pool.map_or_else(|| self.ledger.used_bytes(), |pool| self.ledger.used_by(pool))
     }
 
+    /// True if memory that could not be refused has exceeded the limit.
+    #[doc(hidden)]
+    pub fn is_overdrawn(&self) -> bool {
+        self.used_bytes() > self.limit_bytes()
+    }
+
     /// True while any pool has a waiter.
     pub fn has_waiters(&self) -> bool {
         self.ledger.has_waiters()

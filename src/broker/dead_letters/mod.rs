@@ -128,9 +128,8 @@ pub(crate) struct DeadLetters {
     /// One batch is copied at a time, which bounds memory and keeps the order of the requests.
     copying: Arc<Semaphore>,
     sending: Semaphore,
-    /// These end the retry delays, because a new topic or config may have removed their cause.
-    metadata_changed: Arc<Notify>,
-    policy_changed: Arc<Notify>,
+    /// Ends the retry delays, because a new topic, config or policy may have removed their cause.
+    changed: Arc<Notify>,
     stats: Arc<Stats>,
 }
 
@@ -174,8 +173,8 @@ struct Appended {
 
 impl DeadLetters {
     pub(super) fn new(broker: &Weak<Broker>, context: &Context) -> Arc<Self> {
-        let metadata_changed = Arc::new(Notify::new());
-        let notify = Arc::clone(&metadata_changed);
+        let changed = Arc::clone(&context.partitions.topics_changed);
+        let notify = Arc::clone(&changed);
         context.metadata.subscribe(Box::new(move |before, after| {
             if !Arc::ptr_eq(&before.topics, &after.topics)
                 || !Arc::ptr_eq(&before.configs, &after.configs)
@@ -188,8 +187,7 @@ impl DeadLetters {
             clock: Arc::clone(&context.env.clock),
             copying: Arc::new(Semaphore::new(1)),
             sending: Semaphore::new(SENDING_MAX),
-            metadata_changed,
-            policy_changed: Arc::clone(&context.partitions.policy_changed),
+            changed,
             stats: Stats::new(Arc::clone(&context.health)),
         })
     }
@@ -208,7 +206,7 @@ impl DeadLetters {
             let mut backoff = RETRY_BACKOFF;
             let hold_until = this.clock.monotonic() + HOLD_TIME_MAX;
             while !letter.remaining.is_empty() {
-                let changed = this.changed();
+                let changed = this.changed.notified();
                 let written = this.write_batch(letter.clone()).await;
                 // The attempt has opened the log if it was closed.
                 hold = hold.or_else(|| this.hold_source(&letter));
@@ -238,19 +236,6 @@ impl DeadLetters {
     /// The counts of each group that has had dead letters since the start.
     pub(crate) fn counts(&self) -> Vec<(Arc<str>, DeadLetterCounts)> {
         self.stats.counts()
-    }
-
-    /// Completes at the first change of the metadata or of a topic's policy after this call.
-    fn changed(&self) -> impl Future<Output = ()> + Send {
-        let metadata = self.metadata_changed.notified();
-        let policy = self.policy_changed.notified();
-        async move {
-            tokio::select! {
-                biased;
-                () = metadata => {}
-                () = policy => {}
-            }
-        }
     }
 
     fn hold_source(&self, letter: &DeadLetter) -> Option<Hold> {

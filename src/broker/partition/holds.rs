@@ -61,8 +61,7 @@ impl Partition {
 
     /// Returns the first offset that not even DeleteRecords may delete, if there is one.
     pub(crate) fn first_held(&self) -> Option<Offset> {
-        let leased = self.holds.get().and_then(|holds| holds.borrow().leases.first_held());
-        self.first_held_locally().into_iter().chain(leased).min()
+        self.first_held_locally().into_iter().chain(self.first_leased()).min()
     }
 
     /// Leaves out the leases. They can last for minutes, which must not fill a broker's cache.
@@ -72,8 +71,8 @@ impl Partition {
 
     /// For each cause of a hold, its name and the number of offsets that it keeps.
     pub(crate) fn held_offsets(&self) -> [(&'static str, u64); 3] {
-        let leased = self.holds.get().and_then(|holds| holds.borrow().leases.first_held());
-        let firing = self.first_held_for(HoldReason::Firing).into_iter().chain(leased).min();
+        let firing =
+            self.first_held_for(HoldReason::Firing).into_iter().chain(self.first_leased()).min();
         let count = |first: Option<Offset>| {
             first.map_or(0, |first| {
                 let view = self.view();
@@ -85,6 +84,10 @@ impl Partition {
             ("firing", count(firing)),
             ("dead_letter", count(self.first_held_for(HoldReason::DeadLetter))),
         ]
+    }
+
+    fn first_leased(&self) -> Option<Offset> {
+        self.holds.get()?.borrow().leases.first_held()
     }
 
     fn first_held_for(&self, reason: HoldReason) -> Option<Offset> {

@@ -90,8 +90,9 @@ pub struct PartitionRegistry {
     /// When to next check each unopened log for retention. Cleared when configs may have changed.
     next_retention_check: Mutex<HashMap<TopicPartition, Timestamp>>,
     updating_policy: Mutex<()>,
-    /// Notified when a topic in use gets a new policy, which is after the metadata has changed.
-    pub(super) policy_changed: Arc<Notify>,
+    /// Notified when the topics or configs in the metadata change, and again when a topic in use
+    /// has got its new policy.
+    pub(super) topics_changed: Arc<Notify>,
     /// The unopened logs that have already been checked for cleaning. Cleared when configs may have
     /// changed.
     checked_for_cleaning: Mutex<BTreeSet<TopicPartition>>,
@@ -106,7 +107,7 @@ pub struct PartitionRegistry {
 highwater_env::thread_safe! { PartitionRegistry {
     topics, metadata, placement, scheduler, listener, delivery_context, tail_pool, settings,
     dynamic_config, budget, health, remote_storage, next_retention_check, checked_for_cleaning,
-    updating_policy, policy_changed, orphaned_transactions, recovered_transactions, is_coordinator,
+    updating_policy, topics_changed, orphaned_transactions, recovered_transactions, is_coordinator,
     closed,
 }}
 
@@ -189,7 +190,7 @@ impl PartitionRegistry {
             remote_storage: args.remote_storage,
             next_retention_check: Mutex::default(),
             updating_policy: Mutex::new(()),
-            policy_changed: Arc::default(),
+            topics_changed: Arc::default(),
             checked_for_cleaning: Mutex::default(),
             orphaned_transactions: OrphanedTransactions::default(),
             recovered_transactions: RecoveredTransactions::default(),
@@ -521,7 +522,7 @@ impl PartitionRegistry {
             || policy.valid_until != current.valid_until
         {
             partitions.set_policy(policy);
-            self.policy_changed.notify_waiters();
+            self.topics_changed.notify_waiters();
         }
     }
 }

@@ -198,7 +198,7 @@ impl ShareDelivery {
     }
 
     fn repay_overdraft(&self) {
-        if self.memory.used_bytes() > self.memory.limit_bytes() {
+        if self.memory.is_overdrawn() {
             self.make_room();
         }
     }

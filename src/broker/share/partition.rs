@@ -299,8 +299,7 @@ impl SharePartition {
     /// While the pool is over its limit, new records are handed out only when all others are
     /// finished.
     fn within_memory<'a>(&self, policy: &'a Policy) -> Cow<'a, Policy> {
-        let pool = &self.group.delivery.memory;
-        if pool.used_bytes() <= pool.limit_bytes() {
+        if !self.group.delivery.memory.is_overdrawn() {
             return Cow::Borrowed(policy);
         }
         Cow::Owned(Policy { unfinished_ranges_max: 1, ..policy.clone() })

@@ -10,7 +10,7 @@ use kafka_protocol::messages::offset_commit_response::{
 };
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
-use super::{bulk_delete, commit_size, growth};
+use super::{bulk_delete, commit_size};
 use crate::group_state::{Call, GroupKind, GroupReply, GroupTurn, Groups};
 use crate::machine::Token;
 use crate::records::{GroupRecord, OffsetCommitValue};
@@ -32,8 +32,7 @@ pub(crate) fn commit(
             .map(|at| (topic.name.as_str(), at.partition_index, at.committed_metadata.as_deref()))
     });
     let allowed = check(shard, turn, call)
-        .and_then(|()| commit_size::check_size(turn, &call.request.group_id, offsets.clone()))
-        .and_then(|()| growth::admit_lasting(turn, &call.request.group_id, offsets));
+        .and_then(|()| commit_size::admit(turn, &call.request.group_id, offsets));
     let group = GroupId::new(&call.request.group_id);
     let topics = call.request.topics.iter().map(|topic| match allowed {
         Ok(()) => commit_topic(shard, turn, &group, call.request.retention_time_ms, topic),

@@ -5,6 +5,7 @@
 
 use highwater_types::error_code::ErrorCode;
 
+use super::growth;
 use crate::group_state::GroupTurn;
 use crate::machine::RECORD_OVERHEAD_BYTES;
 
@@ -14,8 +15,18 @@ const SPLIT_GROUP_ID_BYTES_MAX: usize = 255;
 /// The fixed-size fields in the key and value of an offset record.
 const FIXED_BYTES: usize = 52;
 
-/// `offsets` yields the topic, partition and metadata of each offset.
-pub(super) fn check_size<'a>(
+/// Checks the commit against the batch size and the memory for lasting state. `offsets` yields the
+/// topic, partition and metadata of each offset.
+pub(super) fn admit<'a>(
+    turn: &GroupTurn<'_>,
+    group: &str,
+    offsets: impl Iterator<Item = (&'a str, i32, Option<&'a str>)> + Clone,
+) -> Result<(), ErrorCode> {
+    check_size(turn, group, offsets.clone())?;
+    growth::admit_lasting(turn, group, offsets)
+}
+
+fn check_size<'a>(
     turn: &GroupTurn<'_>,
     group: &str,
     offsets: impl Iterator<Item = (&'a str, i32, Option<&'a str>)>,

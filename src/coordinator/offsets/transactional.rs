@@ -18,7 +18,7 @@ use kafka_protocol::messages::txn_offset_commit_response::{
 use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
 use super::commit::exceeds_length;
-use super::{bulk_delete, commit_size, growth, producer_expiry};
+use super::{bulk_delete, commit_size, producer_expiry};
 use crate::group_state::offsets::producer_state::ProducerStatus;
 use crate::group_state::offsets::unverified_commit::{UnverifiedCommit, producer_of};
 use crate::group_state::offsets::verifications::Enqueued;
@@ -135,8 +135,7 @@ fn commit(
             .map(|at| (topic.name.as_str(), at.partition_index, at.committed_metadata.as_deref()))
     });
     let allowed = check(shard, turn, call)
-        .and_then(|()| commit_size::check_size(turn, &call.request.group_id, offsets.clone()))
-        .and_then(|()| growth::admit_lasting(turn, &call.request.group_id, offsets));
+        .and_then(|()| commit_size::admit(turn, &call.request.group_id, offsets));
     if let Err(error) = allowed {
         return reject(turn, call, token, error);
     }

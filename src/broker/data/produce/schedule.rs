@@ -65,7 +65,7 @@ impl ScheduleCheck<'_> {
         let mut may_remove = false;
         let mut records = Vec::new();
         let memory = &self.data_plane.partitions.delivery_context.memory;
-        let is_full = memory.used_bytes() > memory.limit_bytes();
+        let is_full = memory.is_overdrawn();
         while records.len() < LISTED_MAX
             && let Some(record) = reader.next()
         {
