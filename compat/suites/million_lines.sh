@@ -14,8 +14,10 @@ address=127.0.0.1:${PORT:-21999}
 broker=
 
 start() {
-  "$HIGHWATER_BIN" --data-dir "$work/data" --listen "$address" >> "$work/log" 2>&1 &
+  exec {output}< <(exec "$HIGHWATER_BIN" --data-dir "$work/data" --listen "$address" 2>&1)
   broker=$!
+  # kcat gives up at once if nothing listens.
+  sed '/ready in/q' <&"$output" >&2
 }
 
 finish() {
@@ -32,7 +34,6 @@ read_back() {
 
 seq "$lines" | awk '{printf "line %d of a file that must come back as it is, %x\n", $1, $1 * 2654435761}' > "$work/lines"
 start
-# kcat waits for the broker to answer.
 kcat -b "$address" -P -t lines -p 0 -X acks=all -l "$work/lines"
 read_back "before kill -9"
 { kill -9 "$broker" && wait "$broker"; } 2> /dev/null || true
