@@ -5,6 +5,7 @@ use std::sync::Arc;
 use highwater_broker::session::Session;
 use highwater_gateway_schema::{Format, Schema, frame, unframe};
 use highwater_gateway_service::error::ApiError;
+use parking_lot::Mutex;
 
 use super::errors;
 use super::queries::{Deleted, View, new_subject_name, subject_name};
@@ -50,6 +51,9 @@ pub struct Encoder {
 pub struct Decoder {
     registry: Arc<Registry>,
     session: Session,
+    /// The last two schemas, for keys and values. They are not parsed again for each record even if
+    /// they are too large for the cache.
+    recent: Arc<Mutex<[Option<Arc<Schema>>; 2]>>,
 }
 
 #[derive(Debug)]
@@ -92,7 +96,7 @@ impl Registry {
     /// Waits until the registry is loaded.
     pub async fn decoder(self: &Arc<Self>, session: &Session) -> Result<Decoder, ApiError> {
         self.catch_up().await?;
-        Ok(Decoder { registry: Arc::clone(self), session: session.clone() })
+        Ok(Decoder { registry: Arc::clone(self), session: session.clone(), recent: Arc::default() })
     }
 
     /// The record name of a schema that need not be registered.
@@ -181,8 +185,16 @@ impl Decoder {
         let invalid = |cause: String| DecodeError::Invalid { schema_id, cause };
         let schema =
             self.registry.parse(&definition).map_err(|error| invalid(error.to_string()))?;
+        self.keep(&schema);
         let json =
             self.registry.decode(&schema, payload).map_err(|error| invalid(error.to_string()))?;
         Ok(Decoded { schema_id, json })
+    }
+
+    fn keep(&self, schema: &Arc<Schema>) {
+        let mut recent = self.recent.lock();
+        if !recent.iter().flatten().any(|kept| Arc::ptr_eq(kept, schema)) {
+            *recent = [Some(Arc::clone(schema)), recent[0].take()];
+        }
     }
 }

@@ -324,6 +324,28 @@ fn the_limits_on_parsing_refuse_new_schemas_and_spare_stored_ones() {
 }
 
 #[test]
+fn a_stored_schema_beyond_the_limits_can_name_its_own_subject() {
+    let (_broker, client) = start_with_topic(&[("highwater.memory.bytes", "32MiB")]);
+    let schema = messages(6_000);
+    let key = json!({ "keytype": "SCHEMA", "subject": "M0", "version": 1 });
+    append(&client, &format!("{key}\t{}", with(schema.clone(), "id", 7)));
+    let cluster = client.get("/v3/clusters").ok()["data"][0]["cluster_id"].take();
+    let topics = format!("/v3/clusters/{}/topics", cluster.as_str().unwrap());
+    let created = client.post(&topics, "application/json", &json!({ "topic_name": "t" }));
+    assert_eq!(created.status, 201);
+    client.get("/schemas/ids/7").ok();
+    let value = json!({
+        "type": "PROTOBUF",
+        "subject_name_strategy": "RECORD_NAME",
+        "schema": schema["schema"],
+        "data": {},
+    });
+    let record = json!({ "value": value });
+    let produced = client.post(&format!("{topics}/t/records"), "application/json", &record).ok();
+    assert_eq!(produced["value"]["schema_id"], 7, "{produced}");
+}
+
+#[test]
 fn parsed_schemas_leave_memory_for_requests() {
     let (_broker, client) = start(&[("highwater.memory.bytes", "16MiB")]);
     for (subject, count) in [("a", 1_500), ("b", 1_600), ("c", 2_400), ("d", 2_500)] {

@@ -7,8 +7,9 @@
 //! - `model`, `record`: the stored values, and their encoding.
 //! - `state`: the indexes.
 //! - `reader`, `writer`: the two directions.
-//! - `parser`: resolves references and caches parsed schemas.
+//! - `parser`, `cache`: resolve references, and parse and keep schemas.
 
+mod cache;
 pub(super) mod model;
 mod parser;
 mod reader;
@@ -28,7 +29,7 @@ use highwater_observe::warn;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tokio::sync::{Mutex as AsyncMutex, Notify, Semaphore};
 
-use self::parser::Cache;
+use self::cache::Cache;
 use self::reader::{Progress, Reader};
 use self::state::State;
 

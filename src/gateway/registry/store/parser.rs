@@ -1,11 +1,11 @@
 //! Parses definitions with their references, and caches the results. Everything here may take
 //! seconds, and must not run on an async thread.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::HashSet;
 use std::iter::once;
 use std::sync::Arc;
 
-use highwater_env::{BytePermit, Pool};
+use highwater_env::Pool;
 use highwater_gateway_schema::{
     Format, InvalidRecord, InvalidSchema, REFERENCES_MAX, Reference, Schema,
 };
@@ -13,9 +13,6 @@ use highwater_gateway_schema::{
 use super::Registry;
 use super::model::{Definition, Digest, SchemaReference, Spelling, Spellings, digest_of};
 use super::state::State;
-
-/// The memory of an entry besides its schema, which covers an error message.
-const ENTRY_BYTES: usize = 2048;
 
 /// Work that needs more memory is done one at a time, since any number of readers may need the same
 /// schema at once.
@@ -46,18 +43,6 @@ pub(crate) enum TooCostly {
     Memory(usize),
     #[error("the schema has the words true and false more than {BOOLEANS_MAX} times")]
     Booleans,
-}
-
-/// Evicts in the order of insertion. A key covers the referenced texts, so it is never stale.
-/// Failures are cached too, since every record of a topic may name the same schema.
-#[derive(Debug)]
-pub(super) struct Cache {
-    entries: HashMap<Digest, Result<Arc<Schema>, InvalidSchema>>,
-    sizes: VecDeque<(Digest, usize)>,
-    memory: BytePermit,
-    bytes_max: usize,
-    /// The limit for the two newest entries, which may exceed `bytes_max`.
-    newest_bytes_max: usize,
 }
 
 /// The direct and indirect references of a definition, dependencies first.
@@ -93,7 +78,8 @@ impl Registry {
     }
 
     /// Parses a schema that a client has sent. A subject that has a schema beyond the limits may
-    /// be sent such schemas, since its producers look theirs up in their own spelling.
+    /// be sent such schemas, since its producers look theirs up in their own spelling. `subject` is
+    /// `None` if the schema itself names it, in which case any subject counts.
     pub(crate) fn parse_sent(
         &self,
         subject: Option<&str>,
@@ -101,15 +87,20 @@ impl Registry {
     ) -> Result<Arc<Schema>, ParseError> {
         let closure = Closure::of(&self.state(), definition)?;
         if let Err(error) = self.check_cost(&closure, definition)
-            && !subject.is_some_and(|subject| self.has_costly_version(subject))
+            && !self.has_costly_version(subject)
         {
             return Err(error.into());
         }
         self.parse(definition)
     }
 
-    fn has_costly_version(&self, subject: &str) -> bool {
-        let versions: Vec<_> = self.state().versions(subject).cloned().collect();
+    fn has_costly_version(&self, subject: Option<&str>) -> bool {
+        let versions: Vec<_> = {
+            let state = self.state();
+            let subjects = state.subjects(subject.unwrap_or_default());
+            let subjects = subjects.filter(|name| subject.is_none_or(|wanted| ***name == *wanted));
+            subjects.flat_map(|name| state.versions(name)).cloned().collect()
+        };
         versions.iter().any(|version| {
             let closure = Closure::of(&self.state(), &version.definition);
             closure.is_ok_and(|closure| self.check_cost(&closure, &version.definition).is_err())
@@ -134,7 +125,7 @@ impl Registry {
     pub(crate) fn parse(&self, definition: &Definition) -> Result<Arc<Schema>, ParseError> {
         let closure = Closure::of(&self.state(), definition)?;
         let key = closure.key(definition);
-        let cached = || self.cache.lock().entries.get(&key).cloned();
+        let cached = || self.cache.lock().get(key);
         if let Some(parsed) = cached() {
             return Ok(parsed?);
         }
@@ -248,37 +239,5 @@ impl Closure {
 
     fn definitions<'a>(&'a self, root: &'a Definition) -> impl Iterator<Item = &'a Definition> {
         once(root).chain(self.found.iter().map(|(_, definition)| &**definition))
-    }
-}
-
-impl Cache {
-    /// `pool_bytes` is the limit of the registry's pool, which is a quarter of the budget.
-    pub(super) fn new(memory: BytePermit, pool_bytes: usize) -> Self {
-        Self {
-            entries: HashMap::new(),
-            sizes: VecDeque::new(),
-            memory,
-            bytes_max: pool_bytes / 4,
-            newest_bytes_max: pool_bytes.saturating_mul(2),
-        }
-    }
-
-    /// Keeps the two newest entries even if they are larger than the cache. Otherwise the schemas
-    /// of a topic's keys and values could evict each other, and be parsed again for every record.
-    /// They must still leave memory for requests, since only a request can evict them.
-    fn insert(&mut self, key: Digest, parsed: Result<Arc<Schema>, InvalidSchema>) {
-        let size = ENTRY_BYTES + parsed.as_ref().map_or(0, |schema| schema.memory_bytes());
-        if size > self.newest_bytes_max || self.entries.insert(key, parsed).is_some() {
-            return;
-        }
-        let mut bytes = self.memory.bytes() + size;
-        while (bytes > self.newest_bytes_max || (bytes > self.bytes_max && self.sizes.len() > 1))
-            && let Some((oldest, size)) = self.sizes.pop_front()
-        {
-            self.entries.remove(&oldest);
-            bytes -= size;
-        }
-        self.sizes.push_back((key, size));
-        self.memory.resize(bytes);
     }
 }
