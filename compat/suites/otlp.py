@@ -32,12 +32,13 @@ SIGNALS = {
     "/v1/traces": ("trace.v1.trace_service_pb2", "ExportTraceServiceRequest", "spans"),
 }
 RECEIVED: dict[str, "queue.Queue[Any]"] = {"metrics": queue.Queue(), "spans": queue.Queue()}
+# OTLP asks for a retry after the first status, and forbids one after the second.
+FAILURES = (503, 500)
+FAILED: list[bytes] = []
 
 
 class Collector(BaseHTTPRequestHandler):
-    """Fails the first export of metrics, after which the broker must carry on."""
-
-    has_failed = False
+    """Fails the first exports of metrics, after which the broker must carry on."""
 
     def do_POST(self) -> None:
         module, name, kind = SIGNALS[self.path]
@@ -51,11 +52,13 @@ class Collector(BaseHTTPRequestHandler):
         assert request.ByteSize() == size, "the request has fields that OTLP lacks"
         (of_resource,) = getattr(request, f"resource_{kind}")
         assert attributes(of_resource.resource)["service.name"] == "orders"
-        fails = kind == "metrics" and not Collector.has_failed
-        Collector.has_failed |= fails
-        for item in [] if fails else getattr(getattr(of_resource, f"scope_{kind}")[0], kind):
-            RECEIVED[kind].put(item)
-        self.send_response(503 if fails else 200)
+        if kind == "metrics" and len(FAILED) < len(FAILURES):
+            self.send_response(FAILURES[len(FAILED)])
+            FAILED.append(body)
+        else:
+            for item in getattr(getattr(of_resource, f"scope_{kind}")[0], kind):
+                RECEIVED[kind].put(item)
+            self.send_response(200)
         self.end_headers()
 
     def log_message(self, *_: Any) -> None:
@@ -146,7 +149,9 @@ def main() -> None:
             receive("metrics", "highwater_build_info")
         finally:
             broker.stop()
-        assert "503" in (Path(work) / "broker.log").read_text(), "the failed export is not logged"
+        assert FAILED[0] == FAILED[1], "the export was not retried"
+        log = (Path(work) / "broker.log").read_text()
+        assert "status 500" in log, "the failed export is not logged"
 
 
 if __name__ == "__main__":
