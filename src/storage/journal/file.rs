@@ -15,7 +15,7 @@ use highwater_env::{File, FileSystem, OpenMode};
 
 use super::ExistenceMark;
 use super::block::padding_before;
-use super::format::{self, ALIGNMENT, BLOCK_HEADER_LEN, Generation};
+use super::format::{self, ALIGNMENT, BLOCK_HEADER_LEN, BlockHeader, Generation};
 
 /// A file of at least this length grows by this much at a time if its blocks are small. Only that
 /// commit has to sync the file's metadata, which doubles the time of a sync.
@@ -128,9 +128,9 @@ impl JournalFile {
         let start = &mut buffer[padding..][..ALIGNMENT];
         start[..self.start.len()].copy_from_slice(&self.start);
         start[..SECTOR_BYTES].fill(0);
-        // No other block may share the salt, or damage to this one would revive them.
-        let unused = Generation { salt: !current.salt, ..current };
-        format::seal_block(&mut start[..BLOCK_HEADER_LEN], unused);
+        let first_block = BlockHeader::decode(&self.start).and_then(Result::ok);
+        let generation = first_block.map_or(current, |header| header.generation);
+        start[..BLOCK_HEADER_LEN].copy_from_slice(&format::retirement(generation));
         self.write(start, 0)
     }
 

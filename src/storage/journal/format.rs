@@ -15,6 +15,9 @@
 //! imitate a current one. If the first block is invalid, a later block with its salt shows that it
 //! was damaged and not torn. A file whose first block has no entries is retired, and so is one
 //! that begins with zeros and has no existence mark.
+//!
+//! The header that retires a file follows from the generation that it replaces, so a reader can
+//! tell a partial write of it from damage.
 
 use highwater_types::{Offset, PartitionIndex, TopicId, Uuid};
 
@@ -88,10 +91,33 @@ impl BlockHeader {
         (len <= BLOCK_BYTES_MAX).then_some(Ok(Self { generation, len, checksum }))
     }
 
-    /// True if `block` is the complete and unchanged block that this header begins.
+    /// True if `block` is the complete and unchanged block that this header begins. Its checksum
+    /// may begin with that of a retirement whose write was torn there.
     pub(super) fn matches(&self, block: &[u8]) -> bool {
-        block.len() == self.len && crc32c(&block[CHECKED_FROM..]) == self.checksum
+        if block.len() != self.len {
+            return false;
+        }
+        let stored = self.checksum.to_be_bytes();
+        let computed = crc32c(&block[CHECKED_FROM..]).to_be_bytes();
+        let Some(last_wrong) = (0..stored.len()).rfind(|at| stored[*at] != computed[*at]) else {
+            return true;
+        };
+        retirement(self.generation)[CHECKSUM_AT..].starts_with(&stored[..=last_wrong])
     }
+}
+
+/// The block without entries that retires a file of `generation`.
+pub(super) fn retirement(generation: Generation) -> [u8; BLOCK_HEADER_LEN] {
+    let mut block = [0; BLOCK_HEADER_LEN];
+    // No other block may share the salt, or damage to this one would revive them.
+    seal_block(&mut block, Generation { salt: !generation.salt, ..generation });
+    block
+}
+
+/// True if `header` has been overwritten by the retirement of `generation`, at least up to the end
+/// of its checksum.
+pub(super) fn begins_retirement(header: &[u8; BLOCK_HEADER_LEN], generation: Generation) -> bool {
+    header[..CHECKED_FROM] == retirement(generation)[..CHECKED_FROM]
 }
 
 /// True if a crash can leave these bytes of a header: the magic or zeros in its place.

@@ -233,7 +233,8 @@ fn read_start(file: &dyn File) -> io::Result<FileStart> {
     let has_salt = |generation| format::has_salt_of(&bytes, generation);
     let mut block = Vec::new();
     if let Some((_, generation)) = next_block(file, 0, has_salt, &mut block)? {
-        let is_retired = block.len() == BLOCK_HEADER_LEN;
+        let is_retired =
+            block.len() == BLOCK_HEADER_LEN || format::begins_retirement(&bytes, generation);
         return Ok(if is_retired { FileStart::Empty } else { FileStart::Of(generation) });
     }
     BlockHeader::decode(&bytes).transpose().map_err(io::Error::other)?;

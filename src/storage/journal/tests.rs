@@ -240,6 +240,23 @@ fn a_crash_while_a_file_is_retired_or_reused_is_no_damage() {
 }
 
 #[test]
+fn a_retirement_that_is_torn_at_any_byte_keeps_all_batches_or_none() {
+    for salt in [0, FIXTURE_SALT, u64::MAX] {
+        let env = Env { random: Arc::new(Constant(salt)), ..in_memory() };
+        let journal = smallest(&env);
+        commit(&journal, 0..3);
+        let mut bytes = env.files.read(&path(0)).unwrap().unwrap();
+        journal.checkpoint(CheckpointScope::Everything, || Ok(())).unwrap();
+        let retired = env.files.read(&path(0)).unwrap().unwrap();
+        for torn_at in 0..=BLOCK_HEADER_LEN + 8 {
+            bytes[..torn_at].copy_from_slice(&retired[..torn_at]);
+            let numbers = stored_numbers(&with_file(&bytes));
+            assert!(numbers == [0, 1, 2] || numbers.is_empty(), "{salt} {torn_at}: {numbers:?}");
+        }
+    }
+}
+
+#[test]
 fn random_entries_with_a_valid_checksum_are_read_within_their_block() {
     let random = SeededRandom::new(25);
     for _ in 0..500 {
