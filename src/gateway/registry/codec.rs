@@ -13,6 +13,9 @@ use super::register::{Submission, Wanted};
 use super::store::Registry;
 use super::store::model::{Definition, SchemaVersion, Spelling};
 
+/// Two versions each for the keys and the values of a topic.
+const RECENT_SCHEMAS_MAX: usize = 4;
+
 /// How a producer names its schema.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum SchemaSelector {
@@ -51,9 +54,9 @@ pub struct Encoder {
 pub struct Decoder {
     registry: Arc<Registry>,
     session: Session,
-    /// The last two schemas, for keys and values. They are not parsed again for each record even if
-    /// they are too large for the cache.
-    recent: Arc<Mutex<[Option<Arc<Schema>>; 2]>>,
+    /// The schemas used last, the most recent first. They are not parsed again for each record even
+    /// if they are too large for the cache.
+    recent: Arc<Mutex<Vec<Arc<Schema>>>>,
 }
 
 #[derive(Debug)]
@@ -193,8 +196,8 @@ impl Decoder {
 
     fn keep(&self, schema: &Arc<Schema>) {
         let mut recent = self.recent.lock();
-        if !recent.iter().flatten().any(|kept| Arc::ptr_eq(kept, schema)) {
-            *recent = [Some(Arc::clone(schema)), recent[0].take()];
-        }
+        recent.retain(|kept| !Arc::ptr_eq(kept, schema));
+        recent.insert(0, Arc::clone(schema));
+        recent.truncate(RECENT_SCHEMAS_MAX);
     }
 }

@@ -343,6 +343,8 @@ fn a_stored_schema_beyond_the_limits_can_name_its_own_subject() {
     let record = json!({ "value": value });
     let produced = client.post(&format!("{topics}/t/records"), "application/json", &record).ok();
     assert_eq!(produced["value"]["schema_id"], 7, "{produced}");
+    let larger = register(&client, "M0", &messages(9_000));
+    assert!(larger.status == 422 && larger.text().contains("highwater.memory.bytes"));
 }
 
 #[test]

@@ -45,6 +45,13 @@ pub(crate) enum TooCostly {
     Booleans,
 }
 
+/// What parsing a schema takes, or may take.
+#[derive(Clone, Copy)]
+struct Cost {
+    bytes: usize,
+    booleans: usize,
+}
+
 /// The direct and indirect references of a definition, dependencies first.
 #[derive(Default)]
 struct Closure {
@@ -77,48 +84,35 @@ impl Registry {
         }
     }
 
-    /// Parses a schema that a client has sent. A subject that has a schema beyond the limits may
-    /// be sent such schemas, since its producers look theirs up in their own spelling. `subject` is
-    /// `None` if the schema itself names it, in which case any subject counts.
+    /// Parses a schema that a client has sent. It may exceed the limits as far as a stored one of
+    /// the subject does, since producers look theirs up in their own spelling. `subject` is `None`
+    /// if the schema itself names it, in which case any subject counts.
     pub(crate) fn parse_sent(
         &self,
         subject: Option<&str>,
         definition: &Definition,
     ) -> Result<Arc<Schema>, ParseError> {
-        let closure = Closure::of(&self.state(), definition)?;
-        if let Err(error) = self.check_cost(&closure, definition)
-            && !self.has_costly_version(subject)
-        {
-            return Err(error.into());
+        let cost = Closure::of(&self.state(), definition)?.cost(definition);
+        let bytes = self.session.memory_pool(Pool::Decompression).limit_bytes().max(LARGE_BYTES);
+        let limit = Cost { bytes, booleans: BOOLEANS_MAX };
+        if cost.check(limit).is_err() {
+            let beyond = self.stored_costs(subject).filter(|stored| stored.check(limit).is_err());
+            cost.check(beyond.fold(limit, Cost::raised_for))?;
         }
         self.parse(definition)
     }
 
-    fn has_costly_version(&self, subject: Option<&str>) -> bool {
+    fn stored_costs(&self, subject: Option<&str>) -> impl Iterator<Item = Cost> {
         let versions: Vec<_> = {
             let state = self.state();
             let subjects = state.subjects(subject.unwrap_or_default());
             let subjects = subjects.filter(|name| subject.is_none_or(|wanted| ***name == *wanted));
             subjects.flat_map(|name| state.versions(name)).cloned().collect()
         };
-        versions.iter().any(|version| {
-            let closure = Closure::of(&self.state(), &version.definition);
-            closure.is_ok_and(|closure| self.check_cost(&closure, &version.definition).is_err())
+        versions.into_iter().filter_map(|version| {
+            let closure = Closure::of(&self.state(), &version.definition).ok()?;
+            Some(closure.cost(&version.definition))
         })
-    }
-
-    fn check_cost(&self, closure: &Closure, definition: &Definition) -> Result<(), TooCostly> {
-        let bytes = closure.parsing_bytes(definition);
-        if bytes > self.session.memory_pool(Pool::Decompression).limit_bytes().max(LARGE_BYTES) {
-            return Err(TooCostly::Memory(bytes));
-        }
-        let booleans = closure
-            .definitions(definition)
-            .map(|found| found.text.matches("true").count() + found.text.matches("false").count());
-        if definition.format == Format::Json && booleans.sum::<usize>() > BOOLEANS_MAX {
-            return Err(TooCostly::Booleans);
-        }
-        Ok(())
     }
 
     /// Parses a schema that is stored, or has passed [`Self::parse_sent`].
@@ -202,6 +196,23 @@ impl Definition {
     }
 }
 
+impl Cost {
+    fn check(self, limit: Self) -> Result<(), TooCostly> {
+        if self.bytes > limit.bytes {
+            return Err(TooCostly::Memory(self.bytes));
+        }
+        if self.booleans > limit.booleans { Err(TooCostly::Booleans) } else { Ok(()) }
+    }
+
+    /// Returns a limit that admits `stored`, with a quarter more for comments and white space.
+    fn raised_for(self, stored: Self) -> Self {
+        Self {
+            bytes: self.bytes.max(stored.bytes + stored.bytes / 4),
+            booleans: self.booleans.max(stored.booleans + stored.booleans / 4),
+        }
+    }
+}
+
 impl Closure {
     fn of(state: &State, definition: &Definition) -> Result<Self, ParseError> {
         let mut closure = Self::default();
@@ -231,6 +242,13 @@ impl Closure {
             return definition.digest;
         }
         digest_of(self.definitions(definition).map(|found| found.digest.as_slice()))
+    }
+
+    fn cost(&self, root: &Definition) -> Cost {
+        let texts = self.definitions(root).filter(|_| root.format == Format::Json);
+        let booleans = texts
+            .map(|found| found.text.matches("true").count() + found.text.matches("false").count());
+        Cost { bytes: self.parsing_bytes(root), booleans: booleans.sum() }
     }
 
     fn parsing_bytes(&self, root: &Definition) -> usize {
