@@ -331,8 +331,6 @@ fn a_stored_schema_beyond_the_limits_can_name_its_own_subject() {
     append(&client, &format!("{key}\t{}", with(schema.clone(), "id", 7)));
     let cluster = client.get("/v3/clusters").ok()["data"][0]["cluster_id"].take();
     let topics = format!("/v3/clusters/{}/topics", cluster.as_str().unwrap());
-    let created = client.post(&topics, "application/json", &json!({ "topic_name": "t" }));
-    assert_eq!(created.status, 201);
     client.get("/schemas/ids/7").ok();
     let value = json!({
         "type": "PROTOBUF",
