@@ -9,6 +9,7 @@ from harness.results import Row
 from harness.suite import Suite
 from harness.tools import BUILT, CLIENTS as SOURCES, maven_libraries, run
 from .clients import rows
+from .librdkafka import install_what_it_is_built_with
 from .rust import unpacked
 
 
@@ -29,7 +30,8 @@ class OldLibrdkafka(Python):
         prefix = BUILT / "librdkafka-1.9-installed"
         if not (prefix / "lib" / "librdkafka.so").exists():
             source = unpacked("rdkafka-sys", "4.3.0+1.9.2") / "librdkafka"
-            run(["./configure", f"--prefix={prefix}", "--disable-debug-symbols"], cwd=source)
+            install_what_it_is_built_with()
+            run(["./configure", f"--prefix={prefix}", "--disable-debug-symbols", "--enable-zlib", "--enable-zstd"], cwd=source)
             run(["make", "-j2", "libs"], cwd=source, timeout=1200)
             run(["make", "-C", "src", "install"], cwd=source)
         flags = {"C_INCLUDE_PATH": f"{prefix}/include", "LIBRARY_PATH": f"{prefix}/lib", "LDFLAGS": f"-Wl,-rpath,{prefix}/lib"}
