@@ -112,9 +112,10 @@ class Comparison:
                 yield from self.structs(path, *pair)
             unpaired[KAFKA] += ours[len(theirs):]
             unpaired[HIGHWATER] += theirs[len(ours):]
-        for pair in zip(*(unpaired[side] for side in SIDES)):
+        # An API that only one broker has is no variant of one that only the other has.
+        count = 0 if path == "ApiKeys[]" else min(len(unpaired[side]) for side in SIDES)
+        for pair in zip(*(unpaired[side][:count] for side in SIDES)):
             yield from self.structs(path, *pair)
-        count = min(len(unpaired[side]) for side in SIDES)
         for element in unpaired[KAFKA][count:]:
             yield Difference(path, self.element(element), "missing")
         for element in unpaired[HIGHWATER][count:]:
