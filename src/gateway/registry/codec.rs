@@ -3,18 +3,14 @@
 use std::sync::Arc;
 
 use highwater_broker::session::Session;
-use highwater_gateway_schema::{Format, Schema, frame, unframe};
+use highwater_gateway_schema::{Format, frame, unframe};
 use highwater_gateway_service::error::ApiError;
-use parking_lot::Mutex;
 
 use super::errors;
 use super::queries::{Deleted, View, new_subject_name, subject_name};
 use super::register::{Submission, Wanted};
-use super::store::Registry;
 use super::store::model::{Definition, SchemaVersion, Spelling};
-
-/// Two versions each for the keys and the values of a topic.
-const RECENT_SCHEMAS_MAX: usize = 4;
+use super::store::{ParsedSchema, Registry};
 
 /// How a producer names its schema.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -46,7 +42,7 @@ pub struct Encoder {
     /// For [`SchemaSelector::Id`], the first subject with that id that the caller may read.
     pub subject: String,
     pub version: i32,
-    schema: Arc<Schema>,
+    schema: Arc<ParsedSchema>,
 }
 
 /// Decodes with the schemas that one caller may read, including those that are registered later.
@@ -54,9 +50,6 @@ pub struct Encoder {
 pub struct Decoder {
     registry: Arc<Registry>,
     session: Session,
-    /// The schemas used last, the most recent first. They are not parsed again for each record even
-    /// if they are too large for the cache.
-    recent: Arc<Mutex<Vec<Arc<Schema>>>>,
 }
 
 #[derive(Debug)]
@@ -99,7 +92,7 @@ impl Registry {
     /// Waits until the registry is loaded.
     pub async fn decoder(self: &Arc<Self>, session: &Session) -> Result<Decoder, ApiError> {
         self.catch_up().await?;
-        Ok(Decoder { registry: Arc::clone(self), session: session.clone(), recent: Arc::default() })
+        Ok(Decoder { registry: Arc::clone(self), session: session.clone() })
     }
 
     /// The record name of a schema that need not be registered.
@@ -188,16 +181,8 @@ impl Decoder {
         let invalid = |cause: String| DecodeError::Invalid { schema_id, cause };
         let schema =
             self.registry.parse(&definition).map_err(|error| invalid(error.to_string()))?;
-        self.keep(&schema);
         let json =
             self.registry.decode(&schema, payload).map_err(|error| invalid(error.to_string()))?;
         Ok(Decoded { schema_id, json })
-    }
-
-    fn keep(&self, schema: &Arc<Schema>) {
-        let mut recent = self.recent.lock();
-        recent.retain(|kept| !Arc::ptr_eq(kept, schema));
-        recent.insert(0, Arc::clone(schema));
-        recent.truncate(RECENT_SCHEMAS_MAX);
     }
 }

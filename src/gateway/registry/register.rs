@@ -9,11 +9,11 @@ use highwater_gateway_service::compute;
 use highwater_gateway_service::error::ApiError;
 
 use super::queries::{Deleted, View, subject_name};
-use super::store::Registry;
 use super::store::model::{CompatibilityLevel, Definition, Mode, SchemaReference};
 use super::store::model::{SchemaVersion, Spelling};
 use super::store::record::Record;
 use super::store::state::State;
+use super::store::{ParsedSchema, Registry};
 use super::{errors, rights};
 
 /// The most of an earlier schema that a message quotes, as in Confluent's registry.
@@ -135,7 +135,7 @@ impl Registry {
     }
 
     /// Returns the definition to store, and the parsed schema.
-    fn prepare(&self, candidate: &Candidate) -> Result<(Definition, Arc<Schema>), ApiError> {
+    fn prepare(&self, candidate: &Candidate) -> Result<(Definition, Arc<ParsedSchema>), ApiError> {
         if candidate.definition.text.trim().is_empty() {
             return Err(errors::invalid_schema("it is empty"));
         }
@@ -173,6 +173,7 @@ impl Registry {
             return Ok((Vec::new(), found.clone()));
         }
         check_admission(&self.state(), subject, &prepared, wanted)?;
+        self.check_cost_of_new(&candidate.definition).map_err(errors::invalid_schema)?;
         self.check_capacity(prepared.content_bytes())?;
         let id = match wanted.id {
             Some(id) => self.check_imported_id(id, &prepared, candidate.spelling)?,

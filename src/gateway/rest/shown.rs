@@ -154,7 +154,7 @@ impl Presenter {
         let Some(decoder) = decoder else { return self.plain(bytes) };
         if self.is_exhausted() && bytes.first() == Some(&0) {
             return self
-                .failed(bytes, "the records are too large to decode them all; request fewer");
+                .failed(bytes, "decoding all these records would take too much memory or time; request fewer");
         }
         let clock = self.view.session.clock();
         let start = clock.monotonic();

@@ -275,7 +275,8 @@ fn the_state_is_bounded_by_the_memory_budget() {
     let statuses = (1..=11).map(|n| register(&client, &format!("s{n}"), &large(n)).status);
     assert_eq!(statuses.collect::<Vec<_>>(), [vec![200; 10], vec![422]].concat());
     let used = used_bytes(&client);
-    assert!((2_000_000..4 << 20).contains(&used), "{used}");
+    // The four largest parsed schemas are cached too.
+    assert!((2_000_000..6 << 20).contains(&used), "{used}");
     broker.restart().unwrap();
     purge(&client, "/subjects/s1");
     id_of(&client, "s11", &large(11));
@@ -286,17 +287,6 @@ fn the_state_is_bounded_by_the_memory_budget() {
     }
     let unavailable = client.get("/subjects");
     assert!(unavailable.status == 503 && unavailable.text().contains("highwater.memory.bytes"));
-}
-
-#[test]
-fn a_schema_that_is_larger_than_the_cache_stays_parsed_beside_one_other() {
-    let (_broker, client) = start(&[("highwater.memory.bytes", "16MiB")]);
-    id_of(&client, "t-value", &avro(json!({ "type": "int", "note": "n".repeat(400_000) })));
-    let alone = used_bytes(&client);
-    id_of(&client, "t-key", &fixed(1));
-    assert!(used_bytes(&client) > alone);
-    id_of(&client, "other", &fixed(2));
-    assert!(used_bytes(&client) < alone / 2);
 }
 
 #[test]
@@ -341,8 +331,10 @@ fn a_stored_schema_beyond_the_limits_can_name_its_own_subject() {
     let record = json!({ "value": value });
     let produced = client.post(&format!("{topics}/t/records"), "application/json", &record).ok();
     assert_eq!(produced["value"]["schema_id"], 7, "{produced}");
-    let larger = register(&client, "M0", &messages(9_000));
-    assert!(larger.status == 422 && larger.text().contains("highwater.memory.bytes"));
+    for count in [6_001, 9_000] {
+        let larger = register(&client, "M0", &messages(count));
+        assert!(larger.status == 422 && larger.text().contains("highwater.memory.bytes"));
+    }
 }
 
 #[test]
@@ -353,6 +345,8 @@ fn parsed_schemas_leave_memory_for_requests() {
         let used = used_bytes(&client);
         assert!(used < 9 << 20, "{subject}: {used}");
     }
+    let record = json!({ "value": base64("v".repeat(500_000)) });
+    assert!(client.produce("t", json!([record])).ok()["offsets"][0]["error"].is_null());
 }
 
 fn messages(count: usize) -> Value {

@@ -1,109 +1,246 @@
 //! The cache of parsed schemas.
+//!
+//! Small schemas share a fixed part of the registry's pool. A few large ones are kept too, since a
+//! topic's records would otherwise each need seconds of parsing. They may overdraw the pool up to
+//! half of the budget, so they are dropped as soon as they are idle or other work waits for memory.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Weak};
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
 
-use highwater_env::BytePermit;
+use highwater_env::{ByteBudget, BytePermit, Clock};
 use highwater_gateway_schema::{InvalidSchema, Schema};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use super::model::Digest;
 
 /// The memory of an entry besides its schema, which covers an error message.
 const ENTRY_BYTES: usize = 2048;
 
-type Parsed = Result<Arc<Schema>, InvalidSchema>;
+/// Two versions each for the keys and the values of a topic.
+const LARGE_SCHEMAS_MAX: usize = 4;
 
-/// Evicts in the order of insertion. A key covers the referenced texts, so it is never stale.
-/// Failures are cached too, since every record of a topic may name the same schema.
+/// Large schemas are dropped after one such interval without a use.
+const IDLE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A schema that counts against the budget for as long as the cache or a request has it.
+#[derive(Debug)]
+pub(crate) struct ParsedSchema {
+    schema: Schema,
+    memory: BytePermit,
+}
+
+type Parsed = Result<Arc<ParsedSchema>, InvalidSchema>;
+
+/// A key covers the referenced texts, so it is never stale. Failures are cached too, since every
+/// record of a topic may name the same schema.
 #[derive(Debug)]
 pub(super) struct Cache {
-    entries: HashMap<Digest, Parsed>,
-    sizes: VecDeque<(Digest, usize)>,
-    /// Schemas that did not fit, while a request still uses them.
-    in_use: HashMap<Digest, Weak<Schema>>,
+    pool: Arc<ByteBudget>,
+    entries: Mutex<Entries>,
+    large_added: Notify,
+}
+
+#[derive(Debug)]
+struct Entries {
+    small: HashMap<Digest, Parsed>,
+    /// The keys of `small`, in the order of insertion.
+    order: VecDeque<Digest>,
+    small_bytes: usize,
+    /// Covers the entries of `small`, without their schemas.
     memory: BytePermit,
-    bytes_max: usize,
-    /// The limit for the two newest entries, which may exceed `bytes_max`.
-    newest_bytes_max: usize,
+    /// The most recently used is the last.
+    large: Vec<(Digest, Arc<ParsedSchema>)>,
+    has_used_large: bool,
+}
+
+impl Deref for ParsedSchema {
+    type Target = Schema;
+
+    fn deref(&self) -> &Schema {
+        &self.schema
+    }
 }
 
 impl Cache {
-    /// `pool_bytes` is the limit of the registry's pool, which is a quarter of the budget.
-    pub(super) fn new(memory: BytePermit, pool_bytes: usize) -> Self {
-        Self {
-            entries: HashMap::new(),
-            sizes: VecDeque::new(),
-            in_use: HashMap::new(),
-            memory,
-            bytes_max: pool_bytes / 4,
-            newest_bytes_max: pool_bytes.saturating_mul(2),
-        }
+    /// Small schemas get a quarter of `pool`.
+    pub(super) fn new(pool: Arc<ByteBudget>) -> Self {
+        let entries = Entries {
+            small: HashMap::new(),
+            order: VecDeque::new(),
+            small_bytes: 0,
+            memory: pool.empty_permit(),
+            large: Vec::new(),
+            has_used_large: false,
+        };
+        Self { pool, entries: Mutex::new(entries), large_added: Notify::new() }
     }
 
     pub(super) fn get(&self, key: Digest) -> Option<Parsed> {
-        self.entries.get(&key).cloned().or_else(|| self.in_use.get(&key)?.upgrade().map(Ok))
+        let mut entries = self.entries.lock();
+        entries.small.get(&key).cloned().or_else(|| entries.use_large(key).map(Ok))
     }
 
-    /// Keeps the two newest entries even if they are larger than the cache. Otherwise the schemas
-    /// of a topic's keys and values could evict each other, and be parsed again for every request.
-    /// They must still leave memory for requests, since only a request can evict them.
-    pub(super) fn insert(&mut self, key: Digest, parsed: Parsed) {
-        self.in_use.retain(|_, schema| schema.strong_count() > 0);
-        let size = ENTRY_BYTES + parsed.as_ref().map_or(0, |schema| schema.memory_bytes());
-        if size > self.newest_bytes_max {
-            return self.remember_while_used(key, &parsed);
+    pub(super) fn insert(&self, key: Digest, result: Result<Schema, InvalidSchema>) -> Parsed {
+        // The pool is a quarter of the budget.
+        let large_bytes_max = self.pool.limit_bytes().saturating_mul(2);
+        let parsed = result.map(|schema| {
+            let mut memory = self.pool.empty_permit();
+            // Only a schema that was stored under a larger budget exceeds this. Charging all of it
+            // would leave no memory for the requests that use it.
+            memory.resize(schema.memory_bytes().min(large_bytes_max));
+            Arc::new(ParsedSchema { schema, memory })
+        });
+        let small_bytes_max = self.pool.limit_bytes() / 4;
+        match &parsed {
+            Ok(schema) if entry_bytes(&parsed) > small_bytes_max / 2 => {
+                self.entries.lock().insert_large(key, Arc::clone(schema), large_bytes_max);
+                self.large_added.notify_one();
+            }
+            _ => self.entries.lock().insert_small(key, parsed.clone(), small_bytes_max),
         }
-        if self.entries.insert(key, parsed).is_some() {
+        parsed
+    }
+
+    /// Runs until it is cancelled.
+    pub(super) async fn drop_large_schemas(&self, clock: &dyn Clock) {
+        loop {
+            self.large_added.notified().await;
+            let until_idle = async {
+                while std::mem::take(&mut self.entries.lock().has_used_large) {
+                    clock.sleep_until(clock.monotonic() + IDLE_INTERVAL).await;
+                }
+            };
+            tokio::select! {
+                () = until_idle => {}
+                () = self.pool.wait_for_waiter() => {}
+            }
+            let large = std::mem::take(&mut self.entries.lock().large);
+            highwater_broker::off_thread(move || drop(large)).await;
+        }
+    }
+}
+
+impl Entries {
+    fn use_large(&mut self, key: Digest) -> Option<Arc<ParsedSchema>> {
+        let index = self.large.iter().position(|(kept, _)| *kept == key)?;
+        self.large[index..].rotate_left(1);
+        self.has_used_large = true;
+        self.large.last().map(|(_, schema)| Arc::clone(schema))
+    }
+
+    fn insert_large(&mut self, key: Digest, schema: Arc<ParsedSchema>, bytes_max: usize) {
+        self.large.retain(|(kept, _)| *kept != key);
+        self.large.push((key, schema));
+        let mut bytes: usize = self.large.iter().map(|(_, kept)| kept.memory.bytes()).sum();
+        while self.large.len() > LARGE_SCHEMAS_MAX || bytes > bytes_max {
+            bytes -= self.large.remove(0).1.memory.bytes();
+        }
+        self.has_used_large = true;
+    }
+
+    fn insert_small(&mut self, key: Digest, parsed: Parsed, bytes_max: usize) {
+        if self.small.contains_key(&key) {
             return;
         }
-        let mut bytes = self.memory.bytes() + size;
-        while (bytes > self.newest_bytes_max || (bytes > self.bytes_max && self.sizes.len() > 1))
-            && let Some((oldest, size)) = self.sizes.pop_front()
+        self.small_bytes += entry_bytes(&parsed);
+        self.small.insert(key, parsed);
+        self.order.push_back(key);
+        while self.small_bytes > bytes_max
+            && let Some(oldest) = self.order.pop_front()
         {
-            if let Some(evicted) = self.entries.remove(&oldest) {
-                self.remember_while_used(oldest, &evicted);
-            }
-            bytes -= size;
+            self.small_bytes -= self.small.remove(&oldest).map_or(0, |old| entry_bytes(&old));
         }
-        self.sizes.push_back((key, size));
-        self.memory.resize(bytes);
+        self.memory.resize(self.order.len() * ENTRY_BYTES);
     }
+}
 
-    fn remember_while_used(&mut self, key: Digest, parsed: &Parsed) {
-        self.in_use.extend(parsed.iter().map(|schema| (key, Arc::downgrade(schema))));
-    }
+fn entry_bytes(parsed: &Parsed) -> usize {
+    ENTRY_BYTES + parsed.as_ref().map_or(0, |schema| schema.memory.bytes())
 }
 
 #[cfg(test)]
 mod tests {
-    use highwater_env::ByteBudget;
+    use highwater_env::{ManualClock, Pool};
     use highwater_gateway_schema::Format;
+    use highwater_types::Timestamp;
 
     use super::super::model::Definition;
     use super::*;
 
-    #[test]
-    fn a_schema_that_does_not_fit_is_found_only_while_it_is_in_use() {
-        let parse = |text: &str| {
-            let key = Definition::new(Format::Avro, text, Vec::new()).digest;
-            (key, Arc::new(Schema::parse(Format::Avro, text, &[]).unwrap()))
-        };
-        let (key, schema) = parse(r#""int""#);
-        let (other_key, other) = parse(r#""long""#);
-        let entry_bytes = ENTRY_BYTES + other.memory_bytes();
-        // There is room for no entry, and then for one.
-        for pool_bytes in [0, entry_bytes * 3 / 4] {
-            let mut cache = Cache::new(ByteBudget::new(1 << 20).empty_permit(), pool_bytes);
-            let (_, unused) = parse(r#""int""#);
-            cache.insert(key, Ok(unused));
-            cache.insert(other_key, Ok(Arc::clone(&other)));
-            assert!(cache.get(key).is_none());
+    const BUDGET_BYTES: usize = 4 << 20;
+    const LARGE: usize = 100_000;
 
-            let mut cache = Cache::new(ByteBudget::new(1 << 20).empty_permit(), pool_bytes);
-            cache.insert(key, Ok(Arc::clone(&schema)));
-            cache.insert(other_key, Ok(Arc::clone(&other)));
-            assert!(Arc::ptr_eq(&cache.get(key).unwrap().unwrap(), &schema));
-            assert!(cache.memory.bytes() <= 2 * pool_bytes);
+    fn cache() -> (Arc<ByteBudget>, Cache) {
+        let budget = ByteBudget::new(BUDGET_BYTES);
+        let cache = Cache::new(budget.pool(Pool::Schemas));
+        (budget, cache)
+    }
+
+    fn insert(cache: &Cache, note_bytes: usize) -> Digest {
+        let text = format!(r#"{{"type":"int","note":"{}"}}"#, "n".repeat(note_bytes));
+        let key = Definition::new(Format::Avro, &text, Vec::new()).digest;
+        cache.insert(key, Schema::parse(Format::Avro, &text, &[])).unwrap();
+        key
+    }
+
+    #[test]
+    fn small_schemas_stay_within_their_share_and_evict_no_large_one() {
+        let (budget, cache) = cache();
+        let large = insert(&cache, LARGE);
+        let large_bytes = budget.used_bytes();
+        let small: Vec<_> = (0..200).map(|bytes| insert(&cache, bytes)).collect();
+        assert!(budget.used_bytes() - large_bytes <= BUDGET_BYTES / 16);
+        let is_kept = [large, small[0], small[199]].map(|key| cache.get(key).is_some());
+        assert_eq!(is_kept, [true, false, true]);
+    }
+
+    #[test]
+    fn the_four_large_schemas_that_were_used_last_are_kept() {
+        let (_, cache) = cache();
+        let keys = [0, 1, 2, 3].map(|more| insert(&cache, LARGE + more));
+        cache.get(keys[0]);
+        insert(&cache, LARGE + 4);
+        assert_eq!(keys.map(|key| cache.get(key).is_some()), [true, false, true, true]);
+    }
+
+    #[test]
+    fn large_schemas_leave_half_of_the_budget_and_the_newest_is_always_kept() {
+        let (budget, cache) = cache();
+        for note_bytes in [3 * LARGE, 4 * LARGE, 9 * LARGE, 3 * LARGE] {
+            let key = insert(&cache, note_bytes);
+            assert!(cache.get(key).is_some() && budget.used_bytes() <= BUDGET_BYTES / 2);
+        }
+    }
+
+    #[test]
+    fn an_evicted_schema_is_charged_until_its_last_user_drops_it() {
+        let (budget, cache) = cache();
+        let in_use = cache.get(insert(&cache, LARGE));
+        drop(cache);
+        assert!(budget.used_bytes() >= LARGE);
+        drop(in_use);
+        assert_eq!(budget.used_bytes(), 0);
+    }
+
+    #[tokio::test]
+    async fn large_schemas_are_dropped_when_they_are_idle_or_their_memory_is_needed() {
+        let (budget, cache) = cache();
+        let clock = ManualClock::with_timers(Timestamp::new(0));
+        let users = async {
+            insert(&cache, LARGE);
+            assert!(budget.take(BUDGET_BYTES).await.is_some());
+            insert(&cache, LARGE);
+            while budget.used_bytes() > 0 {
+                clock.advance_ms(1_000);
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::select! {
+            () = cache.drop_large_schemas(&clock) => unreachable!("it runs until it is cancelled"),
+            done = tokio::time::timeout(Duration::from_secs(60), users) => done.unwrap(),
         }
     }
 }

@@ -30,6 +30,7 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tokio::sync::{Mutex as AsyncMutex, Notify, Semaphore};
 
 use self::cache::Cache;
+pub(super) use self::cache::ParsedSchema;
 use self::reader::{Progress, Reader};
 use self::state::State;
 
@@ -49,7 +50,7 @@ pub struct Registry {
     writer: Arc<AsyncMutex<()>>,
     /// Makes the background task catch up, for callers that cannot wait.
     is_behind: Notify,
-    cache: Mutex<Cache>,
+    cache: Cache,
     /// Held while a large schema is parsed, or a large record decoded.
     large_parser: Mutex<()>,
     workers: Arc<Semaphore>,
@@ -71,7 +72,7 @@ impl Registry {
             reader: Arc::new(AsyncMutex::new(Reader::new(pool.empty_permit()))),
             writer: Arc::default(),
             is_behind: Notify::new(),
-            cache: Mutex::new(Cache::new(pool.empty_permit(), pool.limit_bytes())),
+            cache: Cache::new(Arc::clone(&pool)),
             large_parser: Mutex::new(()),
             workers: Arc::new(Semaphore::new(WORKERS_MAX)),
             pool_bytes: pool.limit_bytes(),
@@ -83,6 +84,7 @@ impl Registry {
             tokio::select! {
                 () = task.stopping.requested() => {}
                 () = task.follow() => {}
+                () = task.cache.drop_large_schemas(task.session.clock().as_ref()) => {}
             }
         }));
         registry

@@ -10,9 +10,9 @@ use highwater_gateway_schema::{
     Format, InvalidRecord, InvalidSchema, REFERENCES_MAX, Reference, Schema,
 };
 
-use super::Registry;
 use super::model::{Definition, Digest, SchemaReference, Spelling, Spellings, digest_of};
 use super::state::State;
+use super::{ParsedSchema, Registry};
 
 /// Work that needs more memory is done one at a time, since any number of readers may need the same
 /// schema at once.
@@ -91,15 +91,26 @@ impl Registry {
         &self,
         subject: Option<&str>,
         definition: &Definition,
-    ) -> Result<Arc<Schema>, ParseError> {
-        let cost = Closure::of(&self.state(), definition)?.cost(definition);
-        let bytes = self.session.memory_pool(Pool::Decompression).limit_bytes().max(LARGE_BYTES);
-        let limit = Cost { bytes, booleans: BOOLEANS_MAX };
+    ) -> Result<Arc<ParsedSchema>, ParseError> {
+        let closure = Closure::of(&self.state(), definition)?;
+        let cost = closure.cost(definition);
+        let limit = self.cost_limit();
         if cost.check(limit).is_err() {
             let beyond = self.stored_costs(subject).filter(|stored| stored.check(limit).is_err());
             cost.check(beyond.fold(limit, Cost::raised_for))?;
         }
-        self.parse(definition)
+        self.parse_with(definition, closure)
+    }
+
+    /// A new version gets no exemption, or each one would raise the limits for the next.
+    pub(crate) fn check_cost_of_new(&self, definition: &Definition) -> Result<(), ParseError> {
+        let closure = Closure::of(&self.state(), definition)?;
+        Ok(closure.cost(definition).check(self.cost_limit())?)
+    }
+
+    fn cost_limit(&self) -> Cost {
+        let bytes = self.session.memory_pool(Pool::Decompression).limit_bytes().max(LARGE_BYTES);
+        Cost { bytes, booleans: BOOLEANS_MAX }
     }
 
     fn stored_costs(&self, subject: Option<&str>) -> impl Iterator<Item = Cost> {
@@ -116,10 +127,18 @@ impl Registry {
     }
 
     /// Parses a schema that is stored, or has passed [`Self::parse_sent`].
-    pub(crate) fn parse(&self, definition: &Definition) -> Result<Arc<Schema>, ParseError> {
+    pub(crate) fn parse(&self, definition: &Definition) -> Result<Arc<ParsedSchema>, ParseError> {
         let closure = Closure::of(&self.state(), definition)?;
+        self.parse_with(definition, closure)
+    }
+
+    fn parse_with(
+        &self,
+        definition: &Definition,
+        closure: Closure,
+    ) -> Result<Arc<ParsedSchema>, ParseError> {
         let key = closure.key(definition);
-        let cached = || self.cache.lock().get(key);
+        let cached = || self.cache.get(key);
         if let Some(parsed) = cached() {
             return Ok(parsed?);
         }
@@ -136,9 +155,8 @@ impl Registry {
         // Stored schemas must stay readable under load, so others wait for this memory instead.
         let mut memory = self.session.memory_pool(Pool::Decompression).empty_permit();
         memory.resize(bytes);
-        let parsed = Schema::parse(definition.format, &definition.text, &references).map(Arc::new);
-        self.cache.lock().insert(key, parsed.clone());
-        Ok(parsed?)
+        let parsed = Schema::parse(definition.format, &definition.text, &references);
+        Ok(self.cache.insert(key, parsed)?)
     }
 
     /// Whether two definitions differ only in spelling and in their contracts.
