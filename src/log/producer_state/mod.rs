@@ -133,6 +133,22 @@ impl ProducerState {
         self.update(id, producer.last_timestamp, |known| *known = producer);
     }
 
+    /// Returns a copy without what batches from `end` on have added. A producer whose recent
+    /// batches are all among those is left out, since replaying them restores it.
+    pub(super) fn before(&self, end: Offset, now: Timestamp) -> Self {
+        let mut earlier = self.loading_beside(now);
+        for (id, producer) in self.sorted() {
+            let mut producer = producer.into_owned();
+            if producer.recent_batches.first().is_some_and(|oldest| oldest.last_offset >= end) {
+                continue;
+            }
+            producer.recent_batches.retain(|batch| batch.last_offset < end);
+            producer.transaction_first_offset.take_if(|start| *start >= end);
+            earlier.restore(id, producer);
+        }
+        earlier
+    }
+
     /// Iterates over all producers in id order.
     pub(super) fn sorted(&self) -> impl Iterator<Item = (ProducerId, Cow<'_, ProducerStateEntry>)> {
         self.table.iter().map(|entry| (entry.id, entry.producer()))

@@ -177,6 +177,21 @@ fn retention_rebuilds_a_lost_snapshot_before_it_deletes_its_batches() {
     }
 }
 
+#[test]
+fn a_lost_snapshot_is_rebuilt_although_its_batches_are_damaged() {
+    let disk = SimulatedDisk::new();
+    let mut log = on_full_disk(&disk);
+    disk.set_capacity(usize::MAX);
+    append(&mut log, &one(1_500, NOW.get())).unwrap();
+    log.sync().unwrap();
+    disk.remove_file(Path::new("/data/t-0/00000000000000000001.snapshot")).unwrap();
+    let segment = disk.open(Path::new("/data/t-0/00000000000000000000.log"), OpenMode::Existing);
+    segment.unwrap().write_all_at(&[0xff; 61], 0).unwrap();
+    assert_eq!(log.apply_retention(NOW, Offset::new(1)).unwrap().segments, 1);
+    log.sync().unwrap();
+    assert_eq!(recover(&disk.crashed(1)).view().log_start, Offset::new(1));
+}
+
 /// Release 18a26b4 went on appending to the old segment after such a roll.
 #[test]
 fn an_empty_segment_inside_its_predecessor_is_dropped() {
