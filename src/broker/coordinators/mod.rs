@@ -40,6 +40,7 @@ use highwater_coordinator::transactions::{TransactionSettings, TransactionShard}
 use highwater_env::{Env, Shutdown};
 use highwater_metadata::MetadataStore;
 use highwater_observe::Counter;
+use tokio::sync::watch;
 
 use self::cluster::Cluster;
 pub use self::group_lag::{GroupLag, GroupLags, PartitionLag};
@@ -53,10 +54,10 @@ pub(super) use self::share_groups::SharePosition;
 pub use self::share_lag::{ShareGroupLag, SharePartitionLag};
 use self::share_state::ShareCoordinator;
 pub(crate) use self::share_state::ShareStateError;
-use self::transactions::MarkerWriter;
 pub use self::transactions::{
     DescribeProducersError, OpenTransactions, TRANSACTION_VERSION, WriteMarker, WriteMarkerError,
 };
+use self::transactions::{Gate, MarkerWriter};
 use super::admin::configs::BrokerConfigs;
 use super::admin::topics::CreateTopicError;
 use super::context::Context;
@@ -81,6 +82,7 @@ pub struct Coordinators {
     streams_rebalances: Arc<Counter>,
     transactions: Arc<Coordinator<TransactionShard>>,
     transaction_settings: Arc<TransactionSettings>,
+    transaction_gate: watch::Sender<Gate>,
     share_state: ShareCoordinator,
     marker_writer: MarkerWriter,
     producer_ids: Arc<ProducerIds>,
@@ -89,7 +91,8 @@ pub struct Coordinators {
 
 highwater_env::thread_safe! { Coordinators {
     env, settings, metadata, partitions, shutdown, topic_creator, groups, streams_rebalances,
-    transactions, transaction_settings, share_state, marker_writer, producer_ids, cluster,
+    transactions, transaction_settings, transaction_gate, share_state, marker_writer, producer_ids,
+    cluster,
 }}
 
 impl Coordinators {
@@ -128,6 +131,7 @@ impl Coordinators {
                 streams_rebalances,
                 transactions,
                 transaction_settings,
+                transaction_gate: watch::Sender::default(),
                 share_state,
                 marker_writer: MarkerWriter::default(),
                 producer_ids,

@@ -13,6 +13,7 @@ use std::time::Duration;
 use highwater_env::{self as env, Clock, Shutdown};
 use highwater_observe::{error, info};
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
 use crate::Broker;
 use crate::log_dir::LogDir;
@@ -32,6 +33,8 @@ pub(super) struct DirectoryRecovery {
     clock: Arc<dyn Clock>,
     started_at: Duration,
     shutdown: Shutdown,
+    /// Transactions wait until this is dropped.
+    _running: watch::Receiver<()>,
 }
 
 impl DirectoryRecovery {
@@ -51,6 +54,7 @@ impl DirectoryRecovery {
             started_at: clock.monotonic(),
             clock,
             shutdown: broker.shutdown.clone(),
+            _running: broker.partitions.recovered_transactions.begin_recovery(),
         });
         let action = match directory.needs_recovery() {
             true => "recovering logs after an unclean shutdown",

@@ -42,10 +42,11 @@ impl Broker {
         let mut online = self.partitions.directories().to_vec();
         online.retain(|directory| !directory.is_offline());
         self.stop_background();
+        let has_reconciled = self.coordinators.has_reconciled_transactions();
         let logs = self.close_partitions();
         let mark = CleanShutdown { broker_epoch: Some(self.metadata.broker_epoch()) };
         let closed = logs.and(self.metadata.close().map_err(CloseError::from));
-        let marked = self.close_directories(closed.is_ok().then_some(mark));
+        let marked = self.close_directories((closed.is_ok() && has_reconciled).then_some(mark));
         match online.iter().find(|directory| directory.is_offline()) {
             Some(failed) => Err(CloseError::Directory(failed.path().to_path_buf())),
             None => closed.and(marked),

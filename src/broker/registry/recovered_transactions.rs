@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 
 use highwater_types::{Offset, ProducerId};
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use crate::partition::Partition;
 
@@ -21,6 +21,8 @@ pub(crate) struct RecoveredTransaction {
 pub(crate) struct RecoveredTransactions {
     queued: Mutex<Vec<RecoveredTransaction>>,
     added: Notify,
+    /// Has a receiver for each log directory whose logs are being opened at startup.
+    recoveries: watch::Sender<()>,
 }
 
 impl RecoveredTransactions {
@@ -37,6 +39,21 @@ impl RecoveredTransactions {
             })
         }));
         self.added.notify_one();
+    }
+
+    /// Returns a token that a recovery holds until it has opened its logs.
+    pub(crate) fn begin_recovery(&self) -> watch::Receiver<()> {
+        self.recoveries.subscribe()
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.recoveries.is_closed() && self.queued.lock().is_empty()
+    }
+
+    /// Waits until no recovery runs, and takes what has been added. Cancel safe.
+    pub(crate) async fn take_after_recovery(&self) -> Vec<RecoveredTransaction> {
+        self.recoveries.closed().await;
+        std::mem::take(&mut *self.queued.lock())
     }
 
     /// Waits until some have been added, and takes them. Cancel safe.

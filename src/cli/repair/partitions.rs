@@ -5,14 +5,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use highwater_app::{self as app, Preflight, StartError};
-use highwater_broker::{Broker, MissingLog, StoredLog};
+use highwater_broker::{Broker, MissingLog, StoredLog, TRANSACTION_STATE};
 use highwater_env::{Env, Overlay};
 use highwater_log::repair::{Survey, survey};
 use highwater_storage::journal::JournalDamage;
 use highwater_storage::{
-    Checkpoint, DirectoryName, FoundDirectory, METADATA_DIRECTORY, OpenDirectoryError,
+    Checkpoint, CleanShutdown, DirectoryName, FoundDirectory, METADATA_DIRECTORY,
+    OpenDirectoryError,
 };
-use highwater_types::Offset;
+use highwater_types::{Offset, TopicPartition};
 
 use super::transactions::Decisions;
 use super::{Repair, Strategy, format_offsets};
@@ -181,6 +182,7 @@ impl Repair<'_> {
         decisions: &Decisions,
     ) -> io::Result<Vec<PathBuf>> {
         let files = self.files.as_ref();
+        self.request_reconciliation(&log.name)?;
         // Scan again on the real disk, which also completes an interrupted compaction.
         let mut plan = strategy.plan(survey(files, &log.path, &log.rules)?);
         decisions.apply_to(&mut plan);
@@ -188,6 +190,22 @@ impl Repair<'_> {
             self.raise_recovery_point(log, &plan)?;
         }
         plan.apply(files, self.env.clock.wall())
+    }
+
+    /// A repair of the transaction coordinator's log makes it forget transactions. Without the
+    /// clean shutdown markers, the next startup opens all logs and finds those.
+    fn request_reconciliation(&self, repaired: &TopicPartition) -> io::Result<()> {
+        if repaired.topic.as_str() != TRANSACTION_STATE {
+            return Ok(());
+        }
+        for directory in &self.settings.log_dirs {
+            let marker = directory.join(CleanShutdown::FILE_NAME);
+            if self.files.stat(&marker)?.is_some() {
+                self.files.remove_file(&marker)?;
+                self.files.sync_dir(directory)?;
+            }
+        }
+        Ok(())
     }
 
     /// Raises the recovery point to the log end offset. A crash during the truncation then leaves
@@ -224,7 +242,9 @@ impl Repair<'_> {
         match (self.arguments.execute, self.arguments.recreate) {
             (false, _) => Ok(()),
             (true, true) => {
-                self.finish_log(log.reset(self.files.as_ref(), next).map(|()| Vec::new())).map(drop)
+                let requested = self.request_reconciliation(&log.name);
+                let reset = requested.and_then(|()| log.reset(self.files.as_ref(), next));
+                self.finish_log(reset.map(|()| Vec::new())).map(drop)
             }
             (true, false) => self.print_line("  not repaired: use --recreate"),
         }

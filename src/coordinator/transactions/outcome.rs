@@ -87,7 +87,10 @@ impl OutcomeSearch {
     /// one do not count: the coordinator has reverted to that one too.
     pub fn finish(&self) -> RecordedOutcome {
         let Some(last) = &self.last else { return RecordedOutcome::UnknownProducer };
-        let is_ongoing = self.is_ongoing(last) && (self.is_anchored || is_version_2(last));
+        // An ongoing transaction that lacks the partition will send it no marker.
+        let is_ongoing = self.is_ongoing(last)
+            && last.contains(&self.query.partition)
+            && (self.is_anchored || is_version_2(last));
         match self.result {
             Some(result) => result,
             None if self.prepared.is_some() || is_ongoing => RecordedOutcome::Pending,
@@ -290,6 +293,14 @@ mod tests {
             assert_eq!(search(&records, 0..1, 0, NO_MARKER), NeverEnded);
             assert_eq!(search(&records, 0..2, 0, NO_MARKER), Pending);
             assert_eq!(search(&records, 0..3, 0, NO_MARKER), Pending);
+        }
+    }
+
+    #[test]
+    fn an_ongoing_transaction_that_lacks_the_partition_does_not_end_its_records() {
+        for version in [V1, V2] {
+            let records = history(version, &[(1, Commit)]);
+            assert_eq!(search(&records, 0..2, 0, NO_MARKER), NeverEnded, "{version:?}");
         }
     }
 

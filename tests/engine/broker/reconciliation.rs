@@ -148,17 +148,22 @@ async fn a_transaction_that_its_coordinator_has_forgotten_is_aborted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_producer_of_a_forgotten_transaction_cannot_commit_the_rest_of_it() {
-    for version in [V1, V2] {
+    for (version, adds_another) in [(V1, false), (V1, true), (V2, false), (V2, true)] {
         let (node, clock, run) = start(&[]);
         let mut producer = Producer::init(&run, "x", version).await;
+        if adds_another {
+            // The coordinator remembers this part of the transaction.
+            run.create("u", 1, &[]);
+            producer.add(&run, &[("u", 0)]).await;
+        }
         let end = LogEnd::of_coordinator(&node, &run, "x");
         producer.begin(&run, &clock).await;
         run.stop().await;
         end.revert(&node);
         let run = node.start();
-        assert_eq!(committed(&run).await, [0; 0]);
         let ended = producer.try_end(&run, Commit).await;
-        assert_eq!(ended, Err(TransactionError::ProducerFenced), "{version:?}");
+        assert_eq!(ended, Err(TransactionError::ProducerFenced), "{version:?} {adds_another}");
+        assert_eq!(committed(&run).await, [0; 0]);
         Producer::init(&run, "x", version).await.transact(&run, &clock, Commit).await;
         assert_eq!(committed(&run).await, [2], "{version:?}");
         run.stop().await;
@@ -204,7 +209,10 @@ async fn a_damaged_coordinator_log_decides_nothing_until_it_is_repaired() {
     let note = "in t-0: open since offset 0; waits for its coordinator";
     advance_until(&clock, || has_note(&run, note)).await;
     assert_eq!(first_open(&run), Some(0));
-    run.stop().await;
+    let broker = Arc::clone(&run.broker);
+    tokio::task::spawn_blocking(move || broker.close()).await.unwrap().unwrap();
+    run.crash().await;
+    assert!(!node.path().join(".kafka_cleanshutdown").exists(), "the next start must reconcile");
 
     let root = node.path().to_str().unwrap();
     let line = ["highwater", "repair", root, "--drop-damaged", "--execute"];
@@ -212,6 +220,7 @@ async fn a_damaged_coordinator_log_decides_nothing_until_it_is_repaired() {
     let repair = move || command.run_with_repair_disk(Arc::new(Disk), &mut Vec::new()).unwrap();
     tokio::task::spawn_blocking(repair).await.unwrap();
     let run = node.start();
+    assert_eq!(producer.try_end(&run, Commit).await, Err(TransactionError::ProducerFenced));
     assert_eq!(committed(&run).await, [0; 0]);
     run.stop().await;
 }

@@ -6,12 +6,14 @@
 //! - `admin` serves WriteTxnMarkers and DescribeProducers.
 //! - `reconciliation` ends transactions that would hang, with what `outcomes` finds out.
 //! - `fencing` stops the producer of a transaction that `reconciliation` aborts.
+//! - `gate` holds producers back until `reconciliation` has seen the recovered logs.
 //! - `metrics` reports open and hanging transactions.
 
 mod admin;
 mod cluster_markers;
 mod cluster_verification;
 mod fencing;
+mod gate;
 mod marker_writer;
 mod markers;
 mod metrics;
@@ -28,6 +30,7 @@ use highwater_coordinator::transactions::{
 use highwater_observe::CoordinatorOf;
 use highwater_types::{PartitionIndex, TransactionVersion};
 
+pub(crate) use self::gate::Gate;
 pub(crate) use self::marker_writer::MarkerWriter;
 pub use self::metrics::OpenTransactions;
 use super::Coordinators;
@@ -78,7 +81,7 @@ impl Coordinators {
     }
 
     /// Sends a command to the shard of a transactional id. The command is queued in order before
-    /// this returns, unless `__transaction_state` must be created first.
+    /// this returns, unless `__transaction_state` must be created or the logs recovered first.
     pub(crate) fn transaction_call(
         self: &Arc<Self>,
         id: &str,
@@ -87,7 +90,7 @@ impl Coordinators {
         let request = request.into();
         match request.command {
             TransactionCommand::InitProducer(_) => self.init_producer(id, request),
-            _ => self.call_shard_of::<TransactionShard>(id, request),
+            _ => self.call_through_gate(id, request),
         }
     }
 

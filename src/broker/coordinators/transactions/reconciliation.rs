@@ -17,6 +17,7 @@ use highwater_types::{
     ProducerIdAndEpoch, TransactionMarker, TransactionResult, TransactionVersion,
 };
 
+use super::gate::Gate;
 use super::outcomes::CoordinatorView;
 use crate::context::Context;
 use crate::coordinators::Coordinators;
@@ -43,6 +44,8 @@ struct Unresolved {
     was_deferred: bool,
     /// Another attempt would find the same, so it only waits for its end.
     is_in_doubt: bool,
+    /// The coordinator may have forgotten it, and its producer is not fenced yet.
+    holds_producer: bool,
 }
 
 /// An unresolved transaction, with its producer's state from before the coordinator was asked.
@@ -68,6 +71,9 @@ impl Coordinators {
             dynamic_config: Arc::clone(&context.dynamic_config),
             health: Arc::clone(&context.health),
         };
+        if !self.partitions.recovered_transactions.is_idle() {
+            self.transaction_gate.send_replace(Gate::Closed);
+        }
         drop(env::spawn(async move {
             tokio::select! {
                 biased;
@@ -81,9 +87,15 @@ impl Coordinators {
 impl Reconciler {
     async fn run(&self) {
         let clock = &self.coordinators.env.clock;
-        let mut waiting = Vec::new();
-        let mut retry_at = Duration::ZERO;
+        let recovered = &self.coordinators.partitions.recovered_transactions;
+        let found = recovered.take_after_recovery().await;
+        let mut retry_at = clock.monotonic() + RETRY_INTERVAL;
+        let mut waiting =
+            self.reconcile(found.into_iter().filter_map(Unresolved::new).collect()).await;
         loop {
+            let held = waiting.iter().filter(|unresolved| unresolved.holds_producer);
+            let held = held.map(|unresolved| unresolved.recovered.producer).collect();
+            self.coordinators.transaction_gate.send_replace(Gate::OpenExceptFor(held));
             let is_idle = waiting.is_empty();
             let retry = async {
                 match is_idle {
@@ -92,9 +104,7 @@ impl Reconciler {
                 }
             };
             let due = tokio::select! {
-                added = self.coordinators.partitions.recovered_transactions.take() => {
-                    added.into_iter().filter_map(Unresolved::new).collect()
-                }
+                added = recovered.take() => added.into_iter().filter_map(Unresolved::new).collect(),
                 () = retry => std::mem::take(&mut waiting),
             };
             if waiting.is_empty() {
@@ -172,7 +182,9 @@ impl Reconciler {
                         format!("open since offset {first_offset}; waits for its coordinator");
                     self.health.note(&unresolved.subject, text);
                 }
-                return Some(Unresolved { was_deferred: true, ..unresolved });
+                let holds_producer =
+                    view == CoordinatorView::Unavailable && self.absence_is_evidence();
+                return Some(Unresolved { was_deferred: true, holds_producer, ..unresolved });
             }
             Action::ReportDoubt => {
                 error!(%partition, %producer_id, %first_offset, "the outcome of an open transaction is unknown to the coordinator; it blocks read_committed consumers until it is ended, for example with `highwater txn abort`");
@@ -180,7 +192,7 @@ impl Reconciler {
                     "open since offset {first_offset}, and its outcome is unknown; see `highwater txn find-hanging`"
                 );
                 self.health.note(&unresolved.subject, text);
-                return Some(Unresolved { is_in_doubt: true, ..unresolved });
+                return Some(Unresolved { is_in_doubt: true, holds_producer: false, ..unresolved });
             }
         }
         self.health.forget(&unresolved.subject);
@@ -253,7 +265,13 @@ impl Unresolved {
     fn new(recovered: RecoveredTransaction) -> Option<Self> {
         let partition = recovered.partition.upgrade()?.name();
         let subject = format!("the transaction of producer {} in {partition}", recovered.producer);
-        Some(Self { recovered, subject, was_deferred: false, is_in_doubt: false })
+        Some(Self {
+            recovered,
+            subject,
+            was_deferred: false,
+            is_in_doubt: false,
+            holds_producer: false,
+        })
     }
 
     /// Blocks.
