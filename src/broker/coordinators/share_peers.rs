@@ -13,12 +13,13 @@ use std::time::Duration;
 
 use highwater_coordinator::runtime::{CallError, ShardView};
 use highwater_coordinator::share_state::{
-    DeliveryState, SharePartitionKey, ShareState, ShareStateCommand, ShareStates, StateBatch,
+    Annotation, DeliveryState, SharePartitionKey, ShareState, ShareStateCommand, ShareStates,
+    StateBatch,
 };
 use highwater_env::{Clock, SystemClock};
 use highwater_observe::debug;
 use highwater_types::wire::wire_structs;
-use highwater_types::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId};
+use highwater_types::{BrokerId, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
 
 use super::Coordinators;
 use super::cluster::Cluster;
@@ -105,6 +106,12 @@ wire_structs! {
         last: i64,
         state: i8,
         delivery_count: i16,
+        annotation: Option<BatchAnnotation> [1..],
+    }
+
+    struct BatchAnnotation {
+        not_before: Timestamp,
+        reason: Option<String>,
     }
 }
 
@@ -326,6 +333,7 @@ impl From<ShareState> for State {
             last: batch.last.get(),
             state: batch.state as i8,
             delivery_count: batch.delivery_count,
+            annotation: batch.annotation.as_deref().map(BatchAnnotation::from),
         };
         Self {
             state_epoch: state.state_epoch,
@@ -333,6 +341,24 @@ impl From<ShareState> for State {
             start_offset: state.start_offset.unwrap_or(Offset::NONE).get(),
             delivery_complete_count: state.delivery_complete_count.unwrap_or(-1),
             batches: state.batches.iter().map(batch).collect(),
+        }
+    }
+}
+
+impl From<&Annotation> for BatchAnnotation {
+    fn from(annotation: &Annotation) -> Self {
+        Self {
+            not_before: annotation.not_before.unwrap_or(Timestamp::NONE),
+            reason: annotation.reason.as_deref().map(str::to_owned),
+        }
+    }
+}
+
+impl From<&BatchAnnotation> for Annotation {
+    fn from(sent: &BatchAnnotation) -> Self {
+        Self {
+            not_before: Some(sent.not_before).filter(|time| *time != Timestamp::NONE),
+            reason: sent.reason.as_deref().map(Arc::from),
         }
     }
 }
@@ -347,6 +373,7 @@ impl State {
                 last: Offset::new(batch.last),
                 state,
                 delivery_count: batch.delivery_count,
+                annotation: batch.annotation.as_ref().map(|sent| Arc::new(sent.into())),
             })
         };
         Some(ShareState {

@@ -49,6 +49,8 @@ pub(super) async fn load(partition: &SharePartition) -> Result<(), SharePartitio
     let seed = delivery.env.random.next_u64();
     let mut records = Acquisitions::restore(start_offset, &stored.batches, &settings.policy, seed);
     records.resume_backoffs(&settings.policy, *delivery.leading_since.lock());
+    let clock = &delivery.env.clock;
+    records.resume_delays(&stored.batches, clock.wall(), clock.monotonic());
     partition.activate(records, stored.state_epoch, start);
     Ok(())
 }
@@ -103,7 +105,7 @@ async fn truncate(
         matches!(batch.state, DeliveryState::Acknowledged | DeliveryState::Archived)
     };
     let finished = state.batches.iter().filter(is_finished);
-    let finished: i64 = finished.map(|batch| len(&(batch.first..batch.last.plus(1)))).sum();
+    let finished: i64 = finished.map(|batch| len(&batch.offsets())).sum();
     let state = ShareState {
         leader_epoch: partition.leader_epoch,
         start_offset: state.start_offset.map(|start| start.min(valid_end)),

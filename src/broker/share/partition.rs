@@ -275,7 +275,7 @@ impl SharePartition {
     }
 
     fn write(&self, active: &mut Active) -> WriteNumber {
-        let update = active.records.take_update();
+        let update = active.records.take_update(self.group.delivery.env.clock.wall());
         let state = ShareState {
             state_epoch: active.state_epoch,
             leader_epoch: self.leader_epoch,

@@ -35,7 +35,7 @@ pub(super) async fn find(
     for listed in cluster.list_groups(&[], &[]).await? {
         let group = listed.group;
         found.extend(if listed.group_type.eq_ignore_ascii_case("share") {
-            let batch = stored.as_ref().map(|stored| stored.get(group.as_str()).copied());
+            let batch = stored.as_ref().map(|stored| stored.get(group.as_str()).cloned());
             in_share_group(cluster, group, at, topic_id, batch).await?
         } else {
             in_consumer_group(cluster, group, at).await?
@@ -81,7 +81,7 @@ async fn in_share_group(
         return Ok(None);
     };
     let is_finished = at.offset < position.start_offset.unwrap_or(Offset::ZERO);
-    let batch = stored.flatten();
+    let batch = stored.as_ref().and_then(Option::as_ref);
     let (mut state, mut delivery_count) =
         match (batch.map(|batch| (batch.state, batch.delivery_count)), is_finished) {
             (Some((DeliveryState::Acknowledged, count)), _) => ("acknowledged", Some(count)),

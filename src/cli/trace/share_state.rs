@@ -64,6 +64,6 @@ fn observe(record: &ShareRecord, at: &Location, states: &mut StoredStates, last:
     }
     let mut batches = states.get(key).into_iter().flat_map(|stored| &stored.state.batches);
     if let Some(batch) = batches.find(|batch| (batch.first..=batch.last).contains(&at.offset)) {
-        last.insert(Arc::clone(&key.group), *batch);
+        last.insert(Arc::clone(&key.group), batch.clone());
     }
 }

@@ -18,7 +18,7 @@ use highwater_types::{LeaderEpoch, Offset};
 
 use self::records::{ShareRecord, Snapshot, Update};
 pub use self::stored::StoredStates;
-pub use self::types::{DeliveryState, SharePartitionKey, ShareState, StateBatch};
+pub use self::types::{Annotation, DeliveryState, SharePartitionKey, ShareState, StateBatch};
 use super::machine::{Entry, InvalidRecord, KeyValue, Machine, Now, Token, Turn};
 
 /// The log is pruned after this many records, plus [`PRUNE_RECORDS_PER_KEY`] for each

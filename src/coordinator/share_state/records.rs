@@ -10,16 +10,25 @@
 //!
 //! A batch is `first i64, last i64, state i8, delivery count i16`. Tag 0 of both values is the
 //! delivery complete count. -1 stands for an absent number.
+//!
+//! The tag [`ANNOTATION_TAG`] of a batch is Highwater's own, and Kafka skips it: `version i8` (1),
+//! `not before i64, reason nullable string`. One of a later version is skipped too.
+
+use std::sync::Arc;
 
 use highwater_types::wire::{StructReader, StructWriter, TagUse, Tags, WireError};
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
 
-use super::types::{DeliveryState, SharePartitionKey, ShareState, StateBatch};
+use super::types::{Annotation, DeliveryState, SharePartitionKey, ShareState, StateBatch};
 use crate::machine::{InvalidRecord, KeyValue};
 
 const SNAPSHOT: i16 = 0;
 const UPDATE: i16 = 1;
 const VERSION: i16 = 0;
+
+/// "HW", far above the tags that Kafka assigns.
+const ANNOTATION_TAG: u32 = 0x4857;
+const ANNOTATION_VERSION: i8 = 1;
 
 /// One record of `__share_group_state`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -108,12 +117,20 @@ fn encode_batches(mut w: StructWriter, batches: &[StateBatch], complete: Option<
             DeliveryState::Archived => 4,
         });
         w.i16(batch.delivery_count);
-        w.no_tags();
+        let mut tags = Tags::default();
+        tags.put_some(ANNOTATION_TAG, batch.annotation.as_deref(), encode_annotation);
+        w.tags(tags);
     });
     let mut tags = Tags::default();
     tags.put_some(0, complete, StructWriter::i32);
     w.tags(tags);
     w.into_bytes()
+}
+
+fn encode_annotation(w: &mut StructWriter, annotation: &Annotation) {
+    w.i8(ANNOTATION_VERSION);
+    w.i64(annotation.not_before.unwrap_or(Timestamp::NONE).get());
+    w.nullable_string(annotation.reason.as_deref());
 }
 
 /// Deserializes a record. Returns `None` for an unknown type, and for the tombstone of an update,
@@ -188,22 +205,41 @@ fn start_offset(r: &mut StructReader<'_>) -> Result<Option<Offset>, WireError> {
 }
 
 fn batches(r: &mut StructReader<'_>) -> Result<Vec<StateBatch>, DecodeError> {
-    let fields = r.array_of(|r| {
-        let fields = (Offset::new(r.i64()?), Offset::new(r.i64()?), r.i8()?, r.i16()?);
-        r.no_tags().map(|()| fields)
+    r.array_of(|r| {
+        let first = Offset::new(r.i64()?);
+        let last = Offset::new(r.i64()?);
+        let state = delivery_state(r.i8()?);
+        let delivery_count = r.i16()?;
+        let annotation = annotation(r)?;
+        Ok(state.map(|state| StateBatch { first, last, state, delivery_count, annotation }))
+    })?
+    .into_iter()
+    .collect()
+}
+
+fn delivery_state(code: i8) -> Result<DeliveryState, DecodeError> {
+    match code {
+        // 1 is "acquired". A lock does not survive a restart.
+        0 | 1 => Ok(DeliveryState::Available),
+        2 => Ok(DeliveryState::Acknowledged),
+        3 => Ok(DeliveryState::Archiving),
+        4 => Ok(DeliveryState::Archived),
+        other => Err(DecodeError::State(other)),
+    }
+}
+
+fn annotation(r: &mut StructReader<'_>) -> Result<Option<Arc<Annotation>>, WireError> {
+    let mut annotation = None;
+    r.tags(|tag, r| {
+        if tag != ANNOTATION_TAG || r.i8()? != ANNOTATION_VERSION {
+            return Ok(TagUse::Unknown);
+        }
+        let not_before = Some(Timestamp::new(r.i64()?)).filter(|time| *time != Timestamp::NONE);
+        let reason = r.nullable_text()?.map(Arc::from);
+        annotation = Some(Arc::new(Annotation { not_before, reason }));
+        Ok(TagUse::Read)
     })?;
-    let batch = |(first, last, state, delivery_count)| {
-        let state = match state {
-            // 1 is "acquired". A lock does not survive a restart.
-            0 | 1 => DeliveryState::Available,
-            2 => DeliveryState::Acknowledged,
-            3 => DeliveryState::Archiving,
-            4 => DeliveryState::Archived,
-            other => return Err(DecodeError::State(other)),
-        };
-        Ok(StateBatch { first, last, state, delivery_count })
-    };
-    fields.into_iter().map(batch).collect()
+    Ok(annotation)
 }
 
 fn complete_count(r: &mut StructReader<'_>) -> Result<Option<i32>, WireError> {

@@ -7,8 +7,11 @@ use highwater_types::LeaderEpoch;
 
 use super::batches;
 use super::records::{ShareRecord, Snapshot, Update};
-use super::types::{DeliveryState, SharePartitionKey, ShareState, StateBatch};
+use super::types::{DeliveryState, SharePartitionKey, StateBatch};
 use crate::topic_counts::TopicCounts;
+
+/// The allocations of an annotation, without the text of its reason.
+const ANNOTATION_BYTES: usize = 96;
 
 /// The states of the share-partitions in one `__share_group_state` partition.
 #[derive(Debug, Default)]
@@ -25,6 +28,8 @@ struct Stored {
     /// The last snapshot with all later updates merged in.
     current: Snapshot,
     updates: u32,
+    /// The memory of the batches' annotations.
+    annotation_bytes: usize,
 }
 
 impl StoredStates {
@@ -75,10 +80,10 @@ impl StoredStates {
         let count_before = self.states.len();
         match record {
             ShareRecord::Snapshot(key, snapshot) => {
-                let mut state = snapshot.state.summary();
-                merge_batches(&mut state, &snapshot.state.batches);
-                let current = Snapshot { state, ..*snapshot };
-                self.states.insert(key.clone(), Stored { current, updates: 0 });
+                let current = Snapshot { state: snapshot.state.summary(), ..*snapshot };
+                let mut stored = Stored { current, ..Stored::default() };
+                stored.merge_batches(&snapshot.state.batches);
+                self.states.insert(key.clone(), stored);
             }
             // The snapshot is missing if the log was pruned. A later one then replaces this state.
             ShareRecord::Update(key, update) => {
@@ -95,9 +100,10 @@ impl StoredStates {
     }
 
     fn footprint_of(&self, key: &SharePartitionKey) -> usize {
-        self.get(key).map_or(0, |current| {
+        self.states.get(key).map_or(0, |stored| {
             Self::entry_bytes(&key.group)
-                + current.state.batches.capacity() * size_of::<StateBatch>()
+                + stored.current.state.batches.capacity() * size_of::<StateBatch>()
+                + stored.annotation_bytes
         })
     }
 }
@@ -111,13 +117,24 @@ impl Stored {
         }
         state.start_offset = update.start_offset.or(state.start_offset);
         state.delivery_complete_count = update.delivery_complete_count;
-        merge_batches(state, &update.batches);
+        self.merge_batches(&update.batches);
+    }
+
+    fn merge_batches(&mut self, new: &[StateBatch]) {
+        let state = &mut self.current.state;
+        new.iter().for_each(|batch| batches::merge(&mut state.batches, batch));
+        if let Some(start) = state.start_offset {
+            batches::trim(&mut state.batches, start);
+        }
+        if self.annotation_bytes > 0 || new.iter().any(|batch| batch.annotation.is_some()) {
+            self.annotation_bytes = state.batches.iter().map(annotation_bytes).sum();
+        }
     }
 }
 
-fn merge_batches(state: &mut ShareState, new: &[StateBatch]) {
-    new.iter().for_each(|batch| batches::merge(&mut state.batches, *batch));
-    if let Some(start) = state.start_offset {
-        batches::trim(&mut state.batches, start);
-    }
+fn annotation_bytes(batch: &StateBatch) -> usize {
+    batch
+        .annotation
+        .as_deref()
+        .map_or(0, |annotation| ANNOTATION_BYTES + annotation.reason.as_deref().map_or(0, str::len))
 }

@@ -5,7 +5,7 @@ use DeliveryState::{Acknowledged, Archived, Archiving, Available};
 use ShareStateCommand as Command;
 use highwater_metadata::{Image, Topic};
 use highwater_records::test_bytes::from_hex;
-use highwater_types::{PartitionIndex, TopicName, Uuid};
+use highwater_types::{PartitionIndex, Timestamp, TopicName, Uuid};
 use proptest::prelude::*;
 
 use super::*;
@@ -73,7 +73,7 @@ fn restart(shard: &mut Shard) {
 }
 
 fn batch(first: i64, last: i64, state: DeliveryState, delivery_count: i16) -> StateBatch {
-    StateBatch { first: Offset::new(first), last: Offset::new(last), state, delivery_count }
+    StateBatch::new(Offset::new(first)..Offset::new(last + 1), state, delivery_count)
 }
 
 fn initialize(shard: &mut Shard, state_epoch: i32, start: Option<i64>) -> Reply {
@@ -117,7 +117,7 @@ fn kafkas_records_are_written_back_byte_for_byte() {
 #[test]
 fn an_initialization_writes_kafkas_snapshot() {
     let mut shard = shard();
-    shard.now.wall = highwater_types::Timestamp::new(0x01a2_29e7_f650);
+    shard.now.wall = Timestamp::new(0x01a2_29e7_f650);
     initialize(&mut shard, 2, None).unwrap();
     assert_eq!(shard.log, kafkas_log()[..1]);
 }
@@ -231,6 +231,51 @@ fn a_long_log_is_pruned_without_changing_the_state() {
     assert_eq!(before.unwrap().unwrap().batches.len(), 2);
 }
 
+fn annotated(batch: StateBatch, not_before: Option<i64>, reason: Option<&str>) -> StateBatch {
+    let annotation =
+        Annotation { not_before: not_before.map(Timestamp::new), reason: reason.map(Arc::from) };
+    StateBatch { annotation: Some(Arc::new(annotation)), ..batch }
+}
+
+/// An update of version 1 with a delayed record, and one that waits for its dead letter.
+fn annotated_update() -> KeyValue {
+    let value = include_bytes!("../../../tests/golden/share-annotations-v1");
+    KeyValue { key: from_hex(&format!("0001{KAFKAS_KEY}")), value: Some(value.to_vec()) }
+}
+
+#[test]
+fn annotations_of_version_1_are_read_and_written_back() {
+    let mut shard = shard();
+    shard.log = vec![kafkas_log().remove(0), annotated_update()];
+    restart(&mut shard);
+    let expected = [
+        annotated(batch(3, 4, Available, 1), Some(1_800_000_000_000), None),
+        annotated(batch(5, 5, Archiving, 2), None, Some("no such customer")),
+    ];
+    assert_eq!(read(&mut shard, 0).unwrap().unwrap().batches, expected);
+    let KeyValue { key, value } = annotated_update();
+    let decoded = records::decode(&key, value.as_deref()).unwrap().unwrap();
+    assert_eq!(records::encode(&decoded), annotated_update());
+}
+
+#[test]
+fn an_annotation_outlasts_snapshots_and_ends_with_its_state() {
+    let mut shard = shard();
+    initialize(&mut shard, 1, Some(0)).unwrap();
+    let waiting = |last| annotated(batch(1, last, Archiving, 1), None, Some(&"x".repeat(1_000)));
+    write(&mut shard, 1, 0, &[batch(1, 2, Archiving, 1), waiting(2)]).unwrap();
+    write(&mut shard, 1, 0, &[batch(2, 2, Archived, 1)]).unwrap();
+    let redundant = shard.log.len();
+    shard.call(Command::SnapshotAll).unwrap();
+    shard.log.drain(..redundant);
+    restart(&mut shard);
+    let batches = read(&mut shard, 0).unwrap().unwrap().batches;
+    assert_eq!(batches, [waiting(1), batch(2, 2, Archived, 1)]);
+    let with_reason = shard.hard.footprint_bytes();
+    write(&mut shard, 1, 0, &[batch(1, 1, Archived, 1)]).unwrap();
+    assert!(shard.hard.footprint_bytes() + 1_000 < with_reason);
+}
+
 fn any_batch(offsets: impl Strategy<Value = (i64, i64)>) -> impl Strategy<Value = StateBatch> {
     let states = prop::sample::select(vec![Available, Acknowledged, Archiving, Archived]);
     (offsets, states, 1..4_i16).prop_map(|((a, b), state, count)| batch(a, b, state, count))
@@ -245,7 +290,7 @@ proptest! {
         let mut merged = Vec::new();
         let mut model = BTreeMap::new();
         for batch in new {
-            batches::merge(&mut merged, batch);
+            batches::merge(&mut merged, &batch);
             for offset in batch.first.get().max(start)..=batch.last.get() {
                 let rank = (batch.delivery_count, batch.state);
                 model.entry(offset).and_modify(|highest: &mut (_, _)| *highest = rank.max(*highest)).or_insert(rank);
@@ -257,16 +302,16 @@ proptest! {
         });
         prop_assert_eq!(offsets.collect::<Vec<_>>(), model.into_iter().collect::<Vec<_>>());
         for pair in merged.windows(2) {
-            let joined = StateBatch { first: pair[0].last.plus(1), last: pair[1].last, ..pair[0] };
-            prop_assert_ne!(pair[1], joined);
+            let joined = StateBatch { first: pair[0].last.plus(1), last: pair[1].last, ..pair[0].clone() };
+            prop_assert_ne!(&pair[1], &joined);
         }
     }
 
     #[test]
     fn damaged_records_never_panic(
-        changes in prop::collection::vec((0..3_usize, any::<prop::sample::Index>(), any::<u8>()), 1..12),
+        changes in prop::collection::vec((0..4_usize, any::<prop::sample::Index>(), any::<u8>()), 1..12),
     ) {
-        let mut log = kafkas_log();
+        let mut log = [kafkas_log(), vec![annotated_update()]].concat();
         let mut states = StoredStates::default();
         for (record, position, byte) in changes {
             let value = log[record].value.as_mut().unwrap();

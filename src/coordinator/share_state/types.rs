@@ -1,9 +1,10 @@
 //! The durable state of a share-partition.
 
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 
-use highwater_types::{LeaderEpoch, Offset, PartitionIndex, Uuid};
+use highwater_types::{LeaderEpoch, Offset, PartitionIndex, Timestamp, Uuid};
 
 /// Identifies a share-partition: one partition as one share group sees it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -30,14 +31,44 @@ pub enum DeliveryState {
     Archived,
 }
 
-/// Consecutive offsets with the same state and delivery count.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Consecutive offsets with the same state, delivery count and annotation.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StateBatch {
     pub first: Offset,
     /// Inclusive.
     pub last: Offset,
     pub state: DeliveryState,
     pub delivery_count: i16,
+    pub annotation: Option<Arc<Annotation>>,
+}
+
+impl StateBatch {
+    /// Returns a batch without an annotation.
+    pub fn new(offsets: Range<Offset>, state: DeliveryState, delivery_count: i16) -> Self {
+        let last = offsets.end.plus(-1);
+        Self { first: offsets.start, last, state, delivery_count, annotation: None }
+    }
+
+    pub fn offsets(&self) -> Range<Offset> {
+        self.first..self.last.plus(1)
+    }
+
+    /// True if `next` follows directly, and differs only in its offsets.
+    pub fn is_continued_by(&self, next: &Self) -> bool {
+        self.last.plus(1) == next.first
+            && self.state == next.state
+            && self.delivery_count == next.delivery_count
+            && self.annotation == next.annotation
+    }
+}
+
+/// What a worker of the gateway said about a failed delivery. Kafka has no such thing.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Annotation {
+    /// The end of the delay of available records.
+    pub not_before: Option<Timestamp>,
+    /// For the dead letters of archiving records.
+    pub reason: Option<Arc<str>>,
 }
 
 /// The state of a share-partition, or a change to it.

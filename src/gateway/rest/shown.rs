@@ -153,8 +153,10 @@ impl Presenter {
             self.view.decoder.as_ref().filter(|_| self.view.format == PayloadFormat::Auto);
         let Some(decoder) = decoder else { return self.plain(bytes) };
         if self.is_exhausted() && bytes.first() == Some(&0) {
-            return self
-                .failed(bytes, "decoding all these records would take too much memory or time; request fewer");
+            return self.failed(
+                bytes,
+                "decoding all these records would take too much memory or time; request fewer",
+            );
         }
         let clock = self.view.session.clock();
         let start = clock.monotonic();

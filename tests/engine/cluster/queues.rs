@@ -175,11 +175,14 @@ fn a_failover_of_the_controller_ends_all_locks_without_counting_them() {
 }
 
 #[test]
-fn the_delay_of_a_release_reaches_the_leader_of_each_partition() {
-    let (_cluster, queue) = start(1);
+fn the_delay_of_a_release_reaches_the_leader_of_each_partition_and_its_successor() {
+    let (mut cluster, queue) = start(1);
     let records = queue.receive_all("a", 3);
     let receipts = Vec::from_iter(records.iter().map(|record| &record["receipt"]));
     let release = json!({ "release": receipts, "reason": "busy", "delay_ms": 3_600_000 });
     assert_eq!(queue.send("POST", "/acknowledge", &release).1["failed"], 0);
     assert_eq!((queue.total("in_backoff"), queue.receive("a", 100, 0).len()), (3, 0));
+    cluster.crash(3);
+    cluster.produce("t", 2, &[Message::new("later")]);
+    assert_eq!(deliveries(&queue.receive_all("a", 1)), ["later/1"]);
 }

@@ -333,6 +333,28 @@ fn the_reason_of_a_worker_is_in_the_dead_letter_and_the_trace() {
 }
 
 #[test]
+fn the_reason_of_a_dead_letter_that_waits_survives_a_crash() {
+    let (broker, api) = start_with_dead_letters(POINTERS);
+    let set_policy = |policy| {
+        cli(&broker, &format!("topic alter dlq.t --set cleanup.policy={policy}")).unwrap();
+    };
+    set_policy("compact");
+    api.produce("t", &["a", "b"]);
+    let records = api.receive(json!({}));
+    for (index, reason) in ["first", "second"].into_iter().enumerate() {
+        let reject = json!({ "reject": [records[index]["receipt"]], "reason": reason });
+        api.post("~/acknowledge", reject).ok();
+    }
+    broker.crash().unwrap();
+    broker.restart().unwrap();
+    assert_eq!(api.dead_letters(""), json!([]));
+    set_policy("delete");
+    broker.restart().unwrap();
+    api.reject_all(2);
+    assert_eq!(column(&api.dead_letters(""), "reason"), json!(["first", "second"]));
+}
+
+#[test]
 fn redrive_positions_outlast_the_retention_of_offsets() {
     let (broker, api) = start_with_dead_letters(COPIES);
     cli(&broker, "topic alter dlq.t --set retention.ms=-1").unwrap();

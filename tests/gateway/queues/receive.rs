@@ -297,6 +297,33 @@ fn a_release_can_have_a_delay_of_its_own() {
     assert_eq!(values(&api.receive(json!({}))), json!(["a"]));
 }
 
+#[test]
+fn a_delay_goes_on_after_a_crash_and_does_not_close_the_window() {
+    let (broker, api) = start_queue(&["late", "now"]);
+    api.configure(json!({ "share.partition.max.record.locks": "100" }));
+    let receive = || api.receive(json!({ "max_records": 1_000, "timeout": 20_000 }));
+    let records = receive();
+    let release = json!({ "release": [records[0]["receipt"]], "delay_ms": 3_600_000 });
+    api.post("~/acknowledge", release).ok();
+    api.acknowledge("accept", &json!([records[1]])).ok();
+    for restarts in [false, true] {
+        if restarts {
+            broker.advance_clock(Duration::from_secs(3_000));
+            broker.crash().unwrap();
+            broker.restart().unwrap();
+        }
+        for _ in 0..3 {
+            api.produce("t", &["next"; 60]);
+            let next = receive();
+            assert_eq!(values(&next), json!(vec!["next"; 60]));
+            api.acknowledge("accept", &next).ok();
+        }
+    }
+    broker.advance_clock(Duration::from_secs(600));
+    let again = api.receive(json!({ "receiver": "new", "timeout": 20_000 }));
+    assert_eq!(values(&again), json!(["late"]));
+}
+
 /// The partitions of a wide session are parked when they have no records, and later unloaded.
 #[test]
 fn a_record_in_an_idle_partition_of_many_is_delivered() {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use highwater_types::Offset;
 
 use super::ranges::{State, Status};
-use super::{Acquisitions, Policy, Undeliverable, len};
+use super::{Acquisitions, Delayed, Policy, Undeliverable, len};
 use crate::dead_letters::DeadLetterCause;
 
 /// What a member says about a record.
@@ -55,6 +55,10 @@ pub struct Failure {
     pub reason: Option<Arc<str>>,
     /// Replaces the group's back-off for this release.
     pub delay: Option<Duration>,
+}
+
+impl Failure {
+    pub const DELAY_MAX: Duration = Duration::from_secs(7 * 24 * 3_600);
 }
 
 impl Acknowledgement {
@@ -224,14 +228,15 @@ impl Acquisitions {
         if status.delivery_count >= policy.delivery_count_limit {
             return self.give_up(offsets, status, DeadLetterCause::DeliveryLimit, policy, failure);
         }
-        let delay = match failure.and_then(|failure| failure.delay) {
-            Some(Duration::ZERO) => None,
-            Some(delay) => Some(delay),
-            None => policy.delay(status.delivery_count, &self.jitter),
-        };
-        let state = match delay {
+        let delivery_count = status.delivery_count;
+        let own_delay = failure.and_then(|failure| failure.delay);
+        if let Some(delay) = own_delay {
+            self.has_delays = true;
+            self.delayed.push(Delayed { offsets: offsets.clone(), delivery_count, delay });
+        }
+        let state = match own_delay.or_else(|| policy.delay(delivery_count, &self.jitter)) {
+            None | Some(Duration::ZERO) => State::Available,
             Some(delay) => State::Waiting { until: failed_at.saturating_add(delay) },
-            None => State::Available,
         };
         self.change(offsets, status.with(state));
     }

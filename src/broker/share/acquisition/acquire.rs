@@ -1,9 +1,9 @@
 //! Hands out the available records of the batches that a fetch has read.
 //!
 //! The window limits the new records. As in Kafka, it spans `record_locks_max` offsets from the
-//! start offset, so one unfinished record eventually stops the partition. A group with back-off
-//! expects records to stay unfinished: its window counts only the records that are neither waiting
-//! nor finished.
+//! start offset, so one unfinished record eventually stops the partition. A group with back-off,
+//! or whose workers delay records, expects records to stay unfinished: its window counts only the
+//! records that are neither waiting nor finished.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -113,9 +113,11 @@ impl Acquisitions {
             }
             let parts = self.ranges.within(batch.offsets.clone());
             for (offsets, status) in parts.filter(|(_, status)| status.state == State::Available) {
-                let room = match (status.is_new(), policy.backoff) {
-                    (true, None) => self.room_for_new(offsets.start, policy),
-                    (true, Some(_)) => self.room_for_new(offsets.start, policy) - plan.new_records,
+                let room = match (status.is_new(), self.window(policy)) {
+                    (true, Window::Span) => self.room_for_new(offsets.start, policy),
+                    (true, Window::Count) => {
+                        self.room_for_new(offsets.start, policy) - plan.new_records
+                    }
                     (false, _) => self.room_for_redelivery(policy) - plan.records,
                 };
                 if room > 0 && !plan.take(offsets, status, room) {
@@ -132,9 +134,9 @@ impl Acquisitions {
         if totals.unfinished_ranges >= policy.unfinished_ranges_max {
             return 0;
         }
-        let used = match policy.backoff {
-            None => len(&(self.ranges.start().max(self.log_start_offset)..offset)),
-            Some(_) => totals.released + totals.acquired + totals.archiving,
+        let used = match self.window(policy) {
+            Window::Span => len(&(self.ranges.start().max(self.log_start_offset)..offset)),
+            Window::Count => totals.released + totals.acquired + totals.archiving,
         };
         policy.record_locks_max - used
     }
@@ -142,8 +144,24 @@ impl Acquisitions {
     /// Without back-off, released records are inside the window already. With it, any number may
     /// come due together.
     fn room_for_redelivery(&self, policy: &Policy) -> i64 {
-        policy.backoff.map_or(i64::MAX, |_| policy.record_locks_max - self.acquired_records())
+        match self.window(policy) {
+            Window::Span => i64::MAX,
+            Window::Count => policy.record_locks_max - self.acquired_records(),
+        }
     }
+
+    fn window(&self, policy: &Policy) -> Window {
+        if policy.backoff.is_some() || self.has_delays { Window::Count } else { Window::Span }
+    }
+}
+
+/// What `record_locks_max` limits.
+#[derive(Clone, Copy)]
+enum Window {
+    /// The offsets from the start offset on.
+    Span,
+    /// The records that are neither waiting nor finished.
+    Count,
 }
 
 /// The records selected so far.

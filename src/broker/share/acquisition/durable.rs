@@ -1,20 +1,25 @@
 //! Converts between the state in memory and the state that the share coordinator stores.
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_coordinator::share_state::{DeliveryState, StateBatch};
+use highwater_coordinator::share_state::{Annotation, DeliveryState, StateBatch};
 use highwater_env::SeededRandom;
-use highwater_types::Offset;
+use highwater_types::{Offset, Timestamp};
 
 use super::accepted::Accepted;
 use super::ranges::{Ranges, State, Status};
-use super::{Acquisitions, DeliveryCounts, Policy};
+use super::{Acquisitions, Delayed, DeliveryCounts, Failure, Policy};
 use crate::dead_letters::{DeadLetterCause, Undeliverable};
 
 /// Finished ranges are merged once they outnumber the other ranges by this many. That takes more
 /// offsets than Kafka's default bounds allow a window.
 const SPARE_FINISHED_RANGES_MAX: usize = 4_096;
+
+/// A reason is stored if those of all unwritten dead letters then have at most this size. A
+/// snapshot of the share-partition must fit into one record.
+const STORED_REASON_BYTES_MAX: usize = 256 << 10;
 
 /// The changes since the previous update.
 #[derive(Debug)]
@@ -22,7 +27,8 @@ pub(in crate::share) struct Update {
     pub(in crate::share) start_offset: Offset,
     /// The finished records above the start offset.
     pub(in crate::share) delivery_complete_count: i32,
-    /// Sorted and disjoint, and none below the start offset.
+    /// None is below the start offset. They are sorted and disjoint, except that some are repeated
+    /// at the end with an annotation.
     pub(in crate::share) batches: Vec<StateBatch>,
     /// The dead letters to write once this update is durable.
     pub(in crate::share) undeliverable: Vec<Undeliverable>,
@@ -42,23 +48,19 @@ impl Acquisitions {
             changed: Vec::new(),
             undeliverable: Vec::new(),
             reason_bytes: 0,
+            delayed: Vec::new(),
+            has_delays: false,
             accepted: Accepted::default(),
             counts: DeliveryCounts::default(),
             jitter: SeededRandom::new(seed),
         };
         for batch in batches {
-            let offsets = batch.first..batch.last.plus(1);
-            this.ranges.set(offsets.clone(), restored_status(batch, offsets));
-        }
-        let all = this.ranges.start()..this.ranges.end();
-        for (offsets, status) in this.select(all, |state| *state == State::Archiving) {
-            // The cause and the reason are not stored.
-            let delivery_count = status.delivery_count;
-            let cause = match delivery_count >= policy.delivery_count_limit {
-                true => DeadLetterCause::DeliveryLimit,
-                false => DeadLetterCause::Rejected,
-            };
-            this.undeliverable.push(Undeliverable { offsets, delivery_count, cause, reason: None });
+            this.ranges.set(batch.offsets(), restored_status(batch));
+            if batch.state == DeliveryState::Archiving {
+                let undeliverable = restored_undeliverable(batch, policy);
+                this.reason_bytes += undeliverable.reason_bytes();
+                this.undeliverable.push(undeliverable);
+            }
         }
         this
     }
@@ -77,12 +79,34 @@ impl Acquisitions {
         }
     }
 
+    /// Replaces the back-off of the restored records that workers have delayed by the rest of their
+    /// delay. `wall` and `now` are the same instant.
+    pub(in crate::share) fn resume_delays(
+        &mut self,
+        batches: &[StateBatch],
+        wall: Timestamp,
+        now: Duration,
+    ) {
+        for batch in batches.iter().filter(|batch| batch.state == DeliveryState::Available) {
+            let annotation = batch.annotation.as_deref();
+            let Some(not_before) = annotation.and_then(|annotation| annotation.not_before) else {
+                continue;
+            };
+            let rest_ms = u64::try_from(not_before.get().saturating_sub(wall.get())).unwrap_or(0);
+            // The clock may have been set back.
+            let until = now + Duration::from_millis(rest_ms).min(Failure::DELAY_MAX);
+            self.ranges.set(batch.offsets(), restored_status(batch).with(State::Waiting { until }));
+            self.has_delays = true;
+        }
+    }
+
     /// Returns true if there is something to write.
     pub(in crate::share) fn has_update(&self) -> bool {
         !self.changed.is_empty() || !self.undeliverable.is_empty()
     }
 
-    pub(in crate::share) fn take_update(&mut self) -> Update {
+    /// `wall` is the time of the changes.
+    pub(in crate::share) fn take_update(&mut self, wall: Timestamp) -> Update {
         self.merge_finished();
         self.changed.sort_unstable_by_key(|offsets| offsets.start);
         let mut batches = Vec::new();
@@ -93,12 +117,35 @@ impl Acquisitions {
             }
             next = next.max(changed.end);
         }
+        let delayed = std::mem::take(&mut self.delayed);
+        let delays = delayed.into_iter().map(|delayed| delayed.into_batch(wall));
+        for mut batch in delays.chain(self.batches_with_reasons()) {
+            batch.first = batch.first.max(self.ranges.start());
+            if batch.first <= batch.last {
+                push_merged(&mut batches, batch);
+            }
+        }
         Update {
             start_offset: self.ranges.start(),
             delivery_complete_count: self.ranges.totals().finished.try_into().unwrap_or(i32::MAX),
             batches,
             undeliverable: std::mem::take(&mut self.undeliverable),
         }
+    }
+
+    /// Returns the batches of those new dead letters whose reasons are stored.
+    fn batches_with_reasons(&self) -> impl Iterator<Item = StateBatch> {
+        let new_bytes: usize = self.undeliverable.iter().map(Undeliverable::reason_bytes).sum();
+        let mut bytes = self.reason_bytes - new_bytes;
+        let fitting = self.undeliverable.iter().take_while(move |undeliverable| {
+            bytes += undeliverable.reason_bytes();
+            bytes <= STORED_REASON_BYTES_MAX
+        });
+        fitting.filter_map(|Undeliverable { offsets, delivery_count, reason, .. }| {
+            let annotation = Annotation { not_before: None, reason: Some(reason.clone()?) };
+            let batch = StateBatch::new(offsets.clone(), DeliveryState::Archiving, *delivery_count);
+            Some(StateBatch { annotation: Some(Arc::new(annotation)), ..batch })
+        })
     }
 
     /// Bounds the state behind a record in back-off, where any number of records may finish in
@@ -119,7 +166,29 @@ impl Acquisitions {
     }
 }
 
-fn restored_status(batch: &StateBatch, origin: Range<Offset>) -> Status {
+impl Delayed {
+    fn into_batch(self, wall: Timestamp) -> StateBatch {
+        let delay_ms = i64::try_from(self.delay.as_millis()).unwrap_or(i64::MAX);
+        let not_before = Timestamp::new(wall.get().saturating_add(delay_ms));
+        let annotation = Annotation { not_before: Some(not_before), reason: None };
+        let batch = StateBatch::new(self.offsets, DeliveryState::Available, self.delivery_count);
+        StateBatch { annotation: Some(Arc::new(annotation)), ..batch }
+    }
+}
+
+/// The cause is not stored. As in Kafka, it is inferred from the delivery count.
+fn restored_undeliverable(batch: &StateBatch, policy: &Policy) -> Undeliverable {
+    let delivery_count = batch.delivery_count.max(0);
+    let cause = match delivery_count >= policy.delivery_count_limit {
+        true => DeadLetterCause::DeliveryLimit,
+        false => DeadLetterCause::Rejected,
+    };
+    let reason = batch.annotation.as_ref().and_then(|annotation| annotation.reason.clone());
+    Undeliverable { offsets: batch.offsets(), delivery_count, cause, reason }
+}
+
+fn restored_status(batch: &StateBatch) -> Status {
+    let origin = batch.offsets();
     let delivery_count = batch.delivery_count.max(0);
     match batch.state {
         DeliveryState::Available if delivery_count == 0 => Status::new(State::Available, 0),
@@ -141,17 +210,12 @@ fn stored_batch(offsets: &Range<Offset>, status: &Status) -> StateBatch {
         State::Archiving => (DeliveryState::Archiving, status.delivery_count),
         State::Archived => (DeliveryState::Archived, status.delivery_count),
     };
-    StateBatch { first: offsets.start, last: offsets.end.plus(-1), state, delivery_count }
+    StateBatch::new(offsets.clone(), state, delivery_count)
 }
 
 fn push_merged(batches: &mut Vec<StateBatch>, batch: StateBatch) {
     match batches.last_mut() {
-        Some(last)
-            if last.last.plus(1) == batch.first
-                && (last.state, last.delivery_count) == (batch.state, batch.delivery_count) =>
-        {
-            last.last = batch.last;
-        }
+        Some(last) if last.is_continued_by(&batch) => last.last = batch.last,
         _ => batches.push(batch),
     }
 }

@@ -10,7 +10,7 @@
 //! ```
 //!
 //! A change takes effect at once, and [`Acquisitions::take_update`] returns what must be written to
-//! make it durable. Locks and back-off deadlines are never written.
+//! make it durable. Locks and the deadlines of the group's back-off are never written.
 //!
 //! - `ranges` stores the state of ranges of offsets.
 //! - `acquire` hands records out, and `acknowledge` ends their locks. `accepted` remembers that.
@@ -55,9 +55,20 @@ pub(super) struct Acquisitions {
     undeliverable: Vec<Undeliverable>,
     /// The size of the reasons of the dead letters that are not written yet.
     reason_bytes: usize,
+    /// The records that workers have released with a delay since the last update.
+    delayed: Vec<Delayed>,
+    /// True once a worker has delayed a record. The window is then that of a group with back-off.
+    has_delays: bool,
     accepted: Accepted,
     counts: DeliveryCounts,
     jitter: SeededRandom,
+}
+
+#[derive(Debug)]
+struct Delayed {
+    offsets: Range<Offset>,
+    delivery_count: i16,
+    delay: Duration,
 }
 
 /// Numbers of records, for metrics.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use highwater_config::share::RedeliveryBackoff;
 use highwater_log::BatchSpan;
+use highwater_types::Timestamp;
 
 use super::AcknowledgeType::{Accept, Gap, Reject, Release};
 use super::*;
@@ -108,6 +109,25 @@ fn the_record_limit_is_rounded_up_to_a_batch_unless_it_is_strict() {
 }
 
 #[test]
+fn the_stored_reasons_of_unwritten_dead_letters_are_bounded() {
+    let mut queue = Queue::new(Policy { has_dead_letters: true, ..policy() }, 1_000, 1_000);
+    queue.fetch(1_000);
+    let failure = Arc::new(Failure { reason: Some("x".repeat(1_024).into()), delay: None });
+    let mut stored = 0;
+    for offset in 0..1_000 {
+        let rejection = Acknowledgement {
+            failure: Some(Arc::clone(&failure)),
+            ..Acknowledgement::new(offsets(offset..offset + 1), Reject)
+        };
+        queue.records.acknowledge("m", &[rejection], &queue.policy, queue.now).unwrap();
+        let update = queue.records.take_update(Timestamp::new(0));
+        assert_eq!(update.undeliverable[0].reason, failure.reason);
+        stored += update.batches.iter().filter(|batch| batch.annotation.is_some()).count();
+    }
+    assert_eq!(stored, 256);
+}
+
+#[test]
 fn a_revoked_delivery_does_not_count() {
     let mut queue = Queue::new(policy(), 5, 10);
     assert_eq!(queue.fetch(10), [(0..10, 1)]);
@@ -140,7 +160,7 @@ fn without_backoff_one_unfinished_record_holds_the_window() {
     assert_eq!(queue.fetch(5_000).last(), Some(&(1_500..2_000, 1)));
     queue.acknowledge(1..2_000, Accept);
     assert_eq!(queue.fetch(500), []);
-    assert_eq!(queue.records.take_update().delivery_complete_count, 1_999);
+    assert_eq!(queue.records.take_update(Timestamp::new(0)).delivery_complete_count, 1_999);
     queue.acknowledge(0..1, Accept);
     assert_eq!(queue.fetch(500), [(2_000..2_500, 1)]);
 }
@@ -160,7 +180,7 @@ fn a_released_record_waits_longer_each_time_and_then_gets_a_dead_letter() {
     queue.acknowledge(0..1, Release);
     let offsets = offsets(0..1);
     let cause = DeadLetterCause::DeliveryLimit;
-    let update = queue.records.take_update();
+    let update = queue.records.take_update(Timestamp::new(0));
     assert_eq!(
         update.undeliverable,
         [Undeliverable { offsets, delivery_count: 5, cause, reason: None }]
@@ -194,13 +214,16 @@ fn the_state_behind_a_waiting_record_stays_bounded() {
                 [Accept, Reject, Accept, Gap][offset as usize % 4],
             );
         }
-        assert_eq!(queue.records.take_update().delivery_complete_count as i64, first + 99);
+        assert_eq!(
+            queue.records.take_update(Timestamp::new(0)).delivery_complete_count as i64,
+            first + 99
+        );
         assert!(queue.records.ranges.count() < 4_100);
     }
     queue.now += Duration::from_secs(1);
     assert_eq!(queue.fetch(100), [(0..1, 2)]);
     queue.acknowledge(0..1, Accept);
-    assert_eq!(queue.records.take_update().start_offset, Offset::new(20_000));
+    assert_eq!(queue.records.take_update(Timestamp::new(0)).start_offset, Offset::new(20_000));
 }
 
 #[test]

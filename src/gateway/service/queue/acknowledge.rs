@@ -21,7 +21,7 @@ use super::{Receipt, Receivers, lock_not_held};
 use crate::error::ApiError;
 
 const REASON_BYTES_MAX: usize = 1_024;
-const DELAY_MS_MAX: u64 = 7 * 24 * 3_600_000;
+const DELAY_MS_MAX: u64 = Failure::DELAY_MAX.as_secs() * 1_000;
 
 /// What a worker says about a record.
 #[derive(Clone, Debug, PartialEq, Eq)]

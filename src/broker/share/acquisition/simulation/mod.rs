@@ -12,6 +12,7 @@ use std::time::Duration;
 use highwater_config::share::RedeliveryBackoff;
 use highwater_env::Random;
 use highwater_log::BatchSpan;
+use highwater_types::Timestamp;
 
 use self::model::{Model, Store};
 use super::durable::Update;
@@ -114,7 +115,7 @@ impl World {
         assert_eq!(self.machine.acquired_records(), acquired);
         assert_eq!(self.machine.waiting_records(), waiting);
         if self.machine.has_update() {
-            let update = self.machine.take_update();
+            let update = self.machine.take_update(Timestamp::new(0));
             let finished = (0..end).filter(|offset| self.model.records[*offset].is_finished());
             let finished = Vec::from_iter(finished);
             assert_eq!(update.delivery_complete_count as usize, finished.len() - start);

@@ -136,7 +136,7 @@ impl Store {
         let runs = records.chunk_by(|a, b| a.0.plus(1) == *b.0 && a.1 == b.1);
         runs.map(|run| {
             let (&first, &(delivery_count, state)) = run[0];
-            StateBatch { first, last: *run[run.len() - 1].0, state, delivery_count }
+            StateBatch::new(first..run[run.len() - 1].0.plus(1), state, delivery_count)
         })
         .collect()
     }
