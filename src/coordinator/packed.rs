@@ -1,6 +1,6 @@
 //! A map from strings to short byte strings, with about six bytes of overhead per entry.
-//! Coordinators store idle state in it: empty groups, the offsets of small groups, and idle
-//! transactional ids.
+//! Coordinators store idle state in it: empty groups, the offsets of small groups, idle
+//! share-partitions and idle transactional ids.
 //!
 //! Entries are stored back to back in pages of about [`PAGE_BYTES`], each of which covers a range
 //! of hash values. A write copies one page, so there is no rehashing pause and no spare capacity.

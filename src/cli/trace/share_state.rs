@@ -62,7 +62,8 @@ fn observe(record: &ShareRecord, at: &Location, states: &mut StoredStates, last:
     if epoch(states) != epoch_before {
         last.remove(&key.group);
     }
-    let mut batches = states.get(key).into_iter().flat_map(|stored| &stored.state.batches);
+    let stored = states.get(key);
+    let mut batches = stored.iter().flat_map(|stored| &stored.state.batches);
     if let Some(batch) = batches.find(|batch| (batch.first..=batch.last).contains(&at.offset)) {
         last.insert(Arc::clone(&key.group), batch.clone());
     }

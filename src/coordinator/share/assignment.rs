@@ -35,7 +35,7 @@ pub(super) fn refresh_epoch(turn: &mut ShareTurn<'_>, id: &GroupId, members_chan
 /// The subscribed partitions that have share state.
 fn assignable(image: &Image, group: &ShareGroup) -> BTreeSet<TopicIdPartition> {
     let topics = group.subscribed_topics(image).into_iter();
-    topics.flat_map(|topic| group.partitions.initialized_of(topic.id)).collect()
+    topics.flat_map(|topic| group.partitions.initialized.of_topic(topic.id)).collect()
 }
 
 /// The partitions in the target assignment.
@@ -103,7 +103,7 @@ fn compute_targets(image: &Image, group: &ShareGroup) -> Vec<Target> {
     }
     let mut targets = vec![Target::new(); previous.len()];
     for (topic, members) in subscribers {
-        let partitions: Vec<_> = group.partitions.initialized_of(topic).collect();
+        let partitions: Vec<_> = group.partitions.initialized.of_topic(topic).collect();
         let held: Vec<_> =
             members.iter().map(|&member| of_topic(previous[member], topic)).collect();
         for (member, assigned) in members.into_iter().zip(assignor::assign(&held, &partitions)) {

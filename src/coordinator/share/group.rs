@@ -21,8 +21,10 @@ use crate::{GroupId, MemberId};
 /// The type and protocol type of share groups in ListGroups.
 const SHARE: &str = "share";
 
-/// A group without members or partitions, with its map entry and the first node of each map.
-const GROUP_BYTES: usize = 3_000;
+/// A group without members or partitions, with its map entry and its allocations.
+const GROUP_BYTES: usize = size_of::<ShareGroup>() + 128;
+/// The first node of each map of members.
+const MEMBER_MAPS_BYTES: usize = 2_700;
 /// An entry in one of the three maps of members, with its share of the session timer.
 const ENTRY_BYTES: usize = 260;
 /// One subscribed topic of a member, excluding its name.
@@ -95,7 +97,7 @@ impl ShareGroupsHard {
         &'a self,
         id: &str,
     ) -> impl Iterator<Item = TopicIdPartition> + use<'a> {
-        self.get(id).into_iter().flat_map(|group| group.partitions.initialized.iter().copied())
+        self.get(id).into_iter().flat_map(|group| group.partitions.initialized.iter())
     }
 
     pub(super) fn get(&self, id: &str) -> Option<&ShareGroup> {
@@ -193,7 +195,8 @@ impl ShareGroup {
     }
 
     pub(super) fn bytes(&self) -> usize {
-        GROUP_BYTES + self.member_bytes + self.partitions.bytes()
+        let map_bytes = if self.member_bytes > 0 { MEMBER_MAPS_BYTES } else { 0 };
+        GROUP_BYTES + map_bytes + self.member_bytes + self.partitions.bytes()
     }
 
     fn apply(&mut self, entry: &ShareGroupEntry) {
@@ -242,6 +245,10 @@ fn put<V>(
         None => map.remove(id),
     };
     *total_bytes -= old.as_ref().map_or(0, bytes);
+    if map.is_empty() {
+        // An emptied map keeps its first node.
+        *map = BTreeMap::new();
+    }
 }
 
 pub(super) fn subscription_bytes(member: &ShareMemberValue) -> usize {

@@ -17,6 +17,7 @@ mod describe;
 mod group;
 mod heartbeat;
 mod operations;
+mod partition_runs;
 mod state_partitions;
 #[cfg(test)]
 mod tests;
@@ -40,6 +41,9 @@ use super::{Footprint, GroupId, MemberId};
 
 /// A command for a group of this size runs on the blocking pool, except for a routine heartbeat.
 const SLOW_GROUP_BYTES: usize = 1 << 20;
+
+/// The same for a group with state in this many partitions.
+const SLOW_PARTITIONS: usize = 20_000;
 
 /// The same for a subscription to this many topics.
 const SLOW_TOPICS: usize = 1_000;
@@ -223,7 +227,10 @@ impl Machine for ShareGroups {
     fn is_slow(&self, hard: &ShareGroupsHard, command: &ShareGroupCommand, _: Now) -> bool {
         let id = command.group_id();
         let group = hard.get(command.group_id());
-        let is_large = group.is_some_and(|group| group.bytes() >= SLOW_GROUP_BYTES);
+        let is_large = group.is_some_and(|group| {
+            group.bytes() >= SLOW_GROUP_BYTES
+                || group.partitions.initialized.count() >= SLOW_PARTITIONS
+        });
         let ShareGroupCommand::Heartbeat(call) = command else { return is_large };
         let topics = call.request.subscribed_topic_names.as_ref().map(Vec::len);
         let is_routine = topics.is_none()

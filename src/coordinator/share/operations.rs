@@ -147,7 +147,7 @@ pub(super) fn advance(shard: &mut ShareGroups, turn: &mut ShareTurn<'_>, id: &Gr
     let Some(group) = turn.hard().get(id.as_str()) else { return };
     let mut missing = group.partitions.initializing.clone();
     if !queue.is_verified && !group.members.is_empty() {
-        missing.extend(&group.partitions.initialized);
+        missing.extend(group.partitions.initialized.iter());
         queue.is_verified = true;
     }
     if !missing.is_empty() {
@@ -250,7 +250,7 @@ pub(super) fn complete(
         }
         (purpose, Err(_)) => return retry_later(&mut activity.operations, turn, id, purpose),
         (Purpose::Initialize, Ok(())) => state_partitions::update(turn, id, |partitions| {
-            partitions.initialized.append(&mut partitions.initializing);
+            partitions.initialized.extend(std::mem::take(&mut partitions.initializing));
         }),
         (Purpose::ResumeDeletion, Ok(())) => {
             state_partitions::update(turn, id, |partitions| partitions.deleting.clear())

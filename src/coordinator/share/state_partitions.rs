@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use highwater_metadata::{Image, Topic};
 use highwater_types::{Offset, TopicId};
 
+use super::partition_runs::PartitionRuns;
 use super::{ShareTurn, write};
 use crate::GroupId;
 use crate::group_state::consumer::partitions::TopicIdPartition;
@@ -22,7 +23,7 @@ const UNKNOWN_TOPIC: &str = "<UNKNOWN>";
 pub(super) struct StatePartitions {
     /// While its offset is being reset, a partition is also in `initialized`.
     pub(super) initializing: BTreeSet<TopicIdPartition>,
-    pub(super) initialized: BTreeSet<TopicIdPartition>,
+    pub(super) initialized: PartitionRuns,
     pub(super) deleting: BTreeSet<TopicId>,
 }
 
@@ -36,9 +37,11 @@ impl StatePartitions {
             }
             all
         };
+        let mut initialized = PartitionRuns::default();
+        initialized.extend(flatten(&value.initialized));
         Self {
             initializing: flatten(&value.initializing),
-            initialized: flatten(&value.initialized),
+            initialized,
             deleting: value.deleting.iter().map(|(id, _)| *id).collect(),
         }
     }
@@ -47,42 +50,36 @@ impl StatePartitions {
         !self.initializing.is_empty() || !self.deleting.is_empty()
     }
 
-    pub(super) fn initialized_of(&self, topic: TopicId) -> impl Iterator<Item = TopicIdPartition> {
-        let all = TopicIdPartition::new(topic, 0)..=TopicIdPartition::new(topic, i32::MAX);
-        self.initialized.range(all).copied()
-    }
-
     /// The start offset of new state. As in Kafka, a further partition of a topic that the group
     /// knows starts at 0, so that no record is skipped. `None` applies `share.auto.offset.reset`.
     pub(super) fn first_start_offset(&self, at: TopicIdPartition) -> Option<Offset> {
-        let is_topic_known = self.initialized_of(at.topic).next().is_some();
+        let is_topic_known = self.initialized.of_topic(at.topic).next().is_some();
         (is_topic_known && !self.initialized.contains(&at)).then_some(Offset::ZERO)
     }
 
     /// Every topic that has, or may have, share state.
     pub(super) fn topics(&self) -> BTreeSet<TopicId> {
-        let partitions = self.initializing.iter().chain(&self.initialized);
         let mut topics = self.deleting.clone();
-        topics.extend(partitions.map(|at| at.topic));
+        topics.extend(self.initializing.iter().map(|at| at.topic));
+        topics.extend(self.initialized.topics());
         topics
     }
 
     pub(super) fn retain_topics(&mut self, keep: impl Fn(TopicId) -> bool) {
         self.initializing.retain(|at| keep(at.topic));
-        self.initialized.retain(|at| keep(at.topic));
+        self.initialized.retain_topics(&keep);
         self.deleting.retain(|topic| keep(*topic));
     }
 
     pub(super) fn bytes(&self) -> usize {
-        (self.initializing.len() + self.initialized.len() + self.deleting.len()) * ELEMENT_BYTES
+        (self.initializing.len() + self.deleting.len()) * ELEMENT_BYTES + self.initialized.bytes()
     }
 
     fn to_value(&self, image: &Image) -> StatePartitionsValue {
         let name = |id| {
             image.topic_by_id(id).map_or(UNKNOWN_TOPIC, |topic| topic.name.as_str()).to_owned()
         };
-        let by_topic = |partitions: &BTreeSet<TopicIdPartition>| {
-            let partitions: Vec<_> = partitions.iter().collect();
+        let by_topic = |partitions: Vec<TopicIdPartition>| {
             let topics = partitions.chunk_by(|a, b| a.topic == b.topic);
             let topics = topics.map(|chunk| NamedPartitions {
                 topic_id: chunk[0].topic,
@@ -92,8 +89,8 @@ impl StatePartitions {
             topics.collect()
         };
         StatePartitionsValue {
-            initializing: by_topic(&self.initializing),
-            initialized: by_topic(&self.initialized),
+            initializing: by_topic(self.initializing.iter().copied().collect()),
+            initialized: by_topic(self.initialized.iter().collect()),
             deleting: self.deleting.iter().map(|id| (*id, name(*id))).collect(),
         }
     }

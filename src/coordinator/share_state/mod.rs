@@ -12,6 +12,7 @@ mod stored;
 mod tests;
 mod types;
 
+use std::borrow::Cow;
 use std::convert::Infallible;
 
 use highwater_types::{LeaderEpoch, Offset};
@@ -103,7 +104,7 @@ impl Machine for ShareStates {
                 Ok(None)
             }
             Command::SnapshotAll => {
-                for key in turn.hard().keys().cloned().collect::<Vec<_>>() {
+                for key in turn.hard().keys() {
                     write_snapshot(turn, key);
                 }
                 Ok(None)
@@ -130,8 +131,8 @@ impl Machine for ShareStates {
         if !turn.hard().topics.has_deleted(turn.image) {
             return;
         }
-        let is_deleted = |key: &&SharePartitionKey| turn.image.topic_by_id(key.topic_id).is_none();
-        for key in turn.hard().keys().filter(is_deleted).cloned().collect::<Vec<_>>() {
+        let is_deleted = |key: &SharePartitionKey| turn.image.topic_by_id(key.topic_id).is_none();
+        for key in turn.hard().keys().into_iter().filter(is_deleted).collect::<Vec<_>>() {
             turn.write(ShareRecord::Tombstone(key));
         }
     }
@@ -191,7 +192,7 @@ impl ShareStates {
 
     fn prune_if_due(&mut self, turn: &mut StateTurn<'_>) {
         let records = turn.hard().records();
-        let keys = turn.hard().keys().len() as u64;
+        let keys = turn.hard().count() as u64;
         if records - self.records_at_prune >= PRUNE_RECORDS_MIN + PRUNE_RECORDS_PER_KEY * keys {
             self.records_at_prune = records;
             turn.emit(ShareStateEffect::PruneLog);
@@ -207,6 +208,7 @@ fn initialize(
 ) -> Reply {
     let current_leader_epoch = check_partition(turn, &key)?;
     let previous = turn.hard().get(&key);
+    let previous = previous.as_deref();
     match previous.map(|previous| previous.state.state_epoch) {
         Some(epoch) if epoch > state_epoch => return Err(Rejection::FencedStateEpoch),
         // A retry after a crash must not discard what has been acknowledged since.
@@ -235,7 +237,7 @@ fn read(turn: &mut StateTurn<'_>, key: &SharePartitionKey, leader_epoch: LeaderE
     let mut state = stored.state.clone();
     if leader_epoch > state.leader_epoch {
         state.leader_epoch = leader_epoch;
-        let update = epoch_update(stored, leader_epoch);
+        let update = epoch_update(&stored, leader_epoch);
         turn.write(ShareRecord::Update(key.clone(), update));
     } else if leader_epoch == LeaderEpoch::NONE && !turn.hard().has_own_leader_epoch(key) {
         state.leader_epoch = LeaderEpoch::NONE;
@@ -289,7 +291,7 @@ fn writable<'a>(
     turn: &'a StateTurn<'_>,
     key: &SharePartitionKey,
     change: &ShareState,
-) -> Result<&'a Snapshot, Rejection> {
+) -> Result<Cow<'a, Snapshot>, Rejection> {
     let stored = current(turn, key, change.leader_epoch)?;
     // Kafka accepts a higher epoch too, but its writer has not seen the current state either.
     if change.state_epoch != stored.state.state_epoch {
@@ -303,7 +305,7 @@ fn current<'a>(
     turn: &'a StateTurn<'_>,
     key: &SharePartitionKey,
     leader_epoch: LeaderEpoch,
-) -> Result<&'a Snapshot, Rejection> {
+) -> Result<Cow<'a, Snapshot>, Rejection> {
     check_partition(turn, key)?;
     let stored = turn.hard().get(key).ok_or(Rejection::NotInitialized)?;
     if leader_epoch != LeaderEpoch::NONE && leader_epoch < stored.state.leader_epoch {
@@ -329,7 +331,7 @@ fn write_snapshot(turn: &mut StateTurn<'_>, key: SharePartitionKey) {
     let snapshot = Snapshot {
         snapshot_epoch: stored.snapshot_epoch.wrapping_add(1),
         written: turn.now.wall,
-        ..stored.clone()
+        ..stored.into_owned()
     };
     if turn.hard().has_own_leader_epoch(&key) {
         let leader_epoch = snapshot.state.leader_epoch;

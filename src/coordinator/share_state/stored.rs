@@ -1,14 +1,25 @@
 //! The hard state of a shard: the result of replaying its records.
+//!
+//! Share groups never expire, so most share-partitions have nothing in flight. A state without
+//! batches is therefore kept packed.
 
-use std::cmp::Ordering;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use highwater_types::LeaderEpoch;
+use highwater_types::{LeaderEpoch, Offset, Timestamp};
 
 use super::batches;
 use super::records::{ShareRecord, Snapshot, Update};
-use super::types::{DeliveryState, SharePartitionKey, StateBatch};
+use super::types::{DeliveryState, SharePartitionKey, ShareState, StateBatch};
+use crate::packed::{PackedMap, Packer, Unpacker};
 use crate::topic_counts::TopicCounts;
+
+/// A state with batches, without those and its group id. The nodes of a B-tree are at least half
+/// full.
+const UNPACKED_BYTES: usize = 2 * size_of::<(SharePartitionKey, Stored)>();
+
+/// A typical packed state, without its group id.
+const PACKED_BYTES: usize = 64;
 
 /// The allocations of an annotation, without the text of its reason.
 const ANNOTATION_BYTES: usize = 96;
@@ -16,14 +27,18 @@ const ANNOTATION_BYTES: usize = 96;
 /// The states of the share-partitions in one `__share_group_state` partition.
 #[derive(Debug, Default)]
 pub struct StoredStates {
-    states: BTreeMap<SharePartitionKey, Stored>,
+    with_batches: BTreeMap<SharePartitionKey, Stored>,
+    /// The other states, by the text of their key.
+    idle: PackedMap,
+    count: usize,
     /// The number of records applied since the shard was loaded, including the replayed ones.
     records: u64,
+    /// The memory of `with_batches`.
     bytes: usize,
     pub(super) topics: TopicCounts,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Stored {
     /// The last snapshot with all later updates merged in.
     current: Snapshot,
@@ -33,31 +48,42 @@ struct Stored {
 }
 
 impl StoredStates {
-    pub fn get(&self, key: &SharePartitionKey) -> Option<&Snapshot> {
-        self.states.get(key).map(|stored| &stored.current)
+    pub fn get(&self, key: &SharePartitionKey) -> Option<Cow<'_, Snapshot>> {
+        self.stored(key).map(|stored| match stored {
+            Cow::Borrowed(stored) => Cow::Borrowed(&stored.current),
+            Cow::Owned(stored) => Cow::Owned(stored.current),
+        })
     }
 
-    pub fn keys(&self) -> impl ExactSizeIterator<Item = &SharePartitionKey> {
-        self.states.keys()
+    /// Sorted, so that the same state always produces the same records.
+    pub fn keys(&self) -> Vec<SharePartitionKey> {
+        let parse = |text| SharePartitionKey::parse(text).expect("the text of a key was packed");
+        let mut keys: Vec<_> = self.idle.iter().map(|(text, _)| parse(text)).collect();
+        keys.extend(self.with_batches.keys().cloned());
+        keys.sort_unstable();
+        keys
     }
 
     /// The share-partitions with records whose dead letters may not have been written.
     pub fn with_unwritten_dead_letters(&self) -> impl Iterator<Item = &SharePartitionKey> {
         let is_archiving = |batch: &StateBatch| batch.state == DeliveryState::Archiving;
-        self.states.iter().filter_map(move |(key, stored)| {
+        self.with_batches.iter().filter_map(move |(key, stored)| {
             stored.current.state.batches.iter().any(is_archiving).then_some(key)
         })
     }
 
     pub(super) fn updates_since_snapshot(&self, key: &SharePartitionKey) -> u32 {
-        self.states.get(key).map_or(0, |stored| stored.updates)
+        self.stored(key).map_or(0, |stored| stored.updates)
     }
 
     /// True if the offsets of the state are known to be from its leader epoch or earlier. A reset
     /// keeps the previous epoch, and Kafka's later snapshots of it look like any without batches.
     pub(super) fn has_own_leader_epoch(&self, key: &SharePartitionKey) -> bool {
-        let stored = self.states.get(key);
-        stored.is_some_and(|stored| stored.updates > 0 || !stored.current.state.batches.is_empty())
+        self.with_batches.contains_key(key) || self.updates_since_snapshot(key) > 0
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.count
     }
 
     pub(super) fn records(&self) -> u64 {
@@ -65,51 +91,69 @@ impl StoredStates {
     }
 
     pub(super) fn footprint_bytes(&self) -> usize {
-        self.bytes + self.topics.bytes()
+        self.bytes + self.idle.footprint_bytes() + self.topics.bytes()
     }
 
     /// The memory of a state without batches.
     pub(crate) fn entry_bytes(group: &str) -> usize {
-        // The nodes of a B-tree are at least half full.
-        2 * size_of::<(SharePartitionKey, Stored)>() + group.len()
+        PACKED_BYTES + group.len() + group.len() / 8
     }
 
     pub fn apply(&mut self, record: &ShareRecord) {
         self.records += 1;
-        self.bytes -= self.footprint_of(record.key());
-        let count_before = self.states.len();
-        match record {
-            ShareRecord::Snapshot(key, snapshot) => {
-                let current = Snapshot { state: snapshot.state.summary(), ..*snapshot };
-                let mut stored = Stored { current, ..Stored::default() };
-                stored.merge_batches(&snapshot.state.batches);
-                self.states.insert(key.clone(), stored);
-            }
+        let key = record.key();
+        let before = self.take(key);
+        let existed = before.is_some();
+        let after = match record {
+            ShareRecord::Snapshot(_, snapshot) => Some(Stored::of(snapshot)),
             // The snapshot is missing if the log was pruned. A later one then replaces this state.
-            ShareRecord::Update(key, update) => {
-                self.states.entry(key.clone()).or_default().merge(update);
-            }
-            ShareRecord::Tombstone(key) => drop(self.states.remove(key)),
+            ShareRecord::Update(_, update) => Some(before.unwrap_or_default().merged(update)),
+            ShareRecord::Tombstone(_) => None,
+        };
+        if after.is_some() && !existed {
+            self.count += 1;
+            self.topics.add(key.topic_id);
+        } else if after.is_none() && existed {
+            self.count -= 1;
+            self.topics.remove(key.topic_id);
         }
-        self.bytes += self.footprint_of(record.key());
-        match self.states.len().cmp(&count_before) {
-            Ordering::Greater => self.topics.add(record.key().topic_id),
-            Ordering::Less => self.topics.remove(record.key().topic_id),
-            Ordering::Equal => {}
+        if let Some(after) = after {
+            self.put(key, after);
         }
     }
 
-    fn footprint_of(&self, key: &SharePartitionKey) -> usize {
-        self.states.get(key).map_or(0, |stored| {
-            Self::entry_bytes(&key.group)
-                + stored.current.state.batches.capacity() * size_of::<StateBatch>()
-                + stored.annotation_bytes
-        })
+    fn stored(&self, key: &SharePartitionKey) -> Option<Cow<'_, Stored>> {
+        let unpack = || self.idle.get(&key.to_string()).map(Stored::unpack).map(Cow::Owned);
+        self.with_batches.get(key).map(Cow::Borrowed).or_else(unpack)
+    }
+
+    fn take(&mut self, key: &SharePartitionKey) -> Option<Stored> {
+        let Some(stored) = self.with_batches.remove(key) else {
+            return self.idle.remove(&key.to_string()).as_deref().map(Stored::unpack);
+        };
+        self.bytes -= stored.bytes() + key.group.len();
+        Some(stored)
+    }
+
+    fn put(&mut self, key: &SharePartitionKey, stored: Stored) {
+        if stored.current.state.batches.is_empty() {
+            self.idle.insert(&key.to_string(), stored.pack().as_bytes());
+        } else {
+            self.bytes += stored.bytes() + key.group.len();
+            self.with_batches.insert(key.clone(), stored);
+        }
     }
 }
 
 impl Stored {
-    fn merge(&mut self, update: &Update) {
+    fn of(snapshot: &Snapshot) -> Self {
+        let current = Snapshot { state: snapshot.state.summary(), ..*snapshot };
+        let mut stored = Self { current, ..Self::default() };
+        stored.merge_batches(&snapshot.state.batches);
+        stored
+    }
+
+    fn merged(mut self, update: &Update) -> Self {
         self.updates = self.updates.saturating_add(1);
         let state = &mut self.current.state;
         if update.leader_epoch != LeaderEpoch::NONE {
@@ -118,6 +162,7 @@ impl Stored {
         state.start_offset = update.start_offset.or(state.start_offset);
         state.delivery_complete_count = update.delivery_complete_count;
         self.merge_batches(&update.batches);
+        self
     }
 
     fn merge_batches(&mut self, new: &[StateBatch]) {
@@ -129,6 +174,43 @@ impl Stored {
         if self.annotation_bytes > 0 || new.iter().any(|batch| batch.annotation.is_some()) {
             self.annotation_bytes = state.batches.iter().map(annotation_bytes).sum();
         }
+    }
+
+    fn bytes(&self) -> usize {
+        let batch_bytes = self.current.state.batches.capacity() * size_of::<StateBatch>();
+        UNPACKED_BYTES + batch_bytes + self.annotation_bytes
+    }
+
+    /// Omits the batches.
+    fn pack(&self) -> Packer {
+        let Snapshot { snapshot_epoch, created, written, state } = &self.current;
+        let mut packer = Packer::default();
+        packer.int(*snapshot_epoch);
+        packer.int(created.get());
+        packer.int(written.get());
+        packer.int(state.state_epoch);
+        packer.int(state.leader_epoch.get());
+        packer.int(state.start_offset.unwrap_or(Offset::NONE).get());
+        packer.int(state.delivery_complete_count.unwrap_or(-1));
+        packer.int(self.updates);
+        packer
+    }
+
+    fn unpack(packed: &[u8]) -> Self {
+        let mut fields = Unpacker::new(packed);
+        let current = Snapshot {
+            snapshot_epoch: fields.int(),
+            created: Timestamp::new(fields.int()),
+            written: Timestamp::new(fields.int()),
+            state: ShareState {
+                state_epoch: fields.int(),
+                leader_epoch: LeaderEpoch::new(fields.int()),
+                start_offset: Some(Offset::new(fields.int())).filter(|at| *at >= Offset::ZERO),
+                delivery_complete_count: Some(fields.int()).filter(|count| *count >= 0),
+                batches: Vec::new(),
+            },
+        };
+        Self { current, updates: fields.int(), annotation_bytes: 0 }
     }
 }
 

@@ -231,6 +231,32 @@ fn a_long_log_is_pruned_without_changing_the_state() {
     assert_eq!(before.unwrap().unwrap().batches.len(), 2);
 }
 
+#[test]
+fn a_state_without_batches_is_packed_and_keeps_every_field() {
+    let mut states = StoredStates::default();
+    let keys = (0..1_000).map(|index| SharePartitionKey {
+        group: "a:b".into(),
+        partition: PartitionIndex::new(index),
+        ..key()
+    });
+    let keys = Vec::from_iter(keys);
+    let state = ShareState {
+        state_epoch: 3,
+        leader_epoch: LeaderEpoch::new(4),
+        start_offset: Some(Offset::new(5_000_000)),
+        delivery_complete_count: Some(0),
+        batches: Vec::new(),
+    };
+    let time = |ms: i64| Timestamp::new(1_800_000_000_000 + ms);
+    let snapshot = Snapshot { snapshot_epoch: 2, created: time(0), written: time(1), state };
+    for key in &keys {
+        states.apply(&ShareRecord::Snapshot(key.clone(), snapshot.clone()));
+    }
+    assert_eq!(states.keys(), keys);
+    assert_eq!(states.get(&keys[7]).as_deref(), Some(&snapshot));
+    assert!(states.footprint_bytes() <= 1_000 * StoredStates::entry_bytes("a:b"));
+}
+
 fn annotated(batch: StateBatch, not_before: Option<i64>, reason: Option<&str>) -> StateBatch {
     let annotation =
         Annotation { not_before: not_before.map(Timestamp::new), reason: reason.map(Arc::from) };
@@ -322,7 +348,7 @@ proptest! {
                 states.apply(&record);
             }
         }
-        let batches = states.get(&key()).map_or(&[][..], |stored| &stored.state.batches);
+        let batches = states.get(&key()).unwrap_or_default().into_owned().state.batches;
         prop_assert!(batches.windows(2).all(|pair| pair[0].last < pair[1].first));
     }
 }

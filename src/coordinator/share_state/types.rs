@@ -21,6 +21,16 @@ impl fmt::Display for SharePartitionKey {
     }
 }
 
+impl SharePartitionKey {
+    /// The inverse of `to_string`. The group id may contain colons.
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let mut fields = text.rsplitn(3, ':');
+        let partition = PartitionIndex::new(fields.next()?.parse().ok()?);
+        let topic_id = fields.next()?.parse().ok()?;
+        Some(Self { group: fields.next()?.into(), topic_id, partition })
+    }
+}
+
 /// The stored state of a record. "Acquired" is never stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DeliveryState {

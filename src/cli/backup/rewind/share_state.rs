@@ -60,9 +60,9 @@ impl ShareStatesAt {
         &'a self,
         image: &'a Image,
     ) -> impl Iterator<Item = (TopicPartition, Offset)> + 'a {
-        self.states.keys().filter_map(|key| {
+        self.states.keys().into_iter().filter_map(|key| {
             let topic = image.topic_by_id(key.topic_id)?;
-            let state = &self.states.get(key)?.state;
+            let state = &self.states.get(&key)?.state;
             let end = state.batches.last().map(|batch| batch.last.plus(1)).or(state.start_offset)?;
             Some((TopicPartition { topic: topic.name.clone(), partition: key.partition }, end))
         })

@@ -56,9 +56,10 @@ fn a_deleted_group_frees_all_its_memory() {
     fixture.topic("t", 1_000);
     let mut members = [Member::new("a", &["t"])];
     fixture.settle(&mut members);
-    // The target, the current assignment and the initialized partitions.
-    assert!(bytes(&fixture) > 3 * 1_000 * size_of::<TopicIdPartition>());
+    // The target and the current assignment.
+    assert!(bytes(&fixture) > 2 * 1_000 * size_of::<TopicIdPartition>());
     fixture.leave(&mut members[0]);
+    assert!(bytes(&fixture) < 1_000, "an idle group takes nothing for each partition");
     fixture.administer(ShareAdministration::DeleteGroup);
     fixture.complete_effects();
     assert_eq!(bytes(&fixture), 0);
