@@ -10,13 +10,13 @@ use axum::body::{Body, to_bytes};
 use bytes::Bytes;
 use hyper::{Method, Request, StatusCode, Uri, header};
 use hyper_util::rt::TokioIo;
+use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use rustls::{CertificateError, ClientConfig};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::Lookup;
+use crate::settings::NoSettings;
 use crate::tls::ClientTls;
 
 type Fetched<T = Bytes> = Result<T, Box<dyn Error + Send + Sync>>;
@@ -35,14 +35,6 @@ pub struct Received {
     /// Only if it is given in seconds.
     pub retry_after: Option<Duration>,
     pub body: Bytes,
-}
-
-struct NoSettings;
-
-impl Lookup for NoSettings {
-    fn text(&self, _: &str) -> Option<String> {
-        None
-    }
 }
 
 impl Endpoint {
@@ -191,12 +183,7 @@ impl Endpoint {
 }
 
 fn explain_handshake(error: io::Error) -> Box<dyn Error + Send + Sync> {
-    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
-        Some(rustls::Error::InvalidCertificate(CertificateError::Other(cause))) => {
-            cause.to_string().into()
-        }
-        _ => error.into(),
-    }
+    ClientTls::rejection_in(&error).map_or_else(|| error.into(), Into::into)
 }
 
 /// Omits the query, which may have a secret.

@@ -70,6 +70,15 @@ pub trait Lookup {
     }
 }
 
+/// Has no value for any setting.
+pub(crate) struct NoSettings;
+
+impl Lookup for NoSettings {
+    fn text(&self, _: &str) -> Option<String> {
+        None
+    }
+}
+
 /// The broker's settings as they apply to one listener.
 #[derive(Clone)]
 pub struct ListenerSettings<'a> {

@@ -26,7 +26,7 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
     ("config", &[&["types", "env"]]),
     ("observe", &[&["types", "env", "config"]]),
     ("security", &[BASE]),
-    ("storage", &[BASE]),
+    ("storage", &[BASE, &["security"]]),
     ("records", &[BASE, &["storage"]]),
     ("log", &[BASE, &["storage", "records"]]),
     // The metadata log uses Kafka's batch format, but is not a partition of the log engine.

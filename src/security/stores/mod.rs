@@ -24,7 +24,7 @@ use rustls::sign::CertifiedKey;
 
 use self::contents::{Contents, Passwords};
 use self::error::StoreError;
-pub(super) use self::system::system_authorities;
+pub use self::system::system_authorities;
 use super::{InvalidSetting, Lookup, Secret, der};
 
 /// The size limit of a store. A bundle of all public authorities has about 220 KiB.

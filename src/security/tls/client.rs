@@ -18,6 +18,7 @@ use super::context::ENGINE_FACTORY;
 use super::protocols::Protocols;
 use super::trust::{Presented, Trust, readable, timestamp};
 use crate::client_properties::ClientProperties;
+use crate::settings::NoSettings;
 use crate::stores::{Source, StoreSources, system_authorities};
 use crate::x509::Certificate;
 use crate::{InvalidSetting, Lookup};
@@ -42,6 +43,8 @@ struct Peer {
 const BROKER: Peer = Peer { name: "broker", trust_settings: "--tls-ca or ssl.truststore.location" };
 const HTTP_SERVER: Peer =
     Peer { name: "server", trust_settings: "SSL_CERT_FILE or the client's trust store" };
+const STORE: Peer =
+    Peer { name: "store", trust_settings: "SSL_CERT_FILE, or AWS_CA_BUNDLE for S3" };
 
 /// Why the server's certificate was rejected, and the remedy.
 #[derive(Debug, thiserror::Error)]
@@ -83,6 +86,12 @@ impl ClientTls {
         Self::for_peer(settings, HTTP_SERVER, keys.as_ref(), trust, true).map(Some)
     }
 
+    /// For an object store.
+    pub fn for_store(authorities: Vec<CertificateDer<'static>>) -> Self {
+        Self::for_peer(&NoSettings, STORE, None, Trust::of(authorities), true)
+            .expect("the default settings are valid")
+    }
+
     fn for_peer(
         settings: &impl Lookup,
         peer: Peer,
@@ -105,6 +114,24 @@ impl ClientTls {
             .with_custom_certificate_verifier(Arc::new(verifier))
             .with_client_cert_resolver(Arc::new(Identities(identities)));
         Ok(Self { config: Arc::new(config) })
+    }
+
+    /// If `error` or one of its causes is the rejection of the server's certificate, returns why,
+    /// and what to change.
+    pub fn rejection_in(error: &(dyn std::error::Error + 'static)) -> Option<String> {
+        // The `source` of an I/O error skips the error that it wraps.
+        let mut causes = std::iter::successors(Some(error), |cause| {
+            match cause.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref) {
+                Some(wrapped) => Some(wrapped),
+                None => cause.source(),
+            }
+        });
+        causes.find_map(|cause| match cause.downcast_ref()? {
+            rustls::Error::InvalidCertificate(CertificateError::Other(why)) => {
+                Some(why.to_string())
+            }
+            _ => None,
+        })
     }
 
     /// Describes why a handshake failed, and what to change.
@@ -151,10 +178,7 @@ fn load_trust(store: Option<&Source>) -> Result<Option<Trust>, InvalidSetting> {
 }
 
 fn system_trust() -> Option<Trust> {
-    let certificates = system_authorities()?;
-    let anchor = |certificate| Some(webpki::anchor_from_trusted_cert(certificate).ok()?.to_owned());
-    let anchors = certificates.iter().filter_map(anchor).collect();
-    Some(Trust { certificates, anchors })
+    Some(Trust::of(system_authorities())).filter(|trust| !trust.certificates.is_empty())
 }
 
 impl ServerCertVerifier for ServerVerifier {

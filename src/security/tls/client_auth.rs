@@ -138,8 +138,8 @@ fn cause(error: &Error, leaf: &Certificate<'_>, now: UnixTime) -> String {
         }
         Error::UnsupportedSignatureAlgorithmContext(_)
         | Error::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => {
-            "has an unsupported signature, such as SHA-1, P-521 or ECDSA with SHA-512; issue it \
-             with SHA-256"
+            "has an unsupported signature, such as SHA-1 or P-521; issue it with SHA-256, from a \
+             CA with an RSA, P-256 or P-384 key"
                 .into()
         }
         other => format!("is invalid: {other}"),

@@ -6,9 +6,11 @@ mod context;
 mod listeners;
 mod principal_mapping;
 mod protocols;
+mod signatures;
 mod trust;
 
 pub use self::client::ClientTls;
 pub use self::client_auth::RejectedCertificate;
 pub use self::context::UnmappedCertificate;
 pub use self::listeners::{Prepared, TlsListener, TlsListeners};
+pub use crate::stores::system_authorities;

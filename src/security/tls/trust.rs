@@ -11,6 +11,7 @@ use rustls::pki_types::{
 };
 use webpki::{EndEntityCert, Error, KeyUsage};
 
+use super::signatures::further_algorithms;
 use crate::InvalidSetting;
 use crate::der::Malformed;
 use crate::stores::Source;
@@ -43,6 +44,14 @@ impl Trust {
         Ok(Self { certificates, anchors })
     }
 
+    /// Ignores a malformed certificate.
+    pub(super) fn of(certificates: Vec<CertificateDer<'static>>) -> Self {
+        let anchor =
+            |certificate| Some(webpki::anchor_from_trusted_cert(certificate).ok()?.to_owned());
+        let anchors = certificates.iter().filter_map(anchor).collect();
+        Self { certificates, anchors }
+    }
+
     pub(super) fn contains(&self, certificate: &CertificateDer<'_>) -> bool {
         self.certificates.iter().any(|trusted| trusted == certificate)
     }
@@ -61,7 +70,8 @@ impl Trust {
         let converted: Vec<_> = chain.iter().map(|member| readable(member).into_owned()).collect();
         let rewrites: Vec<_> = chain.iter().zip(&converted).filter_map(Rewrite::between).collect();
         let adapt = |inner| OriginalSignature { inner, rewrites: &rewrites };
-        let adapted: Vec<_> = algorithms.iter().copied().map(adapt).collect();
+        let algorithms = algorithms.iter().copied().chain(further_algorithms());
+        let adapted: Vec<_> = algorithms.map(adapt).collect();
         let algorithms: Vec<_> = adapted.iter().map(|algorithm| algorithm as _).collect();
         EndEntityCert::try_from(&converted[0])?
             .verify_for_usage(&algorithms, &self.anchors, &converted[1..], now, usage, None, None)

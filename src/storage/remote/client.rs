@@ -12,6 +12,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt, stream};
 use highwater_config::{Provider, StoreUrl};
 use highwater_env::{self as env, Disk, FileSystem};
+use highwater_security::tls::ClientTls;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
@@ -19,10 +20,10 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
 use object_store::{
-    BackoffConfig, Certificate, ClientConfigKey, ClientOptions, GetOptions, MultipartUpload,
-    ObjectStore, ObjectStoreExt, RetryConfig,
+    BackoffConfig, GetOptions, MultipartUpload, ObjectStore, ObjectStoreExt, RetryConfig,
 };
 
+use super::connector::Connector;
 use super::objects::{Listing, Objects, Request, StoreError, Upload};
 
 /// Retries ride out throttling and lost connections. Longer outages are reported to the caller,
@@ -31,7 +32,6 @@ const RETRIES_MAX: usize = 4;
 const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
 /// Limits what an error quotes of a response.
 const MESSAGE_CHARS_MAX: usize = 600;
-const CA_BUNDLE_BYTES_MAX: u64 = 16 << 20;
 
 #[derive(Debug)]
 pub(super) struct Client {
@@ -68,7 +68,8 @@ impl Client {
 }
 
 fn connect(provider: Provider, bucket: &str) -> Result<Arc<dyn ObjectStore>, StoreError> {
-    // The HTTP client uses the default provider of the process. An embedder's choice is kept.
+    // A client that verifies no certificates uses the default provider of the process. An
+    // embedder's choice is kept.
     #[expect(
         deprecated,
         reason = "ring has no post-quantum key exchange; see docs/security/tls.md"
@@ -84,10 +85,12 @@ fn connect(provider: Provider, bucket: &str) -> Result<Arc<dyn ObjectStore>, Sto
         }
         Provider::Google => {
             let builder = GoogleCloudStorageBuilder::from_env().with_bucket_name(bucket);
+            let builder = builder.with_http_connector(Connector::default());
             Arc::new(builder.with_retry(retry).build().map_err(rejected)?)
         }
         Provider::Azure => {
             let builder = MicrosoftAzureBuilder::from_env().with_container_name(bucket);
+            let builder = builder.with_http_connector(Connector::default());
             Arc::new(builder.with_retry(retry).build().map_err(rejected)?)
         }
     })
@@ -95,7 +98,7 @@ fn connect(provider: Provider, bucket: &str) -> Result<Arc<dyn ObjectStore>, Sto
 
 fn s3_builder() -> Result<AmazonS3Builder, StoreError> {
     use AmazonS3ConfigKey as Key;
-    let builder = with_ca_bundle(AmazonS3Builder::from_env())?;
+    let builder = AmazonS3Builder::from_env().with_http_connector(Connector::for_s3()?);
     check_s3_variables(&builder)?;
     let has = |key| builder.get_config_value(&key).is_some();
     // Without any of these, the client would query the instance metadata service.
@@ -116,36 +119,8 @@ fn s3_builder() -> Result<AmazonS3Builder, StoreError> {
     }
     let endpoint =
         [Key::S3Endpoint, Key::Endpoint].iter().find_map(|key| builder.get_config_value(key));
-    if !endpoint.is_some_and(|endpoint| endpoint.starts_with("http://")) {
-        return Ok(builder);
-    }
-    // Static keys and plain HTTP need no CA certificates, which a minimal image lacks.
-    let needs_no_tls = has(Key::AccessKeyId).to_string();
-    let no_certificates = Key::Client(ClientConfigKey::NoSystemCertificates);
-    Ok(builder.with_allow_http(true).with_config(no_certificates, needs_no_tls))
-}
-
-/// AWS's own clients read `AWS_CA_BUNDLE`, but the crate does not.
-fn with_ca_bundle(builder: AmazonS3Builder) -> Result<AmazonS3Builder, StoreError> {
-    let Some(path) = env::variable("AWS_CA_BUNDLE") else { return Ok(builder) };
-    let rejected = |cause: &dyn std::fmt::Display| {
-        StoreError::Rejected(format!("cannot use AWS_CA_BUNDLE={path}: {cause}"))
-    };
-    let bundle = env::read_regular_file(path.as_ref(), CA_BUNDLE_BYTES_MAX);
-    let bundle = bundle.map_err(|error| rejected(&error))?;
-    let certificates = Certificate::from_pem_bundle(&bundle).map_err(|error| rejected(&error))?;
-    if certificates.is_empty() {
-        return Err(rejected(&"it has no PEM certificate"));
-    }
-    // New options replace those that the builder has taken from the environment.
-    let mut options = ClientOptions::new();
-    for (name, value) in env::variables().into_iter().filter(|(name, _)| name.starts_with("AWS_")) {
-        if let Ok(AmazonS3ConfigKey::Client(key)) = name.to_ascii_lowercase().parse() {
-            options = options.with_config(key, value);
-        }
-    }
-    let options = certificates.into_iter().fold(options, ClientOptions::with_root_certificate);
-    Ok(builder.with_client_options(options))
+    let is_plain = endpoint.is_some_and(|endpoint| endpoint.starts_with("http://"));
+    Ok(if is_plain { builder.with_allow_http(true) } else { builder })
 }
 
 /// The client panics on a value that it cannot put into a URL or a header.
@@ -298,7 +273,8 @@ impl From<object_store::Error> for StoreError {
 fn describe(error: &object_store::Error) -> String {
     let text = error.to_string();
     let cause = std::iter::successors(error.source(), |cause| Error::source(*cause)).last();
-    let cause = cause.map(ToString::to_string).filter(|cause| !text.contains(cause));
+    let cause = ClientTls::rejection_in(error).or(cause.map(ToString::to_string));
+    let cause = cause.filter(|cause| !text.contains(cause));
     let text = cause.map_or_else(|| text.clone(), |cause| format!("{text}: {cause}"));
     text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(MESSAGE_CHARS_MAX).collect()
 }

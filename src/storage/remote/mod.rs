@@ -15,6 +15,8 @@ mod cache;
 pub mod check;
 #[cfg(feature = "store")]
 mod client;
+#[cfg(feature = "store")]
+mod connector;
 mod marker;
 #[cfg(feature = "store")]
 mod mounted;

@@ -4,8 +4,10 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, CustomExtension, DnType,
     ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose,
 };
+use rustls::pki_types::pem::PemObject;
 
 use super::*;
+use crate::test_fixtures::read;
 
 type Change = fn(&mut CertificateParams);
 
@@ -28,18 +30,24 @@ fn verify(intermediate: Change, client: Change, damage: fn(&mut [u8])) -> Result
     let client = parameters("client", IsCa::ExplicitNoCa, client).signed_by(&key(), &intermediate);
     let mut client = client.unwrap().der().to_vec();
     damage(&mut client);
+    verify_chain(root.der(), &[intermediate.der().clone()], &client.into())
+}
 
-    let anchors = vec![webpki::anchor_from_trusted_cert(root.der()).unwrap().to_owned()];
+fn verify_chain(
+    root: &CertificateDer<'static>,
+    chain: &[CertificateDer<'_>],
+    client: &CertificateDer<'_>,
+) -> Result<(), String> {
+    let anchors = vec![webpki::anchor_from_trusted_cert(root).unwrap().to_owned()];
     #[expect(deprecated, reason = "ring has no post-quantum key exchange")]
     let provider = rustls::crypto::ring::default_provider();
     let verifier = ClientVerifier {
         mode: ClientAuth::Required,
-        trust: Trust { certificates: vec![root.der().clone()], anchors },
+        trust: Trust { certificates: vec![root.clone()], anchors },
         authorities: Vec::new(),
         algorithms: provider.signature_verification_algorithms,
     };
-    let chain = [intermediate.der().clone()];
-    let verified = verifier.verify_client_cert(&client.into(), &chain, UnixTime::now());
+    let verified = verifier.verify_client_cert(client, chain, UnixTime::now());
     verified.map(drop).map_err(|error| format!("{error:?}"))
 }
 
@@ -94,4 +102,20 @@ fn extensions_that_forbid_client_authentication_are_enforced() {
     }
     let signs: Change = |client| client.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     assert_eq!(verify(|_| (), signs, |_| ()), Ok(()));
+}
+
+#[test]
+fn signatures_that_ring_lacks_are_verified() {
+    for name in
+        ["p256-sha512", "p384-sha512", "pss-2048-sha256", "pss-3072-sha384", "pss-4096-sha512"]
+    {
+        let file = read(&format!("signatures/{name}.pem"));
+        let chain = Vec::from_iter(CertificateDer::pem_slice_iter(&file).map(Result::unwrap));
+        assert_eq!(verify_chain(&chain[1], &[], &chain[0]), Ok(()), "{name}");
+        let mut forged = chain[0].to_vec();
+        let subject = forged.windows(6).position(|bytes| bytes == b"client").unwrap();
+        forged[subject..subject + 6].copy_from_slice(b"admins");
+        let error = verify_chain(&chain[1], &[], &forged.into()).unwrap_err();
+        assert!(error.contains("is not trusted"), "{name}: {error}");
+    }
 }

@@ -3,6 +3,8 @@
 mod dev;
 mod profiles;
 mod sasl;
+#[cfg(feature = "store")]
+mod store;
 mod tls;
 mod users;
 
