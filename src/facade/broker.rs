@@ -4,17 +4,20 @@ pub use highwater_broker::compat::errors::{
     OpenPartitionError, PartitionAppendError, ProduceError, Produced, WriteMarkerError,
     WriteMarkerError as MarkError,
 };
+pub use highwater_broker::compat::read_errors::{
+    DeleteRecordsError, DeletedRecords, DescribeProducersError, FetchError, FetchedPartitions,
+    ListedOffsets,
+};
 pub use highwater_broker::{
     Acks, BoxFuture, Broker, CONSUMER_OFFSETS, CloseError, ClosedPartition, CoordinatorError,
-    DeleteRecords, DeleteRecordsError, DeletedRecords, DescribeProducersError, DirectoryUsage,
-    DynamicConfig, DynamicConfig as SettingsInForce, EpochEnd, FailedDirectory, Fetch, FetchError,
-    FetchPartition, Fetched, FetchedPartitions, GROUP_VERSION, GroupLag, GroupLags,
-    ListOffsetsPartition, ListOffsetsPartition as OffsetQuestion, ListedOffset, ListedOffsets,
-    Lookup, Move, MoveRequestError, Moves, OffsetQuery, OffsetSnapshot, OffsetSnapshot as Ends,
-    OpenBroker, OpenTransactions, Partition, PartitionLag, PartitionRegistry, PartitionUsage,
-    Produce, ProduceBatch, ProduceTransaction, Reader, ResponseMemory,
-    ResponseMemory as AnswerMemory, ResponsePermit, ResponsePermit as AnswerPermit, Step,
-    TRANSACTION_STATE, TRANSACTION_VERSION, WriteMarker, off_thread,
+    DeleteRecords, DirectoryUsage, DynamicConfig, DynamicConfig as SettingsInForce, EpochEnd,
+    FailedDirectory, Fetch, FetchPartition, Fetched, GROUP_VERSION, GroupLag, GroupLags,
+    ListOffsetsPartition, ListOffsetsPartition as OffsetQuestion, ListedOffset, Lookup, Move,
+    MoveRequestError, Moves, OffsetQuery, OffsetSnapshot, OffsetSnapshot as Ends, OpenBroker,
+    OpenTransactions, Partition, PartitionLag, PartitionRegistry, PartitionUsage, Produce,
+    ProduceBatch, ProduceTransaction, Reader, ResponseMemory, ResponseMemory as AnswerMemory,
+    ResponsePermit, ResponsePermit as AnswerPermit, Step, TRANSACTION_STATE, TRANSACTION_VERSION,
+    WriteMarker, off_thread,
 };
 
 pub mod cluster {

@@ -16,13 +16,15 @@ use highwater_metadata::{Image, MetadataError, PartitionState};
 use highwater_types::{PartitionIndex, ProducerId, TopicId, TopicPartition};
 
 use super::errors::{Produced, WriteMarkerError, released_results};
+use super::read_errors::{
+    DeletedRecords, DescribeProducersError, FetchedPartitions, ListedOffsets,
+};
 use crate::cluster::{Endpoint, PartitionLeadership};
 use crate::configs::{DescribeConfigError, ResourceToDescribe};
 use crate::topics::{DeleteTopicOutcome, TopicToDelete};
 use crate::{
-    BoxFuture, Broker, Coordinated, CoordinatorError, DeleteRecords, DeletedRecords,
-    DescribeProducersError, DirectoryUsage, Fetch, FetchedPartitions, GroupLags,
-    ListOffsetsPartition, ListedOffsets, Lookup, MoveRequestError, Produce, Step, WriteMarker,
+    BoxFuture, Broker, Coordinated, CoordinatorError, DeleteRecords, DirectoryUsage, Fetch,
+    GroupLags, ListOffsetsPartition, Lookup, MoveRequestError, Produce, Step, WriteMarker,
 };
 
 impl Broker {
@@ -47,11 +49,11 @@ impl Broker {
         requested: Vec<DeleteRecords>,
         timeout: Duration,
     ) -> Step<DeletedRecords> {
-        self.data_plane.delete_records(requested, timeout)
+        self.data_plane.delete_records(requested, timeout).map(released_results)
     }
 
     pub fn fetch(self: &Arc<Self>, request: Fetch) -> Step<FetchedPartitions> {
-        self.data_plane.fetch(request)
+        self.data_plane.fetch(request).map(released_results)
     }
 
     pub fn list_offsets(
@@ -59,7 +61,7 @@ impl Broker {
         partitions: Vec<ListOffsetsPartition>,
         isolation: Isolation,
     ) -> Step<ListedOffsets> {
-        self.data_plane.list_offsets(partitions, isolation)
+        self.data_plane.list_offsets(partitions, isolation).map(released_results)
     }
 
     pub fn produce(self: &Arc<Self>, request: Produce) -> Step<Produced> {
@@ -177,7 +179,7 @@ impl Broker {
         &self,
         found: Lookup,
     ) -> Result<Vec<ActiveProducer>, DescribeProducersError> {
-        self.coordinators.describe_producers(found)
+        Ok(self.coordinators.describe_producers(found)?)
     }
 
     pub fn partitions_with_late_transactions(&self) -> usize {

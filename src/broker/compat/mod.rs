@@ -6,6 +6,7 @@ mod api;
 pub mod errors;
 mod log_dir;
 mod partition;
+pub mod read_errors;
 
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;

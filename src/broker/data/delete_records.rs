@@ -26,15 +26,22 @@ pub struct DeleteRecords {
 /// Why no records were deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DeleteRecordsError {
-    /// The partition does not exist, or has just moved to another broker.
+    /// The partition does not exist.
     #[error("there is no such partition")]
     UnknownPartition,
+    /// Another broker leads the partition, or none does.
+    #[error("this broker does not lead the partition")]
+    NotLeader,
     /// The topic is internal.
     #[error("records of internal topics cannot be deleted")]
     InternalTopic,
-    /// The topic's `cleanup.policy` does not include `delete`, or a scheduled record is pending.
+    /// The topic's `cleanup.policy` does not include `delete`.
     #[error("the topic's cleanup policy does not allow deletion")]
     Policy,
+    #[error("one of the records is scheduled and has not fired; cancel it first")]
+    PendingSchedule,
+    #[error("a firing in progress still needs one of the records; try again")]
+    Held,
     /// The offset is negative or above the high watermark.
     #[error("the offset is out of range")]
     OutOfRange,
@@ -88,7 +95,7 @@ impl DataPlane {
             // The next leader may have been given the old log start offset.
             for (result, entry) in results.iter_mut().zip(opened) {
                 if entry.as_ref().is_ok_and(|(partition, _)| partition.is_released()) {
-                    *result = Err(DeleteRecordsError::UnknownPartition);
+                    *result = Err(DeleteRecordsError::NotLeader);
                 }
             }
             return results;
@@ -144,9 +151,8 @@ fn open_all(requested: Vec<DeleteRecords>) -> (Vec<OpenedPartition>, Arc<SyncWai
         let partition = match entry.partition {
             Lookup::Open(partition) => partition,
             Lookup::Closed(closed) => closed.ensure_open().map_err(|error| match error {
-                OpenPartitionError::Removed | OpenPartitionError::NotLeader(_) => {
-                    DeleteRecordsError::UnknownPartition
-                }
+                OpenPartitionError::Removed => DeleteRecordsError::UnknownPartition,
+                OpenPartitionError::NotLeader(_) => DeleteRecordsError::NotLeader,
                 _ => DeleteRecordsError::Storage,
             })?,
             Lookup::Unknown => return Err(DeleteRecordsError::UnknownPartition),
@@ -193,14 +199,14 @@ fn advance_log_start_offset(
         partition.first_pending().filter(|pending| *pending < to && synced_in_time)
     {
         info!(partition = %partition.name(), %pending, "refusing DeleteRecords: a scheduled record is pending; cancel it first");
-        return Err(DeleteRecordsError::Policy);
+        return Err(DeleteRecordsError::PendingSchedule);
     }
     if partition.first_held().is_some_and(|held| held < to) {
-        return Err(DeleteRecordsError::TimedOut);
+        return Err(DeleteRecordsError::Held);
     }
     let mut appender = partition.lock();
     if partition.is_released() {
-        return Err(DeleteRecordsError::UnknownPartition);
+        return Err(DeleteRecordsError::NotLeader);
     }
     if appender.log.raise_log_start_offset(to) {
         partition.publish_log_start_offset(&mut appender);
@@ -211,7 +217,10 @@ fn advance_log_start_offset(
 
 fn check(partition: &Partition) -> Result<(), DeleteRecordsError> {
     if partition.is_retired() {
-        return Err(DeleteRecordsError::UnknownPartition);
+        return Err(match partition.is_released() {
+            true => DeleteRecordsError::NotLeader,
+            false => DeleteRecordsError::UnknownPartition,
+        });
     }
     if partition.directory().is_offline() {
         return Err(DeleteRecordsError::Storage);

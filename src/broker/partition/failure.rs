@@ -30,25 +30,16 @@ impl Partition {
         self.release_waiters();
     }
 
-    /// Records why a read failed.
-    pub(crate) fn record_failed_read(&self, error: &io::Error) {
-        let is_corruption = is_corrupt_batch(error);
-        self.read_corruption.store(is_corruption, Ordering::Release);
+    pub(crate) fn report_failed_read(&self, error: &io::Error) {
         // The log reports a corrupt batch itself, and the block cache a failed download, rather
         // than at every retry of a consumer.
-        if !is_corruption && !is_store_error(error) {
+        if !is_corrupt_batch(error) && !is_store_error(error) {
             error!(partition = %self.name(), %error, "failed to read the log; responding with KAFKA_STORAGE_ERROR");
         }
         if error.kind() == io::ErrorKind::NotFound && !is_store_error(error) {
             let text = "a read failed because one of its files has been removed";
             self.directory().health().note(self.name(), text);
         }
-    }
-
-    /// Returns true if the last failed read hit a corrupt batch. `FetchError::Storage` covers this
-    /// case too, because the released enum cannot gain a variant.
-    pub(crate) fn read_failed_on_corruption(&self) -> bool {
-        self.read_corruption.load(Ordering::Acquire) && !self.is_offline()
     }
 
     pub(super) fn check_open(&self) -> Result<(), PartitionAppendError> {

@@ -113,8 +113,6 @@ pub struct Partition {
     broken: AtomicBool,
     /// A read may have opened files since the last idle check.
     was_read: AtomicBool,
-    /// The last failed read hit a corrupt batch.
-    read_corruption: AtomicBool,
     cleaning: CleaningState,
     sync_waiters: Mutex<Vec<(Offset, Arc<SyncWaiter>)>>,
     /// Set once the topic has had a delay.
@@ -128,8 +126,8 @@ pub struct Partition {
 highwater_env::thread_safe! { Partition {
     this, topic, slot, directory, leader_epoch, prepared_epoch, appender, view, high_watermark,
     synced_offset, visible_bytes, last_stable_offset, sync_lane, sync_lock, queued, sync_retries,
-    open_logs_key, retired, released, broken, was_read, read_corruption, cleaning, sync_waiters,
-    delay, holds, tiering,
+    open_logs_key, retired, released, broken, was_read, cleaning, sync_waiters, delay, holds,
+    tiering,
 }}
 
 /// The state guarded by the partition's lock.
@@ -197,7 +195,6 @@ impl Partition {
             released: AtomicBool::new(false),
             was_read: AtomicBool::new(false),
             broken: AtomicBool::new(false),
-            read_corruption: AtomicBool::new(false),
             cleaning: CleaningState::new(cleaned_to),
             sync_waiters: Mutex::new(Vec::new()),
             delay: OnceLock::new(),

@@ -74,7 +74,8 @@ impl From<FetchError> for SharePartitionError {
         match error {
             FetchError::UnknownPartition => Self::UnknownPartition,
             FetchError::FencedLeaderEpoch | FetchError::UnknownLeaderEpoch => Self::Fenced,
-            FetchError::UnknownReplica => Self::NotLeader,
+            FetchError::NotLeader | FetchError::UnknownReplica => Self::NotLeader,
+            FetchError::Corrupt => Self::Corrupt,
             FetchError::OutOfRange | FetchError::Storage => Self::Storage,
         }
     }

@@ -40,20 +40,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     // Kafka omits topics without partitions from the response.
     topics.retain(|topic| !topic.partitions.is_empty());
     Ok(Outcome::from_step(step, move |deleted| {
-        let requested = topics.iter().flat_map(|topic| {
-            topic.partitions.iter().map(|partition| {
-                (topic.name.as_str(), PartitionIndex::new(partition.partition_index))
-            })
-        });
-        let deleted = deleted.into_iter().zip(requested).map(|(result, (topic, partition))| {
-            result.map_err(|error| match code(error) {
-                ErrorCode::UnknownTopicOrPartition if session.has_moved(topic, partition) => {
-                    ErrorCode::NotLeaderOrFollower
-                }
-                code => code,
-            })
-        });
-        let deleted: Vec<_> = deleted.collect();
+        let deleted: Vec<_> = deleted.into_iter().map(|result| result.map_err(code)).collect();
         codec::encode(&response(topics, &deleted), version)
     }))
 }
@@ -93,9 +80,12 @@ fn code(error: LeaderError<DeleteRecordsError>) -> ErrorCode {
     match error {
         DeleteRecordsError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
         DeleteRecordsError::InternalTopic => ErrorCode::InvalidTopicException,
-        DeleteRecordsError::Policy => ErrorCode::PolicyViolation,
+        DeleteRecordsError::NotLeader => ErrorCode::NotLeaderOrFollower,
+        DeleteRecordsError::Policy | DeleteRecordsError::PendingSchedule => {
+            ErrorCode::PolicyViolation
+        }
         DeleteRecordsError::OutOfRange => ErrorCode::OffsetOutOfRange,
         DeleteRecordsError::Storage => ErrorCode::KafkaStorageError,
-        DeleteRecordsError::TimedOut => ErrorCode::RequestTimedOut,
+        DeleteRecordsError::TimedOut | DeleteRecordsError::Held => ErrorCode::RequestTimedOut,
     }
 }

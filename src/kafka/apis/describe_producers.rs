@@ -90,10 +90,7 @@ fn partition(session: &Session, topic: &str, index: i32) -> PartitionResponse {
     match session.describe_producers(topic, partition) {
         Ok(producers) => listed(index, &producers),
         Err(LeaderError::Denied(denied)) => failed(index, denied.into(), None),
-        Err(LeaderError::NotLeader) => failed(index, ErrorCode::NotLeaderOrFollower, None),
-        Err(LeaderError::Failed(DescribeProducersError::UnknownPartition))
-            if session.has_moved(topic, partition) =>
-        {
+        Err(LeaderError::NotLeader | LeaderError::Failed(DescribeProducersError::NotLeader)) => {
             failed(index, ErrorCode::NotLeaderOrFollower, None)
         }
         Err(LeaderError::Failed(DescribeProducersError::UnknownPartition)) => {

@@ -255,8 +255,10 @@ impl Responder {
         partition: &SessionPartition,
         error: FetchError,
     ) -> Option<LeaderIdAndEpoch> {
-        let is_leadership_error =
-            matches!(error, FetchError::UnknownReplica | FetchError::FencedLeaderEpoch);
+        let is_leadership_error = matches!(
+            error,
+            FetchError::NotLeader | FetchError::UnknownReplica | FetchError::FencedLeaderEpoch
+        );
         if self.version < LEADER_FROM || !is_leadership_error {
             return None;
         }
@@ -264,10 +266,9 @@ impl Responder {
     }
 
     fn code(&self, error: FetchError, partition: &SessionPartition) -> ErrorCode {
-        let is_corrupt = || self.session.read_failed_on_corruption(partition);
         match (error, &partition.topic) {
             // As in Kafka. Clients report this error, whereas they retry a storage error silently.
-            (FetchError::Storage, _) if is_corrupt() => ErrorCode::CorruptMessage,
+            (FetchError::Corrupt, _) => ErrorCode::CorruptMessage,
             (FetchError::Storage, _) if self.version < STORAGE_ERROR_FROM => {
                 ErrorCode::NotLeaderOrFollower
             }

@@ -26,6 +26,9 @@ pub enum DescribeProducersError {
     /// UNKNOWN_TOPIC_OR_PARTITION.
     #[error("there is no such partition")]
     UnknownPartition,
+    /// NOT_LEADER_OR_FOLLOWER.
+    #[error("this broker does not lead the partition")]
+    NotLeader,
     /// KAFKA_STORAGE_ERROR.
     #[error("the log directory failed")]
     Storage,
@@ -67,7 +70,7 @@ impl Coordinators {
                 Readable::Open(partition) => partition,
                 Readable::NoLog(_) => return Ok(Vec::new()),
                 Readable::OnDisk => closed.ensure_open().map_err(|error| match error {
-                    OpenPartitionError::NotLeader(_) => DescribeProducersError::UnknownPartition,
+                    OpenPartitionError::NotLeader(_) => DescribeProducersError::NotLeader,
                     _ => DescribeProducersError::Storage,
                 })?,
                 Readable::Removed => return Err(DescribeProducersError::UnknownPartition),
@@ -75,7 +78,10 @@ impl Coordinators {
             Lookup::Unknown => return Err(DescribeProducersError::UnknownPartition),
         };
         if partition.is_retired() {
-            return Err(DescribeProducersError::UnknownPartition);
+            return Err(match partition.is_released() {
+                true => DescribeProducersError::NotLeader,
+                false => DescribeProducersError::UnknownPartition,
+            });
         }
         if partition.directory().is_offline() {
             return Err(DescribeProducersError::Storage);

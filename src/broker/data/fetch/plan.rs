@@ -19,17 +19,18 @@ pub enum FetchError {
     /// The consumer's leader epoch is newer than the broker's.
     #[error("the leader epoch is newer than the broker's")]
     UnknownLeaderEpoch,
-    /// The fetch comes from an unknown replica, or this node does not lead the partition.
+    /// Another broker leads the partition, or none does.
+    #[error("this broker does not lead the partition")]
+    NotLeader,
+    /// The fetch comes from an unknown replica.
     #[error("this broker holds the only replica")]
     UnknownReplica,
     /// The log cannot be read.
     #[error("the log cannot be read")]
     Storage,
-}
-
-impl FetchError {
-    /// NOT_LEADER_OR_FOLLOWER for a partition that this node does not lead.
-    pub const NOT_LEADER: Self = Self::UnknownReplica;
+    /// The read has reached a batch whose header is corrupt.
+    #[error("the log has a corrupt batch")]
+    Corrupt,
 }
 
 /// The kind of client that a fetch claims to be.

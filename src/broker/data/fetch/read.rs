@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use highwater_log::{AbortedTransaction, Isolation, ReadError, ReadLimit, Slice};
+use highwater_log::{AbortedTransaction, Isolation, ReadError, ReadLimit, Slice, is_corrupt_batch};
 use highwater_storage::remote::is_cache_miss;
 use highwater_types::{LeaderEpoch, Offset};
 
@@ -219,7 +219,7 @@ fn read_partition(
         (Readable::NoLog(epoch), _) => read_without_log(request, requested, epoch)
             .map_or_else(PartitionRead::Failed, PartitionRead::Fetched),
         (Readable::OnDisk, _) if requested.partition.lacks_leader() => {
-            PartitionRead::Failed(FetchError::NOT_LEADER)
+            PartitionRead::Failed(FetchError::NotLeader)
         }
         (Readable::OnDisk, ReadSource::Memory | ReadSource::Cached) => PartitionRead::NeedsFiles,
         // Opening the log has just failed.
@@ -372,7 +372,7 @@ fn list_aborted(
 pub(crate) fn check_served(partition: &Partition) -> Result<(), FetchError> {
     // A partition is released before it is retired, so the flags are read in the opposite order.
     match (partition.is_retired(), partition.is_released()) {
-        (_, true) => Err(FetchError::NOT_LEADER),
+        (_, true) => Err(FetchError::NotLeader),
         (true, false) => Err(FetchError::UnknownPartition),
         (false, false) => Ok(()),
     }
@@ -384,7 +384,7 @@ pub(crate) fn not_leader(partition: &ClosedPartition, claimed: LeaderEpoch) -> F
     if partition.lags_behind(claimed) {
         FetchError::UnknownLeaderEpoch
     } else {
-        FetchError::NOT_LEADER
+        FetchError::NotLeader
     }
 }
 
@@ -396,8 +396,9 @@ pub(crate) fn read_failed(partition: &Partition, error: ReadError) -> FetchError
         (ReadError::Io(_), Err(gone)) => gone,
         (ReadError::Io(error), Ok(())) => {
             partition.free_descriptors_after(&error);
-            partition.record_failed_read(&error);
-            FetchError::Storage
+            partition.report_failed_read(&error);
+            let is_corrupt = is_corrupt_batch(&error) && !partition.is_offline();
+            if is_corrupt { FetchError::Corrupt } else { FetchError::Storage }
         }
     }
 }

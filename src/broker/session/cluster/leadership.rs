@@ -62,7 +62,7 @@ impl Session {
         Step::later(async move {
             if confirmed.await.is_err() {
                 let results = fetched.iter_mut().flat_map(|topic| &mut topic.partitions);
-                results.for_each(|(_, result)| *result = Err(FetchError::NOT_LEADER));
+                results.for_each(|(_, result)| *result = Err(FetchError::NotLeader));
             }
             fetched
         })

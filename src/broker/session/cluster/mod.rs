@@ -80,12 +80,6 @@ impl Session {
         self.broker().admin().broker_count()
     }
 
-    /// Whether a partition that an operation has reported as unknown has only moved to another
-    /// broker. The released error types have no variant for that.
-    pub fn has_moved(&self, topic: &str, partition: PartitionIndex) -> bool {
-        self.is_in_cluster() && self.exists(TopicRef::Name(topic), partition)
-    }
-
     /// In a cluster, if any of `partitions` is unknown here, returns a wait after which this broker
     /// knows all that other brokers have created.
     pub fn catch_up_with<'t>(

@@ -87,14 +87,6 @@ impl Session {
             && !matches!(self.find_for_read(partition), Lookup::Unknown)
     }
 
-    /// Whether a storage error on `partition` was caused by corrupt data rather than by I/O.
-    pub fn read_failed_on_corruption(&self, partition: &SessionPartition) -> bool {
-        match self.find_for_read(partition) {
-            Lookup::Open(open) => open.read_failed_on_corruption(),
-            Lookup::Closed(_) | Lookup::Unknown => false,
-        }
-    }
-
     fn find_for_read(&self, partition: &SessionPartition) -> Lookup {
         self.find((&partition.topic).into(), partition.partition)
     }

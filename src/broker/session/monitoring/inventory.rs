@@ -19,7 +19,8 @@ wire_structs! {
         log_start_offset: Offset,
         high_watermark: Offset,
         size_bytes: i64,
-        has_corrupt_batch: bool,
+        /// Never set. The error of a fetch now tells.
+        has_corrupt_batch: bool [0..1],
     }
 }
 

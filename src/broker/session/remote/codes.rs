@@ -30,8 +30,10 @@ impl Coded for FetchError {
         Self::OutOfRange,
         Self::FencedLeaderEpoch,
         Self::UnknownLeaderEpoch,
-        Self::UnknownReplica,
+        Self::NotLeader,
         Self::Storage,
+        Self::Corrupt,
+        Self::UnknownReplica,
     ];
     const OTHER: Self = Self::Storage;
 }
@@ -44,6 +46,9 @@ impl Coded for DeleteRecordsError {
         Self::OutOfRange,
         Self::Storage,
         Self::TimedOut,
+        Self::NotLeader,
+        Self::PendingSchedule,
+        Self::Held,
     ];
     const OTHER: Self = Self::Storage;
 }

@@ -10,7 +10,6 @@ use highwater_types::wire::wire_structs;
 use highwater_types::{Offset, PartitionIndex, ProducerEpoch, ProducerId, ProducerIdAndEpoch};
 
 use super::route::{Located, NoArguments, Operation, Target, Unserved, route};
-use crate::fetch_sessions::SessionPartition;
 use crate::session::monitoring::inventory::{DescribableLog, DescribableLogs, LogSummary, Sizes};
 use crate::session::{LeaderError, Session, TopicRef};
 use crate::{BoxFuture, Broker, DescribeProducersError, off_thread};
@@ -60,16 +59,6 @@ impl Session {
                 .filter_map(|(at, outcome)| Some((at, outcome.ok()?)));
             DescribableLogs { session, summaries: Some(known.collect()) }
         })
-    }
-
-    /// [`Self::read_failed_on_corruption`], wherever the partition is led.
-    pub async fn has_corrupt_batch(&self, at: &SessionPartition) -> bool {
-        if !self.routes_to_leaders() {
-            return self.read_failed_on_corruption(at);
-        }
-        let parts = vec![(Target::of(&self.find((&at.topic).into(), at.partition)), NoArguments)];
-        let outcomes = route(self.broker(), DescribeLogs { with_sizes: false }, parts).await;
-        outcomes.iter().flatten().any(|summary| summary.has_corrupt_batch)
     }
 
     /// The sequence number of the last record that `producer` has written to a partition.
@@ -123,9 +112,7 @@ impl Operation for DescribeLogs {
                 size_bytes: size
                     .and_then(|size| i64::try_from(size + remote_bytes).ok())
                     .unwrap_or(-1),
-                has_corrupt_batch: located
-                    .partition()
-                    .is_some_and(|partition| partition.read_failed_on_corruption()),
+                ..LogSummary::default()
             })
         };
         off_thread(move || parts.into_iter().map(summarize).collect()).await

@@ -272,7 +272,7 @@ impl From<Unserved> for FetchError {
     fn from(unserved: Unserved) -> Self {
         match unserved {
             Unserved::UnknownPartition => Self::UnknownPartition,
-            Unserved::NoLeader | Unserved::NoResponse(_) => Self::NOT_LEADER,
+            Unserved::NoLeader | Unserved::NoResponse(_) => Self::NotLeader,
         }
     }
 }

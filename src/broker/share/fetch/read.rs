@@ -306,12 +306,7 @@ impl Target {
                 read
             }
         };
-        let read = read.map_err(|error| match read_failed(&log, error).into() {
-            SharePartitionError::Storage if log.read_failed_on_corruption() => {
-                SharePartitionError::Corrupt
-            }
-            error => error,
-        })?;
+        let read = read.map_err(|error| SharePartitionError::from(read_failed(&log, error)))?;
         Ok(Some((read.ok_or(Interruption::NeedsFiles)?, end)))
     }
 

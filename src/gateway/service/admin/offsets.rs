@@ -80,7 +80,7 @@ async fn list(
     {
         Some(Ok(found)) => Ok((found.offset != Offset::NONE).then(|| found.offset.get())),
         Some(Err(FetchError::UnknownPartition)) | None => Err(unknown(session, topic, partition)),
-        Some(Err(FetchError::NOT_LEADER)) => Err(ApiError::new(
+        Some(Err(FetchError::NotLeader)) => Err(ApiError::new(
             503,
             format_args!("{topic}-{partition} is offline: it has no leader"),
         )),
@@ -114,12 +114,14 @@ pub async fn delete_records(
         use DeleteRecordsError::*;
         match error {
             LeaderError::Denied(denied) => denied.into(),
-            LeaderError::NotLeader => ApiError::new(503, "the partition has no leader"),
-            LeaderError::Failed(UnknownPartition) => unknown(session, topic, partition),
-            LeaderError::Failed(error @ (InternalTopic | Policy | OutOfRange)) => {
-                ApiError::new(INVALID, error)
+            LeaderError::NotLeader | LeaderError::Failed(NotLeader) => {
+                ApiError::new(503, "the partition has no leader")
             }
-            LeaderError::Failed(error @ (Storage | TimedOut)) => ApiError::new(503, error),
+            LeaderError::Failed(UnknownPartition) => unknown(session, topic, partition),
+            LeaderError::Failed(
+                error @ (InternalTopic | Policy | PendingSchedule | OutOfRange),
+            ) => ApiError::new(INVALID, error),
+            LeaderError::Failed(error @ (Storage | TimedOut | Held)) => ApiError::new(503, error),
         }
     };
     let results = results.into_iter().zip(partitions);

@@ -7,25 +7,15 @@
 use std::slice;
 use std::time::Duration;
 
-use highwater_broker::fetch_sessions::{SessionPartition, SessionTopic};
-use highwater_broker::session::{Session, TopicRef};
+use highwater_broker::session::Session;
 use highwater_broker::{FetchError, Fetched, off_thread};
 use highwater_env::Pool;
 use highwater_log::{Isolation, StoredBatch};
-use highwater_security::acl::Operation;
 use highwater_types::Offset;
 
 use super::{Position, ReadOptions, fetch_failure, fetch_stored};
 use crate::error::ApiError;
 use crate::{open_unmetered_session, reserve};
-
-/// True if the fetch at `at` has failed because of a corrupt batch.
-pub(super) async fn is_cause(session: &Session, at: &Position, error: FetchError) -> bool {
-    let topic = SessionTopic::Name(at.topic.clone());
-    matches!(error, FetchError::Storage)
-        && session.allows_topic(Operation::Read, TopicRef::Name(&at.topic))
-        && session.has_corrupt_batch(&SessionPartition { topic, partition: at.partition }).await
-}
 
 /// Returns the batch at `at` if it is intact after all, or else an error with a `next_offset`.
 pub(super) async fn fetch_past(
@@ -87,10 +77,7 @@ async fn probe(
     let options = ReadOptions { records_max: 1, bytes_max: 1, wait, isolation, filter: None };
     let mut fetched = fetch_stored(session, slice::from_ref(&at), &options, wait).await?;
     let result = fetched.pop().unwrap_or(Err(FetchError::UnknownPartition));
-    Ok(match result {
-        Err(error) if is_cause(session, &at, error).await => None,
-        result => Some(result),
-    })
+    Ok(Some(result).filter(|result| !matches!(result, Err(FetchError::Corrupt))))
 }
 
 /// Returns `None` if there is no batch, or if it is older than magic 2.

@@ -214,7 +214,7 @@ async fn fetch(
     let mut results = Vec::with_capacity(positions.len());
     for (result, at) in fetched.into_iter().zip(positions) {
         results.push(match result {
-            Err(error) if Box::pin(corruption::is_cause(session, at, error)).await => {
+            Err(FetchError::Corrupt) => {
                 Box::pin(corruption::fetch_past(session, at, options.isolation)).await
             }
             result => result.map_err(|error| fetch_failure(session, at, error)),
@@ -298,13 +298,17 @@ fn failure(
             };
         }
         FetchError::OutOfRange => OFFSET_OUT_OF_RANGE,
-        FetchError::NOT_LEADER => {
+        FetchError::NotLeader => {
             return ApiError::new(
                 503,
                 format_args!("partition {partition} of {topic} has no leader"),
             );
         }
-        FetchError::FencedLeaderEpoch | FetchError::UnknownLeaderEpoch | FetchError::Storage => 503,
+        FetchError::FencedLeaderEpoch
+        | FetchError::UnknownLeaderEpoch
+        | FetchError::UnknownReplica
+        | FetchError::Storage
+        | FetchError::Corrupt => 503,
     };
     ApiError::new(code, format_args!("cannot read partition {partition} of {topic}: {error}"))
 }

@@ -11,7 +11,7 @@ pub fn code(error: FetchError) -> ErrorCode {
         FetchError::OutOfRange => ErrorCode::OffsetOutOfRange,
         FetchError::FencedLeaderEpoch => ErrorCode::FencedLeaderEpoch,
         FetchError::UnknownLeaderEpoch => ErrorCode::UnknownLeaderEpoch,
-        FetchError::UnknownReplica => ErrorCode::NotLeaderOrFollower,
-        FetchError::Storage => ErrorCode::KafkaStorageError,
+        FetchError::NotLeader | FetchError::UnknownReplica => ErrorCode::NotLeaderOrFollower,
+        FetchError::Storage | FetchError::Corrupt => ErrorCode::KafkaStorageError,
     }
 }
