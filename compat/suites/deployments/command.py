@@ -1,4 +1,4 @@
-"""Tests the Helm chart and the Compose file of a cluster without containers.
+"""Tests the Helm chart and the Compose files without containers.
 
     compat/run deployments               runs brokers on loopback with their settings, as in CI
     compat/run deployments --rollouts    also upgrades the chart on a Kubernetes control plane
@@ -14,7 +14,7 @@ from harness import etcd, stores
 
 from suites.tiering.command import run_in_work_directory
 
-from . import chart, compose, helm, rollouts
+from . import chart, compose, compose_backup, helm, rollouts
 
 
 def main() -> None:
@@ -29,6 +29,7 @@ def main() -> None:
     def run_tests(work: Path) -> None:
         chart.run(work)
         compose.run(work)
+        compose_backup.run(work / "single")
         if options.rollouts:
             rollouts.run(work)
 
