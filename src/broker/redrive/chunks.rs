@@ -1,6 +1,9 @@
 //! Groups the dead letters of a redrive into chunks. A redrive commits its position after each
 //! chunk has been acknowledged, so an interrupted one repeats at most one chunk.
 
+use std::collections::HashMap;
+
+use highwater_log::OwnedRecord;
 use highwater_types::{Offset, PartitionIndex};
 
 use super::Letter;
@@ -8,8 +11,7 @@ use super::Letter;
 /// The most records that a redrive produces before it commits its position.
 const RECORDS_MAX: usize = 500;
 
-/// A chunk ends with the record that reaches this size. One that is too large for a topic with the
-/// default limit is thus the last of its chunk, and no later record overtakes it.
+/// A chunk ends with the record that reaches this size.
 const BYTES_MAX: usize = 512 << 10;
 
 /// Collects the dead letters of one run, in the order of each dead-letter partition.
@@ -19,7 +21,15 @@ pub struct Chunks {
     records_max: usize,
     letters: Vec<Letter>,
     bytes: usize,
-    has_records: bool,
+    /// By target topic.
+    tried: HashMap<String, Tried>,
+}
+
+/// What a topic has accepted in this run, since a run ends at its first failure.
+#[derive(Debug, Default)]
+struct Tried {
+    record_bytes_max: Option<usize>,
+    has_keyless: bool,
 }
 
 /// Records for one topic.
@@ -38,23 +48,25 @@ impl Chunks {
     /// `to` takes the place of each record's own topic.
     pub fn new(to: Option<String>, records_max: Option<usize>) -> Self {
         let records_max = records_max.unwrap_or(RECORDS_MAX).clamp(1, RECORDS_MAX);
-        Self { to, records_max, letters: Vec::new(), bytes: 0, has_records: false }
+        Self { to, records_max, letters: Vec::new(), bytes: 0, tried: HashMap::new() }
     }
 
     /// Returns the chunks that are complete with this dead letter.
     pub fn add(&mut self, mut letter: Letter) -> Vec<Chunk> {
         let offset = letter.record.offset;
+        letter.count_redrive();
+        // Records that follow a rejected one in its chunk are written all the same, and the next
+        // run would repeat them. So one that the topic may reject goes alone.
+        let target = self.target(&letter).to_owned();
+        let changes_topic = self.letters.first().is_some_and(|first| self.target(first) != target);
+        let goes_alone = self.tried.entry(target).or_default().add(&letter.record);
         let mut complete = Vec::new();
-        if self.letters.first().is_some_and(|first| self.target(first) != self.target(&letter)) {
+        if changes_topic || (goes_alone && !self.letters.is_empty()) {
             complete.push(self.take(offset));
         }
-        letter.count_redrive();
         self.bytes += letter.memory_bytes();
         self.letters.push(letter);
-        // Records that follow a rejected one in its chunk are written all the same. The first goes
-        // alone, so that a run that keeps failing there does not repeat them each time.
-        let is_first = !std::mem::replace(&mut self.has_records, true);
-        if is_first || self.letters.len() >= self.records_max || self.bytes >= BYTES_MAX {
+        if goes_alone || self.letters.len() >= self.records_max || self.bytes >= BYTES_MAX {
             complete.push(self.take(offset.plus(1)));
         }
         complete
@@ -76,5 +88,19 @@ impl Chunks {
 
     fn target<'a>(&'a self, letter: &'a Letter) -> &'a str {
         self.to.as_ref().unwrap_or(&letter.source.topic)
+    }
+}
+
+impl Tried {
+    /// Returns true if the record is the first, the largest so far, or the first without a key,
+    /// which a compacted topic rejects.
+    fn add(&mut self, record: &OwnedRecord) -> bool {
+        let len = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
+        let headers = record.headers.iter().map(|(name, value)| name.len() + len(value));
+        let bytes = Some(len(&record.key) + len(&record.value) + headers.sum::<usize>());
+        let is_new = bytes > self.record_bytes_max || (record.key.is_none() && !self.has_keyless);
+        self.record_bytes_max = self.record_bytes_max.max(bytes);
+        self.has_keyless |= record.key.is_none();
+        is_new
     }
 }

@@ -179,8 +179,8 @@ impl Redrive<'_> {
                     count = index;
                     end = letters[index].record.offset;
                     result = Err(CommandError::Failed(format!(
-                        "cannot redrive {}: {error}\nIf it is too large, use --codec, or --to \
-                         with a topic that allows its size.",
+                        "cannot redrive {}: {error}\nUse --to with a topic that accepts it, or \
+                         --codec if it is too large.",
                         letters[index].source
                     )));
                 }

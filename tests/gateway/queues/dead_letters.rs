@@ -315,6 +315,29 @@ fn bad_requests_name_their_cause() {
 }
 
 #[test]
+fn a_redrive_stops_at_a_record_that_its_target_rejects_and_repeats_none() {
+    let too_large = json!({ "key": base64("k"), "value": base64("x".repeat(2_000)) });
+    let keyless = json!({ "value": base64("v") });
+    for (config, rejected) in
+        [("cleanup.policy=compact", keyless), ("max.message.bytes=1000", too_large)]
+    {
+        let (broker, api) = start_with_dead_letters(COPIES);
+        cli(&broker, &format!("topic create to --partitions 4 --set {config}")).unwrap();
+        let keyed = |key: i32| json!({ "key": base64(key.to_string()), "value": base64("v") });
+        let records = (10..20).map(keyed).chain([rejected]).chain((20..30).map(keyed));
+        api.0.produce("t", records.collect()).ok();
+        api.reject_all(21);
+        assert_eq!(api.redrive(json!({ "to": "to" }))["redriven"], 10, "{config}");
+        let error = cli(&broker, "dlq redrive -g g --to to").unwrap_err();
+        assert!(error.contains("t-0 offset 10"), "{error}");
+        assert_eq!(
+            cli(&broker, "consume to --from earliest --until-end").unwrap().lines().count(),
+            10
+        );
+    }
+}
+
+#[test]
 fn the_reason_of_a_worker_is_in_the_dead_letter_and_the_trace() {
     let (broker, api) = start_with_dead_letters(POINTERS);
     api.produce("t", &["a", "b"]);
