@@ -23,7 +23,7 @@ use super::Coordinators;
 use super::shards::{Coordinated, CoordinatorError, CoordinatorParts};
 use crate::admin::configs::BrokerConfigs;
 use crate::internal_topics::SHARE_GROUP_STATE;
-use crate::partition::{Partition, SyncWaiter};
+use crate::partition::Partition;
 use crate::registry::Lookup;
 use crate::step::{BoxFuture, off_thread};
 
@@ -244,12 +244,7 @@ impl Coordinators {
             return;
         }
         // Whatever the durability mode, the snapshots must be on disk before their sources go.
-        let snapshots_end = partition.offsets().view.log_end;
-        let sync = SyncWaiter::new();
-        partition.add_sync_waiter(snapshots_end, &sync);
-        partition.queue_sync();
-        sync.completed().await;
-        if partition.synced_offset() >= snapshots_end {
+        if partition.sync_to(partition.offsets().view.log_end).await {
             off_thread(move || delete_before(&partition, redundant_end)).await;
         }
     }

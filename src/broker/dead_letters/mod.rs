@@ -6,6 +6,10 @@
 //! of its share-partition meanwhile, which bounds the number of waiting writes. A hold on the
 //! source log keeps its records.
 //!
+//! In every durability mode, a record is synced before its dead letter is written, and that before
+//! the range is archived. A power failure could otherwise lose the dead letter, or leave it
+//! pointing to another record.
+//!
 //! `target` finds and checks the topic, `batch` copies the records, and `stats` counts. `remote`
 //! appends for another broker.
 
@@ -33,7 +37,7 @@ use self::target::TargetError;
 use super::Broker;
 use super::context::Context;
 use super::leader_calls::PartitionRef;
-use super::partition::{Hold, HoldReason, Partition, PartitionAppendError, SyncNeed, SyncWaiter};
+use super::partition::{Hold, HoldReason, Partition, PartitionAppendError};
 use super::peers::PeerError;
 use super::registry::{Lookup, OpenPartitionError};
 use super::step::{BoxFuture, off_thread};
@@ -149,6 +153,8 @@ enum WriteError {
     Remote(BrokerId, String),
     #[error("the batch is malformed")]
     Malformed,
+    #[error("the source partition cannot be synced")]
+    SourceNotSynced,
     #[error("the source partition is moving to another broker")]
     SourceMoved,
     #[error("the broker is shutting down")]
@@ -166,8 +172,7 @@ enum Written {
 /// A batch of dead letters that may not be durable yet.
 struct Appended {
     partition: Arc<Partition>,
-    /// The offset up to which `partition` must be synced.
-    sync_to: Offset,
+    end_offset: Offset,
     letters: u64,
 }
 
@@ -239,11 +244,14 @@ impl DeadLetters {
     }
 
     fn hold_source(&self, letter: &DeadLetter) -> Option<Hold> {
+        Some(self.open_source(letter)?.hold(HoldReason::DeadLetter, letter.remaining.start))
+    }
+
+    /// Returns the source partition if its log is open.
+    fn open_source(&self, letter: &DeadLetter) -> Option<Arc<Partition>> {
         let SharePartitionKey { topic_id, partition, .. } = letter.key;
         match self.broker.upgrade()?.partitions.find_by_id(topic_id, partition) {
-            Lookup::Open(source) => {
-                Some(source.hold(HoldReason::DeadLetter, letter.remaining.start))
-            }
+            Lookup::Open(source) => Some(source),
             Lookup::Closed(_) | Lookup::Unknown => None,
         }
     }
@@ -251,6 +259,12 @@ impl DeadLetters {
     /// Makes the dead letters for a prefix of the range durable. Returns the first offset after the
     /// prefix, and the number of dead letters.
     async fn write_batch(&self, letter: DeadLetter) -> Result<(Offset, u64), WriteError> {
+        if let Some(source) = self.open_source(&letter) {
+            let end = letter.remaining.end.min(source.offsets().view.log_end);
+            if !source.sync_to(end).await {
+                return Err(WriteError::SourceNotSynced);
+            }
+        }
         let sending = self.sending.acquire().await;
         let permit = Arc::clone(&self.copying).acquire_owned().await;
         let broker = Weak::clone(&self.broker);
@@ -280,10 +294,7 @@ impl DeadLetters {
 impl Appended {
     /// Returns the number of dead letters.
     async fn until_durable(self) -> Result<u64, WriteError> {
-        let sync = SyncWaiter::new();
-        self.partition.add_sync_waiter(self.sync_to, &sync);
-        sync.completed().await;
-        if self.partition.synced_offset() < self.sync_to {
+        if !self.partition.sync_to(self.end_offset).await {
             return Err(PartitionAppendError::Offline.into());
         }
         Ok(self.letters)
@@ -338,14 +349,10 @@ fn append(
         BatchRules { max_message_bytes: i32::MAX, ..partition.topic().policy().rules.clone() };
     validate_batch(&batch, &rules, now)?;
     let spans = RecordSpans::start(&batch);
-    let (appended, need) = partition.append_built(batch, Origin::Coordinator, now)?;
+    let (appended, _) = partition.append_built(batch, Origin::Coordinator, now)?;
     spans.finish("dead-letter", &partition.name(), appended.base_offset);
-    if need > SyncNeed::None {
-        partition.queue_sync();
-    }
     let letters = (appended.end_offset.get() - appended.base_offset.get()).unsigned_abs();
-    let sync_to = if need >= SyncNeed::AcksAll { appended.end_offset } else { Offset::ZERO };
-    Ok(Appended { partition, sync_to, letters })
+    Ok(Appended { partition, end_offset: appended.end_offset, letters })
 }
 
 /// The cause of a rejected record is more specific than that of its batch.

@@ -65,6 +65,18 @@ impl Partition {
         }
     }
 
+    /// Syncs everything below `end_offset`, in any durability mode. Returns false if the partition
+    /// has failed or is retired before that. Cancel safe.
+    pub(crate) async fn sync_to(self: &Arc<Self>, end_offset: Offset) -> bool {
+        if self.synced_offset() < end_offset {
+            let waiter = SyncWaiter::new();
+            self.add_sync_waiter(end_offset, &waiter);
+            self.queue_sync();
+            waiter.completed().await;
+        }
+        self.synced_offset() >= end_offset
+    }
+
     /// Keeps `waiter` pending until everything appended so far is below the high watermark, and
     /// requests the necessary sync.
     pub fn add_visibility_waiter(self: &Arc<Self>, waiter: &Arc<SyncWaiter>) {
