@@ -98,6 +98,16 @@ pub fn interleave(seed: u64, modes: Modes, operations: Vec<Operation>) -> Vec<Op
     all
 }
 
+/// The simulated disk has no boot id, so the broker takes any crash for a power cut.
+pub fn allow_lowered_commits(world: &mut World) {
+    let modes = world.node.profile.modes;
+    for (name, topic) in &mut world.ledger.topics {
+        if modes.of_topic(name) != Durability::Fsync {
+            topic.partitions.iter_mut().for_each(Partition::allow_lowered_commits);
+        }
+    }
+}
+
 pub fn configure_coordinators(world: &mut World) {
     world.request("FindCoordinator", |world| coordinators::create_group_topics(&mut world.node));
     let configs =

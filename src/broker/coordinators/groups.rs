@@ -88,9 +88,17 @@ impl Coordinators {
         command: GroupCommand,
         caller: Bytes,
     ) -> BoxFuture<Result<GroupReply, CoordinatorError>> {
-        let reply =
-            self.call_shard_of::<GroupShard>(group, ShardCommand::Groups { command, caller });
-        Box::pin(async move { reply.await.map(group_reply) })
+        let command = ShardCommand::Groups { command, caller };
+        if self.rewinding_offsets.is_closed() {
+            let reply = self.call_shard_of::<GroupShard>(group, command);
+            return Box::pin(async move { reply.await.map(group_reply) });
+        }
+        let this = Arc::clone(self);
+        let group = group.to_owned();
+        Box::pin(async move {
+            this.rewinding_offsets.closed().await;
+            this.call_shard_of::<GroupShard>(&group, command).await.map(group_reply)
+        })
     }
 
     /// Sends a command to every group shard that has a log. Returns the responses in shard order.
@@ -170,7 +178,7 @@ impl Coordinators {
 fn group_reply(reply: ShardReply) -> GroupReply {
     match reply {
         ShardReply::Groups(reply) => reply,
-        other @ (ShardReply::Share(_) | ShardReply::Streams(_)) => {
+        other @ (ShardReply::Share(_) | ShardReply::Streams(_) | ShardReply::RewindOffsets) => {
             unreachable!("{other:?} does not respond to a group command")
         }
     }

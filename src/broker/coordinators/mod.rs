@@ -17,6 +17,7 @@ mod cluster;
 mod group_lag;
 mod group_metrics;
 mod groups;
+mod offset_rewind;
 mod producer_ids;
 pub(super) mod regex_rights;
 mod shard_log;
@@ -79,6 +80,8 @@ pub struct Coordinators {
     shutdown: Shutdown,
     topic_creator: Box<dyn InternalTopicCreator>,
     groups: Arc<Coordinator<GroupShard>>,
+    /// Has a receiver while the requests of groups must wait for `offset_rewind`.
+    rewinding_offsets: watch::Sender<()>,
     streams_rebalances: Arc<Counter>,
     transactions: Arc<Coordinator<TransactionShard>>,
     transaction_settings: Arc<TransactionSettings>,
@@ -92,7 +95,7 @@ pub struct Coordinators {
 highwater_env::thread_safe! { Coordinators {
     env, settings, metadata, partitions, shutdown, topic_creator, groups, streams_rebalances,
     transactions, transaction_settings, transaction_gate, share_state, marker_writer, producer_ids,
-    cluster,
+    cluster, rewinding_offsets,
 }}
 
 impl Coordinators {
@@ -128,6 +131,7 @@ impl Coordinators {
                 shutdown,
                 topic_creator,
                 groups,
+                rewinding_offsets: watch::Sender::default(),
                 streams_rebalances,
                 transactions,
                 transaction_settings,

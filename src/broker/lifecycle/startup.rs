@@ -58,6 +58,7 @@ impl Broker {
     ) -> Result<Arc<Self>, OpenDirectoryError> {
         let (broker, context, moves) = Self::open_with_interrupted_moves(args, store, None)?;
         broker.coordinators.start_reconciliation(&context);
+        broker.coordinators.start_offset_rewind();
         broker.resume_moves(moves);
         broker.background.start_tiering().map_err(|source| OpenDirectoryError::Io {
             path: broker.settings.metadata_log_dir.clone(),

@@ -202,6 +202,11 @@ impl LogDir {
         self.last_shutdown == LastShutdown::Unclean
     }
 
+    /// False if the previous run was shut down, or has left its writes in the page cache.
+    pub(crate) fn may_have_lost_writes(&self) -> bool {
+        self.needs_recovery() && !self.cache_survived
+    }
+
     /// Records that all logs have been recovered, so none contains a hole left by a power loss.
     pub(crate) fn mark_recovered(&self) {
         boot_mark::set(self.env.files.as_ref(), &self.path);

@@ -161,6 +161,20 @@ impl Lookup {
         matches!(self, Self::Closed(closed) if closed.lacks_leader())
     }
 
+    /// Opens the log, but creates none. Returns `None` if the partition has no log yet. Blocks.
+    pub(crate) fn open_existing(self) -> Result<Option<Arc<Partition>>, OpenPartitionError> {
+        match self {
+            Self::Open(partition) => Ok(Some(partition)),
+            Self::Closed(closed) => match closed.readable() {
+                Readable::Open(partition) => Ok(Some(partition)),
+                Readable::NoLog(_) => Ok(None),
+                Readable::OnDisk => closed.ensure_open().map(Some),
+                Readable::Removed => Err(OpenPartitionError::Removed),
+            },
+            Self::Unknown => Err(OpenPartitionError::Removed),
+        }
+    }
+
     /// The topic of the partition, without opening its log.
     pub(crate) fn topic(&self) -> Option<&Arc<TopicPartitions>> {
         match self {

@@ -8,6 +8,8 @@
 
 mod part;
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 
@@ -25,7 +27,8 @@ use super::share::{
     StateChanges,
 };
 use super::streams::{StreamsCommand, StreamsGroups, StreamsReply};
-use super::{GroupId, classic};
+use super::{GroupId, classic, offsets};
+pub use crate::offsets::RecoveredEnds;
 
 /// The soft state of a shard.
 #[derive(Debug)]
@@ -58,6 +61,8 @@ pub enum ShardCommand {
     },
     Share(ShareGroupCommand),
     Streams(StreamsCommand),
+    /// Lowers the committed offsets that are beyond these ends.
+    RewindOffsets(Arc<RecoveredEnds>),
 }
 
 impl From<GroupCommand> for ShardCommand {
@@ -73,6 +78,7 @@ pub enum ShardReply {
     Groups(GroupReply),
     Share(ShareGroupReply),
     Streams(Box<StreamsReply>),
+    RewindOffsets,
 }
 
 #[derive(Debug)]
@@ -241,6 +247,10 @@ impl Machine for GroupShard {
             }
             ShardCommand::Share(command) => self.decide_share(turn, command, token),
             ShardCommand::Streams(command) => self.decide_streams(turn, command, token),
+            ShardCommand::RewindOffsets(ends) => {
+                self.groups.run(turn, |_, turn| offsets::rewind(turn, &ends));
+                turn.respond(token, ShardReply::RewindOffsets);
+            }
         }
     }
 
@@ -317,6 +327,7 @@ impl Machine for GroupShard {
             ShardCommand::Streams(command) => {
                 self.streams.machine.grows(&hard.groups.streams, command)
             }
+            ShardCommand::RewindOffsets(_) => false,
         }
     }
 
@@ -329,6 +340,7 @@ impl Machine for GroupShard {
             ShardCommand::Streams(command) => {
                 self.streams.machine.is_slow(&hard.groups.streams, command, now)
             }
+            ShardCommand::RewindOffsets(_) => true,
         }
     }
 

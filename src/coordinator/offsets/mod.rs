@@ -15,6 +15,7 @@
 //! - A simple group disappears with its last offset rather than at the next cleanup. It has no
 //!   record of its own, so no group tombstone is written.
 //! - Offsets of topics that were deleted while the shard was not loaded are deleted when it loads.
+//! - Offsets beyond the end of a log that a power failure has shortened are lowered (`rewind`).
 
 mod bulk_delete;
 mod commit;
@@ -25,6 +26,7 @@ mod expiry;
 mod fetch;
 mod growth;
 mod producer_expiry;
+mod rewind;
 #[cfg(test)]
 mod tests;
 mod transactional;
@@ -37,6 +39,8 @@ pub(super) use expiry::{expire, loaded};
 pub(super) use fetch::{Fetch, fetch};
 pub(super) use growth::{commit_grows, transactional_commit_grows};
 pub(super) use producer_expiry::expire_producers;
+pub use rewind::RecoveredEnds;
+pub(super) use rewind::rewind;
 pub(super) use transactional::{
     commit_in_transaction, complete_verification, transactional_commit_error, write_marker,
 };

@@ -330,10 +330,7 @@ fn a_redrive_stops_at_a_record_that_its_target_rejects_and_repeats_none() {
         assert_eq!(api.redrive(json!({ "to": "to" }))["redriven"], 10, "{config}");
         let error = cli(&broker, "dlq redrive -g g --to to").unwrap_err();
         assert!(error.contains("t-0 offset 10"), "{error}");
-        assert_eq!(
-            cli(&broker, "consume to --from earliest --until-end").unwrap().lines().count(),
-            10
-        );
+        assert_eq!(cli(&broker, "consume to").unwrap().lines().count(), 10);
     }
 }
 

@@ -82,6 +82,9 @@ pub struct Commit {
     pub offset: i64,
     pub transaction: Option<TransactionNumber>,
     pub is_acknowledged: bool,
+    /// Set once the log may have lost records, to the lowest offset at which it can have ended. The
+    /// broker lowers an offset to that end.
+    pub lowered_min: Option<i64>,
 }
 
 impl Partition {
@@ -161,6 +164,13 @@ impl Partition {
         self.forget_unsynced();
         self.share.held = Default::default();
         self.positions.iter_mut().for_each(|position| position.may_be_truncated = true);
+    }
+
+    /// A startup may lower the committed offsets to the log end offset.
+    pub fn allow_lowered_commits(&mut self) {
+        for commit in self.commits.iter_mut().flatten() {
+            commit.lowered_min = Some(self.durable_end.min(commit.lowered_min.unwrap_or(i64::MAX)));
+        }
     }
 
     /// The log may have lost its tail from `offset` on, and may assign these offsets again.

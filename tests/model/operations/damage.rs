@@ -140,6 +140,7 @@ fn run_damaged(world: &mut World) {
     world.damaged = true;
     world.unreported_damage = Some(trace::warnings());
     for _ in 0..2 {
+        crate::mixed_durability::allow_lowered_commits(world);
         match world.node.start() {
             Ok(()) => {
                 oracles::audit(world);

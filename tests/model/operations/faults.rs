@@ -66,6 +66,7 @@ pub fn shut_down(world: &mut World, shutdown: Shutdown) -> Shutdown {
 /// Only some startups are followed by a full audit, because an audit opens all logs and would hide
 /// bugs that affect unopened ones.
 pub fn start(world: &mut World) {
+    mixed_durability::allow_lowered_commits(world);
     trace::cover("starts");
     if let Err(error) = world.node.start() {
         assert!(world.node.is_impaired(), "startup failed without a fault: {error}");

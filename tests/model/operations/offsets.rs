@@ -23,7 +23,7 @@ pub fn send(
 ) -> i64 {
     let offset = world.next_id();
     trace::detail(format_args!("{} commits {offset} for {at:?}", GROUPS[group]));
-    let commit = Commit { offset, transaction, is_acknowledged: false };
+    let commit = Commit { offset, transaction, is_acknowledged: false, lowered_min: None };
     world.ledger.partition(at).commits[group].push(commit);
     offset
 }

@@ -40,6 +40,7 @@ pub fn run(world: &mut World, victim: Victim) {
     trace::cover("repairs");
     check(world).expect("a check after a repair");
     world.unreported_damage = None;
+    crate::mixed_durability::allow_lowered_commits(world);
     world.node.start().expect("a start after a repair");
     // The ledger cannot determine what remains of an internal log without one of its batches.
     if !matches!(victim, Victim::InternalLog) {

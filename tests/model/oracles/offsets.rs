@@ -1,11 +1,12 @@
 //! A committed offset is the last acknowledged commit, or a later one whose outcome is unknown.
-//! Offsets from aborted transactions or a deleted topic are never returned.
+//! Offsets from aborted transactions or a deleted topic are never returned. After a power cut, an
+//! offset may be lowered to the end of a log without `fsync`.
 
 use kafka_protocol::ResponseError;
 
 use crate::client::{Failure, TopicPartition, coordinators};
 use crate::generator::TOPICS;
-use crate::ledger::{GROUPS, Ledger, Outcome};
+use crate::ledger::{Commit, GROUPS, Ledger, Outcome};
 use crate::world::World;
 
 const NO_OFFSET: i64 = -1;
@@ -37,6 +38,9 @@ fn check_group(world: &mut World, group: usize, topic: &'static str) -> Option<(
 fn check_offset(ledger: &mut Ledger, group: usize, at: TopicPartition, offset: i64) {
     let mut commits = ledger.partition(at).commits[group].clone();
     let evidence = format!("offset {offset} of {} for {at:?}", GROUPS[group]);
+    if may_be_lowered(&commits, offset) {
+        return;
+    }
     if offset != NO_OFFSET {
         let Some(index) = commits.iter().position(|commit| commit.offset == offset) else {
             panic!("{evidence} was never committed for this topic: {commits:?}");
@@ -54,4 +58,12 @@ fn check_offset(ledger: &mut Ledger, group: usize, at: TopicPartition, offset: i
         ledger.transactions.observe(number, Outcome::Abort, &evidence);
     }
     ledger.partition(at).commits[group] = commits;
+}
+
+fn may_be_lowered(commits: &[Commit], offset: i64) -> bool {
+    let last_certain =
+        commits.iter().rposition(|commit| commit.is_acknowledged && commit.transaction.is_none());
+    let mut possible = commits[last_certain.unwrap_or(0)..].iter();
+    possible
+        .any(|commit| commit.lowered_min.is_some_and(|min| (min..commit.offset).contains(&offset)))
 }

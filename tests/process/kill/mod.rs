@@ -3,6 +3,7 @@
 mod consumer_groups;
 mod group_deletion;
 mod idempotent_producer;
+mod refilled_log;
 mod schedules;
 mod share_delivery;
 mod share_state;

@@ -8,7 +8,7 @@ use highwater_types::{ProducerEpoch, TopicPartition, TransactionMarker};
 
 use super::markers::WriteMarkerError;
 use crate::coordinators::Coordinators;
-use crate::registry::{Lookup, OpenPartitionError, Readable};
+use crate::registry::{Lookup, OpenPartitionError};
 use crate::step::BoxFuture;
 
 /// One producer's entry in a WriteTxnMarkers request.
@@ -64,19 +64,12 @@ impl Coordinators {
         &self,
         found: Lookup,
     ) -> Result<Vec<ActiveProducer>, DescribeProducersError> {
-        let partition = match found {
-            Lookup::Open(partition) => partition,
-            Lookup::Closed(closed) => match closed.readable() {
-                Readable::Open(partition) => partition,
-                Readable::NoLog(_) => return Ok(Vec::new()),
-                Readable::OnDisk => closed.ensure_open().map_err(|error| match error {
-                    OpenPartitionError::NotLeader(_) => DescribeProducersError::NotLeader,
-                    _ => DescribeProducersError::Storage,
-                })?,
-                Readable::Removed => return Err(DescribeProducersError::UnknownPartition),
-            },
-            Lookup::Unknown => return Err(DescribeProducersError::UnknownPartition),
-        };
+        let opened = found.open_existing().map_err(|error| match error {
+            OpenPartitionError::Removed => DescribeProducersError::UnknownPartition,
+            OpenPartitionError::NotLeader(_) => DescribeProducersError::NotLeader,
+            _ => DescribeProducersError::Storage,
+        });
+        let Some(partition) = opened? else { return Ok(Vec::new()) };
         if partition.is_retired() {
             return Err(match partition.is_released() {
                 true => DescribeProducersError::NotLeader,
