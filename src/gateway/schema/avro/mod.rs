@@ -4,6 +4,7 @@
 //! serves only as a second implementation in the tests
 //! (docs/internals/decisions/23-schema-libraries.md).
 
+mod comments;
 mod compatibility;
 mod decode;
 mod encode;

@@ -6,6 +6,7 @@ use super::super::document::Json;
 use super::super::error::InvalidSchema;
 use super::super::limits::{SCHEMA_BYTES_MAX, TreeSize, check_name};
 use super::super::source::{Reference, Texts};
+use super::comments::blank_comments;
 use super::model::{
     Field, Model, Name, PRIMITIVES, Table, Type, TypeId, is_identifier, primitive, qualify, split,
 };
@@ -17,12 +18,15 @@ const NAMES_MAX: usize = 100_000;
 
 pub(crate) fn parse(text: &str, references: &[Reference]) -> Result<(Model, Texts), InvalidSchema> {
     let mut size = TreeSize::default();
+    let text = blank_comments(text);
+    let texts: Vec<_> =
+        references.iter().map(|reference| blank_comments(&reference.text)).collect();
     let mut documents = Vec::new();
-    for Reference { name, text } in references {
+    for (Reference { name, .. }, text) in references.iter().zip(&texts) {
         let document = Json::parse(text, &mut size).map_err(InvalidSchema::from);
         documents.push(document.map_err(|error| error.within("reference", name))?);
     }
-    let document = Json::parse(text, &mut size)?;
+    let document = Json::parse(&text, &mut size)?;
 
     let mut parser = Parser { types: PRIMITIVES.into(), ..Parser::default() };
     for (Reference { name, .. }, document) in references.iter().zip(&documents) {

@@ -20,6 +20,9 @@ pub(super) fn parse(
     text: &str,
     token_count: &mut usize,
 ) -> Result<FileDescriptorProto, InvalidSchema> {
+    // With CR line ends, the first comment would run to the end of the text.
+    let with_line_feeds = (!text.contains('\n')).then(|| text.replace('\r', "\n"));
+    let text = with_line_feeds.as_deref().unwrap_or(text);
     tokens::check(text, token_count)?;
     let parsed =
         protox::file::File::from_source(name, &options::wrap_lists(text)).map_err(|error| {

@@ -221,3 +221,12 @@ fn a_malformed_payload_is_refused() {
         assert_fails(avro(schema).decode(payload), cause);
     }
 }
+
+#[test]
+fn comments_are_dropped_outside_strings() {
+    let plain = r#"{"type":"enum","name":"E","doc":"a // b /* c \" */","symbols":["A"]}"#;
+    let commented = format!("// Zoë\r/* \" \n */ {}// end", plain.replacen(',', ", /**/", 1));
+    assert_eq!(avro(&commented).canonical(), plain);
+    assert_invalid(Format::Avro, r#""int" /* open"#, "invalid JSON");
+    assert_invalid(Format::Avro, r#"/ "int""#, "invalid JSON");
+}

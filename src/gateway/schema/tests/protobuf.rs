@@ -226,3 +226,11 @@ fn records_use_the_json_mapping() {
     }
     assert_fails(proto(LEGACY).encode("{}", Some("M")), "missing field 'data'");
 }
+
+#[test]
+fn a_comment_ends_with_its_line_in_a_text_with_cr_line_ends() {
+    let text = "// Orders\nsyntax = \"proto3\";\nmessage Order { int32 id = 1; }\n";
+    let canonical = |text: &str| parse(Format::Protobuf, text).canonical().to_owned();
+    assert_eq!(canonical(&text.replace('\n', "\r")), canonical(text));
+    assert!(canonical(text).contains("int32 id = 1;"));
+}
