@@ -12,6 +12,7 @@ mod client {
     use std::path::Path;
 
     use highwater_config::EtcdSettings;
+    use highwater_config::decode_text;
     use highwater_env::read_regular_file;
     use reqwest::redirect::Policy;
     use reqwest::{Certificate, Client, Identity};
@@ -97,7 +98,8 @@ mod client {
         let failed = |cause| format!("cannot read {}: {cause}", path.display());
         let bytes =
             read_regular_file(path, PEM_BYTES_MAX).map_err(|error| failed(error.to_string()))?;
-        parse(&bytes).map_err(|error| failed(describe(&error)))
+        let text = decode_text(&bytes).map_err(|error| failed(error.to_string()))?;
+        parse(text.as_bytes()).map_err(|error| failed(describe(&error)))
     }
 
     fn describe(error: &reqwest::Error) -> String {

@@ -2,6 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use highwater_config::decode_text;
 use zeroize::Zeroizing;
 
 use super::contents::{Contents, KeyEncoding, KeyEntry};
@@ -14,6 +15,11 @@ const BEGIN: &str = "-----BEGIN ";
 /// sections are skipped.
 pub(super) fn parse(bytes: &[u8]) -> Result<Contents, StoreError> {
     let text = Zeroizing::new(String::from_utf8_lossy(bytes).into_owned());
+    // A stray NUL byte must not make ASCII pass for a wide encoding.
+    let text = match text.contains(BEGIN) {
+        true => text,
+        false => Zeroizing::new(decode_text(bytes).unwrap_or_default()),
+    };
     if !text.contains(BEGIN) {
         return Err(StoreError::UnknownFormat);
     }

@@ -49,6 +49,16 @@ fn key_stores_are_recognized_by_content() {
 }
 
 #[test]
+fn pem_is_read_as_editors_save_it() {
+    let text = String::from_utf8(read("ca.pem")).unwrap().replace('\n', "\r\n");
+    let marked = format!("\u{feff}{text}");
+    let utf_16 = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for bytes in [utf_16, marked.into_bytes(), format!("{text}\0").into_bytes()] {
+        assert_eq!(pem::parse(&bytes).unwrap().into_trusted(), [certificate("ca.pem")]);
+    }
+}
+
+#[test]
 fn every_key_encoding_is_read() {
     for (key, leaf) in [
         ("broker.key", "broker.pem"),

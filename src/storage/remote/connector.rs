@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use highwater_config::decode_text;
 use highwater_env as env;
 use highwater_security::tls::{ClientTls, system_authorities};
 use object_store::client::{HttpClient, HttpConnector, ReqwestConnector};
@@ -42,7 +43,7 @@ impl Connector {
         let Some(path) = env::variable("AWS_CA_BUNDLE") else { return Ok(Self::default()) };
         let read = || -> Built<_> {
             let bundle = env::read_regular_file(path.as_ref(), CA_BUNDLE_BYTES_MAX)?;
-            Ok(Self { authorities: certificates_in(&bundle)? })
+            Ok(Self { authorities: certificates_in(decode_text(&bundle)?.as_bytes())? })
         };
         read().map_err(|cause| {
             StoreError::Rejected(format!("cannot use AWS_CA_BUNDLE={path}: {cause}"))
