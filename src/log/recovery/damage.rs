@@ -149,7 +149,9 @@ impl DamageRules {
         if bad.hides_valid_data() || next_base.is_some_and(|next| next != log_end_offset) {
             return bad.looks_unwritten && self.may_be_unwritten(log_end_offset);
         }
-        next_base.is_some() || !self.ends_early(log_end_offset)
+        // A killed process can leave a part of a batch, but not a whole one with other bytes.
+        let was_changed = !self.holes_expected && bad.framed().is_some() && !bad.looks_unwritten;
+        next_base.is_some() || !(was_changed || self.ends_early(log_end_offset))
     }
 
     /// Returns the header of a damaged batch that can stay in the log and be served as stored: its
