@@ -45,8 +45,10 @@ impl Broker {
     }
 
     /// Stops the group coordinator. Pending and future requests fail with NOT_COORDINATOR.
-    /// Everything that was acknowledged is in the log.
+    /// Everything that was acknowledged is in the log. A share session that ends after this uses up
+    /// no delivery attempt.
     pub fn stop_groups(&self) {
+        self.share_delivery.stopping.request();
         self.coordinators.stop_groups()
     }
 

@@ -87,6 +87,8 @@ pub(super) struct ShareDelivery {
     memory_warning: LogInterval<60>,
     metrics: Arc<Metrics>,
     shutdown: Shutdown,
+    /// Requested before the broker closes its connections, which is earlier than `shutdown`.
+    pub(super) stopping: Shutdown,
     /// A group is owned by its sessions and share-partitions, and removes itself.
     groups: Mutex<HashMap<Arc<str>, Weak<Group>>>,
     session_slots: Arc<SessionSlots>,
@@ -123,6 +125,7 @@ impl ShareDelivery {
             memory_warning: LogInterval::new(),
             metrics,
             shutdown,
+            stopping: Shutdown::default(),
             groups: Mutex::default(),
             session_slots: Arc::default(),
             wal: context.wal.clone(),

@@ -184,7 +184,8 @@ impl ShareSession {
         }
         sessions.remove(&self.member);
         // A shutdown is not the member's failure, so it must not use up a delivery attempt.
-        if self.group.delivery.shutdown.is_requested() {
+        let delivery = &self.group.delivery;
+        if delivery.stopping.is_requested() || delivery.shutdown.is_requested() {
             return;
         }
         self.group.release_member(&self.member);

@@ -134,9 +134,7 @@ fn an_acknowledged_record_is_never_delivered_again_after_a_restart() {
         assert_eq!(api.acknowledge("accept", &json!([records[1]])).error(), LOCK_NOT_HELD);
         let again = api.receive(json!({}));
         assert_eq!(values(&again), json!(["b"]));
-        // Locks are not stored. A clean stop releases them, and may still store that.
-        let counts = if crashes { 1..=1 } else { 1..=2 };
-        assert!(counts.contains(&again[0]["delivery_count"].as_i64().unwrap()), "{again}");
+        assert_eq!(again[0]["delivery_count"], 1, "the interrupted delivery does not count");
         let members = api.get("~").ok()["members"].take();
         assert!(members.as_array().unwrap().len() == 1 && members[0]["member_id"] != old_member);
     }
