@@ -6,8 +6,8 @@ use std::ops::Range;
 
 use highwater_types::Offset;
 
-/// The lowest runs are forgotten first.
-const RUNS_MAX: usize = 256;
+/// More than one request or the default window can have. The lowest runs are forgotten first.
+const RUNS_MAX: usize = 2_048;
 
 /// The memory of a run, in a node that is half full.
 const RUN_BYTES: usize = 2 * size_of::<(Offset, Run)>();
