@@ -8,6 +8,7 @@ use highwater_coordinator::machine::{KeyValue, LogProducer, TransactionResult};
 use highwater_coordinator::runtime::{
     Append, LogBatch, LogFuture, Logged, LoggedEntry, ShardLog, ShardLogError, Written,
 };
+use highwater_coordinator::share_state;
 use highwater_coordinator::transactions::{self, TransactionRecord};
 use highwater_env::Env;
 use highwater_log::{Appended, LogEntry, LogEntryKind, Origin, build_marker};
@@ -18,7 +19,7 @@ use highwater_records::compress::Compression;
 use highwater_storage::remote::is_store_error;
 use highwater_types::{PartitionIndex, ProducerIdAndEpoch, Timestamp, TopicPartition};
 
-use crate::internal_topics::TRANSACTION_STATE;
+use crate::internal_topics::{SHARE_GROUP_STATE, TRANSACTION_STATE};
 use crate::partition::{Partition, SyncNeed, SyncWaiter};
 use crate::registry::{Lookup, PartitionRegistry};
 use crate::step::off_thread;
@@ -157,8 +158,7 @@ impl CoordinatorLog {
         match batch {
             LogBatch::Marker(_) => marker_sync_need(&self.partitions),
             LogBatch::Records(_, records)
-                if self.topic == TRANSACTION_STATE
-                    && records.iter().any(|record| self.names_fsync_partition(record)) =>
+                if records.iter().any(|record| self.names_fsync_partition(record)) =>
             {
                 SyncNeed::AcksAll
             }
@@ -166,8 +166,28 @@ impl CoordinatorLog {
         }
     }
 
-    /// A transaction that such a partition remembers and its coordinator forgets would never end.
     fn names_fsync_partition(&self, record: &KeyValue) -> bool {
+        match self.topic {
+            TRANSACTION_STATE => self.transaction_has_fsync_partition(record),
+            SHARE_GROUP_STATE => self.share_partition_has_fsync(record),
+            _ => false,
+        }
+    }
+
+    /// A share group that forgot its start offset would skip records under `latest`.
+    fn share_partition_has_fsync(&self, record: &KeyValue) -> bool {
+        let Ok(Some(record)) = share_state::records::decode(&record.key, record.value.as_deref())
+        else {
+            return false;
+        };
+        let image = self.metadata.image();
+        image.topic_by_id(record.key().topic_id).is_some_and(|topic| {
+            self.partitions.has_fsync_durability(topic.name.as_str(), record.key().partition)
+        })
+    }
+
+    /// A transaction that such a partition remembers and its coordinator forgets would never end.
+    fn transaction_has_fsync_partition(&self, record: &KeyValue) -> bool {
         let decoded = transactions::decode(&record.key, record.value.as_deref());
         let Ok(Some(TransactionRecord { value: Some((transaction, _)), .. })) = decoded else {
             return false;

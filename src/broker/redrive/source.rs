@@ -23,7 +23,7 @@ impl Content {
     pub fn obstacle(self, skips_lost: bool) -> Option<&'static str> {
         match self {
             Self::Present => None,
-            Self::Lost => (!skips_lost).then_some("has been deleted or aborted"),
+            Self::Lost => (!skips_lost).then_some("has been deleted or aborted, or cannot be read"),
             Self::Uncommitted => Some("is held back by an open transaction"),
         }
     }

@@ -129,7 +129,9 @@ async fn login_expired(call: &Call, expires_at: Option<Duration>) -> Status {
         false => timer.as_mut().poll(cx),
     })
     .await;
-    Status::unavailable("the login has expired (connections.max.reauth.ms); open a new stream")
+    Status::unavailable(
+        "the login has expired (its token, or connections.max.reauth.ms); open a new stream",
+    )
 }
 
 impl Framing {

@@ -29,10 +29,12 @@ pub(super) const PARTITION: PartitionIndex = PartitionIndex::new(0);
 
 const VERSION: u32 = 1;
 
-/// Small segments and short-lived tombstones keep the log quick to load.
-const CONFIGS: [(&str, &str); 5] = [
+/// Small segments and short-lived tombstones keep the log quick to load. `flush.messages` makes it
+/// at least as durable as the topics of its transactions.
+const CONFIGS: [(&str, &str); 6] = [
     ("cleanup.policy", "compact"),
     ("delete.retention.ms", "60000"),
+    ("flush.messages", "1"),
     ("max.message.bytes", "1048588"),
     ("min.compaction.lag.ms", "0"),
     ("segment.bytes", "16777216"),

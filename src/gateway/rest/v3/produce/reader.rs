@@ -78,7 +78,7 @@ impl RecordReader {
         }
         let now = self.session.clock().monotonic();
         if !round.texts.is_empty() && self.login_expires_at.is_some_and(|at| at <= now) {
-            let message = "the login has expired (connections.max.reauth.ms); send a new request";
+            let message = "the login has expired (its token, or connections.max.reauth.ms); send a new request";
             return Round { end: Some(Err(ApiError::new(503, message))), ..Round::default() };
         }
         round
