@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use highwater_broker::{GroupLag, GroupLags, GroupScrape, PartitionLag};
 use highwater_observe::{MetricKind, MetricSink, SampleLabel, SampleValue};
+use highwater_types::lag::TotalLag;
 use highwater_types::{Timestamp, TopicName, TopicPartition};
 
 /// The states of a classic group, with the JMX exporter's name for each count in
@@ -43,6 +44,7 @@ pub(crate) fn expose(out: &mut dyn MetricSink, scrape: Option<&GroupScrape>, now
     members_and_states(out, &lags.groups);
     partitions(out, &lags.groups, now);
     sums(out, &lags.groups);
+    partial_sums(out, scrape);
 }
 
 fn shards(out: &mut dyn MetricSink, lags: &GroupLags) {
@@ -193,6 +195,22 @@ fn sums(out: &mut dyn MetricSink, groups: &[GroupLag]) {
             }
             for (topic, sum) in topics {
                 out.sample(&[group_label(group), ("topic", topic)], sum);
+            }
+        }
+    }
+}
+
+fn partial_sums(out: &mut dyn MetricSink, scrape: &GroupScrape) {
+    let help = "1 if kafka_consumergroup_lag_sum leaves out partitions whose lag is unknown.";
+    out.family("highwater_consumergroup_lag_partial", MetricKind::Gauge, help);
+    for group in &scrape.shown.groups {
+        for entries in group.partitions.chunk_by(|a, b| a.partition.topic == b.partition.topic) {
+            let topic = &entries[0].partition.topic;
+            let total = TotalLag::of(entries.iter().map(|entry| entry.lag));
+            if total.records.is_some() {
+                let key = (group.group.to_string(), topic.clone());
+                let is_partial = total.is_partial || scrape.partial_lags.contains(&key);
+                out.sample(&[group_label(group), ("topic", topic)], i64::from(is_partial));
             }
         }
     }

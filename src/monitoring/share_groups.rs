@@ -1,29 +1,40 @@
-//! The start offsets and the lag of share groups. A partition has series once the group has
-//! fetched from it, or its offset has been set.
+//! The start offsets and the lag of share groups. A value that is unknown has no series.
 
 use highwater_broker::{ShareGroupLag, SharePartitionLag};
 use highwater_observe::{MetricKind, MetricSink};
-use highwater_types::TopicPartition;
+use highwater_types::lag::TotalLag;
+use highwater_types::{Offset, TopicPartition};
 
 pub(crate) fn expose(out: &mut dyn MetricSink, groups: &[ShareGroupLag]) {
     let help = "Offset below which the share group has finished every record.";
     per_partition(out, "highwater_share_start_offset", help, groups, |entry| {
-        Some(entry.start_offset.get())
+        entry.start_offset.map(Offset::get)
     });
     let help = "Records that the share group has not finished, including those in flight.";
     per_partition(out, "highwater_share_lag", help, groups, |entry| entry.lag);
-    let name = "highwater_share_lag_sum";
+    per_topic(out, "highwater_share_lag_sum", help, groups, |total| total.records);
+    let help = "1 if highwater_share_lag_sum leaves out partitions whose lag is unknown.";
+    per_topic(out, "highwater_share_lag_partial", help, groups, |total| {
+        total.records.map(|_| i64::from(total.is_partial))
+    });
+}
+
+fn per_topic(
+    out: &mut dyn MetricSink,
+    name: &str,
+    help: &str,
+    groups: &[ShareGroupLag],
+    value: fn(TotalLag) -> Option<i64>,
+) {
     out.family(name, MetricKind::Gauge, help);
     for group in groups {
         for topic in group.partitions.chunk_by(|a, b| a.partition.topic == b.partition.topic) {
-            if let Some(sum) =
-                topic.iter().filter_map(|entry| entry.lag).reduce(i64::saturating_add)
-            {
-                out.sample(
-                    &[("consumergroup", &group.group), ("topic", &topic[0].partition.topic)],
-                    sum,
-                );
-            }
+            let total = TotalLag::of(topic.iter().map(|entry| entry.lag));
+            let Some(value) = value(total) else { continue };
+            out.sample(
+                &[("consumergroup", &group.group), ("topic", &topic[0].partition.topic)],
+                value,
+            );
         }
     }
 }

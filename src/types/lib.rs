@@ -8,6 +8,8 @@
 
 pub mod error_code;
 mod ids;
+#[doc(hidden)]
+pub mod lag;
 mod names;
 mod numbers;
 mod transactions;

@@ -174,7 +174,7 @@ async fn describe_shows_classic_members_and_their_assignments() {
     let listed = fixture.run("list --state stable").await.unwrap();
     assert_eq!(fields(&listed)[1..], [["shipping", "classic", "Stable", "1", "-"]]);
     let listed = fixture.run("list --state empty,dead --type classic").await.unwrap();
-    assert_eq!(fields(&listed)[1..], [["other", "classic", "Empty", "0", "6"]]);
+    assert_eq!(fields(&listed)[1..], [["other", "classic", "Empty", "0", ">=6"]]);
     assert_eq!(fields(&fixture.run("list --type consumer").await.unwrap()).len(), 1);
     fixture.broker.stop().await;
 }

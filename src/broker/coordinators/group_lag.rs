@@ -8,6 +8,7 @@ use std::sync::Arc;
 use highwater_coordinator::GroupId;
 use highwater_coordinator::groups::{GroupCommand, GroupOverview, GroupReply};
 use highwater_metadata::Image;
+use highwater_types::lag::between;
 use highwater_types::{Offset, Timestamp, TopicPartition};
 
 use super::Coordinators;
@@ -128,14 +129,9 @@ fn group_lag(overview: GroupOverview, image: &Image, reader: &mut BacklogReader<
     let partitions = offsets.into_iter().map(|(partition, committed)| {
         let topic = image.topic(partition.topic.as_str());
         let backlog = topic.and_then(|topic| reader.read(topic, partition.partition, committed));
-        let lag = backlog.map(|backlog| lag(committed, backlog.high_watermark));
+        let lag = backlog.map(|backlog| between(committed, backlog.high_watermark));
         let waiting_since = backlog.and_then(Backlog::waiting_since);
         PartitionLag { partition, committed, lag, waiting_since }
     });
     GroupLag { group, group_type, state, members, partitions: partitions.collect() }
-}
-
-/// Clamped at 0, because a recreated topic may end below the offset committed for the old one.
-fn lag(committed: Offset, high_watermark: Offset) -> i64 {
-    high_watermark.get().saturating_sub(committed.get()).max(0)
 }

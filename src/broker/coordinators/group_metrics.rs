@@ -4,7 +4,7 @@
 //! Groups with members come first, then those that have committed recently, then the rest. A group
 //! gets all of its series or none. Only the selected groups are copied out of their shards.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use highwater_config::Layers;
@@ -13,6 +13,7 @@ use highwater_coordinator::group_shard::GroupShard;
 use highwater_coordinator::groups::{GroupOverview, GroupSummary};
 use highwater_coordinator::runtime::ShardView;
 use highwater_coordinator::share::TopicIdPartition;
+use highwater_types::TopicName;
 
 use super::Coordinators;
 use super::group_lag::GroupLags;
@@ -21,7 +22,7 @@ use super::share_lag::ShareGroupLag;
 /// The number of series per group, per committed offset, and per topic of a group.
 const SERIES_PER_GROUP: usize = 2;
 const SERIES_PER_OFFSET: usize = 3;
-const SERIES_PER_TOPIC: usize = 2;
+const SERIES_PER_TOPIC: usize = 3;
 
 /// A series counts once more for every this many bytes of its group id, so that the limit also
 /// bounds memory.
@@ -41,6 +42,8 @@ pub struct GroupScrape {
     pub offsets: usize,
     /// The lag of the share groups in `shown`.
     pub share_lags: Vec<ShareGroupLag>,
+    /// The consumer groups and topics whose lag leaves out partitions without a committed offset.
+    pub partial_lags: BTreeSet<(String, TopicName)>,
     /// The epoch bumps of all streams groups since startup.
     pub streams_rebalances: u64,
 }

@@ -16,7 +16,7 @@ use super::share_groups::SharePosition;
 /// A read waits for the sync of its shard, so the reads of this many groups share that wait.
 const GROUPS_IN_FLIGHT_MAX: usize = 32;
 
-/// The partitions in which a share group has a start offset, ordered by topic and partition.
+/// The partitions for which a share group has state, ordered by topic and partition.
 #[derive(Debug)]
 pub struct ShareGroupLag {
     pub group: GroupId,
@@ -26,7 +26,8 @@ pub struct ShareGroupLag {
 #[derive(Debug)]
 pub struct SharePartitionLag {
     pub partition: TopicPartition,
-    pub start_offset: Offset,
+    /// `None` until the first fetch or a reset.
+    pub start_offset: Option<Offset>,
     /// The number of unfinished records, if known.
     pub lag: Option<i64>,
 }
@@ -35,7 +36,7 @@ pub struct SharePartitionLag {
 #[derive(Debug)]
 pub(super) struct SharePositions {
     group: GroupId,
-    positions: Vec<(TopicIdPartition, SharePosition)>,
+    positions: Vec<(TopicIdPartition, Option<SharePosition>)>,
 }
 
 impl Coordinators {
@@ -64,7 +65,8 @@ impl Coordinators {
     ) -> Option<SharePositions> {
         let states = self.share_state_summaries(group.as_str(), &partitions).await.ok()?;
         let positions = partitions.into_iter().zip(states);
-        let positions = positions.filter_map(|(at, state)| Some((at, SharePosition::of(&state?)?)));
+        let positions =
+            positions.map(|(at, state)| (at, state.as_ref().and_then(SharePosition::of)));
         Some(SharePositions { group, positions: positions.collect() })
     }
 }
@@ -83,8 +85,8 @@ impl SharePositions {
             let backlog = reader.read(topic, at.partition, Position::WITHOUT_AGE);
             Some(SharePartitionLag {
                 partition: TopicPartition { topic: topic.name.clone(), partition: at.partition },
-                start_offset: position.start_offset,
-                lag: backlog.and_then(|backlog| position.lag(backlog.high_watermark)),
+                start_offset: position.map(|position| position.start_offset),
+                lag: backlog.and_then(|backlog| position?.lag(backlog.high_watermark)),
             })
         });
         let mut partitions: Vec<_> = partitions.collect();

@@ -3,12 +3,17 @@
 use std::collections::BTreeMap;
 
 use highwater_kafka::ErrorCode;
-use highwater_kafka_client::{Cluster, CommittedOffset, ListedPartition, OffsetAt};
+use highwater_kafka_client::{
+    Cluster, CommittedOffset, ConfigResource, ListedPartition, OffsetAt, ShareOffset,
+};
 use highwater_log::Isolation;
+use highwater_types::lag::between;
 use highwater_types::{Offset, PartitionIndex};
 
 use crate::CommandError;
 pub(super) use highwater_kafka_client::PartitionKey;
+
+pub(crate) const SHARE_OFFSET_RESET: &str = "share.auto.offset.reset";
 
 /// The offset range of a partition that consumers can read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,8 +26,36 @@ pub(crate) struct LogOffsets {
 
 /// The number of offsets that a group has yet to consume.
 pub(crate) fn lag(committed: Offset, log_offsets: LogOffsets) -> i64 {
-    // A recreated topic can end below the offset that was committed for the deleted one.
-    log_offsets.high_watermark.get().saturating_sub(committed.get()).max(0)
+    between(committed, log_offsets.high_watermark)
+}
+
+/// The positions of a share group. Kafka's protocol reports no lag without a start offset, but a
+/// group that starts at the earliest offset has yet to finish the whole log.
+pub(crate) async fn share_offsets(
+    cluster: &mut Cluster,
+    group: &str,
+) -> Result<Vec<ShareOffset>, CommandError> {
+    let mut offsets = cluster.share_offsets(group).await?;
+    let unstarted = offsets.iter().filter(|position| position.start_offset.is_none());
+    let unstarted: Vec<_> = unstarted.map(|position| position.partition.clone()).collect();
+    if unstarted.is_empty() || !starts_at_earliest(cluster, group).await {
+        return Ok(offsets);
+    }
+    let logs = log_offsets(cluster, &unstarted).await?;
+    for position in &mut offsets {
+        if let Some(log) = logs.get(&position.partition) {
+            position.lag = Some(lag(log.log_start_offset, *log));
+        }
+    }
+    Ok(offsets)
+}
+
+/// False if the caller may not describe the group's configs.
+async fn starts_at_earliest(cluster: &mut Cluster, group: &str) -> bool {
+    let configs = cluster.describe_configs(ConfigResource::Group(group)).await.unwrap_or_default();
+    let reset = configs.iter().find(|entry| entry.name == SHARE_OFFSET_RESET);
+    let reset = reset.and_then(|entry| entry.value.as_deref());
+    reset.is_some_and(|reset| reset.trim().eq_ignore_ascii_case("earliest"))
 }
 
 /// Indexes committed offsets by partition.

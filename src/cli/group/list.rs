@@ -1,12 +1,13 @@
 //! `highwater group list`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use clap::Args;
 use highwater_kafka::ErrorCode;
-use highwater_kafka_client::{ClientError, Cluster, ListedGroup, ShareOffset};
-use highwater_types::Offset;
+use highwater_kafka_client::{ClientError, Cluster, ListedGroup, Topics};
+use highwater_types::lag::{ConsumerPosition, TotalLag};
+use highwater_types::{Offset, PartitionIndex};
 use serde_json::json;
 
 use super::lag::{self, LogOffsets, PartitionKey};
@@ -38,8 +39,9 @@ struct Row {
     listed: ListedGroup,
     members: Option<usize>,
     committed: BTreeMap<PartitionKey, Offset>,
-    /// The lag of a share group, which the broker computes.
-    share_lag: Option<i64>,
+    /// The topics in which it has committed, or that are assigned to its members.
+    topics: BTreeSet<String>,
+    share_lag: Option<TotalLag>,
 }
 
 pub(super) async fn list(
@@ -57,17 +59,18 @@ pub(super) async fn list(
             rows.push(row);
         }
     }
-    let partitions = rows.iter().flat_map(|row| row.committed.keys());
-    let log_offsets = lag::log_offsets(&mut cluster, partitions).await?;
-    let lag = |row: &Row| lag_sum(&row.committed, &log_offsets).or(row.share_lag);
+    let log_offsets = consumed_logs(&mut cluster, &rows).await?;
+    let lag = |row: &Row| row.share_lag.unwrap_or_else(|| row.consumer_lag(&log_offsets));
     let json = |row: &Row| {
+        let lag = lag(row);
         json!({
             "group": row.listed.group,
             "type": row.listed.group_type.to_lowercase(),
             "protocolType": row.listed.protocol_type,
             "state": row.listed.state,
             "memberCount": row.members,
-            "lag": lag(row),
+            "lag": lag.records,
+            "lagPartial": lag.is_partial,
         })
     };
     let mut table = Table::new(["group", "type", "state", "members", "lag"]);
@@ -78,7 +81,7 @@ pub(super) async fn list(
             group_type.to_lowercase(),
             state,
             optional(row.members),
-            optional(lag(row)),
+            lag(row).to_string(),
         ]);
     }
     Ok(arguments.output.write(out, || rows.iter().map(json).collect(), |out| table.write(out))?)
@@ -88,54 +91,87 @@ async fn describe_row(
     cluster: &mut Cluster,
     listed: ListedGroup,
 ) -> Result<Option<Row>, CommandError> {
-    if listed.group_type.eq_ignore_ascii_case("share") {
-        let members = match cluster.describe_share_group(&listed.group).await {
+    let group = listed.group.clone();
+    let group_type = listed.group_type.to_lowercase();
+    let mut row = Row {
+        listed,
+        members: None,
+        committed: BTreeMap::new(),
+        topics: BTreeSet::new(),
+        share_lag: None,
+    };
+    if group_type == "share" {
+        row.members = match cluster.describe_share_group(&group).await {
             Err(error) if is_group_not_found(&error) => return Ok(None),
             described => Some(described?.members.len()),
         };
-        let share_lag = ShareOffset::total_lag(&cluster.share_offsets(&listed.group).await?);
-        return Ok(Some(Row { listed, members, committed: BTreeMap::new(), share_lag }));
+        let offsets = lag::share_offsets(cluster, &group).await?;
+        row.share_lag = Some(TotalLag::of(offsets.iter().map(|position| position.lag)));
+        return Ok(Some(row));
     }
-    if !TYPES_WITH_OFFSETS.contains(&listed.group_type.to_lowercase().as_str()) {
-        return Ok(Some(Row {
-            listed,
-            members: None,
-            committed: BTreeMap::new(),
-            share_lag: None,
-        }));
+    if !TYPES_WITH_OFFSETS.contains(&group_type.as_str()) {
+        return Ok(Some(row));
     }
-    let members = if listed.group_type.eq_ignore_ascii_case("streams") {
-        cluster.describe_streams_group(&listed.group).await.map(|group| group.members.len())
-    } else {
-        cluster.describe_group(&listed.group).await.map(|group| group.members.len())
-    };
-    let members = match members {
-        Ok(members) => Some(members),
+    match row.describe_members(cluster).await {
+        Ok(()) => {}
         Err(error) if is_group_not_found(&error) => return Ok(None),
         // Streams groups are disabled, or this one has topics that the caller may not describe.
-        Err(error)
-            if listed.group_type.eq_ignore_ascii_case("streams") && error.code().is_some() =>
-        {
-            None
-        }
+        Err(error) if group_type == "streams" && error.code().is_some() => {}
         Err(error) => return Err(error.into()),
-    };
-    let committed = cluster.committed(&listed.group).await?;
-    let committed = lag::by_partition(committed);
-    Ok(Some(Row { listed, members, committed, share_lag: None }))
+    }
+    row.committed = lag::by_partition(cluster.committed(&group).await?);
+    row.topics.extend(row.committed.keys().map(|(topic, _)| topic.clone()));
+    Ok(Some(row))
 }
 
 fn is_group_not_found(error: &ClientError) -> bool {
     error.code() == Some(ErrorCode::GroupIdNotFound)
 }
 
-/// The total lag over the partitions that exist; `None` if there are none.
-fn lag_sum(
-    committed: &BTreeMap<PartitionKey, Offset>,
-    log_offsets: &BTreeMap<PartitionKey, LogOffsets>,
-) -> Option<i64> {
-    committed
-        .iter()
-        .filter_map(|(named, offset)| Some(lag::lag(*offset, *log_offsets.get(named)?)))
-        .reduce(i64::saturating_add)
+/// The offset ranges of all partitions of the groups' topics, as far as these exist.
+async fn consumed_logs(
+    cluster: &mut Cluster,
+    rows: &[Row],
+) -> Result<BTreeMap<PartitionKey, LogOffsets>, CommandError> {
+    let consumed: BTreeSet<_> = rows.iter().flat_map(|row| &row.topics).collect();
+    if consumed.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let described = cluster.describe(Topics::All).await?;
+    let mut partitions = Vec::new();
+    for topic in described.topics.iter().filter(|topic| consumed.contains(&topic.name)) {
+        let indexes = (0..).take(topic.partitions.len()).map(PartitionIndex::new);
+        partitions.extend(indexes.map(|index| (topic.name.clone(), index)));
+    }
+    lag::log_offsets(cluster, &partitions).await
+}
+
+impl Row {
+    async fn describe_members(&mut self, cluster: &mut Cluster) -> Result<(), ClientError> {
+        if self.listed.group_type.eq_ignore_ascii_case("streams") {
+            let group = cluster.describe_streams_group(&self.listed.group).await?;
+            self.members = Some(group.members.len());
+            for member in &group.members {
+                let inputs = group.inputs_of(&member.assignment.active).into_iter();
+                self.topics.extend(inputs.map(|(topic, _)| topic));
+            }
+        } else {
+            let group = cluster.describe_group(&self.listed.group).await?;
+            self.members = Some(group.members.len());
+            let assigned = group.members.into_iter().flat_map(|member| member.assignment);
+            self.topics.extend(assigned.map(|(topic, _)| topic));
+        }
+        Ok(())
+    }
+
+    fn consumer_lag(&self, logs: &BTreeMap<PartitionKey, LogOffsets>) -> TotalLag {
+        let partitions = self.topics.iter().flat_map(|topic| {
+            let from_first = logs.range((topic.clone(), PartitionIndex::new(0))..);
+            from_first.take_while(move |((name, _), _)| name == topic)
+        });
+        TotalLag::of_consumer_group(partitions.map(|(partition, log)| ConsumerPosition {
+            committed: self.committed.get(partition).copied(),
+            log: Some((log.log_start_offset, log.high_watermark)),
+        }))
+    }
 }

@@ -9,9 +9,8 @@ use highwater_kafka_client::{ConfigChange, ConfigResource};
 use crate::CommandError;
 use crate::config::live::{self, Changes, Selection};
 use crate::connect::ConnectionArguments;
+use crate::group::lag::SHARE_OFFSET_RESET;
 use crate::output::progress::note;
-
-const OFFSET_RESET: &str = "share.auto.offset.reset";
 
 #[derive(Debug, Args)]
 pub(crate) struct ConfigsArguments {
@@ -53,11 +52,11 @@ pub(super) async fn alter(
     crate::dlq::warn_if_topic_is_missing(&mut cluster, &arguments.group).await;
     if changes
         .iter()
-        .any(|change| matches!(change, ConfigChange::Set(key, _) if key == OFFSET_RESET))
+        .any(|change| matches!(change, ConfigChange::Set(key, _) if key == SHARE_OFFSET_RESET))
     {
         note(&format!(
-            "{OFFSET_RESET} applies only where the group has not fetched yet; `highwater queue \
-             reset` moves it elsewhere"
+            "{SHARE_OFFSET_RESET} applies only where the group has not fetched yet; `highwater \
+             queue reset` moves it elsewhere"
         ));
     }
     Ok(())

@@ -42,7 +42,7 @@ pub(super) async fn describe(
     let mut cluster = arguments.address.cluster().await?;
     let group = cluster.describe_share_group(&arguments.group).await?;
     crate::dlq::warn_if_topic_is_missing(&mut cluster, &arguments.group).await;
-    let offsets = cluster.share_offsets(&arguments.group).await?;
+    let offsets = lag::share_offsets(&mut cluster, &arguments.group).await?;
     let logs =
         lag::log_offsets(&mut cluster, offsets.iter().map(|position| &position.partition)).await?;
     let all = Description { group, offsets, logs };

@@ -4,13 +4,15 @@ use std::io::Write;
 
 use clap::Args;
 use highwater_kafka::ErrorCode;
-use highwater_kafka_client::{ShareGroupDescription, ShareOffset};
+use highwater_kafka_client::ShareGroupDescription;
+use highwater_types::lag::TotalLag;
 use serde_json::json;
 
 use crate::CommandError;
 use crate::connect::ConnectionArguments;
+use crate::group::lag::share_offsets;
 use crate::output::format::OutputArguments;
-use crate::output::table::{Table, optional};
+use crate::output::table::Table;
 
 #[derive(Debug, Args)]
 pub(crate) struct ListArguments {
@@ -23,7 +25,7 @@ pub(crate) struct ListArguments {
 struct Row {
     group: ShareGroupDescription,
     topics: Vec<String>,
-    lag: Option<i64>,
+    lag: TotalLag,
 }
 
 pub(super) async fn list(
@@ -38,8 +40,8 @@ pub(super) async fn list(
             Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => continue,
             described => described?,
         };
-        let offsets = cluster.share_offsets(&listed.group).await?;
-        let lag = ShareOffset::total_lag(&offsets);
+        let offsets = share_offsets(&mut cluster, &listed.group).await?;
+        let lag = TotalLag::of(offsets.iter().map(|position| position.lag));
         let mut topics: Vec<_> = offsets.into_iter().map(|offset| offset.partition.0).collect();
         topics.dedup();
         rows.push(Row { group, topics, lag });
@@ -49,7 +51,8 @@ pub(super) async fn list(
             "group": group.group,
             "state": group.state,
             "memberCount": group.members.len(),
-            "lag": lag,
+            "lag": lag.records,
+            "lagPartial": lag.is_partial,
             "topics": topics,
         })
     };
@@ -61,7 +64,7 @@ pub(super) async fn list(
             name,
             state,
             group.members.len().to_string(),
-            optional(*lag),
+            lag.to_string(),
             topics.join(","),
         ]);
     }

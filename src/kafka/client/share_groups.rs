@@ -53,13 +53,6 @@ pub struct ShareOffset {
     pub lag: Option<i64>,
 }
 
-impl ShareOffset {
-    /// The sum of the lags that are known; `None` if there are none.
-    pub fn total_lag(offsets: &[Self]) -> Option<i64> {
-        offsets.iter().filter_map(|offset| offset.lag).reduce(i64::saturating_add)
-    }
-}
-
 impl Client {
     /// Fails with GROUP_ID_NOT_FOUND if the group does not exist or has another type.
     pub(super) async fn describe_share_group(

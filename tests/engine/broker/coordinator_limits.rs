@@ -178,8 +178,8 @@ async fn metrics_have_series_for_a_bounded_number_of_groups_and_totals_for_all()
         join_request("live", 1).with_session_timeout_ms(60_000).with_rebalance_timeout_ms(60_000);
     run.broker.group_call("live", GroupCommand::Join(call(3, join))).await.unwrap();
     let metrics = get(&run, "/metrics").await;
-    // Two series for the group with a member, seven for each of two others.
-    assert_eq!(metrics.matches("{consumergroup=").count(), 16, "{metrics}");
+    // Two series for the group with a member, eight for each of two others.
+    assert_eq!(metrics.matches("{consumergroup=").count(), 18, "{metrics}");
     for line in [
         "kafka_consumergroup_members{consumergroup=\"live\"} 1",
         "highwater_consumergroups_omitted 8",

@@ -3,6 +3,7 @@
 
 mod admin;
 mod dead_letters;
+mod lag;
 mod receive;
 mod rights;
 mod schedules;

@@ -150,6 +150,7 @@ async fn lag_is_the_distance_from_the_start_offset_in_the_response_and_the_metri
         (r#"highwater_share_lag{consumergroup="q",topic="t",partition="1"}"#, None),
         (r#"highwater_share_start_offset{consumergroup="q",topic="t",partition="2"}"#, Some(0.0)),
         (r#"highwater_share_lag_sum{consumergroup="q",topic="t"}"#, Some(6.0)),
+        (r#"highwater_share_lag_partial{consumergroup="q",topic="t"}"#, Some(1.0)),
         (r#"highwater_group_state{consumergroup="q",type="share",state="Empty"}"#, Some(1.0)),
         (r#"kafka_server_group_coordinator_metrics_share_group_count{state="Empty"}"#, Some(1.0)),
     ] {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use highwater_config::{DescribedConfig, Overrides};
 use highwater_metadata::{ConfigResource, Topic};
 use highwater_security::acl::{Operation, Resource};
+use highwater_types::lag::ConsumerPosition;
 use highwater_types::wire::wire_structs;
 use highwater_types::{Offset, PartitionIndex, TopicId};
 
@@ -73,6 +74,21 @@ impl Session {
 }
 
 impl DescribableLogs {
+    /// Where a consumer group with the `committed` offsets is in each partition of `topic`.
+    #[doc(hidden)]
+    pub fn positions(
+        &self,
+        topic: &Topic,
+        committed: impl Fn(PartitionIndex) -> Option<Offset>,
+    ) -> Vec<ConsumerPosition> {
+        let indexes = (0..).take(topic.partitions.len()).map(PartitionIndex::new);
+        let position = |index| ConsumerPosition {
+            committed: committed(index),
+            log: self.get(topic, index).offsets(),
+        };
+        indexes.map(position).collect()
+    }
+
     /// The total size of a log's segments. As in DescribeLogDirs, it needs `Describe` on the
     /// cluster. Blocks on the file system.
     pub fn size_bytes(&self, topic: &Topic, partition: PartitionIndex) -> Option<u64> {

@@ -1,6 +1,7 @@
 //! Health, metrics and statistics. Nothing here opens a log, and ACLs hide nothing.
 
 pub(super) mod inventory;
+mod lag;
 pub(super) mod members;
 
 use std::collections::BTreeMap;
@@ -230,7 +231,9 @@ impl Session {
 
     /// The state and lag of groups. Waits while coordinator shards are loading.
     pub async fn group_stats(&self) -> GroupScrape {
-        self.broker().coordinators.scrape_groups().await
+        let mut scrape = self.broker().coordinators.scrape_groups().await;
+        self.add_partitions_without_position(&mut scrape).await;
+        scrape
     }
 
     /// Waits while coordinator shards are loading.

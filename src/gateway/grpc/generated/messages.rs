@@ -892,6 +892,9 @@ pub struct Group {
     /// The sum over all partitions. Absent if nothing is committed, or if a partition is offline.
     #[prost(int64, optional, tag = "6")]
     pub lag: ::core::option::Option<i64>,
+    /// True if the lag leaves out partitions that have records but no committed offset.
+    #[prost(bool, tag = "7")]
+    pub is_lag_partial: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeGroupRequest {

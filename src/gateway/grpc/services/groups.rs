@@ -50,13 +50,15 @@ impl Groups for Services {
         let (call, request) = Call::unary(request).await?;
         let described = groups::describe(&call.session, &request.group).await?;
         let partitions = lag::of_group(&call.session, &described).await?;
+        let total = lag::total(&call.session, &partitions).await;
         let group = Group {
             name: described.id,
             r#type: described.group_type.to_owned(),
             protocol_type: described.protocol_type,
             state: described.state,
             member_count: count(described.members.len()),
-            lag: lag::total(&partitions),
+            lag: total.records,
+            is_lag_partial: total.is_partial,
         };
         let response = DescribeGroupResponse {
             group: Some(group),
@@ -121,6 +123,7 @@ impl From<GroupListing> for Group {
             state: group.state.to_owned(),
             member_count: count(group.members),
             lag: group.lag,
+            is_lag_partial: group.is_lag_partial,
         }
     }
 }

@@ -57,7 +57,7 @@ struct GroupDetails {
     group: GroupDescription,
     /// Null if it has no committed offset, or a partition is offline.
     lag: Option<i64>,
-    /// Present and true if `lag` leaves out assigned partitions without a committed offset.
+    /// Present and true if `lag` leaves out partitions that have records but no committed offset.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     is_lag_partial: bool,
     partitions: Vec<PartitionLag>,
@@ -126,9 +126,9 @@ pub(super) async fn get_group_details(
 ) -> Result<Response, ApiError> {
     let group = groups::describe(&session, &exact.id.unwrap_or(id)).await?;
     let partitions = lag::of_group(&session, &group).await?;
-    let lag = lag::total(&partitions);
-    let is_lag_partial =
-        lag.is_some() && lag::is_partial(partitions.iter().map(|partition| partition.lag));
+    let total = lag::total(&session, &partitions).await;
+    let lag = total.records;
+    let is_lag_partial = total.is_partial;
     measured::json(&session, GroupDetails { group, lag, is_lag_partial, partitions }).await
 }
 

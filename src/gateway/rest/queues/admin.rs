@@ -12,11 +12,11 @@ use highwater_broker::topics::Mode;
 use highwater_config::{DescribedConfig, Source};
 use highwater_gateway_service::admin::configs::{self, ConfigOwner};
 use highwater_gateway_service::admin::groups::GroupMember;
-use highwater_gateway_service::admin::lag;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Json, Path, Query};
 use highwater_gateway_service::queue::describe::{self, Queue, QueuePartition};
 use highwater_gateway_service::queue::{change, check_group_id};
+use highwater_types::lag::TotalLag;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -181,14 +181,15 @@ impl QueueSummary {
         let sum = |field: fn(&QueuePartition) -> Option<i64>| {
             queue.partitions.iter().filter_map(field).reduce(i64::saturating_add)
         };
+        let lag = TotalLag::of(queue.partitions.iter().map(|partition| partition.lag));
         let topics = queue.partitions.chunk_by(|a, b| a.topic == b.topic);
         Self {
             group: queue.group.clone(),
             state: queue.state.clone(),
             member_count: queue.members.len(),
             topics: topics.map(|partitions| partitions[0].topic.clone()).collect(),
-            lag: sum(|partition| partition.lag),
-            is_lag_partial: lag::is_partial(queue.partitions.iter().map(|partition| partition.lag)),
+            lag: lag.records,
+            is_lag_partial: lag.is_partial,
             in_flight: sum(|partition| Some(partition.in_flight)).unwrap_or(0),
             in_backoff: sum(|partition| Some(partition.in_backoff)).unwrap_or(0),
             awaiting_dead_letter: sum(|partition| Some(partition.awaiting_dead_letter))

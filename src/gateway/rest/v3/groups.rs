@@ -11,6 +11,7 @@ use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::Routes;
 use highwater_gateway_service::http::extract::Path;
 use highwater_gateway_service::http::links::Encoded;
+use highwater_types::lag::TotalLag;
 use serde::Serialize;
 use utoipa::ToSchema;
 use utoipa_axum::routes;
@@ -75,6 +76,10 @@ struct ConsumerGroupLagSummaryData {
     max_lag_partition_id: i32,
     max_lag: i64,
     total_lag: i64,
+    /// Present and true if `total_lag` leaves out partitions that have records but no committed
+    /// offset.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_lag_partial: bool,
     max_lag_consumer: Relationship,
     max_lag_partition: Relationship,
 }
@@ -88,6 +93,7 @@ struct Outline {
 
 /// What [`ConsumerLagData`] needs of a group: its id, and its members by id.
 struct Lags {
+    total: TotalLag,
     group: String,
     members: HashMap<String, GroupMember>,
 }
@@ -165,7 +171,8 @@ async fn v3_get_lag_summary(cluster: Cluster, Path(path): Path<GroupPath>) -> Re
         max_lag_topic_name: max.topic_name,
         max_lag_partition_id: max.partition_id,
         max_lag: max.lag,
-        total_lag: lag::total(&partitions).unwrap_or_default(),
+        total_lag: lags.total.records.unwrap_or_default(),
+        is_lag_partial: lags.total.is_partial,
     }))
 }
 
@@ -206,6 +213,7 @@ impl Lags {
     async fn fetch(cluster: &Cluster, id: &str) -> Result<(Self, Vec<PartitionLag>), Failure> {
         let group = groups::describe(&cluster.session, id).await?;
         let mut partitions = lag::of_group(&cluster.session, &group).await?;
+        let total = lag::total(&cluster.session, &partitions).await;
         partitions.retain(|partition| partition.committed_offset.is_some());
         if partitions.is_empty() {
             return Err(not_found(format_args!("Offsets of consumer group {id}")));
@@ -218,7 +226,7 @@ impl Lags {
         }
         partitions.sort_by_key(|partition| std::cmp::Reverse(partition.lag));
         let members = group.members.into_iter().map(|member| (member.member_id.clone(), member));
-        Ok((Self { group: group.id, members: members.collect() }, partitions))
+        Ok((Self { total, group: group.id, members: members.collect() }, partitions))
     }
 
     fn data(&self, cluster: &Cluster, lag: &PartitionLag) -> ConsumerLagData {

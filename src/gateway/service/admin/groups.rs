@@ -1,7 +1,9 @@
 //! Listing, describing and deleting groups of the classic, consumer and streams protocols.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use futures_util::StreamExt as _;
 use highwater_broker::session::{
     Denied, DescribableLogs, GroupRequestError, MetadataView, Session, Sizes, StreamsRequestError,
     TopicRef,
@@ -15,13 +17,18 @@ use highwater_coordinator::runtime::ShardView;
 use highwater_metadata::Topic;
 use highwater_security::acl::{Operation, Resource, ResourceType};
 use highwater_types::error_code::ErrorCode;
+use highwater_types::lag::TotalLag;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::lag::ConsumedTopics;
 use super::{INVALID, blocking, check_length, lag, topics};
 use crate::error::ApiError;
 
 pub const UNKNOWN_GROUP: u32 = 40405;
+
+/// How many groups of a list are described at the same time.
+pub(crate) const GROUPS_IN_FLIGHT_MAX: usize = 16;
 
 /// A group in a list.
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -38,6 +45,9 @@ pub struct GroupListing {
     pub topics: Vec<String>,
     /// Null if it has no committed offset, or the end of a partition is unknown.
     pub lag: Option<i64>,
+    /// Present and true if `lag` leaves out partitions that have records but no committed offset.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_lag_partial: bool,
 }
 
 /// A group and its members.
@@ -89,6 +99,8 @@ pub async fn list_in(
     let is_wanted =
         |listed: &&Topic| topic.as_ref().is_none_or(|name| listed.name.as_str() == name);
     let logs = session.logs_for_describe(metadata.topics().filter(is_wanted), Sizes::Without).await;
+    let logs = Arc::new(logs);
+    let all_logs = topic.is_none().then(|| Arc::clone(&logs));
     let visit = move |listed: &mut Vec<GroupListing>, shard: &ShardView<'_, GroupShard>| {
         let is_listed = |group: &GroupSummary<'_>| {
             group.group_type != "share" && may_describe(&viewer, group.id)
@@ -109,6 +121,9 @@ pub async fn list_in(
         let durable = async { shard?.durable().await };
         durable.await.map_err(|error| ApiError::new(503, error))?;
     }
+    if let Some(logs) = all_logs {
+        mark_topics_without_offsets(session, &logs, &mut listed).await;
+    }
     let sort = move |_: &Session| {
         listed.sort_unstable_by(|a, b| a.id.cmp(&b.id));
         listed
@@ -122,26 +137,57 @@ fn listing(
     group: GroupSummary<'_>,
     GroupOverview { mut offsets, .. }: GroupOverview,
 ) -> GroupListing {
-    offsets.retain(|(_, committed)| committed.get() >= 0);
-    offsets.sort_unstable();
-    let mut topics = Vec::new();
-    let mut lags = Vec::new();
-    for offsets in offsets.chunk_by(|a, b| a.0.topic == b.0.topic) {
-        let Ok(topic) = topics::find(metadata, offsets[0].0.topic.as_str()) else { continue };
-        topics.push(topic.name.to_string());
-        lags.extend(offsets.iter().map(|(at, committed)| {
-            let (_, end) = logs.get(topic, at.partition).offsets()?;
-            Some(lag::between(committed.get(), end.get()))
-        }));
+    offsets.retain(|(at, committed)| {
+        committed.get() >= 0 && topics::find(metadata, at.topic.as_str()).is_ok()
+    });
+    let mut consumed = ConsumedTopics::new();
+    for (at, committed) in offsets {
+        consumed.entry(at.topic.to_string()).or_default().insert(at.partition, committed);
     }
+    let TotalLag { records, is_partial } = lag::total_in(logs, metadata, &consumed);
     GroupListing {
         id: group.id.to_owned(),
         group_type: group.group_type,
         protocol_type: group.protocol_type.to_owned(),
         state: group.state,
         members: group.members,
-        topics,
-        lag: lag::sum(lags),
+        topics: consumed.into_keys().collect(),
+        lag: records,
+        is_lag_partial: is_partial,
+    }
+}
+
+/// Members can also be assigned a topic in which their group has not committed yet.
+async fn mark_topics_without_offsets(
+    session: &Session,
+    logs: &DescribableLogs,
+    listed: &mut [GroupListing],
+) {
+    let mut candidates = Vec::new();
+    for (index, group) in listed.iter().enumerate() {
+        if group.members > 0 && group.lag.is_some() && !group.is_lag_partial {
+            candidates.push((index, group.id.clone()));
+        }
+    }
+    let described = futures_util::stream::iter(candidates).map(|(index, id)| {
+        let session = session.clone();
+        async move { (index, describe(&session, &id).await) }
+    });
+    let mut described = described.buffered(GROUPS_IN_FLIGHT_MAX);
+    let metadata = session.metadata();
+    while let Some((index, description)) = described.next().await {
+        // It may have been deleted after it was listed.
+        let Ok(description) = description else { continue };
+        let group = &mut listed[index];
+        let assigned = description.members.iter().flat_map(|member| &member.assignment);
+        let names: BTreeSet<_> = assigned.map(|assigned| &assigned.topic).collect();
+        let mut positions = Vec::new();
+        for name in names.into_iter().filter(|name| !group.topics.contains(name)) {
+            if let Ok(topic) = topics::find(&metadata, name) {
+                positions.extend(logs.positions(topic, |_| None));
+            }
+        }
+        group.is_lag_partial = positions.iter().any(|position| position.hides_lag());
     }
 }
 

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use highwater_broker::OffsetQuery;
-use highwater_broker::session::Session;
+use highwater_broker::session::{DescribableLogs, MetadataView, Session, Sizes};
 use highwater_coordinator::groups::admin_requests;
+use highwater_types::lag::{TotalLag, between};
+use highwater_types::{Offset, PartitionIndex};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -51,24 +53,45 @@ pub async fn of_group(
             partition,
             committed_offset,
             end_offset,
-            lag: committed_offset.zip(end_offset).map(|(committed, end)| between(committed, end)),
+            lag: committed_offset
+                .zip(end_offset)
+                .map(|(committed, end)| between(Offset::new(committed), Offset::new(end))),
             member_id: owner.map(|member| member.member_id.clone()),
         }
     });
     Ok(lags.collect())
 }
 
-/// The lag in all partitions with a committed offset; `None` if there is none, or one is unknown.
-pub fn total(partitions: &[PartitionLag]) -> Option<i64> {
-    sum(partitions
-        .iter()
-        .filter(|partition| partition.committed_offset.is_some())
-        .map(|partition| partition.lag))
+/// The lag in all partitions of the topics in `partitions`, which [`of_group`] has returned.
+pub async fn total(session: &Session, partitions: &[PartitionLag]) -> TotalLag {
+    let mut offsets = ConsumedTopics::new();
+    for PartitionLag { topic, partition, committed_offset, .. } in partitions {
+        let committed =
+            committed_offset.map(|offset| (PartitionIndex::new(*partition), Offset::new(offset)));
+        offsets.entry(topic.clone()).or_default().extend(committed);
+    }
+    let metadata = session.metadata();
+    let topics: Vec<_> =
+        offsets.keys().filter_map(|name| topics::find(&metadata, name).ok()).collect();
+    let logs = session.logs_for_describe(topics.into_iter(), Sizes::Without).await;
+    total_in(&logs, &metadata, &offsets)
 }
 
-/// True if some of the lags are known, and others are not.
-pub fn is_partial(mut lags: impl Iterator<Item = Option<i64>> + Clone) -> bool {
-    lags.clone().any(|lag| lag.is_some()) && lags.any(|lag| lag.is_none())
+/// The topics that a group consumes, with the offsets that it has committed in each.
+pub(super) type ConsumedTopics = BTreeMap<String, BTreeMap<PartitionIndex, Offset>>;
+
+/// Leaves out the topics that do not exist, or that the caller may not describe.
+pub(super) fn total_in(
+    logs: &DescribableLogs,
+    metadata: &MetadataView,
+    offsets: &ConsumedTopics,
+) -> TotalLag {
+    let mut positions = Vec::new();
+    for (name, committed) in offsets {
+        let Ok(topic) = topics::find(metadata, name) else { continue };
+        positions.extend(logs.positions(topic, |index| committed.get(&index).copied()));
+    }
+    TotalLag::of_consumer_group(positions)
 }
 
 /// The committed offsets in the topics that the caller may describe.
@@ -83,13 +106,4 @@ pub(super) async fn committed(
         offsets.iter().map(|(partition, offset)| ((topic.clone(), partition.get()), offset.get()))
     });
     Ok(offsets.collect())
-}
-
-/// Not negative, although a client can commit an offset beyond the end.
-pub(super) fn between(committed: i64, end: i64) -> i64 {
-    end.saturating_sub(committed).max(0)
-}
-
-pub(super) fn sum(lags: impl IntoIterator<Item = Option<i64>>) -> Option<i64> {
-    lags.into_iter().reduce(|sum, lag| Some(sum?.saturating_add(lag?))).flatten()
 }

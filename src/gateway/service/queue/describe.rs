@@ -9,19 +9,17 @@ use highwater_coordinator::share::{ShareGroupCommand, ShareGroupReply};
 use highwater_security::acl::{Operation, Resource};
 use highwater_types::Offset;
 use highwater_types::error_code::ErrorCode;
+use highwater_types::lag::between;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::unknown_queue;
 use crate::admin::configs::{self, ConfigOwner};
-use crate::admin::groups::{AssignedPartition, GroupMember, UNKNOWN_GROUP};
+use crate::admin::groups::{AssignedPartition, GROUPS_IN_FLIGHT_MAX, GroupMember, UNKNOWN_GROUP};
 use crate::admin::offsets;
 use crate::error::ApiError;
 
 const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
-
-/// How many groups of a list are described at the same time.
-const GROUPS_IN_FLIGHT_MAX: usize = 16;
 
 /// A share group, without the topics that the caller may not describe.
 #[derive(Clone, Debug)]
@@ -188,7 +186,8 @@ pub(super) async fn partitions(
         // Until a start offset is stored, no record has been finished.
         let is_untouched = position.is_some_and(|position| position.start_offset.is_none());
         let start = starts.next().and_then(|start| start.ok().flatten()).filter(|_| is_untouched);
-        let whole_log = start.zip(end_offset).map(|(start, end)| (end - start).max(0));
+        let whole_log =
+            start.zip(end_offset).map(|(start, end)| between(Offset::new(start), Offset::new(end)));
         let counts = states.unwrap_or_default();
         QueuePartition {
             topic: topic.to_owned(),

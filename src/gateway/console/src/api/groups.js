@@ -10,6 +10,7 @@ import { path, request } from "./http.js";
  * @property {number} members
  * @property {string[]} topics
  * @property {Int64 | null} lag
+ * @property {boolean} [is_lag_partial]
  */
 
 /**

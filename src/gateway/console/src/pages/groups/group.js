@@ -11,7 +11,7 @@ import { Live } from "../../ui/live.js";
 import { button, code, empty, header, stack, stats, tabs } from "../../ui/parts.js";
 import { recordLink } from "../../ui/record.js";
 import { numberColumn, Table } from "../../ui/table.js";
-import { lagChart, totalLag } from "./lag.js";
+import { chartedLag, lagChart, totalLag } from "./lag.js";
 import { memberTable, partitionKey, stateBadge, TOPIC_AND_PARTITION } from "./parts.js";
 import { openReset } from "./reset.js";
 
@@ -31,7 +31,7 @@ export function groupPage(id, { path, signal }) {
   );
   const content = () => [
     live.render(summary),
-    lagChart(id, live, { Lag: (group) => group.lag }),
+    lagChart(id, live, { Lag: chartedLag }),
     tabs(["groups", id], path[2], {
       offsets: ["Offsets", () => offsetTable(live, forget)],
       members: ["Members", () => memberTable(live)],

@@ -5,6 +5,7 @@
 /** @import { Column } from "../../ui/table.js" */
 import { integer } from "../../lib/format.js";
 import { Chart, SPAN_MS_MAX, sparkline } from "../../ui/chart.js";
+import { numberColumn } from "../../ui/table.js";
 
 /** A list records this many groups: those with the most lag. */
 const LISTED_MAX = 100;
@@ -64,3 +65,19 @@ export function trendColumn(groupOf) {
 export function totalLag(lag, isPartial) {
   return isPartial ? `≥ ${integer(lag)}` : integer(lag);
 }
+
+/** @typedef {{ lag: Int64 | null, is_lag_partial?: boolean }} Total */
+
+/**
+ * A chart cannot mark a lower bound, so it has a gap instead.
+ * @param {Total} total
+ */
+export function chartedLag({ lag, is_lag_partial }) {
+  return is_lag_partial ? null : lag;
+}
+
+/** @type {Column<Total>} */
+export const LAG_COLUMN = {
+  ...numberColumn("Lag", (/** @type {Total} */ total) => total.lag),
+  cell: (total) => totalLag(total.lag, total.is_lag_partial),
+};

@@ -6,7 +6,7 @@ import { Live } from "../../ui/live.js";
 import { badge, empty, header, link, links } from "../../ui/parts.js";
 import { numberColumn, Table, textColumn } from "../../ui/table.js";
 import { commandLine } from "../overview/status.js";
-import { recordLags, trendColumn } from "./lag.js";
+import { chartedLag, LAG_COLUMN, recordLags, trendColumn } from "./lag.js";
 import { stateBadge } from "./parts.js";
 
 /** @type {Column<GroupSummary>[]} */
@@ -18,8 +18,6 @@ const COLUMNS = [
   numberColumn("Members", (group) => group.members, { optional: true }),
 ];
 
-/** @type {Column<GroupSummary>} */
-const LAG = numberColumn("Lag", (group) => group.lag);
 /** @type {Column<GroupSummary>} */
 const TREND = trendColumn((group) => group.id);
 
@@ -37,7 +35,7 @@ export function groupTable(signal, topic) {
   const live = new Live(signal, (signal) => listGroups({ topic }, signal), 3000);
   const table = new Table({
     label: "Groups",
-    columns: [...COLUMNS, ...(topic ? [LAG] : [TREND, LAG])],
+    columns: [...COLUMNS, ...(topic ? [LAG_COLUMN] : [TREND, LAG_COLUMN])],
     key: (group) => group.id,
     sortBy: "Lag",
     search: (group) => `${group.id} ${group.topics.join(" ")}`,
@@ -48,7 +46,7 @@ export function groupTable(signal, topic) {
     ),
   });
   live.subscribe(({ groups }) => {
-    if (!topic) recordLags(groups.map((it) => [it.id, [it.lag]]));
+    if (!topic) recordLags(groups.map((it) => [it.id, [chartedLag(it)]]));
     table.setRows(groups);
   });
   return live.whenLoaded(() => table.element);

@@ -10,7 +10,7 @@ import { Live } from "../../ui/live.js";
 import { button, empty, header, link, links, muted } from "../../ui/parts.js";
 import { numberColumn, Table, textColumn } from "../../ui/table.js";
 import { topicField } from "../../ui/topic-input.js";
-import { recordLags, trendColumn } from "../groups/lag.js";
+import { chartedLag, LAG_COLUMN, recordLags, trendColumn } from "../groups/lag.js";
 import { stateBadge } from "../groups/parts.js";
 import { commandLine } from "../overview/status.js";
 
@@ -23,7 +23,7 @@ const COLUMNS = [
   numberColumn("Members", (queue) => queue.member_count, { optional: true }),
   numberColumn("In flight", (queue) => queue.in_flight),
   trendColumn((queue) => queue.group),
-  numberColumn("Lag", (queue) => queue.lag),
+  LAG_COLUMN,
 ];
 
 /** @param {Visit} visit */
@@ -42,7 +42,7 @@ export function queuesPage({ signal }) {
     ),
   });
   live.subscribe(({ queues }) => {
-    recordLags(queues.map((it) => [it.group, [it.lag, it.in_flight]]));
+    recordLags(queues.map((it) => [it.group, [chartedLag(it), it.in_flight]]));
     table.setRows(queues);
   });
   const about = "Share groups: workers take records one by one and acknowledge each.";

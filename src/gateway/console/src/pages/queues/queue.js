@@ -9,7 +9,7 @@ import { confirm } from "../../ui/dialog.js";
 import { Live } from "../../ui/live.js";
 import { button, code, empty, header, notice, stats, tabs } from "../../ui/parts.js";
 import { numberColumn, Table } from "../../ui/table.js";
-import { lagChart, totalLag } from "../groups/lag.js";
+import { chartedLag, lagChart, totalLag } from "../groups/lag.js";
 import { memberTable, partitionKey, stateBadge, TOPIC_AND_PARTITION } from "../groups/parts.js";
 import { openReset } from "../groups/reset.js";
 import { deadLetters } from "./dead-letters.js";
@@ -38,7 +38,7 @@ export function queuePage(group, { path, signal }) {
   ]);
   /** @param {Queue} queue */
   const content = (queue) => {
-    const chart = lagChart(group, live, { Lag: (it) => it.lag, "In flight": (it) => it.in_flight });
+    const chart = lagChart(group, live, { Lag: chartedLag, "In flight": (it) => it.in_flight });
     return [
       live.render(summary),
       tabs(["queues", group], path[2], {
