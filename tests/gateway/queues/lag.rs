@@ -1,5 +1,7 @@
 //! Every place that shows the lag of a group has the same total, or marks it as partial.
 
+use std::time::{Duration, Instant};
+
 use highwater::testing::TestBroker;
 use rdkafka::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
@@ -91,4 +93,18 @@ fn an_assigned_topic_without_any_offset_makes_the_lag_partial() {
     consumer.iter().next().unwrap().unwrap();
     assert_eq!(lag_over_rest(&api), json!([1, true]));
     assert_eq!(listed_lag(&broker), ">=1");
+}
+
+#[test]
+fn a_fetch_without_records_shows_the_start_offset_that_it_has_chosen() {
+    let (broker, api) = start(crate::builder(&[]));
+    api.produce("t", &["before"]);
+    let deadline = Instant::now() + Duration::from_secs(30);
+    while api.get("~").json()["partitions"][0]["start_offset"] != 1 {
+        assert_eq!(api.receive(json!({})), json!([]));
+        assert!(Instant::now() < deadline);
+    }
+    let described = cli(&broker, "queue describe g").unwrap();
+    let row: Vec<_> = described.lines().last().unwrap().split_whitespace().take(5).collect();
+    assert_eq!(row, ["t", "0", "1", "1", "0"]);
 }

@@ -217,6 +217,9 @@ impl Target {
             let read = self.read(reading, from, allowance)?;
             self.found_nothing = read.is_none();
             let Some((read, _)) = read.filter(|(read, _)| !read.offsets.is_empty()) else {
+                // An idle group has chosen its start offset too. Only a stored one is described,
+                // and holds after a crash. The response has no records, so it need not wait.
+                self.share.store_start_offset()?;
                 return Ok(Outcome::Finished);
             };
             allowance.file_reads -= usize::from(read.is_in_file());
