@@ -60,7 +60,7 @@ pub use overrides::broker::validate_tls_changes;
 pub use properties::encoding::{EncodingError, decode_text};
 #[doc(hidden)]
 pub use properties::wide_encoding::{WIDE_ENCODINGS, WideEncoding};
-pub use setting::units::{parse_bytes, parse_millis};
+pub use setting::units::{parse_bytes, parse_millis, without_unit};
 pub use setting::value::Value;
 
 // Internals, which are public because they were released.

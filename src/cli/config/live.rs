@@ -4,6 +4,7 @@
 use std::io::Write;
 
 use clap::Args;
+use highwater_config::without_unit;
 use highwater_kafka_client::{Cluster, ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
 use serde_json::{Value, json};
 
@@ -167,7 +168,12 @@ pub(crate) async fn change(
     changes: &[ConfigChange],
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    cluster.alter_configs(resource, changes).await?;
+    let plain = changes.iter().map(|change| match change {
+        ConfigChange::Set(key, value) => ConfigChange::Set(key.clone(), without_unit(key, value)),
+        other => other.clone(),
+    });
+    let plain: Vec<_> = plain.collect();
+    cluster.alter_configs(resource, &plain).await?;
     for change in changes {
         let (verb, key) = match change {
             ConfigChange::Set(key, _) => ("set", key),

@@ -3,7 +3,6 @@
 use std::io::Write;
 
 use clap::Args;
-use highwater_config::parse_millis;
 use highwater_kafka_client::{ConfigChange, ConfigResource};
 
 use crate::CommandError;
@@ -47,7 +46,7 @@ pub(super) async fn alter(
 ) -> Result<(), CommandError> {
     let mut cluster = arguments.address.cluster().await?;
     let group = ConfigResource::Group(&arguments.group);
-    let changes: Vec<_> = arguments.changes.to_vec().into_iter().map(with_plain_millis).collect();
+    let changes = arguments.changes.to_vec();
     live::change(&mut cluster, group, &changes, out).await?;
     crate::dlq::warn_if_topic_is_missing(&mut cluster, &arguments.group).await;
     if changes
@@ -60,21 +59,4 @@ pub(super) async fn alter(
         ));
     }
     Ok(())
-}
-
-/// Kafka's configs take no units, so `5m` is sent as `300000`.
-fn with_plain_millis(change: ConfigChange) -> ConfigChange {
-    match change {
-        ConfigChange::Set(key, value) if key.ends_with(".ms") && !key.starts_with("highwater.") => {
-            ConfigChange::Set(key, parse_millis(&value).map_or(value, |ms| ms.to_string()))
-        }
-        other => other,
-    }
-}
-
-#[test]
-fn a_duration_of_a_kafka_config_is_converted() {
-    let set = |value: &str| ConfigChange::Set("share.record.lock.duration.ms".into(), value.into());
-    assert_eq!(with_plain_millis(set("1m")), set("60000"));
-    assert_eq!(with_plain_millis(set("soon")), set("soon"));
 }

@@ -7,6 +7,7 @@ mod trim;
 use std::io::Write;
 
 use clap::{Args, Subcommand};
+use highwater_config::without_unit;
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{ClientError, NewTopic};
 
@@ -117,11 +118,13 @@ pub(super) fn run(command: TopicCommand, out: &mut dyn Write) -> Result<(), Comm
 
 async fn create(arguments: &CreateArguments, out: &mut dyn Write) -> Result<(), CommandError> {
     let name = &arguments.name;
+    let configs = arguments.set.iter().map(|(key, value)| (key.clone(), without_unit(key, value)));
+    let configs: Vec<_> = configs.collect();
     let topic = NewTopic {
         name,
         partitions: arguments.partitions,
         replication_factor: arguments.replication_factor,
-        configs: &arguments.set,
+        configs: &configs,
         validate_only: arguments.validate_only,
     };
     let mut cluster = arguments.address.cluster().await?;

@@ -28,10 +28,42 @@ pub fn parse_millis(text: &str) -> Result<i64, String> {
         .ok_or_else(|| "Expected a time, such as 500ms, 30s, 5m, 1h or 7d".to_owned())
 }
 
+/// Converts a value with a unit into the plain number that a setting of Kafka's takes. Any other
+/// value is returned unchanged, for the broker to judge.
+#[doc(hidden)]
+pub fn without_unit(key: &str, value: &str) -> String {
+    let has_word = |word: &str| key.split('.').any(|part| part == word);
+    let number = if key.starts_with("highwater.") {
+        None
+    } else if has_word("ms") {
+        parse(value, MILLIS_UNITS)
+    } else if has_word("bytes") || key.ends_with(".buffer.size") {
+        parse(value, BYTE_UNITS)
+    } else {
+        None
+    };
+    number.map_or_else(|| value.to_owned(), |number| number.to_string())
+}
+
 fn parse(text: &str, units: &[(&str, i64)]) -> Option<i64> {
     let digits = text.bytes().take_while(|b| b.is_ascii_digit() || *b == b'-').count();
     let (number, suffix) = text.split_at(digits);
     let suffix = suffix.trim_start();
     let (_, factor) = units.iter().find(|(unit, _)| unit.eq_ignore_ascii_case(suffix))?;
     number.parse::<i64>().ok()?.checked_mul(*factor)
+}
+
+#[test]
+fn only_a_unit_that_fits_a_setting_of_kafka_is_converted() {
+    for (key, value, expected) in [
+        ("retention.ms", "3d", "259200000"),
+        ("retention.ms", "-1", "-1"),
+        ("retention.ms", "10MiB", "10MiB"),
+        ("segment.bytes", "10MiB", "10485760"),
+        ("log.cleaner.io.max.bytes.per.second", "1MB", "1000000"),
+        ("log.retention.hours", "3d", "3d"),
+        ("highwater.delivery.delay.ms", "1h", "1h"),
+    ] {
+        assert_eq!(without_unit(key, value), expected, "{key}");
+    }
 }

@@ -4,6 +4,7 @@
 mod admin;
 mod dead_letters;
 mod lag;
+mod mistakes;
 mod receive;
 mod rights;
 mod schedules;
