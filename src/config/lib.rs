@@ -78,7 +78,7 @@ pub use self::{
             BrokerScope, InvalidBrokerOverride, reject_restart_only, validate_broker_overrides,
             validate_changes,
         },
-        group::{InvalidGroupOverride, validate_group_overrides},
+        group::{InvalidGroupOverride, advice_for_group_range, validate_group_overrides},
         topic::{InvalidOverride, validate_topic_overrides},
     },
     page::settings_page,

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
+use highwater_config::advice_for_group_range;
 use highwater_config::resolve_client_placeholders;
 use highwater_env as env;
 use highwater_kafka::ErrorCode;
@@ -158,7 +159,8 @@ pub(super) fn command_error(error: &ClientError) -> CommandError {
         _ => error.to_string(),
     };
     let text = printable(&text);
-    CommandError::Failed(match advice(error) {
+    let advice = advice(error).map(str::to_owned).or_else(|| advice_for_group_range(&text));
+    CommandError::Failed(match advice {
         Some(advice) => format!("{text}\n{advice}"),
         None => text.into_owned(),
     })

@@ -1,5 +1,7 @@
 //! Likely mistakes in values are converted, or rejected with their remedy.
 
+use serde_json::json;
+
 use super::{cli, start};
 
 #[test]
@@ -18,5 +20,19 @@ fn every_command_that_sets_a_config_converts_units() {
         cli(&broker, change).unwrap();
         let shown = cli(&broker, show).unwrap();
         assert!(shown.split_whitespace().any(|word| word == expected), "{change}: {shown}");
+    }
+}
+
+#[test]
+fn a_group_config_out_of_range_names_the_broker_setting_that_limits_it() {
+    let (broker, api) = start(crate::builder(&[]));
+    for (key, value, limit) in [
+        ("share.delivery.count.limit", "20", "group.share.max.delivery.count.limit"),
+        ("share.record.lock.duration.ms", "300000", "group.share.max.record.lock.duration.ms"),
+    ] {
+        let error = cli(&broker, &format!("queue alter g --set {key}={value}")).unwrap_err();
+        assert!(error.contains(limit), "{error}");
+        let reply = api.send("PATCH", "~/configs", &json!({ "configs": { key: value } }));
+        assert!(reply.text().contains(limit), "{}", reply.text());
     }
 }

@@ -6,6 +6,7 @@ use highwater_broker::configs::{
 };
 use highwater_broker::session::{Denied, RemoteConfigError, Session};
 use highwater_broker::topics::Mode;
+use highwater_config::advice_for_group_range;
 use highwater_config::{DescribedConfig, Source};
 use highwater_metadata::ChangeError::{Failed, OverLimit};
 use highwater_security::acl;
@@ -76,7 +77,10 @@ pub async fn alter(
         Failed(InvalidTopicName(_) | UnknownTopic(_)) => ApiError::unknown_topic(&name),
         Failed(AnotherBroker { received, .. }) => unknown_broker(received),
         Failed(Storage(_)) => ApiError::new(503, error),
-        Failed(_) | OverLimit(_) => ApiError::new(INVALID, error),
+        Failed(_) | OverLimit(_) => match advice_for_group_range(&error.to_string()) {
+            Some(advice) => ApiError::new(INVALID, format_args!("{error} {advice}")),
+            None => ApiError::new(INVALID, error),
+        },
     })
 }
 
