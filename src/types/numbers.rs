@@ -99,4 +99,12 @@ impl ProducerEpoch {
 impl Timestamp {
     /// Kafka's −1: no timestamp.
     pub const NONE: Self = Self::new(-1);
+
+    /// True for a time before March 1973 that is likely Unix seconds, or a date such as 20270115.
+    /// Smaller numbers are the usual way to say "long ago". A test clock may be that early itself.
+    #[doc(hidden)]
+    pub fn is_implausible_at(self, now: Self) -> bool {
+        let implausible = 10_000_000..100_000_000_000;
+        implausible.contains(&self.get()) && now.get() >= implausible.end
+    }
 }

@@ -36,3 +36,21 @@ fn a_group_config_out_of_range_names_the_broker_setting_that_limits_it() {
         assert!(reply.text().contains(limit), "{}", reply.text());
     }
 }
+
+#[test]
+fn a_reset_to_unix_seconds_is_rejected() {
+    let (_broker, api) = start(crate::builder(&[]));
+    for path in ["groups/readers/reset-offsets", "~/reset-offsets"] {
+        let reset = |time: i64| {
+            let topics = json!([{ "topic": "t" }]);
+            let body =
+                json!({ "to": "timestamp", "value": time, "topics": topics, "dry_run": true });
+            api.post(path, body)
+        };
+        let seconds = reset(1_800_000_000);
+        assert_eq!(seconds.error().1, 40002);
+        assert!(seconds.text().contains("milliseconds"), "{}", seconds.text());
+        reset(1_800_000_000_000).ok();
+        reset(0).ok();
+    }
+}

@@ -3,7 +3,6 @@
 
 use std::collections::HashMap;
 use std::fmt::Debug;
-use std::ops::Range;
 use std::sync::Arc;
 
 use highwater_config::ScheduleSettings;
@@ -22,10 +21,6 @@ use crate::partition::TopicPolicy;
 
 /// The most records that a rejection lists.
 const LISTED_MAX: usize = 100;
-
-/// As milliseconds these are times before March 1973. They are Unix seconds, or dates such as
-/// 20270115. Smaller numbers are the usual way to say "at once".
-const IMPLAUSIBLE_TIMES: Range<i64> = 10_000_000..100_000_000_000;
 
 /// The rights of a producer on a broker that enforces ACLs.
 pub(crate) trait WriteRights: Debug + Send + Sync {
@@ -114,9 +109,7 @@ impl ScheduleCheck<'_> {
         targets: &mut Targets,
     ) -> Result<(), Refusal> {
         let invalid = |reason: String| Err(Refusal::Invalid(reason));
-        let is_implausible = |time: &Timestamp| {
-            IMPLAUSIBLE_TIMES.contains(&time.get()) && self.now.get() >= IMPLAUSIBLE_TIMES.end
-        };
+        let is_implausible = |time: &Timestamp| time.is_implausible_at(self.now);
         if let Some(time) = [deliver.due].into_iter().chain(deliver.expires).find(is_implausible) {
             return invalid(format!(
                 "The time {time} is before 1974; x-deliver-at and x-expires-at take Unix milliseconds, not seconds"

@@ -139,6 +139,14 @@ async fn plan_all(
         ResetTarget::Timestamp(..0) => {
             return Err(ApiError::new(INVALID, "the timestamp must not be negative"));
         }
+        ResetTarget::Timestamp(millis)
+            if Timestamp::new(millis).is_implausible_at(session.clock().wall()) =>
+        {
+            let message = format!(
+                "the timestamp {millis} is before 1974; give Unix milliseconds, not seconds"
+            );
+            return Err(ApiError::new(INVALID, message));
+        }
         ResetTarget::Timestamp(millis) => {
             let query = OffsetQuery::At(Timestamp::new(millis));
             find_all(session, partitions, query)
