@@ -117,6 +117,15 @@ impl Process {
         Self { child, first_line, address }
     }
 
+    /// Shuts the broker down cleanly, and returns what it has logged since its startup line.
+    pub(crate) fn stop_and_read_log(&mut self) -> String {
+        self.signal(libc::SIGTERM);
+        let out = self.child.stdout.as_mut().expect("it is piped");
+        let log = std::io::read_to_string(out).expect("the log is UTF-8");
+        assert_eq!(self.wait(), Some(0), "{log}");
+        log
+    }
+
     pub(crate) fn first_line(&self) -> &str {
         &self.first_line
     }

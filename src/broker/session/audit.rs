@@ -11,21 +11,40 @@ use super::Session;
 use crate::{BoxFuture, CoordinatorError};
 
 const SET_OFFSETS: &str = "set offsets of a group from outside it";
+
+/// A consumer that assigns its own partitions commits in the same way as an administrator. So a
+/// connection gets this many lines for one group at once, and then one for each interval.
+const COMMIT_LINES_BURST: u32 = 20;
 const COMMIT_LINE_INTERVAL: Duration = Duration::from_secs(60);
 
+/// The most partitions that one line lists.
+const PARTITIONS_MAX: usize = 16;
+
 type Reply = BoxFuture<Result<GroupReply, CoordinatorError>>;
+
+/// A change to a group that is logged if it succeeds.
+pub(super) struct GroupChange {
+    action: &'static str,
+    details: String,
+}
+
+/// The lines that a connection has had for its commits to one group.
+#[derive(Debug, Default)]
+pub(super) struct CommitLines {
+    group: String,
+    /// The monotonic time at which the whole burst is available again.
+    restored_at: Duration,
+    suppressed: u64,
+}
 
 impl Session {
     pub(super) fn audit(&self, action: &'static str, resource: impl Display) {
         self.audit_with(action, resource, "");
     }
 
-    pub(super) fn audit_with(
-        &self,
-        action: &'static str,
-        resource: impl Display,
-        details: impl Display,
-    ) {
+    /// A front end calls this for a change that it implements itself.
+    #[doc(hidden)]
+    pub fn audit_with(&self, action: &'static str, resource: impl Display, details: impl Display) {
         let caller = self.caller();
         audit::log_change(&Change {
             action,
@@ -38,7 +57,7 @@ impl Session {
 
     pub(super) fn audit_group_reply(
         &self,
-        action: &'static str,
+        change: GroupChange,
         group: &str,
         reply: Reply,
     ) -> Reply {
@@ -46,39 +65,69 @@ impl Session {
         let group = group.to_owned();
         Box::pin(async move {
             let reply = reply.await?;
-            if has_changed_group(&reply) && (action != SET_OFFSETS || session.is_new_commit(&group))
-            {
-                session.audit(action, group);
+            if has_changed_group(&reply) {
+                session.audit_group_change(change, &group);
             }
             Ok(reply)
         })
     }
 
-    /// A consumer that assigns its own partitions commits in the same way as an administrator, so
-    /// a connection's repeated commits to one group get one line a minute.
-    fn is_new_commit(&self, group: &str) -> bool {
-        let now = self.clock().monotonic();
-        let mut last = self.inner.last_audited_commit.lock();
-        let is_repeated = last.as_ref().is_some_and(|(last_group, at)| {
-            last_group == audit::truncated(group) && now < *at + COMMIT_LINE_INTERVAL
-        });
-        if !is_repeated {
-            *last = Some((audit::truncated(group).to_owned(), now));
+    fn audit_group_change(&self, GroupChange { action, details }: GroupChange, group: &str) {
+        let suppressed = match action {
+            SET_OFFSETS => self.inner.commit_lines.lock().admit(group, self.clock().monotonic()),
+            _ => Some(0),
+        };
+        match suppressed {
+            None => {}
+            Some(0) => self.audit_with(action, group, details),
+            Some(count) => {
+                let details = format!("after {count} commits without a line: {details}");
+                self.audit_with(action, group, details);
+            }
         }
-        !is_repeated
+    }
+}
+
+impl CommitLines {
+    /// If a commit gets a line, returns the number suppressed since the previous line.
+    fn admit(&mut self, group: &str, now: Duration) -> Option<u64> {
+        if self.group != audit::truncated(group) {
+            *self = Self { group: audit::truncated(group).to_owned(), ..Self::default() };
+        }
+        let restored_at = self.restored_at.max(now) + COMMIT_LINE_INTERVAL;
+        if restored_at > now + COMMIT_LINE_INTERVAL * COMMIT_LINES_BURST {
+            self.suppressed += 1;
+            return None;
+        }
+        self.restored_at = restored_at;
+        Some(std::mem::take(&mut self.suppressed))
     }
 }
 
 /// Returns `None` for the commands of a group's members, and for queries.
-pub(super) fn group_action(command: &GroupCommand) -> Option<&'static str> {
+pub(super) fn group_change(command: &GroupCommand) -> Option<GroupChange> {
+    let without_details = |action| Some(GroupChange { action, details: String::new() });
     match command {
-        GroupCommand::DeleteGroup(_) => Some("deleted a group"),
-        GroupCommand::DeleteOffsets(_) => Some("deleted offsets of a group"),
+        GroupCommand::DeleteGroup(_) => without_details("deleted a group"),
+        GroupCommand::DeleteOffsets(_) => without_details("deleted offsets of a group"),
         GroupCommand::CommitOffsets(call) if call.request.generation_id_or_member_epoch < 0 => {
-            Some(SET_OFFSETS)
+            let offsets = call.request.topics.iter().flat_map(|topic| {
+                let name = topic.name.as_str();
+                topic.partitions.iter().map(move |partition| {
+                    format!("{name}-{}={}", partition.partition_index, partition.committed_offset)
+                })
+            });
+            Some(GroupChange { action: SET_OFFSETS, details: list_partitions(offsets) })
         }
         _ => None,
     }
+}
+
+/// Joins the first few entries.
+pub(super) fn list_partitions(mut entries: impl Iterator<Item = String>) -> String {
+    let mut listed: Vec<_> = entries.by_ref().take(PARTITIONS_MAX).collect();
+    listed.extend(entries.next().map(|_| "...".to_owned()));
+    listed.join(", ")
 }
 
 fn has_changed_group(reply: &GroupReply) -> bool {
@@ -94,4 +143,13 @@ fn has_changed_group(reply: &GroupReply) -> bool {
         }
         _ => false,
     }
+}
+
+#[test]
+fn commits_beyond_a_burst_get_one_line_a_minute_that_counts_them() {
+    let mut lines = CommitLines::default();
+    let mut admit = |group, second| lines.admit(group, Duration::from_secs(second));
+    assert_eq!((0..25).filter_map(|_| admit("g", 0)).collect::<Vec<_>>(), [0; 20]);
+    assert_eq!([admit("g", 59), admit("g", 60), admit("g", 61)], [None, Some(6), None]);
+    assert_eq!(admit("other", 61), Some(0));
 }

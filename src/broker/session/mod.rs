@@ -98,8 +98,7 @@ struct Inner {
     hints: bootstrap::ClientHints,
     throttling: Throttling,
     share_sessions: OwnedSessions,
-    /// The group, and the monotonic time.
-    last_audited_commit: parking_lot::Mutex<Option<(String, Duration)>>,
+    commit_lines: parking_lot::Mutex<audit::CommitLines>,
 }
 
 impl Session {
@@ -112,7 +111,7 @@ impl Session {
             hints: bootstrap::ClientHints::default(),
             throttling: Throttling::default(),
             share_sessions: OwnedSessions::default(),
-            last_audited_commit: Default::default(),
+            commit_lines: Default::default(),
         };
         Self { inner: Arc::new(inner), api_rights: None, meter: None, credential_expires_at: None }
     }

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use highwater_metadata::Image;
 use highwater_metadata::scram::{ScramChange, ScramChangeError, StoredCredentials};
 use highwater_security::Principal;
 use highwater_security::Secret;
 use highwater_security::acl::{Operation, Resource};
 use highwater_security::sasl::Mechanism;
 use highwater_security::sasl::scram::password::PasswordCheck;
-use highwater_security::sasl::scram::{Credentials, ScramMechanism};
+use highwater_security::sasl::scram::{Credentials, ScramMechanism, ScramUser};
 use highwater_security::sasl::{Context, Exchange, Rejection, SaslListener, Step};
 
 use super::{Caller, Denied, ListenerId, MetadataView, Session};
@@ -81,11 +82,17 @@ impl Session {
         self.authorize(Operation::Alter, Resource::CLUSTER)?;
         let broker = self.broker();
         let _changes = broker.lock_changes();
-        let planned = broker.metadata.image().plan_scram_changes(changes);
+        let image = broker.metadata.image();
+        let mut described = BTreeMap::new();
+        let changes = changes.inspect(|change| described.extend(describe_change(&image, change)));
+        let planned = image.plan_scram_changes(changes);
+        drop(image);
         let records: Vec<_> = planned.values().flatten().cloned().collect();
         let written = broker.metadata.change_scram_users(records).map_err(ScramChangeError::from);
         for (user, _) in planned.iter().filter(|(_, plan)| written.is_ok() && plan.is_ok()) {
-            self.audit("changed SCRAM credentials", user);
+            if let Some((action, mechanism)) = described.get(user) {
+                self.audit_with(action, user, mechanism.name());
+            }
         }
         let result = |plan: Result<_, _>| plan.and(written.clone());
         Ok(planned.into_iter().map(|(name, plan)| (name, result(plan))).collect())
@@ -101,6 +108,27 @@ impl Session {
         let image = self.broker().metadata.image();
         PasswordCheck::new(&*image, &scram.collect::<Vec<_>>(), user, password)
     }
+}
+
+/// The user, and for the audit log what happens to which credential. `None` for an invalid change.
+fn describe_change<'a>(
+    stored: &Image,
+    change: &ScramChange<'a>,
+) -> Option<(&'a str, (&'static str, ScramMechanism))> {
+    Some(match change {
+        ScramChange::Delete { name, mechanism } => {
+            let mechanism = ScramUser::validate_key(name, *mechanism).ok()?;
+            (*name, ("deleted a SCRAM credential", mechanism))
+        }
+        ScramChange::Upsert { name, user } => {
+            let mechanism = user.as_ref().ok()?.mechanism;
+            let action = match stored.find(name, mechanism) {
+                Some(_) => "replaced a SCRAM credential",
+                None => "created a SCRAM credential",
+            };
+            (*name, (action, mechanism))
+        }
+    })
 }
 
 /// The SCRAM users at one point in time, without their keys.

@@ -124,7 +124,8 @@ impl Registry {
         if wanted.id.is_some() {
             rights::authorize_import(session)?;
         }
-        let new = self.write(move |this| this.plan_registration(&candidate, wanted)).await?;
+        let new =
+            self.write(session, move |this| this.plan_registration(&candidate, wanted)).await?;
         let stored = self.state().definition(new.id).map(|definition| definition.digest);
         if stored.is_some_and(|digest| digest != new.definition.digest) {
             let cause =

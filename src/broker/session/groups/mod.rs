@@ -44,11 +44,11 @@ impl Session {
         }
         let subject = self.subject().filter(|_| command.needs_caller());
         let caller = subject.map(|subject| regex_rights::encode_caller(&subject.identity));
-        let action = audit::group_action(&command);
+        let change = audit::group_change(&command);
         let reply =
             self.broker().coordinators.group_call(group, command, caller.unwrap_or_default());
-        Ok(match action {
-            Some(action) => self.audit_group_reply(action, group, reply),
+        Ok(match change {
+            Some(change) => self.audit_group_reply(change, group, reply),
             None => reply,
         })
     }

@@ -281,7 +281,14 @@ impl Session {
         if !self.allows(Operation::Alter, Resource::CLUSTER) {
             self.authorize(Operation::ClusterAction, Resource::CLUSTER)?;
         }
-        self.audit("asked to write transaction markers", format_args!("{} markers", markers.len()));
+        let entries = markers.iter().flat_map(|WriteMarker { marker, partitions }| {
+            partitions.iter().map(move |partition| {
+                format!("{:?} of {} in {partition}", marker.outcome, marker.producer)
+            })
+        });
+        let details = super::audit::list_partitions(entries);
+        let count = format!("{} markers", markers.len());
+        self.audit_with("asked to write transaction markers", count, details);
         Ok(self.broker().coordinators.write_transaction_markers(markers))
     }
 

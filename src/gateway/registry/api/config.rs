@@ -190,7 +190,7 @@ async fn set_config(
         request.compatibility.as_deref().map(parse).transpose()?;
     request.compatibility = level.map(|level| level.name().to_owned());
     let change = Config { level, normalize: request.normalize, ..Config::default() };
-    let written = registry.write(move |registry| {
+    let written = registry.write(session, move |registry| {
         if registry.state().config(&subject).is_none() {
             registry.check_capacity(subject.len())?;
         }
@@ -205,6 +205,8 @@ async fn delete_config(
     subject: String,
 ) -> Result<Response, ApiError> {
     rights::authorize(session, Operation::AlterConfigs, &subject)?;
-    let old = registry.write(|registry| changes::delete_config(&registry.state(), subject)).await?;
+    let old = registry
+        .write(session, |registry| changes::delete_config(&registry.state(), subject))
+        .await?;
     Ok(reply::json(V1, &old))
 }

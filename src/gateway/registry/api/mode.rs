@@ -190,7 +190,7 @@ async fn set_mode(
         rights::authorize_import(session)?;
     }
     let existing = if is_set(query.force) { Existing::Keep } else { Existing::Refuse };
-    let written = registry.write(move |registry| {
+    let written = registry.write(session, move |registry| {
         if subject != GLOBAL && registry.state().mode(&subject).is_none() {
             registry.check_capacity(subject.len())?;
         }
@@ -205,6 +205,8 @@ async fn delete_mode(
     subject: String,
 ) -> Result<Response, ApiError> {
     rights::authorize(session, Operation::AlterConfigs, &subject)?;
-    let mode = registry.write(|registry| changes::delete_mode(&registry.state(), subject)).await?;
+    let mode = registry
+        .write(session, |registry| changes::delete_mode(&registry.state(), subject))
+        .await?;
     Ok(reply::json(V1, &ModeResponse { mode }))
 }

@@ -119,7 +119,7 @@ pub(super) async fn delete_subject(
 ) -> Result<Response, ApiError> {
     let subject = subject_name(&subject)?;
     rights::authorize(&session, Operation::Delete, &subject)?;
-    let deleted = registry.write(move |registry| {
+    let deleted = registry.write(&session, move |registry| {
         changes::delete_subject(&registry.state(), &subject, query.deletion())
     });
     reply_with_numbers(&session, deleted.await?).await
@@ -281,8 +281,9 @@ pub(super) async fn delete_subject_version(
     let subject = subject_name(&subject)?;
     let version = parse_version(&version)?;
     rights::authorize(&session, Operation::Delete, &subject)?;
-    let deleted = registry.write(move |registry| {
-        let view = View { state: &registry.state(), session: &session };
+    let viewer = session.clone();
+    let deleted = registry.write(&session, move |registry| {
+        let view = View { state: &registry.state(), session: &viewer };
         let old = view.version(&subject, version, Deleted::Included)?;
         changes::delete_version(view.state, old, query.deletion())
     });

@@ -9,6 +9,7 @@
 //! - `reader`, `writer`: the two directions.
 //! - `parser`, `cache`: resolve references, and parse and keep schemas.
 
+mod audit;
 mod cache;
 pub(super) mod model;
 mod parser;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_broker::session::{OverQuota, TopicRef};
+use highwater_broker::session::{OverQuota, Session, TopicRef};
 use highwater_broker::topics::{ChangeError, CreateTopicError, CreateTopics, Mode, TopicSpec};
 use highwater_broker::{Acks, off_thread};
 use highwater_env as env;
@@ -11,6 +11,7 @@ use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::produce::{NewRecord, produce};
 use highwater_types::PartitionIndex;
 
+use super::audit::Change;
 use super::record::Record;
 use super::{Registry, TOPIC};
 
@@ -25,27 +26,42 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The most missing reservations, and the most missing tombstones, that one write adds.
 const MISSING_MAX: usize = 10_000;
 
+struct Planned<T> {
+    records: Vec<NewRecord>,
+    changes: Vec<Change>,
+    result: T,
+}
+
 impl Registry {
     /// Appends the records that `plan` derives from the whole topic, and returns its result once
     /// they are durable and applied. `plan` runs on the blocking pool.
+    ///
+    /// The audit log attributes the records to `caller`.
     pub(crate) async fn write<T: Send + 'static>(
         self: &Arc<Self>,
+        caller: &Session,
         plan: impl FnOnce(&Self) -> Result<(Vec<Record>, T), ApiError> + Send + 'static,
     ) -> Result<T, ApiError> {
         let turn = Arc::clone(&self.writer).lock_owned().await;
         self.settle().await?;
-        let planned =
-            self.work(|this| plan(this).map(|(records, result)| (this.encode(records), result)));
-        let (records, result) = planned.await?;
+        let planned = self.work(|this| {
+            plan(this).map(|(records, result)| {
+                let changes = records.iter().filter_map(Change::of).collect();
+                Planned { records: this.encode(records), changes, result }
+            })
+        });
+        let Planned { records, changes, result } = planned.await?;
         if records.is_empty() {
             return Ok(result);
         }
         // If a cancelled request released the turn during its append, the next one could assign the
         // same id. So a task appends, which ends with the timeout of the produce at the latest.
         let this = Arc::clone(self);
+        let caller = caller.clone();
         let appended = env::spawn(async move {
             let _turn = turn;
             this.append(records).await?;
+            changes.iter().for_each(|change| change.log(&caller));
             this.settle().await
         });
         appended.await.map_err(|error| ApiError::new(503, error))??;

@@ -115,6 +115,7 @@ impl Transactions {
             }
             abort_as_operator(session, id, description.producer).await?;
         }
+        session.audit_with("aborted a transaction", id, "");
         self.describe(session, id).await
     }
 

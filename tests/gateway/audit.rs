@@ -1,0 +1,95 @@
+//! The audit log names each administrative change and its principal.
+
+use std::time::Duration;
+
+use kafka_protocol::messages::OffsetCommitRequest;
+use kafka_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use kafka_protocol::protocol::StrBytes;
+use serde_json::{Value, json};
+
+use crate::client::Client;
+use crate::process::{Process, run_command};
+use crate::raw::Connection;
+
+/// Runs `changes` against a broker with the topic `t`, and returns the lines of its audit log.
+fn audited(changes: impl FnOnce(&Process)) -> Vec<String> {
+    let directory = tempfile::tempdir().unwrap();
+    let variables =
+        [("HIGHWATER_GATEWAY_LISTEN", "127.0.0.1:0"), ("RUST_LOG", "error,highwater::audit=info")];
+    let mut process = Process::start(directory.path(), &variables);
+    run_command(&["topic", "create", "t", "-b", &process.address().to_string()], "");
+    changes(&process);
+    process.stop_and_read_log().lines().map(str::to_owned).collect()
+}
+
+#[track_caller]
+fn assert_logged(lines: &[String], action: &str, subject: &str) {
+    let parts = [action, subject, "principal=\"User:ANONYMOUS\""];
+    let is_match = |line: &&String| parts.iter().all(|part| line.contains(part));
+    assert_eq!(lines.iter().filter(is_match).count(), 1, "{action} {subject}: {lines:#?}");
+}
+
+#[test]
+fn changes_to_users_schemas_and_transactions_say_what_was_done() {
+    let schema = json!({ "schema": "\"int\"" });
+    let password = json!({ "password": "secret-password" });
+    let half_message = json!({ "id": "h", "records": [{ "topic": "t", "value": 1 }] });
+    let requests = [
+        ("PUT", "/api/v1/users/alice", password),
+        ("DELETE", "/api/v1/users/alice", Value::Null),
+        ("POST", "/subjects/s/versions", schema),
+        ("PUT", "/config", json!({ "compatibility": "NONE" })),
+        ("PUT", "/mode/other", json!({ "mode": "READONLY" })),
+        ("DELETE", "/subjects/s", Value::Null),
+        ("DELETE", "/subjects/s?permanent=true", Value::Null),
+        ("POST", "/api/v1/half-messages", half_message),
+        ("POST", "/api/v1/transactions/h/abort", Value::Null),
+    ];
+    let lines = audited(|process| {
+        let client = Client::of_process(process).with("content-type", "application/json");
+        for (method, path, body) in requests {
+            let body = if body.is_null() { String::new() } else { body.to_string() };
+            let reply = client.send(method, path, body.into()).unwrap();
+            assert!(reply.status < 300, "{method} {path}: {}", reply.text());
+        }
+    });
+    for action in ["created a SCRAM credential", "deleted a SCRAM credential"] {
+        assert!(
+            lines.iter().any(|line| line.contains(action) && line.contains("alice")),
+            "{action}"
+        );
+    }
+    assert_logged(&lines, "registered a schema", "Subject:s");
+    assert_logged(&lines, "set a schema registry config", "compatibility NONE");
+    assert_logged(&lines, "set a schema registry mode", "Subject:other");
+    assert_logged(&lines, "soft-deleted a subject", "Subject:s");
+    assert_logged(&lines, "permanently deleted a subject", "Subject:s");
+    assert_logged(&lines, "aborted a transaction", "resource=\"h\"");
+    assert!(!lines.concat().contains("secret-password"));
+}
+
+#[test]
+fn each_offset_change_on_one_connection_is_logged_with_its_offsets() {
+    let lines = audited(|process| {
+        let address = process.address().to_string();
+        // This also waits until the group coordinator is loaded.
+        let reset = "group reset-offsets g --topic t --to-earliest --execute -b";
+        run_command(&reset.split(' ').chain([address.as_str()]).collect::<Vec<_>>(), "");
+        let mut connection = Connection::open(address.as_str(), Duration::from_secs(60)).unwrap();
+        for offset in [7, 3] {
+            let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
+            let topic = OffsetCommitRequestTopic::default()
+                .with_name(StrBytes::from_static_str("t").into())
+                .with_partitions(vec![partition]);
+            let request = OffsetCommitRequest::default()
+                .with_group_id(StrBytes::from_static_str("g").into())
+                .with_topics(vec![topic]);
+            let response = connection.call(8, &request).unwrap();
+            assert_eq!(response.topics[0].partitions[0].error_code, 0);
+        }
+    });
+    assert_logged(&lines, "set offsets", "t-0=7");
+    assert_logged(&lines, "set offsets", "t-0=3");
+}
