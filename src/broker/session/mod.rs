@@ -39,7 +39,7 @@ use highwater_env::Clock;
 use highwater_security::Principal;
 
 pub use self::acls::{AclError, AclReader};
-pub use self::admin::topics::TopicChanges;
+pub use self::admin::topics::{GrowthError, TopicChanges, TopicGrowth};
 pub use self::cluster::{NoLeader, Node, PartitionView, Topology};
 pub use self::data::fetch::FetchOptions;
 pub use self::data::offsets::{OffsetLookup, RecordDeletion};

@@ -145,6 +145,16 @@ pub fn id_partitions(overrides: &Overrides) -> Option<usize> {
     usize::try_from(millis(overrides, DELIVERY_ID_PARTITIONS)).ok().filter(|count| *count > 0)
 }
 
+/// Records the partition count of a topic that stops being a schedule topic. Nothing then keeps
+/// partitions from being added, and its ids must stay where they are if it becomes one again.
+#[doc(hidden)]
+pub fn record_id_partitions(before: &Overrides, after: &mut Overrides, partitions: usize) {
+    let is_schedule = |overrides: &Overrides| Delivery::of(overrides).schedule().is_some();
+    if is_schedule(before) && !is_schedule(after) && id_partitions(after).is_none() {
+        after.insert(DELIVERY_ID_PARTITIONS.to_owned(), partitions.to_string());
+    }
+}
+
 /// Rejects a new delivery config on an internal topic, where it would have no effect.
 #[doc(hidden)]
 pub fn reject_delivery_change(before: &Overrides, after: &Overrides) -> Result<(), InvalidValue> {

@@ -36,7 +36,7 @@ pub(super) const ROWS: &[Setting] = topic_settings! {
     "highwater.delivery.delay.ms": Millis = "0", between(0, 31536000000), Medium, [], supported
         => "Hides each record from consumers for this long after its append, at most 365 days. Implies message.timestamp.type=LogAppendTime. Retention and compaction count from the end of the delay.";
     "highwater.delivery.id.partitions": Int = "0", at_least(0), Low, [], supported
-        => "The number of partitions among which the gateway spreads the ids of a schedule topic; 0 for all. The broker sets it when partitions are added, so that an id keeps its partition.";
+        => "The number of partitions among which the gateway and highwater produce spread the ids of a schedule topic; 0 for all. The broker sets it when partitions are added or the schedule mode is turned off, so that an id keeps its partition.";
     "highwater.delivery.max.delay.ms": Millis = "30d", at_least(0), Medium, [], supported
         => "With highwater.delivery.mode=schedule: a record that is due further ahead is rejected with INVALID_TIMESTAMP.";
     "highwater.delivery.mode": String = "immediate", one_of(&["immediate", "schedule"]), Medium, [], supported

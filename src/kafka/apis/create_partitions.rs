@@ -1,12 +1,10 @@
 //! CreatePartitions (37), versions 0-3. KIP-195, KIP-482, KIP-599.
 //!
-//! Results are in request order, followed by throttled and denied topics; Kafka puts failures
-//! first.
+//! Results are in request order, followed by schedule topics with pending ids, and by throttled and
+//! denied topics; Kafka puts failures first.
 
-use highwater_broker::session::TopicChanges;
-use highwater_broker::topics::{
-    CreatePartitions, CreatePartitionsError, CreatePartitionsOutcome, Mode, NewPartitions,
-};
+use highwater_broker::session::{GrowthError, TopicChanges, TopicGrowth};
+use highwater_broker::topics::{CreatePartitions, CreatePartitionsError, Mode, NewPartitions};
 use highwater_metadata::ChangeError;
 use highwater_types::BrokerId;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -63,26 +61,29 @@ fn rejected(name: &str, code: ErrorCode) -> CreatePartitionsTopicResult {
         .with_error_message(None)
 }
 
-fn result(outcome: CreatePartitionsOutcome) -> CreatePartitionsTopicResult {
+fn result(outcome: TopicGrowth) -> CreatePartitionsTopicResult {
     let result = CreatePartitionsTopicResult::default()
         .with_name(codec::topic_name(&outcome.name))
         .with_error_message(None);
     match outcome.result {
         Ok(()) => result,
         // Kafka sends no error message in this case.
-        Err(error @ ChangeError::Failed(CreatePartitionsError::UnknownTopic)) => {
-            result.with_error_code(code(&error).number())
-        }
+        Err(
+            error @ GrowthError::Change(ChangeError::Failed(CreatePartitionsError::UnknownTopic)),
+        ) => result.with_error_code(code(&error).number()),
         Err(error) => result
             .with_error_code(code(&error).number())
             .with_error_message(Some(codec::text(&error.to_string()))),
     }
 }
 
-fn code(error: &ChangeError<CreatePartitionsError>) -> ErrorCode {
+fn code(error: &GrowthError) -> ErrorCode {
     let error = match error {
-        ChangeError::OverLimit(_) => return ErrorCode::PolicyViolation,
-        ChangeError::Failed(error) => error,
+        GrowthError::Change(ChangeError::OverLimit(_)) | GrowthError::PendingScheduleIds => {
+            return ErrorCode::PolicyViolation;
+        }
+        GrowthError::ScheduleUnavailable => return ErrorCode::KafkaStorageError,
+        GrowthError::Change(ChangeError::Failed(error)) => error,
     };
     match error {
         CreatePartitionsError::Duplicate => ErrorCode::InvalidRequest,

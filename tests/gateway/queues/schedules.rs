@@ -1,7 +1,7 @@
 //! Creating, listing and cancelling schedules.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use highwater::testing::{TestBroker, Topic};
 use serde_json::{Value, json};
@@ -168,13 +168,36 @@ fn bad_requests_name_their_cause_and_write_nothing() {
     }
 }
 
+fn orders(value: &str) -> Value {
+    let one = |id| json!({ "after": "PT1H", "id": format!("order-{id}"), "value": value });
+    (0..20).map(one).collect()
+}
+
 #[test]
-fn an_id_is_still_replaced_after_partitions_were_added() {
+fn partitions_are_added_only_while_no_id_is_pending() {
     let (broker, api) = start_with_schedules(&[]);
-    for (value, partitions) in [("old", 4), ("older", 7), ("new", 8)] {
-        let one = |id| json!({ "after": "PT1H", "id": format!("order-{id}"), "value": value });
-        api.schedule((0..20).map(one).collect());
-        cli(&broker, &format!("topic add-partitions s --total {partitions}")).unwrap();
+    api.schedule(json!([{ "after": "PT1H", "value": "without an id" }]));
+    cli(&broker, "topic add-partitions s --total 4").unwrap();
+    api.schedule(orders("old"));
+    let error = cli(&broker, "topic add-partitions s --total 5").unwrap_err();
+    assert!(error.contains("pending records with an x-schedule-id"), "{error}");
+    let error = cli(&broker, "topic add-partitions s --total 3").unwrap_err();
+    assert!(error.contains("would not be an increase"), "{error}");
+    broker.advance_clock(2 * HOUR);
+    // The scheduler reports its progress after it has fired the records.
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while let Err(error) = cli(&broker, "topic add-partitions s --total 5") {
+        assert!(Instant::now() < deadline, "{error}");
     }
+}
+
+#[test]
+fn an_id_is_still_replaced_after_partitions_were_added_with_the_mode_off() {
+    let (broker, api) = start_with_schedules(&[]);
+    api.schedule(orders("old"));
+    cli(&broker, "topic alter s --unset highwater.delivery.mode").unwrap();
+    cli(&broker, "topic add-partitions s --total 7").unwrap();
+    cli(&broker, "topic alter s --set highwater.delivery.mode=schedule").unwrap();
+    api.schedule(orders("new"));
     assert_eq!(values(&api.schedules("")), json!(vec!["new"; 20]));
 }

@@ -133,7 +133,13 @@ pub fn apply(world: &mut World, step: Step) -> Option<()> {
         Step::ProduceDelayed => world.request(step, delays::send),
         Step::ChangeDelay(delay_ms) => delays::change(world, delay_ms),
         Step::AddPartition(topic) => {
-            world.request(step, |world| admin::add_partition(&mut world.node, topic))
+            world.request(step, |world| match admin::add_partition(&mut world.node, topic) {
+                // Partitions are not added while ids are pending.
+                Err(Failure::Error(ResponseError::PolicyViolation)) if topic == TIMERS.topic => {
+                    Ok(())
+                }
+                reply => reply,
+            })
         }
         Step::Fire(step_ms) => {
             world.advance_clock(step_ms);

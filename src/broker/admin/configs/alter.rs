@@ -210,9 +210,10 @@ impl ChangePlanner<'_> {
         } else {
             config::record_lowered_delay(&current_overrides, &mut after, self.now);
         }
-        if self.image.topic(name).is_none() {
+        let Some(partitions) = self.image.topic(name).map(|topic| topic.partitions.len()) else {
             return Err(AlterConfigError::UnknownTopic(topic));
-        }
+        };
+        config::record_id_partitions(&current_overrides, &mut after, partitions);
         Ok(diff_overrides(&topic_resource(&topic), &current_overrides, &after))
     }
 

@@ -14,6 +14,7 @@ use super::messages::{
     AppendFirings, AppendedFiring, BeginFirings, BegunFiring, FiringBatches, FoundRecord,
     LeasedHold, ReleaseHolds, SearchFiring, SearchedFiring,
 };
+use super::pending_ids::find_pending_ids;
 use super::progress::describe_schedules;
 use super::{Schedules, open, sync_to};
 use crate::Broker;
@@ -32,6 +33,7 @@ pub(crate) fn add_routes(routes: &mut Routes) {
     routes.add(search_firing);
     routes.add(release_holds);
     routes.add(describe_schedules);
+    routes.add(find_pending_ids);
 }
 
 pub(super) fn begin_firings(

@@ -20,6 +20,7 @@ mod handlers;
 mod in_doubt;
 mod leaders;
 mod messages;
+pub(crate) mod pending_ids;
 pub(crate) mod progress;
 mod round;
 mod scheduler;

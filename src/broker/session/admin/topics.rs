@@ -1,15 +1,18 @@
 //! Creating, growing and deleting topics. Changes block until the metadata log is synced, so they
 //! must run on the blocking pool.
 
+use std::collections::HashMap;
 use std::iter::once;
 
+use highwater_metadata::ChangeError;
 use highwater_security::acl::{Operation, Resource};
 
 use crate::admin::Mode;
+use crate::background::schedules::pending_ids::has_pending_ids;
 use crate::session::{MetadataView, OverQuota, Screened, Session, TopicRef};
 use crate::topics::{
-    CreatePartitions, CreatePartitionsOutcome, CreateTopicOutcome, CreateTopics, DeleteTopicError,
-    DeleteTopicOutcome, NotCreated, TopicToDelete,
+    CreatePartitions, CreatePartitionsError, CreatePartitionsOutcome, CreateTopicOutcome,
+    CreateTopics, DeleteTopicError, DeleteTopicOutcome, NotCreated, TopicToDelete,
 };
 
 /// The outcomes of the topics that were processed, and those that were not.
@@ -19,6 +22,35 @@ pub struct TopicChanges<Outcome, Item = String> {
     /// Over the caller's mutation quota.
     pub throttled: Vec<Item>,
     pub denied: Vec<Item>,
+}
+
+/// The outcome of adding partitions to one topic.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct TopicGrowth {
+    pub name: String,
+    pub result: Result<(), GrowthError>,
+}
+
+/// Why no partitions were added to a topic.
+#[doc(hidden)]
+#[derive(Debug, thiserror::Error)]
+pub enum GrowthError {
+    #[error(transparent)]
+    Change(ChangeError<CreatePartitionsError>),
+    /// POLICY_VIOLATION.
+    #[error(
+        "The schedule topic has pending records with an x-schedule-id. With more partitions, \
+         clients would send their replacements and cancellations to other partitions, and the \
+         records would still fire. Wait until they have fired, cancel them, or use a new topic."
+    )]
+    PendingScheduleIds,
+    /// KAFKA_STORAGE_ERROR.
+    #[error(
+        "A partition of the schedule topic cannot be searched for pending records with an \
+         x-schedule-id. Try again when all of its partitions are available."
+    )]
+    ScheduleUnavailable,
 }
 
 impl Session {
@@ -42,18 +74,48 @@ impl Session {
         &self,
         mut request: CreatePartitions,
         over_quota: OverQuota,
-    ) -> TopicChanges<CreatePartitionsOutcome> {
+    ) -> TopicChanges<TopicGrowth> {
         let is_denied =
             |name: &str| self.authorize(Operation::Alter, Resource::topic(name)).is_err();
         let denied = request.topics.extract_if(.., |topic| is_denied(&topic.name));
         let denied = denied.map(|topic| topic.name).collect();
+        let refused = self.refuse_moving_schedule_ids(&mut request);
         let throttled = self.throttle_growth(&mut request, over_quota);
         let applies = request.mode == Mode::Apply;
         let outcomes = self.broker().admin().create_partitions(request);
         for grown in outcomes.iter().filter(|outcome| applies && outcome.result.is_ok()) {
             self.audit("added partitions to a topic", &grown.name);
         }
-        TopicChanges { outcomes, throttled, denied }
+        let outcomes = outcomes.into_iter().map(|CreatePartitionsOutcome { name, result }| {
+            TopicGrowth { name, result: result.map_err(GrowthError::Change) }
+        });
+        TopicChanges { outcomes: outcomes.chain(refused).collect(), throttled, denied }
+    }
+
+    /// Takes the schedule topics with pending ids out of `request`. A duplicate, or a count that is
+    /// no increase, stays to get Kafka's error.
+    fn refuse_moving_schedule_ids(&self, request: &mut CreatePartitions) -> Vec<TopicGrowth> {
+        let image = self.broker().metadata.image();
+        let mut mentions = HashMap::<String, usize>::new();
+        for topic in &request.topics {
+            *mentions.entry(topic.name.clone()).or_default() += 1;
+        }
+        let mut refused = Vec::new();
+        request.topics.retain(|growth| {
+            let count = usize::try_from(growth.count).unwrap_or(0);
+            let topic = image.topic(&growth.name).filter(|_| mentions[&growth.name] == 1);
+            let Some(topic) = topic.filter(|topic| count > topic.partitions.len()) else {
+                return true;
+            };
+            let error = match has_pending_ids(self.broker(), topic) {
+                Some(false) => return true,
+                Some(true) => GrowthError::PendingScheduleIds,
+                None => GrowthError::ScheduleUnavailable,
+            };
+            refused.push(TopicGrowth { name: growth.name.clone(), result: Err(error) });
+            false
+        });
+        refused
     }
 
     /// A topic that is given by id gets its name in the result only if the caller may describe it.

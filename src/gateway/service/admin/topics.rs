@@ -1,6 +1,6 @@
 //! Listing, describing, creating, growing and deleting topics.
 
-use highwater_broker::session::{Denied, MetadataView, OverQuota, Session, TopicRef};
+use highwater_broker::session::{Denied, GrowthError, MetadataView, OverQuota, Session, TopicRef};
 use highwater_broker::topics::{
     self, Assignment, CreatePartitions, CreatePartitionsError, CreateTopicError, CreateTopics,
     DeleteTopicError, Mode, NewPartitions, TopicToDelete, is_internal,
@@ -133,9 +133,13 @@ pub async fn add_partitions(session: &Session, name: &str, total: i32) -> Result
         blocking(session, |session| session.create_partitions(request, OverQuota::Throttle)).await;
     let outcome = changes.outcomes.pop().ok_or_else(|| topic_denied(session, name))?;
     outcome.result.map_err(|error| match error {
-        Failed(CreatePartitionsError::UnknownTopic) => ApiError::unknown_topic(name),
-        Failed(CreatePartitionsError::Storage(_)) => ApiError::new(503, error),
-        Failed(_) | OverLimit(_) => ApiError::new(INVALID, error),
+        GrowthError::Change(Failed(CreatePartitionsError::UnknownTopic)) => {
+            ApiError::unknown_topic(name)
+        }
+        GrowthError::Change(Failed(CreatePartitionsError::Storage(_)))
+        | GrowthError::ScheduleUnavailable => ApiError::new(503, error),
+        GrowthError::Change(Failed(_) | OverLimit(_)) => ApiError::new(INVALID, error),
+        GrowthError::PendingScheduleIds => ApiError::new(409, error),
     })
 }
 

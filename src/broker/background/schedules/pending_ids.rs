@@ -1,0 +1,107 @@
+//! Finds out whether a schedule topic has pending records with an id.
+//!
+//! A record replaces another only in its partition, and clients choose that by hashing a key over
+//! the partition count. So that count must not change while ids are pending.
+//!
+//! This reads the log from its first pending record on, and does not wait for the scheduler. An id
+//! that has fired therefore still counts while an earlier record of its partition is pending.
+
+use std::io;
+use std::sync::Arc;
+
+use highwater_config::Delivery;
+use highwater_log::schedule::headers::{Deliver, Instruction};
+use highwater_log::schedule::reading::{for_each_record, read_batches, whole_batches};
+use highwater_metadata::{ConfigResource, Topic};
+use highwater_observe::debug;
+use highwater_types::wire::wire_structs;
+use highwater_types::{BrokerId, PartitionIndex};
+use tokio::runtime::Handle;
+
+use crate::Broker;
+use crate::leader_calls::{PartitionRef, call_leaders};
+use crate::partition::Partition;
+use crate::peers::PeerRequest;
+use crate::step::{Step, off_thread};
+
+wire_structs! {
+    struct FindPendingIds {
+        partitions: Vec<PartitionRef>,
+    }
+
+    struct PendingIds {
+        exist: bool,
+    }
+}
+
+impl PeerRequest for FindPendingIds {
+    const KEY: i16 = 205;
+    /// `None` for a partition that cannot be read.
+    type Response = Vec<Option<PendingIds>>;
+}
+
+/// Returns `None` if that is unknown, because a partition cannot be read. Blocks.
+pub(crate) fn has_pending_ids(broker: &Broker, topic: &Topic) -> Option<bool> {
+    let image = broker.metadata.image();
+    let overrides = image.overrides(&ConfigResource::Topic(topic.name.clone()));
+    if Delivery::of(&overrides).schedule().is_none() {
+        return Some(false);
+    }
+    let indexes = (0..).take(topic.partitions.len()).map(PartitionIndex::new);
+    let partitions = indexes.map(|index| PartitionRef { topic_id: topic.id, index });
+    let found: Vec<_> = match &broker.peers {
+        None => partitions.map(|partition| search(broker, partition)).collect(),
+        Some(peers) => {
+            let items = partitions.map(|partition| (partition, partition)).collect();
+            let call =
+                call_leaders(peers, &image, items, |partitions| FindPendingIds { partitions });
+            let results = Handle::current().block_on(call);
+            results.into_iter().map(|result| Some(result.ok()??.exist)).collect()
+        }
+    };
+    if found.contains(&Some(true)) { Some(true) } else { (!found.contains(&None)).then_some(false) }
+}
+
+pub(super) fn find_pending_ids(
+    broker: &Arc<Broker>,
+    _: BrokerId,
+    request: FindPendingIds,
+) -> Step<Vec<Option<PendingIds>>> {
+    let broker = Arc::clone(broker);
+    Step::later(off_thread(move || {
+        let find = |partition| search(&broker, partition).map(|exist| PendingIds { exist });
+        request.partitions.into_iter().map(find).collect()
+    }))
+}
+
+fn search(broker: &Broker, partition: PartitionRef) -> Option<bool> {
+    let found = broker.partitions.find_by_id(partition.topic_id, partition.index);
+    let Some(log) = found.open_existing().ok()? else { return Some(false) };
+    let found = search_log(&log).inspect_err(|error| {
+        debug!(partition = %log.name(), %error, "failed to search for pending schedule ids");
+    });
+    found.ok()
+}
+
+fn search_log(partition: &Partition) -> io::Result<bool> {
+    let Some(first_pending) = partition.first_pending() else { return Ok(false) };
+    let view = partition.offsets().view;
+    let mut next = first_pending.max(view.log_start);
+    let mut has_id = false;
+    while !has_id && next < view.log_end {
+        let bytes = read_batches(&view, next..view.log_end)?;
+        if bytes.is_empty() {
+            break;
+        }
+        for (_, batch) in whole_batches(&bytes)? {
+            for_each_record(&batch, |header, record| {
+                let instruction = Instruction::of(record, header.max_timestamp);
+                has_id |= record.offset(header) >= first_pending
+                    && matches!(instruction, Ok(Instruction::Deliver(Deliver { id: Some(_), .. })));
+                Ok(())
+            })?;
+            next = batch.last_offset().plus(1);
+        }
+    }
+    Ok(has_id)
+}
