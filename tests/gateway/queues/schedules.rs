@@ -201,3 +201,18 @@ fn an_id_is_still_replaced_after_partitions_were_added_with_the_mode_off() {
     api.schedule(orders("new"));
     assert_eq!(values(&api.schedules("")), json!(vec!["new"; 20]));
 }
+
+#[test]
+fn the_produce_command_replaces_an_id_without_a_key() {
+    let (broker, api) = start_with_schedules(&[]);
+    cli(&broker, "topic add-partitions s --total 7").unwrap();
+    api.schedule(orders("old"));
+    for id in 0..20 {
+        let words = format!(
+            "produce s -H x-deliver-after=1h -H x-schedule-id=order-{id} --broker {}",
+            broker.bootstrap_servers()
+        );
+        crate::process::run_command(&words.split(' ').collect::<Vec<_>>(), "new\n");
+    }
+    assert_eq!(values(&api.schedules("")), json!(vec!["new"; 20]));
+}
