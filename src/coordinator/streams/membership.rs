@@ -112,11 +112,12 @@ pub(super) fn leave(
 ) -> Result<HeartbeatResponse, HeartbeatError> {
     let group = turn.hard().get(id.as_str());
     let group = group.ok_or_else(|| HeartbeatError::UnknownGroup(id.clone()))?;
-    let current = &admission::find_member(group, request)?.current;
     let member = MemberId::new(&request.member_id);
+    // As in Kafka, the request counts even if its sender has already been removed or fenced.
     if let Some(activity) = shard.active.get_mut(id).filter(|_| request.shutdown_application) {
         activity.shutdown_requester.get_or_insert_with(|| member.clone());
     }
+    let current = &admission::find_member(group, request)?.current;
     if request.member_epoch == STATIC_LEAVE_EPOCH {
         let parked = parked(current).to_value();
         turn.cancel_timer(&StreamsTimer::Rebalance(id.clone(), member.clone()));

@@ -183,6 +183,51 @@ fn a_shutdown_request_ends_once_the_only_static_member_is_replaced() {
     assert_eq!([statuses(), statuses()], [Some(1), Some(0)]);
 }
 
+fn leave_with_shutdown(member: &Member) -> HeartbeatRequest {
+    HeartbeatRequest {
+        member_epoch: -1,
+        shutdown_application: true,
+        topology: None,
+        ..member.request()
+    }
+}
+
+fn status_codes(response: HeartbeatResponse) -> Vec<i8> {
+    response.status.iter().flatten().map(|status| status.code).collect()
+}
+
+#[test]
+fn a_rejected_leave_still_shuts_the_application_down() {
+    const SHUTDOWN_APPLICATION: i8 = 4;
+    let with_instance = |id: &str, instance: &str| Member {
+        instance: Some(instance.into()),
+        ..Member::new(id, id)
+    };
+    for (sender, error) in [
+        (Member::new("removed", "q"), ErrorCode::UnknownMemberId),
+        (with_instance("a", "unknown"), ErrorCode::UnknownMemberId),
+        (with_instance("replaced", "i"), ErrorCode::FencedInstanceId),
+    ] {
+        let mut fixture = Fixture::new(without_delays(), 1);
+        let mut a = with_instance("a", "i");
+        fixture.heartbeat(&mut a);
+        assert_eq!(fixture.send(leave_with_shutdown(&sender)).response.error_code, error.number());
+        assert_eq!(status_codes(fixture.heartbeat(&mut a)), [SHUTDOWN_APPLICATION]);
+    }
+}
+
+/// Kafka keeps such a request, and so stops the application again when it next starts.
+#[test]
+fn a_shutdown_request_to_an_empty_group_is_dropped() {
+    let mut fixture = Fixture::new(without_delays(), 1);
+    let mut a = Member::new("a", "p");
+    fixture.heartbeat(&mut a);
+    fixture.send(leave_with_shutdown(&a));
+    let repeated = fixture.send(leave_with_shutdown(&a)).response;
+    assert_eq!(repeated.error_code, ErrorCode::UnknownMemberId.number());
+    assert!(status_codes(fixture.heartbeat(&mut Member::new("b", "p"))).is_empty());
+}
+
 #[test]
 fn only_new_members_and_larger_metadata_count_as_growth() {
     let mut fixture = Fixture::new(without_delays(), 1);
