@@ -99,11 +99,20 @@ fn group_setting(
         Some(name) => broker_synonyms(layers, name),
         None => {
             let default = row.default_value();
-            default.iter().map(|value| synonym(row, value, Source::Default)).collect()
+            default.iter().map(|value| group_default(row, value)).collect()
         }
     };
     let synonyms = set_here.into_iter().chain(fallbacks).collect();
     described(row, overridden.or_else(|| layers.topic_fallback(row)), synonyms)
+}
+
+/// The default of an internal setting is that of Kafka's internal broker setting, under its name.
+fn group_default(row: &'static Setting, value: &Value) -> Synonym {
+    let mut default = synonym(row, value, Source::Default);
+    if table::is_internal_group_setting(row.name) {
+        default.name = format!("group.{}", row.name).into();
+    }
+    default
 }
 
 /// Describes all settings of a client metrics subscription. [`Source`] has no variant for one, so

@@ -209,6 +209,17 @@ fn kafkas_internal_settings_are_shown_only_where_they_are_set() {
 }
 
 #[test]
+fn the_default_of_an_internal_setting_has_the_name_of_kafkas_broker_setting() {
+    for (name, value, default) in [
+        ("share.assignor.offload.enable", "false", "group.share.assignor.offload.enable=true"),
+        ("streams.num.warmup.replicas", "0", "group.streams.num.warmup.replicas=2"),
+    ] {
+        let synonyms = described(&[(name, value)], name).unwrap().2;
+        assert_eq!(synonyms, [format!("{name}={value}"), default.to_owned()]);
+    }
+}
+
+#[test]
 fn conflicting_group_bounds_fail_startup() {
     for (text, reason) in [
         (
