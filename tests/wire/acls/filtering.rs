@@ -87,6 +87,16 @@ async fn list_offsets_reports_a_denial_before_an_unknown_isolation_level() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_deletion_by_both_name_and_id_gets_its_name_back_without_any_right() {
+    let mut cluster = Cluster::start().await;
+    let request = Request { topic_id: [7; 16], ..Request::new(20, 6, "_ _ _ _ _ 30000") };
+    let response = request.send(&mut cluster.tenant).await;
+    assert!(contains(&response, NAME));
+    assert_eq!(request.codes_in(response), [42]);
+    cluster.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn creating_and_deleting_a_topic_have_rights_of_their_own() {
     let mut cluster = Cluster::start().await;
     let delete = Request::new(20, 5, "_ _ 0 _ _ 30000");
