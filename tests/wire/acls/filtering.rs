@@ -1,8 +1,12 @@
 //! Lists, alternative rights, and the rules that span several requests.
 
+use kafka_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
 use kafka_protocol::messages::{
     ConsumerGroupHeartbeatResponse, CreateTopicsResponse, DescribeClusterResponse, FetchResponse,
-    FindCoordinatorRequest, FindCoordinatorResponse, InitProducerIdResponse, ProduceResponse,
+    FindCoordinatorRequest, FindCoordinatorResponse, IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResponse, InitProducerIdResponse, ProduceResponse,
 };
 
 use super::requests::Request;
@@ -83,6 +87,38 @@ async fn list_offsets_reports_a_denial_before_an_unknown_isolation_level() {
     assert_eq!(request.codes(&mut cluster.tenant).await, [29]);
     cluster.grant(&[(DESCRIBE, TOPIC)]).await;
     assert_eq!(request.codes(&mut cluster.tenant).await, [-1]);
+    cluster.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_malformed_config_change_is_reported_before_a_denial() {
+    let mut cluster = Cluster::start().await;
+    let config = |key: &str, value: Option<&str>| {
+        AlterableConfig::default().with_name(text(key)).with_value(value.map(text))
+    };
+    let set = config("retention.ms", Some("1"));
+    // Topics, brokers, loggers, client metrics and groups.
+    for (resource_type, denial) in [(2, 29), (4, 31), (8, 31), (16, 31), (32, 30)] {
+        let resource = |name: &str, configs| {
+            AlterConfigsResource::default()
+                .with_resource_type(resource_type)
+                .with_resource_name(text(name))
+                .with_configs(configs)
+        };
+        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![
+            resource("repeated", vec![set.clone()]),
+            resource(NAME, vec![set.clone()]),
+            resource("repeated", vec![set.clone()]),
+            resource("repeated-key", vec![set.clone(), set.clone()]),
+            resource("null", vec![config("retention.ms", None)]),
+        ]);
+        let response: IncrementalAlterConfigsResponse =
+            call(&mut cluster.tenant, 44, 1, &request).await;
+        let codes: Vec<_> = response.responses.iter().map(|result| result.error_code).collect();
+        assert_eq!(codes, [42, denial, 42, 42, 42], "resource type {resource_type}");
+    }
+    let replace_by_null = Request::new(33, 2, "_ 2 _ _ retention.ms ~");
+    assert_eq!(replace_by_null.codes(&mut cluster.tenant).await, [42]);
     cluster.broker.stop().await;
 }
 

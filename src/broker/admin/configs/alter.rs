@@ -152,28 +152,18 @@ pub(super) struct ChangePlanner<'a> {
 
 impl ChangePlanner<'_> {
     pub(super) fn plan_all(&self, resources: Vec<ResourceChange>) -> Vec<PlannedChange> {
-        let mut seen = HashSet::new();
-        let duplicates: HashSet<ResourceName> = resources
-            .iter()
-            .filter(|change| !seen.insert(&change.resource))
-            .map(|change| change.resource.clone())
-            .collect();
-        let plan_change = |change: ResourceChange| {
-            let result = if duplicates.contains(&change.resource) {
-                Err(AlterConfigError::DuplicateResource)
-            } else {
-                self.plan_one(&change)
-            };
+        let shapes = check_shapes(&resources);
+        let plan_change = |(change, shape): (ResourceChange, Result<(), AlterConfigError>)| {
+            let result = shape.and_then(|()| self.plan_one(&change));
             let sets_level = result.is_ok() && change.resource.kind == ResourceType::BrokerLogger;
             let levels = sets_level.then(|| loggers::requested_levels(&change.change).ok());
             let log_levels = levels.flatten().unwrap_or_default();
             PlannedChange { resource: change.resource, result, log_levels }
         };
-        resources.into_iter().map(plan_change).collect()
+        resources.into_iter().zip(shapes).map(plan_change).collect()
     }
 
     fn plan_one(&self, change: &ResourceChange) -> Result<Vec<ConfigChange>, AlterConfigError> {
-        check_keys(&change.change)?;
         let name = &change.resource.name;
         match change.resource.kind {
             ResourceType::Topic => self.topic(name, &change.change),
@@ -293,6 +283,20 @@ impl ChangePlanner<'_> {
             }
         })
     }
+}
+
+/// Checks each resource for what is invalid in any state: a repeated resource or key, or a null.
+pub(crate) fn check_shapes(resources: &[ResourceChange]) -> Vec<Result<(), AlterConfigError>> {
+    let mut seen = HashSet::new();
+    let names = resources.iter().map(|change| &change.resource);
+    let duplicates: HashSet<&ResourceName> = names.filter(|name| !seen.insert(*name)).collect();
+    let check = |change: &ResourceChange| {
+        if duplicates.contains(&change.resource) {
+            return Err(AlterConfigError::DuplicateResource);
+        }
+        check_keys(&change.change)
+    };
+    resources.iter().map(check).collect()
 }
 
 fn check_unique_keys<'a>(

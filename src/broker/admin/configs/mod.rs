@@ -23,6 +23,7 @@ use highwater_config::{
 };
 use highwater_metadata::{ConfigResource, Image};
 
+pub(crate) use alter::check_shapes;
 pub use change::{
     AlterConfigError, AlterConfigOutcome, AlterConfigs, ConfigOperation, KeyChange, ResourceChange,
 };

@@ -7,8 +7,8 @@ use highwater_security::acl::{Operation, Resource};
 
 use crate::admin::Mode;
 use crate::configs::{
-    AlterConfigOutcome, AlterConfigs, BrokerConfigs, DescribeConfigError, KeyChange, ResourceName,
-    ResourceToDescribe, ResourceType,
+    AlterConfigError, AlterConfigOutcome, AlterConfigs, BrokerConfigs, DescribeConfigError,
+    KeyChange, ResourceChange, ResourceName, ResourceToDescribe, ResourceType, check_shapes,
 };
 use crate::session::{Denied, MetadataView, Session};
 use crate::topics::CreatedTopic;
@@ -42,19 +42,19 @@ impl Session {
         self.broker().settings.serves_removed_versions()
     }
 
-    /// Returns one result for each resource, in order. The values for a denied resource are not
-    /// looked at. Blocks until the metadata log is synced.
+    /// Returns one result for each resource, in order. As in Kafka, a malformed resource is
+    /// rejected before rights are checked; the values for a denied one are not validated. Blocks
+    /// until the metadata log is synced.
     pub fn alter_configs(
         &self,
         mut request: AlterConfigs,
     ) -> Vec<Result<AlterConfigOutcome, Denied>> {
-        let mut verdicts = Vec::with_capacity(request.resources.len());
-        request.resources.retain(|change| {
-            let verdict = self.authorize(Operation::AlterConfigs, acl_resource(&change.resource));
-            let verdict = verdict.and_then(|()| self.authorize_redirection(change));
-            verdicts.push(verdict);
-            verdict.is_ok()
-        });
+        let shapes = check_shapes(&request.resources);
+        let checked = request.resources.iter().zip(shapes);
+        let rejections: Vec<_> =
+            checked.map(|(change, shape)| self.reject_change(change, shape)).collect();
+        let mut are_admitted = rejections.iter().map(Option::is_none);
+        request.resources.retain(|_| are_admitted.next() == Some(true));
         let changes = request.resources.iter().filter(|_| request.mode == Mode::Apply);
         let keys: Vec<_> = changes.map(|change| describe_keys(&change.change)).collect();
         let outcomes = self.broker().admin().alter_configs(request);
@@ -65,8 +65,22 @@ impl Session {
             self.audit_with("changed configs", format_args!("{kind:?}:{name}"), keys);
         }
         let mut outcomes = outcomes.into_iter();
-        let mut next = |()| outcomes.next().expect("one outcome per resource");
-        verdicts.into_iter().map(|verdict| verdict.map(&mut next)).collect()
+        let mut next = || Ok(outcomes.next().expect("one outcome per resource"));
+        rejections.into_iter().map(|rejection| rejection.unwrap_or_else(&mut next)).collect()
+    }
+
+    /// The result for a change that is malformed or denied.
+    fn reject_change(
+        &self,
+        change: &ResourceChange,
+        shape: Result<(), AlterConfigError>,
+    ) -> Option<Result<AlterConfigOutcome, Denied>> {
+        if let Err(error) = shape {
+            let resource = change.resource.clone();
+            return Some(Ok(AlterConfigOutcome { resource, result: Err(error.into()) }));
+        }
+        let verdict = self.authorize(Operation::AlterConfigs, acl_resource(&change.resource));
+        verdict.and_then(|()| self.authorize_redirection(change)).err().map(Err)
     }
 }
 
