@@ -18,6 +18,8 @@ mod inspect;
 pub mod journal;
 pub mod letter_case;
 mod log_directory;
+#[doc(hidden)]
+pub mod log_start_mark;
 pub mod log_starts;
 pub mod manifest;
 mod meta_properties;

@@ -123,6 +123,7 @@ impl Background {
         }
         let now = self.env.clock.wall();
         let mut removal = partition.lock().log.take_removal(now);
+        self.partitions.record_deletions(partition);
         match removal.run() {
             Ok(None) => {}
             Ok(Some(next)) => {

@@ -17,7 +17,7 @@ use tokio::sync::watch;
 
 use crate::Broker;
 use crate::log_dir::LogDir;
-use crate::registry::{ClosedPartition, OpenPartitionError};
+use crate::registry::{ClosedPartition, OpenPartitionError, PartitionRegistry};
 
 /// The number of progress messages per log directory.
 const REPORTS: usize = 10;
@@ -27,6 +27,7 @@ const REPORTS: usize = 10;
 pub(super) struct DirectoryRecovery {
     directory: Arc<LogDir>,
     remaining: Mutex<Vec<ClosedPartition>>,
+    registry: Arc<PartitionRegistry>,
     total: usize,
     done: AtomicUsize,
     failed: AtomicUsize,
@@ -42,11 +43,13 @@ impl DirectoryRecovery {
     pub(super) fn start(broker: &Broker, directory: &Arc<LogDir>, threads: usize) {
         let remaining = broker.partitions.unopened(directory);
         if remaining.is_empty() {
-            return directory.mark_recovered();
+            directory.mark_recovered();
+            return broker.partitions.settle_log_starts(directory);
         }
         let clock = Arc::clone(&broker.env.clock);
         let recovery = Arc::new(Self {
             directory: Arc::clone(directory),
+            registry: Arc::clone(&broker.partitions),
             total: remaining.len(),
             remaining: Mutex::new(remaining),
             done: AtomicUsize::new(0),
@@ -108,6 +111,7 @@ impl DirectoryRecovery {
             info!(%directory, partitions = done, failed, seconds, "log directory recovery finished");
             if failed == 0 {
                 self.directory.mark_recovered();
+                self.registry.settle_log_starts(&self.directory);
             }
         }
     }

@@ -183,6 +183,7 @@ impl Broker {
             let has_log_start_offsets =
                 directory.log_start_checkpoint() == LogStartCheckpoint::Read;
             if !directory.needs_recovery() && has_log_start_offsets {
+                self.partitions.settle_log_starts(directory);
                 continue;
             }
             let threads = self.settings.num_recovery_threads_per_data_dir.max(1);

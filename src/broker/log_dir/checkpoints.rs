@@ -61,7 +61,11 @@ impl LogDir {
     pub(crate) fn evidence(&self, partition: &TopicPartition) -> Evidence {
         let synced_to =
             self.checkpoint_entry(Checkpoint::RecoveryPoint, partition).unwrap_or(Offset::ZERO);
-        Evidence { synced_offset: synced_to, cache_survived: self.cache_survived }
+        Evidence {
+            synced_offset: synced_to,
+            cache_survived: self.cache_survived,
+            deletions_recorded: self.has_recorded_deletions(partition),
+        }
     }
 
     /// Returns whether the log start offset checkpoint was read at startup or was lost.
@@ -170,6 +174,9 @@ impl LogDir {
             }
             directory.write_checkpoint(kind, offsets)
         });
+        if written.is_ok() && kind == Checkpoint::LogStart {
+            self.log_starts_written(offsets);
+        }
         if let Err(error) = &written {
             // A full disk is not a failure of the directory: the old checkpoint remains valid, and
             // only makes recovery take longer.

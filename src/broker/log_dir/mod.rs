@@ -5,6 +5,7 @@
 //!
 //! - `checkpoints`, `stale_entries`: the offset checkpoints, and their entries for deleted topics.
 //! - `log_starts`: verifies the log start offset checkpoint.
+//! - `start_mark`: records that this checkpoint covers every segment that was unlinked.
 //! - `failures`: counts offline directories and shuts the broker down if necessary.
 //! - `disk_full`, `stalls`: detect a full disk and a stalling disk.
 //! - `open_logs`: limits the file descriptors that logs hold.
@@ -18,6 +19,7 @@ mod log_starts;
 pub(super) mod open_logs;
 mod stale_entries;
 pub(super) mod stalls;
+mod start_mark;
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -50,6 +52,7 @@ pub use self::log_starts::LogStartCorrection;
 use self::log_starts::StoredLogStarts;
 use self::open_logs::OpenLogs;
 use self::stale_entries::StaleEntries;
+use self::start_mark::StartMark;
 
 /// How long appends stay on the blocking pool after a stall.
 const STALL_DURATION: Duration = Duration::from_millis(100);
@@ -69,6 +72,7 @@ pub struct LogDir {
     log_start_offsets: OffsetCheckpoint,
     log_start_checkpoint: LogStartCheckpoint,
     log_start_corrections: Vec<LogStartCorrection>,
+    start_mark: Mutex<StartMark>,
     high_watermarks: OffsetCheckpoint,
     cleaner_offsets: OffsetCheckpoint,
     stale: StaleEntries,
@@ -98,7 +102,7 @@ highwater_env::thread_safe! { LogDir {
     env, path, id, last_shutdown, cache_survived, recovery_points, log_start_offsets,
     log_start_checkpoint, log_start_corrections, high_watermarks, cleaner_offsets, stale, manifest, journal, held_logs,
     future_logs, checkpointing, files, listener, offline, failures, changed, active,
-    stalled_until_ms, disk_full,
+    stalled_until_ms, disk_full, start_mark,
 }}
 
 impl LogDir {
@@ -115,6 +119,7 @@ impl LogDir {
             .map_err(|source| OpenDirectoryError::Io { path: Manifest::path_in(&path), source })?;
         let held_logs = held::logs(env.files.as_ref(), &path)
             .map_err(|source| OpenDirectoryError::Io { path: path.clone(), source })?;
+        let was_marked = start_mark::take(env.files.as_ref(), &directory, &failures);
         let read = |kind| read_checkpoint(&directory, kind);
         let recovery_points = read(Checkpoint::RecoveryPoint)?;
         let high_watermarks = read(Checkpoint::HighWatermark)?;
@@ -133,6 +138,7 @@ impl LogDir {
                 true => LogStartCheckpoint::Lost,
                 false => LogStartCheckpoint::Read,
             },
+            start_mark: Mutex::new(StartMark::new(was_marked, log_starts.offsets.clone())),
             log_start_offsets: log_starts.offsets,
             log_start_corrections: log_starts.corrections,
             high_watermarks: high_watermarks.unwrap_or_default(),
@@ -324,9 +330,11 @@ impl LogDir {
     /// Releases the directory. If a clean shutdown marker is given and the directory is online,
     /// deletes the journal and writes the marker. The logs must have been closed. Blocks.
     pub fn close(&self, mark: Option<CleanShutdown>) -> io::Result<()> {
+        self.freeze_start_mark();
         let Some(directory) = self.files.lock().take() else { return Ok(()) };
         let Some(mark) = mark.filter(|_| !self.is_offline()) else { return Ok(()) };
         self.journal.close()?;
+        self.remove_start_mark();
         directory.close_cleanly(mark)
     }
 }

@@ -51,6 +51,32 @@ impl PartitionRegistry {
         self.write_checkpoint(directory, Checkpoint::LogStart)
     }
 
+    /// Lets `directory` vouch for its log start offsets, once no log awaits recovery. Blocks.
+    pub(crate) fn settle_log_starts(&self, directory: &Arc<LogDir>) {
+        // A log that a cluster imports from the object store starts without a checkpoint entry.
+        if !self.is_in_cluster() {
+            directory.settle_log_starts();
+        }
+    }
+
+    /// Must precede the removal of the last files that show why a log starts where it does. Writes
+    /// the log start offset checkpoint unless it has that offset, so one write serves all logs of a
+    /// retention pass. If that fails, as on a full disk, the files may be removed too. Blocks.
+    pub(crate) fn record_deletions(self: &Arc<Self>, partition: &Partition) {
+        let directory = partition.directory();
+        let name = partition.name();
+        let log_start_offset = partition.offsets().view.log_start;
+        let _checkpointing = directory.lock_checkpoints();
+        let must_record = || directory.require_log_start(&name, log_start_offset);
+        if must_record() && !directory.is_offline() {
+            // The periodic checkpoint tries again, and reports the failure.
+            let _ = self.write_locked(&directory, Checkpoint::LogStart);
+        }
+        if must_record() {
+            directory.withdraw_start_mark();
+        }
+    }
+
     /// Rewrites all checkpoints of `directory` if they may hold stale entries. Blocks.
     pub(crate) fn purge_checkpoints(self: &Arc<Self>, directory: &Arc<LogDir>) -> io::Result<()> {
         let _checkpointing = directory.lock_checkpoints();
@@ -90,7 +116,13 @@ impl PartitionRegistry {
         if kind == Checkpoint::LogStart && self.lacks_log_start_offsets(directory) {
             return Ok(());
         }
-        directory.write_checkpoint(kind, &self.collect_checkpoint(directory, kind))
+        // Check first: a log that recovery opens meanwhile may be missing from the values.
+        let has_every_start = kind == Checkpoint::LogStart && directory.has_settled_log_starts();
+        directory.write_checkpoint(kind, &self.collect_checkpoint(directory, kind))?;
+        if has_every_start {
+            directory.log_starts_caught_up();
+        }
+        Ok(())
     }
 
     /// Takes producer state snapshots, so that recovery of each log in `directory` can start at its

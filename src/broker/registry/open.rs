@@ -304,7 +304,13 @@ impl ClosedPartition {
             log_start_checkpoint: log_dir.log_start_checkpoint(),
             cleaned_to: log_dir.checkpoint_entry(Checkpoint::Cleaner, &name),
         };
-        let mut log = self.open_log(log_dir, &params)?;
+        let opened = self.open_log(log_dir, &params);
+        let mut log = opened.inspect_err(|_| log_dir.note_failed_open(&name))?;
+        // If recovery has raised the log start offset, the mark must wait for a checkpoint.
+        log_dir.require_log_start(&name, log.view().log_start);
+        if log.lost_start().is_some() {
+            log_dir.mark_changed();
+        }
         // A full disk must not prevent reading existing records.
         if let Err(error) = self.record_existing(log_dir, &mut log) {
             warn!(partition = %name, %error, "cannot record the log in the partition manifest; retrying at the next startup");

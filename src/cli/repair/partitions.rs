@@ -11,7 +11,7 @@ use highwater_log::repair::{Survey, survey};
 use highwater_storage::journal::JournalDamage;
 use highwater_storage::{
     Checkpoint, CleanShutdown, DirectoryName, FoundDirectory, METADATA_DIRECTORY,
-    OpenDirectoryError,
+    OpenDirectoryError, log_start_mark,
 };
 use highwater_types::{Offset, TopicPartition};
 
@@ -183,6 +183,11 @@ impl Repair<'_> {
     ) -> io::Result<Vec<PathBuf>> {
         let files = self.files.as_ref();
         self.request_reconciliation(&log.name)?;
+        if let Some(directory) = log.path.parent() {
+            // The scan removes the `.deleted` files, which may be all that shows a deletion.
+            log_start_mark::remove(files, directory)?;
+            files.sync_dir(directory)?;
+        }
         // Scan again on the real disk, which also completes an interrupted compaction.
         let mut plan = strategy.plan(survey(files, &log.path, &log.rules)?);
         decisions.apply_to(&mut plan);

@@ -25,11 +25,15 @@ pub struct Evidence {
     pub synced_offset: Offset,
     /// The machine has not rebooted and no fsync has failed, so no write can have been lost.
     pub cache_survived: bool,
+    /// Although it has crashed, the run has unlinked no segment above the checkpointed log start
+    /// offset.
+    pub deletions_recorded: bool,
 }
 
 impl Evidence {
     /// Nothing is known.
-    pub const NONE: Self = Self { synced_offset: Offset::ZERO, cache_survived: false };
+    pub const NONE: Self =
+        Self { synced_offset: Offset::ZERO, cache_survived: false, deletions_recorded: false };
 }
 
 /// Corruption that prevents a log from being opened. Nothing was removed from the log.
@@ -131,6 +135,20 @@ impl DamageRules {
     /// True if neither compaction nor deletion explains a gap that ends at `next_base`.
     pub(crate) fn is_unexplained_gap(&self, next_base: Offset) -> bool {
         next_base > self.gaps_below.max(self.log_start_offset)
+    }
+
+    /// The checkpointed log start offset, unless compaction may have removed records after it.
+    pub(super) fn expected_start(&self) -> Option<Offset> {
+        (self.gaps_below <= Offset::ZERO).then_some(self.log_start_offset)
+    }
+
+    pub(super) fn was_closed(&self) -> bool {
+        self.start_mode == StartMode::Clean
+    }
+
+    /// True if a crash cannot have undone the creation of the segment that contains `offset`.
+    pub(super) fn has_kept_segment_of(&self, offset: Offset) -> bool {
+        self.was_closed() || self.cache_survived || offset < self.synced_offset
     }
 
     /// True if all records below `offset` were deleted.

@@ -7,7 +7,6 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -62,7 +61,6 @@ pub(crate) struct LoadedLog {
     pub(crate) interim: InterimSnapshots,
     /// The base offset of the first damaged batch that was kept.
     pub(crate) first_damaged: Option<Offset>,
-    pub(crate) lost_start: Option<Range<Offset>>,
 }
 
 /// The working state for opening one log.
@@ -127,13 +125,7 @@ impl<'a> Recovery<'a> {
             carried_state: None,
             unsynced: Unsynced::default(),
             progress,
-            rules: DamageRules::new(
-                &args.settings,
-                args.start,
-                evidence,
-                args.log_start,
-                args.cleaned_to,
-            ),
+            rules: args.damage_rules(evidence),
             next_base: None,
             read_from_disk: None,
             remote_start: None,
@@ -162,7 +154,6 @@ impl<'a> Recovery<'a> {
         let first_base =
             sealed.first().map_or(recovered.active.segment.base_offset, |first| first.base_offset);
         let stored = StoredSegments::of(&sealed, &recovered.active);
-        let lost_start = self.lost_start(first_base);
         if lacks_epochs {
             self.leader_epoch_cache = stored.rebuild_leader_epoch_cache(self.args.leader_epoch)?;
         }
@@ -195,7 +186,6 @@ impl<'a> Recovery<'a> {
             lacks_base_snapshot,
             interim,
             first_damaged: self.first_damaged,
-            lost_start,
         })
     }
 

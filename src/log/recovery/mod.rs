@@ -11,6 +11,7 @@
 //! 7. `rebuild_checkpoints`: rebuilds a lost leader epoch checkpoint or log start offset.
 //!
 //! `deferred_indexes` and `disk_full` cover the cases in which rebuilt state stays in memory.
+//! `lost_segments` tells the loss of the oldest segments from their deletion.
 //! `tier_manifest` adds the segments that are in the object store.
 
 pub(super) mod clean_shutdown;
@@ -23,6 +24,7 @@ pub(super) mod failed_roll;
 pub(super) mod from_snapshot;
 pub(super) mod journal;
 pub(super) mod loader;
+pub(super) mod lost_segments;
 pub(super) mod open;
 pub(super) mod partition_directory;
 pub(super) mod progress;

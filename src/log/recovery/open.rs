@@ -1,7 +1,9 @@
 //! The entry point for opening a log: finds or creates the directory, runs recovery and assembles
 //! the [`Log`].
 
+use std::collections::BTreeSet;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -13,7 +15,7 @@ use highwater_storage::remote::BlockCache;
 use highwater_types::{LeaderEpoch, Offset, TopicId};
 
 use super::complete_swaps::complete_swaps;
-use super::damage::{Corruption, Evidence};
+use super::damage::{Corruption, DamageRules, Evidence};
 use super::loader::{LoadedLog, Recovery, SyncFailed};
 use super::partition_directory::PartitionDirectory;
 use super::progress::{NoProgress, RecoveryProgress};
@@ -80,6 +82,24 @@ pub struct OpenLog {
     pub cleaned_to: Offset,
 }
 
+impl OpenLog {
+    pub(super) fn damage_rules(&self, evidence: Evidence) -> DamageRules {
+        DamageRules::new(&self.settings, self.start, evidence, self.log_start, self.cleaned_to)
+    }
+
+    /// Must precede recovery, which removes the `.deleted` files.
+    fn lost_start(&self, evidence: Evidence, names: &BTreeSet<String>) -> Option<Range<Offset>> {
+        let deletions_recorded = match self.start {
+            StartMode::Clean => self.log_start_checkpoint == LogStartCheckpoint::Read,
+            StartMode::Unclean { .. } => evidence.deletions_recorded,
+        };
+        if !deletions_recorded {
+            return None;
+        }
+        self.damage_rules(evidence).lost_start(self.env.files.as_ref(), &self.directory, names)
+    }
+}
+
 impl OpenError {
     fn from_io(error: io::Error, directory: &Path) -> Self {
         let directory = directory.to_owned();
@@ -125,6 +145,7 @@ impl Log {
         let failed = |source| OpenError::Io { directory: args.directory.clone(), source };
         let files = args.env.files.as_ref();
         let found = PartitionDirectory::find_or_create(&args)?;
+        let lost_start = args.lost_start(evidence, &found.names);
         let mut names = complete_swaps(files, &directory, found.names).map_err(failed)?;
         let remote = tier_manifest::load(&args, &mut names, cache);
         let remote = remote.map_err(|error| OpenError::from_io(error, &args.directory))?;
@@ -151,6 +172,7 @@ impl Log {
         // Entries that are merely outside the log are no reason to rewrite the checkpoint.
         let saved_epochs = Arc::new(truncate(&saved_epochs));
         let mut log = Self::from_loaded(args, directory, loaded, epochs, unsynced);
+        log.lost_start = lost_start;
         log.has_metadata = found.has_metadata;
         // A directory that a previous run created but never wrote to may not have been synced;
         // treat it as new.
@@ -242,7 +264,7 @@ impl Log {
             failure: None,
             remote: None,
             first_damaged_offset: loaded.first_damaged,
-            lost_start: loaded.lost_start,
+            lost_start: None,
         }
     }
 }

@@ -7,14 +7,13 @@
 //! started later would look like a deletion.
 
 use std::io;
-use std::ops::Range;
 use std::sync::Arc;
 
 use highwater_observe::warn;
 use highwater_types::{LeaderEpoch, Offset};
 
 use super::loader::Recovery;
-use super::open::{LogStartCheckpoint, StartMode};
+use super::open::LogStartCheckpoint;
 use crate::leader_epochs::LeaderEpochCache;
 use crate::segment::Segment;
 use crate::segment::active::ActiveSegment;
@@ -71,19 +70,6 @@ impl<'s> StoredSegments<'s> {
 }
 
 impl Recovery<'_> {
-    /// Returns the offsets below the first segment, at `first_base`, that were not deleted. A clean
-    /// shutdown records a deletion in the checkpoint or, in Kafka, in the leader epoch cache.
-    pub(super) fn lost_start(&self, first_base: Offset) -> Option<Range<Offset>> {
-        let args = self.args;
-        let is_recorded =
-            args.start == StartMode::Clean && args.log_start_checkpoint == LogStartCheckpoint::Read;
-        let may_start_later = args.settings.cleanup_policy.compact
-            || args.cleaned_to > Offset::ZERO
-            || self.remote_start.is_some();
-        let start = self.leader_epoch_cache.entries().first()?.start.max(args.log_start);
-        (is_recorded && !may_start_later && start < first_base).then_some(start..first_base)
-    }
-
     /// Returns the log start offset: `known`, unless the leader epoch cache was truncated to a
     /// higher offset. Reads the log only if the cache starts higher.
     pub(crate) fn recover_log_start_offset(

@@ -8,7 +8,7 @@ use crate::support::simulated_disk::SimulatedDisk;
 
 /// A part of each kind's name, and where `corruption` or `tiering::faults` finds such a file. The
 /// first match counts. Temporary files and `highwater-cut.*` are left out, because nothing reads
-/// them, and so is `.lock`, whose content only ever makes recovery stricter.
+/// them, and so are `.lock` and [`LOG_START_MARK`], which only ever make recovery stricter.
 pub const KINDS: [(&str, Source); 30] = [
     ("__cluster_metadata-0/00000000000000000000.log", Source::Shutdown),
     (".checkpoint", Source::Shutdown),
@@ -42,6 +42,8 @@ pub const KINDS: [(&str, Source); 30] = [
     ("highwater-store.", Source::Tiering),
 ];
 
+const LOG_START_MARK: &str = "highwater-log-start-mark";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
     /// A directory after a clean shutdown.
@@ -59,7 +61,8 @@ pub fn assert_covers(source: Source, files: &[impl AsRef<Path>]) {
         let kind = KINDS.into_iter().find(|(part, _)| name.contains(part));
         kind.unwrap_or_else(|| panic!("{name} is of a kind that no test damages"))
     };
-    let found: Vec<_> = files.iter().map(|file| kind_of(file.as_ref())).collect();
+    let files = files.iter().map(AsRef::<Path>::as_ref);
+    let found: Vec<_> = files.filter(|file| !file.ends_with(LOG_START_MARK)).map(kind_of).collect();
     let is_absent = |kind: &(&str, Source)| kind.1 == source && !found.contains(kind);
     assert_eq!(KINDS.into_iter().filter(is_absent).collect::<Vec<_>>(), []);
 }

@@ -105,8 +105,8 @@ impl TieringThreads {
     /// Uploads all sealed segments of a partition on the calling thread. The threads must not have
     /// been started. Blocks.
     pub(super) fn upload_sealed(&self, partition: &Arc<Partition>) -> Result<(), TierError> {
-        let Worker { storage, queue, scheduler, .. } = &*self.worker;
-        while matches!(Pass { partition, storage, queue, scheduler }.run()?, Next::Now) {}
+        let Worker { storage, registry, queue, scheduler, .. } = &*self.worker;
+        while matches!(Pass { partition, storage, registry, queue, scheduler }.run()?, Next::Now) {}
         Ok(())
     }
 
@@ -152,8 +152,8 @@ impl Worker {
     }
 
     fn tier(&self, partition: &Arc<Partition>) {
-        let Self { storage, queue, scheduler, .. } = self;
-        let result = Pass { partition, storage, queue, scheduler }.run();
+        let Self { storage, registry, queue, scheduler, .. } = self;
+        let result = Pass { partition, storage, registry, queue, scheduler }.run();
         if partition.is_released() {
             return;
         }

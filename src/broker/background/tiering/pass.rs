@@ -11,6 +11,7 @@ use highwater_types::{Offset, Timestamp};
 
 use super::queue::TaskQueue;
 use crate::partition::Partition;
+use crate::registry::PartitionRegistry;
 use crate::scheduler::{Job, Scheduler};
 
 /// When the partition needs another pass.
@@ -25,6 +26,7 @@ pub(super) enum Next {
 pub(super) struct Pass<'a> {
     pub(super) partition: &'a Arc<Partition>,
     pub(super) storage: &'a RemoteStorage,
+    pub(super) registry: &'a Arc<PartitionRegistry>,
     pub(super) queue: &'a TaskQueue,
     pub(super) scheduler: &'a Scheduler,
 }
@@ -53,6 +55,7 @@ impl Pass<'_> {
         let next = next?;
         let is_empty = partition.offsets().view.tiered_end() == Some(Offset::ZERO);
         if is_empty && next.is_none() && !matches!(tiering, Tiering::On(_)) {
+            self.registry.record_deletions(partition);
             let _cleaning = partition.cleaning().try_lock().ok_or(TierError::Stopped)?;
             tier.lock().destroy(partition)?;
             self.partition.request_cleaning_check();

@@ -1,6 +1,7 @@
 //! The write-ahead journal: what it saves, and that it loses and invents nothing.
 
 mod crashes;
+mod lost_start;
 mod tools;
 
 use std::path::{Path, PathBuf};

@@ -259,3 +259,18 @@ async fn an_oldest_segment_that_is_removed_after_a_clean_shutdown_is_reported_on
     run.stop().await;
     command(&node, &["check"]).await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn check_finds_an_oldest_segment_that_is_removed_after_a_kill_in_the_first_run() {
+    let node = Node::new();
+    let run = node.start();
+    run.create("t", 1, &[("internal.segment.bytes", "100")]);
+    for value in SENT {
+        run.send_value("t", value).await;
+    }
+    run.crash().await;
+    set_boot_mark(&node);
+    command(&node, &["check"]).await.unwrap();
+    fs::remove_file(segment(&node)).unwrap();
+    command(&node, &["check"]).await.unwrap_err();
+}

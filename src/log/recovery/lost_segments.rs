@@ -1,0 +1,77 @@
+//! Finds lost segments from the file names of a partition directory, without changing it.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::path::Path;
+
+use highwater_env::FileSystem;
+use highwater_records::format::{leader_epochs, tier_manifest};
+use highwater_types::Offset;
+
+use super::complete_swaps::end_offset_of;
+use super::damage::{DamageRules, base_offsets_of};
+use super::tier_manifest::read_tier_manifest;
+use crate::segment::{FileKind, Suffix, base_offset_of, file_name};
+use crate::write::append::LEADER_EPOCH_CHECKPOINT;
+
+impl DamageRules {
+    /// Returns the offsets below the first segment that were not deleted. Every deletion must show
+    /// in the checkpoint, in a `.deleted` file among `names` or, after Kafka, in the leader epoch
+    /// cache. Reads files only if the log starts above its checkpoint entry. Blocks.
+    pub fn lost_start(
+        &self,
+        files: &dyn FileSystem,
+        directory: &Path,
+        names: &BTreeSet<String>,
+    ) -> Option<Range<Offset>> {
+        let first_base = *base_offsets_of(names, FileKind::Log).first()?;
+        let recorded = self.expected_start().filter(|start| *start < first_base)?;
+        if names.iter().any(|name| name.ends_with(Suffix::Swap.as_str()))
+            || self.may_start_remotely(files, directory, names)
+        {
+            return None;
+        }
+        let epochs = files.read(&directory.join(LEADER_EPOCH_CHECKPOINT)).ok()??;
+        let start = leader_epochs::decode(&epochs).ok()?.first()?.start.max(recorded);
+        let lost = start..first_base;
+        let is_lost = !lost.is_empty()
+            && self.has_kept_segment_of(start)
+            && !awaits_removal(files, directory, names, &lost);
+        is_lost.then_some(lost)
+    }
+
+    /// Remote segments leave no file when they expire, so after a crash even an empty tier manifest
+    /// explains a later start.
+    fn may_start_remotely(
+        &self,
+        files: &dyn FileSystem,
+        directory: &Path,
+        names: &BTreeSet<String>,
+    ) -> bool {
+        let lists_nothing = || {
+            let found = read_tier_manifest(files, directory);
+            found.is_ok_and(|found| found.is_none_or(|(_, manifest)| manifest.segments.is_empty()))
+        };
+        names.iter().any(|name| name.starts_with(tier_manifest::FILE_NAME))
+            && !(self.was_closed() && lists_nothing())
+    }
+}
+
+/// True if a segment that retention has renamed may have some of `offsets`.
+fn awaits_removal(
+    files: &dyn FileSystem,
+    directory: &Path,
+    names: &BTreeSet<String>,
+    offsets: &Range<Offset>,
+) -> bool {
+    let newest = names.iter().rev().find_map(|name| {
+        let base = base_offset_of(name).filter(|base| *base < offsets.end)?;
+        let suffix = name.strip_prefix(&file_name(base, FileKind::Log))?;
+        suffix.ends_with(Suffix::Deleted.as_str()).then_some((base, name))
+    });
+    newest.is_some_and(|(base, name)| {
+        base >= offsets.start
+            || !end_offset_of(files, &directory.join(name), base)
+                .is_ok_and(|end| end <= offsets.start)
+    })
+}
