@@ -22,6 +22,7 @@ use highwater_types::{BrokerId, Offset, Timestamp, TopicName, TopicPartition};
 use super::BackupError;
 use super::checkpoints::{CheckpointFile, TopicCreationTimes};
 use super::log_dirs::LogDirs;
+use super::losses;
 use super::metadata::{self, MetadataFile, PinnedMetadata};
 use super::schedule_indexes::{self, PinnedIndex};
 use super::snapshot::{AttemptError, PinnedLog, Role, Snapshot, Snapshotter, is_share_state, role};
@@ -41,6 +42,8 @@ pub(super) struct Capture {
     pub compacted: HashSet<String>,
     /// Partitions that once had a log but whose directory is missing or has no segment.
     pub missing: BTreeSet<String>,
+    /// Descriptions of the segments that the logs have lost.
+    pub losses: Vec<String>,
     /// By partition directory name.
     pub schedule_indexes: HashMap<String, PinnedIndex>,
 }
@@ -80,6 +83,7 @@ pub(super) fn capture(
     let log_starts = log_starts.into_iter().zip(log_start_copies).collect();
     let node = log_dirs.identity().node_id;
     let log_starts = log_start_checkpoints(&snapshot.logs, log_starts, &creation_times, node);
+    let losses = losses::find(&env.files, log_dirs, image, &snapshot.logs)?;
     let at = snapshot.time;
     Ok(Capture {
         snapshot_time: at,
@@ -89,6 +93,7 @@ pub(super) fn capture(
         recovery_points: synced,
         compacted: snapshotter.compacted.clone(),
         missing,
+        losses,
         schedule_indexes,
     })
 }

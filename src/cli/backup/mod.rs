@@ -4,13 +4,14 @@
 //! `capture` collects a consistent state, using `snapshot` for the logs. `plan` lists the files,
 //! `copy` writes them to the `archive`, `verify` checks their batches, and `resume` records
 //! progress on disk. `remote` reads tiered segments, and `series` keeps a directory of backups.
-//! docs/internals/decisions/11-backup.md explains the design.
+//! `losses` finds missing segments. docs/internals/decisions/11-backup.md explains the design.
 
 mod archive;
 mod capture;
 mod checkpoints;
 mod copy;
 mod log_dirs;
+mod losses;
 pub(super) mod manifest;
 mod metadata;
 mod plan;

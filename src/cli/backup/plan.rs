@@ -322,6 +322,7 @@ fn problems(capture: &Capture) -> Vec<String> {
         let lost = log.lost_segments.iter().map(|base| base.get());
         problems.extend(lost.map(|base| format!("{name}/{base:020}.log: the segment is missing")));
     }
+    problems.extend(capture.losses.iter().cloned());
     problems
 }
 

@@ -56,6 +56,7 @@ impl Planned {
             recovery_points: Default::default(),
             compacted: is_compacted.then(|| LOG.to_owned()).into_iter().collect(),
             missing: Default::default(),
+            losses: Vec::new(),
             schedule_indexes: Default::default(),
         };
         let plan = Plan::new(&roots, &capture).unwrap();

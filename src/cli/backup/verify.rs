@@ -16,6 +16,8 @@ pub(super) struct SegmentCheck {
     next_offset: Offset,
     /// Offsets were skipped: the topic was once compacted.
     has_gaps: bool,
+    /// Where the last batch would end without the gap before it, if there is one.
+    end_without_gap: Option<Offset>,
     state: State,
 }
 
@@ -44,6 +46,7 @@ impl SegmentCheck {
             pending: Vec::new(),
             next_offset: base,
             has_gaps: false,
+            end_without_gap: None,
             state: State::Checking,
         }
     }
@@ -71,6 +74,12 @@ impl SegmentCheck {
                 Some(format!("invalid batch at byte {position}: {reason}"))
             }
             (State::TooLarge, _) => None,
+            // No checksum covers a base offset.
+            (_, ExpectedEnd::RecoveryPoint(next) | ExpectedEnd::NextSegment(next))
+                if self.end_without_gap == Some(next) =>
+            {
+                Some(format!("the last batch ends at offset {end} instead of {next}"))
+            }
             (_, ExpectedEnd::RecoveryPoint(synced)) if end < synced => {
                 Some(format!("the log ends at offset {end}, but was synced up to {synced}"))
             }
@@ -117,6 +126,8 @@ impl SegmentCheck {
         }
         self.has_gaps |= offset > expected;
         self.next_offset = Offset::new(batch.last_offset().get().saturating_add(1));
+        self.end_without_gap =
+            (offset > expected).then(|| expected.plus(self.next_offset.get() - offset.get()));
         Ok(())
     }
 }
@@ -171,6 +182,17 @@ mod tests {
         assert_eq!(gap(&[]).unwrap(), "offsets 0 to 2 are missing after it");
         assert_eq!(gap(&whole), None);
         assert_eq!(gap(&whole[len..2 * len]), None);
+    }
+
+    #[test]
+    fn a_raised_base_offset_in_the_last_synced_batch_is_reported() {
+        let mut bytes = segment();
+        let last_batch = bytes.len() / 3 * 2;
+        bytes[last_batch + 7] |= 0x10;
+        assert_eq!(
+            problem(&bytes, 50, 3).unwrap(),
+            "the last batch ends at offset 19 instead of 3"
+        );
     }
 
     #[test]

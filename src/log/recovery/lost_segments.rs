@@ -1,14 +1,17 @@
 //! Finds lost segments from the file names of a partition directory, without changing it.
+//! Recovery and `highwater backup` share these tests.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::ops::Range;
 use std::path::Path;
+use std::sync::Arc;
 
-use highwater_env::FileSystem;
+use highwater_env::{FileSystem, Overlay};
 use highwater_records::format::{leader_epochs, tier_manifest};
 use highwater_types::Offset;
 
-use super::complete_swaps::end_offset_of;
+use super::complete_swaps::{complete_swaps, end_offset_of};
 use super::damage::{DamageRules, base_offsets_of};
 use super::tier_manifest::read_tier_manifest;
 use crate::segment::{FileKind, Suffix, base_offset_of, file_name};
@@ -38,6 +41,22 @@ impl DamageRules {
             && self.has_kept_segment_of(start)
             && !awaits_removal(files, directory, names, &lost);
         is_lost.then_some(lost)
+    }
+
+    /// Returns the base offset of a missing segment for which recovery would refuse the log.
+    /// Blocks.
+    pub fn lost_segment(
+        &self,
+        files: &Arc<dyn FileSystem>,
+        directory: &Path,
+        names: BTreeSet<String>,
+    ) -> io::Result<Option<Offset>> {
+        let files = Overlay::new(Arc::clone(files));
+        let names = complete_swaps(&files, directory, names)?;
+        match self.missing_last_segment(&names) {
+            Some(base) => Ok(Some(base)),
+            None => self.missing_segment(&files, directory, &names),
+        }
     }
 
     /// Remote segments leave no file when they expire, so after a crash even an empty tier manifest

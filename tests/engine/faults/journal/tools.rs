@@ -263,6 +263,7 @@ async fn an_oldest_segment_that_is_removed_after_a_clean_shutdown_is_reported_on
 #[tokio::test(flavor = "multi_thread")]
 async fn check_finds_an_oldest_segment_that_is_removed_after_a_kill_in_the_first_run() {
     let node = Node::new();
+    node.directories.skip_verification();
     let run = node.start();
     run.create("t", 1, &[("internal.segment.bytes", "100")]);
     for value in SENT {
@@ -273,4 +274,60 @@ async fn check_finds_an_oldest_segment_that_is_removed_after_a_kill_in_the_first
     command(&node, &["check"]).await.unwrap();
     fs::remove_file(segment(&node)).unwrap();
     command(&node, &["check"]).await.unwrap_err();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_strict_backup_fails_for_every_lost_segment_that_check_finds() {
+    for is_killed in [false, true] {
+        for lost in [None, Some(0), Some(1), Some(2)] {
+            let node = Node::new();
+            node.directories.skip_verification();
+            let run = node.start();
+            run.create("t", 1, &[("internal.segment.bytes", "100")]);
+            for value in ["first", "second", "third"] {
+                run.send_value("t", value).await;
+            }
+            if is_killed {
+                run.crash().await;
+                set_boot_mark(&node);
+            } else {
+                run.stop().await;
+            }
+            if let Some(base) = lost {
+                fs::remove_file(node.path().join(format!("t-0/{base:020}.log"))).unwrap();
+            }
+            let scratch = tempfile::tempdir().unwrap();
+            let archive = scratch.path().join("a.tar.zst");
+            let backup = ["backup", archive.to_str().unwrap(), "--strict", "--data-dir"];
+            for words in [&["check"][..], &backup[..]] {
+                let result = command(&node, words).await;
+                assert_eq!(result.is_err(), lost.is_some(), "{is_killed} {lost:?}: {result:?}");
+            }
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_strict_backup_does_not_take_retention_for_a_loss() {
+    for delay_ms in ["0", "3600000"] {
+        let node = Node::new();
+        let run = node.start();
+        let configs = [
+            ("internal.segment.bytes", "100"),
+            ("retention.bytes", "1"),
+            ("file.delete.delay.ms", delay_ms),
+        ];
+        run.create("t", 1, &configs);
+        for value in SENT {
+            run.send_value("t", value).await;
+        }
+        run.broker.run_expiration();
+        run.crash().await;
+        assert!(!segment(&node).exists());
+        set_boot_mark(&node);
+        let scratch = tempfile::tempdir().unwrap();
+        let archive = scratch.path().join("a.tar.zst");
+        let backup = ["backup", archive.to_str().unwrap(), "--strict", "--data-dir"];
+        command(&node, &backup).await.unwrap();
+    }
 }

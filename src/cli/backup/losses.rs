@@ -1,0 +1,169 @@
+//! Finds lost segments with the tests that recovery, and therefore `highwater check`, applies.
+//!
+//! A running broker leaves states that a crash could leave, which those tests accept. Two rules
+//! make up for not seeing a directory at one instant. The checkpoints are read after the listings,
+//! because the broker records a deletion before it unlinks the files. And a loss counts only if a
+//! second pass finds it too, because a listing can miss a file that is being created or renamed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use highwater_config::TopicSettings;
+use highwater_env::FileSystem;
+use highwater_log::{DamageRules, Evidence, StartMode, topic_id_in};
+use highwater_metadata::{ConfigResource, Image};
+use highwater_storage::journal::held::{self, HeldLogs};
+use highwater_storage::log_starts::LogStarts;
+use highwater_storage::{
+    Checkpoint, CleanShutdown, DirectoryName, OffsetCheckpoint, boot_mark, log_start_mark,
+};
+use highwater_types::{Offset, TopicName, TopicPartition};
+
+use super::BackupError;
+use super::log_dirs::LogDirs;
+use super::snapshot::PinnedLog;
+
+/// Describes each loss. Blocks.
+pub(super) fn find(
+    files: &Arc<dyn FileSystem>,
+    log_dirs: &LogDirs,
+    image: &Image,
+    logs: &[PinnedLog],
+) -> Result<Vec<String>, BackupError> {
+    let broker_epoch = image.broker(log_dirs.identity().node_id).map(|broker| broker.broker_epoch);
+    let mut losses = Vec::new();
+    for (index, root) in log_dirs.paths.iter().enumerate() {
+        let directory = Directory { files, root, image, broker_epoch };
+        let mut suspects: Vec<&PinnedLog> = logs.iter().filter(|log| log.root == index).collect();
+        let first = directory.examine(&suspects).map_err(BackupError::at(root))?;
+        suspects.retain(|log| first.contains_key(&log.name));
+        let second = directory.examine(&suspects).map_err(BackupError::at(root))?;
+        for (name, found) in second {
+            losses.extend(found.into_iter().filter(|loss| first[&name].contains(loss)));
+        }
+    }
+    Ok(losses)
+}
+
+struct Directory<'a> {
+    files: &'a Arc<dyn FileSystem>,
+    root: &'a Path,
+    image: &'a Image,
+    broker_epoch: Option<i64>,
+}
+
+/// What a log directory records about its logs.
+struct Recorded {
+    is_closed: bool,
+    cache_survived: bool,
+    deletions_recorded: bool,
+    log_starts: OffsetCheckpoint,
+    recovery_points: OffsetCheckpoint,
+    cleaner_offsets: OffsetCheckpoint,
+    held: HeldLogs,
+}
+
+impl Directory<'_> {
+    /// Makes one pass, and returns the losses by partition directory name.
+    fn examine(&self, logs: &[&PinnedLog]) -> io::Result<BTreeMap<String, Vec<String>>> {
+        let mut found = BTreeMap::new();
+        if logs.is_empty() {
+            return Ok(found);
+        }
+        // A log that has been deleted or moved since it was pinned cannot be listed.
+        let listings: Vec<_> =
+            logs.iter().map(|log| self.files.list(&self.root.join(&log.name)).ok()).collect();
+        let recorded = self.read_recorded()?;
+        for (log, listing) in logs.iter().zip(listings) {
+            let Some(listing) = listing else { continue };
+            let names = listing.into_iter().map(|entry| entry.name).collect();
+            let losses = self.losses_of(log, names, &recorded);
+            let is_same_topic = || {
+                let id = topic_id_in(self.files.as_ref(), &self.root.join(&log.name));
+                id.is_ok_and(|id| id == log.topic_id)
+            };
+            if !losses.is_empty() && is_same_topic() {
+                found.insert(log.name.clone(), losses);
+            }
+        }
+        Ok(found)
+    }
+
+    /// The marks come first, because each is written after the checkpoint that it vouches for.
+    fn read_recorded(&self) -> io::Result<Recorded> {
+        let files = self.files.as_ref();
+        let is_closed = files.stat(&self.root.join(CleanShutdown::FILE_NAME))?.is_some();
+        let deletions_recorded = match is_closed {
+            true => log_start_mark::has_offsets(files, self.root, self.broker_epoch),
+            false => log_start_mark::is_current(files, self.root, self.broker_epoch),
+        };
+        let mut log_starts = Checkpoint::LogStart.read_in(files, self.root)?;
+        if let Some(copy) = LogStarts::read(files, self.root)? {
+            let topic_id = |name: &TopicName| self.image.topic(name.as_str()).map(|topic| topic.id);
+            copy.correct(&mut log_starts, self.broker_epoch, topic_id);
+        }
+        Ok(Recorded {
+            is_closed,
+            cache_survived: boot_mark::is_current(files, self.root),
+            deletions_recorded,
+            log_starts,
+            recovery_points: Checkpoint::RecoveryPoint.read_in(files, self.root)?,
+            cleaner_offsets: Checkpoint::Cleaner.read_in(files, self.root)?,
+            held: held::logs(files, self.root)?,
+        })
+    }
+
+    fn losses_of(
+        &self,
+        log: &PinnedLog,
+        names: BTreeSet<String>,
+        recorded: &Recorded,
+    ) -> Vec<String> {
+        let name = &log.name;
+        let mut losses = Vec::new();
+        let Some(partition) = DirectoryName::parse(name).partition() else { return losses };
+        let path = self.root.join(name);
+        let rules = self.rules(&partition, recorded);
+        if recorded.deletions_recorded
+            && let Some(lost) = rules.lost_start(self.files.as_ref(), &path, &names)
+        {
+            let first = lost.start;
+            let last = lost.end.plus(-1);
+            losses.push(format!(
+                "{name}: the oldest segments, with offsets {first} to {last}, are missing"
+            ));
+        }
+        // The broker may have renamed a file since the listing. The copy reports other errors.
+        if let Ok(Some(base)) = rules.lost_segment(self.files, &path, names)
+            && !log.lost_segments.contains(&base)
+        {
+            losses.push(format!("{name}/{:020}.log: the segment is missing", base.get()));
+        }
+        if log.topic_id.is_some_and(|id| recorded.held.contains(&(id, partition.partition))) {
+            losses.push(format!("{name}: batches of the write-ahead journal were not replayed"));
+        }
+        losses
+    }
+
+    fn rules(&self, partition: &TopicPartition, recorded: &Recorded) -> DamageRules {
+        let entry = |file: &OffsetCheckpoint| file.get(partition).copied().unwrap_or(Offset::ZERO);
+        let overrides = self.image.overrides(&ConfigResource::Topic(partition.topic.clone()));
+        let mut settings = TopicSettings::default();
+        settings.cleanup_policy.compact =
+            overrides.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
+        let recovery_point = entry(&recorded.recovery_points);
+        let start = match recorded.is_closed {
+            true => StartMode::Clean,
+            false => StartMode::Unclean { recovery_point },
+        };
+        let evidence = Evidence {
+            synced_offset: recovery_point,
+            cache_survived: recorded.cache_survived,
+            deletions_recorded: recorded.deletions_recorded,
+        };
+        let cleaned_to = entry(&recorded.cleaner_offsets);
+        DamageRules::new(&settings, start, evidence, entry(&recorded.log_starts), cleaned_to)
+    }
+}
