@@ -91,6 +91,56 @@ fn unwritten_dead_letters_are_resumed_after_a_kill_without_a_fetch() {
     broker.stop();
 }
 
+#[test]
+fn a_restore_to_a_time_at_which_a_deleted_record_awaited_its_dead_letter_is_refused() {
+    let data = DataDirectories::one();
+    let address = free_address();
+    let output = |words: &str| {
+        Command::new(env!("CARGO_BIN_EXE_highwater")).args(words.split(' ')).output().unwrap()
+    };
+    let run = |words: &str| {
+        highwater(&Vec::from_iter(words.split(' ').chain(["--broker", &address])));
+    };
+    let mut broker = BrokerProcess::start(data.path(), &address, &[]);
+    create_topic(&address, "jobs", 1);
+    let mut connection = connect(&address);
+    let records = batch(&[(&b"job"[..], jiff::Timestamp::now().as_millisecond())], None);
+    assert_eq!(connection.produce("jobs", records).unwrap().error_code, 0);
+    run("queue alter g --set errors.deadletterqueue.topic.name=dlq.g");
+    run("queue alter g --set errors.deadletterqueue.copy.record.enable=true");
+    run("queue reset g --topic jobs --to-earliest --execute");
+    run("queue receive g --topic jobs --max 1 --ack reject");
+    let waiting = between_milliseconds();
+    run("topic create dlq.g --set errors.deadletterqueue.group.enable=true");
+    let (letters, _) = connection.fetch(&fetch_at("dlq.g", 0, 0, TIMEOUT / 2)).unwrap();
+    assert_eq!(letters.len(), 1);
+    let written = between_milliseconds();
+
+    let files = tempfile::tempdir().unwrap();
+    let path = |name: &str| files.path().join(name).display().to_string();
+    let back_up =
+        |name| highwater(&["backup", &path(name), "--data-dir", data.path().to_str().unwrap()]);
+    back_up("before");
+    // The dead letter holds its record until the share state says that it is written.
+    let started = Instant::now();
+    let trim = format!("topic trim jobs --before 1 --execute --broker {address}");
+    while !output(&trim).status.success() {
+        assert!(started.elapsed() < TIMEOUT, "the record cannot be deleted");
+    }
+    broker.stop();
+    back_up("after");
+
+    let restore = |archive: &str, target: &str, at: &str| {
+        output(&format!("restore {} --data-dir {} --at {at}", path(archive), path(target)))
+    };
+    let refused = restore("after", "a", &waiting);
+    let error = String::from_utf8_lossy(&refused.stderr);
+    assert!(!refused.status.success(), "{error}");
+    assert!(error.contains("jobs-0: 1 records, from offset 0 on, were waiting"), "{error}");
+    assert!(restore("after", "b", &written).status.success());
+    assert!(restore("before", "c", &waiting).status.success());
+}
+
 fn accept_one_by_one(connection: &mut Connection, member: &mut ShareMember, batches: i64) {
     for _ in 0..batches {
         let response = connection.call(1, &member.fetch(1, &[])).unwrap();

@@ -14,7 +14,7 @@
 
 mod access;
 mod coordinators;
-mod firings;
+mod moved_records;
 mod point;
 mod share_state;
 
@@ -31,7 +31,7 @@ use highwater_storage::{Checkpoint, DirectoryName, METADATA_DIRECTORY};
 use highwater_types::{Offset, Timestamp, TopicPartition};
 
 use self::coordinators::{Constraints, Coordinators};
-use self::firings::LostFirings;
+use self::moved_records::{MovedRecords, WaitingLetters};
 use self::point::{ClockSetBack, Evidence, Truncation, TruncationFinder};
 use self::share_state::ShareStatesAt;
 use super::manifest::Manifest;
@@ -91,21 +91,25 @@ pub(super) fn rewind(
         files,
         at: point.at,
         cleaned: manifest.cleaner_offsets.as_ref(),
-        lost_firings: LostFirings::default(),
+        moved_records: MovedRecords::default(),
         summary: RewindSummary {
             missing: deleted_topics(&metadata),
             access_changes: access::reverted(&metadata.latest, &metadata.image),
             ..RewindSummary::default()
         },
     };
-    let logs = rewinder.remove_later_partitions(log_dirs, &metadata.image)?;
+    let Partitions { kept: logs, later } = rewinder.list_partitions(log_dirs, &metadata.image)?;
+    let coordinators = rewinder.read_unfinished_work(&logs, &metadata.image)?;
+    for directory in &later {
+        rewinder.remove_partition(directory).map_err(failed(directory))?;
+    }
     if manifest.cleaner_offsets.is_none() {
         rewinder
             .summary
             .missing
             .push("a version 1 archive does not record which logs were compacted".to_owned());
     }
-    rewinder.rewind_all(&logs, &metadata.image)?;
+    rewinder.rewind_all(&logs, &metadata.image, coordinators)?;
     for root in log_dirs {
         trim_log_starts(files, root, &logs).map_err(failed(root))?;
     }
@@ -177,6 +181,12 @@ fn deleted_topics(metadata: &journal::Rewound) -> Vec<String> {
     deleted
 }
 
+struct Partitions {
+    kept: Vec<KeptPartition>,
+    /// The directories of those that were created after the restore point.
+    later: Vec<PathBuf>,
+}
+
 /// A partition that existed at the restore point.
 struct KeptPartition {
     name: TopicPartition,
@@ -189,17 +199,16 @@ struct Rewinder<'a> {
     files: &'a dyn FileSystem,
     at: Timestamp,
     cleaned: Option<&'a BTreeMap<String, Offset>>,
-    lost_firings: LostFirings,
+    moved_records: MovedRecords,
     summary: RewindSummary,
 }
 
 impl<'a> Rewinder<'a> {
-    /// Deletes the partitions created after the restore point and returns the others.
-    fn remove_later_partitions(
+    fn list_partitions(
         &mut self,
         log_dirs: &[PathBuf],
         image: &Image,
-    ) -> Result<Vec<KeptPartition>, RewindError> {
+    ) -> Result<Partitions, RewindError> {
         let mut kept = Vec::new();
         let mut later = Vec::new();
         for root in log_dirs {
@@ -217,25 +226,62 @@ impl<'a> Rewinder<'a> {
                 }
             }
         }
-        for source in kept.iter().filter(|kept| firings::is_schedule(image, &kept.name)) {
-            let start = self.log_start_offset(source).map_err(failed(&source.directory))?;
-            self.lost_firings.watch(&source.name, start.max(self.find(source)?.base_offset()));
-        }
-        for directory in &later {
-            let log = RestoredLog::find(self.files, directory);
-            log.and_then(|log| self.lost_firings.discard(&log, None, self.at))
-                .and_then(|()| self.files.remove_dir_all(directory))
-                .map_err(failed(directory))?;
-        }
-        Ok(kept)
+        Ok(Partitions { kept, later })
     }
 
-    fn rewind_all(&mut self, logs: &[KeptPartition], image: &Image) -> Result<(), RewindError> {
+    /// Reads the share groups at the restore point, and watches the records that were about to be
+    /// copied to another topic. Must precede the removal of any record.
+    fn read_unfinished_work(
+        &mut self,
+        logs: &[KeptPartition],
+        image: &Image,
+    ) -> Result<Coordinators, RewindError> {
         let mut coordinators = Coordinators::default();
+        let mut waiting = BTreeMap::new();
+        for kept in logs.iter().filter(|kept| is_share_state(&kept.name.to_string())) {
+            let states = self.read_share_state(kept)?;
+            coordinators.add_delivered(states.delivered_ends(image));
+            states.add_waiting_letters(image, &mut waiting);
+        }
+        for source in logs {
+            let letters = waiting.remove(&source.name);
+            self.watch(source, image, letters).map_err(failed(&source.directory))?;
+        }
+        Ok(coordinators)
+    }
+
+    fn watch(
+        &mut self,
+        source: &KeptPartition,
+        image: &Image,
+        letters: Option<WaitingLetters>,
+    ) -> io::Result<()> {
+        let is_schedule = moved_records::is_schedule(image, &source.name);
+        if !is_schedule && letters.is_none() {
+            return Ok(());
+        }
+        let log = RestoredLog::find(self.files, &source.directory)?;
+        let start = self.log_start_offset(source)?.max(log.base_offset());
+        if is_schedule {
+            self.moved_records.watch_firings(&source.name, start);
+        }
+        let Some(letters) = letters else { return Ok(()) };
+        self.moved_records.watch_dead_letters(&source.name, &log, start, letters)
+    }
+
+    fn remove_partition(&mut self, directory: &Path) -> io::Result<()> {
+        let log = RestoredLog::find(self.files, directory)?;
+        self.moved_records.discard(&log, None, self.at)?;
+        self.files.remove_dir_all(directory)
+    }
+
+    fn rewind_all(
+        &mut self,
+        logs: &[KeptPartition],
+        image: &Image,
+        mut coordinators: Coordinators,
+    ) -> Result<(), RewindError> {
         for kept in logs.iter().filter(|kept| kept.role != Role::Records) {
-            if is_share_state(&kept.name.to_string()) {
-                coordinators.add_delivered(self.read_share_state(kept)?.delivered_ends(image));
-            }
             let log = self.truncate(kept, &Constraints::default())?;
             let read = match kept.role {
                 Role::Transactions => coordinators.read_transactions(&log),
@@ -251,7 +297,7 @@ impl<'a> Rewinder<'a> {
             };
             self.finalize(kept, &log, &constraints).map_err(failed(&kept.directory))?;
         }
-        self.summary.missing.extend(self.lost_firings.messages());
+        self.summary.missing.extend(self.moved_records.messages());
         Ok(())
     }
 
@@ -303,7 +349,7 @@ impl<'a> Rewinder<'a> {
     ) -> io::Result<()> {
         self.summary.truncated_logs += 1;
         self.summary.discarded_records += end.discarded;
-        self.lost_firings.discard(log, end.position, self.at)?;
+        self.moved_records.discard(log, end.position, self.at)?;
         let name = &kept.name;
         if end.kept_later > 0 || end.discarded_earlier > 0 {
             self.summary.timestamp_conflicts.push(format!(

@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use highwater_coordinator::share_state::records::{self, ShareRecord};
-use highwater_coordinator::share_state::{SharePartitionKey, StoredStates};
+use highwater_coordinator::share_state::{DeliveryState, SharePartitionKey, StoredStates};
 use highwater_metadata::Image;
 use highwater_types::{Offset, Timestamp, TopicPartition};
 
+use super::moved_records::WaitingLetters;
 use crate::backup::stored_log::{RestoredLog, for_each_record};
 
 /// The share-partitions of one partition of `__share_group_state`.
@@ -46,6 +47,26 @@ impl ShareStatesAt {
         if is_kept {
             *is_complete |= settles;
             self.states.apply(record);
+        }
+    }
+
+    /// Adds the records whose dead letters were not known to be written.
+    pub(super) fn add_waiting_letters(
+        &self,
+        image: &Image,
+        waiting: &mut BTreeMap<TopicPartition, WaitingLetters>,
+    ) {
+        for key in self.states.with_unwritten_dead_letters() {
+            let Some(topic) = image.topic_by_id(key.topic_id) else { continue };
+            let Some(snapshot) = self.states.get(key) else { continue };
+            let name = TopicPartition { topic: topic.name.clone(), partition: key.partition };
+            let letters = waiting.entry(name).or_default();
+            let batches = snapshot.state.batches.iter();
+            for batch in batches.filter(|batch| batch.state == DeliveryState::Archiving) {
+                for offset in batch.first.get()..=batch.last.get() {
+                    letters.entry(Offset::new(offset)).or_default().push(key.group.clone());
+                }
+            }
         }
     }
 
