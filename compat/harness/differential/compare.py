@@ -24,6 +24,8 @@ IDENTITY = ("Name", "Topic", "TopicName", "TopicId", "PartitionIndex", "Partitio
             "LogDir", "FirstOffset", "BaseOffset", "BatchIndex", "ErrorCode", "InstanceId", "PatternType", "Principal", "Host", "Operation",
             "PermissionType", "User", "Mechanism", "Entity", "EntityType", "EntityName", "Feature", "SubtopologyId", "StatusCode", "UserEndpoint")
 """What tells elements of an array apart. The order of arrays is not compared: Kafka's is often that of a hash map."""
+FIXED_NUMBERS = {"ApiKey", "StatusCode", "Mechanism", "PartitionIndex", "Partition", "Index", "PartitionId", "BatchIndex"}
+"""Identities that the protocol or the request fixes. An element with another such number is a different element, never a variant."""
 ORDERED = {"ReplicaNodes", "IsrNodes", "Replicas"}
 
 
@@ -112,8 +114,8 @@ class Comparison:
                 yield from self.structs(path, *pair)
             unpaired[KAFKA] += ours[len(theirs):]
             unpaired[HIGHWATER] += theirs[len(ours):]
-        # An API that only one broker has is no variant of one that only the other has.
-        count = 0 if path == "ApiKeys[]" else min(len(unpaired[side]) for side in SIDES)
+        may_pair = not any(has_fixed_identity(element) for side in SIDES for element in unpaired[side])
+        count = min(len(unpaired[side]) for side in SIDES) if may_pair else 0
         for pair in zip(*(unpaired[side][:count] for side in SIDES)):
             yield from self.structs(path, *pair)
         for element in unpaired[KAFKA][count:]:
@@ -184,6 +186,11 @@ class Comparison:
         if isinstance(value, int) and not isinstance(value, bool) and is_today(value):
             return "today"
         return str(value)[:80] if isinstance(value, (bool, str, int, type(None))) else type(value).__name__
+
+
+def has_fixed_identity(element):
+    names = element.keys() & set(IDENTITY) - {"ErrorCode"}
+    return bool(names) and names <= FIXED_NUMBERS
 
 
 def is_today(value):
