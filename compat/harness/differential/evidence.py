@@ -19,7 +19,6 @@ KAFKA_FAILED = "Kafka failed with UNKNOWN_SERVER_ERROR"
 BOTH_DENIED = "both brokers denied it"
 KAFKA_DENIED = "Kafka denied it"
 NO_PARTITIONS = "it has a topic without partitions"
-MECHANISM_EMPTIED = "it deletes all credentials of a mechanism and adds another"
 UNKNOWN_SERVER_ERROR = -1
 DENIALS = {29, 30, 31, 53}
 
@@ -35,8 +34,6 @@ def before(chapter: Any, request: Any) -> list[str]:
         return [TOPIC_DELETED] if chapter.world.deleted else []
     if name == "Metadata":
         return [AUTO_CREATION] if may_create_topics(chapter, request) else []
-    if name == "AlterUserScramCredentials":
-        return [MECHANISM_EMPTIED] if empties_mechanism(chapter, request.value) else []
     return []
 
 
@@ -51,15 +48,6 @@ def after(exchange: Any) -> list[str]:
         NO_PARTITIONS: lacks_partitions(exchange.request.value),
     }
     return [tag for tag, is_true in holds.items() if is_true]
-
-
-def empties_mechanism(chapter: Any, value: dict[str, Any]) -> bool:
-    describe = chapter.settler.request("DescribeUserScramCredentials", 0, Users=None)
-    users = chapter.lab.wire.ask(describe).answers[KAFKA]["Results"]
-    held = {(user["User"], one["Mechanism"]) for user in users for one in user["CredentialInfos"]}
-    deleted = {(one["Name"], one["Mechanism"]) for one in value["Deletions"] or ()}
-    emptied = {mechanism for _, mechanism in held} - {mechanism for _, mechanism in held - deleted}
-    return any(one["Mechanism"] in emptied for one in value["Upsertions"] or ())
 
 
 def lacks_partitions(value: Any) -> bool:

@@ -13,7 +13,7 @@ from harness.tools import KAFKA as RELEASE, kafka_libraries, run
 from . import schema
 from .compare import Comparison
 from .requests import Request
-from .security import PASSWORD, USER
+from .security import MECHANISMS, PASSWORD, PERMANENT_USER, USER
 from .wire import PROBE, Line, Wire
 from .world import HIGHWATER, KAFKA, SIDES, Pair, Twins
 
@@ -84,6 +84,7 @@ class Lab:
         self.general = list(self.by_name)
         """The APIs of the general chapters."""
         self.wake()
+        self.add_permanent_user()
 
     def advertised(self, known):
         """By name of API: the versions that both serve, by their own word."""
@@ -132,6 +133,18 @@ class Lab:
                     raise SystemExit(f"{request.name}: the coordinators did not come up")
                 time.sleep(0.1)
 
+    def add_permanent_user(self):
+        """Returns when both brokers describe its credentials."""
+        credential = {"Name": PERMANENT_USER, "Iterations": 4096, "Salt": b"salt", "SaltedPassword": bytes(32)}
+        for mechanism in MECHANISMS:  # A request may name a user only once.
+            self.wire.ask(Request(self.known["AlterUserScramCredentials"], 0, {"Upsertions": [{**credential, "Mechanism": mechanism}]}))
+        describe = Request(self.known["DescribeUserScramCredentials"], 0, {"Users": [{"Name": PERMANENT_USER}]})
+        limit = time.monotonic() + START_SECONDS
+        while not all(map(has_all_mechanisms, self.wire.ask(describe).answers.values())):
+            if time.monotonic() > limit:
+                raise SystemExit(f"the credentials of {PERMANENT_USER} were not created")
+            time.sleep(0.1)
+
     def restart(self, kills):
         """Returns when the coordinators have loaded. `kills` applies to the broker that is compared with Kafka."""
         progress(f"restarting both brokers{', one after kill -9' * kills}")
@@ -157,6 +170,7 @@ class Lab:
             server.start_afresh()
         self.has_restarted, self.comparison.twins = False, Twins()
         self.wake()
+        self.add_permanent_user()
 
     def stop(self):
         self.stop_kafka()
@@ -179,6 +193,10 @@ def wait_for_response(address):
 
 def has_level(answer, feature, level):
     return isinstance(answer, dict) and any((one["Name"], one["MaxVersionLevel"]) == (feature, level) for one in answer["FinalizedFeatures"])
+
+
+def has_all_mechanisms(answer):
+    return isinstance(answer, dict) and any(len(user["CredentialInfos"]) == len(MECHANISMS) for user in answer["Results"])
 
 
 def codes(answer):

@@ -174,7 +174,7 @@ class Chapter:
         """One by one, because the brokers may have different ones after a difference that ended the chapter."""
         answers = self.lab.wire.ask(self.settler.request("DescribeUserScramCredentials", 0, Users=None)).answers
         credentials = {(user["User"], one["Mechanism"]) for answer in answers.values() for user in answer["Results"]
-                       for one in user["CredentialInfos"] if not user["User"].startswith(tuple(self.lab.paused))}
+                       for one in user["CredentialInfos"] if not user["User"].startswith((security.PERMANENT_USER, *self.lab.paused))}
         for name, mechanism in sorted(credentials):
             self.lab.wire.ask(self.settler.request("AlterUserScramCredentials", 0, Deletions=[{"Name": name, "Mechanism": mechanism}]))
 

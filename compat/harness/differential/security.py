@@ -19,6 +19,14 @@ from harness.acls import (
 )
 
 USER, PASSWORD = "restricted", "restricted-secret"
+PERMANENT_USER = "permanent-buddrfpj"
+"""Has a credential of each SCRAM mechanism throughout a run.
+
+Kafka's `ScramDelta.apply` walks a hash map of changes, and drops all of a mechanism's credentials
+if a deletion leaves it empty on the way. After a restart, it starts from no credentials. This name
+has the Java hash code 0, so it comes first then too.
+"""
+MECHANISMS = (1, 2)
 OPERATIONS = {
     TOPIC: (3, 4, 5, 6, 7, 8, 10, 11),
     GROUP: (3, 6, 8, 10, 11),
@@ -87,7 +95,7 @@ FIELDS: dict[str, Callable[[Any], object]] = {
     "Users.Name": user,
     "Deletions.Name": user,
     "Upsertions.Name": user,
-    "Mechanism": lambda f: f.one_of(1, 2),
+    "Mechanism": lambda f: f.one_of(*MECHANISMS),
     "Iterations": lambda f: f.one_of(4096, 16_384),
     "Salt": lambda f: b"salt",
     "SaltedPassword": lambda f: b"salted password".ljust(32),
