@@ -2,10 +2,13 @@
 
 The brokers may break ties between equally good assignments differently. So one group has a single
 member, which gets all tasks of a topology with internal topics, and the other has two members that
-share one task and its standby copy.
+share one task and its standby copy. These two report different offsets for the task, which decide
+when both have it as a standby, or neither has it.
 """
 
+import struct
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -13,6 +16,7 @@ from .evidence import list_groups
 from .lab import Lab
 from .requests import Maker, Request
 from .restart import BEFORE, query
+from .schema import Undecodable
 from .script import Chapter, Finding
 from .values import GROUP, Focus
 from .wire import Exchange
@@ -32,12 +36,16 @@ GROUP_CONFIGS = {
     "streams.initial.rebalance.delay.ms": "0",
     "streams.assignment.interval.ms": "0",
     "streams.assignor.offload.enable": "false",
+    # Otherwise Kafka caches the target, and moves a static member's part of the cache to the id of
+    # a successor even if it then rejects the successor's join. Neither broker assigns warm-ups.
+    "streams.num.warmup.replicas": "0",
 }
 ROLES = ("ActiveTasks", "StandbyTasks", "WarmupTasks")
 JOIN, LEAVE, STATIC_LEAVE = 0, -1, -2
 FENCED = (25, 110)
 """UNKNOWN_MEMBER_ID and FENCED_MEMBER_EPOCH."""
 MISSING_INTERNAL_TOPICS = 3
+ALTERED = "another byte"
 REBALANCING = "the group is rebalancing on Kafka"
 CREATES_TOPICS = "internal topics are missing on Kafka"
 OTHER_TASKS = "it reports other tasks than it was assigned"
@@ -54,6 +62,8 @@ class Instance:
     source: Topic
     repartitions: bool
     instance_id: str | None = None
+    offset: int | None = None
+    """The task offset in each of its heartbeats after the join."""
     epoch: int = JOIN
     endpoint_epoch: Pair = Pair(0, 0)
     tasks: Fields = field(default_factory=dict)
@@ -96,6 +106,17 @@ def endpoint(address: Fields, *roles: list[Fields]) -> tuple[Any, ...]:
     """The address, and the partition numbers of each role: a task has those of its topics."""
     numbers = (sorted({index for one in role for index in one["Partitions"]}) for role in roles)
     return (address["Host"], address["Port"], *numbers)
+
+
+def as_received(request: Request) -> Fields:
+    """The fields that Highwater reads. An altered byte may have changed any, such as the group."""
+    fields: Fields = resolved(request.value, HIGHWATER)
+    if ALTERED in request.oddities:
+        body = request.api.request.write(fields, request.version)
+        with suppress(Undecodable, struct.error):
+            altered = request.frame(HIGHWATER, 0)[-len(body):]
+            fields = request.api.request.read(altered, request.version)
+    return fields
 
 
 class StreamsMaker(Maker):
@@ -147,9 +168,9 @@ class StreamsMaker(Maker):
             }
         if self.focus.often(0.7):
             fields |= {role: member.tasks.get(role, []) for role in ROLES}
-        if self.focus.often(0.2):
-            for name in ("TaskOffsets", "TaskEndOffsets"):
-                fields[name] = [{"SubtopologyId": "0", "Partition": 0, "Offset": 5}]
+        if member.offset or self.focus.often(0.2):
+            offset = {"SubtopologyId": "0", "Partition": 0, "Offset": member.offset or 5}
+            fields |= {"TaskOffsets": [offset], "TaskEndOffsets": [offset]}
         return fields | {"ShutdownApplication": self.focus.often(0.02)}
 
 
@@ -174,7 +195,17 @@ class StreamsChapter(Chapter):
         self.maker = StreamsMaker(self.random, self.world, self.lab.broker, self.lab.directory)
         yield from self.beginning()
         while self.asked < count and not self.has_stranger:
-            yield self.maker.make(*self.choose(WEIGHTS))
+            request = self.maker.make(*self.choose(WEIGHTS))
+            if request.api.name == HEARTBEAT and self.shuts_down_empty_group(request.value):
+                request.value["ShutdownApplication"] = False
+            yield request
+
+    def shuts_down_empty_group(self, heartbeat: Fields) -> bool:
+        """Kafka rejects such a leave, but then tells the group's next members to shut down."""
+        if not heartbeat["ShutdownApplication"] or heartbeat["MemberEpoch"] >= JOIN:
+            return False
+        group = list_groups(self)[KAFKA].get(heartbeat["GroupId"])
+        return group is not None and group["GroupState"] == "Empty"
 
     def beginning(self) -> Iterator[Request]:
         """Two source topics, and two groups that one member and two have joined."""
@@ -186,8 +217,9 @@ class StreamsChapter(Chapter):
         prefix, (wide, narrow) = self.world.prefix, self.world.topics
         self.maker.instances = [
             Instance(f"{prefix}alone", f"{prefix}m0", wide, repartitions=True),
-            Instance(f"{prefix}pair", f"{prefix}m1", narrow, repartitions=False),
-            Instance(f"{prefix}pair", f"{prefix}m2", narrow, False, instance_id=f"{prefix}static"),
+            Instance(f"{prefix}pair", f"{prefix}m2", narrow, repartitions=False, offset=7),
+            Instance(f"{prefix}pair", f"{prefix}m1", narrow, repartitions=False, offset=5,
+                     instance_id=f"{prefix}static"),
         ]
         configs = [{"Name": name, "Value": value} for name, value in GROUP_CONFIGS.items()]
         for member in self.maker.instances:
@@ -207,11 +239,12 @@ class StreamsChapter(Chapter):
             return findings
         sender = (request.value["GroupId"], request.value["MemberId"])
         member = next((one for one in self.maker.instances if (one.group, one.id) == sender), None)
-        request.oddities += self.tags(request, answer, member)
-        if self.has_current_endpoints(request, exchange.answers[HIGHWATER]):
+        received = as_received(request)
+        request.oddities += self.tags(received, answer, member)
+        if self.has_current_endpoints(received, exchange.answers[HIGHWATER]):
             request.oddities.append(CURRENT_ENDPOINTS)
         findings = super().compared(exchange)
-        is_stranger = member is None or "another byte" in request.oddities
+        is_stranger = member is None or ALTERED in request.oddities
         self.has_stranger |= is_stranger and answer["MemberEpoch"] > 0
         if member:
             self.follow(member, exchange)
@@ -242,15 +275,15 @@ class StreamsChapter(Chapter):
         )
         return [SAME_TOPOLOGIES] if self.has_restarted and are_same else []
 
-    def has_current_endpoints(self, request: Request, highwater: Fields) -> bool:
+    def has_current_endpoints(self, heartbeat: Fields, highwater: Fields) -> bool:
         """Whether the member is up to date after Highwater's response. The epoch itself is opaque:
         without a list it must be the member's own, and stand for a list that is still right."""
-        group, epoch = request.value["GroupId"], highwater["EndpointInformationEpoch"]
+        group, epoch = heartbeat["GroupId"], highwater["EndpointInformationEpoch"]
         if highwater["ErrorCode"]:
             return False
         if (sent := highwater["PartitionsByUserEndpoint"]) is not None:
             self.endpoints[group, epoch] = sorted(map(sent_endpoint, sent))
-        elif epoch != resolved(request.value["EndpointInformationEpoch"], HIGHWATER):
+        elif epoch != heartbeat["EndpointInformationEpoch"]:
             return False
         describe = query(self, "StreamsGroupDescribe", 1, GroupIds=[group])
         members = self.lab.wire.ask(describe).answers[KAFKA]["Groups"][0]["Members"]
@@ -267,13 +300,13 @@ class StreamsChapter(Chapter):
         self.lab.wire.ask(change)
         self.settler.configs(change.value)
 
-    def tags(self, request: Request, answer: Fields, member: Instance | None) -> list[str]:
+    def tags(self, heartbeat: Fields, answer: Fields, member: Instance | None) -> list[str]:
         """The facts that rules of reasons.tsv require."""
         states = {one["GroupState"] for name, one in list_groups(self)[KAFKA].items()
-                  if name == request.value["GroupId"] or request.mangle}
+                  if name == heartbeat["GroupId"]}
         statuses = {one["StatusCode"] for one in answer["Status"] or ()}
         reports_other_tasks = member is not None and any(
-            request.value[role] not in (None, member.tasks.get(role, [])) for role in ROLES
+            heartbeat[role] not in (None, member.tasks.get(role, [])) for role in ROLES
         )
         holds = {
             REBALANCING: bool(states & {"Assigning", "Reconciling"}),
