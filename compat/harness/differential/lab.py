@@ -22,6 +22,8 @@ SETTINGS = ["node.id=0", "num.partitions=2", "group.initial.rebalance.delay.ms=0
             "transaction.state.log.num.partitions=1", "share.coordinator.state.topic.num.partitions=1",
             "log.cleaner.enable=false", "log.retention.ms=-1",
             "log.initial.task.delay.ms=86400000", "log.retention.check.interval.ms=86400000",
+            # Otherwise a heartbeat about a second after an assignment gets the next one from only one broker.
+            "group.consumer.assignment.interval.ms=0",
             "num.network.threads=1", "num.io.threads=4", "authorizer.class.name="]
 SASL = "SASL_PLAINTEXT"
 RESTRICTED = [*authorizer("ANONYMOUS", allow_without_acls=False), *sasl(SASL, {USER: PASSWORD})]
