@@ -118,6 +118,8 @@ class Maker:
         places = list(self.places(request.api.request.root, request.value, request.version, ""))
         if request.version in request.api.request.flexible and self.random.random() < 0.08:
             holder = self.random.choice([request.value, *(place[0] for place in places if isinstance(place[0], dict))])
+            if request.api.name == "JoinGroup":  # Kafka takes a tag in a protocol for a change of the protocol, and rebalances.
+                holder = request.value
             holder.update(odd.odd_tags(holder, self.focus))
             request.oddities.append("unknown tag")
         elif places:
