@@ -1,7 +1,7 @@
 """Facts about both brokers that a rule of reasons.tsv can require, as tags on the request.
 
-A rule that accepts a missing group or an extra topic would also hide a lost group or a deleted
-topic that came back. Such rules require a tag, which is given only after asking the brokers.
+A rule that accepts an extra topic, for example, would also hide a deleted topic that came back.
+Such rules require a tag, which is given only after asking the brokers.
 """
 
 import re
@@ -10,7 +10,6 @@ from typing import Any
 from .compare import errors_in
 from .world import HIGHWATER, KAFKA
 
-ONLY_EMPTY_GROUPS = "only empty groups without offsets are missing"
 CLASSIC_GROUP = "the group is a classic group"
 ILLEGAL_TOPIC = "it subscribes to an illegal topic name"
 AUTO_CREATION = "it may create topics that neither broker has"
@@ -26,8 +25,6 @@ DENIALS = {29, 30, 31, 53}
 def before(chapter: Any, request: Any) -> list[str]:
     """The tags that hold just before `request` is sent."""
     name = request.api.name
-    if name in ("ListGroups", "DescribeGroups", "DeleteGroups", "OffsetDelete"):
-        return [ONLY_EMPTY_GROUPS] if only_empty_groups_are_missing(chapter) else []
     if name == "ConsumerGroupHeartbeat":
         return of_heartbeat(chapter, request.value)
     if name in ("ConsumerGroupDescribe", "Fetch"):
@@ -72,19 +69,6 @@ def of_heartbeat(chapter: Any, value: dict[str, Any]) -> list[str]:
 
 def is_legal_topic(name: str | None) -> bool:
     return re.fullmatch(r"(?!\.\.?$)[A-Za-z0-9._-]{1,249}", name or "") is not None
-
-
-def only_empty_groups_are_missing(chapter: Any) -> bool:
-    groups = list_groups(chapter)
-    missing = [group for name, group in groups[KAFKA].items() if name not in groups[HIGHWATER]]
-    own = [group for group in missing if not chapter.is_foreign(group, ())]
-    if any(group["GroupState"] != "Empty" for group in own):
-        return False
-    if not own:
-        return True
-    asked = [{"GroupId": group["GroupId"], "Topics": None} for group in own]
-    offsets = ask(chapter, "OffsetFetch", 8, Groups=asked, RequireStable=False)[KAFKA]
-    return not any(group["Topics"] for group in offsets["Groups"])
 
 
 def may_create_topics(chapter: Any, request: Any) -> bool:

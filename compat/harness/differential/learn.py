@@ -92,11 +92,6 @@ def marked(world, request, kafka, highwater):
                                         for marker in request.value["Markers"] for producer in world.producers)
 
 
-def sent_offsets(world, request, kafka, highwater):
-    if any(not part["ErrorCode"] for topic in kafka["Topics"] for part in topic["Partitions"]):
-        world.sent_to.add(request.value["GroupId"])
-
-
 def initialised(world, request, kafka, highwater):
     producer = world.producer(request.value["TransactionalId"])
     if producer and not kafka["ErrorCode"] and not highwater["ErrorCode"]:
@@ -167,4 +162,4 @@ def same_or_pair(kafka, highwater):
 
 LEARNT = {"CreateTopics": created, "Metadata": described, "DeleteTopics": removed, "CreatePartitions": grown, "Produce": produced,
           "InitProducerId": initialised, "EndTxn": ended, "JoinGroup": joined, "LeaveGroup": left, "ConsumerGroupHeartbeat": beaten,
-          "Fetch": fetched, "DeleteRecords": cut, "WriteTxnMarkers": marked, "TxnOffsetCommit": sent_offsets}
+          "Fetch": fetched, "DeleteRecords": cut, "WriteTxnMarkers": marked}

@@ -9,7 +9,6 @@ from .world import Member
 EARLIER = "earlier in its session: "
 REFUSED = "its transaction has refused a batch of the producer there"
 TIE = "two assignors with as many votes"
-SENT_TO = "a transaction has sent offsets to it"
 CUT = "records were deleted there"
 FOREIGN_MARKER = "a marker was written with an epoch that no coordinator gave"
 
@@ -32,10 +31,6 @@ def for_fetch(world, value):
 
 def in_transactions(world, _):
     return [FOREIGN_MARKER] if world.has_foreign_marker else []
-
-
-def of_offsets(world, value):
-    return [SENT_TO] if any(group in world.sent_to for group in value["Groups"] or ()) else []
 
 
 def in_sessions(world, value):
@@ -69,4 +64,4 @@ def in_groups(world, value):
 
 
 LEFT = {"Fetch": for_fetch, "Produce": in_logs, "ConsumerGroupHeartbeat": in_groups, "ListTransactions": in_transactions,
-        "DescribeTransactions": in_transactions, "DescribeGroups": of_offsets}
+        "DescribeTransactions": in_transactions}

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from harness.acls import acl_filter
 from harness.script import progress
 
-from . import evidence, restart, security
+from . import empty_groups, evidence, restart, security
 from .learn import learn
 from .left_behind import left_behind
 from .requests import Maker
@@ -215,6 +215,7 @@ class Chapter:
             yield self.maker.plain(self.lab.by_name["Produce"], version)
 
     def step(self, request):
+        empty_groups.expire_before(self, request)
         request.oddities += left_behind(self.world, request) + evidence.before(self, request) + [restart.RESTARTED] * self.has_restarted
         if self.lab.trace:
             self.lab.trace(f"{self.number}:{self.asked} {request.name} {request.value} {request.oddities}")

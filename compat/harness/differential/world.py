@@ -133,8 +133,6 @@ class World:
         self.sessions = []
         self.cut = {}
         """The log start offset, by topic and partition from which records were deleted."""
-        self.sent_to = set()
-        """Groups that a transaction has sent offsets to."""
         self.has_foreign_marker = False
         self.names = itertools.count(1)
 

@@ -1,0 +1,47 @@
+"""Deletes the empty groups that only Kafka has, as its own periodic expiry would later.
+
+Kafka is left with an empty group after a rejected join, aborted transactional offsets, or the
+deletion of the topics of all its offsets. Highwater then has no group. Any other missing group
+stays on Kafka, and shows as a difference.
+"""
+
+import re
+import time
+from typing import Any
+
+from .evidence import ask, list_groups
+from .settle import PAUSE, SECONDS
+from .world import HIGHWATER, KAFKA
+
+GROUP_APIS = re.compile("Group|Heartbeat|OffsetCommit|OffsetFetch|OffsetDelete")
+
+
+def expire_before(chapter: Any, request: Any) -> None:
+    """Waits for the chapter's own groups, because Kafka deletes offsets after their topic."""
+    if not GROUP_APIS.search(request.api.name):
+        return
+    limit = time.monotonic() + SECONDS
+    while missing := missing_groups(chapter):
+        expired = without_offsets(chapter, missing)
+        if expired:
+            ask(chapter, "DeleteGroups", 2, GroupsNames=expired)
+        is_waiting = expired or any(name.startswith(chapter.world.prefix) for name in missing)
+        if not is_waiting or time.monotonic() > limit:
+            return
+        time.sleep(PAUSE)
+
+
+def missing_groups(chapter: Any) -> list[str]:
+    """Those that never had a member, and so have no protocol type."""
+    groups = list_groups(chapter)
+    return [
+        name for name, group in groups[KAFKA].items()
+        if name not in groups[HIGHWATER]
+        and (group["GroupState"], group["ProtocolType"]) == ("Empty", "")
+    ]
+
+
+def without_offsets(chapter: Any, names: list[str]) -> list[str]:
+    asked = [{"GroupId": name, "Topics": None} for name in names]
+    offsets = ask(chapter, "OffsetFetch", 8, Groups=asked, RequireStable=False)[KAFKA]
+    return [group["GroupId"] for group in offsets["Groups"] if not group["Topics"]]
