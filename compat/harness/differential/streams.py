@@ -112,10 +112,11 @@ def as_received(request: Request) -> Fields:
     """The fields that Highwater reads. An altered byte may have changed any, such as the group."""
     fields: Fields = resolved(request.value, HIGHWATER)
     if ALTERED in request.oddities:
-        body = request.api.request.write(fields, request.version)
+        api: Any = request.api
+        body = api.request.write(fields, request.version)
         with suppress(Undecodable, struct.error):
             altered = request.frame(HIGHWATER, 0)[-len(body):]
-            fields = request.api.request.read(altered, request.version)
+            fields = api.request.read(altered, request.version)
     return fields
 
 
