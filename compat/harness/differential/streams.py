@@ -45,6 +45,7 @@ JOIN, LEAVE, STATIC_LEAVE = 0, -1, -2
 FENCED = (25, 110)
 """UNKNOWN_MEMBER_ID and FENCED_MEMBER_EPOCH."""
 MISSING_INTERNAL_TOPICS = 3
+HOST_BYTES_MAX = 255
 ALTERED = "another byte"
 REBALANCING = "the group is rebalancing on Kafka"
 CREATES_TOPICS = "internal topics are missing on Kafka"
@@ -197,9 +198,16 @@ class StreamsChapter(Chapter):
         yield from self.beginning()
         while self.asked < count and not self.has_stranger:
             request = self.maker.make(*self.choose(WEIGHTS))
-            if request.api.name == HEARTBEAT and self.shuts_down_empty_group(request.value):
-                request.value["ShutdownApplication"] = False
+            if request.api.name == HEARTBEAT:
+                self.keep_comparable(request.value)
             yield request
+
+    def keep_comparable(self, heartbeat: Fields) -> None:
+        """Avoids two differences that docs/guides/streams.md lists."""
+        if (address := heartbeat["UserEndpoint"]) and address["Host"]:
+            address["Host"] = address["Host"][:HOST_BYTES_MAX]
+        if self.shuts_down_empty_group(heartbeat):
+            heartbeat["ShutdownApplication"] = False
 
     def shuts_down_empty_group(self, heartbeat: Fields) -> bool:
         """Kafka rejects such a leave, but then tells the group's next members to shut down."""
