@@ -75,8 +75,7 @@ def summary(suites):
              "[run manually](../../compat/README.md#manual-runs).", "",
              "Commit is the source that was tested. `before X` means that only X, the commit that added the results, is known.",
              "A range means that some tests were run again later.", "",
-             "A differential result holds for one seed at that commit. The brokers have differed in a few responses with the seeds 38695,",
-             "157591 and 761885, with 226310 of `differential-acls`, and with 586092 of `differential-streams`.", ""]
+             "A differential result holds for one seed at that commit. Another seed may find a further difference.", ""]
     return "\n".join([*lines, *notes])
 
 
