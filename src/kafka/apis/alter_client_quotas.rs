@@ -4,7 +4,7 @@
 //! entity that is listed twice is not changed; Kafka reports the same error, but applies the first
 //! entry.
 
-use highwater_broker::session::Session;
+use highwater_broker::session::{Denied, Session};
 use highwater_broker::topics::Mode;
 use highwater_metadata::quotas::{EntityParts, QuotaChange, QuotaChangeError};
 use kafka_protocol::messages::alter_client_quotas_request::EntryData as RequestEntry;
@@ -27,19 +27,25 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
 
 fn alter(session: &Session, body: &AlterClientQuotasRequest) -> Vec<EntryData> {
     let mode = if body.validate_only { Mode::ValidateOnly } else { Mode::Apply };
-    let changes = || body.entries.iter().map(change);
-    match session.alter_quotas(changes(), mode) {
+    match session.alter_quotas(body.entries.iter().map(change), mode) {
         Ok(results) => {
             results.iter().map(|(entity, outcome)| result(entity, outcome.as_ref().err())).collect()
         }
-        Err(denied) => changes()
-            .map(|change| {
-                result(&change.entity, None)
-                    .with_error_code(denials::code(denied))
-                    .with_error_message(denials::message(denied))
-            })
-            .collect(),
+        Err(denied) => body.entries.iter().map(|entry| denial(entry, denied)).collect(),
     }
+}
+
+/// As in Kafka, it has the entity as it was sent, even with a repeated type.
+fn denial(entry: &RequestEntry, denied: Denied) -> EntryData {
+    let entity = entry.entity.iter().map(|part| {
+        EntityData::default()
+            .with_entity_type(part.entity_type.clone())
+            .with_entity_name(part.entity_name.clone())
+    });
+    EntryData::default()
+        .with_entity(entity.collect())
+        .with_error_code(denials::code(denied))
+        .with_error_message(denials::message(denied))
 }
 
 fn change(entry: &RequestEntry) -> QuotaChange<'_> {

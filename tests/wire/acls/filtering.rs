@@ -1,12 +1,14 @@
 //! Lists, alternative rights, and the rules that span several requests.
 
+use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData};
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use kafka_protocol::messages::{
-    ConsumerGroupHeartbeatResponse, CreateTopicsResponse, DescribeClusterResponse, FetchResponse,
-    FindCoordinatorRequest, FindCoordinatorResponse, IncrementalAlterConfigsRequest,
-    IncrementalAlterConfigsResponse, InitProducerIdResponse, ProduceResponse,
+    AlterClientQuotasRequest, AlterClientQuotasResponse, ConsumerGroupHeartbeatResponse,
+    CreateTopicsResponse, DescribeClusterResponse, FetchResponse, FindCoordinatorRequest,
+    FindCoordinatorResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+    InitProducerIdResponse, ProduceResponse,
 };
 
 use super::requests::Request;
@@ -129,6 +131,17 @@ async fn a_deletion_by_both_name_and_id_gets_its_name_back_without_any_right() {
     let response = request.send(&mut cluster.tenant).await;
     assert!(contains(&response, NAME));
     assert_eq!(request.codes_in(response), [42]);
+    cluster.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_denied_quota_change_has_its_entity_as_it_was_sent() {
+    let mut cluster = Cluster::start().await;
+    let user = EntityData::default().with_entity_type(text("user")).with_entity_name(None);
+    let entry = EntryData::default().with_entity(vec![user.clone(), user]);
+    let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
+    let response: AlterClientQuotasResponse = call(&mut cluster.tenant, 49, 1, &request).await;
+    assert_eq!((response.entries[0].error_code, response.entries[0].entity.len()), (31, 2));
     cluster.broker.stop().await;
 }
 
