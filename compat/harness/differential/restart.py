@@ -11,8 +11,9 @@ from typing import Any
 
 from harness.acls import acl_filter
 
+from .batches import Batch
 from .requests import Request
-from .values import BROKER, BROKER_CONFIGS, GROUP, GROUP_CONFIGS, TOPIC
+from .values import BROKER, BROKER_CONFIGS, GROUP, GROUP_CONFIGS, THEN, TOPIC
 
 ROUND = 5
 """The number of chapters in a round."""
@@ -37,6 +38,16 @@ def position(seed: int, chapter: int) -> int:
 
 def kills(seed: int, chapter: int) -> bool:
     return random.Random(f"{seed}:{chapter // ROUND}:kill").random() < 0.5
+
+
+def refill_trimmed_partitions(chapter: Any) -> None:
+    """Appends a record to each partition from which records were deleted. A restart of Kafka
+    discards a producer snapshot at the log start offset, and so all producers of an emptied log."""
+    batch = Batch(((0, b"key", b"value", ()),), THEN)
+    for topic, index in sorted(chapter.world.cut):
+        data = [{"Name": topic, "PartitionData": [{"Index": index, "Records": batch}]}]
+        produce = query(chapter, "Produce", 9, Acks=-1, TimeoutMs=30_000, TopicData=data)
+        chapter.lab.wire.ask(produce)
 
 
 def state_requests(chapter: Any) -> Iterator[Request]:

@@ -116,6 +116,7 @@ class Chapter:
         self.lab.client.close()
 
     def around_restart(self):
+        restart.refill_trimmed_partitions(self)
         yield from self.compare_state(restart.BEFORE)
         if self.is_over:
             return
