@@ -13,6 +13,8 @@ LOOKS_ONLY = {"Metadata", "ListOffsets", "DescribeConfigs", "DescribeTopicPartit
 """APIs that may be asked about internal topics without harm to the broker."""
 NEVER_TWICE = {"Protocols"}
 """Kafka counts votes of one member twice, and takes it for several later."""
+FILTERS_ONLY = {"ResourceType": {1}, "ResourcePatternType": {1, 2}, "Operation": {1}, "PermissionType": {1}}
+"""ANY and MATCH. Kafka fails a whole CreateAcls request that has one with an internal error."""
 NOT_TEXT = "\udc80\udcff"
 """Bytes that are no UTF-8."""
 BITS = {"int8": 8, "int16": 16, "uint16": 16, "int32": 32, "int64": 64}
@@ -51,7 +53,8 @@ def odd_number(api, field, value, random):
     if field.entity == "producerId":
         return random.choice([-1, -2, most, least, 987_654_321])
     near = [value + 1, value - 1] if isinstance(value, int) else []
-    return min(max(random.choice([-1, 0, 1, -2, 2, 3, 17, most, least, most - 1, *near]), least), most)
+    number = min(max(random.choice([-1, 0, 1, -2, 2, 3, 17, most, least, most - 1, *near]), least), most)
+    return most if api == "CreateAcls" and number in FILTERS_ONLY.get(field.name, ()) else number
 
 
 def odd_text(api, field, value, focus):

@@ -70,6 +70,7 @@ class Maker:
                 self.make_odd(request)
             self.see_what_becomes_of(request)
             self.name_settings_of_brokers(request)
+            self.name_protocols_once(request)
             if names_twice(request.value):
                 request.oddities.append(TWICE)
         return request
@@ -84,6 +85,11 @@ class Maker:
         for one in request.value.get("Resources") or () if request.api.name == "DescribeConfigs" else ():
             if one["ResourceType"] == BROKER and not one["ConfigurationKeys"]:
                 one["ConfigurationKeys"] = ["message.max.bytes"]
+
+    def name_protocols_once(self, request):
+        """Two odd names may be the same; see `odd.NEVER_TWICE`."""
+        if request.api.name == "JoinGroup" and request.value["Protocols"]:
+            request.value["Protocols"] = list({one["Name"]: one for one in request.value["Protocols"]}.values())
 
     def plain(self, api, version, **fixed):
         self.focus = Focus(self.random, self.world, self.broker, self.directory).for_api(api.name)
