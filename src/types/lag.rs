@@ -85,7 +85,10 @@ pub fn between(position: Offset, end: Offset) -> i64 {
 mod tests {
     use super::*;
 
-    fn total(positions: &[(Option<i64>, Option<(i64, i64)>)]) -> String {
+    /// The committed offset, and the start and end of the log.
+    type Position = (Option<i64>, Option<(i64, i64)>);
+
+    fn total(positions: &[Position]) -> String {
         let positions = positions.iter().map(|(committed, log)| ConsumerPosition {
             committed: committed.map(Offset::new),
             log: log.map(|(start, end)| (Offset::new(start), Offset::new(end))),

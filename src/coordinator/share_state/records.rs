@@ -11,7 +11,7 @@
 //! A batch is `first i64, last i64, state i8, delivery count i16`. Tag 0 of both values is the
 //! delivery complete count. -1 stands for an absent number.
 //!
-//! The tag [`ANNOTATION_TAG`] of a batch is Highwater's own, and Kafka skips it: `version i8` (1),
+//! The tag `0x4857` of a batch is Highwater's own, and Kafka skips it: `version i8` (1),
 //! `not before i64, reason nullable string`. One of a later version is skipped too.
 
 use std::sync::Arc;
