@@ -10,7 +10,7 @@ use highwater_types::Offset;
 
 use super::DataPlane;
 use crate::internal_topics::is_internal;
-use crate::partition::{Partition, SyncWaiter};
+use crate::partition::{HoldReason, Partition, SyncWaiter};
 use crate::registry::{Lookup, OpenPartitionError};
 use crate::scheduler::Job;
 use crate::step::{Step, off_thread};
@@ -40,7 +40,12 @@ pub enum DeleteRecordsError {
     Policy,
     #[error("one of the records is scheduled and has not fired; cancel it first")]
     PendingSchedule,
-    #[error("a firing in progress still needs one of the records; try again")]
+    #[error(
+        "the dead letter of one of the records cannot be written; fix the cause that /readyz \
+         names, or unset the group's dead-letter topic"
+    )]
+    WaitingDeadLetter,
+    #[error("a firing or a dead letter in progress still needs one of the records; try again")]
     Held,
     /// The offset is negative or above the high watermark.
     #[error("the offset is out of range")]
@@ -71,7 +76,7 @@ impl DataPlane {
                 this.partitions.delivery_context.recovered().await;
                 is_recovered = true;
                 waiter.completed().await;
-                wait_for_schedulers(&mut opened).await;
+                wait_for_holds(&mut opened).await;
             };
             let synced_in_time = this.env.clock.timeout(timeout, ready).await.is_ok();
             if !is_recovered {
@@ -163,8 +168,9 @@ fn open_all(requested: Vec<DeleteRecords>) -> (Vec<OpenedPartition>, Arc<SyncWai
     (requested.into_iter().map(open).collect(), waiter)
 }
 
-/// Waits for the firings in progress, and until a schedule partition knows what is pending.
-async fn wait_for_schedulers(opened: &mut [OpenedPartition]) {
+/// Waits for the firings and dead letters in progress, and until a schedule partition knows what is
+/// pending.
+async fn wait_for_holds(opened: &mut [OpenedPartition]) {
     for (partition, before) in opened.iter_mut().flatten() {
         if partition.first_held().is_some() {
             let high_watermark = partition.high_watermark();
@@ -200,6 +206,11 @@ fn advance_log_start_offset(
     {
         info!(partition = %partition.name(), %pending, "refusing DeleteRecords: a scheduled record is pending; cancel it first");
         return Err(DeleteRecordsError::PendingSchedule);
+    }
+    let failing = partition.first_held_for(HoldReason::FailingDeadLetter);
+    if let Some(offset) = failing.filter(|offset| *offset < to) {
+        info!(partition = %partition.name(), %offset, "refusing DeleteRecords: the dead letter of a record cannot be written; see /readyz");
+        return Err(DeleteRecordsError::WaitingDeadLetter);
     }
     if partition.first_held().is_some_and(|held| held < to) {
         return Err(DeleteRecordsError::Held);

@@ -228,6 +228,7 @@ impl DeadLetters {
                         let _ = this.clock.timeout(backoff.delay(), changed).await;
                     }
                     Err(error) => {
+                        hold = hold.map(|hold| hold.again_for(HoldReason::FailingDeadLetter));
                         waiting.fail(&error);
                         let _ = this.clock.timeout(backoff.delay(), changed).await;
                         backoff.double();

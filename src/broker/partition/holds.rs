@@ -34,13 +34,15 @@ pub(crate) struct ScheduleProgress {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HoldReason {
-    /// Also stops DeleteRecords and local retention.
+    /// Also stops local retention.
     Firing,
-    /// An operator may still delete the records.
+    /// DeleteRecords waits for it, as for a firing.
     DeadLetter,
+    /// An attempt to write the dead letter has failed, so DeleteRecords is refused at once.
+    FailingDeadLetter,
 }
 
-/// Keeps retention and compaction below an offset until it is dropped.
+/// Keeps retention, compaction and DeleteRecords below an offset until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Hold {
     partition: Arc<Partition>,
@@ -56,12 +58,13 @@ impl Partition {
         if is_adopted {
             return Some(self.view().log_start);
         }
-        self.first_held().into_iter().chain(self.first_held_for(HoldReason::DeadLetter)).min()
+        self.first_held()
     }
 
-    /// Returns the first offset that not even DeleteRecords may delete, if there is one.
+    /// Returns the first offset that DeleteRecords must leave alone, if there is one.
     pub(crate) fn first_held(&self) -> Option<Offset> {
-        self.first_held_locally().into_iter().chain(self.first_leased()).min()
+        let firsts = [self.first_held_locally(), self.first_leased(), self.first_dead_letter()];
+        firsts.into_iter().flatten().min()
     }
 
     /// Leaves out the leases. They can last for minutes, which must not fill a broker's cache.
@@ -82,15 +85,20 @@ impl Partition {
         [
             ("pending", count(self.first_pending())),
             ("firing", count(firing)),
-            ("dead_letter", count(self.first_held_for(HoldReason::DeadLetter))),
+            ("dead_letter", count(self.first_dead_letter())),
         ]
+    }
+
+    fn first_dead_letter(&self) -> Option<Offset> {
+        let reasons = [HoldReason::DeadLetter, HoldReason::FailingDeadLetter];
+        reasons.into_iter().filter_map(|reason| self.first_held_for(reason)).min()
     }
 
     fn first_leased(&self) -> Option<Offset> {
         self.holds.get()?.borrow().leases.first_held()
     }
 
-    fn first_held_for(&self, reason: HoldReason) -> Option<Offset> {
+    pub(crate) fn first_held_for(&self, reason: HoldReason) -> Option<Offset> {
         self.holds.get()?.borrow().first_for(reason)
     }
 
@@ -106,16 +114,17 @@ impl Partition {
         self.holds.get()?.borrow().schedule
     }
 
-    /// Waits until only pending records hold offsets below `end`. Cancel safe.
+    /// Waits until only pending records and failing dead letters hold offsets below `end`. Cancel
+    /// safe.
     pub(crate) async fn holds_settled(&self, end: Offset) {
         let is_schedule = self.topic.policy().delivery.schedule().is_some();
         if !is_schedule && self.holds.get().is_none() {
             return;
         }
         let is_settled = |holds: &Holds| {
-            holds
-                .first_for(HoldReason::Firing)
+            [HoldReason::Firing, HoldReason::DeadLetter]
                 .into_iter()
+                .filter_map(|reason| holds.first_for(reason))
                 .chain(holds.leases.first_held())
                 .all(|from| from >= end)
                 && (!is_schedule || holds.schedule.is_some_and(|schedule| schedule.replayed >= end))
@@ -166,6 +175,13 @@ impl Partition {
 impl Holds {
     fn first_for(&self, wanted: HoldReason) -> Option<Offset> {
         self.taken.iter().filter(|(reason, _)| *reason == wanted).map(|(_, from)| *from).min()
+    }
+}
+
+impl Hold {
+    /// Returns a further hold on the same records.
+    pub(crate) fn again_for(&self, reason: HoldReason) -> Self {
+        self.partition.hold(reason, self.from)
     }
 }
 

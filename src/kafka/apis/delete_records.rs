@@ -81,9 +81,9 @@ fn code(error: LeaderError<DeleteRecordsError>) -> ErrorCode {
         DeleteRecordsError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
         DeleteRecordsError::InternalTopic => ErrorCode::InvalidTopicException,
         DeleteRecordsError::NotLeader => ErrorCode::NotLeaderOrFollower,
-        DeleteRecordsError::Policy | DeleteRecordsError::PendingSchedule => {
-            ErrorCode::PolicyViolation
-        }
+        DeleteRecordsError::Policy
+        | DeleteRecordsError::PendingSchedule
+        | DeleteRecordsError::WaitingDeadLetter => ErrorCode::PolicyViolation,
         DeleteRecordsError::OutOfRange => ErrorCode::OffsetOutOfRange,
         DeleteRecordsError::Storage => ErrorCode::KafkaStorageError,
         DeleteRecordsError::TimedOut | DeleteRecordsError::Held => ErrorCode::RequestTimedOut,

@@ -40,14 +40,16 @@ impl Queue {
         letters
     }
 
-    pub(super) async fn delete_records(&mut self, before: i64) {
+    /// Returns the error code.
+    pub(super) async fn delete_records(&mut self, before: i64) -> i16 {
         let partition =
             delete_records_request::DeleteRecordsPartition::default().with_offset(before);
         let topic =
             delete_records_request::DeleteRecordsTopic::default().with_name(text("t").into());
         let topics = vec![topic.with_partitions(vec![partition])];
         let request = DeleteRecordsRequest::default().with_topics(topics).with_timeout_ms(30_000);
-        let _: DeleteRecordsResponse = self.admin.call(DELETE_RECORDS, 2, &request).await;
+        let response: DeleteRecordsResponse = self.admin.call(DELETE_RECORDS, 2, &request).await;
+        response.topics[0].partitions[0].error_code
     }
 
     async fn readiness(&self) -> String {
@@ -143,6 +145,7 @@ async fn scattered_rejections_get_their_own_dead_letters_only() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unusable_topic_shows_in_health_and_loses_no_dead_letter() {
+    const POLICY_VIOLATION: i16 = 44;
     let mut queue = Queue::start(&[TARGET, COPY]).await;
     queue.admin.create("dlq.g", 1, &[]).await;
     let mut worker = queue.acquire(&[job("a"), job("b")], Codec::None).await;
@@ -152,12 +155,12 @@ async fn an_unusable_topic_shows_in_health_and_loses_no_dead_letter() {
     let readiness = queue.readiness().await;
     assert!(readiness.starts_with("HTTP/1.1 200") && readiness.contains(ENABLED.0), "{readiness}");
 
-    queue.delete_records(1).await;
+    assert_eq!(queue.delete_records(1).await, POLICY_VIOLATION);
     let enable = format!("topic alter dlq.g --set {}=true", ENABLED.0);
     operator::run(&queue.admin.broker, &enable).await.unwrap();
 
     let letters = Vec::from_iter(queue.dead_letters(2).await.iter().map(content));
-    assert_eq!(letters, [rejected(Message::default(), 0), rejected(job("b"), 1)]);
+    assert_eq!(letters, [rejected(job("a"), 0), rejected(job("b"), 1)]);
     assert_eq!(queue.group_metric("dead_letters_waiting").await, Some(0.0));
     assert!(!queue.readiness().await.contains("dead letters"));
     queue.stop().await;

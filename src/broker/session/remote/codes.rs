@@ -49,6 +49,7 @@ impl Coded for DeleteRecordsError {
         Self::NotLeader,
         Self::PendingSchedule,
         Self::Held,
+        Self::WaitingDeadLetter,
     ];
     const OTHER: Self = Self::Storage;
 }

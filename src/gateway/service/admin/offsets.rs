@@ -119,7 +119,7 @@ pub async fn delete_records(
             }
             LeaderError::Failed(UnknownPartition) => unknown(session, topic, partition),
             LeaderError::Failed(
-                error @ (InternalTopic | Policy | PendingSchedule | OutOfRange),
+                error @ (InternalTopic | Policy | PendingSchedule | WaitingDeadLetter | OutOfRange),
             ) => ApiError::new(INVALID, error),
             LeaderError::Failed(error @ (Storage | TimedOut | Held)) => ApiError::new(503, error),
         }
