@@ -192,14 +192,19 @@ fn partitions_are_added_only_while_no_id_is_pending() {
 }
 
 #[test]
-fn an_id_is_still_replaced_after_partitions_were_added_with_the_mode_off() {
+fn ids_count_as_pending_while_the_mode_is_off() {
     let (broker, api) = start_with_schedules(&[]);
     api.schedule(orders("old"));
     cli(&broker, "topic alter s --unset highwater.delivery.mode").unwrap();
-    cli(&broker, "topic add-partitions s --total 7").unwrap();
+    let error = cli(&broker, "topic add-partitions s --total 7").unwrap_err();
+    assert!(error.contains("unset highwater.delivery.id.partitions"), "{error}");
     cli(&broker, "topic alter s --set highwater.delivery.mode=schedule").unwrap();
     api.schedule(orders("new"));
     assert_eq!(values(&api.schedules("")), json!(vec!["new"; 20]));
+
+    cli(&broker, "topic alter s --unset highwater.delivery.mode").unwrap();
+    cli(&broker, "topic alter s --unset highwater.delivery.id.partitions").unwrap();
+    cli(&broker, "topic add-partitions s --total 7").unwrap();
 }
 
 #[test]

@@ -4,12 +4,13 @@
 //! the partition count. So that count must not change while ids are pending.
 //!
 //! This reads the log from its first pending record on, and does not wait for the scheduler. An id
-//! that has fired therefore still counts while an earlier record of its partition is pending.
+//! that has fired therefore still counts while an earlier record of its partition is pending. While
+//! the schedule mode is turned off, nothing tracks what has fired, so every id counts.
 
 use std::io;
 use std::sync::Arc;
 
-use highwater_config::Delivery;
+use highwater_config::{Delivery, id_partitions};
 use highwater_log::schedule::headers::{Deliver, Instruction};
 use highwater_log::schedule::reading::{for_each_record, read_batches, whole_batches};
 use highwater_metadata::{ConfigResource, Topic};
@@ -44,7 +45,8 @@ impl PeerRequest for FindPendingIds {
 pub(crate) fn has_pending_ids(broker: &Broker, topic: &Topic) -> Option<bool> {
     let image = broker.metadata.image();
     let overrides = image.overrides(&ConfigResource::Topic(topic.name.clone()));
-    if Delivery::of(&overrides).schedule().is_none() {
+    // Turning the schedule mode off records the partitions of the ids.
+    if Delivery::of(&overrides).schedule().is_none() && id_partitions(&overrides).is_none() {
         return Some(false);
     }
     let indexes = (0..).take(topic.partitions.len()).map(PartitionIndex::new);
@@ -84,9 +86,10 @@ fn search(broker: &Broker, partition: PartitionRef) -> Option<bool> {
 }
 
 fn search_log(partition: &Partition) -> io::Result<bool> {
-    let Some(first_pending) = partition.first_pending() else { return Ok(false) };
+    let first_pending = partition.first_pending();
     let view = partition.offsets().view;
-    let mut next = first_pending.max(view.log_start);
+    let first_pending = first_pending.map_or(view.log_start, |first| first.max(view.log_start));
+    let mut next = first_pending;
     let mut has_id = false;
     while !has_id && next < view.log_end {
         let bytes = read_batches(&view, next..view.log_end)?;

@@ -42,7 +42,8 @@ pub enum GrowthError {
     #[error(
         "The schedule topic has pending records with an x-schedule-id. With more partitions, \
          clients would send their replacements and cancellations to other partitions, and the \
-         records would still fire. Wait until they have fired, cancel them, or use a new topic."
+         records would still fire. Wait until they have fired, cancel them, or use a new topic. If \
+         the schedule mode is turned off for good, unset highwater.delivery.id.partitions."
     )]
     PendingScheduleIds,
     /// KAFKA_STORAGE_ERROR.
