@@ -9,7 +9,7 @@ use highwater_coordinator::groups::{
     GroupCommand, GroupEffect, GroupReply, GroupSettings, Groups, UNPACKED_GROUP_BYTES_MAX,
     VerifyTransaction,
 };
-use highwater_coordinator::runtime::Coordinator;
+use highwater_coordinator::runtime::{CallError, Coordinator};
 use highwater_coordinator::share::ShareGroups;
 use highwater_coordinator::streams::StreamsGroups;
 use highwater_coordinator::transactions::Partitions;
@@ -89,14 +89,16 @@ impl Coordinators {
         caller: Bytes,
     ) -> BoxFuture<Result<GroupReply, CoordinatorError>> {
         let command = ShardCommand::Groups { command, caller };
-        if self.rewinding_offsets.is_closed() {
+        if self.offset_rewind.borrow().is_done() {
             let reply = self.call_shard_of::<GroupShard>(group, command);
             return Box::pin(async move { reply.await.map(group_reply) });
         }
         let this = Arc::clone(self);
         let group = group.to_owned();
         Box::pin(async move {
-            this.rewinding_offsets.closed().await;
+            if !this.has_rewound_offsets_of(&group).await {
+                return Err(CallError::NotAvailable.into());
+            }
             this.call_shard_of::<GroupShard>(&group, command).await.map(group_reply)
         })
     }

@@ -47,6 +47,7 @@ use self::cluster::Cluster;
 pub use self::group_lag::{GroupLag, GroupLags, PartitionLag};
 pub use self::group_metrics::GroupScrape;
 pub use self::groups::GROUP_VERSION;
+use self::offset_rewind::OffsetRewind;
 use self::producer_ids::ProducerIds;
 pub use self::shards::Coordinated;
 pub use self::shards::CoordinatorError;
@@ -80,8 +81,7 @@ pub struct Coordinators {
     shutdown: Shutdown,
     topic_creator: Box<dyn InternalTopicCreator>,
     groups: Arc<Coordinator<GroupShard>>,
-    /// Has a receiver while the requests of groups must wait for `offset_rewind`.
-    rewinding_offsets: watch::Sender<()>,
+    offset_rewind: watch::Sender<OffsetRewind>,
     streams_rebalances: Arc<Counter>,
     transactions: Arc<Coordinator<TransactionShard>>,
     transaction_settings: Arc<TransactionSettings>,
@@ -95,7 +95,7 @@ pub struct Coordinators {
 highwater_env::thread_safe! { Coordinators {
     env, settings, metadata, partitions, shutdown, topic_creator, groups, streams_rebalances,
     transactions, transaction_settings, transaction_gate, share_state, marker_writer, producer_ids,
-    cluster, rewinding_offsets,
+    cluster, offset_rewind,
 }}
 
 impl Coordinators {
@@ -131,7 +131,7 @@ impl Coordinators {
                 shutdown,
                 topic_creator,
                 groups,
-                rewinding_offsets: watch::Sender::default(),
+                offset_rewind: watch::Sender::new(OffsetRewind::DONE),
                 streams_rebalances,
                 transactions,
                 transaction_settings,

@@ -2,20 +2,43 @@
 //!
 //! Without `fsync` durability, a power failure can take records from a log and leave the offsets
 //! that groups have committed for them. New records then get the same offsets. Only some clients
-//! detect that (KIP-320), so the committed offsets are lowered before any group is served.
+//! detect that (KIP-320), so the committed offsets are lowered before any group is served. A shard
+//! that cannot do so, for example on a full disk, serves no group until a later attempt succeeds.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures_util::future::join_all;
 use highwater_coordinator::group_shard::{GroupShard, RecoveredEnds, ShardCommand};
-use highwater_env as env;
+use highwater_env::{self as env, Backoff};
 use highwater_metadata::Topic;
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex};
 
 use super::Coordinators;
+use super::shards::shards_on_disk;
 use crate::internal_topics::CONSUMER_OFFSETS;
 use crate::partition::Partition;
 use crate::registry::Lookup;
 use crate::step::off_thread;
+
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
+
+/// How far the committed offsets have been lowered.
+#[derive(Debug)]
+pub(super) enum OffsetRewind {
+    /// The requests of all groups wait.
+    FirstAttempt,
+    /// The requests of the groups in these shards fail.
+    Missing(Vec<PartitionIndex>),
+}
+
+impl OffsetRewind {
+    pub(super) const DONE: Self = Self::Missing(Vec::new());
+
+    pub(super) fn is_done(&self) -> bool {
+        matches!(self, Self::Missing(shards) if shards.is_empty())
+    }
+}
 
 impl Coordinators {
     /// Does nothing unless a power failure may have preceded this startup.
@@ -26,19 +49,49 @@ impl Coordinators {
         {
             return;
         }
-        let running = self.rewinding_offsets.subscribe();
+        self.offset_rewind.send_replace(OffsetRewind::FirstAttempt);
         let this = Arc::clone(self);
-        // Detached: at shutdown, logs cannot be opened and shards refuse the command.
+        // Detached: it ends at shutdown.
         drop(env::spawn(async move {
             let coordinators = Arc::clone(&this);
             let ends = Arc::new(off_thread(move || coordinators.recovered_ends()).await);
-            if !ends.is_empty() {
-                // A shard that cannot be loaded is reported, and has to be repaired.
-                let rewind = || ShardCommand::RewindOffsets(Arc::clone(&ends));
-                this.call_each_shard_of::<GroupShard>(rewind).await;
-            }
-            drop(running);
+            this.rewind_offsets(&ends).await;
         }));
+    }
+
+    /// Waits for the first attempt, and returns whether the offsets of `group` have been lowered.
+    pub(super) async fn has_rewound_offsets_of(&self, group: &str) -> bool {
+        let mut rewind = self.offset_rewind.subscribe();
+        let rewind = rewind.wait_for(|rewind| matches!(rewind, OffsetRewind::Missing(_))).await;
+        let shard = self.shard_of::<GroupShard>(group);
+        matches!(
+            rewind.as_deref(),
+            Ok(OffsetRewind::Missing(shards)) if shard.is_none_or(|shard| !shards.contains(&shard))
+        )
+    }
+
+    async fn rewind_offsets(&self, ends: &Arc<RecoveredEnds>) {
+        let mut missing = match ends.is_empty() {
+            true => Vec::new(),
+            false => shards_on_disk(&self.metadata.image(), &self.partitions, CONSUMER_OFFSETS),
+        };
+        let mut backoff = RETRY_BACKOFF;
+        loop {
+            let rewind = |shard: &PartitionIndex| {
+                self.groups.call(*shard, ShardCommand::RewindOffsets(Arc::clone(ends)))
+            };
+            let mut results = join_all(missing.iter().map(rewind)).await.into_iter();
+            // The shard has reported the cause.
+            missing.retain(|_| results.next().is_none_or(|result| result.is_err()));
+            self.offset_rewind.send_replace(OffsetRewind::Missing(missing.clone()));
+            if missing.is_empty() {
+                return;
+            }
+            tokio::select! {
+                () = self.shutdown.requested() => return,
+                () = backoff.wait(&*self.env.clock) => {}
+            }
+        }
     }
 
     /// Recovers the logs whose consumers can be ahead of what is synced. Blocks.

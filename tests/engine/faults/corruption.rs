@@ -156,7 +156,8 @@ async fn start_of(run: &BrokerRun, topic: &str) -> i64 {
         .map_or(0, |listed| listed.offset.get())
 }
 
-async fn committed(run: &BrokerRun) -> Option<i64> {
+/// The offset of the group `g` in `other-0`; `None` if the group cannot be served.
+pub async fn committed(run: &BrokerRun) -> Option<i64> {
     let topic = OffsetFetchRequestTopics::default()
         .with_name(text("other").into())
         .with_partition_indexes(vec![0]);

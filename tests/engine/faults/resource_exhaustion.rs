@@ -1,9 +1,16 @@
 //! Disk space or file descriptors run out at any point of the workload and later become available
 //! again.
 
+use std::sync::Arc;
+
+use highwater::coordinator::groups::GroupCommand;
+
+use super::corruption::committed;
 use super::panics;
 use super::workload::Machine;
-use crate::support::broker::BrokerRun;
+use crate::support::broker::{BrokerRun, LONG_TIMEOUT};
+use crate::support::faulty_files::Faults;
+use crate::support::group_requests::{call, commit_request, offset_of};
 use crate::support::simulated_disk::{DiskOp, Fault};
 use crate::support::tier;
 
@@ -60,6 +67,36 @@ async fn a_shutdown_on_a_full_disk_is_unclean_and_loses_nothing() {
     assert!(machine.node.names(".kafka_cleanshutdown").is_empty());
     machine.disk.set_capacity(usize::MAX);
     machine.ledger.check(&machine.node, &machine.clock, "shutdown on a full disk").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_is_not_served_until_there_is_room_to_lower_its_offsets() {
+    let mut machine = Machine::new();
+    let run = machine.node.start();
+    run.create("other", 1, &[("highwater.durability", "os")]);
+    run.send_value("other", "kept").await;
+    // As if a power failure had taken nine records that the group has read.
+    let request = commit_request("g", "other", vec![offset_of(0, 10)]);
+    run.broker.group_call("g", GroupCommand::CommitOffsets(call(8, request))).await.unwrap();
+    let disk = machine.disk.restarted();
+    run.crash().await;
+
+    machine.node.faults = Arc::new(Faults::of(Arc::new(disk.clone())));
+    disk.set_capacity(disk.used_bytes());
+    let run = machine.node.start();
+    assert_eq!(committed(&run).await, None);
+    disk.set_capacity(usize::MAX);
+    let served = async {
+        loop {
+            machine.clock.advance_ms(1_000);
+            tokio::task::yield_now().await;
+            if let Some(offset) = committed(&run).await {
+                return offset;
+            }
+        }
+    };
+    assert_eq!(tokio::time::timeout(LONG_TIMEOUT, served).await, Ok(1));
+    run.stop().await;
 }
 
 /// Runs the workload until a resource runs out, calls `relieve`, and checks that the same broker
