@@ -17,6 +17,7 @@ mod coordinators;
 mod moved_records;
 mod point;
 mod share_state;
+mod waiting_letters;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -31,9 +32,10 @@ use highwater_storage::{Checkpoint, DirectoryName, METADATA_DIRECTORY};
 use highwater_types::{Offset, Timestamp, TopicPartition};
 
 use self::coordinators::{Constraints, Coordinators};
-use self::moved_records::{MovedRecords, WaitingLetters};
+use self::moved_records::MovedRecords;
 use self::point::{ClockSetBack, Evidence, Truncation, TruncationFinder};
 use self::share_state::ShareStatesAt;
+use self::waiting_letters::WaitingLetters;
 use super::manifest::Manifest;
 use super::snapshot::{Role, is_share_state, role};
 use super::stored_log::RestoredLog;

@@ -4,7 +4,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::Arc;
 
 use highwater_config::Delivery;
 use highwater_log::schedule::firing_log::may_be_fired;
@@ -14,10 +13,8 @@ use highwater_metadata::{ConfigResource, Image};
 use highwater_records::record::Record;
 use highwater_types::{Offset, PartitionIndex, Timestamp, TopicName, TopicPartition};
 
+use super::waiting_letters::WaitingLetters;
 use crate::backup::stored_log::{LogPosition, RestoredLog};
-
-/// The records of one partition whose dead letters were not written yet, with their groups.
-pub(super) type WaitingLetters = BTreeMap<Offset, Vec<Arc<str>>>;
 
 /// By source partition.
 #[derive(Debug, Default)]
@@ -54,13 +51,12 @@ impl MovedRecords {
         mut waiting: WaitingLetters,
     ) -> io::Result<()> {
         log.for_each_batch(|_, batch| {
-            let next = waiting.range(batch.offset_field()..).next();
-            if next.is_some_and(|(offset, _)| *offset <= batch.last_offset()) {
+            if waiting.overlaps(batch.offset_field(), batch.last_offset()) {
                 // The records of a damaged batch count as gone.
                 let _ = for_each_record(batch, |header, record| {
                     let offset = record.offset(header);
                     if offset >= log_start_offset {
-                        waiting.remove(&offset);
+                        waiting.remove(offset);
                     }
                     Ok(())
                 });
@@ -135,8 +131,7 @@ impl MovedRecords {
 
     fn count_letter(&mut self, origin: &LetterOrigin<'_>) {
         if let Some(source) = self.0.get_mut(&origin.partition)
-            && let Some(groups) = source.waiting_letters.get(&origin.offset)
-            && groups.iter().any(|group| &**group == origin.group)
+            && source.waiting_letters.contains(origin.group, origin.offset)
         {
             source.lost_letters.insert(origin.offset);
         }
@@ -155,7 +150,8 @@ impl<'a> LetterOrigin<'a> {
     fn of_copy(record: &Record<'a>) -> Option<Self> {
         record.key.or(record.value)?;
         let text = |name: &str| {
-            let (_, value) = record.headers.iter().find(|(key, _)| *key == name.as_bytes())?;
+            let named = record.headers.iter().filter(|(key, _)| *key == name.as_bytes());
+            let (_, value) = named.last()?;
             str::from_utf8(value?).ok()
         };
         let topic = TopicName::new(text("__dlq.errors.topic")?).ok()?;

@@ -11,7 +11,7 @@ use highwater_coordinator::share_state::{DeliveryState, SharePartitionKey, Store
 use highwater_metadata::Image;
 use highwater_types::{Offset, Timestamp, TopicPartition};
 
-use super::moved_records::WaitingLetters;
+use super::waiting_letters::WaitingLetters;
 use crate::backup::stored_log::{RestoredLog, for_each_record};
 
 /// The share-partitions of one partition of `__share_group_state`.
@@ -63,9 +63,7 @@ impl ShareStatesAt {
             let letters = waiting.entry(name).or_default();
             let batches = snapshot.state.batches.iter();
             for batch in batches.filter(|batch| batch.state == DeliveryState::Archiving) {
-                for offset in batch.first.get()..=batch.last.get() {
-                    letters.entry(Offset::new(offset)).or_default().push(key.group.clone());
-                }
+                letters.insert(&key.group, batch.first, batch.last);
             }
         }
     }
