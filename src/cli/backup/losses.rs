@@ -19,7 +19,7 @@ use highwater_storage::log_starts::LogStarts;
 use highwater_storage::{
     Checkpoint, CleanShutdown, DirectoryName, OffsetCheckpoint, boot_mark, log_start_mark,
 };
-use highwater_types::{Offset, TopicName, TopicPartition};
+use highwater_types::{BrokerId, Offset, TopicName, TopicPartition};
 
 use super::BackupError;
 use super::log_dirs::LogDirs;
@@ -32,10 +32,11 @@ pub(super) fn find(
     image: &Image,
     logs: &[PinnedLog],
 ) -> Result<Vec<String>, BackupError> {
-    let broker_epoch = image.broker(log_dirs.identity().node_id).map(|broker| broker.broker_epoch);
+    let node_id = log_dirs.identity().node_id;
+    let broker_epoch = image.broker(node_id).map(|broker| broker.broker_epoch);
     let mut losses = Vec::new();
     for (index, root) in log_dirs.paths.iter().enumerate() {
-        let directory = Directory { files, root, image, broker_epoch };
+        let directory = Directory { files, root, image, node_id, broker_epoch };
         let mut suspects: Vec<&PinnedLog> = logs.iter().filter(|log| log.root == index).collect();
         let first = directory.examine(&suspects).map_err(BackupError::at(root))?;
         suspects.retain(|log| first.contains_key(&log.name));
@@ -51,6 +52,7 @@ struct Directory<'a> {
     files: &'a Arc<dyn FileSystem>,
     root: &'a Path,
     image: &'a Image,
+    node_id: BrokerId,
     broker_epoch: Option<i64>,
 }
 
@@ -149,10 +151,8 @@ impl Directory<'_> {
 
     fn rules(&self, partition: &TopicPartition, recorded: &Recorded) -> DamageRules {
         let entry = |file: &OffsetCheckpoint| file.get(partition).copied().unwrap_or(Offset::ZERO);
-        let overrides = self.image.overrides(&ConfigResource::Topic(partition.topic.clone()));
         let mut settings = TopicSettings::default();
-        settings.cleanup_policy.compact =
-            overrides.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
+        settings.cleanup_policy.compact = self.is_compacted(&partition.topic);
         let recovery_point = entry(&recorded.recovery_points);
         let start = match recorded.is_closed {
             true => StartMode::Clean,
@@ -165,5 +165,18 @@ impl Directory<'_> {
         };
         let cleaned_to = entry(&recorded.cleaner_offsets);
         DamageRules::new(&settings, start, evidence, entry(&recorded.log_starts), cleaned_to)
+    }
+
+    /// A default in the broker's properties file is not known here. The cleaner's checkpoint shows
+    /// that such a log has been compacted.
+    fn is_compacted(&self, topic: &TopicName) -> bool {
+        let layers = [
+            (ConfigResource::Topic(topic.clone()), "cleanup.policy"),
+            (ConfigResource::Broker(self.node_id), "log.cleanup.policy"),
+            (ConfigResource::ClusterDefault, "log.cleanup.policy"),
+        ];
+        let policy_in =
+            |(resource, key): (_, &str)| self.image.overrides(&resource).get(key).cloned();
+        layers.into_iter().find_map(policy_in).is_some_and(|policy| policy.contains("compact"))
     }
 }
