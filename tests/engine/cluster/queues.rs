@@ -125,6 +125,8 @@ fn a_receive_locks_only_what_it_returns_and_reaches_every_broker() {
     queue.finish(&rest);
     assert_eq!((queue.total("lag"), queue.total("in_flight")), (0, 0));
     assert_eq!(queue.accept(&rest).1["failed"], 0, "a repeated acceptance");
+    assert_eq!(queue.send("DELETE", "/receivers?receiver=a", &Value::Null).0, 204);
+    assert_eq!(queue.accept(&rest).1["failed"], 0, "a repeated acceptance without its receiver");
 }
 
 #[test]

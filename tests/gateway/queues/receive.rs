@@ -65,6 +65,24 @@ fn a_receipt_counts_once_and_only_for_its_own_delivery() {
 }
 
 #[test]
+fn only_an_acceptance_can_be_repeated_after_its_receiver_has_left() {
+    let (_broker, api) = start_queue(&["accepted", "held"]);
+    let accepted = api.receive(json!({ "max_records": 1 }));
+    let held = api.receive(json!({}));
+    api.acknowledge("accept", &accepted).ok();
+    assert_eq!(api.delete("~/receivers").status, 204);
+    assert_eq!(api.acknowledge("accept", &accepted).ok()["failed"], 0);
+    assert_eq!(api.acknowledge("release", &accepted).error(), LOCK_NOT_HELD);
+    assert_eq!(api.acknowledge("accept", &held).error(), LOCK_NOT_HELD);
+
+    let again = api.receive(json!({}));
+    assert_eq!(values(&again), json!(["held"]));
+    assert_eq!(api.acknowledge("accept", &held).error(), LOCK_NOT_HELD);
+    api.acknowledge("accept", &again).ok();
+    assert_eq!(api.acknowledge("accept", &held).error(), LOCK_NOT_HELD);
+}
+
+#[test]
 fn a_long_poll_ends_with_a_record_and_delays_no_acknowledgement() {
     let (broker, api) = start_queue(&["a"]);
     let held = api.receive(json!({}));

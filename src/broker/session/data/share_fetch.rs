@@ -10,7 +10,10 @@ use highwater_security::acl::{Operation, Resource};
 
 use crate::Step;
 use crate::session::Session;
-use crate::share::{ShareGroupStats, ShareRequest, ShareRequestError, ShareResponse};
+use crate::share::{
+    Acknowledgement, ShareGroupStats, ShareRequest, ShareRequestError, ShareResponse,
+    TopicIdPartition,
+};
 
 impl Session {
     /// Applies the acknowledgements of `request`, and then fetches if it asks for that. The result
@@ -20,11 +23,8 @@ impl Session {
         mut request: ShareRequest<'_>,
     ) -> Step<Result<ShareResponse, ShareRequestError>> {
         let broker = self.broker();
-        if broker.metadata.image().share_version() == 0 {
-            return Step::Now(Err(ShareRequestError::Disabled));
-        }
-        if self.authorize(Operation::Read, Resource::group(request.group)).is_err() {
-            return Step::Now(Err(ShareRequestError::Denied));
+        if let Err(error) = self.check_share_group(request.group) {
+            return Step::Now(Err(error));
         }
         if let Some(limits) = request.fetch.as_mut().map(|fetch| &mut fetch.limits) {
             let broker_max = usize::try_from(broker.settings.fetch_max_bytes).unwrap_or(0);
@@ -33,10 +33,7 @@ impl Session {
             limits.bytes_max = limits.bytes_max.min(allowed);
             limits.bytes_min = limits.bytes_min.min(limits.bytes_max);
         }
-        let caller = self.clone();
-        let may_read = Arc::new(move |topic: &str| {
-            caller.authorize(Operation::Read, Resource::topic(topic)).is_ok()
-        });
+        let may_read = self.may_read_topics();
         let delivery = &broker.share_delivery;
         let owner = &self.inner.share_sessions;
         let step = match self.routes_to_leaders() {
@@ -46,6 +43,42 @@ impl Session {
         let session = self.clone();
         step.map(move |result| {
             result.inspect(|response| session.charge_fetch(response.record_bytes()))
+        })
+    }
+
+    /// Repeats an acceptance for a member that has left. That changes nothing, since it holds no
+    /// lock, so the result is an error: [`AcknowledgeError::AlreadyAccepted`] once an earlier
+    /// acceptance of that delivery is durable.
+    ///
+    /// [`AcknowledgeError::AlreadyAccepted`]: crate::share::AcknowledgeError::AlreadyAccepted
+    #[doc(hidden)]
+    pub fn repeat_acceptance(
+        &self,
+        group: &str,
+        partition: TopicIdPartition,
+        acceptance: Acknowledgement,
+    ) -> Step<Result<ShareResponse, ShareRequestError>> {
+        if let Err(error) = self.check_share_group(group) {
+            return Step::Now(Err(error));
+        }
+        let partitions = [(partition, Ok(vec![acceptance]))].into();
+        // No member with a session has an empty id.
+        let request = ShareRequest { group, member: "", session_epoch: 1, partitions, fetch: None };
+        self.broker().share_delivery.route_detached(&request, self.may_read_topics())
+    }
+
+    fn check_share_group(&self, group: &str) -> Result<(), ShareRequestError> {
+        if self.broker().metadata.image().share_version() == 0 {
+            return Err(ShareRequestError::Disabled);
+        }
+        let allowed = self.authorize(Operation::Read, Resource::group(group));
+        allowed.map_err(|_| ShareRequestError::Denied)
+    }
+
+    fn may_read_topics(&self) -> Arc<impl Fn(&str) -> bool + Send + Sync + use<>> {
+        let caller = self.clone();
+        Arc::new(move |topic: &str| {
+            caller.authorize(Operation::Read, Resource::topic(topic)).is_ok()
         })
     }
 

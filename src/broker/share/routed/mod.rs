@@ -173,6 +173,26 @@ impl ShareDelivery {
         })
     }
 
+    /// Applies acknowledgements on the leaders without a session, for a member that has none.
+    pub(crate) fn route_detached(
+        self: &Arc<Self>,
+        request: &ShareRequest<'_>,
+        may_read: MayRead,
+    ) -> Step<Result<ShareResponse, ShareRequestError>> {
+        let group = self.find_or_add_group(request.group);
+        let Some(router) = &self.router else {
+            return self.serve_in(
+                ShareSession::detached(&group, request.member),
+                request,
+                may_read,
+            );
+        };
+        let resolver = Resolver::new(self, &*may_read);
+        let response = Reply::new(&group.settings()).response;
+        let acknowledged = router.acknowledge(request, &resolver, response);
+        Step::later(async move { Ok(acknowledged.await) })
+    }
+
     /// Returns the states of the records of each partition, in order. `None` means that the
     /// share-partition is not loaded, or that its leader does not respond.
     pub(crate) async fn record_states(

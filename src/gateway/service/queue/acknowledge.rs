@@ -104,7 +104,7 @@ impl Receivers {
         items: &[Item<'_>],
     ) -> Vec<Outcome> {
         let Some(receiver) = self.find(session, group, items[0].receipt.member) else {
-            return vec![Err(lock_not_held()); items.len()];
+            return join_all(items.iter().map(|item| repeat(session, group, item))).await;
         };
         let now = session.clock().wall();
         let results = match send(session, &receiver, items).await {
@@ -135,6 +135,28 @@ impl Receivers {
             Ok(Some(Timestamp::new(now.get() + i64::from(lock_ms))))
         };
         items.iter().zip(results).map(outcome).collect()
+    }
+}
+
+/// The receiver has left, so only an acceptance that it has made can succeed again.
+async fn repeat(
+    session: &Session,
+    group: &str,
+    Item { receipt, verdict, .. }: &Item<'_>,
+) -> Outcome {
+    if **verdict != Verdict::Accept {
+        return Err(lock_not_held());
+    }
+    let acceptance = receipt.acknowledgement(AcknowledgeType::Accept);
+    let response = session.repeat_acceptance(group, receipt.partition, acceptance).finish().await?;
+    match response
+        .partitions
+        .get(&receipt.partition)
+        .and_then(|partition| partition.acknowledge_error)
+    {
+        Some(SharePartitionError::Acknowledge(AcknowledgeError::AlreadyAccepted(_))) => Ok(None),
+        Some(error) => Err(error.into()),
+        None => Err(lock_not_held()),
     }
 }
 
