@@ -75,6 +75,19 @@ impl ByteBudget {
         self.ledger.wait_for_waiter().await;
     }
 
+    /// Completes once any pool has a waiter, or memory is refused because the whole budget is full.
+    /// Cancel safe.
+    #[doc(hidden)]
+    pub async fn wait_for_shortage(&self) {
+        self.ledger.wait_for_shortage().await;
+    }
+
+    /// The bytes of the whole budget that are neither long-lived nor reserved for requests.
+    #[doc(hidden)]
+    pub fn room_for_state(&self) -> usize {
+        self.ledger.room_for_state()
+    }
+
     /// Acquires `bytes` if they are free and the pool's first waiter does not need them.
     pub fn try_take(self: &Arc<Self>, bytes: usize) -> Option<BytePermit> {
         let mut permit = self.empty_permit();

@@ -43,6 +43,8 @@ pub(super) struct Ledger {
     queues: Mutex<[Queue; POOLS]>,
     /// Notified when a waiter joins a queue.
     enqueued: Notify,
+    /// Notified when the whole budget is too full for a request that does not wait.
+    refused: Notify,
 }
 
 // No caller's code runs between two changes that belong together.
@@ -96,6 +98,7 @@ impl Ledger {
             is_exhausted: AtomicBool::new(false),
             queues: Mutex::default(),
             enqueued: Notify::new(),
+            refused: Notify::new(),
         }
     }
 
@@ -133,10 +136,28 @@ impl Ledger {
         }
     }
 
+    pub(super) async fn wait_for_shortage(&self) {
+        tokio::select! {
+            () = self.refused.notified() => {}
+            () = self.wait_for_waiter() => {}
+        }
+    }
+
+    /// The bytes that long-lived state can still take without touching the requests' reserve.
+    pub(super) fn room_for_state(&self) -> usize {
+        let held = self.used_as(Role::State).saturating_add(self.used_as(Role::Cache));
+        (self.limit_bytes - self.limit_bytes / REQUESTS_RESERVE_SHARE).saturating_sub(held)
+    }
+
     /// Grows `grant` to `bytes` if a new request for the difference would be admitted.
     pub(super) fn try_grow(&self, pool: Pool, grant: &mut Grant, bytes: usize) -> bool {
         let mut queues = self.queues.lock();
-        self.admit_later(pool, &mut queues[pool as usize], grant, bytes - grant.bytes)
+        let more = bytes - grant.bytes;
+        let is_admitted = self.admit_later(pool, &mut queues[pool as usize], grant, more);
+        if !is_admitted && pool.role() != Role::Cache && !self.fits_budget(pool, more) {
+            self.refused.notify_waiters();
+        }
+        is_admitted
     }
 
     /// Sets `grant` to `bytes` regardless of the limits.
@@ -263,11 +284,7 @@ impl Ledger {
     }
 
     fn fits_budget(&self, pool: Pool, bytes: usize) -> bool {
-        let leaves_reserve = || {
-            let held = self.used_as(Role::State).saturating_add(self.used_as(Role::Cache));
-            let limit = self.limit_bytes - self.limit_bytes / REQUESTS_RESERVE_SHARE;
-            held.saturating_add(bytes) <= limit
-        };
+        let leaves_reserve = || bytes <= self.room_for_state();
         self.used_bytes().checked_add(bytes).is_some_and(|sum| sum <= self.limit_bytes)
             && (matches!(pool.role(), Role::Transient | Role::Completion) || leaves_reserve())
     }

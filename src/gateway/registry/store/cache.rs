@@ -1,16 +1,18 @@
 //! The cache of parsed schemas.
 //!
 //! Small schemas share a fixed part of the registry's pool. A few large ones are kept too, since a
-//! topic's records would otherwise each need seconds of parsing. They may overdraw the pool up to
-//! half of the budget, so they are dropped as soon as they are idle or other work waits for memory.
+//! topic's records would otherwise each need seconds of parsing. They may overdraw the pool, so they
+//! are dropped as soon as they are idle or other work lacks memory.
 
 use std::collections::{HashMap, VecDeque};
 use std::ops::Deref;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use highwater_env::{ByteBudget, BytePermit, Clock};
 use highwater_gateway_schema::{InvalidSchema, Schema};
+use highwater_observe::warn;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -21,6 +23,9 @@ const ENTRY_BYTES: usize = 2048;
 
 /// Two versions each for the keys and the values of a topic.
 const LARGE_SCHEMAS_MAX: usize = 4;
+
+/// Those of a record's key and value are kept whatever their size.
+const LARGE_SCHEMAS_MIN: usize = 2;
 
 /// Large schemas are dropped after one such interval without a use.
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
@@ -41,6 +46,7 @@ pub(super) struct Cache {
     pool: Arc<ByteBudget>,
     entries: Mutex<Entries>,
     large_added: Notify,
+    has_warned: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -75,7 +81,12 @@ impl Cache {
             large: Vec::new(),
             has_used_large: false,
         };
-        Self { pool, entries: Mutex::new(entries), large_added: Notify::new() }
+        Self {
+            pool,
+            entries: Mutex::new(entries),
+            large_added: Notify::new(),
+            has_warned: AtomicBool::new(false),
+        }
     }
 
     pub(super) fn get(&self, key: Digest) -> Option<Parsed> {
@@ -84,24 +95,44 @@ impl Cache {
     }
 
     pub(super) fn insert(&self, key: Digest, result: Result<Schema, InvalidSchema>) -> Parsed {
-        // The pool is a quarter of the budget.
-        let large_bytes_max = self.pool.limit_bytes().saturating_mul(2);
-        let parsed = result.map(|schema| {
-            let mut memory = self.pool.empty_permit();
-            // Only a schema that was stored under a larger budget exceeds this. Charging all of it
-            // would leave no memory for the requests that use it.
-            memory.resize(schema.memory_bytes().min(large_bytes_max));
-            Arc::new(ParsedSchema { schema, memory })
-        });
         let small_bytes_max = self.pool.limit_bytes() / 4;
-        match &parsed {
-            Ok(schema) if entry_bytes(&parsed) > small_bytes_max / 2 => {
-                self.entries.lock().insert_large(key, Arc::clone(schema), large_bytes_max);
-                self.large_added.notify_one();
+        let parsed = match result {
+            Ok(schema) if ENTRY_BYTES + schema.memory_bytes() > small_bytes_max / 2 => {
+                return Ok(self.insert_large(key, schema));
             }
-            _ => self.entries.lock().insert_small(key, parsed.clone(), small_bytes_max),
+            small => small.map(|schema| self.charge(schema, usize::MAX)),
+        };
+        self.entries.lock().insert_small(key, parsed.clone(), small_bytes_max);
+        parsed
+    }
+
+    fn insert_large(&self, key: Digest, schema: Schema) -> Arc<ParsedSchema> {
+        let bytes = schema.memory_bytes();
+        // The pool is a quarter of the budget.
+        let room = self.pool.limit_bytes().saturating_mul(2).saturating_sub(bytes);
+        let mut entries = self.entries.lock();
+        entries.evict_large(key, room);
+        // A stored schema must stay readable, even if it was registered under a larger budget. If
+        // it were charged beyond this, no request that uses it would get memory.
+        let parsed = self.charge(schema, self.pool.room_for_state());
+        entries.large.push((key, Arc::clone(&parsed)));
+        entries.has_used_large = true;
+        drop(entries);
+        self.large_added.notify_one();
+        let excess_bytes = bytes - parsed.memory.bytes();
+        if excess_bytes > 0 && !self.has_warned.swap(true, Ordering::Relaxed) {
+            warn!(
+                excess_bytes,
+                "a parsed schema does not fit into the memory budget, and exceeds it while it is in use; raise highwater.memory.bytes"
+            );
         }
         parsed
+    }
+
+    fn charge(&self, schema: Schema, bytes_max: usize) -> Arc<ParsedSchema> {
+        let mut memory = self.pool.empty_permit();
+        memory.resize(schema.memory_bytes().min(bytes_max));
+        Arc::new(ParsedSchema { schema, memory })
     }
 
     /// Runs until it is cancelled.
@@ -115,7 +146,7 @@ impl Cache {
             };
             tokio::select! {
                 () = until_idle => {}
-                () = self.pool.wait_for_waiter() => {}
+                () = self.pool.wait_for_shortage() => {}
             }
             let large = std::mem::take(&mut self.entries.lock().large);
             highwater_broker::off_thread(move || drop(large)).await;
@@ -131,14 +162,15 @@ impl Entries {
         self.large.last().map(|(_, schema)| Arc::clone(schema))
     }
 
-    fn insert_large(&mut self, key: Digest, schema: Arc<ParsedSchema>, bytes_max: usize) {
+    /// Prepares for the large schema `key`, beside which the others may take `bytes_max`.
+    fn evict_large(&mut self, key: Digest, bytes_max: usize) {
         self.large.retain(|(kept, _)| *kept != key);
-        self.large.push((key, schema));
-        let mut bytes: usize = self.large.iter().map(|(_, kept)| kept.memory.bytes()).sum();
-        while self.large.len() > LARGE_SCHEMAS_MAX || bytes > bytes_max {
-            bytes -= self.large.remove(0).1.memory.bytes();
+        let mut bytes: usize = self.large.iter().map(|(_, kept)| kept.memory_bytes()).sum();
+        while self.large.len() >= LARGE_SCHEMAS_MAX
+            || (self.large.len() >= LARGE_SCHEMAS_MIN && bytes > bytes_max)
+        {
+            bytes -= self.large.remove(0).1.memory_bytes();
         }
-        self.has_used_large = true;
     }
 
     fn insert_small(&mut self, key: Digest, parsed: Parsed, bytes_max: usize) {
@@ -207,12 +239,17 @@ mod tests {
     }
 
     #[test]
-    fn large_schemas_leave_half_of_the_budget_and_the_newest_is_always_kept() {
+    fn two_large_schemas_are_kept_and_charged_as_far_as_the_budget_has_room() {
         let (budget, cache) = cache();
-        for note_bytes in [3 * LARGE, 4 * LARGE, 9 * LARGE, 3 * LARGE] {
-            let key = insert(&cache, note_bytes);
-            assert!(cache.get(key).is_some() && budget.used_bytes() <= BUDGET_BYTES / 2);
-        }
+        let size_of = |key| cache.get(key).map(|parsed| parsed.unwrap().memory_bytes());
+        let keys = [0, 1, 2].map(|more| insert(&cache, 3 * LARGE + more));
+        let sizes = keys.map(size_of);
+        assert_eq!(sizes.map(|size| size.is_some()), [false, true, true]);
+        assert_eq!(budget.used_bytes(), sizes.into_iter().flatten().sum::<usize>());
+        assert!(budget.used_bytes() > BUDGET_BYTES / 2);
+
+        assert!(size_of(insert(&cache, 9 * LARGE)).is_some() && size_of(keys[2]).is_some());
+        assert_eq!(budget.used_bytes(), BUDGET_BYTES - BUDGET_BYTES / 8);
     }
 
     #[test]
@@ -232,6 +269,10 @@ mod tests {
         let users = async {
             insert(&cache, LARGE);
             assert!(budget.take(BUDGET_BYTES).await.is_some());
+            insert(&cache, LARGE);
+            while budget.try_take(BUDGET_BYTES).is_none() {
+                tokio::task::yield_now().await;
+            }
             insert(&cache, LARGE);
             while budget.used_bytes() > 0 {
                 clock.advance_ms(1_000);
