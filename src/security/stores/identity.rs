@@ -9,6 +9,7 @@ use rustls::sign::CertifiedKey;
 use super::contents::{KeyEncoding, KeyEntry, Passwords};
 use super::encryption;
 use super::error::StoreError;
+use super::pss_key::{self, RSASSA_PSS};
 use crate::Secret;
 use crate::der::{self, Malformed, Reader};
 use crate::x509::Certificate;
@@ -30,7 +31,15 @@ pub(super) fn of(entry: KeyEntry, passwords: &Passwords) -> Result<Arc<Certified
         KeyEncoding::EncryptedPkcs8 => decrypt(&key, passwords)?,
         KeyEncoding::Pkcs1 | KeyEncoding::Sec1 | KeyEncoding::Pkcs8 => key,
     };
-    let signing_key = if let Some(ec_key) = ec_private_key(encoding, key.expose())? {
+    if let Some(rsa_key) = unwrap_pkcs8(encoding, key.expose(), RSASSA_PSS)? {
+        let signing_key = pss_key::of(rsa_key, public_key)?;
+        return Ok(Arc::new(CertifiedKey::new(chain, signing_key)));
+    }
+    let ec_key = match encoding {
+        KeyEncoding::Sec1 => Some(key.expose()),
+        _ => unwrap_pkcs8(encoding, key.expose(), EC_PUBLIC_KEY)?,
+    };
+    let signing_key = if let Some(ec_key) = ec_key {
         let complete = with_public_point(ec_key, public_key)?;
         any_supported_type(&PrivateKeyDer::Sec1(complete.expose().into()))
             .map_err(|_| StoreError::KeyMismatch)?
@@ -57,16 +66,19 @@ fn decrypt(encrypted: &Secret, passwords: &Passwords) -> Result<Secret, StoreErr
     encryption::decrypt(algorithm, content, password)?.ok_or(StoreError::KeyPassword)
 }
 
-/// Returns the `ECPrivateKey` (RFC 5915) of an elliptic curve key, or `None` for another type.
-fn ec_private_key(encoding: KeyEncoding, key: &[u8]) -> Result<Option<&[u8]>, Malformed> {
+/// Returns the key inside a PKCS#8 structure, or `None` for another encoding or algorithm.
+fn unwrap_pkcs8<'a>(
+    encoding: KeyEncoding,
+    key: &'a [u8],
+    wanted: &str,
+) -> Result<Option<&'a [u8]>, Malformed> {
     match encoding {
-        KeyEncoding::Pkcs1 => Ok(None),
-        KeyEncoding::Sec1 => Ok(Some(key)),
+        KeyEncoding::Pkcs1 | KeyEncoding::Sec1 => Ok(None),
         KeyEncoding::Pkcs8 | KeyEncoding::EncryptedPkcs8 => {
             let mut fields = Reader(key).sequence()?;
             let _version = fields.u32()?;
             let (algorithm, _) = fields.identified()?;
-            (algorithm == EC_PUBLIC_KEY).then(|| fields.read(der::OCTET_STRING)).transpose()
+            (algorithm == wanted).then(|| fields.read(der::OCTET_STRING)).transpose()
         }
     }
 }

@@ -11,6 +11,7 @@ mod identity;
 mod jks;
 mod pem;
 mod pkcs12;
+mod pss_key;
 mod system;
 #[cfg(test)]
 mod tests;

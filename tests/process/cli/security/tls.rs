@@ -74,3 +74,16 @@ fn the_host_name_is_verified_unless_kafkas_setting_turns_that_off() {
     let by_name = format!("{LIST} --broker localhost:{}", broker.addresses()[0].port());
     Shell::to(&broker).fail(&by_name, "is not for the host localhost");
 }
+
+#[test]
+fn openssl_verifies_the_signature_of_an_rsassa_pss_key() {
+    for (store, digest) in [("keytool-pss.p12", "SHA256"), ("pss-sha384.chain", "SHA384")] {
+        let broker = TestBroker::builder()
+            .set("listeners", "SSL://127.0.0.1:0")
+            .set("ssl.keystore.location", format!("{STORES}/{store}"))
+            .set("ssl.keystore.password", "store-secret");
+        let broker = broker.start().unwrap();
+        let output = Shell::to(&broker).succeed("openssl s_client -connect $BROKER < /dev/null");
+        assert!(output.contains(&format!("Peer signing digest: {digest}")), "{store}: {output}");
+    }
+}

@@ -1,0 +1,92 @@
+//! Signs with an RSA key that is restricted to RSASSA-PSS (RFC 4055), such as that of
+//! `keytool -keyalg RSASSA-PSS`.
+//!
+//! Its signatures are those of any RSA key, but TLS has other schemes for them (RFC 8446, 4.2.3).
+//! rustls does not know those, and passes them on only in TLS 1.3.
+
+use std::sync::Arc;
+
+use rustls::crypto::ring::sign::any_supported_type;
+use rustls::pki_types::PrivateKeyDer;
+use rustls::sign::{Signer, SigningKey};
+use rustls::{SignatureAlgorithm, SignatureScheme};
+
+use super::error::StoreError;
+use crate::der::{self, Malformed, Reader};
+
+pub(super) const RSASSA_PSS: &str = "1.2.840.113549.1.1.10";
+
+/// For each digest: its OID, `rsa_pss_pss_*` and `rsa_pss_rsae_*`.
+const SCHEMES: [(&str, u16, SignatureScheme); 3] = [
+    ("2.16.840.1.101.3.4.2.1", 0x0809, SignatureScheme::RSA_PSS_SHA256),
+    ("2.16.840.1.101.3.4.2.2", 0x080a, SignatureScheme::RSA_PSS_SHA384),
+    ("2.16.840.1.101.3.4.2.3", 0x080b, SignatureScheme::RSA_PSS_SHA512),
+];
+
+#[derive(Debug)]
+struct PssKey {
+    rsa: Arc<dyn SigningKey>,
+    /// The only digest that the certificate allows, if it names one.
+    digest: Option<String>,
+}
+
+#[derive(Debug)]
+struct PssSigner {
+    rsa: Box<dyn Signer>,
+    scheme: SignatureScheme,
+}
+
+/// `key` is an `RSAPrivateKey` (RFC 8017), and `public_key` that of its certificate.
+pub(super) fn of(key: &[u8], public_key: &[u8]) -> Result<Arc<dyn SigningKey>, StoreError> {
+    let rsa =
+        any_supported_type(&PrivateKeyDer::Pkcs1(key.into())).map_err(|_| StoreError::KeyType)?;
+    let own = rsa.public_key().ok_or(StoreError::KeyType)?;
+    let mut own = Reader(&own).sequence()?;
+    own.identified()?;
+    let mut certified = Reader(public_key).sequence()?;
+    let (algorithm, parameters) = certified.identified()?;
+    if algorithm != RSASSA_PSS || own.element()?.encoded != certified.element()?.encoded {
+        return Err(StoreError::KeyMismatch);
+    }
+    let digest = digest_in(parameters)?;
+    if digest.as_ref().is_some_and(|digest| SCHEMES.iter().all(|(oid, ..)| oid != digest)) {
+        return Err(StoreError::KeyType);
+    }
+    Ok(Arc::new(PssKey { rsa: Arc::clone(&rsa), digest }))
+}
+
+/// Reads the optional `RSASSA-PSS-params`.
+fn digest_in(mut parameters: Reader<'_>) -> Result<Option<String>, Malformed> {
+    const SHA1: &str = "1.3.14.3.2.26";
+    let Some(fields) = parameters.optional(der::SEQUENCE)? else { return Ok(None) };
+    match Reader(fields).optional(der::explicit(0))? {
+        Some(digest) => Ok(Some(Reader(digest).identified()?.0)),
+        None => Ok(Some(SHA1.to_owned())),
+    }
+}
+
+impl SigningKey for PssKey {
+    fn choose_scheme(&self, offered: &[SignatureScheme]) -> Option<Box<dyn Signer>> {
+        SCHEMES.into_iter().find_map(|(oid, code, as_rsa)| {
+            let scheme = SignatureScheme::from(code);
+            let is_allowed = self.digest.as_ref().is_none_or(|digest| digest == oid);
+            let rsa = self.rsa.choose_scheme(&[as_rsa])?;
+            let signer: Box<dyn Signer> = Box::new(PssSigner { rsa, scheme });
+            (is_allowed && offered.contains(&scheme)).then_some(signer)
+        })
+    }
+
+    fn algorithm(&self) -> SignatureAlgorithm {
+        SignatureAlgorithm::RSA
+    }
+}
+
+impl Signer for PssSigner {
+    fn sign(&self, message: &[u8]) -> Result<Vec<u8>, rustls::Error> {
+        self.rsa.sign(message)
+    }
+
+    fn scheme(&self) -> SignatureScheme {
+        self.scheme
+    }
+}
