@@ -1,7 +1,6 @@
 //! Loads a share-partition: reads its stored state, checks it against the log, and chooses a start
 //! offset if it has none.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_config::share::ShareOffsetReset;
@@ -15,7 +14,7 @@ use super::partition::{SharePartition, StartOffset};
 use super::{SharePartitionError, TopicIdPartition};
 use crate::data::list_offsets::{ListOffsetsPartition, OffsetQuery};
 use crate::partition::Partition;
-use crate::registry::{Lookup, Readable};
+use crate::registry::{Lookup, OpenPartitionError};
 use crate::step::off_thread;
 
 pub(super) async fn load(partition: &SharePartition) -> Result<(), SharePartitionError> {
@@ -64,19 +63,14 @@ async fn valid_end_within(
     let last_batch_end = stored.batches.last().map(|batch| batch.last.plus(1));
     let Some(state_end) = last_batch_end.max(stored.start_offset) else { return Ok(None) };
     let TopicIdPartition { topic_id, partition: index } = partition.id;
-    let end_of = |log: Arc<Partition>| valid_end(&log, stored.leader_epoch);
-    let valid_end = match partition.group.delivery.partitions.find_by_id(topic_id, index) {
-        Lookup::Open(log) => end_of(log),
-        Lookup::Closed(closed) => match closed.readable() {
-            Readable::Open(log) => end_of(log),
-            Readable::NoLog(_) => Offset::ZERO,
-            Readable::OnDisk => {
-                let opened = off_thread(move || closed.ensure_open()).await;
-                end_of(opened.map_err(|_| SharePartitionError::Storage)?)
-            }
-            Readable::Removed => return Err(SharePartitionError::UnknownPartition),
-        },
-        Lookup::Unknown => return Err(SharePartitionError::UnknownPartition),
+    let log = match partition.group.delivery.partitions.find_by_id(topic_id, index) {
+        Lookup::Open(log) => Ok(Some(log)),
+        other => off_thread(move || other.open_existing()).await,
+    };
+    let valid_end = match log {
+        Ok(log) => log.map_or(Offset::ZERO, |log| valid_end(&log, stored.leader_epoch)),
+        Err(OpenPartitionError::Removed) => return Err(SharePartitionError::UnknownPartition),
+        Err(_) => return Err(SharePartitionError::Storage),
     };
     Ok((valid_end < state_end).then_some(valid_end))
 }

@@ -45,7 +45,7 @@ use tokio::sync::{Notify, Semaphore};
 pub(crate) use self::handlers::add_routes;
 use crate::context::Context;
 use crate::delivery_context::{DeliveryContext, Recovering};
-use crate::partition::{Partition, SyncWaiter};
+use crate::partition::Partition;
 use crate::peers::Peers;
 use crate::registry::{Lookup, PartitionRegistry};
 use crate::step::off_thread;
@@ -241,13 +241,7 @@ fn task_key(partition: &Partition) -> usize {
 
 /// Syncs the offsets below `end`, whatever the durability of the topic.
 async fn sync_to(partition: &Arc<Partition>, end: Offset) -> io::Result<()> {
-    let waiter = SyncWaiter::new();
-    if partition.synced_offset() < end {
-        partition.queue_sync();
-        partition.add_sync_waiter(end, &waiter);
-        waiter.completed().await;
-    }
-    let is_synced = partition.synced_offset() >= end;
+    let is_synced = partition.sync_to(end).await;
     is_synced.then_some(()).ok_or_else(|| io::Error::other("the log could not be synced"))
 }
 
