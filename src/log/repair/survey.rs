@@ -81,6 +81,14 @@ pub fn survey(files: &dyn FileSystem, directory: &Path, rules: &DamageRules) -> 
     Ok(Survey { directory: directory.to_owned(), findings, end, segments, discarded: Vec::new() })
 }
 
+/// The number of offsets of a damaged last batch. The damage may have lowered either field that
+/// tells, and offsets are better skipped than assigned twice.
+fn offsets_claimed_by(bad: &BadRange) -> i64 {
+    bad.framed().map_or(0, |header| {
+        (i64::from(header.last_offset_delta) + 1).max(header.records_count.into())
+    })
+}
+
 struct Surveyor<'a> {
     files: &'a dyn FileSystem,
     directory: &'a Path,
@@ -251,8 +259,8 @@ impl Surveyor<'_> {
             ));
             return Ok(());
         }
-        let offsets =
-            self.log_end_offset..following.unwrap_or(self.log_end_offset).max(self.log_end_offset);
+        let end = following.unwrap_or_else(|| self.log_end_offset.plus(offsets_claimed_by(bad)));
+        let offsets = self.log_end_offset..end.max(self.log_end_offset);
         let mut finding = self.finding(segment, bad.bytes.clone(), offsets, Kind::Invalid, cause);
         finding.markers = self.aborts_in(segment, &finding.offsets)?;
         let len = bad.bytes.end - bad.bytes.start;
