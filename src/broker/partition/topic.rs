@@ -146,9 +146,13 @@ impl TopicPartitions {
     /// Replaces the config, also in the open logs.
     pub fn set_policy(&self, policy: TopicPolicy) {
         let settings = Arc::clone(&policy.settings);
-        self.policy.store(Arc::new(policy));
+        let previous = self.policy.swap(Arc::new(policy));
         for partition in self.open_partitions() {
             partition.lock().log.set_settings(Arc::clone(&settings));
+            // No later append may come to bring the earlier ones under the new mode.
+            if previous.settings.durability != settings.durability {
+                partition.queue_sync();
+            }
             partition.apply_delivery();
             partition.request_cleaning_check();
             partition.request_tiering();

@@ -177,6 +177,20 @@ async fn flush_messages_holds_every_reply_for_the_sync() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_change_to_fsync_durability_syncs_the_earlier_records() {
+    let node = Node::new();
+    let run = start_with_topic(&node, 1, &[("highwater.durability", "os")]).await;
+    run.create("probe", 1, &[]);
+    run.wait_for_syncs().await;
+    run.send_value("t", "second").await;
+    assert!(run.synced_offset("t", 0) < Offset::new(2));
+    run.configure("t", &[("highwater.durability", "fsync")]);
+    run.wait_for_syncs().await;
+    assert_eq!(run.synced_offset("t", 0), Offset::new(2));
+    run.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_timeout_ends_the_wait_but_keeps_the_append() {
     let node = Node::new();
     let run = start_with_topic(&node, 1, &[]).await;
