@@ -90,7 +90,7 @@ pub(crate) fn write(
     let now = session.clock().wall();
     groups::expose(out, coordinator_stats.groups.as_ref(), now);
     if let Some(scrape) = &coordinator_stats.groups {
-        share_groups::expose(out, &scrape.share_lags);
+        share_groups::expose(out, scrape);
     }
     share_delivery::expose(out, session);
     dead_letters::expose(out, session);

@@ -14,6 +14,7 @@ use highwater_coordinator::groups::{GroupOverview, GroupSummary};
 use highwater_coordinator::runtime::ShardView;
 use highwater_coordinator::share::TopicIdPartition;
 use highwater_types::TopicName;
+use highwater_types::lag::TotalLag;
 
 use super::Coordinators;
 use super::group_lag::GroupLags;
@@ -44,6 +45,8 @@ pub struct GroupScrape {
     pub share_lags: Vec<ShareGroupLag>,
     /// The consumer groups and topics whose lag leaves out partitions without a committed offset.
     pub partial_lags: BTreeSet<(String, TopicName)>,
+    /// By share group and topic, the lag in the partitions that `share_lags` does not list yet.
+    pub added_partition_lags: BTreeMap<(String, TopicName), TotalLag>,
     /// The epoch bumps of all streams groups since startup.
     pub streams_rebalances: u64,
 }

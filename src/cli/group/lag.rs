@@ -1,10 +1,10 @@
 //! Computes consumer lag from committed offsets and log offsets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{
-    Cluster, CommittedOffset, ConfigResource, ListedPartition, OffsetAt, ShareOffset,
+    Cluster, CommittedOffset, ConfigResource, ListedPartition, OffsetAt, ShareOffset, Topics,
 };
 use highwater_log::Isolation;
 use highwater_types::lag::between;
@@ -30,17 +30,23 @@ pub(crate) fn lag(committed: Offset, log_offsets: LogOffsets) -> i64 {
 }
 
 /// The positions of a share group. Kafka's protocol reports no lag without a start offset, but a
-/// group that starts at the earliest offset has yet to finish the whole log.
+/// group that starts at the earliest offset has yet to finish the whole log. So has any group in a
+/// partition that was added to one of its topics.
 pub(crate) async fn share_offsets(
     cluster: &mut Cluster,
     group: &str,
 ) -> Result<Vec<ShareOffset>, CommandError> {
     let mut offsets = cluster.share_offsets(group).await?;
     let unstarted = offsets.iter().filter(|position| position.start_offset.is_none());
-    let unstarted: Vec<_> = unstarted.map(|position| position.partition.clone()).collect();
-    if unstarted.is_empty() || !starts_at_earliest(cluster, group).await {
-        return Ok(offsets);
+    let mut unstarted: Vec<_> = unstarted.map(|position| position.partition.clone()).collect();
+    if !unstarted.is_empty() && !starts_at_earliest(cluster, group).await {
+        unstarted.clear();
     }
+    for partition in added_partitions(cluster, &offsets).await? {
+        unstarted.push(partition.clone());
+        offsets.push(ShareOffset { partition, start_offset: None, lag: None });
+    }
+    offsets.sort_by(|a, b| a.partition.cmp(&b.partition));
     let logs = log_offsets(cluster, &unstarted).await?;
     for position in &mut offsets {
         if let Some(log) = logs.get(&position.partition) {
@@ -48,6 +54,29 @@ pub(crate) async fn share_offsets(
         }
     }
     Ok(offsets)
+}
+
+/// The further partitions of the topics in `known`.
+async fn added_partitions(
+    cluster: &mut Cluster,
+    known: &[ShareOffset],
+) -> Result<Vec<PartitionKey>, CommandError> {
+    let known: BTreeSet<_> = known.iter().map(|position| &position.partition).collect();
+    let mut names: Vec<_> = known.iter().map(|(topic, _)| topic.as_str()).collect();
+    names.dedup();
+    let mut added = Vec::new();
+    for name in names {
+        let described = match cluster.describe(Topics::Named(&[name])).await {
+            // It was deleted meanwhile.
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => continue,
+            described => described?,
+        };
+        let partitions = described.topics.iter().flat_map(|topic| &topic.partitions);
+        let all =
+            partitions.map(|partition| (name.to_owned(), PartitionIndex::new(partition.index)));
+        added.extend(all.filter(|partition| !known.contains(partition)));
+    }
+    Ok(added)
 }
 
 /// False if the caller may not describe the group's configs.

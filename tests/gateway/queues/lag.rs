@@ -46,6 +46,20 @@ fn lag_over_rest(api: &Api) -> Value {
 }
 
 #[test]
+fn an_idle_queue_counts_an_added_partition_everywhere() {
+    let (broker, api) = start_with_records();
+    cli(&broker, "queue reset g --topic wide --to-latest --execute").unwrap();
+    cli(&broker, "topic add-partitions wide --total 4").unwrap();
+    api.0.produce("wide", json!(vec![json!({ "value": base64("x"), "partition": 3 }); 7])).ok();
+    assert_eq!(api.get("~").ok()["lag"], 7);
+    assert_eq!(listed_lag(&broker), "7");
+    assert_eq!(metric(&broker, "highwater_share_lag_sum"), 7.0);
+    assert_eq!(metric(&broker, "highwater_share_lag_partial"), 0.0);
+    let received = api.receive(json!({ "topics": ["wide"], "timeout": 60_000 }));
+    assert_eq!(received.as_array().unwrap().len(), 7);
+}
+
+#[test]
 fn a_queue_that_starts_at_earliest_counts_its_untouched_partitions_everywhere() {
     let (broker, api) = start_with_records();
     api.configure(json!({ "share.auto.offset.reset": "earliest" }));

@@ -244,6 +244,24 @@ impl DescribableShareGroup {
         Ok(topics)
     }
 
+    /// Adds the partitions for which the group has no state yet. It will start with their first
+    /// records.
+    #[doc(hidden)]
+    pub fn with_added_partitions(
+        &self,
+        topics: &[DescribablePartitions],
+    ) -> Vec<DescribablePartitions> {
+        let image = self.session.broker().metadata.image();
+        let complete = |known: &DescribablePartitions| match image.topic_by_id(known.id) {
+            Some(topic) => {
+                let all = (0..).take(topic.partitions.len()).map(PartitionIndex::new);
+                DescribablePartitions { partitions: all.collect(), ..known.clone() }
+            }
+            None => known.clone(),
+        };
+        topics.iter().map(complete).collect()
+    }
+
     /// Returns the states of the records of each partition of each topic, in order. `None` means
     /// that the partition is not in use.
     pub async fn record_states(

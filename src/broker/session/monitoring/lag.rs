@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_config::share::ShareOffsetReset;
 use highwater_metadata::{Image, Topic};
-use highwater_types::TopicName;
-use highwater_types::lag::between;
+use highwater_types::lag::{TotalLag, between};
+use highwater_types::{PartitionIndex, TopicName};
 
 use super::inventory::{DescribableLogs, Sizes};
 use crate::session::Session;
@@ -21,6 +21,13 @@ impl Session {
         let logs = self.logs_for_describe(topics.into_iter(), Sizes::Without).await;
         for group in &mut scrape.share_lags {
             self.count_whole_logs(&image, &logs, group);
+            for (topic, indexes) in added_partitions(&image, group) {
+                let lag = |index| {
+                    logs.get(topic, index).offsets().map(|(start, end)| between(start, end))
+                };
+                let key = (group.group.to_string(), topic.name.clone());
+                scrape.added_partition_lags.insert(key, TotalLag::of(indexes.into_iter().map(lag)));
+            }
         }
         for group in &scrape.shown.groups {
             for (topic, entries) in partly_committed(&image, group) {
@@ -58,6 +65,9 @@ fn topics_to_look_up<'a>(image: &'a Image, scrape: &GroupScrape) -> Vec<&'a Topi
     let shared = scrape.share_lags.iter().flat_map(|group| &group.partitions);
     let unstarted = shared.filter(|entry| entry.start_offset.is_none());
     let mut names: BTreeSet<&TopicName> = unstarted.map(|entry| &entry.partition.topic).collect();
+    for group in &scrape.share_lags {
+        names.extend(added_partitions(image, group).into_iter().map(|(topic, _)| &topic.name));
+    }
     for group in &scrape.shown.groups {
         names.extend(partly_committed(image, group).into_iter().map(|(topic, _)| &topic.name));
     }
@@ -68,6 +78,25 @@ fn topics_to_look_up<'a>(image: &'a Image, scrape: &GroupScrape) -> Vec<&'a Topi
         }
     }
     topics
+}
+
+/// The partitions of a share group's topics for which it has no state yet. It will start with their
+/// first records.
+fn added_partitions<'a>(
+    image: &'a Image,
+    group: &ShareGroupLag,
+) -> Vec<(&'a Topic, Vec<PartitionIndex>)> {
+    let by_topic = group.partitions.chunk_by(|a, b| a.partition.topic == b.partition.topic);
+    let added = by_topic.filter_map(|known| {
+        let topic = image.topic(known[0].partition.topic.as_str());
+        let topic = topic.filter(|topic| topic.partitions.len() > known.len())?;
+        let all = (0..).take(topic.partitions.len()).map(PartitionIndex::new);
+        let is_added = |index: &PartitionIndex| {
+            known.binary_search_by_key(index, |entry| entry.partition.partition).is_err()
+        };
+        Some((&**topic, all.filter(is_added).collect()))
+    });
+    added.collect()
 }
 
 /// The topics in which a group has committed for some partitions only, with those partitions.

@@ -7,9 +7,9 @@ use highwater_coordinator::group_shard::GroupShard;
 use highwater_coordinator::runtime::ShardView;
 use highwater_coordinator::share::{ShareGroupCommand, ShareGroupReply};
 use highwater_security::acl::{Operation, Resource};
-use highwater_types::Offset;
 use highwater_types::error_code::ErrorCode;
 use highwater_types::lag::between;
+use highwater_types::{Offset, PartitionIndex};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -165,7 +165,8 @@ pub(super) async fn partitions(
     group: &str,
 ) -> Result<Vec<QueuePartition>, ApiError> {
     let group = session.share_group_for_describe(group)?;
-    let topics = group.select_all().await?;
+    let known = group.select_all().await?;
+    let topics = group.with_added_partitions(&known);
     let mut names = Vec::new();
     for topic in &topics {
         names
@@ -174,7 +175,15 @@ pub(super) async fn partitions(
     let positions = group.offsets(&topics).await?;
     let states = group.record_states(&topics).await;
     let ends = offsets::find(session, &names, OffsetQuery::Latest).await;
-    let starts = match group.starts_at_earliest() {
+    let starts_at_earliest = group.starts_at_earliest();
+    let has_added = known.iter().zip(&topics).any(|(a, b)| a.partitions() != b.partitions());
+    let is_added = |name: &str, index: i32| {
+        let topic = known.iter().find(|topic| topic.topic().0.as_str() == name);
+        topic.is_some_and(|topic| {
+            topic.partitions().binary_search(&PartitionIndex::new(index)).is_err()
+        })
+    };
+    let starts = match starts_at_earliest || has_added {
         true => offsets::find(session, &names, OffsetQuery::Earliest).await,
         false => Vec::new(),
     };
@@ -184,7 +193,8 @@ pub(super) async fn partitions(
         let position = position.ok();
         let end_offset = end.ok().flatten();
         // Until a start offset is stored, no record has been finished.
-        let is_untouched = position.is_some_and(|position| position.start_offset.is_none());
+        let is_untouched = position.is_some_and(|position| position.start_offset.is_none())
+            && (starts_at_earliest || is_added(topic, partition));
         let start = starts.next().and_then(|start| start.ok().flatten()).filter(|_| is_untouched);
         let whole_log =
             start.zip(end_offset).map(|(start, end)| between(Offset::new(start), Offset::new(end)));
