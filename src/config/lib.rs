@@ -33,9 +33,9 @@ pub use effective::broker::{BrokerSettings, UNLIMITED_CREATION_RATE, Validation}
 pub use effective::cleaner::CleanerSettings;
 pub use effective::cluster::{ETCD, EtcdSettings, WalSettings};
 pub use effective::delivery::{
-    DELIVERY_ID_PARTITIONS, DELIVERY_MODE, DELIVERY_STATE, DELIVERY_TARGET, Delivery,
-    ScheduleSettings, adjust_for_lowered_delay, id_partitions, record_id_partitions,
-    record_lowered_delay, reject_delivery_change,
+    DELIVERY_MODE, DELIVERY_STATE, DELIVERY_TARGET, Delivery, ScheduleSettings,
+    adjust_for_lowered_delay, may_have_schedules, record_former_schedule, record_lowered_delay,
+    reject_delivery_change,
 };
 pub use effective::listeners::{Listener, SecurityProtocol};
 pub use effective::quota_windows::QuotaWindows;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use highwater_config::{DELIVERY_ID_PARTITIONS, DELIVERY_MODE};
+use highwater_config::DELIVERY_MODE;
 use highwater_env::{Clock, Random, SystemClock, SystemRandom};
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{
@@ -57,8 +57,6 @@ pub(crate) struct Sender<'a> {
     producer: Producer,
     clock: SystemClock,
     partitions: Vec<PartitionIndex>,
-    /// How many of the first `partitions` the ids of a schedule topic are spread among.
-    id_partitions: usize,
     /// The index into `partitions` of the last record without a key.
     round_robin_index: usize,
     batch_bytes_max: usize,
@@ -83,19 +81,6 @@ async fn warn_about_ignored_due_time(cluster: &mut Cluster, arguments: &ProduceA
     }
 }
 
-/// `None` for all partitions, and if the caller may not describe the topic's configs.
-async fn configured_id_partitions(
-    cluster: &mut Cluster,
-    arguments: &ProduceArguments,
-) -> Option<usize> {
-    if !arguments.json && arguments.headers.iter().all(|(name, _)| name != SCHEDULE_ID) {
-        return None;
-    }
-    let configs = cluster.describe_configs(ConfigResource::Topic(&arguments.topic)).await.ok()?;
-    let entry = configs.into_iter().find(|entry| entry.name == DELIVERY_ID_PARTITIONS)?;
-    entry.value?.parse::<usize>().ok().filter(|count| *count > 0)
-}
-
 impl<'a> Sender<'a> {
     pub async fn open(arguments: &'a ProduceArguments) -> Result<Self, CommandError> {
         let topic = arguments.topic.as_str();
@@ -113,10 +98,7 @@ impl<'a> Sender<'a> {
             acks: arguments.acks,
             batch_bytes_max: None,
         };
-        let id_partitions = configured_id_partitions(&mut cluster, arguments).await;
-        let mut sender = Self::new(cluster, &described, options).await?;
-        sender.id_partitions = sender.id_partitions.min(id_partitions.unwrap_or(usize::MAX));
-        Ok(sender)
+        Self::new(cluster, &described, options).await
     }
 
     /// `described` is the metadata of the topic.
@@ -135,7 +117,6 @@ impl<'a> Sender<'a> {
             producer: Producer::new(cluster, topic, options.acks.into()).await?,
             clock: SystemClock::default(),
             round_robin_index: SystemRandom.next_u64() as usize % partitions.len(),
-            id_partitions: partitions.len(),
             partitions,
             batch_bytes_max: limit
                 .into_iter()
@@ -178,7 +159,7 @@ impl<'a> Sender<'a> {
                 // A record replaces another only in its partition. The gateway chooses the same.
                 let mut headers = line.headers.iter().chain(self.options.headers);
                 if let Some((_, Some(id))) = headers.rfind(|(name, _)| name == SCHEDULE_ID) {
-                    return partition_of(id, self.id_partitions);
+                    return partition_of(id, count);
                 }
                 self.round_robin_index = (self.round_robin_index + 1) % count;
                 self.round_robin_index

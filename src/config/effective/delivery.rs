@@ -16,11 +16,10 @@ pub const DELIVERY_TARGET: &str = "highwater.delivery.target.topic";
 const DELAY: &str = "highwater.delivery.delay.ms";
 const LOWERED_AT: &str = "highwater.delivery.delay.lowered.at";
 const LOWERED_FROM: &str = "highwater.delivery.delay.lowered.from.ms";
-#[doc(hidden)]
-pub const DELIVERY_ID_PARTITIONS: &str = "highwater.delivery.id.partitions";
+const WAS_SCHEDULE: &str = "highwater.delivery.was.schedule";
 /// The broker sets these, so replacing all configs of a topic keeps them.
 #[doc(hidden)]
-pub const DELIVERY_STATE: [&str; 3] = [LOWERED_AT, LOWERED_FROM, DELIVERY_ID_PARTITIONS];
+pub const DELIVERY_STATE: [&str; 3] = [LOWERED_AT, LOWERED_FROM, WAS_SCHEDULE];
 const DELAY_MAX: &str = "highwater.delivery.max.delay.ms";
 
 /// How a topic delivers its records.
@@ -139,20 +138,27 @@ pub fn record_lowered_delay(before: &Overrides, after: &mut Overrides, now: Time
     }
 }
 
-/// The value of [`DELIVERY_ID_PARTITIONS`], unless it is all partitions.
+/// True if the topic is a schedule topic, or may become one again with the records that it has.
 #[doc(hidden)]
-pub fn id_partitions(overrides: &Overrides) -> Option<usize> {
-    usize::try_from(millis(overrides, DELIVERY_ID_PARTITIONS)).ok().filter(|count| *count > 0)
+pub fn may_have_schedules(overrides: &Overrides) -> bool {
+    is_schedule(overrides)
+        || overrides
+            .get(WAS_SCHEDULE)
+            .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
 }
 
-/// Records the partition count of a topic that stops being a schedule topic. Nothing then keeps
-/// partitions from being added, and its ids must stay where they are if it becomes one again.
+/// Marks a topic while its schedule mode is turned off.
 #[doc(hidden)]
-pub fn record_id_partitions(before: &Overrides, after: &mut Overrides, partitions: usize) {
-    let is_schedule = |overrides: &Overrides| Delivery::of(overrides).schedule().is_some();
-    if is_schedule(before) && !is_schedule(after) && id_partitions(after).is_none() {
-        after.insert(DELIVERY_ID_PARTITIONS.to_owned(), partitions.to_string());
+pub fn record_former_schedule(before: &Overrides, after: &mut Overrides) {
+    if is_schedule(after) {
+        after.remove(WAS_SCHEDULE);
+    } else if is_schedule(before) {
+        after.insert(WAS_SCHEDULE.to_owned(), "true".to_owned());
     }
+}
+
+fn is_schedule(overrides: &Overrides) -> bool {
+    Delivery::of(overrides).schedule().is_some()
 }
 
 /// Rejects a new delivery config on an internal topic, where it would have no effect.

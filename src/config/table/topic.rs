@@ -35,14 +35,14 @@ pub(super) const ROWS: &[Setting] = topic_settings! {
         => "Set by the broker: the longest earlier delay. Retention and compaction count from its end until the records that the change released have had their full time.";
     "highwater.delivery.delay.ms": Millis = "0", between(0, 31536000000), Medium, [], supported
         => "Hides each record from consumers for this long after its append, at most 365 days. Implies message.timestamp.type=LogAppendTime. Retention and compaction count from the end of the delay.";
-    "highwater.delivery.id.partitions": Int = "0", at_least(0), Low, [], supported
-        => "The number of partitions among which the gateway and highwater produce spread the ids of a schedule topic; 0 for all. The broker sets it when partitions are added or the schedule mode is turned off, so that an id keeps its partition.";
     "highwater.delivery.max.delay.ms": Millis = "30d", at_least(0), Medium, [], supported
         => "With highwater.delivery.mode=schedule: a record that is due further ahead is rejected with INVALID_TIMESTAMP.";
     "highwater.delivery.mode": String = "immediate", one_of(&["immediate", "schedule"]), Medium, [], supported
         => "With 'schedule', each record is copied to a target topic at the time in its header x-deliver-at or x-deliver-after. Implies message.timestamp.type=LogAppendTime and no compaction.";
     "highwater.delivery.target.topic": String = "", ANY, Medium, [], supported
         => "With highwater.delivery.mode=schedule: the target of records without the header x-deliver-topic.";
+    "highwater.delivery.was.schedule": Boolean = "false", ANY, Low, [], supported
+        => "Set by the broker when the schedule mode is turned off. Partitions cannot be added while it is set and a record has an x-schedule-id.";
     "highwater.durability": String = "fsync", one_of(&["fsync", "interval", "os"]), High, ["highwater.durability"], supported
         => "When an acks=all append to this topic is acknowledged: after the fsync ('fsync'), after the write to the page cache ('os'), or like 'os' with a periodic background fsync ('interval').";
     "highwater.durability.interval.bytes": Bytes = "64MiB", at_least(1), Medium, ["highwater.durability.interval.bytes"], supported

@@ -179,6 +179,8 @@ fn partitions_are_added_only_while_no_id_is_pending() {
     api.schedule(json!([{ "after": "PT1H", "value": "without an id" }]));
     cli(&broker, "topic add-partitions s --total 4").unwrap();
     api.schedule(orders("old"));
+    let partitions = column(&api.schedules(""), "partition");
+    assert!(partitions.as_array().unwrap().contains(&json!(3)), "ids use the added partitions");
     let error = cli(&broker, "topic add-partitions s --total 5").unwrap_err();
     assert!(error.contains("pending records with an x-schedule-id"), "{error}");
     let error = cli(&broker, "topic add-partitions s --total 3").unwrap_err();
@@ -197,13 +199,13 @@ fn ids_count_as_pending_while_the_mode_is_off() {
     api.schedule(orders("old"));
     cli(&broker, "topic alter s --unset highwater.delivery.mode").unwrap();
     let error = cli(&broker, "topic add-partitions s --total 7").unwrap_err();
-    assert!(error.contains("unset highwater.delivery.id.partitions"), "{error}");
+    assert!(error.contains("unset highwater.delivery.was.schedule"), "{error}");
     cli(&broker, "topic alter s --set highwater.delivery.mode=schedule").unwrap();
     api.schedule(orders("new"));
     assert_eq!(values(&api.schedules("")), json!(vec!["new"; 20]));
 
     cli(&broker, "topic alter s --unset highwater.delivery.mode").unwrap();
-    cli(&broker, "topic alter s --unset highwater.delivery.id.partitions").unwrap();
+    cli(&broker, "topic alter s --unset highwater.delivery.was.schedule").unwrap();
     cli(&broker, "topic add-partitions s --total 7").unwrap();
 }
 

@@ -199,11 +199,11 @@ impl ChangePlanner<'_> {
                 .map_err(InvalidOverride::from)?;
         } else {
             config::record_lowered_delay(&current_overrides, &mut after, self.now);
+            config::record_former_schedule(&current_overrides, &mut after);
         }
-        let Some(partitions) = self.image.topic(name).map(|topic| topic.partitions.len()) else {
+        if self.image.topic(name).is_none() {
             return Err(AlterConfigError::UnknownTopic(topic));
-        };
-        config::record_id_partitions(&current_overrides, &mut after, partitions);
+        }
         Ok(diff_overrides(&topic_resource(&topic), &current_overrides, &after))
     }
 

@@ -2,11 +2,9 @@
 
 use std::collections::HashSet;
 
-use highwater_config::{DELIVERY_ID_PARTITIONS, Delivery, id_partitions};
 use highwater_metadata::replicas::ReplicaPlacer;
 use highwater_metadata::{
-    Addition, ChangeError, ConfigChange, ConfigResource, DryRun, Image, MetadataError,
-    SizeLimitExceeded, Topic,
+    Addition, ChangeError, DryRun, Image, MetadataError, SizeLimitExceeded, Topic,
 };
 use highwater_types::{BrokerId, PartitionIndex, TopicId};
 
@@ -129,11 +127,6 @@ impl Admin<'_> {
     }
 
     fn add_partitions(&self, growth: PlannedPartitions) -> Result<(), ChangeError> {
-        if let Some(config) = &growth.config {
-            // The config must not change if the partitions are then rejected.
-            growth.check_size(&mut self.metadata.dry_run()).map_err(ChangeError::OverLimit)?;
-            self.metadata.alter_configs(vec![config.clone()])?;
-        }
         self.metadata.add_partitions(growth.topic, growth.current_count, growth.added)
     }
 }
@@ -144,13 +137,10 @@ pub(super) struct PlannedPartitions {
     topic: TopicId,
     current_count: PartitionIndex,
     added: Vec<Vec<BrokerId>>,
-    /// See [`fix_id_partitions`].
-    config: Option<ConfigChange>,
 }
 
 impl PlannedPartitions {
     fn check_size(&self, dry_run: &mut DryRun<'_>) -> Result<(), SizeLimitExceeded> {
-        dry_run.admit(Addition::Configs(self.config.as_slice()))?;
         dry_run.admit(Addition::Partitions(self.added.len()))
     }
 }
@@ -204,22 +194,7 @@ fn plan_one(
     };
     let present = i32::try_from(topic.partitions.len()).expect("partitions are numbered with i32");
     let current_count = PartitionIndex::new(present);
-    let config = fix_id_partitions(image, topic);
-    Ok(PlannedPartitions { topic: topic.id, current_count, added, config })
-}
-
-/// A record replaces another only in its partition, so the ids of a schedule topic stay where they
-/// are. Returns the config that ensures this, unless the topic needs none.
-fn fix_id_partitions(image: &Image, topic: &Topic) -> Option<ConfigChange> {
-    let resource = ConfigResource::Topic(topic.name.clone());
-    let overrides = image.overrides(&resource);
-    let count = topic.partitions.len();
-    let is_fixed = id_partitions(&overrides).is_some_and(|fixed| fixed <= count);
-    if is_fixed || Delivery::of(&overrides).schedule().is_none() {
-        return None;
-    }
-    let key = DELIVERY_ID_PARTITIONS.to_owned();
-    Some(ConfigChange { resource, key, value: Some(count.to_string()) })
+    Ok(PlannedPartitions { topic: topic.id, current_count, added })
 }
 
 fn checked_increase(topic: &Topic, growth: &NewPartitions) -> Result<usize, CreatePartitionsError> {

@@ -10,7 +10,7 @@
 use std::io;
 use std::sync::Arc;
 
-use highwater_config::{Delivery, id_partitions};
+use highwater_config::may_have_schedules;
 use highwater_log::schedule::headers::{Deliver, Instruction};
 use highwater_log::schedule::reading::{for_each_record, read_batches, whole_batches};
 use highwater_metadata::{ConfigResource, Topic};
@@ -45,8 +45,7 @@ impl PeerRequest for FindPendingIds {
 pub(crate) fn has_pending_ids(broker: &Broker, topic: &Topic) -> Option<bool> {
     let image = broker.metadata.image();
     let overrides = image.overrides(&ConfigResource::Topic(topic.name.clone()));
-    // Turning the schedule mode off records the partitions of the ids.
-    if Delivery::of(&overrides).schedule().is_none() && id_partitions(&overrides).is_none() {
+    if !may_have_schedules(&overrides) {
         return Some(false);
     }
     let indexes = (0..).take(topic.partitions.len()).map(PartitionIndex::new);

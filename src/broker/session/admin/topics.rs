@@ -43,7 +43,7 @@ pub enum GrowthError {
         "The schedule topic has pending records with an x-schedule-id. With more partitions, \
          clients would send their replacements and cancellations to other partitions, and the \
          records would still fire. Wait until they have fired, cancel them, or use a new topic. If \
-         the schedule mode is turned off for good, unset highwater.delivery.id.partitions."
+         the schedule mode is turned off for good, unset highwater.delivery.was.schedule."
     )]
     PendingScheduleIds,
     /// KAFKA_STORAGE_ERROR.

@@ -3,7 +3,7 @@
 use std::future::ready;
 use std::time::Duration;
 
-use highwater_config::{Delivery, ScheduleSettings, id_partitions};
+use highwater_config::{Delivery, ScheduleSettings};
 use highwater_metadata::{ConfigResource, Topic};
 use highwater_security::acl::{Operation, Resource};
 use highwater_types::{Offset, PartitionIndex, Uuid};
@@ -32,14 +32,6 @@ impl Session {
             settings.target = None;
         }
         Some(settings)
-    }
-
-    /// The number of partitions among which the ids of a schedule topic are spread.
-    pub fn schedule_id_partitions(&self, topic: &str) -> Option<usize> {
-        let image = self.broker().metadata.image();
-        let topic = image.topic(topic)?;
-        let overrides = image.overrides(&ConfigResource::Topic(topic.name.clone()));
-        Some(id_partitions(&overrides).unwrap_or(usize::MAX).min(topic.partitions.len()))
     }
 
     /// Looks up the offset of the pending record with `id` in the index. Returns `None` if the

@@ -65,7 +65,6 @@ pub async fn create(
     schedules: Vec<NewSchedule>,
 ) -> Result<Vec<Result<Created, Arc<ApiError>>>, ApiError> {
     let (partitions, _) = super::open(session, topic, Operation::Write)?;
-    let partitions = session.schedule_id_partitions(topic).unwrap_or(partitions);
     if schedules.len() > SCHEDULES_MAX {
         let message = format!("one request creates at most {SCHEDULES_MAX} schedules");
         return Err(ApiError::new(422, message));
