@@ -48,6 +48,15 @@ pub struct ProduceTo<'a> {
     pub acks: Acks,
 }
 
+/// Where to fetch from in one partition.
+#[derive(Clone, Debug)]
+pub(super) struct FetchPosition {
+    pub(super) key: PartitionKey,
+    pub(super) offset: Offset,
+    /// The leader epoch of the records before `offset`, if the broker is to check that they remain.
+    pub(super) last_epoch: LeaderEpoch,
+}
+
 /// The parameters of a fetch request.
 #[derive(Clone, Copy, Debug)]
 pub struct FetchFrom<'a> {
@@ -230,7 +239,8 @@ impl Client {
     async fn fetch_once(&mut self, from: FetchFrom<'_>) -> Result<(Fetched, Aborted), ClientError> {
         let FetchFrom { topic, partition, offset, wait, bytes_max, isolation } = from;
         let limits = FetchLimits { wait, bytes_max, partition_bytes_max: bytes_max, isolation };
-        let positions = [((topic.to_owned(), partition), offset)];
+        let key = (topic.to_owned(), partition);
+        let positions = [FetchPosition { key, offset, last_epoch: LeaderEpoch::NONE }];
         let mut results = self.fetch_partitions(&positions, limits).await?;
         let (_, result) = results.pop().expect("there is a result for each position");
         result.map(|partition| (partition.fetched, partition.aborted))
@@ -239,18 +249,19 @@ impl Client {
     /// Fetches from several partitions. The results are in the order of `positions`.
     pub(super) async fn fetch_partitions(
         &mut self,
-        positions: &[(PartitionKey, Offset)],
+        positions: &[FetchPosition],
         limits: FetchLimits,
     ) -> Result<Vec<(PartitionKey, Result<FetchedPartition, ClientError>)>, ClientError> {
-        let topics = positions.chunk_by(|a, b| a.0.0 == b.0.0).map(|of_topic| {
-            let partitions = of_topic.iter().map(|((_, partition), offset)| {
+        let topics = positions.chunk_by(|a, b| a.key.0 == b.key.0).map(|of_topic| {
+            let partitions = of_topic.iter().map(|position| {
                 FetchPartition::default()
-                    .with_partition(partition.get())
-                    .with_fetch_offset(offset.get())
+                    .with_partition(position.key.1.get())
+                    .with_fetch_offset(position.offset.get())
+                    .with_last_fetched_epoch(position.last_epoch.get())
                     .with_partition_max_bytes(limits.partition_bytes_max)
             });
             FetchTopic::default()
-                .with_topic(topic_name(&of_topic[0].0.0))
+                .with_topic(topic_name(&of_topic[0].key.0))
                 .with_partitions(partitions.collect())
         });
         let request = FetchRequest::default()
@@ -267,7 +278,7 @@ impl Client {
             results.map(|result| ((topic.topic.as_str(), result.partition_index), result))
         });
         let results: HashMap<_, _> = results.collect();
-        let outcome = |(key, offset): &(PartitionKey, Offset)| {
+        let outcome = |FetchPosition { key, offset, .. }: &FetchPosition| {
             ClientError::check(response.error_code, None, || name(&key.0, key.1))?;
             match results.get(&(key.0.as_str(), key.1.get())) {
                 Some(result) => fetched_partition(key, *offset, result),
@@ -279,7 +290,7 @@ impl Client {
                 None => Err(self.connection.malformed("the response lacks a requested partition")),
             }
         };
-        Ok(positions.iter().map(|position| (position.0.clone(), outcome(position))).collect())
+        Ok(positions.iter().map(|position| (position.key.clone(), outcome(position))).collect())
     }
 
     /// Looks up an offset in a partition.
@@ -383,6 +394,8 @@ fn fetched_partition(
         high_watermark: Offset::new(result.high_watermark),
         log_start: Offset::new(result.log_start_offset),
     };
+    let diverged_at = Some(result.diverging_epoch.end_offset).filter(|end| *end >= 0);
+    let offset = diverged_at.map_or(offset, |end| offset.min(Offset::new(end)));
     Ok(FetchedPartition { offset, fetched, aborted: aborted.collect() })
 }
 

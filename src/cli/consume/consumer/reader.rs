@@ -8,8 +8,11 @@ use std::pin::Pin;
 use std::task::{Poll, ready};
 
 use highwater_kafka::ErrorCode;
-use highwater_kafka_client::{ClientError, Cluster, Deadline, Fetcher, PartitionKey};
+use highwater_kafka_client::{
+    ClientError, Cluster, Deadline, FetchedPartition, Fetcher, PartitionKey,
+};
 use highwater_log::Isolation;
+use highwater_records::scan::scan;
 use highwater_types::Offset;
 use tokio::sync::{mpsc, oneshot};
 
@@ -87,6 +90,9 @@ impl Reader {
                 }
             };
             outage.end(&key);
+            if ends.is_none() {
+                self.watch_for_truncation(&mut fetcher, &key, &fetched);
+            }
             let decoded = decode(fetched, end(&key)).map_err(ReadError::Unreadable)?;
             self.deliver(&key, decoded).await;
             match self.positions.borrow()[&key] {
@@ -98,6 +104,27 @@ impl Reader {
             std::future::pending::<()>().await;
         }
         Ok(())
+    }
+
+    /// A power failure can shorten a log without `fsync` durability, and new records refill it.
+    fn watch_for_truncation(
+        &self,
+        fetcher: &mut Fetcher,
+        key: &PartitionKey,
+        fetched: &FetchedPartition,
+    ) {
+        let FetchedPartition { offset, fetched, .. } = fetched;
+        if *offset < self.positions.borrow()[key] {
+            let topic = printable(&key.0);
+            note(&format!(
+                "warning: {topic}-{} has lost the records from offset {offset} on; continuing there",
+                key.1
+            ));
+        }
+        let headers = scan(&fetched.records).filter_map(|(_, batch)| batch.header());
+        if let Some(epoch) = headers.map(|header| header.partition_leader_epoch).max() {
+            fetcher.note_epoch(key, epoch);
+        }
     }
 
     /// Waits until the command has confirmed or dropped the delivery that it holds. Cancel safe.

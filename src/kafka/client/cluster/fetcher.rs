@@ -9,12 +9,12 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 use highwater_env::{Clock, SystemClock};
 use highwater_log::Isolation;
-use highwater_types::Offset;
+use highwater_types::{LeaderEpoch, Offset};
 
 use super::partitions::Repeat;
 use super::routing::take_open;
 use super::{Cluster, PartitionKey};
-use crate::data::{FetchLimits, FetchedPartition};
+use crate::data::{FetchLimits, FetchPosition, FetchedPartition};
 use crate::{Client, ClientError};
 
 /// The pause before a partition is fetched again after an error.
@@ -39,6 +39,7 @@ pub struct Fetcher {
     isolation: Isolation,
     /// The next offset to fetch from each partition.
     positions: BTreeMap<PartitionKey, Offset>,
+    last_epochs: BTreeMap<PartitionKey, LeaderEpoch>,
     in_flight: FuturesUnordered<LocalBoxFuture<'static, Completed>>,
     /// The partitions that are being fetched or are backing off.
     busy_partitions: BTreeSet<PartitionKey>,
@@ -59,6 +60,7 @@ impl Fetcher {
             cluster,
             isolation,
             positions,
+            last_epochs: BTreeMap::new(),
             in_flight: FuturesUnordered::new(),
             busy_partitions: BTreeSet::new(),
             busy_brokers: BTreeSet::new(),
@@ -87,9 +89,19 @@ impl Fetcher {
         None
     }
 
+    /// Notes the leader epoch of fetched records. If the log then loses some of them, a response
+    /// without records has the offset at which it now differs from what was fetched (KIP-320).
+    pub fn note_epoch(&mut self, key: &PartitionKey, epoch: LeaderEpoch) {
+        let last = self.last_epochs.entry(key.clone()).or_insert(epoch);
+        *last = epoch.max(*last);
+    }
+
     /// Sets the next offset to fetch from a partition.
     pub fn seek(&mut self, key: &PartitionKey, offset: Offset) {
         if let Some(position) = self.positions.get_mut(key) {
+            if offset < *position {
+                self.last_epochs.remove(key);
+            }
             *position = offset;
         }
     }
@@ -108,7 +120,7 @@ impl Fetcher {
     async fn send_requests(&mut self) {
         let idle = self.positions.keys().filter(|key| !self.busy_partitions.contains(*key));
         let idle: Vec<PartitionKey> = idle.cloned().collect();
-        let mut by_broker: BTreeMap<String, Vec<(PartitionKey, Offset)>> = BTreeMap::new();
+        let mut by_broker: BTreeMap<String, Vec<FetchPosition>> = BTreeMap::new();
         for of_topic in idle.chunk_by(|a, b| a.0 == b.0) {
             let topic = &of_topic[0].0;
             let partitions: Vec<_> = of_topic.iter().map(|(_, index)| *index).collect();
@@ -117,7 +129,11 @@ impl Fetcher {
             self.ready.extend(failed.map(|(index, error)| ((topic.clone(), index), Err(error))));
             for (address, led) in by_leader {
                 let keys = led.into_iter().map(|index| (topic.clone(), index));
-                let positions = keys.map(|key| (key.clone(), self.positions[&key]));
+                let positions = keys.map(|key| FetchPosition {
+                    offset: self.positions[&key],
+                    last_epoch: self.last_epochs.get(&key).copied().unwrap_or(LeaderEpoch::NONE),
+                    key,
+                });
                 by_broker.entry(address).or_default().extend(positions);
             }
         }
@@ -128,11 +144,11 @@ impl Fetcher {
         }
     }
 
-    fn send_request(&mut self, address: String, mut positions: Vec<(PartitionKey, Offset)>) {
+    fn send_request(&mut self, address: String, mut positions: Vec<FetchPosition>) {
         self.requests = self.requests.wrapping_add(1);
         let first = self.requests % positions.len();
         positions.rotate_left(first);
-        self.busy_partitions.extend(positions.iter().map(|(key, _)| key.clone()));
+        self.busy_partitions.extend(positions.iter().map(|position| position.key.clone()));
         let pooled = take_open(&mut self.cluster.connections, &address);
         let options = self.cluster.options.clone();
         let limits = FetchLimits {
@@ -151,7 +167,8 @@ impl Fetcher {
                 Ok::<_, ClientError>((Some(Box::new(client)), outcomes))
             };
             let (client, outcomes) = request.await.unwrap_or_else(|error| {
-                let failed = positions.iter().map(|(key, _)| (key.clone(), Err(error.duplicate())));
+                let failed =
+                    positions.iter().map(|position| (position.key.clone(), Err(error.duplicate())));
                 (None, failed.collect())
             });
             Completed::Request { address, client, outcomes }
