@@ -1,9 +1,10 @@
 //! Groups the dead letters of a redrive into chunks. A redrive commits its position after each
 //! chunk has been acknowledged, so an interrupted one repeats at most one chunk.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use highwater_log::OwnedRecord;
+use highwater_log::schedule::headers::{DELIVER_AFTER, DELIVER_AT, SCHEDULE_ID};
 use highwater_types::{Offset, PartitionIndex};
 
 use super::Letter;
@@ -13,6 +14,9 @@ const RECORDS_MAX: usize = 500;
 
 /// A chunk ends with the record that reaches this size.
 const BYTES_MAX: usize = 512 << 10;
+
+/// A record of any further shape goes alone.
+const SHAPES_MAX: usize = 1_024;
 
 /// Collects the dead letters of one run, in the order of each dead-letter partition.
 #[derive(Debug)]
@@ -29,7 +33,23 @@ pub struct Chunks {
 #[derive(Debug, Default)]
 struct Tried {
     record_bytes_max: Option<usize>,
-    has_keyless: bool,
+    shapes: HashSet<Shape>,
+    /// A schedule topic judges the headers of each record, and the first one must have some.
+    may_be_schedule: bool,
+}
+
+/// What a topic that is compacted, or validates schemas, judges a record by.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Shape {
+    key: Content,
+    value: Content,
+}
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+enum Content {
+    Null,
+    WithSchemaId([u8; 4]),
+    Other,
 }
 
 /// Records for one topic.
@@ -92,15 +112,32 @@ impl Chunks {
 }
 
 impl Tried {
-    /// Returns true if the record is the first, the largest so far, or the first without a key,
-    /// which a compacted topic rejects.
+    /// Returns true if the topic may reject the record although it has accepted the earlier ones.
     fn add(&mut self, record: &OwnedRecord) -> bool {
         let len = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
         let headers = record.headers.iter().map(|(name, value)| name.len() + len(value));
         let bytes = Some(len(&record.key) + len(&record.value) + headers.sum::<usize>());
-        let is_new = bytes > self.record_bytes_max || (record.key.is_none() && !self.has_keyless);
+        let is_largest = bytes > self.record_bytes_max;
+        if self.record_bytes_max.is_none() {
+            let names = [DELIVER_AT, DELIVER_AFTER, SCHEDULE_ID];
+            self.may_be_schedule = record.headers.iter().any(|(name, _)| names.contains(&&**name));
+        }
         self.record_bytes_max = self.record_bytes_max.max(bytes);
-        self.has_keyless |= record.key.is_none();
-        is_new
+        let shape = Shape { key: Content::of(&record.key), value: Content::of(&record.value) };
+        let is_new_shape = !self.shapes.contains(&shape);
+        if self.shapes.len() < SHAPES_MAX {
+            self.shapes.insert(shape);
+        }
+        is_largest || is_new_shape || self.may_be_schedule
+    }
+}
+
+impl Content {
+    fn of(bytes: &Option<Vec<u8>>) -> Self {
+        match bytes.as_deref() {
+            None => Self::Null,
+            Some([0, a, b, c, d, ..]) => Self::WithSchemaId([*a, *b, *c, *d]),
+            Some(_) => Self::Other,
+        }
     }
 }

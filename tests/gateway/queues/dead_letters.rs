@@ -335,6 +335,24 @@ fn a_redrive_stops_at_a_record_that_its_target_rejects_and_repeats_none() {
 }
 
 #[test]
+fn a_redrive_to_a_schedule_topic_repeats_nothing_after_a_rejected_record() {
+    let (broker, api) = start_with_dead_letters(COPIES);
+    let configs = "--set highwater.delivery.mode=schedule --set highwater.delivery.target.topic=t";
+    cli(&broker, &format!("topic create to --partitions 4 {configs}")).unwrap();
+    let due = |key: i32, after: &str| {
+        let headers = json!([{ "key": "x-deliver-after", "value": base64(after) }]);
+        json!({ "key": base64(key.to_string()), "value": base64("v"), "headers": headers })
+    };
+    let records = (10..31).map(|key| due(key, if key == 20 { "soon" } else { "PT1H" }));
+    api.0.produce("t", records.collect()).ok();
+    api.reject_all(21);
+    assert_eq!(api.redrive(json!({ "to": "to" }))["redriven"], 10);
+    let error = cli(&broker, "dlq redrive -g g --to to").unwrap_err();
+    assert!(error.contains("t-0 offset 10"), "{error}");
+    assert_eq!(cli(&broker, "consume to").unwrap().lines().count(), 10);
+}
+
+#[test]
 fn the_reason_of_a_worker_is_in_the_dead_letter_and_the_trace() {
     let (broker, api) = start_with_dead_letters(POINTERS);
     api.produce("t", &["a", "b"]);
