@@ -36,7 +36,8 @@ pub fn without_unit(key: &str, value: &str) -> String {
     let number = if key.starts_with("highwater.") {
         None
     } else if has_word("ms") {
-        parse(value, MILLIS_UNITS)
+        // Someone may mean months by it.
+        parse(value, MILLIS_UNITS).filter(|_| !value.ends_with('M'))
     } else if has_word("bytes") || key.ends_with(".buffer.size") {
         parse(value, BYTE_UNITS)
     } else {
@@ -58,6 +59,7 @@ fn only_a_unit_that_fits_a_setting_of_kafka_is_converted() {
     for (key, value, expected) in [
         ("retention.ms", "3d", "259200000"),
         ("retention.ms", "-1", "-1"),
+        ("retention.ms", "6M", "6M"),
         ("retention.ms", "10MiB", "10MiB"),
         ("segment.bytes", "10MiB", "10485760"),
         ("log.cleaner.io.max.bytes.per.second", "1MB", "1000000"),
