@@ -137,6 +137,8 @@ fn resume_work(broker: &Process) {
         json!({"records": 2}),
     );
     post("/api/v1/half-messages/open/commit", json!({}), json!({"state": "committed"}));
+    let configs = run(broker, "topic describe __gateway_transactions");
+    assert!(configs.contains("flush.messages"), "{configs}");
     let committed = run(broker, "consume half --isolation read_committed --follow --max 3");
     assert_eq!(committed, "commit\nopen\nmore\n");
 }

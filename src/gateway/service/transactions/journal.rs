@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use super::outcome::FIRST_EPOCH;
 use super::{Locked, Transactions};
+use crate::admin::configs::{self, ConfigOwner};
 use crate::error::ApiError;
 use crate::produce::{NewRecord, produce};
 use crate::read::{Position, ReadOptions, Skipped, find_offset, read};
@@ -29,12 +30,14 @@ pub(super) const PARTITION: PartitionIndex = PartitionIndex::new(0);
 
 const VERSION: u32 = 1;
 
+const SYNC_EACH_RECORD: (&str, &str) = ("flush.messages", "1");
+
 /// Small segments and short-lived tombstones keep the log quick to load. `flush.messages` makes it
 /// at least as durable as the topics of its transactions.
 const CONFIGS: [(&str, &str); 6] = [
     ("cleanup.policy", "compact"),
     ("delete.retention.ms", "60000"),
-    ("flush.messages", "1"),
+    SYNC_EACH_RECORD,
     ("max.message.bytes", "1048588"),
     ("min.compaction.lag.ms", "0"),
     ("segment.bytes", "16777216"),
@@ -185,6 +188,9 @@ pub(super) async fn load(
     if !exists(session) {
         return Ok(open);
     }
+    if let Err(error) = require_syncs(session).await {
+        warn!(%error, "failed to set flush.messages=1 for {TOPIC}; without fsync durability, a power failure can roll back open transactions");
+    }
     let isolation = Isolation::ReadUncommitted;
     let find = |query| find_offset(session, TOPIC, PARTITION, query, isolation);
     let mut offset = find(OffsetQuery::Earliest).await?;
@@ -213,6 +219,18 @@ pub(super) async fn load(
         };
     }
     Ok(open)
+}
+
+/// Earlier releases created the topic without this config.
+async fn require_syncs(session: &Session) -> Result<(), ApiError> {
+    let (name, value) = SYNC_EACH_RECORD;
+    let topic = ConfigOwner::Topic(TOPIC.to_owned());
+    let current = configs::describe(session, &topic)?;
+    if current.iter().any(|entry| entry.name == name && entry.value.as_deref() == Some(value)) {
+        return Ok(());
+    }
+    let change = (name.to_owned(), Some(value.to_owned()));
+    configs::alter(session, &topic, vec![change], Mode::Apply).await
 }
 
 fn apply(open: &mut HashMap<String, Stored>, record: OwnedRecord) {
