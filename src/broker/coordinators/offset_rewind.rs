@@ -10,6 +10,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use highwater_coordinator::group_shard::{GroupShard, RecoveredEnds, ShardCommand};
+use highwater_coordinator::runtime::ShardView;
+use highwater_coordinator::share_state::{SharePartitionKey, ShareStates};
 use highwater_env::{self as env, Backoff};
 use highwater_metadata::Topic;
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex};
@@ -55,7 +57,7 @@ impl Coordinators {
         drop(env::spawn(async move {
             let coordinators = Arc::clone(&this);
             let ends = Arc::new(off_thread(move || coordinators.recovered_ends()).await);
-            this.rewind_offsets(&ends).await;
+            tokio::join!(this.rewind_offsets(&ends), this.truncate_share_states(&ends));
         }));
     }
 
@@ -92,6 +94,25 @@ impl Coordinators {
                 () = backoff.wait(&*self.env.clock) => {}
             }
         }
+    }
+
+    /// A share-partition truncates its state when it is loaded. Until then its lag would hide the
+    /// records that refill its log, and no worker might be started for them.
+    async fn truncate_share_states(&self, ends: &Arc<RecoveredEnds>) {
+        if ends.is_empty() {
+            return;
+        }
+        let image = self.metadata.image();
+        let ends = Arc::clone(ends);
+        let visit = move |keys: &mut Vec<SharePartitionKey>, shard: &ShardView<'_, ShareStates>| {
+            let is_ahead = |key: &SharePartitionKey| {
+                let end = ends.get(&image.topic_by_id(key.topic_id)?.name)?.get(&key.partition)?;
+                Some(shard.hard.get(key)?.state.end_offset()? > *end)
+            };
+            keys.extend(shard.hard.keys().into_iter().filter(|key| is_ahead(key) == Some(true)));
+        };
+        let (keys, _) = self.fold_shards(Vec::new(), visit).await;
+        self.request_share_partitions(&keys);
     }
 
     /// Recovers the logs whose consumers can be ahead of what is synced. Blocks.

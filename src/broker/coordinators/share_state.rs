@@ -50,7 +50,7 @@ type KeyListener = Box<dyn Fn(&SharePartitionKey) + Send + Sync>;
 pub(super) struct ShareCoordinator {
     shards: Arc<Coordinator<ShareStates>>,
     reset_listeners: RwLock<Vec<KeyListener>>,
-    dead_letter_listeners: RwLock<Vec<KeyListener>>,
+    load_listeners: RwLock<Vec<KeyListener>>,
 }
 
 impl ShareCoordinator {
@@ -68,11 +68,7 @@ impl ShareCoordinator {
                 shards.image_changed();
             }
         }));
-        Self {
-            shards,
-            reset_listeners: RwLock::default(),
-            dead_letter_listeners: RwLock::default(),
-        }
+        Self { shards, reset_listeners: RwLock::default(), load_listeners: RwLock::default() }
     }
 }
 
@@ -156,10 +152,16 @@ impl Coordinators {
         self.share_state.reset_listeners.write().push(listener);
     }
 
-    /// Registers a function that is called for each share-partition that is loaded with unwritten
-    /// dead letters.
-    pub(crate) fn on_unwritten_dead_letters(&self, listener: KeyListener) {
-        self.share_state.dead_letter_listeners.write().push(listener);
+    /// Registers a function that is called for each share-partition that must be loaded without a
+    /// fetch: it has unwritten dead letters, or its state is ahead of its log.
+    pub(crate) fn on_share_partition_needed(&self, listener: KeyListener) {
+        self.share_state.load_listeners.write().push(listener);
+    }
+
+    pub(super) fn request_share_partitions(&self, keys: &[SharePartitionKey]) {
+        for notify in self.share_state.load_listeners.read().iter() {
+            keys.iter().for_each(notify);
+        }
     }
 
     fn run_share_effect(self: Arc<Self>, shard: PartitionIndex, effect: ShareStateEffect) {
@@ -168,11 +170,7 @@ impl Coordinators {
             ShareStateEffect::PruneLog => {
                 drop(env::spawn(async move { self.prune_share_state(shard).await }));
             }
-            ShareStateEffect::ResumeDeadLetters(keys) => {
-                for notify in self.share_state.dead_letter_listeners.read().iter() {
-                    keys.iter().for_each(notify);
-                }
-            }
+            ShareStateEffect::ResumeDeadLetters(keys) => self.request_share_partitions(&keys),
         }
     }
 

@@ -60,8 +60,7 @@ async fn valid_end_within(
     partition: &SharePartition,
     stored: &ShareState,
 ) -> Result<Option<Offset>, SharePartitionError> {
-    let last_batch_end = stored.batches.last().map(|batch| batch.last.plus(1));
-    let Some(state_end) = last_batch_end.max(stored.start_offset) else { return Ok(None) };
+    let Some(state_end) = stored.end_offset() else { return Ok(None) };
     let TopicIdPartition { topic_id, partition: index } = partition.id;
     let log = match partition.group.delivery.partitions.find_by_id(topic_id, index) {
         Lookup::Open(log) => Ok(Some(log)),

@@ -139,7 +139,7 @@ impl ShareDelivery {
             }
         }));
         let weak = Arc::downgrade(&this);
-        coordinators.on_unwritten_dead_letters(Box::new(move |key| {
+        coordinators.on_share_partition_needed(Box::new(move |key| {
             if let Some(this) = weak.upgrade() {
                 this.resume_dead_letters(key);
             }

@@ -248,7 +248,7 @@ impl Machine for GroupShard {
             ShardCommand::Share(command) => self.decide_share(turn, command, token),
             ShardCommand::Streams(command) => self.decide_streams(turn, command, token),
             ShardCommand::RewindOffsets(ends) => {
-                self.groups.run(turn, |_, turn| offsets::rewind(turn, &ends));
+                self.groups.run(turn, |shard, turn| offsets::rewind(shard, turn, &ends));
                 turn.respond(token, ShardReply::RewindOffsets);
             }
         }

@@ -81,8 +81,7 @@ impl ShareStatesAt {
     ) -> impl Iterator<Item = (TopicPartition, Offset)> + 'a {
         self.states.keys().into_iter().filter_map(|key| {
             let topic = image.topic_by_id(key.topic_id)?;
-            let state = &self.states.get(&key)?.state;
-            let end = state.batches.last().map(|batch| batch.last.plus(1)).or(state.start_offset)?;
+            let end = self.states.get(&key)?.state.end_offset()?;
             Some((TopicPartition { topic: topic.name.clone(), partition: key.partition }, end))
         })
     }

@@ -161,6 +161,23 @@ impl PendingOffsets {
         })
     }
 
+    /// The offsets that would take effect, those of a partition in log order.
+    pub(crate) fn effective(&self) -> Vec<(ProducerId, CommittedEntry)> {
+        let mut all = Vec::new();
+        for (group, topics) in &self.groups {
+            for (topic, partitions) in topics {
+                for (partition, offsets) in partitions {
+                    all.extend(offsets.iter().filter(|offset| !offset.superseded).map(|offset| {
+                        let value = offset.value.clone();
+                        (offset.producer, (group.clone(), topic.clone(), *partition, value))
+                    }));
+                }
+            }
+        }
+        all.sort_by(|(_, a), (_, b)| (&a.0, &a.1, a.2).cmp(&(&b.0, &b.1, b.2)));
+        all
+    }
+
     /// Removes a producer's offset for a partition, and returns it unless it was superseded. A
     /// commit supersedes all older pending offsets.
     fn take(

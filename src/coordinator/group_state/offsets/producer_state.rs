@@ -101,6 +101,12 @@ impl ShardProducerState {
         }
     }
 
+    /// Returns the producer with the epoch of its open transaction, if it has one.
+    pub(crate) fn in_transaction(&self, id: ProducerId) -> Option<ProducerIdAndEpoch> {
+        let known = self.by_id.get(&id).filter(|known| known.in_transaction)?;
+        Some(ProducerIdAndEpoch { id, epoch: known.epoch })
+    }
+
     /// Records that a transactional record was written.
     pub(crate) fn record_write(&mut self, producer: ProducerIdAndEpoch) {
         let known = self.entry(producer.id);
