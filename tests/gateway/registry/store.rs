@@ -343,7 +343,8 @@ fn parsed_schemas_leave_memory_for_requests() {
     for (subject, count) in [("a", 1_500), ("b", 1_600), ("c", 2_400), ("d", 2_500)] {
         id_of(&client, subject, &messages(count));
         let used = used_bytes(&client);
-        assert!(used < 9 << 20, "{subject}: {used}");
+        // Only the newest is kept, at about 4 KiB for each message.
+        assert!(used < 11 << 20, "{subject}: {used}");
     }
     let record = json!({ "value": base64("v".repeat(500_000)) });
     assert!(client.produce("t", json!([record])).ok()["offsets"][0]["error"].is_null());

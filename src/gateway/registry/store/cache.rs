@@ -1,8 +1,8 @@
 //! The cache of parsed schemas.
 //!
 //! Small schemas share a fixed part of the registry's pool. A few large ones are kept too, since a
-//! topic's records would otherwise each need seconds of parsing. They may overdraw the pool, so they
-//! are dropped as soon as they are idle or other work lacks memory.
+//! topic's records would otherwise each need seconds of parsing. They may overdraw the pool, so
+//! they are dropped as soon as they are idle or other work lacks memory.
 
 use std::collections::{HashMap, VecDeque};
 use std::ops::Deref;
@@ -23,9 +23,6 @@ const ENTRY_BYTES: usize = 2048;
 
 /// Two versions each for the keys and the values of a topic.
 const LARGE_SCHEMAS_MAX: usize = 4;
-
-/// Those of a record's key and value are kept whatever their size.
-const LARGE_SCHEMAS_MIN: usize = 2;
 
 /// Large schemas are dropped after one such interval without a use.
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
@@ -60,6 +57,7 @@ struct Entries {
     /// The most recently used is the last.
     large: Vec<(Digest, Arc<ParsedSchema>)>,
     has_used_large: bool,
+    last_evicted: Option<Digest>,
 }
 
 impl Deref for ParsedSchema {
@@ -80,6 +78,7 @@ impl Cache {
             memory: pool.empty_permit(),
             large: Vec::new(),
             has_used_large: false,
+            last_evicted: None,
         };
         Self {
             pool,
@@ -166,10 +165,14 @@ impl Entries {
     fn evict_large(&mut self, key: Digest, bytes_max: usize) {
         self.large.retain(|(kept, _)| *kept != key);
         let mut bytes: usize = self.large.iter().map(|(_, kept)| kept.memory_bytes()).sum();
+        // The schemas of a record's key and value alternate, so both stay whatever their size.
+        let kept_min = usize::from(self.last_evicted == Some(key));
         while self.large.len() >= LARGE_SCHEMAS_MAX
-            || (self.large.len() >= LARGE_SCHEMAS_MIN && bytes > bytes_max)
+            || (self.large.len() > kept_min && bytes > bytes_max)
         {
-            bytes -= self.large.remove(0).1.memory_bytes();
+            let (evicted, schema) = self.large.remove(0);
+            bytes -= schema.memory_bytes();
+            self.last_evicted = Some(evicted);
         }
     }
 
@@ -239,16 +242,17 @@ mod tests {
     }
 
     #[test]
-    fn two_large_schemas_are_kept_and_charged_as_far_as_the_budget_has_room() {
+    fn large_schemas_take_more_than_half_of_the_budget_only_alone_or_if_two_alternate() {
         let (budget, cache) = cache();
         let size_of = |key| cache.get(key).map(|parsed| parsed.unwrap().memory_bytes());
-        let keys = [0, 1, 2].map(|more| insert(&cache, 3 * LARGE + more));
-        let sizes = keys.map(size_of);
-        assert_eq!(sizes.map(|size| size.is_some()), [false, true, true]);
-        assert_eq!(budget.used_bytes(), sizes.into_iter().flatten().sum::<usize>());
+        let keys = [0, 1].map(|more| insert(&cache, 3 * LARGE + more));
+        assert_eq!(keys.map(size_of), [None, Some(budget.used_bytes())]);
+        insert(&cache, 3 * LARGE);
+        let sizes = keys.map(|key| size_of(key).unwrap());
+        assert_eq!(budget.used_bytes(), sizes[0] + sizes[1]);
         assert!(budget.used_bytes() > BUDGET_BYTES / 2);
 
-        assert!(size_of(insert(&cache, 9 * LARGE)).is_some() && size_of(keys[2]).is_some());
+        assert!(size_of(insert(&cache, 9 * LARGE)) > Some(BUDGET_BYTES));
         assert_eq!(budget.used_bytes(), BUDGET_BYTES - BUDGET_BYTES / 8);
     }
 
