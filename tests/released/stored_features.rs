@@ -137,8 +137,9 @@ fn resume_work(broker: &Process) {
         json!({"records": 2}),
     );
     post("/api/v1/half-messages/open/commit", json!({}), json!({"state": "committed"}));
-    let configs = run(broker, "topic describe __gateway_transactions");
-    assert!(configs.contains("flush.messages"), "{configs}");
+    let configs = run(broker, "topic configs __gateway_transactions");
+    let is_set = |line: &str| line.split_whitespace().take(2).eq(["flush.messages", "1"]);
+    assert!(configs.lines().any(is_set), "{configs}");
     let committed = run(broker, "consume half --isolation read_committed --follow --max 3");
     assert_eq!(committed, "commit\nopen\nmore\n");
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_log::Isolation;
+use highwater_records::scan::scan;
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
@@ -53,7 +54,7 @@ pub struct ProduceTo<'a> {
 pub(super) struct FetchPosition {
     pub(super) key: PartitionKey,
     pub(super) offset: Offset,
-    /// The leader epoch of the records before `offset`, if the broker is to check that they remain.
+    /// The broker checks that its log reaches `offset` within this leader epoch, if there is one.
     pub(super) last_epoch: LeaderEpoch,
 }
 
@@ -240,16 +241,17 @@ impl Client {
         let FetchFrom { topic, partition, offset, wait, bytes_max, isolation } = from;
         let limits = FetchLimits { wait, bytes_max, partition_bytes_max: bytes_max, isolation };
         let key = (topic.to_owned(), partition);
-        let positions = [FetchPosition { key, offset, last_epoch: LeaderEpoch::NONE }];
-        let mut results = self.fetch_partitions(&positions, limits).await?;
+        let mut positions = [FetchPosition { key, offset, last_epoch: LeaderEpoch::NONE }];
+        let mut results = self.fetch_partitions(&mut positions, limits).await?;
         let (_, result) = results.pop().expect("there is a result for each position");
         result.map(|partition| (partition.fetched, partition.aborted))
     }
 
-    /// Fetches from several partitions. The results are in the order of `positions`.
+    /// Fetches from several partitions. The results are in the order of `positions`, whose epochs
+    /// are updated.
     pub(super) async fn fetch_partitions(
         &mut self,
-        positions: &[FetchPosition],
+        positions: &mut [FetchPosition],
         limits: FetchLimits,
     ) -> Result<Vec<(PartitionKey, Result<FetchedPartition, ClientError>)>, ClientError> {
         let topics = positions.chunk_by(|a, b| a.key.0 == b.key.0).map(|of_topic| {
@@ -278,10 +280,14 @@ impl Client {
             results.map(|result| ((topic.topic.as_str(), result.partition_index), result))
         });
         let results: HashMap<_, _> = results.collect();
-        let outcome = |FetchPosition { key, offset, .. }: &FetchPosition| {
+        let outcome = |FetchPosition { key, offset, last_epoch }: &mut FetchPosition| {
             ClientError::check(response.error_code, None, || name(&key.0, key.1))?;
             match results.get(&(key.0.as_str(), key.1.get())) {
-                Some(result) => fetched_partition(key, *offset, result),
+                Some(result) => {
+                    let fetched = fetched_partition(key, *offset, result)?;
+                    *last_epoch = epoch_after(*last_epoch, result);
+                    Ok(fetched)
+                }
                 // A broker that throttles a client responds without any partition.
                 None if response.throttle_time_ms > 0 => {
                     let empty = PartitionData::default().with_high_watermark(-1);
@@ -290,7 +296,7 @@ impl Client {
                 None => Err(self.connection.malformed("the response lacks a requested partition")),
             }
         };
-        Ok(positions.iter().map(|position| (position.key.clone(), outcome(position))).collect())
+        Ok(positions.iter_mut().map(|position| (position.key.clone(), outcome(position))).collect())
     }
 
     /// Looks up an offset in a partition.
@@ -397,6 +403,19 @@ fn fetched_partition(
     let diverged_at = Some(result.diverging_epoch.end_offset).filter(|end| *end >= 0);
     let offset = diverged_at.map_or(offset, |end| offset.min(Offset::new(end)));
     Ok(FetchedPartition { offset, fetched, aborted: aborted.collect() })
+}
+
+/// Returns the leader epoch with which the next fetch is checked.
+fn epoch_after(sent: LeaderEpoch, result: &PartitionData) -> LeaderEpoch {
+    if sent == LeaderEpoch::NONE {
+        return sent;
+    }
+    if result.diverging_epoch.end_offset >= 0 {
+        return LeaderEpoch::new(result.diverging_epoch.epoch);
+    }
+    let batches = scan(result.records.as_deref().unwrap_or_default());
+    let headers = batches.filter_map(|(_, batch)| batch.header());
+    headers.map(|header| header.partition_leader_epoch).fold(sent, LeaderEpoch::max)
 }
 
 fn name(topic: &str, partition: PartitionIndex) -> String {

@@ -69,7 +69,7 @@ impl Node {
         self.broker = BrokerProcess::start(self.data.path(), &self.address, &self.settings);
     }
 
-    /// Loses the offsets from 5 on, and then writes 20 records.
+    /// Loses the later half of the records, and then writes 20 records.
     fn cut_power_and_refill(&mut self) {
         self.broker.kill();
         let bytes = std::fs::read(self.segment()).unwrap();
@@ -124,18 +124,21 @@ fn the_offset_of_an_open_transaction_is_lowered_too() {
 #[test]
 fn a_running_consume_command_continues_where_the_log_was_shortened() {
     let mut node = Node::start(OS);
-    let mut command = node.command("consume t --follow --max 30");
+    let mut command = node.command("consume t --follow --max 32");
     let mut consumer = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(consumer.stdout.take().unwrap()).lines();
     assert_eq!(lines.by_ref().take(10).count(), 10);
+    // The command has caught up, and follows the log.
+    produce(&node.address, 2);
+    assert_eq!(lines.by_ref().take(2).count(), 2);
     kill_process(Pid::from_child(&consumer), Signal::STOP).unwrap();
     node.cut_power_and_refill();
     kill_process(Pid::from_child(&consumer), Signal::CONT).unwrap();
     // These end the command even if it has skipped records.
-    produce(&node.address, 5);
+    produce(&node.address, 6);
     assert_eq!(lines.count(), 20);
     let notes = String::from_utf8(consumer.wait_with_output().unwrap().stderr).unwrap();
-    assert!(notes.contains("t-0 has lost the records from offset 5 on"), "{notes}");
+    assert!(notes.contains("t-0 has lost the records from offset 6 on"), "{notes}");
     node.broker.stop();
 }
 

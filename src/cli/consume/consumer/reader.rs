@@ -8,11 +8,8 @@ use std::pin::Pin;
 use std::task::{Poll, ready};
 
 use highwater_kafka::ErrorCode;
-use highwater_kafka_client::{
-    ClientError, Cluster, Deadline, FetchedPartition, Fetcher, PartitionKey,
-};
+use highwater_kafka_client::{ClientError, Cluster, Deadline, Fetcher, PartitionKey};
 use highwater_log::Isolation;
-use highwater_records::scan::scan;
 use highwater_types::Offset;
 use tokio::sync::{mpsc, oneshot};
 
@@ -78,6 +75,10 @@ impl Reader {
         positions.retain(|key, position| *position < end(key));
         let mut outage = Outage::default();
         let mut fetcher = Fetcher::new(cluster.fork(), positions, self.isolation);
+        if ends.is_none() {
+            // A power failure can shorten a log without `fsync`, which new records then refill.
+            fetcher.detect_truncation().await;
+        }
         while let Some((key, result)) = fetcher.next().await {
             let fetched = match result {
                 Ok(fetched) => fetched,
@@ -90,8 +91,10 @@ impl Reader {
                 }
             };
             outage.end(&key);
-            if ends.is_none() {
-                self.watch_for_truncation(&mut fetcher, &key, &fetched);
+            if fetched.offset < self.positions.borrow()[&key] {
+                let name = format!("{}-{}", printable(&key.0), key.1);
+                let offset = fetched.offset;
+                note(&format!("warning: {name} has lost the records from offset {offset} on"));
             }
             let decoded = decode(fetched, end(&key)).map_err(ReadError::Unreadable)?;
             self.deliver(&key, decoded).await;
@@ -104,27 +107,6 @@ impl Reader {
             std::future::pending::<()>().await;
         }
         Ok(())
-    }
-
-    /// A power failure can shorten a log without `fsync` durability, and new records refill it.
-    fn watch_for_truncation(
-        &self,
-        fetcher: &mut Fetcher,
-        key: &PartitionKey,
-        fetched: &FetchedPartition,
-    ) {
-        let FetchedPartition { offset, fetched, .. } = fetched;
-        if *offset < self.positions.borrow()[key] {
-            let topic = printable(&key.0);
-            note(&format!(
-                "warning: {topic}-{} has lost the records from offset {offset} on; continuing there",
-                key.1
-            ));
-        }
-        let headers = scan(&fetched.records).filter_map(|(_, batch)| batch.header());
-        if let Some(epoch) = headers.map(|header| header.partition_leader_epoch).max() {
-            fetcher.note_epoch(key, epoch);
-        }
     }
 
     /// Waits until the command has confirmed or dropped the delivery that it holds. Cancel safe.

@@ -9,13 +9,13 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 use highwater_env::{Clock, SystemClock};
 use highwater_log::Isolation;
-use highwater_types::{LeaderEpoch, Offset};
+use highwater_types::{LeaderEpoch, Offset, PartitionIndex};
 
 use super::partitions::Repeat;
 use super::routing::take_open;
 use super::{Cluster, PartitionKey};
 use crate::data::{FetchLimits, FetchPosition, FetchedPartition};
-use crate::{Client, ClientError};
+use crate::{Client, ClientError, Topics};
 
 /// The pause before a partition is fetched again after an error.
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
@@ -30,7 +30,12 @@ type Outcome = (PartitionKey, Result<FetchedPartition, ClientError>);
 
 /// Something that the fetcher has waited for.
 enum Completed {
-    Request { address: String, client: Option<Box<Client>>, outcomes: Vec<Outcome> },
+    Request {
+        address: String,
+        client: Option<Box<Client>>,
+        positions: Vec<FetchPosition>,
+        outcomes: Vec<Outcome>,
+    },
     Backoff(PartitionKey),
 }
 
@@ -89,19 +94,24 @@ impl Fetcher {
         None
     }
 
-    /// Notes the leader epoch of fetched records. If the log then loses some of them, a response
-    /// without records has the offset at which it now differs from what was fetched (KIP-320).
-    pub fn note_epoch(&mut self, key: &PartitionKey, epoch: LeaderEpoch) {
-        let last = self.last_epochs.entry(key.clone()).or_insert(epoch);
-        *last = epoch.max(*last);
+    /// Has the brokers check the positions from now on (KIP-320). If a log loses fetched records, a
+    /// response without records has the offset from which they are gone.
+    pub async fn detect_truncation(&mut self) {
+        let mut topics: Vec<&str> = self.positions.keys().map(|key| key.0.as_str()).collect();
+        topics.dedup();
+        // The fetches report the cause, and outlast it if they can.
+        let Ok(described) = self.cluster.describe(Topics::Named(&topics)).await else { return };
+        for topic in &described.topics {
+            for partition in &topic.partitions {
+                let key = (topic.name.clone(), PartitionIndex::new(partition.index));
+                self.last_epochs.insert(key, LeaderEpoch::new(partition.leader_epoch));
+            }
+        }
     }
 
     /// Sets the next offset to fetch from a partition.
     pub fn seek(&mut self, key: &PartitionKey, offset: Offset) {
         if let Some(position) = self.positions.get_mut(key) {
-            if offset < *position {
-                self.last_epochs.remove(key);
-            }
             *position = offset;
         }
     }
@@ -163,7 +173,7 @@ impl Fetcher {
                     Some(client) => client,
                     None => options.open(&address).await?,
                 };
-                let outcomes = client.fetch_partitions(&positions, limits).await?;
+                let outcomes = client.fetch_partitions(&mut positions, limits).await?;
                 Ok::<_, ClientError>((Some(Box::new(client)), outcomes))
             };
             let (client, outcomes) = request.await.unwrap_or_else(|error| {
@@ -171,7 +181,7 @@ impl Fetcher {
                     positions.iter().map(|position| (position.key.clone(), Err(error.duplicate())));
                 (None, failed.collect())
             });
-            Completed::Request { address, client, outcomes }
+            Completed::Request { address, client, positions, outcomes }
         }));
     }
 
@@ -181,13 +191,14 @@ impl Fetcher {
                 self.cluster.leaders.remove(&key.0);
                 self.busy_partitions.remove(&key);
             }
-            Completed::Request { address, client, outcomes } => {
+            Completed::Request { address, client, positions, outcomes } => {
                 self.busy_brokers.remove(&address);
                 if let Some(client) = client {
                     self.cluster.release(*client, None);
                 }
-                for (key, _) in &outcomes {
-                    self.busy_partitions.remove(key);
+                for FetchPosition { key, last_epoch, .. } in positions {
+                    self.busy_partitions.remove(&key);
+                    self.last_epochs.insert(key, last_epoch);
                 }
                 self.ready.extend(outcomes);
             }
