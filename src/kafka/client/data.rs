@@ -4,8 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_log::Isolation;
-use highwater_records::scan::scan;
+use highwater_log::{Isolation, scan_batches};
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
@@ -413,7 +412,7 @@ fn epoch_after(sent: LeaderEpoch, result: &PartitionData) -> LeaderEpoch {
     if result.diverging_epoch.end_offset >= 0 {
         return LeaderEpoch::new(result.diverging_epoch.epoch);
     }
-    let batches = scan(result.records.as_deref().unwrap_or_default());
+    let batches = scan_batches(result.records.as_deref().unwrap_or_default());
     let headers = batches.filter_map(|(_, batch)| batch.header());
     headers.map(|header| header.partition_leader_epoch).fold(sent, LeaderEpoch::max)
 }

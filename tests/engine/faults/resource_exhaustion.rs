@@ -2,6 +2,7 @@
 //! again.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use highwater::coordinator::groups::GroupCommand;
 
@@ -69,8 +70,9 @@ async fn a_shutdown_on_a_full_disk_is_unclean_and_loses_nothing() {
     machine.ledger.check(&machine.node, &machine.clock, "shutdown on a full disk").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_group_is_not_served_until_its_lowered_offsets_are_written() {
+/// With one thread, no task of the broker runs before the disk is full.
+#[tokio::test]
+async fn a_group_is_not_served_until_there_is_room_to_lower_its_offsets() {
     let mut machine = Machine::new();
     let run = machine.node.start();
     run.create("other", 1, &[("highwater.durability", "os")]);
@@ -78,15 +80,14 @@ async fn a_group_is_not_served_until_its_lowered_offsets_are_written() {
     // As if a power failure had taken nine records that the group has read.
     let request = commit_request("g", "other", vec![offset_of(0, 10)]);
     run.broker.group_call("g", GroupCommand::CommitOffsets(call(8, request))).await.unwrap();
-    // Startup frees some space, so a full disk would not refuse that write.
-    run.configure("__consumer_offsets", &[("max.message.bytes", "70")]);
     let disk = machine.disk.restarted();
     run.crash().await;
 
     machine.node.faults = Arc::new(Faults::of(Arc::new(disk)));
     let run = machine.node.start();
+    machine.node.faults.full.store(true, Ordering::SeqCst);
     assert_eq!(committed(&run).await, None);
-    run.configure("__consumer_offsets", &[("max.message.bytes", "1000000")]);
+    machine.node.faults.full.store(false, Ordering::SeqCst);
     let served = async {
         loop {
             machine.clock.advance_ms(1_000);

@@ -252,7 +252,7 @@ mod tests {
         assert_eq!(budget.used_bytes(), sizes[0] + sizes[1]);
         assert!(budget.used_bytes() > BUDGET_BYTES / 2);
 
-        assert!(size_of(insert(&cache, 9 * LARGE)) > Some(BUDGET_BYTES));
+        assert!(size_of(insert(&cache, 10 * LARGE)) > Some(budget.used_bytes()));
         assert_eq!(budget.used_bytes(), BUDGET_BYTES - BUDGET_BYTES / 8);
     }
 
