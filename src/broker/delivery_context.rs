@@ -29,7 +29,8 @@ pub(super) struct DeliveryContext {
     has_schedule_topics: Mutex<(Weak<dyn Any + Send + Sync>, bool)>,
 }
 
-/// Held for each schedule partition that may have a firing in doubt that it has not looked at.
+/// Held for each schedule partition that may have a firing in doubt that it has not looked at,
+/// and until the unwritten dead letters of the previous run have their holds.
 pub(super) type Recovering = watch::Receiver<()>;
 
 impl DeliveryContext {
@@ -53,7 +54,7 @@ impl DeliveryContext {
     }
 
     /// True until the firings that the previous run left in doubt have been looked up in their
-    /// targets. Whatever deletes records must wait, or it could remove the evidence.
+    /// targets, and its dead letters hold their records. Whatever deletes records must wait.
     pub(super) fn is_recovering(&self) -> bool {
         !self.recovering.is_closed()
     }

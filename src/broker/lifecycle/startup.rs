@@ -157,6 +157,7 @@ impl Broker {
     }
 
     fn start_background(self: &Arc<Self>) {
+        self.share_delivery.recover_dead_letter_holds();
         self.background.start();
         self.telemetry.subscriptions().warn_about_invalid();
         if let Some(tokens) = &self.tokens {

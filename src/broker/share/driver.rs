@@ -99,10 +99,11 @@ impl Driver {
         }
         result?;
         let write = self.writes.pop_front().expect("the first write has completed");
-        self.partition.confirm(write.number);
+        // Their holds precede the confirmation, which a DeleteRecords request may follow at once.
         for letter in DeadLetter::group(&key, write.undeliverable) {
             self.dead_letters.push(self.partition.group.delivery.dead_letters.write(letter));
         }
+        self.partition.confirm(write.number);
         Ok(())
     }
 }

@@ -98,7 +98,7 @@ impl ShareDelivery {
             // An adopted log is opened only after the image names its leader.
             is_complete &= !self
                 .has_moved(TopicIdPartition { topic_id: key.topic_id, partition: key.partition });
-            self.resume_dead_letters(key);
+            self.load_without_fetch(key);
         }
         is_complete
     }

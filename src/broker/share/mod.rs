@@ -7,6 +7,7 @@
 //! - `sessions` has the share sessions, and `working_set` the partitions that their fetches visit.
 //! - `request` serves ShareFetch and ShareAcknowledge, and `fetch` reads and waits for records.
 //!   `resolver` finds the partitions, and `reply` holds the response until it is durable.
+//! - `recovery` protects the records of waiting dead letters at startup.
 //! - `leadership` follows the leader changes of a cluster, and `routed` serves the gateway's
 //!   members from all of its brokers.
 //!
@@ -22,6 +23,7 @@ mod group;
 mod leadership;
 mod load;
 mod partition;
+mod recovery;
 mod reply;
 mod request;
 mod resolver;
@@ -50,6 +52,7 @@ pub use self::error::{SharePartitionError, ShareRequestError};
 pub use self::fetch::ShareFetchLimits;
 use self::group::Group;
 pub use self::group::ShareGroupStats;
+use self::partition::Attachment;
 pub use self::reply::{SharePartitionResponse, ShareResponse};
 pub use self::request::{ShareFetch, SharePartitionRequest, ShareRequest};
 pub(super) use self::sessions::OwnedSessions;
@@ -141,7 +144,7 @@ impl ShareDelivery {
         let weak = Arc::downgrade(&this);
         coordinators.on_share_partition_needed(Box::new(move |key| {
             if let Some(this) = weak.upgrade() {
-                this.resume_dead_letters(key);
+                this.load_without_fetch(key);
             }
         }));
         if this.wal.is_some() {
@@ -177,15 +180,13 @@ impl ShareDelivery {
 
     /// Loads a share-partition without waiting for a fetch. It stays loaded until its dead letters
     /// are written. If there is no memory for it, the next fetch loads it.
-    fn resume_dead_letters(self: &Arc<Self>, key: &SharePartitionKey) {
-        let image = self.metadata.image();
-        let state =
-            image.topic_by_id(key.topic_id).and_then(|topic| topic.partition(key.partition));
-        let Some(state) = state else { return };
+    fn load_without_fetch(self: &Arc<Self>, key: &SharePartitionKey) -> Option<Attachment> {
         let id = TopicIdPartition { topic_id: key.topic_id, partition: key.partition };
-        if !self.has_moved(id) {
-            drop(self.find_or_add_group(&key.group).attach(id, state.leader_epoch));
+        let leader_epoch = id.state(&self.metadata.image())?.leader_epoch;
+        if self.has_moved(id) {
+            return None;
         }
+        self.find_or_add_group(&key.group).attach(id, leader_epoch).ok()
     }
 
     /// Forgets a share-partition whose stored state has been replaced.

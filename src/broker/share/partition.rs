@@ -53,6 +53,10 @@ pub(super) struct SharePartition {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct WriteNumber(u64);
 
+impl WriteNumber {
+    pub(super) const FIRST: Self = Self(1);
+}
+
 #[derive(Debug, Default)]
 struct Durability {
     durable: WriteNumber,

@@ -353,6 +353,21 @@ fn a_redrive_to_a_schedule_topic_repeats_nothing_after_a_rejected_record() {
 }
 
 #[test]
+fn a_waiting_dead_letter_holds_its_record_from_the_first_request_after_a_restart() {
+    let (broker, api) = start_with_dead_letters(COPIES);
+    cli(&broker, "topic alter dlq.t --set errors.deadletterqueue.group.enable=false").unwrap();
+    api.produce("t", &["a"]);
+    api.acknowledge("reject", &api.receive(json!({}))).ok();
+    for _ in 0..3 {
+        broker.crash().unwrap();
+        broker.restart().unwrap();
+        let partitions = json!([{ "partition": 0, "before_offset": -1 }]);
+        let trimmed = api.post("topics/t/delete-records", json!({ "partitions": partitions }));
+        assert!(trimmed.text().contains("dead letter"), "{}", trimmed.text());
+    }
+}
+
+#[test]
 fn the_reason_of_a_worker_is_in_the_dead_letter_and_the_trace() {
     let (broker, api) = start_with_dead_letters(POINTERS);
     api.produce("t", &["a", "b"]);
