@@ -9,6 +9,7 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 use highwater_env::{Clock, SystemClock};
 use highwater_log::Isolation;
+use highwater_types::error_code::ErrorCode;
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex};
 
 use super::partitions::Repeat;
@@ -196,11 +197,19 @@ impl Fetcher {
                 if let Some(client) = client {
                     self.cluster.release(*client, None);
                 }
-                for FetchPosition { key, last_epoch, .. } in positions {
+                for (position, (key, result)) in positions.into_iter().zip(outcomes) {
                     self.busy_partitions.remove(&key);
-                    self.last_epochs.insert(key, last_epoch);
+                    let code = result.as_ref().err().and_then(ClientError::code);
+                    if code == Some(ErrorCode::OffsetOutOfRange)
+                        && position.last_epoch != LeaderEpoch::NONE
+                    {
+                        // A restored log does not know the epoch. The offset alone decides then.
+                        self.last_epochs.remove(&key);
+                        continue;
+                    }
+                    self.last_epochs.insert(position.key, position.last_epoch);
+                    self.ready.push_back((key, result));
                 }
-                self.ready.extend(outcomes);
             }
         }
     }
