@@ -11,7 +11,7 @@ mod identity;
 mod jks;
 mod pem;
 mod pkcs12;
-mod pss_key;
+pub(crate) mod pss_key;
 mod system;
 #[cfg(test)]
 mod tests;

@@ -19,7 +19,7 @@ use super::protocols::Protocols;
 use super::trust::{Presented, Trust, readable, timestamp};
 use crate::client_properties::ClientProperties;
 use crate::settings::NoSettings;
-use crate::stores::{Source, StoreSources, system_authorities};
+use crate::stores::{Source, StoreSources, pss_key, system_authorities};
 use crate::x509::Certificate;
 use crate::{InvalidSetting, Lookup};
 
@@ -223,11 +223,19 @@ impl ServerCertVerifier for ServerVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        if pss_key::schemes().any(|scheme| scheme == signature.scheme) {
+            let parsed =
+                Certificate::parse(certificate).map_err(|_| CertificateError::BadEncoding)?;
+            return match pss_key::has_signed(parsed.public_key, message, signature) {
+                true => Ok(HandshakeSignatureValid::assertion()),
+                false => Err(CertificateError::BadSignature.into()),
+            };
+        }
         verify_tls13_signature(message, &readable(certificate), signature, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
+        self.algorithms.supported_schemes().into_iter().chain(pss_key::schemes()).collect()
     }
 }
 

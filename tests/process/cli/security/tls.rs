@@ -76,7 +76,7 @@ fn the_host_name_is_verified_unless_kafkas_setting_turns_that_off() {
 }
 
 #[test]
-fn openssl_verifies_the_signature_of_an_rsassa_pss_key() {
+fn openssl_and_the_commands_verify_the_signature_of_an_rsassa_pss_key() {
     for (store, digest) in [("keytool-pss.p12", "SHA256"), ("pss-sha384.chain", "SHA384")] {
         let broker = TestBroker::builder()
             .set("listeners", "SSL://127.0.0.1:0")
@@ -85,5 +85,9 @@ fn openssl_verifies_the_signature_of_an_rsassa_pss_key() {
         let broker = broker.start().unwrap();
         let output = Shell::to(&broker).succeed("openssl s_client -connect $BROKER < /dev/null");
         assert!(output.contains(&format!("Peer signing digest: {digest}")), "{store}: {output}");
+        Shell::to(&broker).succeed(&format!(
+            "highwater topic list --tls-ca $STORES/{store} -X ssl.truststore.password=store-secret \
+             -X ssl.endpoint.identification.algorithm="
+        ));
     }
 }
