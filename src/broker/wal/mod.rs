@@ -93,6 +93,9 @@ impl Wal {
             let _ = self.queue.wait_for_group(self.queue.push_awaited(|_| ()), Some(CLOSE_TIMEOUT));
         }
         self.stop();
+        if !self.incarnation.was_lost() {
+            self.incarnation.record_final_end(self.queue.position().objects);
+        }
         self.incarnation.resign();
         if threads.into_iter().any(|thread| thread.join().is_err()) {
             error!("a thread of the write-ahead log panicked before shutdown");

@@ -29,7 +29,7 @@ pub(super) fn read_all(
         let source_wal = SourceWal::find(store, wal, view.wal(wal).summary)?;
         source_wal.read(
             store,
-            Extent::WholeLog { memory_bytes },
+            Extent::WholeLog { confirmed_end: view.wal(wal).confirmed_end, memory_bytes },
             |log| wanted.contains(&log),
             &mut visit,
         )?;

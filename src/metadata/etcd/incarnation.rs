@@ -108,9 +108,29 @@ impl Incarnation {
 
     /// Makes `summary` the start of every later replay of this incarnation's log.
     pub fn commit(&self, summary: SummaryId) -> Result<(), Deposed> {
+        self.change_wal_key(|state| WalState { summary: Some(summary), ..state })
+    }
+
+    /// Records that the objects below `confirmed_end` exist, so that their loss is noticed.
+    pub fn record_end(&self, confirmed_end: u64) -> Result<(), Deposed> {
+        self.change_wal_key(|state| WalState { confirmed_end, ..state })
+    }
+
+    /// As [`Self::record_end`], with one attempt, for an incarnation that has ended. Blocks.
+    pub fn record_final_end(&self, confirmed_end: u64) {
+        let current = self.0.wal_key.lock();
+        if confirmed_end > current.value.confirmed_end {
+            let new = WalState { confirmed_end, ..current.value };
+            let key = self.wal().to_string();
+            // After a failure, the end is known as it is after a crash.
+            let _ = self.0.etcd.runtime.block_on(self.0.etcd.replace(&key, Some(&*current), new));
+        }
+    }
+
+    fn change_wal_key(&self, change: impl FnOnce(WalState) -> WalState) -> Result<(), Deposed> {
         let key = self.wal().to_string();
         let mut current = self.0.wal_key.lock();
-        let new = WalState { is_open: true, summary: Some(summary) };
+        let new = change(current.value);
         let committed = self.call(|etcd| etcd.replace(&key, Some(&*current), new))?;
         *current = committed.ok_or_else(|| self.0.end(&FENCED))?;
         Ok(())

@@ -88,7 +88,7 @@ impl Candidacy {
             }
             // The lease comes first, because anybody closes a log that no member names.
             let node = self.take_node_id(&client).await?;
-            let open = WalState { is_open: true, summary: None };
+            let open = WalState { is_open: true, ..WalState::default() };
             let key = client.replace(&self.member.wal.to_string(), None, open).await?;
             let closed = || EtcdError::Unavailable("the lease has expired".to_owned());
             let key = key.ok_or_else(closed)?;

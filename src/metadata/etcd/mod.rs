@@ -3,7 +3,7 @@
 //! | key below the prefix | value |
 //! |---|---|
 //! | `state` | a [`ClusterState`], which names the newest entry of the metadata log |
-//! | `wal/TERM-RANDOM` | a `state::WalState`: whether a write-ahead log is open, and its summary |
+//! | `wal/TERM-RANDOM` | a `state::WalState`: whether a write-ahead log is open, its summary and its end |
 //! | `live/NODE_ID` | a [`Member`], under its lease. It only says when to take over |
 //! | `lock` | the broker that is changing the metadata, under its lease. It only avoids conflicts |
 //!

@@ -2,7 +2,8 @@
 //!
 //! - `state` has `format`, `clusterId` and `storeId`. Format 2 adds `metadata`, and format 1 adds
 //!   `wal` and `summary`.
-//! - `wal/TERM-RANDOM` has `open` and `summary`.
+//! - `wal/TERM-RANDOM` has `open` and `summary`. Its format 2 adds `format` and `confirmedEnd`.
+//!   Earlier releases ignore both, and write format 1.
 
 use highwater_storage::remote::Marker;
 use highwater_storage::remote::wal::{EntryId, SummaryId, WalId};
@@ -62,6 +63,13 @@ impl ClusterState {
         Self { cluster_id, store_id, metadata: MetadataRoot::Summary { wal: UNOWNED_WAL, summary } }
     }
 
+    /// The marker of the cluster's store.
+    #[doc(hidden)]
+    pub fn marker(&self) -> Marker {
+        let Self { cluster_id, store_id, .. } = self.clone();
+        Marker { cluster_id, store_id, is_of_cluster: true }
+    }
+
     /// `None` in format 1.
     pub fn head(&self) -> Option<EntryId> {
         match self.metadata {
@@ -106,15 +114,28 @@ pub struct WalState {
     pub is_open: bool,
     /// The committed summary.
     pub summary: Option<SummaryId>,
+    /// The objects below this number were confirmed. It trails the log by a few seconds.
+    pub confirmed_end: u64,
 }
 
 impl Json for WalState {
     fn to_json(&self) -> Value {
-        json!({ "open": self.is_open, "summary": self.summary.map(|id| id.to_string()) })
+        let summary = self.summary.map(|id| id.to_string());
+        let mut value = json!({ "open": self.is_open, "summary": summary });
+        if self.confirmed_end > 0 {
+            value["format"] = 2.into();
+            value["confirmedEnd"] = self.confirmed_end.into();
+        }
+        value
     }
 
     fn from_json(value: &Value) -> Option<Self> {
-        Some(Self { is_open: value["open"].as_bool()?, summary: summary_in(value)? })
+        let confirmed_end = match value.get("format").map(Value::as_u64) {
+            None if value.get("confirmedEnd").is_none() => 0,
+            Some(Some(2)) => value["confirmedEnd"].as_u64().filter(|end| *end > 0)?,
+            _ => return None,
+        };
+        Some(Self { is_open: value["open"].as_bool()?, summary: summary_in(value)?, confirmed_end })
     }
 }
 
@@ -136,6 +157,7 @@ mod tests {
     const VERSION_1: &str = r#"{"format":1,"clusterId":"c","storeId":"s","wal":"wal/0000000000000002-00000000000000aa","summary":"wal/0000000000000001-00000000000000bb/summary-0000000000000003"}"#;
     const VERSION_2: &str = r#"{"format":2,"clusterId":"c","storeId":"s","metadata":"meta/0000000000000007-00000000000000cc"}"#;
     const WAL: &str = r#"{"open":true,"summary":"wal/0000000000000001-00000000000000bb/summary-0000000000000003"}"#;
+    const WAL_2: &str = r#"{"format":2,"open":false,"summary":null,"confirmedEnd":12}"#;
     const MEMBER: &str = r#"{"wal":"wal/0000000000000002-00000000000000aa","lease":5,"peer":"p"}"#;
 
     #[test]
@@ -149,6 +171,12 @@ mod tests {
             Some(MetadataRoot::Entry(EntryId { sequence: 7, random: 0xcc }))
         );
         assert_eq!(read(&VERSION_2.replace(":2,", ":3,")), None);
+    }
+
+    #[test]
+    fn both_formats_of_a_write_ahead_log_are_read_and_later_ones_are_not() {
+        let read = |text: &str| Some(Stored::<WalState>::decode(text.into())?.value.confirmed_end);
+        assert_eq!([WAL, WAL_2, &WAL_2.replace(":2,", ":3,")].map(read), [Some(0), Some(12), None]);
     }
 
     fn assert_rejected_or_kept<T: Json>(example: &str, changes: &[(usize, u8)]) {

@@ -62,19 +62,30 @@ impl Client {
         Ok(Self { store: Arc::new(store), directory: Some(path.into()) })
     }
 
+    fn read_error_converter(&self) -> fn(object_store::Error) -> StoreError {
+        match self.directory {
+            Some(_) => read_error_of_directory,
+            None => read_error_of_bucket,
+        }
+    }
+
     fn locate(&self, name: &str) -> (Arc<dyn ObjectStore>, Path) {
         (Arc::clone(&self.store), Path::from(name))
     }
 }
 
-fn connect(provider: Provider, bucket: &str) -> Result<Arc<dyn ObjectStore>, StoreError> {
-    // A client that verifies no certificates uses the default provider of the process. An
-    // embedder's choice is kept.
+/// A client that verifies no certificates uses the default provider of the process. An embedder's
+/// choice is kept.
+fn install_crypto_provider() {
     #[expect(
         deprecated,
         reason = "ring has no post-quantum key exchange; see docs/security/tls.md"
     )]
     let _ = rustls::crypto::ring::default_provider().install_default();
+}
+
+fn connect(provider: Provider, bucket: &str) -> Result<Arc<dyn ObjectStore>, StoreError> {
+    install_crypto_provider();
     let backoff = BackoffConfig::default();
     let retry = RetryConfig { backoff, max_retries: RETRIES_MAX, retry_timeout: RETRY_TIMEOUT };
     let rejected = |error: object_store::Error| StoreError::Rejected(describe(&error));
@@ -163,7 +174,8 @@ impl Objects for Client {
 
     fn get(&self, name: &str, range: Range<u64>) -> Request<Bytes> {
         let (store, path) = self.locate(name);
-        Box::pin(async move { Ok(store.get_range(&path, range).await?) })
+        let convert = self.read_error_converter();
+        Box::pin(async move { store.get_range(&path, range).await.map_err(convert) })
     }
 
     fn get_into(&self, name: &str, range: Range<u64>, mut buffer: BytesMut) -> Request<Bytes> {
@@ -175,7 +187,8 @@ impl Objects for Client {
         Box::pin(async move {
             buffer.reserve((range.end - range.start) as usize);
             let options = GetOptions::new().with_range(Some(range));
-            let mut chunks = store.get_opts(&path, options).await?.into_stream();
+            let mut chunks =
+                store.get_opts(&path, options).await.map_err(read_error_of_bucket)?.into_stream();
             while let Some(chunk) = chunks.next().await {
                 buffer.extend_from_slice(&chunk?);
             }
@@ -258,11 +271,34 @@ impl Upload for Multipart {
     }
 }
 
+fn read_error_of_directory(error: object_store::Error) -> StoreError {
+    match error {
+        object_store::Error::NotFound { .. } => StoreError::NotFound(describe(&error)),
+        other => other.into(),
+    }
+}
+
+/// A proxy without a route responds with 404 too, so only the store's own code proves an absence.
+fn read_error_of_bucket(error: object_store::Error) -> StoreError {
+    match has_code(&error, ["NoSuchKey", "BlobNotFound"]) {
+        true => read_error_of_directory(error),
+        false => error.into(),
+    }
+}
+
+/// `codes` has the code of S3 and Google Cloud Storage, and that of Azure.
+fn has_code(error: &object_store::Error, codes: [&str; 2]) -> bool {
+    let text = error.to_string();
+    codes.iter().any(|code| text.contains(&format!("<Code>{code}</Code>")))
+}
+
 impl From<object_store::Error> for StoreError {
     fn from(error: object_store::Error) -> Self {
         use object_store::Error::{NotFound, PermissionDenied, Unauthenticated};
         match error {
-            NotFound { .. } => Self::NotFound(describe(&error)),
+            NotFound { .. } if has_code(&error, ["NoSuchBucket", "ContainerNotFound"]) => {
+                Self::Rejected(format!("{}; check that the bucket exists", describe(&error)))
+            }
             PermissionDenied { .. } | Unauthenticated { .. } => Self::Rejected(describe(&error)),
             _ => Self::Unavailable(describe(&error)),
         }
@@ -281,6 +317,9 @@ fn describe(error: &object_store::Error) -> String {
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
     use super::*;
 
     #[tokio::test]
@@ -293,6 +332,40 @@ mod tests {
             let address = buffer.as_ptr();
             let bytes = client.get_into("object", range, buffer).await.unwrap();
             assert_eq!((&*bytes, bytes.as_ptr()), (expected.as_bytes(), address));
+        }
+    }
+
+    /// The bodies are those of the error responses that S3 and Azure document.
+    #[tokio::test]
+    async fn only_the_code_of_the_store_proves_that_an_object_is_absent() {
+        let xml = |code| format!("<?xml version=\"1.0\"?><Error><Code>{code}</Code></Error>");
+        install_crypto_provider();
+        for (body, expected) in [
+            (xml("NoSuchKey"), "NotFound"),
+            (xml("BlobNotFound"), "NotFound"),
+            (xml("NoSuchBucket"), "Rejected"),
+            ("404 page not found".to_owned(), "Unavailable"),
+            (String::new(), "Unavailable"),
+        ] {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let store = AmazonS3Builder::new()
+                .with_http_connector(Connector::default())
+                .with_endpoint(format!("http://{}", listener.local_addr().unwrap()))
+                .with_allow_http(true)
+                .with_bucket_name("bucket")
+                .with_access_key_id("key")
+                .with_secret_access_key("secret");
+            let client = Client { store: Arc::new(store.build().unwrap()), directory: None };
+            let respond = async {
+                let (mut socket, _) = listener.accept().await.unwrap();
+                assert!(socket.read(&mut [0; 4096]).await.unwrap() > 0);
+                let head = format!("HTTP/1.1 404 Not Found\r\nContent-Length: {}", body.len());
+                socket.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).await.unwrap();
+                socket
+            };
+            let (result, _socket) = tokio::join!(client.get("NoSuchKey", 0..1), respond);
+            let error = format!("{:?}", result.unwrap_err());
+            assert!(error.starts_with(expected), "{body}: {error}");
         }
     }
 

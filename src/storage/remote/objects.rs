@@ -48,7 +48,7 @@ pub struct Listing {
 #[derive(Clone, Debug, thiserror::Error)]
 #[cfg_attr(not(feature = "store"), allow(dead_code, reason = "only the client reports some"))]
 pub enum StoreError {
-    /// The object or the bucket does not exist.
+    /// The store itself has said that the object does not exist.
     #[error("{0}")]
     NotFound(String),
     /// The settings or the credentials are wrong.

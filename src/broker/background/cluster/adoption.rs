@@ -66,7 +66,10 @@ impl Worker {
         let store = &self.storage.store;
         let wanted: HashSet<LogId> =
             partitions.iter().map(|(topic, index)| (topic.id, *index)).collect();
-        let whole = Extent::WholeLog { memory_bytes: self.download_bytes };
+        let whole = Extent::WholeLog {
+            confirmed_end: key.confirmed_end,
+            memory_bytes: self.download_bytes,
+        };
         // The key alone does not tell a release from a fence, because etcd may be from a backup.
         let is_live = self
             .metadata

@@ -1,14 +1,15 @@
-//! Reads a summary and the log objects that follow it, up to the first that does not exist.
+//! Reads a summary and the log objects that follow it, up to the first that does not exist. That is
+//! the end only if nothing contradicts it: neither the listing, nor the end that etcd has recorded.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::io::{self, Read};
 
 use bytes::{Buf, Bytes};
-use highwater_observe::StoreOperation;
+use highwater_observe::{StoreOperation, warn};
 
 use super::IN_FLIGHT_MAX;
 use super::format::{self, Section};
-use super::names::{self, SummaryId};
+use super::names::{self, SummaryId, WalId};
 use crate::remote::store::Pending;
 use crate::remote::{Store, StoreError};
 
@@ -19,17 +20,20 @@ const PARTS_AHEAD: usize = 4;
 const OBJECTS_AHEAD_MAX: usize = 32;
 
 /// Calls `visit` for every section, with up to about `memory_bytes` of downloads in progress. The
-/// result includes every record that was confirmed before the call. Blocks.
+/// result includes every record that was confirmed before the call. The objects below
+/// `confirmed_end` must exist. Blocks.
 pub fn replay(
     store: &Store,
     summary: SummaryId,
+    confirmed_end: u64,
     memory_bytes: usize,
     visit: &mut dyn FnMut(Section<'_>) -> io::Result<()>,
 ) -> io::Result<()> {
     let listed = store.list(&summary.wal.to_string())?.objects;
     let mut next = read_object(store, summary.to_string(), visit)?;
-    // The listing is only a hint: a read decides where the log ends.
-    let last_listed = listed.iter().filter_map(|name| names::number_of(name)).max();
+    // Later objects may have arrived since, so a read decides where the log ends.
+    let listed: BTreeSet<u64> = listed.iter().filter_map(|name| names::number_of(name)).collect();
+    let last_listed = listed.last().copied();
     let ahead_max = (memory_bytes / PART_BYTES as usize).clamp(1, OBJECTS_AHEAD_MAX);
     let mut ahead = VecDeque::new();
     loop {
@@ -43,8 +47,33 @@ pub fn replay(
         }
         next += 1;
     }
-    if last_listed >= Some(next.saturating_add(IN_FLIGHT_MAX)) {
-        return Err(format::damaged(&summary.wal.object(next), "it is lost, and later ones exist"));
+    check_end(summary.wal, next, confirmed_end, &listed)
+}
+
+/// Fails unless the log may end before the object `missing`.
+fn check_end(
+    wal: WalId,
+    missing: u64,
+    confirmed_end: u64,
+    listed: &BTreeSet<u64>,
+) -> io::Result<()> {
+    let name = wal.object(missing);
+    if listed.contains(&missing) {
+        let text = format!("{name} was listed, and the store now says that it does not exist");
+        return Err(StoreError::Unavailable(text).into());
+    }
+    if missing < confirmed_end {
+        return Err(format::damaged(&name, "it is lost, and its records were acknowledged"));
+    }
+    if listed.last() >= Some(&missing.saturating_add(IN_FLIGHT_MAX)) {
+        return Err(format::damaged(&name, "it is lost, and later ones exist"));
+    }
+    if let later_objects @ 1.. = listed.range(missing..).count() {
+        warn!(
+            object = name,
+            later_objects,
+            "a write-ahead log ends at an object that its broker did not finish; later ones are ignored"
+        );
     }
     Ok(())
 }

@@ -16,8 +16,12 @@ pub struct SourceWal(pub SummaryId);
 pub enum Extent {
     /// For logs that were released.
     Summary,
-    /// With up to about this many bytes of downloads in progress.
-    WholeLog { memory_bytes: usize },
+    WholeLog {
+        /// The log has at least the objects below this number.
+        confirmed_end: u64,
+        /// About the most bytes of downloads in progress.
+        memory_bytes: usize,
+    },
 }
 
 impl SourceWal {
@@ -44,7 +48,9 @@ impl SourceWal {
         };
         match extent {
             Extent::Summary => read_object(store, summary.to_string(), &mut filter).map(drop),
-            Extent::WholeLog { memory_bytes } => replay(store, summary, memory_bytes, &mut filter),
+            Extent::WholeLog { confirmed_end, memory_bytes } => {
+                replay(store, summary, confirmed_end, memory_bytes, &mut filter)
+            }
         }
     }
 }
