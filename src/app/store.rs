@@ -50,7 +50,9 @@ impl CheckedStore {
     /// Blocks.
     pub fn at(env: &Env, url: StoreUrl, preflight: &Preflight) -> Result<Self, StartError> {
         let directories = preflight.directories();
+        let topics: Vec<_> = preflight.image().topics_by_id.keys().copied().collect();
         let node = NodeFacts {
+            topics: &topics,
             directory: directories[0].path(),
             cluster_id: directories.iter().find_map(FoundDirectory::cluster_id),
             has_tiered_topics: preflight.image().tiered_topics().next().is_some(),
@@ -61,6 +63,13 @@ impl CheckedStore {
                 Err(refusal(&url, io::Error::other(format!("{reason}. Nothing was changed"))))
             }
         }
+    }
+
+    /// Fails if the directory is an outdated copy of the store's owner. Blocks.
+    #[doc(hidden)]
+    pub fn check_claim(&self) -> Result<(), StartError> {
+        let checked = self.admitted.check_claim();
+        checked.map_err(|reason| refusal(&self.url, io::Error::other(reason)))
     }
 
     /// Makes the store this node's, once its directories are claimed. Blocks.

@@ -8,6 +8,7 @@ use highwater_env::Env;
 use highwater_metadata::etcd::{ClusterState, MetadataRoot, Stored};
 use highwater_metadata::journal::{replay_batches, replay_snapshot};
 use highwater_metadata::{Image, Replay, shared_log, transitions};
+use highwater_observe::warn;
 use highwater_storage::remote::Marker;
 use highwater_storage::remote::wal::{self, Section, SummaryId};
 
@@ -30,7 +31,7 @@ impl Services {
                     store_id,
                     metadata: MetadataRoot::Summary { summary, .. },
                 }) => (cluster_id, store_id, summary),
-                Some(converted) => return Ok(converted),
+                Some(converted) => return self.restore_marker(&converted).map(|()| converted),
             };
         let marker = Marker { cluster_id, store_id, is_of_cluster: true };
         let fenced =
@@ -46,6 +47,15 @@ impl Services {
         Ok(self
             .replace_state(Some(&fenced), ClusterState { metadata, ..fenced.value.clone() })?
             .value)
+    }
+
+    /// [`Self::inspect`] has accepted the store, so it is the cluster's even without a marker.
+    fn restore_marker(&self, state: &ClusterState) -> Result<(), JoinError> {
+        if self.marker()?.is_none() {
+            warn!(url = %self.store.url(), "the object store has this cluster's metadata, but no `cluster` object; writing it again");
+            state.marker().write(&self.store).map_err(|error| self.store_error(error))?;
+        }
+        Ok(())
     }
 
     /// In the result, each partition has a leader or a source WAL.
@@ -77,7 +87,7 @@ impl Services {
     fn read_from_summary(&self, summary: SummaryId, memory_bytes: usize) -> io::Result<Image> {
         let mut replay = Replay::new(Image::default());
         let mut end = None;
-        wal::replay(&self.store, summary, memory_bytes, &mut |section| {
+        wal::replay(&self.store, summary, 0, memory_bytes, &mut |section| {
             match (section, end) {
                 (Section::MetadataSnapshot { end: snapshot_end, bytes, .. }, None) => {
                     replay_snapshot(bytes, &mut replay).map_err(invalid)?;

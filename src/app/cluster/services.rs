@@ -7,7 +7,7 @@ use highwater_config::{BrokerSettings, ETCD, STORE};
 use highwater_env::Random;
 use highwater_metadata::etcd::{ClusterState, Etcd, EtcdError, MetadataRoot, Stored, View};
 use highwater_storage::remote::wal::Entry;
-use highwater_storage::remote::{Marker, Store, StoreError, check, wal};
+use highwater_storage::remote::{Marker, Store, StoreError, check, find_other_owner, wal};
 
 /// Responses of S3 to wrong settings, which the client reports as it does an outage.
 const CONFIG_ERROR_CODES: [&str; 6] = [
@@ -59,11 +59,23 @@ impl Services {
         // The store is read first, because etcd is changed first.
         let marker = self.marker()?;
         let has_logs = !wal::list(&self.store).map_err(|error| self.store_error(error))?.is_empty();
-        let newest = Entry::list(&self.store).map_err(|error| self.store_error(error))?.pop();
+        let entries = Entry::list(&self.store).map_err(|error| self.store_error(error))?;
+        let newest = entries.last();
+        let other_owner = match marker {
+            None => find_other_owner(&self.store, &[]).map_err(|error| self.store_error(error))?,
+            Some(_) => None,
+        };
         let view = self.read_view()?;
+        // The name of an entry is random, so only the cluster's own store has its head.
+        let state = view.state.as_ref().map(|stored| &stored.value);
+        let proven = state.filter(|state| state.head().is_some_and(|head| entries.contains(&head)));
+        let marker = marker.or_else(|| proven.map(ClusterState::marker));
         let etcd = self.etcd.location();
-        let reason = match (view.state.as_ref().map(|stored| &stored.value), &marker) {
-            (None, None) if !has_logs => return Ok(view),
+        let reason = match (state, &marker) {
+            (None, None) if !has_logs => match other_owner {
+                Some(reason) => reason,
+                None => return Ok(view),
+            },
             (None, None) => "it holds an unfinished migration; repeat `highwater cluster migrate`, \
                              or use an empty prefix"
                 .to_owned(),

@@ -39,7 +39,9 @@ pub(super) fn run(
     transitions::check_level(preflight.image()).map_err(failed)?;
     let _lock = lock(env, &settings)?;
     // The store must be empty, or the one of this node.
-    CheckedStore::at(&overlay, services.store.url().clone(), &preflight).map_err(failed)?;
+    let store =
+        CheckedStore::at(&overlay, services.store.url().clone(), &preflight).map_err(failed)?;
+    store.check_claim().map_err(failed)?;
 
     // An interrupted attempt may have left an older summary.
     let newest = wal::list(&services.store).map_err(failed)?.pop();
@@ -55,6 +57,8 @@ pub(super) fn run(
     };
     runtime.shutdown_background();
     uploaded.map_err(|error| failed(format_args!("{error}. The node is unchanged")))?;
+    // The upload may have taken hours.
+    store.check_claim().map_err(failed)?;
 
     let store_id = env.random.uuid().to_string();
     let marker = Marker { cluster_id, store_id, is_of_cluster: true };

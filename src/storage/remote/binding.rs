@@ -7,8 +7,9 @@
 //! | store | `owner/GENERATION-ID` | nothing; the last in name order marks the owner |
 //! | metadata directory | `highwater-store.0` and `.1` | `format`, `url`, `storeId`, and the own `claims` |
 //!
-//! A node that changes the store renews its claim first, at most every ten seconds. A copy of its
-//! directory from before that does not know the new claim, and so only reads.
+//! A node that changes the store renews its claim first, at most every ten seconds, and again
+//! whenever a manifest has got new objects. A copy of its directory that lacks an object therefore
+//! does not know the newest claim, and only reads.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,6 +21,7 @@ use bytes::Bytes;
 use highwater_config::StoreUrl;
 use highwater_env::{Env, FileSystem, LockError, OpenMode};
 use highwater_observe::warn;
+use highwater_types::TopicId;
 use parking_lot::Mutex;
 use serde_json::json;
 
@@ -27,9 +29,12 @@ use super::check;
 use super::marker::{FORMAT, MARKER, Marker, decode_object, text};
 use super::objects::StoreError;
 use super::store::Store;
+use super::wal::Entry;
 use crate::mirrored_file::MirroredFile;
 
 const CLAIMS: &str = "owner";
+/// Has a folder for each topic, which is named by its id.
+const SEGMENTS: &str = "log";
 const STATE_FILE: &str = "highwater-store";
 /// A backup holds this lock while it reads remote segments.
 const LOCK_FILE: &str = "highwater-store.lock";
@@ -43,6 +48,7 @@ pub struct NodeFacts<'a> {
     /// `None` for a directory that is about to be formatted.
     pub cluster_id: Option<&'a str>,
     pub has_tiered_topics: bool,
+    pub topics: &'a [TopicId],
 }
 
 /// What a node has recorded about its store.
@@ -62,7 +68,7 @@ pub struct Admitted {
     directory: PathBuf,
     file: MirroredFile,
     state: State,
-    is_unused: bool,
+    lacks_marker: bool,
 }
 
 impl Admitted {
@@ -82,8 +88,17 @@ impl Admitted {
         let (file, known) = found.unzip();
         let url = store.url().to_string();
         let in_use = known.as_ref().filter(|known| !known.claims.is_empty());
-        let state = match (Marker::read(&store), in_use) {
+        let unreadable = |error| format!("{error}; check the endpoint and the credentials");
+        let marker = Marker::read(&store);
+        let lacks_marker = matches!(marker, Ok(None));
+        let state = match (marker, in_use) {
             (Ok(Some(marker)), _) => Some(marker.admit(node, known)?),
+            (Ok(None), Some(known))
+                if known.is_newest_in(&list_claims(&store).map_err(unreadable)?) =>
+            {
+                warn!(%url, "the object store has this node's claim, but no `{MARKER}` object; writing it again");
+                Some(known.clone())
+            }
             (Ok(None), Some(known)) if node.has_tiered_topics => {
                 return Err(format!(
                     "it does not hold the remote segments of this node, which were last at {}; \
@@ -96,17 +111,17 @@ impl Admitted {
                 warn!(%url, error, "the object store is unavailable; serving local segments until it returns");
                 Some(known.clone())
             }
-            (Err(error), _) => {
-                return Err(format!("{error}; check the endpoint and the credentials"));
-            }
+            (Err(error), _) => return Err(unreadable(error)),
         };
-        let is_unused = state.is_none();
-        if is_unused {
+        if state.is_none() {
             check::run(&store, env.random.as_ref(), |_, _| ()).map_err(|failure| {
                 format!(
                     "{failure}; check that the bucket exists, and run `highwater store check {url}`"
                 )
             })?;
+            if let Some(reason) = find_other_owner(&store, node.topics).map_err(unreadable)? {
+                return Err(reason);
+            }
         }
         let (store_id, claims) = match state {
             Some(state) => (state.store_id, state.claims),
@@ -117,13 +132,24 @@ impl Admitted {
             directory: node.directory.to_owned(),
             file: file.unwrap_or(MirroredFile::new(STATE_FILE)),
             state: State { url, store_id, claims },
-            is_unused,
+            lacks_marker,
         })
+    }
+
+    /// Fails if a copy of the directory has changed the store later. Changes nothing. Blocks.
+    pub fn check_claim(&self) -> Result<(), String> {
+        let listed = list_claims(&self.store).map_err(|error| error.to_string())?;
+        if listed.is_empty() || self.state.is_newest_in(&listed) {
+            return Ok(());
+        }
+        Err("another copy of this log directory has changed it later; stop that node, and use its \
+             directory"
+            .to_owned())
     }
 
     /// Marks an unused store as this node's. Blocks.
     pub fn bind(mut self, env: &Env, cluster_id: &str) -> io::Result<Binding> {
-        if self.is_unused {
+        if self.lacks_marker {
             env.files.open(&self.directory.join(LOCK_FILE), OpenMode::CreateOrKeep)?;
             // The directory comes first: a marker that it does not know would be refused.
             self.file.write(env.files.as_ref(), &self.directory, &self.state.encode())?;
@@ -181,10 +207,8 @@ impl Binding {
             let text = format!("{} does not hold this node's `{MARKER}` object", self.store.url());
             return Err(StoreError::Rejected(text).into());
         }
-        let mut listed = self.store.list(CLAIMS)?.objects;
-        listed.retain(|name| generation_of(name).is_some());
-        listed.sort_unstable();
-        let is_superseded = listed.last().is_some_and(|last| !claim.state.claims.contains(last));
+        let listed = list_claims(&self.store)?;
+        let is_superseded = !listed.is_empty() && !claim.state.is_newest_in(&listed);
         self.is_superseded.store(is_superseded, Ordering::Release);
         if is_superseded {
             return Err(StoreError::Superseded.into());
@@ -193,6 +217,13 @@ impl Binding {
         claim.renewed_at = Some(now);
         self.was_confirmed.store(true, Ordering::Release);
         Ok(())
+    }
+
+    /// As [`Self::confirm`], however recent the claim is. After a failure, the node is not known to
+    /// be the owner. Blocks.
+    pub(crate) fn confirm_now(&self) -> io::Result<()> {
+        self.claim.lock().renewed_at = None;
+        self.confirm().inspect_err(|_| self.was_confirmed.store(false, Ordering::Release))
     }
 
     /// A claim is recorded before it is written, so that a crash cannot make it look foreign.
@@ -248,12 +279,45 @@ pub fn suspend_deletions(
     files.lock(&directory.join(LOCK_FILE))
 }
 
+/// Oldest first.
+fn list_claims(store: &Store) -> Result<Vec<String>, StoreError> {
+    let mut listed = store.list(CLAIMS)?.objects;
+    listed.retain(|name| generation_of(name).is_some());
+    listed.sort_unstable();
+    Ok(listed)
+}
+
+/// For a store without a marker, says what shows that it is in use all the same. An interrupted
+/// migration may have left segments of `own_topics`. Blocks.
+pub fn find_other_owner(
+    store: &Store,
+    own_topics: &[TopicId],
+) -> Result<Option<String>, StoreError> {
+    let is_foreign = |folder: &String| {
+        let id = folder.rsplit('/').next().and_then(|name| name.parse().ok());
+        id.is_some_and(|id| !own_topics.contains(&id))
+    };
+    let claims = list_claims(store)?.into_iter();
+    let entries = Entry::list(store)?.into_iter().map(|entry| entry.to_string());
+    let topics = store.list(SEGMENTS)?.folders.into_iter().filter(is_foreign);
+    Ok(claims.chain(entries).chain(topics).next().map(|name| {
+        format!(
+            "it has no `{MARKER}` object, but {} of another node or cluster; use an empty prefix",
+            name.escape_debug()
+        )
+    }))
+}
+
 fn generation_of(claim: &str) -> Option<u64> {
     let (generation, _) = claim.strip_prefix(CLAIMS)?.strip_prefix('/')?.split_once('-')?;
     u64::from_str_radix(generation, 16).ok().filter(|_| generation.len() == 16)
 }
 
 impl State {
+    fn is_newest_in(&self, listed: &[String]) -> bool {
+        listed.last().is_some_and(|last| self.claims.contains(last))
+    }
+
     fn read(files: &dyn FileSystem, directory: &Path) -> io::Result<Option<(MirroredFile, Self)>> {
         let Some((file, bytes)) = MirroredFile::read(files, directory, STATE_FILE)? else {
             return Ok(None);

@@ -39,7 +39,7 @@ use parking_lot::Mutex;
 
 pub(crate) use self::binding::Binding;
 pub use self::binding::suspend_deletions;
-pub use self::binding::{Admitted, NodeFacts, bound_url};
+pub use self::binding::{Admitted, NodeFacts, bound_url, find_other_owner};
 pub use self::cache::{BLOCK_BYTES, BlockCache, is_cache_miss, without_waiting};
 pub use self::marker::Marker;
 pub use self::object::RemoteObject;
@@ -134,6 +134,12 @@ impl RemoteStorage {
     /// refer to its objects. Blocks.
     pub fn confirm_ownership(&self) -> io::Result<()> {
         self.binding.as_ref().map_or(Ok(()), Binding::confirm)
+    }
+
+    /// Must follow each addition to a manifest: a copy of the directory from before it would take
+    /// the new objects for orphans. Blocks.
+    pub fn renew_claim(&self) -> io::Result<()> {
+        self.binding.as_ref().map_or(Ok(()), Binding::confirm_now)
     }
 
     /// See `Binding::is_owner`.

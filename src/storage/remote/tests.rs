@@ -528,7 +528,8 @@ impl Node {
 
     fn start_on(&self, store: Arc<Store>) -> Result<Binding, String> {
         let Self { cluster_id, has_tiered_topics, .. } = *self;
-        let facts = NodeFacts { directory: DIRECTORY.as_ref(), cluster_id, has_tiered_topics };
+        let facts =
+            NodeFacts { directory: DIRECTORY.as_ref(), cluster_id, has_tiered_topics, topics: &[] };
         let admitted = Admitted::inspect_store(&self.env, store, facts)?;
         admitted.bind(&self.env, "ours").map_err(|error| error.to_string())
     }
@@ -565,6 +566,20 @@ fn a_store_that_is_not_the_nodes_own_is_refused_and_nothing_changes() {
     owner.assert_refused(&Bucket::default(), "which were last at file:///store");
     bucket.insert("cluster", MARKER.replace(":1,", ":2,"));
     owner.assert_refused(&bucket, "from another program or a newer release");
+}
+
+#[test]
+fn a_store_without_its_marker_is_used_only_by_the_node_with_its_claim() {
+    let (owner, bucket) = Node::with_own_bucket();
+    bucket.contents().objects.remove("cluster");
+    Node::new().assert_refused(&bucket, "of another node or cluster");
+    owner.start(&bucket).confirm().unwrap();
+    Node::new().assert_refused(&bucket, "another log directory");
+    for name in ["log/MQU8D-CJRwa6c-ZZYBQSXQ/0/segment", "meta/0000000000000001-00000000000000aa"] {
+        let bucket = Bucket::default();
+        bucket.insert(name, "\n");
+        Node::new().assert_refused(&bucket, "of another node or cluster");
+    }
 }
 
 #[test]

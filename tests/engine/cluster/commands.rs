@@ -1,9 +1,13 @@
 //! `highwater cluster migrate`, `export` and `recover`.
 
 use std::fs;
+use std::process::Command;
+use std::sync::Arc;
+use std::time::Instant;
 
 use super::failover::produce_transactions;
 use super::{Cluster, SHORT_LOG, empty_node};
+use crate::support::cluster::HANG_TIMEOUT;
 use crate::support::contents::snapshot_directory;
 use crate::tiering::client::TIERED;
 use crate::tiering::commands::{run, word};
@@ -70,6 +74,36 @@ fn a_migration_takes_over_tiered_topics_and_several_directories() {
     let mut leader = cluster.replace(&node);
     leader.produce(5);
     cluster.replace(&leader).assert_whole_from(0);
+}
+
+#[test]
+fn a_copy_from_before_an_upload_is_not_migrated() {
+    let cluster = Cluster::new(&[]);
+    let mut node = empty_node();
+    let [(key, url), _] = cluster.location();
+    node.start_with(&[(key, url.as_str())]).unwrap();
+    let mut node = node.filled(TIERED);
+    // The clock stands still from here on, so no claim is renewed because of its age.
+    let upload = |node: &mut Node| {
+        let expected = node.uploaded().len() + 2;
+        node.produce(8);
+        let started = Instant::now();
+        while node.uploaded().len() < expected {
+            assert!(started.elapsed() < HANG_TIMEOUT, "nothing is uploaded");
+            std::thread::yield_now();
+        }
+        let broker = Arc::clone(node.broker());
+        node.run_blocking(move || broker.wait_for_tiering());
+    };
+    upload(&mut node);
+    let copy = empty_node();
+    let copied = Command::new("cp").arg("-a").arg(node.data()).arg(copy.data()).status();
+    assert!(copied.unwrap().success());
+    upload(&mut node);
+    let before = cluster.objects("");
+    let refusal = cluster.run(&["migrate", word(&copy.data())]).unwrap_err();
+    assert!(refusal.contains("another copy of this log directory"), "{refusal}");
+    assert_eq!(cluster.objects(""), before);
 }
 
 #[test]

@@ -95,6 +95,22 @@ fn a_single_node_and_a_cluster_do_not_share_a_store() {
 }
 
 #[test]
+fn a_store_without_its_marker_serves_only_its_own_cluster() {
+    let (cluster, leader) = stopped_cluster();
+    let keys = cluster.etcd.backup();
+    fs::remove_file(cluster.store().join("cluster")).unwrap();
+    let wals = cluster.store().join("wal");
+    let moved = cluster.store().join("moved");
+    fs::rename(&wals, &moved).unwrap();
+    cluster.etcd.restore(&Default::default());
+    assert_refused(&cluster, empty_node(), "of another node or cluster");
+    fs::rename(&moved, &wals).unwrap();
+    cluster.etcd.restore(&keys);
+    cluster.replace(&leader).assert_whole_from(0);
+    assert!(cluster.store().join("cluster").exists());
+}
+
+#[test]
 fn an_etcd_from_a_backup_is_refused() {
     let (cluster, leader) = stopped_cluster();
     let backup = cluster.etcd.backup();
@@ -165,10 +181,12 @@ fn a_lost_or_damaged_object_is_never_taken_for_the_end_of_the_log() {
     let objects = cluster.objects("wal/");
     let summary = objects.iter().find(|path| is_summary(path)).unwrap();
     let log = cluster.log_objects();
-    let damages: [(&PathBuf, Damage, &str); 5] = [
+    let damages: [(&PathBuf, Damage, &str); 7] = [
         (summary, |_| None, "it does not exist"),
         (summary, |bytes| Some(bytes[..bytes.len() - 1].into()), "it is truncated"),
         (&log[1], |_| None, "it is lost"),
+        (&log[log.len() - 3], |_| None, "its records were acknowledged"),
+        (log.last().unwrap(), |_| None, "its records were acknowledged"),
         (
             log.last().unwrap(),
             |bytes| Some([&bytes[..90], b"?", &bytes[91..]].concat()),

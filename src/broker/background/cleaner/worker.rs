@@ -275,6 +275,10 @@ impl Worker {
         });
         replacement.abandon();
         let replaced = uploaded.and_then(|uploaded| tier.lock().replace(partition, uploaded));
+        if let (Ok(_), Some(storage)) = (&replaced, self.shared.registry.remote_storage()) {
+            // The next pass of tiering tries again, and reports the cause.
+            let _ = storage.renew_claim();
+        }
         partition.request_tiering();
         self.shared.scheduler.schedule(0, Job::RemoveDeletedFiles(partition.downgrade()));
         replaced.inspect_err(|error| partition.check_tier_error(error)).map_err(|error| match error

@@ -75,9 +75,12 @@ impl Pass<'_> {
         let has_more = self.upload(limits, &mut uploaded);
         // A copy of a directory keeps its local segments, because the owner of the store may have
         // deleted the objects.
-        let is_owner = self.storage.is_owner();
-        let deletable_end = if is_owner { partition.locally_deletable_end() } else { Offset::ZERO };
         let is_extended = !uploaded.is_empty();
+        let is_owner = match is_extended {
+            true => self.storage.renew_claim().is_ok(),
+            false => self.storage.is_owner(),
+        };
+        let deletable_end = if is_owner { partition.locally_deletable_end() } else { Offset::ZERO };
         let local_start = partition.offsets().view.local_start();
         // What was uploaded before a failure is committed too.
         tier.lock().add(partition, uploaded, limits, deletable_end)?;
@@ -86,6 +89,7 @@ impl Pass<'_> {
         }
         if is_extended {
             self.partition.request_cleaning_check();
+            self.storage.renew_claim()?;
         }
         has_more
     }
