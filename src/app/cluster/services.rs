@@ -66,10 +66,8 @@ impl Services {
             Some(_) => None,
         };
         let view = self.read_view()?;
-        // The name of an entry is random, so only the cluster's own store has its head.
         let state = view.state.as_ref().map(|stored| &stored.value);
-        let proven = state.filter(|state| state.head().is_some_and(|head| entries.contains(&head)));
-        let marker = marker.or_else(|| proven.map(ClusterState::marker));
+        let marker = marker.or_else(|| view.marker_proven_by(&entries));
         let etcd = self.etcd.location();
         let reason = match (state, &marker) {
             (None, None) if !has_logs => match other_owner {
@@ -102,7 +100,7 @@ impl Services {
                 marker.cluster_id.escape_debug()
             ),
             // The marker of a new cluster follows its state, perhaps while this was being read.
-            (Some(state), None) if is_new(state) => return Ok(view),
+            (Some(state), None) if is_new(state) && other_owner.is_none() => return Ok(view),
             (Some(_), None) if self.marker()?.is_some() => return self.inspect(),
             (Some(state), None) => format!(
                 "it does not hold the cluster {}, which is in etcd at {etcd}. Correct the URL or \

@@ -103,7 +103,7 @@ fn restore_latest(
             Ok((_, source_wals)) => source_wals
                 .iter()
                 .all(|source_wal| wal::has_summary(&services.store, source_wal.0).unwrap_or(false)),
-            Err(_) => after.wals == view.wals,
+            Err(_) => after.has_same_wals_as(&view),
         };
         if is_valid && after.state == view.state {
             return restored

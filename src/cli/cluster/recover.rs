@@ -15,8 +15,9 @@ pub(super) fn run(settings: &BrokerSettings, out: &mut dyn Write) -> Result<(), 
     let services = Services::connect(settings).map_err(failed)?;
     // etcd is read first: if a broker changes the metadata from now on, the change below fails.
     let view = services.read_view().map_err(failed)?;
-    let Some(marker) = services.marker().map_err(failed)?.filter(|marker| marker.is_of_cluster)
-    else {
+    let entries = Entry::list(&services.store).map_err(failed)?;
+    let marker = services.marker().map_err(failed)?.or_else(|| view.marker_proven_by(&entries));
+    let Some(marker) = marker.filter(|marker| marker.is_of_cluster) else {
         return Err(failed(services.refusal("it holds no cluster".to_owned())));
     };
     if view.state.as_ref().is_some_and(|state| state.value.store_id != marker.store_id) {
@@ -26,7 +27,7 @@ pub(super) fn run(settings: &BrokerSettings, out: &mut dyn Write) -> Result<(), 
         )));
     }
     let mut state = ClusterState::unconverted(marker, None);
-    if let Some(head) = newest_entry(&services)? {
+    if let Some(head) = newest_entry(&services, entries)? {
         state.metadata = MetadataRoot::Entry(head);
     }
     // Everything is read, so that damage is reported before anything is changed.
@@ -44,8 +45,10 @@ pub(super) fn run(settings: &BrokerSettings, out: &mut dyn Write) -> Result<(), 
 
 /// It need not have been committed: nothing was built on its absence, or a later one would exist.
 /// Returns `None` if no broker has registered yet.
-fn newest_entry(services: &Services) -> Result<Option<EntryId>, CommandError> {
-    let mut entries = Entry::list(&services.store).map_err(failed)?;
+fn newest_entry(
+    services: &Services,
+    mut entries: Vec<EntryId>,
+) -> Result<Option<EntryId>, CommandError> {
     entries.retain(|entry| entry.sequence > 1);
     match entries[..] {
         [.., other, newest] if other.sequence == newest.sequence => Err(failed(services.refusal(format!(

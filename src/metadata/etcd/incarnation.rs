@@ -118,13 +118,9 @@ impl Incarnation {
 
     /// As [`Self::record_end`], with one attempt, for an incarnation that has ended. Blocks.
     pub fn record_final_end(&self, confirmed_end: u64) {
-        let current = self.0.wal_key.lock();
-        if confirmed_end > current.value.confirmed_end {
-            let new = WalState { confirmed_end, ..current.value };
-            let key = self.wal().to_string();
-            // After a failure, the end is known as it is after a crash.
-            let _ = self.0.etcd.runtime.block_on(self.0.etcd.replace(&key, Some(&*current), new));
-        }
+        let etcd = &self.0.etcd;
+        // After a failure, the end is known as it is after a crash.
+        let _ = etcd.runtime.block_on(etcd.raise_end(self.wal(), confirmed_end));
     }
 
     fn change_wal_key(&self, change: impl FnOnce(WalState) -> WalState) -> Result<(), Deposed> {

@@ -114,8 +114,15 @@ pub struct WalState {
     pub is_open: bool,
     /// The committed summary.
     pub summary: Option<SummaryId>,
-    /// The objects below this number were confirmed. It trails the log by a few seconds.
+    /// The objects below this number were confirmed. It trails a running broker's log.
     pub confirmed_end: u64,
+}
+
+impl WalState {
+    /// True if at most the end differs, so that a reader of the log needs the same objects.
+    pub fn is_read_like(self, other: Self) -> bool {
+        self.is_open == other.is_open && self.summary == other.summary
+    }
 }
 
 impl Json for WalState {

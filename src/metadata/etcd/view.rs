@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use highwater_storage::remote::wal::WalId;
+use highwater_storage::remote::Marker;
+use highwater_storage::remote::wal::{EntryId, WalId};
 use highwater_types::BrokerId;
 
 use super::client::{Etcd, EtcdError};
@@ -21,6 +22,21 @@ pub struct View {
 impl View {
     pub fn wal(&self, id: WalId) -> WalState {
         self.wals.get(&id).map(|stored| stored.value).unwrap_or_default()
+    }
+
+    /// Returns the marker that a store with `entries` should have, if it is the cluster's own. The
+    /// name of an entry is random, so no other store has the head.
+    #[doc(hidden)]
+    pub fn marker_proven_by(&self, entries: &[EntryId]) -> Option<Marker> {
+        let state = &self.state.as_ref()?.value;
+        entries.contains(&state.head()?).then(|| state.marker())
+    }
+
+    /// True unless a write-ahead log has been added, closed, summarized or deleted.
+    #[doc(hidden)]
+    pub fn has_same_wals_as(&self, other: &Self) -> bool {
+        self.wals.keys().eq(other.wals.keys())
+            && self.wals.keys().all(|id| self.wal(*id).is_read_like(other.wal(*id)))
     }
 
     /// The open logs whose brokers have lost their leases.
@@ -53,6 +69,18 @@ impl Etcd {
             && found.value.is_open
         {
             self.replace(&key, Some(&found), WalState { is_open: false, ..found.value }).await?;
+        }
+        Ok(())
+    }
+
+    /// Raises the recorded end of a write-ahead log, unless that has been closed.
+    pub(super) async fn raise_end(&self, id: WalId, confirmed_end: u64) -> Result<(), EtcdError> {
+        let key = id.to_string();
+        while let Some(found) = decode::<WalState>(&key, self.get(&key).await?.value)?
+            && found.value.is_open
+            && found.value.confirmed_end < confirmed_end
+        {
+            self.replace(&key, Some(&found), WalState { confirmed_end, ..found.value }).await?;
         }
         Ok(())
     }

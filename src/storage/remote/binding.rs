@@ -14,7 +14,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -29,7 +29,7 @@ use super::check;
 use super::marker::{FORMAT, MARKER, Marker, decode_object, text};
 use super::objects::StoreError;
 use super::store::Store;
-use super::wal::Entry;
+use super::wal::{self, Entry};
 use crate::mirrored_file::MirroredFile;
 
 const CLAIMS: &str = "owner";
@@ -93,9 +93,7 @@ impl Admitted {
         let lacks_marker = matches!(marker, Ok(None));
         let state = match (marker, in_use) {
             (Ok(Some(marker)), _) => Some(marker.admit(node, known)?),
-            (Ok(None), Some(known))
-                if known.is_newest_in(&list_claims(&store).map_err(unreadable)?) =>
-            {
+            (Ok(None), Some(known)) if known.proves_ownership_of(&store).map_err(unreadable)? => {
                 warn!(%url, "the object store has this node's claim, but no `{MARKER}` object; writing it again");
                 Some(known.clone())
             }
@@ -161,12 +159,13 @@ impl Admitted {
             .write(&self.store)?;
         }
         let Self { store, directory, file, state, .. } = self;
-        let claim = Mutex::new(Claim { file, state, renewed_at: None });
+        let claim = Mutex::new(Claim { file, state, renewed_at: None, last_renewal: 0 });
         Ok(Binding {
             env: env.clone(),
             store,
             directory,
             claim,
+            renewals_started: 0.into(),
             is_superseded: false.into(),
             was_confirmed: false.into(),
         })
@@ -180,6 +179,7 @@ pub struct Binding {
     store: Arc<Store>,
     directory: PathBuf,
     claim: Mutex<Claim>,
+    renewals_started: AtomicU64,
     is_superseded: AtomicBool,
     was_confirmed: AtomicBool,
 }
@@ -189,6 +189,8 @@ struct Claim {
     file: MirroredFile,
     state: State,
     renewed_at: Option<Duration>,
+    /// The number of the last renewal that has succeeded.
+    last_renewal: u64,
 }
 
 impl Binding {
@@ -200,10 +202,30 @@ impl Binding {
     pub(crate) fn confirm(&self) -> io::Result<()> {
         let mut claim = self.claim.lock();
         let now = self.env.clock.monotonic();
-        if claim.renewed_at.is_some_and(|at| now < at + CLAIM_LIFETIME) {
+        match claim.renewed_at.is_some_and(|at| now < at + CLAIM_LIFETIME) {
+            true => Ok(()),
+            false => self.check_and_renew(&mut claim),
+        }
+    }
+
+    /// As [`Self::confirm`], with a renewal that starts after this call. Concurrent calls share
+    /// one. After a failure, the node is not known to be the owner. Blocks.
+    pub(crate) fn confirm_now(&self) -> io::Result<()> {
+        let started_before = self.renewals_started.load(Ordering::SeqCst);
+        let mut claim = self.claim.lock();
+        if claim.last_renewal > started_before {
             return Ok(());
         }
+        let renewed = self.check_and_renew(&mut claim);
+        renewed.inspect_err(|_| self.was_confirmed.store(false, Ordering::Release))
+    }
+
+    fn check_and_renew(&self, claim: &mut Claim) -> io::Result<()> {
+        let number = self.renewals_started.fetch_add(1, Ordering::SeqCst) + 1;
+        let now = self.env.clock.monotonic();
+        claim.renewed_at = None;
         if Marker::read(&self.store)?.is_none_or(|marker| marker.store_id != claim.state.store_id) {
+            self.was_confirmed.store(false, Ordering::Release);
             let text = format!("{} does not hold this node's `{MARKER}` object", self.store.url());
             return Err(StoreError::Rejected(text).into());
         }
@@ -213,21 +235,21 @@ impl Binding {
         if is_superseded {
             return Err(StoreError::Superseded.into());
         }
-        self.renew(&mut claim, &listed)?;
+        let known_before = claim.state.claims.clone();
+        let renewed = self.renew(claim, &listed)?;
+        // That completed an earlier attempt, which a copy of the directory may know.
+        if known_before.contains(&renewed) {
+            self.renew(claim, &[renewed])?;
+        }
         claim.renewed_at = Some(now);
+        claim.last_renewal = number;
         self.was_confirmed.store(true, Ordering::Release);
         Ok(())
     }
 
-    /// As [`Self::confirm`], however recent the claim is. After a failure, the node is not known to
-    /// be the owner. Blocks.
-    pub(crate) fn confirm_now(&self) -> io::Result<()> {
-        self.claim.lock().renewed_at = None;
-        self.confirm().inspect_err(|_| self.was_confirmed.store(false, Ordering::Release))
-    }
-
     /// A claim is recorded before it is written, so that a crash cannot make it look foreign.
-    fn renew(&self, claim: &mut Claim, listed: &[String]) -> io::Result<()> {
+    /// Returns its name.
+    fn renew(&self, claim: &mut Claim, listed: &[String]) -> io::Result<String> {
         let newest = listed.last();
         // An earlier attempt may still arrive, so it is repeated rather than replaced.
         let pending = claim.state.claims.last().filter(|own| Some(*own) > newest).cloned();
@@ -245,7 +267,7 @@ impl Binding {
         if !listed.is_empty() {
             self.store.delete(listed)?;
         }
-        Ok(())
+        Ok(next)
     }
 
     /// True if this run has found the store to be its own, and has not been superseded since.
@@ -314,6 +336,13 @@ fn generation_of(claim: &str) -> Option<u64> {
 }
 
 impl State {
+    /// A node that was migrated keeps the newest claim, although the store is then a cluster's.
+    fn proves_ownership_of(&self, store: &Store) -> Result<bool, StoreError> {
+        Ok(self.is_newest_in(&list_claims(store)?)
+            && wal::list(store)?.is_empty()
+            && Entry::list(store)?.is_empty())
+    }
+
     fn is_newest_in(&self, listed: &[String]) -> bool {
         listed.last().is_some_and(|last| self.claims.contains(last))
     }

@@ -23,7 +23,7 @@ pub struct CheckFailure {
 
 type Step = fn(&Check<'_>) -> Result<(), StoreError>;
 
-const STEPS: [(&str, Step); 8] = [
+const STEPS: [(&str, Step); 9] = [
     ("PUT of 4 KiB", |check| check.store.put(&check.small, check.content.slice(..SMALL_BYTES))),
     ("GET after the PUT", |check| check.expect(&check.small, 0..SMALL_BYTES)),
     ("listing", |check| check.expect_listed(true)),
@@ -32,6 +32,7 @@ const STEPS: [(&str, Step); 8] = [
     ("aborted repeat of an upload", |check| check.abort_repeats()),
     ("DELETE", |check| check.store.delete(&[check.small.clone(), check.large.clone()])),
     ("listing after the DELETE", |check| check.expect_listed(false)),
+    ("GET after the DELETE", |check| check.expect_absent()),
 ];
 
 const SMALL_BYTES: usize = 4 << 10;
@@ -78,6 +79,11 @@ impl Check<'_> {
     fn expect(&self, name: &str, range: std::ops::Range<usize>) -> Result<(), StoreError> {
         let found = self.store.get(name, range.start as u64..range.end as u64)?;
         require(found == self.content[range], "the store returned other bytes than were written")
+    }
+
+    /// A 404 without the store's error code is an error too.
+    fn expect_absent(&self) -> Result<(), StoreError> {
+        require(self.store.get_small(&self.small)?.is_none(), "the deleted object is still served")
     }
 
     fn expect_listed(&self, is_expected: bool) -> Result<(), StoreError> {

@@ -573,6 +573,10 @@ fn a_store_without_its_marker_is_used_only_by_the_node_with_its_claim() {
     let (owner, bucket) = Node::with_own_bucket();
     bucket.contents().objects.remove("cluster");
     Node::new().assert_refused(&bucket, "of another node or cluster");
+    let of_migration = "wal/0000000000000001-00000000000000aa/summary-0000000000000001";
+    bucket.insert(of_migration, "\n");
+    owner.assert_refused(&bucket, "does not hold the remote segments");
+    bucket.contents().objects.remove(of_migration);
     owner.start(&bucket).confirm().unwrap();
     Node::new().assert_refused(&bucket, "another log directory");
     for name in ["log/MQU8D-CJRwa6c-ZZYBQSXQ/0/segment", "meta/0000000000000001-00000000000000aa"] {
@@ -670,6 +674,23 @@ fn an_older_copy_of_the_directory_is_superseded_until_the_claims_are_deleted() {
     bucket.contents().objects.retain(|name, _| !name.starts_with("owner/"));
     copied.confirm().unwrap();
     assert!(!copied.is_superseded());
+}
+
+#[test]
+fn a_copy_from_before_a_forced_renewal_is_superseded_even_if_it_knows_a_failed_one() {
+    for has_failed in [false, true] {
+        let (owner, bucket) = Node::with_own_bucket();
+        let original = owner.start(&bucket);
+        original.confirm().unwrap();
+        if has_failed {
+            bucket.fail("put owner/");
+            assert!(original.confirm_now().is_err() && !original.is_owner());
+            bucket.recover();
+        }
+        let copy = Node::with_state(&owner.state().unwrap());
+        original.confirm_now().unwrap();
+        assert!(!copy.start(&bucket).is_owner());
+    }
 }
 
 /// `text` with a few bytes changed, and perhaps truncated.

@@ -210,6 +210,20 @@ fn a_lost_or_damaged_object_is_never_taken_for_the_end_of_the_log() {
 }
 
 #[test]
+fn the_end_of_a_log_is_recorded_without_a_clean_stop() {
+    let cluster = Cluster::new(&[]);
+    let mut leader = cluster.start();
+    leader.create(&[]);
+    leader.produce(1);
+    leader.wait_until("etcd has the end", || {
+        cluster.etcd.backup().values().any(|value| value.contains("confirmedEnd"))
+    });
+    cluster.log_objects().iter().for_each(|object| fs::remove_file(object).unwrap());
+    let image = cluster.replace(&leader).broker().metadata.image();
+    assert_eq!(image.topic("t").unwrap().partitions[0].leader.get(), -1);
+}
+
+#[test]
 fn incomplete_settings_name_what_is_missing() {
     let store = ("highwater.store", "file:///store");
     let etcd = ("highwater.etcd", "http://127.0.0.1:2379");

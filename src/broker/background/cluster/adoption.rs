@@ -88,7 +88,7 @@ impl Worker {
         match copied {
             Err(cause) if cause.kind() != io::ErrorKind::InvalidData => Err(cause.into()),
             // The objects that were being read are deleted after either of these.
-            Err(_) if read_key()? != key || self.has_any_moved(partitions) => {
+            Err(_) if !read_key()?.is_read_like(key) || self.has_any_moved(partitions) => {
                 Err(WorkError::Overtaken)
             }
             Err(cause) => Err(WorkError::DamagedSource { source_wal, cause }),

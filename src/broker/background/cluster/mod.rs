@@ -40,8 +40,6 @@ use crate::wal::{StopOnDrop, Wal};
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a summary is written only to free space, in the store or on the disk.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(10);
-/// How often a grown write-ahead log records its end in etcd, which wakes every broker.
-const END_INTERVAL: Duration = Duration::from_secs(2);
 /// How often a damaged source WAL is read again.
 const DAMAGE_INTERVAL: Duration = Duration::from_secs(30);
 const LOGGED_TOPICS_MAX: usize = 50;
@@ -178,15 +176,7 @@ impl Worker {
         let clock = SystemClock::default();
         let mut next_cleanup = Duration::ZERO;
         let mut next_damage_check = Duration::ZERO;
-        let mut recorded_end = 0;
-        let mut next_end = Duration::ZERO;
         loop {
-            let end = self.wal.queue.position().objects;
-            if end > recorded_end && clock.monotonic() >= next_end {
-                let Ok(()) = self.wal.incarnation.record_end(end) else { return };
-                recorded_end = end;
-                next_end = clock.monotonic() + END_INTERVAL;
-            }
             self.delete_unused();
             let Ok(is_due) = self.wal.queue.wait_for_summary(CHECK_INTERVAL) else { return };
             let now = clock.monotonic();
