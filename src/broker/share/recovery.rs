@@ -10,6 +10,7 @@ use highwater_env as env;
 
 use super::ShareDelivery;
 use super::partition::WriteNumber;
+use crate::internal_topics::SHARE_GROUP_STATE;
 
 /// A share-partition whose dead letters were dropped meanwhile may never write its state.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -17,6 +18,9 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 impl ShareDelivery {
     /// Must precede retention and the first request.
     pub(crate) fn recover_dead_letter_holds(self: &Arc<Self>) {
+        if self.metadata.image().topic(SHARE_GROUP_STATE).is_none() {
+            return;
+        }
         let recovering = self.partitions.delivery_context.begin_recovery();
         let this = Arc::clone(self);
         // Detached: it ends at shutdown at the latest.
