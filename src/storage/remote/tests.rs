@@ -146,8 +146,14 @@ impl Objects for Bucket {
         let prefix = format!("{folder}/");
         self.request(format!("list {folder}"), move |contents| {
             let names = contents.objects.keys().filter(|name| name.starts_with(&prefix)).cloned();
+            let folder_of = |name: String| {
+                let (child, _) = name[prefix.len()..].split_once('/')?;
+                Some(format!("{prefix}{child}"))
+            };
+            let mut folders: Vec<_> = names.clone().filter_map(folder_of).collect();
+            folders.dedup();
             let objects = contents.stale_listing.clone().unwrap_or_else(|| names.collect());
-            Ok(Listing { objects, folders: Vec::new() })
+            Ok(Listing { objects, folders })
         })
     }
 

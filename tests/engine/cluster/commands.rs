@@ -2,12 +2,9 @@
 
 use std::fs;
 use std::process::Command;
-use std::sync::Arc;
-use std::time::Instant;
 
 use super::failover::produce_transactions;
 use super::{Cluster, SHORT_LOG, empty_node};
-use crate::support::cluster::HANG_TIMEOUT;
 use crate::support::contents::snapshot_directory;
 use crate::tiering::client::TIERED;
 use crate::tiering::commands::{run, word};
@@ -83,17 +80,11 @@ fn a_copy_from_before_an_upload_is_not_migrated() {
     let [(key, url), _] = cluster.location();
     node.start_with(&[(key, url.as_str())]).unwrap();
     let mut node = node.filled(TIERED);
-    // The clock stands still from here on, so no claim is renewed because of its age.
+    node.settle_after(60_000);
+    // Less time passes from one of these to the next than a claim lasts.
     let upload = |node: &mut Node| {
-        let expected = node.uploaded().len() + 2;
         node.produce(8);
-        let started = Instant::now();
-        while node.uploaded().len() < expected {
-            assert!(started.elapsed() < HANG_TIMEOUT, "nothing is uploaded");
-            std::thread::yield_now();
-        }
-        let broker = Arc::clone(node.broker());
-        node.run_blocking(move || broker.wait_for_tiering());
+        node.settle();
     };
     upload(&mut node);
     let copy = empty_node();

@@ -178,7 +178,7 @@ impl Node {
         }
     }
 
-    pub fn run_blocking(&self, work: impl FnOnce() + Send + 'static) {
+    fn run_blocking(&self, work: impl FnOnce() + Send + 'static) {
         let (runtime, _) = self.process.as_ref().unwrap();
         finish(runtime, runtime.spawn_blocking(work)).unwrap();
     }
