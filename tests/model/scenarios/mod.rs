@@ -13,7 +13,8 @@ use crate::node::Fault;
 use crate::node::Shutdown::{Clean, Kill, PowerCut};
 use crate::operations::Operation::{
     AlterQuota, Audit, Backup, ChangeAccess, CommitOffset, CreateTopic, DeleteRecords, Inject,
-    Move, Produce, RecreateTopic, Restart, Restore,
+    MarkRestorePoint, Move, Produce, ProduceTransactional, RecreateTopic, Restart, Restore,
+    RestoreToPoint,
 };
 use crate::operations::{Acks, Damage, Operation, Payload, Target};
 use crate::runner::Case;
@@ -50,6 +51,22 @@ pub fn all() -> Vec<Case> {
 }
 
 const ON_DEFAULTS: &[(&str, &[Operation])] = &[
+    (
+        "the abort marker of a restore is not in the leader epoch of a discarded batch",
+        &[
+            CREATE,
+            PRODUCE,
+            // This offset is beyond the log end, so the restore keeps the transaction's batch.
+            CommitOffset(0, PARTITION),
+            MarkRestorePoint,
+            ProduceTransactional(0, PARTITION, Payload { records: 3, seed: 2 }),
+            CHECKPOINT,
+            PRODUCE,
+            RestoreToPoint,
+            Audit,
+            CHECKPOINT,
+        ],
+    ),
     (
         "a re-created topic does not inherit the log start offset",
         &[

@@ -383,13 +383,14 @@ impl<'a> Rewinder<'a> {
         constraints: &Constraints,
     ) -> io::Result<()> {
         let mut log_end = log.read_end()?;
+        // The markers take offsets that the side files may describe as they were before.
+        log.truncate_side_files(log_end.log_end_offset)?;
         let open = std::mem::take(&mut log_end.open).into_values();
         let orphans = open.filter(|open| !constraints.is_known_to_coordinator(&kept.name, open));
         let orphans: Vec<_> = orphans.map(|open| open.producer).collect();
         if !orphans.is_empty() && kept.role != Role::Transactions {
             log.abort(&mut log_end, &orphans, self.at)?;
         }
-        log.truncate_side_files(log_end.log_end_offset)?;
         // The log start offset is not rewound: deleted records stay deleted.
         let start = self.log_start_offset(kept)?;
         if start > log_end.log_end_offset { log.reset_to(start) } else { Ok(()) }
