@@ -11,7 +11,7 @@ pub enum Outcome {
     Abort,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TransactionNumber(usize);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

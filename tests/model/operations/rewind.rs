@@ -107,7 +107,8 @@ fn carry_over_records(then: &mut Partition, now: &Partition, undecided: Transact
     }
     then.appended_bytes_max = now.appended_bytes_max;
     for (id, sent) in &now.sent {
-        let transaction = sent.transaction.map(|_| undecided);
+        // A transaction that was open at the restore point can still end either way.
+        let transaction = sent.transaction.map(|number| number.min(undecided));
         then.sent.entry(*id).or_insert(Sent { offset: None, transaction, ..*sent });
     }
 }
