@@ -7,10 +7,10 @@ use std::time::Duration;
 use highwater_coordinator::runtime::ShardView;
 use highwater_coordinator::share_state::{SharePartitionKey, ShareStates};
 use highwater_env as env;
+use highwater_metadata::ConfigResource;
 
 use super::ShareDelivery;
 use super::partition::WriteNumber;
-use crate::internal_topics::SHARE_GROUP_STATE;
 
 /// A share-partition whose dead letters were dropped meanwhile may never write its state.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -18,7 +18,14 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 impl ShareDelivery {
     /// Must precede retention and the first request.
     pub(crate) fn recover_dead_letter_holds(self: &Arc<Self>) {
-        if self.metadata.image().topic(SHARE_GROUP_STATE).is_none() {
+        let image = self.metadata.image();
+        let has_dead_letter_topic = |resource: &ConfigResource| match resource {
+            ConfigResource::Group(group) => {
+                self.coordinators.share_settings(group).dead_letters.is_some()
+            }
+            _ => false,
+        };
+        if !image.configs.keys().any(has_dead_letter_topic) {
             return;
         }
         let recovering = self.partitions.delivery_context.begin_recovery();
