@@ -14,7 +14,7 @@ pub const TOPIC: &str = "delayed";
 pub const DELAYS_MS: [i64; 2] = [30_000, 5_000_000];
 const DELAY_KEY: &str = "highwater.delivery.delay.ms";
 const RETENTION_MS: i64 = 1_000_000;
-/// A record may be late by this fraction of its delay.
+/// A record may be late by this fraction of the longest delay that it has had.
 const RESOLUTION: i64 = 1_000;
 
 #[derive(Clone, Debug, Default)]
@@ -30,6 +30,7 @@ struct Delayed {
     sent_ms: i64,
     /// The earliest time at which it may be visible.
     release_ms: i64,
+    longest_ms: i64,
     is_acknowledged: bool,
 }
 
@@ -50,7 +51,10 @@ pub fn send(world: &mut World) -> Reply<()> {
     let sent = produce(world, partitions[value as usize % partitions.len()], Message::new(value));
     let delays = &mut world.ledger.deliveries.delays;
     let release_ms = sent_ms + delays.possible_ms.first().unwrap();
-    delays.records.insert(value, Delayed { sent_ms, release_ms, is_acknowledged: sent.is_ok() });
+    let longest_ms = *delays.possible_ms.last().unwrap();
+    delays
+        .records
+        .insert(value, Delayed { sent_ms, release_ms, longest_ms, is_acknowledged: sent.is_ok() });
     sent
 }
 
@@ -63,6 +67,9 @@ pub fn change(world: &mut World, delay_ms: i64) -> Option<()> {
         delays.possible_ms.clear();
     }
     delays.possible_ms.insert(delay_ms);
+    for record in delays.records.values_mut() {
+        record.longest_ms = record.longest_ms.max(delay_ms);
+    }
     let shortest_ms = *delays.possible_ms.first().unwrap();
     for record in delays.records.values_mut().filter(|record| record.release_ms > now_ms) {
         record.release_ms = now_ms.max(record.sent_ms + shortest_ms);
@@ -77,7 +84,7 @@ pub fn audit(world: &mut World) -> Option<()> {
     let delays = &world.ledger.deliveries.delays;
     let longest_ms = *delays.possible_ms.last().unwrap();
     for (value, record) in &delays.records {
-        let is_due = now_ms >= record.sent_ms + longest_ms + longest_ms / RESOLUTION;
+        let is_due = now_ms >= record.sent_ms + longest_ms + record.longest_ms / RESOLUTION;
         let may_expire = now_ms >= record.release_ms + RETENTION_MS;
         if visible.contains(value) {
             assert!(now_ms >= record.release_ms, "{record:?} is visible at {now_ms}");
