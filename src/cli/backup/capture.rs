@@ -222,6 +222,16 @@ fn missing(
     let names = written.chain(snapshot.vanished.iter().cloned());
     let missing: BTreeSet<String> =
         names.filter(|name| !present.contains(name) && is_unchanged(name)).collect();
+    if missing.is_empty() {
+        return Ok(missing);
+    }
+    // The future logs come first, because a move ends by renaming one.
+    let futures = future_logs(files, log_dirs);
+    if let Some(name) = missing.intersection(&futures).next() {
+        let reason = "the partition is between two log directories; if the broker is not running, \
+                      start it once to complete the move";
+        return Err(AttemptError::retry(name, reason));
+    }
     let has_moved = |name: &&String| {
         let exists_in = |root: &_| files.list(&Path::join(root, name)).is_ok();
         snapshot.vanished.contains(name) && log_dirs.paths.iter().map(AsRef::as_ref).any(exists_in)
@@ -232,6 +242,16 @@ fn missing(
         }
         None => Ok(missing),
     }
+}
+
+/// The partitions that are being moved, by the names of their directories.
+fn future_logs(files: &dyn FileSystem, log_dirs: &LogDirs) -> BTreeSet<String> {
+    let entries = log_dirs.paths.iter().flat_map(|root| files.list(root).unwrap_or_default());
+    let partitions = entries.filter_map(|entry| match DirectoryName::parse(&entry.name) {
+        DirectoryName::Future(partition) => Some(partition.to_string()),
+        _ => None,
+    });
+    partitions.collect()
 }
 
 /// Filters the log start offset checkpoints down to the logs that are in the backup and have ever

@@ -1,5 +1,7 @@
 //! `highwater backup` while the broker runs, and `highwater restore` to replace its disk.
 
+use std::collections::BTreeSet;
+
 use super::faults;
 use crate::disk_image::DiskImage;
 use crate::ledger::Ledger;
@@ -25,8 +27,9 @@ pub fn restore(world: &mut World) {
 
 /// Takes a backup, unless there is a fault, and restores it to a new disk with `flags`.
 pub fn copy_disk(world: &World, flags: &[&str]) -> Option<Result<SimulatedDisk, String>> {
-    let source = DiskImage::export(&world.node.disk);
-    if world.may_fail() {
+    let disk = world.node.disk.copy();
+    let source = DiskImage::export(&disk);
+    if world.may_fail() || is_inside_a_move(&disk) {
         return None;
     }
     let archive = source.path("/backup.tar.zst").display().to_string();
@@ -34,6 +37,15 @@ pub fn copy_disk(world: &World, flags: &[&str]) -> Option<Result<SimulatedDisk, 
     let target = DiskImage::empty();
     let restored = target.run(&[&["restore", &archive], flags].concat(), Some("--data-dir"));
     Some(restored.map(|_| target.import()))
+}
+
+/// A backup waits for the second rename of a move, which never comes on a copy of the disk.
+fn is_inside_a_move(disk: &SimulatedDisk) -> bool {
+    let files = disk.all_files();
+    let directories = files.iter().filter_map(|file| file.parent()?.file_name()?.to_str());
+    let directories: BTreeSet<&str> = directories.collect();
+    let futures = directories.iter().filter_map(|name| name.strip_suffix("-future"));
+    futures.filter_map(|name| name.rsplit_once('.')).any(|(log, _)| !directories.contains(log))
 }
 
 pub fn replace_disk(world: &mut World, disk: SimulatedDisk, ledger: Ledger) {

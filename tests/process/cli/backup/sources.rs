@@ -136,6 +136,15 @@ fn a_missing_partition_directory_is_refused_or_named_in_the_archive() {
 }
 
 #[test]
+fn a_partition_between_the_two_renames_of_a_move_is_not_reported_as_missing() {
+    let case = Case::new();
+    let future = case.golden.directory("three-1.0123456789abcdef0123456789abcdef-future");
+    fs::rename(case.golden.directory("three-1"), future).expect("moved");
+    let message = fail(&case.backup(&["--incomplete", "--snapshot-timeout", "0"]));
+    assert!(message.contains("three-1") && message.contains("start it once"), "{message}");
+}
+
+#[test]
 fn a_missing_log_listed_only_in_the_partition_manifest_is_detected() {
     let case = Case::new();
     let directory = case.golden.directory("empty-0");
