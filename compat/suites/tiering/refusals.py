@@ -39,7 +39,7 @@ def run(bucket: Bucket, work: Path) -> None:
         passed(f"startup is refused and changes nothing: {case}")
 
     variables = node.variables
-    refused("wrong bucket", "s3://missing/own", "does not hold the remote segments", variables)
+    refused("wrong bucket", "s3://missing/own", "check that the bucket exists", variables)
     refused("wrong secret", url, "check the endpoint and the credentials", variables | WRONG_SECRET)
     refused("another cluster's prefix", bucket.url("other"), "belongs to the cluster", variables)
     refused("no highwater.store", "", "highwater.store is not set", variables)
