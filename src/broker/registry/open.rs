@@ -9,7 +9,9 @@ use std::sync::atomic::Ordering;
 
 use highwater_env::{is_out_of_descriptors, is_path_error, is_resource_exhausted};
 use highwater_log::tiering::LogImport;
-use highwater_log::{Evidence, Log, LogStartCheckpoint, OpenError, OpenLog, StartMode};
+use highwater_log::{
+    ACCEPT_LOST_START, Evidence, Log, LogStartCheckpoint, OpenError, OpenLog, StartMode,
+};
 use highwater_metadata::DirectoryAssignment;
 use highwater_observe::{error, info, warn};
 use highwater_storage::Checkpoint;
@@ -439,8 +441,10 @@ impl ClosedPartition {
         }
         if let Some(Range { start, end }) = log.lost_start() {
             error!(partition = %self.name(), from = %start, log_start_offset = %end, "the oldest segments are missing, although they were not deleted by the broker; serving the rest");
-            let text =
-                format!("has lost its oldest segments, from offset {start} to {}", end.plus(-1));
+            let last = end.plus(-1);
+            let text = format!(
+                "has lost its oldest segments, from offset {start} to {last}; {ACCEPT_LOST_START}"
+            );
             directory.health().note(self.name(), text);
         }
         Ok(log)

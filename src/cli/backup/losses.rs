@@ -10,7 +10,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use highwater_config::TopicSettings;
+use highwater_config::{Layers, StaticValues, TopicSettings};
 use highwater_env::FileSystem;
 use highwater_log::{DamageRules, Evidence, StartMode, topic_id_in};
 use highwater_metadata::{ConfigResource, Image};
@@ -128,9 +128,8 @@ impl Directory<'_> {
         let Some(partition) = DirectoryName::parse(name).partition() else { return losses };
         let path = self.root.join(name);
         let rules = self.rules(&partition, recorded);
-        if recorded.deletions_recorded
-            && let Some(lost) = rules.lost_start(self.files.as_ref(), &path, &names)
-        {
+        let files = self.files.as_ref();
+        if let Some(lost) = rules.lost_start(files, &path, &names, recorded.deletions_recorded) {
             let first = lost.start;
             let last = lost.end.plus(-1);
             losses.push(format!(
@@ -151,8 +150,7 @@ impl Directory<'_> {
 
     fn rules(&self, partition: &TopicPartition, recorded: &Recorded) -> DamageRules {
         let entry = |file: &OffsetCheckpoint| file.get(partition).copied().unwrap_or(Offset::ZERO);
-        let mut settings = TopicSettings::default();
-        settings.cleanup_policy.compact = self.is_compacted(&partition.topic);
+        let settings = self.settings_of(&partition.topic);
         let recovery_point = entry(&recorded.recovery_points);
         let start = match recorded.is_closed {
             true => StartMode::Clean,
@@ -169,14 +167,12 @@ impl Directory<'_> {
 
     /// A default in the broker's properties file is not known here. The cleaner's checkpoint shows
     /// that such a log has been compacted.
-    fn is_compacted(&self, topic: &TopicName) -> bool {
-        let layers = [
-            (ConfigResource::Topic(topic.clone()), "cleanup.policy"),
-            (ConfigResource::Broker(self.node_id), "log.cleanup.policy"),
-            (ConfigResource::ClusterDefault, "log.cleanup.policy"),
-        ];
-        let policy_in =
-            |(resource, key): (_, &str)| self.image.overrides(&resource).get(key).cloned();
-        layers.into_iter().find_map(policy_in).is_some_and(|policy| policy.contains("compact"))
+    fn settings_of(&self, topic: &TopicName) -> TopicSettings {
+        let layers = Layers {
+            broker: &self.image.overrides(&ConfigResource::Broker(self.node_id)),
+            cluster: &self.image.overrides(&ConfigResource::ClusterDefault),
+            statics: &StaticValues::default(),
+        };
+        TopicSettings::resolve(layers, &self.image.overrides(&ConfigResource::Topic(topic.clone())))
     }
 }

@@ -12,6 +12,7 @@ use highwater_coordinator::group_shard::GroupShard;
 use highwater_coordinator::runtime::ShardView;
 use highwater_coordinator::transactions::TransactionShard;
 use highwater_env::{Change, Env, FileSystem, Overlay};
+use highwater_log::ACCEPT_LOST_START;
 use highwater_log::moving::PARTITION_METADATA;
 use highwater_metadata::{ConfigResource, Image, OpaqueKey, OpenMetadataError};
 use highwater_observe::{Health, OfflineDirectory};
@@ -150,7 +151,8 @@ fn open_partitions(broker: &Arc<Broker>) -> PartitionTotals {
                     if let Some(Range { start, end }) = partition.lock().log.lost_start() {
                         opened.losses.push(format!(
                             "{}-{index}: the oldest segments, with offsets {start} to {}, are missing; \
-                             restore them, or start the broker to accept the loss",
+                             restore them before the broker is started. Once it has opened the log, \
+                             {ACCEPT_LOST_START}",
                             topic.name,
                             end.plus(-1)
                         ));

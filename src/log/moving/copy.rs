@@ -14,6 +14,7 @@ use super::segment_copy::{IndexTail, SegmentCopy, Target, copy_snapshot, is_copy
 use super::{CopyError, CopySource};
 use crate::compaction::Throttler;
 use crate::read::view::LogView;
+use crate::recovery::loss_mark;
 use crate::segment::{FileKind, Segment, SegmentFilesRef, base_offset_of, file_name};
 use crate::write::append::{LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 
@@ -149,6 +150,7 @@ impl FutureLog {
         }
         self.copy_snapshots(&source.directory, None)?;
         self.copy_tier_manifest(&source.directory)?;
+        self.copy_loss_mark(&source.directory)?;
         let path = self.target.directory.join(LEADER_EPOCH_CHECKPOINT);
         match epochs {
             Some(bytes) => write_atomically(self.target.files.as_ref(), &path, bytes)
@@ -166,6 +168,14 @@ impl FutureLog {
             return Ok(());
         };
         file.write(files, target, &content).map_err(CopyError::from_target)
+    }
+
+    fn copy_loss_mark(&self, source: &Path) -> Result<(), CopyError> {
+        let Target { files, directory } = &self.target;
+        let listed = files.list(source).map_err(CopyError::from_source)?;
+        let lost = listed.iter().find_map(|entry| loss_mark::parse(&entry.name));
+        loss_mark::replace(files.as_ref(), directory, [], lost.as_ref())
+            .map_err(CopyError::from_target)
     }
 
     /// Deletes the directory and its contents. Blocks.

@@ -13,15 +13,31 @@ use highwater_types::Offset;
 
 use super::complete_swaps::{complete_swaps, end_offset_of};
 use super::damage::{DamageRules, base_offsets_of};
+use super::loss_mark;
 use super::tier_manifest::read_tier_manifest;
 use crate::segment::{FileKind, Suffix, base_offset_of, file_name};
 use crate::write::append::LEADER_EPOCH_CHECKPOINT;
 
 impl DamageRules {
-    /// Returns the offsets below the first segment that were not deleted. Every deletion must show
-    /// in the checkpoint, in a `.deleted` file among `names` or, after Kafka, in the leader epoch
-    /// cache. Reads files only if the log starts above its checkpoint entry. Blocks.
+    /// Returns the offsets below the first segment that were lost, as a mark among `names` says, or
+    /// as the files show if the checkpoint has all deletions. Reads files only if the log starts
+    /// above its checkpoint entry. Blocks.
     pub fn lost_start(
+        &self,
+        files: &dyn FileSystem,
+        directory: &Path,
+        names: &BTreeSet<String>,
+        deletions_recorded: bool,
+    ) -> Option<Range<Offset>> {
+        let marked = names.iter().filter_map(|name| loss_mark::parse(name));
+        let marked = marked.filter(|lost| !self.is_deleted_below(lost.end.plus(1)));
+        let found = deletions_recorded.then(|| self.unexplained_start(files, directory, names));
+        marked.chain(found.flatten()).reduce(|a, b| a.start.min(b.start)..a.end.max(b.end))
+    }
+
+    /// Every deletion must show in the checkpoint, in a `.deleted` file among `names` or, after
+    /// Kafka, in the leader epoch cache.
+    fn unexplained_start(
         &self,
         files: &dyn FileSystem,
         directory: &Path,

@@ -11,7 +11,8 @@
 //! 7. `rebuild_checkpoints`: rebuilds a lost leader epoch checkpoint or log start offset.
 //!
 //! `deferred_indexes` and `disk_full` cover the cases in which rebuilt state stays in memory.
-//! `lost_segments` tells the loss of the oldest segments from their deletion.
+//! `lost_segments` tells the loss of the oldest segments from their deletion, and `loss_mark`
+//! records it.
 //! `tier_manifest` adds the segments that are in the object store.
 
 pub(super) mod clean_shutdown;
@@ -24,6 +25,7 @@ pub(super) mod failed_roll;
 pub(super) mod from_snapshot;
 pub(super) mod journal;
 pub(super) mod loader;
+pub(super) mod loss_mark;
 pub(super) mod lost_segments;
 pub(super) mod open;
 pub(super) mod partition_directory;

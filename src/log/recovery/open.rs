@@ -17,6 +17,7 @@ use highwater_types::{LeaderEpoch, Offset, TopicId};
 use super::complete_swaps::complete_swaps;
 use super::damage::{Corruption, DamageRules, Evidence};
 use super::loader::{LoadedLog, Recovery, SyncFailed};
+use super::loss_mark;
 use super::partition_directory::PartitionDirectory;
 use super::progress::{NoProgress, RecoveryProgress};
 use super::tier_manifest;
@@ -88,15 +89,24 @@ impl OpenLog {
     }
 
     /// Must precede recovery, which removes the `.deleted` files.
-    fn lost_start(&self, evidence: Evidence, names: &BTreeSet<String>) -> Option<Range<Offset>> {
+    fn mark_lost_start(
+        &self,
+        evidence: Evidence,
+        names: &BTreeSet<String>,
+    ) -> Option<Range<Offset>> {
         let deletions_recorded = match self.start {
             StartMode::Clean => self.log_start_checkpoint == LogStartCheckpoint::Read,
             StartMode::Unclean { .. } => evidence.deletions_recorded,
         };
-        if !deletions_recorded {
-            return None;
+        let files = self.env.files.as_ref();
+        let rules = self.damage_rules(evidence);
+        let lost = rules.lost_start(files, &self.directory, names, deletions_recorded);
+        // A full disk must not prevent reading the remaining records.
+        if let Err(error) = loss_mark::replace(files, &self.directory, names, lost.as_ref()) {
+            let directory = self.directory.display();
+            warn!(%directory, %error, "failed to record the loss of the oldest segments; check and backup may not report it");
         }
-        self.damage_rules(evidence).lost_start(self.env.files.as_ref(), &self.directory, names)
+        lost
     }
 }
 
@@ -145,7 +155,7 @@ impl Log {
         let failed = |source| OpenError::Io { directory: args.directory.clone(), source };
         let files = args.env.files.as_ref();
         let found = PartitionDirectory::find_or_create(&args)?;
-        let lost_start = args.lost_start(evidence, &found.names);
+        let lost_start = args.mark_lost_start(evidence, &found.names);
         let mut names = complete_swaps(files, &directory, found.names).map_err(failed)?;
         let remote = tier_manifest::load(&args, &mut names, cache);
         let remote = remote.map_err(|error| OpenError::from_io(error, &args.directory))?;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use highwater::config::TopicSettings;
-use highwater::env::{Env, FileSystem, ManualClock, SeededRandom};
+use highwater::env::{Env, FileSystem, ManualClock, OpenMode, SeededRandom};
 use highwater::log::compaction::{Cancelled, Throttler};
 use highwater::log::moving::{CopyError, FutureLog};
 use highwater::log::{Log, OpenLog, StartMode};
@@ -363,4 +363,17 @@ fn a_full_or_failing_target_leaves_the_source_unchanged() {
             }
         }
     }
+}
+
+#[test]
+fn a_future_log_keeps_the_mark_of_lost_segments() {
+    const MARK: &str = "highwater-lost-offsets.v1.0.4";
+    let disk = SimulatedDisk::new();
+    let files: Arc<dyn FileSystem> = Arc::new(disk.clone());
+    files.create_dir_all(Path::new("/data")).unwrap();
+    let mut log = Log::open(args(&disk, &source(), StartMode::Clean, Offset::ZERO)).unwrap();
+    files.open(&source().join(MARK), OpenMode::CreateOrTruncate).unwrap();
+    let mut copy = FutureLog::begin(&files, &target(), topic_id()).unwrap();
+    log.complete_future_log(&mut copy).unwrap();
+    assert!(files.stat(&target().join(MARK)).unwrap().is_some());
 }

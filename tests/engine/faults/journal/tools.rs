@@ -243,21 +243,42 @@ async fn a_newest_segment_that_is_removed_after_a_kill_is_damage() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_oldest_segment_that_is_removed_after_a_clean_shutdown_is_reported_once() {
-    let node = Node::new();
-    let run = node.start();
-    run.create("t", 1, &[("internal.segment.bytes", "100")]);
-    for value in SENT {
-        run.send_value("t", value).await;
+async fn a_lost_oldest_segment_is_reported_until_it_is_accepted_or_would_have_been_deleted() {
+    for is_accepted in [true, false] {
+        let node = Node::new();
+        let run = node.start();
+        run.create("t", 1, &[("internal.segment.bytes", "100")]);
+        for value in ["a", "b", "c", "d"] {
+            run.send_value("t", value).await;
+        }
+        run.stop().await;
+        let scratch = tempfile::tempdir().unwrap();
+        let series = scratch.path().to_str().unwrap();
+        let backup = ["backup", series, "--keep", "1", "--strict", "--data-dir"];
+        for (removed, last) in [(Some(0), 0), (None, 0), (Some(1), 1), (None, 1)] {
+            if let Some(base) = removed {
+                fs::remove_file(node.path().join(format!("t-0/{base:020}.log"))).unwrap();
+            }
+            command(&node, &["check"]).await.unwrap_err();
+            command(&node, &backup).await.unwrap_err();
+            let run = node.start();
+            assert_eq!(run.values("t", 0, 3).await, [(3, "d".to_owned())]);
+            let notes = run.broker.health.notes_summary().unwrap();
+            assert!(notes.contains(&format!("from offset 0 to {last};")), "{notes}");
+            run.stop().await;
+        }
+        if is_accepted {
+            fs::remove_file(node.path().join("t-0/highwater-lost-offsets.v1.0.1")).unwrap();
+        } else {
+            let run = node.start();
+            run.values("t", 0, 3).await;
+            run.configure("t", &[("retention.bytes", "1")]);
+            run.broker.run_expiration();
+            run.stop().await;
+        }
+        command(&node, &["check"]).await.unwrap();
+        command(&node, &backup).await.unwrap();
     }
-    run.stop().await;
-    fs::remove_file(segment(&node)).unwrap();
-    assert!(command(&node, &["check"]).await.is_err());
-    let run = node.start();
-    assert_eq!(run.values("t", 0, 1).await, [(1, SENT[1].to_owned())]);
-    assert!(run.broker.health.notes_summary().unwrap().contains("from offset 0 to 0"));
-    run.stop().await;
-    command(&node, &["check"]).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
