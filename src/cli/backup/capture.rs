@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 use highwater_coordinator::records::{self, GroupRecord};
 use highwater_env::{Env, FileSystem, PinBudget};
+use highwater_log::topic_id_in;
 use highwater_metadata::{ConfigResource, Image};
 use highwater_storage::checkpoint_file::encode_offsets;
 use highwater_storage::log_starts::LogStarts;
@@ -226,15 +227,19 @@ fn missing(
         return Ok(missing);
     }
     // The future logs come first, because a move ends by renaming one.
-    let futures = future_logs(files, log_dirs);
+    let futures = committed_future_logs(files, log_dirs, image);
     if let Some(name) = missing.intersection(&futures).next() {
         let reason = "the partition is between two log directories; if the broker is not running, \
                       start it once to complete the move";
         return Err(AttemptError::retry(name, reason));
     }
+    let pinned: HashSet<&String> = snapshot.logs.iter().map(|log| &log.name).collect();
     let has_moved = |name: &&String| {
-        let exists_in = |root: &_| files.list(&Path::join(root, name)).is_ok();
-        snapshot.vanished.contains(name) && log_dirs.paths.iter().map(AsRef::as_ref).any(exists_in)
+        let is_in = |root: &PathBuf| {
+            let found = topic_id_in(files, &root.join(name));
+            found.is_ok_and(|id| id.is_some_and(|id| image.topic_by_id(id).is_some()))
+        };
+        !pinned.contains(name) && log_dirs.paths.iter().any(is_in)
     };
     match missing.iter().find(has_moved) {
         Some(name) => {
@@ -244,14 +249,26 @@ fn missing(
     }
 }
 
-/// The partitions that are being moved, by the names of their directories.
-fn future_logs(files: &dyn FileSystem, log_dirs: &LogDirs) -> BTreeSet<String> {
-    let entries = log_dirs.paths.iter().flat_map(|root| files.list(root).unwrap_or_default());
-    let partitions = entries.filter_map(|entry| match DirectoryName::parse(&entry.name) {
-        DirectoryName::Future(partition) => Some(partition.to_string()),
-        _ => None,
-    });
-    partitions.collect()
+/// The partitions whose future log is about to replace them, by the names of their directories. A
+/// move is committed by assigning the partition to the target directory.
+fn committed_future_logs(
+    files: &dyn FileSystem,
+    log_dirs: &LogDirs,
+    image: &Image,
+) -> BTreeSet<String> {
+    let mut committed = BTreeSet::new();
+    for (root, identity) in log_dirs.paths.iter().zip(&log_dirs.identities) {
+        for entry in files.list(root).unwrap_or_default() {
+            let DirectoryName::Future(name) = DirectoryName::parse(&entry.name) else { continue };
+            let topic = image.topic(name.topic.as_str());
+            let state = topic.and_then(|topic| topic.partition(name.partition));
+            let assigned = state.and_then(|state| state.directory_of(identity.node_id));
+            if assigned.is_none() || assigned == identity.directory_id {
+                committed.insert(name.to_string());
+            }
+        }
+    }
+    committed
 }
 
 /// Filters the log start offset checkpoints down to the logs that are in the backup and have ever

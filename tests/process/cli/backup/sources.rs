@@ -145,6 +145,21 @@ fn a_partition_between_the_two_renames_of_a_move_is_not_reported_as_missing() {
 }
 
 #[test]
+fn a_lost_log_is_missing_although_its_move_had_begun() {
+    let case = Case::new();
+    let other = case.work.path().join("other");
+    fs::create_dir(&other).expect("created");
+    let identity = fs::read_to_string(case.golden.directory("meta.properties")).expect("read");
+    let lines = identity.lines().filter(|line| !line.starts_with("directory.id"));
+    let lines: Vec<_> = lines.chain(["directory.id=BwcHBwcHBwcHBwcHBwcHBw"]).collect();
+    fs::write(other.join("meta.properties"), lines.join("\n")).expect("written");
+    let future = other.join("three-1.0123456789abcdef0123456789abcdef-future");
+    fs::rename(case.golden.directory("three-1"), future).expect("moved");
+    let message = succeed(&case.backup(&["--incomplete", "--data-dir", text(&other)]));
+    assert!(message.contains("three-1: the partition directory is missing"), "{message}");
+}
+
+#[test]
 fn a_missing_log_listed_only_in_the_partition_manifest_is_detected() {
     let case = Case::new();
     let directory = case.golden.directory("empty-0");
