@@ -21,6 +21,9 @@ use highwater_types::{
 use super::segment::{FileKind, file_name};
 pub use survey::survey;
 
+/// The offsets that one segment can cover.
+const SEGMENT_OFFSETS_MAX: i64 = i32::MAX as i64;
+
 /// The corruption in one log, which is also the plan that removes it and keeps the rest.
 #[derive(Clone, Debug)]
 pub struct Survey {

@@ -18,14 +18,12 @@ use highwater_records::marker::build_marker;
 use highwater_storage::quarantine;
 use highwater_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 
-use super::{Finding, Kind, Survey};
+use super::{Finding, Kind, SEGMENT_OFFSETS_MAX, Survey};
 use crate::leader_epochs::LeaderEpochCache;
 use crate::segment::{FileKind, Suffix, file_name};
 use crate::write::append::LEADER_EPOCH_CHECKPOINT;
 
 const COPY_BYTES: u64 = 1 << 20;
-/// The offsets that one segment can cover.
-const SEGMENT_OFFSETS_MAX: i64 = i32::MAX as i64;
 /// More missing offsets than this come from a damaged checkpoint or file name.
 const MISSING_OFFSETS_MAX: i64 = 1024 * SEGMENT_OFFSETS_MAX;
 

@@ -18,7 +18,7 @@ use highwater_types::{
     TransactionResult, TransactionVersion,
 };
 
-use super::{Finding, Kind, OpenTransaction, Survey, add_later_marker};
+use super::{Finding, Kind, OpenTransaction, SEGMENT_OFFSETS_MAX, Survey, add_later_marker};
 use crate::read::previous_marker::LastMarkers;
 use crate::recovery::complete_swaps::complete_swaps;
 use crate::recovery::damage::{DamageRules, base_offsets_of};
@@ -79,14 +79,6 @@ pub fn survey(files: &dyn FileSystem, directory: &Path, rules: &DamageRules) -> 
     surveyor.infer_commits(&bases)?;
     let Surveyor { findings, log_end_offset: end, .. } = surveyor;
     Ok(Survey { directory: directory.to_owned(), findings, end, segments, discarded: Vec::new() })
-}
-
-/// The number of offsets of a damaged last batch. The damage may have lowered either field that
-/// tells, and offsets are better skipped than assigned twice.
-fn offsets_claimed_by(bad: &BadRange) -> i64 {
-    bad.framed().map_or(0, |header| {
-        (i64::from(header.last_offset_delta) + 1).max(header.records_count.into())
-    })
 }
 
 struct Surveyor<'a> {
@@ -259,7 +251,13 @@ impl Surveyor<'_> {
             ));
             return Ok(());
         }
-        let end = following.unwrap_or_else(|| self.log_end_offset.plus(offsets_claimed_by(bad)));
+        let end = match following {
+            Some(next) => next,
+            None => self
+                .log_end_offset
+                .plus(bad.offset_count(file)?)
+                .min(segment.plus(SEGMENT_OFFSETS_MAX)),
+        };
         let offsets = self.log_end_offset..end.max(self.log_end_offset);
         let mut finding = self.finding(segment, bad.bytes.clone(), offsets, Kind::Invalid, cause);
         finding.markers = self.aborts_in(segment, &finding.offsets)?;

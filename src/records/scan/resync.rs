@@ -58,6 +58,26 @@ impl BadRange {
     pub fn framed(&self) -> Option<BatchHeader> {
         self.header.filter(|header| header.size() as u64 == self.bytes.end - self.bytes.start)
     }
+
+    /// The number of offsets of a [framed](Self::framed) batch that was never compacted. Two fields
+    /// state it. If the checksum does not show which is damaged, the higher one counts, because
+    /// offsets are better skipped than assigned twice. Blocks.
+    #[doc(hidden)]
+    pub fn offset_count(&self, file: &dyn File) -> io::Result<i64> {
+        let Some(header) = self.framed() else { return Ok(0) };
+        let counts = [header.last_offset_delta.saturating_add(1), header.records_count];
+        for records_count in counts.into_iter().filter(|count| *count > 0) {
+            let mut head = [0; HEADER_LEN];
+            BatchHeader { last_offset_delta: records_count - 1, records_count, ..header }
+                .write(&mut head);
+            let of_head = checksum::crc32c_append(0, &head[CHECKSUMMED_FROM as usize..]);
+            let records = self.bytes.start + HEADER_LEN as u64..self.bytes.end;
+            if crc(file, records, of_head)? == header.crc {
+                return Ok(records_count.into());
+            }
+        }
+        Ok(counts[0].max(counts[1]).max(0).into())
+    }
 }
 
 /// Examines `bytes`, the rest of a file from an invalid batch on, which should have begun with the

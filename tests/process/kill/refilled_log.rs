@@ -160,18 +160,23 @@ fn the_lag_of_an_idle_queue_has_the_records_that_refill_a_log() {
 }
 
 #[test]
-fn a_repair_of_the_last_batch_assigns_no_offset_twice() {
-    let mut node = Node::start("highwater.journal.bytes=0");
-    node.broker.kill();
-    let mut bytes = std::fs::read(node.segment()).unwrap();
-    *bytes.last_mut().unwrap() ^= 1;
-    std::fs::write(node.segment(), bytes).unwrap();
-    let mut repair = Command::new(env!("CARGO_BIN_EXE_highwater"));
-    repair.args(["repair", "--drop-damaged", "--execute", "--data-dir"]).arg(node.data.path());
-    let report = String::from_utf8(repair.output().unwrap().stdout).unwrap();
-    assert!(report.contains("offsets 9 to 9"), "{report}");
-    node.start_again();
-    let response = connect(&node.address).call(9, &produce_request("t", 0, Bytes::from("next")));
-    assert_eq!(response.unwrap().responses[0].partition_responses[0].base_offset, 10);
-    node.broker.stop();
+fn a_repair_of_the_last_batch_neither_reuses_nor_skips_an_offset() {
+    // In a record, in `last_offset_delta` and in `records_count`.
+    for (position, bit) in [(70, 1), (23, 0x40), (23, 0x80), (57, 0x40), (60, 1)] {
+        let mut node = Node::start("highwater.journal.bytes=0");
+        node.broker.kill();
+        let mut bytes = std::fs::read(node.segment()).unwrap();
+        let last_batch = bytes.len() / 10 * 9;
+        bytes[last_batch + position] ^= bit;
+        std::fs::write(node.segment(), bytes).unwrap();
+        let mut repair = Command::new(env!("CARGO_BIN_EXE_highwater"));
+        repair.args(["repair", "--drop-damaged", "--execute", "--data-dir"]).arg(node.data.path());
+        let report = String::from_utf8(repair.output().unwrap().stdout).unwrap();
+        assert!(report.contains("offsets 9 to 9"), "{report}");
+        node.start_again();
+        let response =
+            connect(&node.address).call(9, &produce_request("t", 0, Bytes::from("next")));
+        assert_eq!(response.unwrap().responses[0].partition_responses[0].base_offset, 10);
+        node.broker.stop();
+    }
 }
