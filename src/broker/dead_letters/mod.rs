@@ -219,6 +219,8 @@ impl DeadLetters {
                 match written {
                     Ok((next, letters)) => {
                         letter.skip_to(next);
+                        let from = letter.remaining.start;
+                        hold = hold.map(|hold| hold.replace(HoldReason::DeadLetter, from));
                         waiting.advance(letter.remaining_records(), letters);
                     }
                     // The range must stay archiving, so that the next start writes it.
@@ -228,7 +230,8 @@ impl DeadLetters {
                         let _ = this.clock.timeout(backoff.delay(), changed).await;
                     }
                     Err(error) => {
-                        hold = hold.map(|hold| hold.again_for(HoldReason::FailingDeadLetter));
+                        let from = letter.remaining.start;
+                        hold = hold.map(|hold| hold.replace(HoldReason::FailingDeadLetter, from));
                         waiting.fail(&error);
                         let _ = this.clock.timeout(backoff.delay(), changed).await;
                         backoff.double();

@@ -179,9 +179,9 @@ impl Holds {
 }
 
 impl Hold {
-    /// Returns a further hold on the same records.
-    pub(crate) fn again_for(&self, reason: HoldReason) -> Self {
-        self.partition.hold(reason, self.from)
+    /// Takes another hold on the same partition before this one ends.
+    pub(crate) fn replace(self, reason: HoldReason, from: Offset) -> Self {
+        self.partition.hold(reason, from)
     }
 }
 

@@ -11,6 +11,7 @@ use crate::support::scheduling::{Message, decode, encode};
 
 const FETCH: i16 = 1;
 const DELETE_RECORDS: i16 = 21;
+const POLICY_VIOLATION: i16 = 44;
 
 const FAILURES: &str = "highwater_share_dead_letter_failures_total{consumergroup=\"g\"}";
 
@@ -145,7 +146,6 @@ async fn scattered_rejections_get_their_own_dead_letters_only() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unusable_topic_shows_in_health_and_loses_no_dead_letter() {
-    const POLICY_VIOLATION: i16 = 44;
     let mut queue = Queue::start(&[TARGET, COPY]).await;
     queue.admin.create("dlq.g", 1, &[]).await;
     let mut worker = queue.acquire(&[job("a"), job("b")], Codec::None).await;
@@ -183,6 +183,20 @@ async fn a_dead_letter_that_a_producer_could_not_write_waits() {
         assert_eq!(content(&queue.dead_letters(1).await[0]), rejected(Message::new("a"), 0));
         queue.stop().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiting_dead_letter_does_not_hold_the_records_before_it() {
+    let mut queue = Queue::start(&[TARGET, COPY]).await;
+    let configs = [ENABLED, ("cleanup.policy", "compact"), ("max.message.bytes", "5000")];
+    queue.admin.create("dlq.g", 1, &configs).await;
+    let value = "x".repeat(3_000);
+    let mut worker = queue.acquire(&[job(&value), Message::new(&value)], Codec::None).await;
+    assert_eq!(worker.acknowledge(&[(0..=1, REJECT)]).await, 0);
+    queue.wait_for_metric(FAILURES, Some(1.0)).await;
+    assert_eq!(queue.delete_records(2).await, POLICY_VIOLATION);
+    assert_eq!(queue.delete_records(1).await, 0);
+    queue.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
