@@ -53,8 +53,7 @@ impl Driver {
         let delivery = &partition.group.delivery;
         let shutdown = delivery.shutdown.requested();
         tokio::pin!(shutdown);
-        // This resumes the dead letters that the stored state has.
-        partition.on_timer()?;
+        partition.resume()?;
         let mut timer_at = None;
         let mut timer = None;
         loop {

@@ -53,13 +53,11 @@ pub(super) struct SharePartition {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct WriteNumber(u64);
 
-impl WriteNumber {
-    pub(super) const FIRST: Self = Self(1);
-}
-
 #[derive(Debug, Default)]
 struct Durability {
     durable: WriteNumber,
+    /// The write that has the dead letters of the loaded state, or a later one.
+    restored: Option<WriteNumber>,
     /// Why later writes will not be confirmed.
     failure: Option<SharePartitionError>,
 }
@@ -238,6 +236,17 @@ impl SharePartition {
         known.failure.filter(|_| known.durable < write).map_or(Ok(()), Err)
     }
 
+    /// Waits until the dead letters of the stored state hold their records, or the share-partition
+    /// is closed. Cancel safe.
+    pub(super) async fn wait_until_restored(&self) {
+        let is_over = |durability: &Durability| {
+            durability.failure.is_some()
+                || durability.restored.is_some_and(|write| durability.durable >= write)
+        };
+        // The share-partition owns the sender, so this cannot fail.
+        let _ = self.durability.subscribe().wait_for(is_over).await;
+    }
+
     /// Discards the state in memory. Only the first reason is kept.
     pub(super) fn close(&self, reason: SharePartitionError) {
         self.close_locked(&mut self.guarded.lock(), reason);
@@ -350,6 +359,14 @@ impl SharePartition {
         let mut guarded = self.guarded.lock();
         writes.append(&mut guarded.active()?.writes);
         Ok(guarded.timer_at)
+    }
+
+    /// Resumes the dead letters that the stored state has.
+    pub(super) fn resume(&self) -> Result<(), Inactive> {
+        self.on_timer()?;
+        let last_write = self.guarded.lock().active()?.last_write;
+        self.durability.send_modify(|durability| durability.restored = Some(last_write));
+        Ok(())
     }
 
     pub(super) fn confirm(&self, write: WriteNumber) {

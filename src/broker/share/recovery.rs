@@ -2,7 +2,6 @@
 //! unwritten hold theirs again.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use highwater_coordinator::runtime::ShardView;
 use highwater_coordinator::share_state::{SharePartitionKey, ShareStates};
@@ -10,10 +9,6 @@ use highwater_env as env;
 use highwater_metadata::ConfigResource;
 
 use super::ShareDelivery;
-use super::partition::WriteNumber;
-
-/// A share-partition whose dead letters were dropped meanwhile may never write its state.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl ShareDelivery {
     /// Must precede retention and the first request.
@@ -47,10 +42,8 @@ impl ShareDelivery {
         let (keys, _) = self.coordinators.fold_shards(Vec::new(), visit).await;
         let loading: Vec<_> = keys.iter().filter_map(|key| self.load_without_fetch(key)).collect();
         for attachment in loading {
-            // The first write of a share-partition has its restored dead letters.
-            let written = attachment.partition().wait_until_durable(WriteNumber::FIRST);
             // A share-partition that fails has reported the cause.
-            let _ = self.env.clock.timeout(WRITE_TIMEOUT, written).await;
+            attachment.partition().wait_until_restored().await;
         }
     }
 }
