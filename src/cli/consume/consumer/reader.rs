@@ -77,7 +77,7 @@ impl Reader {
         let mut fetcher = Fetcher::new(cluster.fork(), positions, self.isolation);
         if ends.is_none() {
             // A power failure can shorten a log without `fsync`, which new records then refill.
-            fetcher.detect_truncation().await;
+            fetcher.detect_truncation();
         }
         while let Some((key, result)) = fetcher.next().await {
             let fetched = match result {

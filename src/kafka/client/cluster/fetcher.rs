@@ -45,6 +45,8 @@ pub struct Fetcher {
     isolation: Isolation,
     /// The next offset to fetch from each partition.
     positions: BTreeMap<PartitionKey, Offset>,
+    detects_truncation: bool,
+    /// The epochs with which the positions are checked.
     last_epochs: BTreeMap<PartitionKey, LeaderEpoch>,
     in_flight: FuturesUnordered<LocalBoxFuture<'static, Completed>>,
     /// The partitions that are being fetched or are backing off.
@@ -66,6 +68,7 @@ impl Fetcher {
             cluster,
             isolation,
             positions,
+            detects_truncation: false,
             last_epochs: BTreeMap::new(),
             in_flight: FuturesUnordered::new(),
             busy_partitions: BTreeSet::new(),
@@ -86,6 +89,9 @@ impl Fetcher {
                 }
                 return Some((key, result));
             }
+            if self.detects_truncation {
+                self.learn_missing_epochs().await;
+            }
             self.send_requests().await;
             if self.ready.is_empty() {
                 let completed = self.in_flight.next().await?;
@@ -97,17 +103,8 @@ impl Fetcher {
 
     /// Has the brokers check the positions from now on (KIP-320). If a log loses fetched records, a
     /// response without records has the offset from which they are gone.
-    pub async fn detect_truncation(&mut self) {
-        let mut topics: Vec<&str> = self.positions.keys().map(|key| key.0.as_str()).collect();
-        topics.dedup();
-        // The fetches report the cause, and outlast it if they can.
-        let Ok(described) = self.cluster.describe(Topics::Named(&topics)).await else { return };
-        for topic in &described.topics {
-            for partition in &topic.partitions {
-                let key = (topic.name.clone(), PartitionIndex::new(partition.index));
-                self.last_epochs.insert(key, LeaderEpoch::new(partition.leader_epoch));
-            }
-        }
+    pub fn detect_truncation(&mut self) {
+        self.detects_truncation = true;
     }
 
     /// Sets the next offset to fetch from a partition.
@@ -125,6 +122,23 @@ impl Fetcher {
     /// Whether a partition may recover from `error` when it is fetched again.
     pub fn is_transient(&self, error: &ClientError) -> bool {
         error.is_transient() || self.cluster.may_repeat(error, Repeat::Safe)
+    }
+
+    async fn learn_missing_epochs(&mut self) {
+        let unchecked = self.positions.keys().filter(|key| !self.last_epochs.contains_key(*key));
+        let mut topics: Vec<&str> = unchecked.map(|key| key.0.as_str()).collect();
+        topics.dedup();
+        if topics.is_empty() {
+            return;
+        }
+        // The fetches report the cause, and outlast it if they can.
+        let Ok(described) = self.cluster.describe(Topics::Named(&topics)).await else { return };
+        for topic in &described.topics {
+            for partition in &topic.partitions {
+                let key = (topic.name.clone(), PartitionIndex::new(partition.index));
+                self.last_epochs.entry(key).or_insert(LeaderEpoch::new(partition.leader_epoch));
+            }
+        }
     }
 
     /// Sends a request to every idle broker that leads an idle partition.
@@ -200,14 +214,17 @@ impl Fetcher {
                 for (position, (key, result)) in positions.into_iter().zip(outcomes) {
                     self.busy_partitions.remove(&key);
                     let code = result.as_ref().err().and_then(ClientError::code);
-                    if code == Some(ErrorCode::OffsetOutOfRange)
-                        && position.last_epoch != LeaderEpoch::NONE
-                    {
+                    let was_checked = position.last_epoch != LeaderEpoch::NONE;
+                    if was_checked && code == Some(ErrorCode::OffsetOutOfRange) {
                         // A restored log does not know the epoch. The offset alone decides then.
-                        self.last_epochs.remove(&key);
+                        self.last_epochs.insert(key, LeaderEpoch::NONE);
                         continue;
                     }
-                    self.last_epochs.insert(position.key, position.last_epoch);
+                    if was_checked {
+                        self.last_epochs.insert(position.key, position.last_epoch);
+                    } else if result.is_ok() {
+                        self.last_epochs.remove(&key);
+                    }
                     self.ready.push_back((key, result));
                 }
             }
