@@ -31,7 +31,9 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(crate) struct ParsedSchema {
     schema: Schema,
-    memory: BytePermit,
+    /// That of `schema`.
+    bytes: usize,
+    memory: Mutex<BytePermit>,
 }
 
 type Parsed = Result<Arc<ParsedSchema>, InvalidSchema>;
@@ -68,6 +70,16 @@ impl Deref for ParsedSchema {
     }
 }
 
+impl ParsedSchema {
+    /// Charges up to `bytes_max` more, and returns the bytes that remain uncharged.
+    fn charge_up_to(&self, bytes_max: usize) -> usize {
+        let mut memory = self.memory.lock();
+        let charged = self.bytes.min(memory.bytes().saturating_add(bytes_max));
+        memory.resize(charged);
+        self.bytes - charged
+    }
+}
+
 impl Cache {
     /// Small schemas get a quarter of `pool`.
     pub(super) fn new(pool: Arc<ByteBudget>) -> Self {
@@ -90,48 +102,50 @@ impl Cache {
 
     pub(super) fn get(&self, key: Digest) -> Option<Parsed> {
         let mut entries = self.entries.lock();
-        entries.small.get(&key).cloned().or_else(|| entries.use_large(key).map(Ok))
+        if let Some(small) = entries.small.get(&key) {
+            return Some(small.clone());
+        }
+        let large = entries.use_large(key)?;
+        large.charge_up_to(self.pool.room_for_state());
+        Some(Ok(large))
     }
 
     pub(super) fn insert(&self, key: Digest, result: Result<Schema, InvalidSchema>) -> Parsed {
         let small_bytes_max = self.pool.limit_bytes() / 4;
-        let parsed = match result {
-            Ok(schema) if ENTRY_BYTES + schema.memory_bytes() > small_bytes_max / 2 => {
-                return Ok(self.insert_large(key, schema));
+        let parsed = result.map(|schema| {
+            let bytes = schema.memory_bytes();
+            Arc::new(ParsedSchema { schema, bytes, memory: Mutex::new(self.pool.empty_permit()) })
+        });
+        if let Ok(schema) = &parsed {
+            if ENTRY_BYTES + schema.bytes > small_bytes_max / 2 {
+                self.insert_large(key, schema);
+                return parsed;
             }
-            small => small.map(|schema| self.charge(schema, usize::MAX)),
-        };
+            schema.charge_up_to(usize::MAX);
+        }
         self.entries.lock().insert_small(key, parsed.clone(), small_bytes_max);
         parsed
     }
 
-    fn insert_large(&self, key: Digest, schema: Schema) -> Arc<ParsedSchema> {
-        let bytes = schema.memory_bytes();
+    fn insert_large(&self, key: Digest, schema: &Arc<ParsedSchema>) {
         // The pool is a quarter of the budget.
-        let room = self.pool.limit_bytes().saturating_mul(2).saturating_sub(bytes);
+        let room = self.pool.limit_bytes().saturating_mul(2).saturating_sub(schema.bytes);
         let mut entries = self.entries.lock();
-        entries.evict_large(key, room);
-        // A stored schema must stay readable, even if it was registered under a larger budget. If
-        // it were charged beyond this, no request that uses it would get memory.
-        let parsed = self.charge(schema, self.pool.room_for_state());
-        entries.large.push((key, Arc::clone(&parsed)));
+        let evicted = entries.evict_large(key, room);
+        entries.large.push((key, Arc::clone(schema)));
         entries.has_used_large = true;
         drop(entries);
+        drop(evicted);
         self.large_added.notify_one();
-        let excess_bytes = bytes - parsed.memory.bytes();
+        // A stored schema must stay readable, even if it was registered under a larger budget. If
+        // it were charged beyond this, no request that uses it would get memory.
+        let excess_bytes = schema.charge_up_to(self.pool.room_for_state());
         if excess_bytes > 0 && !self.has_warned.swap(true, Ordering::Relaxed) {
             warn!(
                 excess_bytes,
                 "a parsed schema does not fit into the memory budget, and exceeds it while it is in use; raise highwater.memory.bytes"
             );
         }
-        parsed
-    }
-
-    fn charge(&self, schema: Schema, bytes_max: usize) -> Arc<ParsedSchema> {
-        let mut memory = self.pool.empty_permit();
-        memory.resize(schema.memory_bytes().min(bytes_max));
-        Arc::new(ParsedSchema { schema, memory })
     }
 
     /// Runs until it is cancelled.
@@ -161,19 +175,23 @@ impl Entries {
         self.large.last().map(|(_, schema)| Arc::clone(schema))
     }
 
-    /// Prepares for the large schema `key`, beside which the others may take `bytes_max`.
-    fn evict_large(&mut self, key: Digest, bytes_max: usize) {
-        self.large.retain(|(kept, _)| *kept != key);
-        let mut bytes: usize = self.large.iter().map(|(_, kept)| kept.memory_bytes()).sum();
+    /// Prepares for the large schema `key`, beside which the others may take `bytes_max`. Returns
+    /// the evicted schemas, which take long to free.
+    fn evict_large(&mut self, key: Digest, bytes_max: usize) -> Vec<Arc<ParsedSchema>> {
+        let replaced = self.large.extract_if(.., |(kept, _)| *kept == key);
+        let mut evicted: Vec<_> = replaced.map(|(_, schema)| schema).collect();
+        let mut bytes: usize = self.large.iter().map(|(_, kept)| kept.bytes).sum();
         // The schemas of a record's key and value alternate, so both stay whatever their size.
         let kept_min = usize::from(self.last_evicted == Some(key));
         while self.large.len() >= LARGE_SCHEMAS_MAX
             || (self.large.len() > kept_min && bytes > bytes_max)
         {
-            let (evicted, schema) = self.large.remove(0);
-            bytes -= schema.memory_bytes();
-            self.last_evicted = Some(evicted);
+            let (oldest, schema) = self.large.remove(0);
+            bytes -= schema.bytes;
+            self.last_evicted = Some(oldest);
+            evicted.push(schema);
         }
+        evicted
     }
 
     fn insert_small(&mut self, key: Digest, parsed: Parsed, bytes_max: usize) {
@@ -193,7 +211,7 @@ impl Entries {
 }
 
 fn entry_bytes(parsed: &Parsed) -> usize {
-    ENTRY_BYTES + parsed.as_ref().map_or(0, |schema| schema.memory.bytes())
+    ENTRY_BYTES + parsed.as_ref().map_or(0, |schema| schema.bytes)
 }
 
 #[cfg(test)]
@@ -254,6 +272,16 @@ mod tests {
 
         assert!(size_of(insert(&cache, 10 * LARGE)) > Some(budget.used_bytes()));
         assert_eq!(budget.used_bytes(), BUDGET_BYTES - BUDGET_BYTES / 8);
+    }
+
+    #[test]
+    fn a_large_schema_is_charged_in_full_once_other_state_has_made_room() {
+        let (budget, cache) = cache();
+        let mut other_state = budget.pool(Pool::Schemas).empty_permit();
+        other_state.resize(BUDGET_BYTES);
+        let key = insert(&cache, LARGE);
+        drop(other_state);
+        assert_eq!(cache.get(key).unwrap().unwrap().memory_bytes(), budget.used_bytes());
     }
 
     #[test]
