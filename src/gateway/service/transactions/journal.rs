@@ -12,6 +12,7 @@ use std::time::Duration;
 use highwater_broker::session::{Caller, ListenerId, OverQuota, Session, TopicRef};
 use highwater_broker::topics::{CreateTopics, Mode, TopicSpec};
 use highwater_broker::{Acks, GATEWAY_TRANSACTIONS as TOPIC, OffsetQuery, off_thread};
+use highwater_config::Source;
 use highwater_env::Shutdown;
 use highwater_log::{Isolation, OwnedRecord};
 use highwater_observe::warn;
@@ -221,12 +222,12 @@ pub(super) async fn load(
     Ok(open)
 }
 
-/// Earlier releases created the topic without this config.
+/// Earlier releases created the topic without this config. An operator's own value stays.
 async fn require_syncs(session: &Session) -> Result<(), ApiError> {
     let (name, value) = SYNC_EACH_RECORD;
     let topic = ConfigOwner::Topic(TOPIC.to_owned());
     let current = configs::describe(session, &topic)?;
-    if current.iter().any(|entry| entry.name == name && entry.value.as_deref() == Some(value)) {
+    if current.iter().any(|entry| entry.name == name && entry.source == Source::Topic) {
         return Ok(());
     }
     let change = (name.to_owned(), Some(value.to_owned()));
