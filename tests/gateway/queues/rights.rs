@@ -99,7 +99,10 @@ fn only_the_holder_of_a_lock_can_end_it() {
     assert_eq!(pat.delete("~/receivers").status, 204);
     assert_eq!(pat.delete("~").error(), DENIED);
     admin.acknowledge("release", &held).ok();
-    assert_eq!(values(&pat.receive(json!({}))), json!(["b"]));
+    let again = pat.receive(json!({}));
+    assert_eq!(values(&again), json!(["b"]));
+    pat.acknowledge("accept", &again).ok();
+    assert_eq!(admin.acknowledge("accept", &again).error(), LOCK_NOT_HELD);
 }
 
 #[test]

@@ -16,7 +16,7 @@ use highwater_security::acl::{Operation, Resource};
 use highwater_types::Timestamp;
 
 use super::receive::RECORDS_MAX;
-use super::receiver::{Partitions, Receiver};
+use super::receiver::{Partitions, Receiver, member_id_for};
 use super::{Receipt, Receivers, lock_not_held};
 use crate::error::ApiError;
 
@@ -144,7 +144,8 @@ async fn repeat(
     group: &str,
     Item { receipt, verdict, .. }: &Item<'_>,
 ) -> Outcome {
-    if **verdict != Verdict::Accept {
+    let is_own = member_id_for(&session.caller().principal, receipt.member) == receipt.member;
+    if !is_own || **verdict != Verdict::Accept {
         return Err(lock_not_held());
     }
     let acceptance = receipt.acknowledgement(AcknowledgeType::Accept);

@@ -4,6 +4,7 @@
 //! the broker under one short lock, and then waits by itself, so a long poll delays nothing else.
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
 use highwater_broker::Step;
@@ -82,9 +83,18 @@ pub(super) enum PrepareError {
 pub(super) type Partitions = BTreeMap<TopicIdPartition, SharePartitionRequest>;
 pub(super) type ShareStep = Step<Result<ShareResponse, ShareRequestError>>;
 
+/// Ends `id` with a hash of the principal, so that a receipt names its user even after its receiver
+/// has left.
+pub(super) fn member_id_for(principal: &Principal, id: Uuid) -> Uuid {
+    let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(principal);
+    let mut bytes = id.to_bytes();
+    bytes[12..].copy_from_slice(&hash.to_be_bytes()[..4]);
+    Uuid::from_bytes(bytes)
+}
+
 impl Receiver {
     pub(super) fn new(session: &Session, key: ReceiverKey, memory: BytePermit) -> Self {
-        let id = SystemRandom.uuid();
+        let id = member_id_for(&key.principal, SystemRandom.uuid());
         let membership = Membership::new(key.group.clone(), id.to_string(), key.topics.clone());
         Self {
             id,
