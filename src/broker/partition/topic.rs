@@ -149,7 +149,7 @@ impl TopicPartitions {
         let previous = self.policy.swap(Arc::new(policy));
         for partition in self.open_partitions() {
             partition.lock().log.set_settings(Arc::clone(&settings));
-            // No later append may come to bring the earlier ones under the new mode.
+            // The records of an idle partition must reach the new durability too.
             if previous.settings.durability != settings.durability {
                 partition.queue_sync();
             }

@@ -118,16 +118,14 @@ impl Admin<'_> {
                         growth.check_size(&mut dry_run).map_err(ChangeError::OverLimit)
                     }
                     Mode::Apply => {
-                        self.add_partitions(growth).map_err(|error| error.map(Into::into))
+                        let PlannedPartitions { topic, current_count, added } = growth;
+                        let result = self.metadata.add_partitions(topic, current_count, added);
+                        result.map_err(|error| error.map(Into::into))
                     }
                 });
             CreatePartitionsOutcome { name, result }
         };
         planned.into_iter().map(apply).collect()
-    }
-
-    fn add_partitions(&self, growth: PlannedPartitions) -> Result<(), ChangeError> {
-        self.metadata.add_partitions(growth.topic, growth.current_count, growth.added)
     }
 }
 
