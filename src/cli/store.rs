@@ -37,6 +37,7 @@ pub(super) fn run(command: &StoreCommand, out: &mut dyn Write) -> Result<(), Com
         arguments.url.parse().map_err(|reason: &str| CommandError::Usage(reason.to_owned()))?;
     let store =
         Store::open(&url).map_err(|error| CommandError::Failed(format!("{url}: {error}")))?;
+    store.report_outages_early();
     let mut table = Table::new(["step", "result", "ms"]);
     let checked = check::run(&store, &SystemRandom, |step, took| {
         table.push([step.to_owned(), "ok".to_owned(), format!("{:.1}", took.as_secs_f64() * 1e3)]);

@@ -166,6 +166,7 @@ impl Starting {
         }
         CacheDirectory::check(env, path)?;
         let services = Services::connect(settings)?;
+        services.store.report_outages_early();
         let found = services.inspect()?.state;
         match (&found, &settings.cluster_id) {
             (None, _) => services.check_store(env.random.as_ref())?,

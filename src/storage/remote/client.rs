@@ -24,12 +24,12 @@ use object_store::{
 };
 
 use super::connector::Connector;
-use super::objects::{Listing, Objects, Request, StoreError, Upload};
+use super::objects::{Listing, Objects, Patience, Request, StoreError, Upload};
 
-/// Retries ride out throttling and lost connections. Longer outages are reported to the caller,
-/// whose own retry releases its memory and its thread in between.
+/// The crate's own retries resume downloads, and serve the first request. They end before those of
+/// `retry` do, so that the two do not multiply.
 const RETRIES_MAX: usize = 4;
-const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
+const RETRY_TIMEOUT: Duration = Patience::SHORT;
 /// Limits what an error quotes of a response.
 const MESSAGE_CHARS_MAX: usize = 600;
 
@@ -42,11 +42,12 @@ pub(super) struct Client {
 
 impl Client {
     /// Takes the endpoint and the credentials from the environment. Sends no request. Blocks.
-    pub(super) fn new(url: &StoreUrl) -> Result<Self, StoreError> {
+    pub(super) fn new(url: &StoreUrl, patience: &Patience) -> Result<Self, StoreError> {
         match url {
             StoreUrl::Directory(path) => Self::in_directory(path),
             StoreUrl::Bucket { provider, bucket, prefix } => {
-                let store = PrefixStore::new(connect(*provider, bucket)?, prefix.as_str());
+                let store =
+                    PrefixStore::new(connect(*provider, bucket, patience)?, prefix.as_str());
                 Ok(Self { store: Arc::new(store), directory: None })
             }
         }
@@ -84,32 +85,36 @@ fn install_crypto_provider() {
     let _ = rustls::crypto::ring::default_provider().install_default();
 }
 
-fn connect(provider: Provider, bucket: &str) -> Result<Arc<dyn ObjectStore>, StoreError> {
+fn connect(
+    provider: Provider,
+    bucket: &str,
+    patience: &Patience,
+) -> Result<Arc<dyn ObjectStore>, StoreError> {
     install_crypto_provider();
     let backoff = BackoffConfig::default();
     let retry = RetryConfig { backoff, max_retries: RETRIES_MAX, retry_timeout: RETRY_TIMEOUT };
     let rejected = |error: object_store::Error| StoreError::Rejected(describe(&error));
     Ok(match provider {
         Provider::S3 => {
-            let builder = s3_builder()?.with_bucket_name(bucket);
+            let builder = s3_builder(patience)?.with_bucket_name(bucket);
             Arc::new(builder.with_retry(retry).build().map_err(rejected)?)
         }
         Provider::Google => {
             let builder = GoogleCloudStorageBuilder::from_env().with_bucket_name(bucket);
-            let builder = builder.with_http_connector(Connector::default());
+            let builder = builder.with_http_connector(Connector::new(patience));
             Arc::new(builder.with_retry(retry).build().map_err(rejected)?)
         }
         Provider::Azure => {
             let builder = MicrosoftAzureBuilder::from_env().with_container_name(bucket);
-            let builder = builder.with_http_connector(Connector::default());
+            let builder = builder.with_http_connector(Connector::new(patience));
             Arc::new(builder.with_retry(retry).build().map_err(rejected)?)
         }
     })
 }
 
-fn s3_builder() -> Result<AmazonS3Builder, StoreError> {
+fn s3_builder(patience: &Patience) -> Result<AmazonS3Builder, StoreError> {
     use AmazonS3ConfigKey as Key;
-    let builder = AmazonS3Builder::from_env().with_http_connector(Connector::for_s3()?);
+    let builder = AmazonS3Builder::from_env().with_http_connector(Connector::for_s3(patience)?);
     check_s3_variables(&builder)?;
     let has = |key| builder.get_config_value(&key).is_some();
     // Without any of these, the client would query the instance metadata service.
@@ -278,7 +283,7 @@ fn read_error_of_directory(error: object_store::Error) -> StoreError {
     }
 }
 
-/// A proxy without a route responds with 404 too, so only the store's own code proves an absence.
+/// A missing bucket or upload gives 404 too, so only these codes prove the absence of an object.
 fn read_error_of_bucket(error: object_store::Error) -> StoreError {
     match has_code(&error, ["NoSuchKey", "BlobNotFound"]) {
         true => read_error_of_directory(error),
@@ -349,7 +354,7 @@ mod tests {
         ] {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let store = AmazonS3Builder::new()
-                .with_http_connector(Connector::default())
+                .with_http_connector(Connector::new(&Patience::default()))
                 .with_endpoint(format!("http://{}", listener.local_addr().unwrap()))
                 .with_allow_http(true)
                 .with_bucket_name("bucket")

@@ -1,12 +1,13 @@
 //! Builds the HTTP clients of the `object_store` crate, so that they verify a server as all other
 //! clients of the broker do. The crate's own reject a self-signed CA certificate that is trusted.
+//! Their requests follow the policy in `retry`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use highwater_config::decode_text;
-use highwater_env as env;
+use highwater_env::{self as env, SystemClock};
 use highwater_security::tls::{ClientTls, system_authorities};
 use object_store::client::{HttpClient, HttpConnector, ReqwestConnector};
 use object_store::{ClientConfigKey as Key, ClientOptions};
@@ -15,7 +16,8 @@ use reqwest::{ClientBuilder, NoProxy, Proxy};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
-use super::objects::StoreError;
+use super::objects::{Patience, StoreError};
+use super::retry::Retrying;
 
 const CA_BUNDLE_BYTES_MAX: u64 = 16 << 20;
 
@@ -31,19 +33,25 @@ const DURATIONS: [(Key, Setter<Duration>); 6] = [
     (Key::Http2KeepAliveTimeout, ClientBuilder::http2_keep_alive_timeout),
 ];
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Connector {
+    patience: Patience,
     /// Trusted besides the system's.
     authorities: Vec<CertificateDer<'static>>,
 }
 
 impl Connector {
+    pub(super) fn new(patience: &Patience) -> Self {
+        Self { patience: patience.clone(), authorities: Vec::new() }
+    }
+
     /// Also trusts `AWS_CA_BUNDLE`, as AWS's own clients do. Blocks.
-    pub(super) fn for_s3() -> Result<Self, StoreError> {
-        let Some(path) = env::variable("AWS_CA_BUNDLE") else { return Ok(Self::default()) };
+    pub(super) fn for_s3(patience: &Patience) -> Result<Self, StoreError> {
+        let Some(path) = env::variable("AWS_CA_BUNDLE") else { return Ok(Self::new(patience)) };
         let read = || -> Built<_> {
             let bundle = env::read_regular_file(path.as_ref(), CA_BUNDLE_BYTES_MAX)?;
-            Ok(Self { authorities: certificates_in(decode_text(&bundle)?.as_bytes())? })
+            let authorities = certificates_in(decode_text(&bundle)?.as_bytes())?;
+            Ok(Self { authorities, ..Self::new(patience) })
         };
         read().map_err(|cause| {
             StoreError::Rejected(format!("cannot use AWS_CA_BUNDLE={path}: {cause}"))
@@ -78,8 +86,11 @@ impl Connector {
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        self.build(options)
-            .map_err(|source| object_store::Error::Generic { store: "HTTP client", source })
+        let client = self
+            .build(options)
+            .map_err(|source| object_store::Error::Generic { store: "HTTP client", source })?;
+        let clock = Arc::new(SystemClock::default());
+        Ok(HttpClient::new(Retrying::new(client, self.patience.clone(), clock)))
     }
 }
 

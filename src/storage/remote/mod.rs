@@ -1,7 +1,7 @@
 //! An object store, as blocking code uses it (`docs/internals/decisions/26-tiered-storage.md`).
 //!
 //! - `objects` is the interface to a store, and `client` implements it with `object_store`.
-//!   `mounted` guards a store that is a directory.
+//!   `connector` and `retry` are its HTTP layer. `mounted` guards a store that is a directory.
 //! - `store` runs its requests on a separate runtime, and `writer` uploads an object in parts.
 //! - `cache` keeps downloaded blocks on disk, and `object` reads an object through it.
 //! - `marker` and `binding` tie a store to one node, and `check` tests its behaviour.
@@ -22,6 +22,8 @@ mod marker;
 mod mounted;
 mod object;
 mod objects;
+#[cfg(feature = "store")]
+mod retry;
 mod store;
 #[cfg(test)]
 #[cfg(feature = "store")]

@@ -3,11 +3,14 @@
 use std::fmt::Debug;
 use std::io;
 use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
 
-/// A request, which starts when it is polled and includes a few retries.
+/// A request, which starts when it is polled and includes its retries.
 pub(super) type Request<T> = BoxFuture<'static, Result<T, StoreError>>;
 
 /// An object store. Names are relative to its root, with `/` between their parts.
@@ -35,6 +38,28 @@ pub(super) trait Upload: Debug + Send {
     /// Aborts the upload if it cannot be completed.
     fn complete(self: Box<Self>) -> Request<()>;
     fn abort(self: Box<Self>) -> Request<()>;
+}
+
+/// For how long the requests to one store are repeated. A command has no retry of its own, so it
+/// waits for minutes. A broker has one, which releases its memory and its thread in between.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Patience {
+    is_short: Arc<AtomicBool>,
+}
+
+#[cfg_attr(not(feature = "store"), allow(dead_code, reason = "only the client repeats requests"))]
+impl Patience {
+    /// Leaves room for further attempts within the 30 s after which a broker leaves its cluster.
+    pub(super) const SHORT: Duration = Duration::from_secs(10);
+    const LONG: Duration = Duration::from_secs(180);
+
+    pub(super) fn get(&self) -> Duration {
+        if self.is_short.load(Ordering::Relaxed) { Self::SHORT } else { Self::LONG }
+    }
+
+    pub(super) fn shorten(&self) {
+        self.is_short.store(true, Ordering::Relaxed);
+    }
 }
 
 /// The full names of the direct children of a folder.

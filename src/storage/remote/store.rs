@@ -11,7 +11,7 @@ use highwater_config::StoreUrl;
 use highwater_env::{Clock, IoRuntime, Shutdown, SystemClock};
 use highwater_observe::{StoreMetrics, StoreOperation};
 
-use super::objects::{Listing, Objects, Request, StoreError};
+use super::objects::{Listing, Objects, Patience, Request, StoreError};
 
 const THREADS: usize = 2;
 /// The limits for an object that describes the store. Startup waits for one.
@@ -26,6 +26,7 @@ pub struct Store {
     pub(super) runtime: IoRuntime,
     /// The network runs on real time, whichever clock the broker has.
     pub(super) clock: Arc<dyn Clock>,
+    patience: Patience,
     closed: Shutdown,
     pub metrics: Arc<StoreMetrics>,
 }
@@ -52,9 +53,15 @@ impl Store {
     /// Sends no request.
     #[cfg(feature = "store")]
     pub fn open(url: &StoreUrl) -> Result<Arc<Self>, StoreError> {
-        let client = super::client::Client::new(url)?;
-        let StoreUrl::Directory(root) = url else { return Self::new(url, Box::new(client)) };
-        Self::new(url, Box::new(super::mounted::Mounted::new(client, root.as_ref())))
+        let patience = Patience::default();
+        let client = super::client::Client::new(url, &patience)?;
+        let objects: Box<dyn Objects> = match url {
+            StoreUrl::Directory(root) => {
+                Box::new(super::mounted::Mounted::new(client, root.as_ref()))
+            }
+            StoreUrl::Bucket { .. } => Box::new(client),
+        };
+        Self::new(url, objects, patience)
     }
 
     #[cfg(not(feature = "store"))]
@@ -63,7 +70,11 @@ impl Store {
     }
 
     #[cfg_attr(not(feature = "store"), expect(dead_code, reason = "there is no client"))]
-    pub(super) fn new(url: &StoreUrl, objects: Box<dyn Objects>) -> Result<Arc<Self>, StoreError> {
+    pub(super) fn new(
+        url: &StoreUrl,
+        objects: Box<dyn Objects>,
+        patience: Patience,
+    ) -> Result<Arc<Self>, StoreError> {
         let runtime = IoRuntime::start("store", THREADS)
             .map_err(|error| StoreError::Unavailable(format!("cannot start threads: {error}")))?;
         Ok(Arc::new(Self {
@@ -71,6 +82,7 @@ impl Store {
             objects,
             runtime,
             clock: Arc::new(SystemClock::default()),
+            patience,
             closed: Shutdown::default(),
             metrics: Arc::default(),
         }))
@@ -78,6 +90,11 @@ impl Store {
 
     pub fn url(&self) -> &StoreUrl {
         &self.url
+    }
+
+    /// Makes requests fail after seconds instead of minutes. Does not block.
+    pub fn report_outages_early(&self) {
+        self.patience.shorten();
     }
 
     /// Fails all current and future requests. Does not block.

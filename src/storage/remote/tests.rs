@@ -22,7 +22,7 @@ use super::binding::{Admitted, Binding, NodeFacts, State};
 use super::cache::{BLOCK_BYTES, BlockCache, is_cache_miss, without_waiting};
 use super::check;
 use super::object::RemoteObject;
-use super::objects::{Listing, Objects, Request, StoreError, Upload, is_store_error};
+use super::objects::{Listing, Objects, Patience, Request, StoreError, Upload, is_store_error};
 use super::store::Store;
 use super::writer::{ObjectWriter, PART_BYTES};
 use crate::mirrored_file::MirroredFile;
@@ -80,7 +80,12 @@ impl Bucket {
 
     /// `path` only names the store.
     fn store_at(&self, path: &str) -> Arc<Store> {
-        Store::new(&StoreUrl::Directory(path.to_owned()), Box::new(self.clone())).unwrap()
+        Store::new(
+            &StoreUrl::Directory(path.to_owned()),
+            Box::new(self.clone()),
+            Patience::default(),
+        )
+        .unwrap()
     }
 
     fn store(&self) -> Arc<Store> {

@@ -75,6 +75,7 @@ impl TieringThreads {
     }
 
     pub(super) fn start(&self) -> io::Result<()> {
+        self.worker.storage.store.report_outages_early();
         self.add(Task::OpenLogs);
         self.sweep_daily();
         for _ in 0..self.worker.storage.uploads_max() {
