@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt, stream};
 use highwater_config::{Provider, StoreUrl};
-use highwater_env::{self as env, Disk, FileSystem};
+use highwater_env::{self as env, Disk, FileSystem, SystemClock};
 use highwater_security::tls::ClientTls;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::MicrosoftAzureBuilder;
@@ -24,6 +24,7 @@ use object_store::{
 };
 
 use super::connector::Connector;
+use super::credentials::WithFallback;
 use super::objects::{Listing, Objects, Patience, Request, StoreError, Upload};
 
 /// The crate's own retries resume downloads, and serve the first request. They end before those of
@@ -94,22 +95,46 @@ fn connect(
     let backoff = BackoffConfig::default();
     let retry = RetryConfig { backoff, max_retries: RETRIES_MAX, retry_timeout: RETRY_TIMEOUT };
     let rejected = |error: object_store::Error| StoreError::Rejected(describe(&error));
+    let clock = Arc::new(SystemClock::default());
+    // Only a built client has the provider of credentials that the environment selects.
     Ok(match provider {
         Provider::S3 => {
-            let builder = s3_builder(patience)?.with_bucket_name(bucket);
-            Arc::new(builder.with_retry(retry).build().map_err(rejected)?)
+            let builder = s3_builder(patience)?.with_bucket_name(bucket).with_retry(retry);
+            let plain = builder.clone().build().map_err(rejected)?;
+            let builder = builder.with_credentials(WithFallback::new(plain.credentials(), clock));
+            Arc::new(builder.build().map_err(rejected)?)
         }
         Provider::Google => {
-            let builder = GoogleCloudStorageBuilder::from_env().with_bucket_name(bucket);
-            let builder = builder.with_http_connector(Connector::new(patience));
-            Arc::new(builder.with_retry(retry).build().map_err(rejected)?)
+            let builder = google_builder(&env::variables()).with_bucket_name(bucket);
+            let builder = builder.with_http_connector(Connector::new(patience)).with_retry(retry);
+            let plain = builder.clone().build().map_err(rejected)?;
+            let builder = builder.with_credentials(WithFallback::new(plain.credentials(), clock));
+            Arc::new(builder.build().map_err(rejected)?)
         }
         Provider::Azure => {
             let builder = MicrosoftAzureBuilder::from_env().with_container_name(bucket);
-            let builder = builder.with_http_connector(Connector::new(patience));
-            Arc::new(builder.with_retry(retry).build().map_err(rejected)?)
+            let builder = builder.with_http_connector(Connector::new(patience)).with_retry(retry);
+            let plain = builder.clone().build().map_err(rejected)?;
+            let builder = builder.with_credentials(WithFallback::new(plain.credentials(), clock));
+            Arc::new(builder.build().map_err(rejected)?)
         }
     })
+}
+
+/// As the crate's `from_env`, which takes any `SERVICE_ACCOUNT` for the path of a key. Other
+/// programs use that variable for a name.
+fn google_builder(variables: &[(String, String)]) -> GoogleCloudStorageBuilder {
+    let is_key_path = |(name, path): &&(String, String)| {
+        name == "SERVICE_ACCOUNT" && matches!(Disk.stat(path.as_ref()), Ok(Some(_)))
+    };
+    let own = variables.iter().filter(|(name, _)| name.starts_with("GOOGLE_"));
+    let mut builder = GoogleCloudStorageBuilder::new();
+    for (name, value) in variables.iter().filter(is_key_path).chain(own) {
+        if let Ok(key) = name.to_ascii_lowercase().parse() {
+            builder = builder.with_config(key, value);
+        }
+    }
+    builder
 }
 
 fn s3_builder(patience: &Patience) -> Result<AmazonS3Builder, StoreError> {
@@ -371,6 +396,17 @@ mod tests {
             let (result, _socket) = tokio::join!(client.get("NoSuchKey", 0..1), respond);
             let error = format!("{:?}", result.unwrap_err());
             assert!(error.starts_with(expected), "{body}: {error}");
+        }
+    }
+
+    #[test]
+    fn service_account_counts_only_if_it_names_a_file() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for (value, counts) in [("builder@project", false), (file.path().to_str().unwrap(), true)] {
+            let builder = google_builder(&[("SERVICE_ACCOUNT".to_owned(), value.to_owned())]);
+            let path =
+                builder.get_config_value(&object_store::gcp::GoogleConfigKey::ServiceAccount);
+            assert_eq!(path.as_deref(), counts.then_some(value));
         }
     }
 

@@ -1,7 +1,8 @@
 //! An object store, as blocking code uses it (`docs/internals/decisions/26-tiered-storage.md`).
 //!
 //! - `objects` is the interface to a store, and `client` implements it with `object_store`.
-//!   `connector` and `retry` are its HTTP layer. `mounted` guards a store that is a directory.
+//!   `connector`, `retry` and `credentials` adapt that crate. `mounted` guards a store that is a
+//!   directory.
 //! - `store` runs its requests on a separate runtime, and `writer` uploads an object in parts.
 //! - `cache` keeps downloaded blocks on disk, and `object` reads an object through it.
 //! - `marker` and `binding` tie a store to one node, and `check` tests its behaviour.
@@ -17,6 +18,8 @@ pub mod check;
 mod client;
 #[cfg(feature = "store")]
 mod connector;
+#[cfg(feature = "store")]
+mod credentials;
 mod marker;
 #[cfg(feature = "store")]
 mod mounted;
