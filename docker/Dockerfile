@@ -27,6 +27,7 @@ COPY highwater /highwater
 FROM ${BINARY:-compiled} AS binary
 
 FROM ${BASE_IMAGE} AS layout
+RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates
 COPY docker/layout.sh docker/scripts LICENSE NOTICE /source/
 COPY --from=binary /highwater /source/highwater
 RUN bash /source/layout.sh minimal /minimal && bash /source/layout.sh compatible /compatible
@@ -49,7 +50,7 @@ HEALTHCHECK --interval=2s --timeout=5s --start-period=60s --retries=5 CMD ["high
 ENTRYPOINT ["highwater-entrypoint"]
 
 FROM ${BASE_IMAGE} AS compatible
-RUN apt-get update && apt-get install -y --no-install-recommends netcat-openbsd \
+RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates netcat-openbsd \
     && apt-get clean && rm -rf /var/lib/apt/lists/* \
     && useradd --system --uid 10001 --home-dir /data --no-create-home highwater
 COPY --from=layout /compatible /

@@ -32,12 +32,13 @@ common() {
     "$root"/backups "$root"/tmp/{kraft-combined-logs,kafka-logs}
 }
 
-# There is no base system, so the image gets the binary's shared libraries and an account.
+# There is no base system, so the image gets the binary's shared libraries, the public CA
+# certificates and an account.
 minimal() {
   ldd "$source/highwater" | grep -o '/[^ ]*' | xargs cp --parents --dereference -t "$root"
-  cp --parents --dereference -t "$root" /usr/share/doc/{libc6,libgcc-s1}/copyright \
+  cp --parents --dereference -t "$root" /etc/ssl/certs/ca-certificates.crt \
+    /usr/share/doc/{ca-certificates,libc6,libgcc-s1}/copyright \
     /usr/share/common-licenses/{LGPL-2.1,GPL-3}
-  mkdir "$root/etc"
   echo "highwater:x:$user:$user::/data:/sbin/nologin" > "$root/etc/passwd"
   echo "highwater:x:$user:" > "$root/etc/group"
 }

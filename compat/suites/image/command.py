@@ -27,6 +27,7 @@ CHECKS: dict[str, Callable[[], None]] = {
     "file": runs.mounted_file,
     "arguments": runs.arguments,
     "sasl": runs.sasl_is_refused,
+    "roots": runs.public_roots,
     "size": runs.size,
     "compose": modules.compose,
     "java": modules.java,
