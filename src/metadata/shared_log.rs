@@ -3,17 +3,17 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use highwater_env::{Clock, Env, SystemClock};
-use highwater_observe::warn;
 use highwater_storage::remote::wal::{Entry, EntryId};
-use highwater_storage::remote::{Store, is_store_error};
+use highwater_storage::remote::{Store, StoreError, is_store_error};
 use highwater_types::Timestamp;
 use parking_lot::Mutex;
 
 use super::apply::Replay;
-use super::etcd::{Deposed, Incarnation};
+use super::etcd::{Deposed, EtcdError, Incarnation};
 use super::image::Image;
 use super::journal::{BatchWriter, encode_snapshot, replay_snapshot};
 
@@ -33,8 +33,11 @@ pub struct SharedLog {
     env: Env,
     /// The threads of this broker that hold the lock in etcd.
     lock_holders: Mutex<usize>,
-    /// The head when the lock was taken, or the last entry that this broker has appended since.
-    locked_head: Mutex<EntryId>,
+    /// The head when the lock was taken, or the last entry that this broker has appended since. An
+    /// error if etcd has refused the lock.
+    locked_head: Mutex<Result<EntryId, EtcdError>>,
+    /// The entries below this sequence number await their deletion; 0 if none do.
+    deletable_below: AtomicU64,
     /// Held between the validation of a change of topics or brokers and its write.
     pub(super) exclusive: Mutex<()>,
 }
@@ -56,7 +59,8 @@ impl SharedLog {
             store,
             env: env.clone(),
             lock_holders: Mutex::default(),
-            locked_head: Mutex::default(),
+            locked_head: Mutex::new(Ok(EntryId::default())),
+            deletable_below: AtomicU64::new(0),
             exclusive: Mutex::default(),
         };
         log.wait_for_newer_entry().map_err(io::Error::other)?;
@@ -111,12 +115,13 @@ impl SharedLog {
         Ok(())
     }
 
-    /// After the incarnation has ended this returns without the lock, and every append fails.
+    /// If the incarnation has ended or etcd is full, this returns without the lock, and every
+    /// append fails.
     pub(super) fn lock(&self) -> SharedLock<'_> {
         let mut holders = self.lock_holders.lock();
         if *holders == 0 {
-            let _ = self.incarnation.lock();
-            *self.locked_head.lock() = self.incarnation.head();
+            let locked = self.incarnation.lock().unwrap_or(Ok(()));
+            *self.locked_head.lock() = locked.map(|()| self.incarnation.head());
         }
         *holders += 1;
         SharedLock(self)
@@ -125,11 +130,14 @@ impl SharedLog {
     /// Fails if the image has a change that another broker made while this one believed that it had
     /// the lock. What was validated before that change may no longer hold, and the swap of the head
     /// would not notice.
-    pub(super) fn check_undisturbed(&self) -> Result<(), Deposed> {
-        match self.incarnation.applied() == *self.locked_head.lock() {
-            true => Ok(()),
-            false => Err(self.fail(&"another broker has changed it at the same time")),
+    pub(super) fn check_undisturbed(&self) -> io::Result<()> {
+        let locked_head = self.locked_head.lock().clone().map_err(io::Error::other)?;
+        if self.incarnation.applied() != locked_head {
+            return Err(io::Error::other(
+                self.fail(&"another broker has changed it at the same time"),
+            ));
         }
+        Ok(())
     }
 
     /// Returns the committed entries that the image lacks, oldest first.
@@ -168,14 +176,22 @@ impl SharedLog {
         };
         self.retry_transient(|| Ok(entry.write(&self.store, id)?))?;
         self.incarnation.advance_head(previous, id)?;
-        *self.locked_head.lock() = id;
-        if has_snapshot
-            && let Some(first_kept) = id.sequence.checked_sub(ENTRIES_KEPT)
-            && let Err(error) = Entry::delete_below(&self.store, first_kept)
-        {
-            warn!(%error, "failed to delete old entries of the metadata log; retrying after the next snapshot");
+        *self.locked_head.lock() = Ok(id);
+        if has_snapshot {
+            self.deletable_below.store(id.sequence.saturating_sub(ENTRIES_KEPT), Ordering::Relaxed);
         }
         Ok(id)
+    }
+
+    /// Deletes the entries that a snapshot of this broker has made unnecessary.
+    pub(super) fn delete_old_entries(&self) -> Result<(), StoreError> {
+        let first_kept = self.deletable_below.swap(0, Ordering::Relaxed);
+        if first_kept == 0 {
+            return Ok(());
+        }
+        Entry::delete_below(&self.store, first_kept).inspect_err(|_| {
+            self.deletable_below.fetch_max(first_kept, Ordering::Relaxed);
+        })
     }
 
     pub(super) fn fail(&self, cause: &dyn std::fmt::Display) -> Deposed {

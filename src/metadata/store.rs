@@ -375,7 +375,7 @@ impl MetadataStore {
         let (plans, done): (Vec<_>, Vec<_>) = group.into_iter().map(|q| (q.plan, q.done)).unzip();
         let outcome = match &writer.fatal_error {
             Some(end) => Err(Arc::clone(end)),
-            // The incarnation has ended, and has logged why.
+            // No error of a cluster outlasts its cause, because there is no local file.
             None if self.is_shared() => {
                 self.write(writer, plans).map_err(|error| Arc::new(error.into()))
             }
@@ -389,7 +389,10 @@ impl MetadataStore {
 
     fn write(&self, writer: &mut Writer, plans: Vec<Plan>) -> Result<(), AppendError> {
         let ended = |ended| AppendError::Failed(io::Error::other(ended));
-        self.shared.iter().try_for_each(|shared| shared.log.check_undisturbed()).map_err(ended)?;
+        self.shared
+            .iter()
+            .try_for_each(|shared| shared.log.check_undisturbed())
+            .map_err(AppendError::Failed)?;
         let old = self.image();
         let now = self.env.clock.wall();
         let random = Arc::clone(&self.env.random);

@@ -42,6 +42,8 @@ struct State {
     /// The operation and the start of the key of the next transaction that is held.
     hold: Option<(&'static str, &'static str)>,
     is_holding: bool,
+    /// Refuses puts, as under the alarm NOSPACE.
+    is_full: bool,
     is_closed: bool,
 }
 
@@ -133,6 +135,10 @@ impl FakeEtcd {
         self.change(|state| state.hold = Some(("request_put", key)));
     }
 
+    pub fn set_full(&self, is_full: bool) {
+        self.change(|state| state.is_full = is_full);
+    }
+
     pub fn wait_until_holding(&self) {
         self.wait_until(|state| state.is_holding);
     }
@@ -198,11 +204,21 @@ impl Shared {
             self.changed.wait_while(&mut state, |state| state.is_holding);
         }
         let lease = text(&request["ID"]);
+        let is_write =
+            request["success"][0].get("request_put").is_some() || method == "lease/grant";
+        let error = |code, text| json!({ "message": format!("etcdserver: {text}"), "code": code });
         let reply = match method {
+            _ if is_write && state.is_full => {
+                return (429, error(8, "mvcc: database space exceeded"));
+            }
+            "auth/authenticate" => return (400, error(9, "authentication is not enabled")),
+            "lease/revoke" if !state.leases.contains(&lease) => {
+                return (404, error(5, "requested lease not found"));
+            }
             "kv/range" => state.range(request),
             "kv/txn" => match state.transact(request) {
                 Some(reply) => reply,
-                None => return (404, json!({ "message": "requested lease not found", "code": 5 })),
+                None => return (404, error(5, "requested lease not found")),
             },
             "lease/grant" => {
                 json!({ "ID": lease, "TTL": state.leases.insert(lease.clone()).then_some("1") })

@@ -165,7 +165,9 @@ impl Services {
     pub fn etcd_error(&self, error: EtcdError) -> JoinError {
         let subject = format!("etcd at {}", self.etcd.location());
         match error {
-            EtcdError::Unavailable(text) => JoinError::Unavailable(format!("{subject}: {text}")),
+            EtcdError::Unavailable(_) | EtcdError::Lease(_) | EtcdError::NoSpace => {
+                JoinError::Unavailable(format!("{subject}: {error}"))
+            }
             EtcdError::Rejected(reason) if reason.contains("user name is empty") => {
                 JoinError::Refused { subject, reason: format!("{reason}; set {ETCD}.username") }
             }

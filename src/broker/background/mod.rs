@@ -138,15 +138,14 @@ impl Background {
         context: &Context,
         on_coordinator: OnCoordinator,
     ) -> io::Result<()> {
-        let worker = self
-            .tiering
-            .as_ref()
-            .and_then(|tiering| Worker::new(context, tiering.queue(), on_coordinator));
-        let (Some(worker), this) = (worker, Arc::downgrade(self)) else { return Ok(()) };
+        let Some(tiering) = self.tiering.as_ref().filter(|_| context.wal.is_some()) else {
+            return Ok(());
+        };
+        let this = Arc::downgrade(self);
         self.metadata.on_remote_change(Box::new(move |old, new| {
             this.upgrade().inspect(|this| this.apply_change(old, new));
         }));
-        let threads = worker.start()?;
+        let threads = Worker::start(context, tiering.queue(), on_coordinator)?;
         self.cluster_threads.lock().extend(threads);
         self.start_tiering()
     }

@@ -2,11 +2,10 @@
 //! object and all before it are stored, and only then etcd is asked whether the log is still open.
 
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
 use highwater_env::{Clock, SystemClock};
-use highwater_metadata::etcd::Deposed;
 use highwater_storage::remote::wal::PendingPut;
 
 use super::queue::Position;
@@ -16,11 +15,6 @@ use crate::partition::{Partition, TakenSync};
 /// A broker that cannot store an object for this long steps down, since another broker may be able
 /// to reach the store.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// The end of the log is recorded in etcd this long after it has grown.
-const END_DELAY: Duration = Duration::from_secs(1);
-/// Each record of the end adds a revision to etcd, and wakes every broker.
-const END_INTERVAL_MIN: Duration = Duration::from_secs(30);
 
 /// An object that is being uploaded, and what its confirmation completes.
 #[derive(Debug)]
@@ -35,14 +29,7 @@ pub(super) struct InFlight {
 pub(super) fn run(wal: &Arc<Wal>, uploads: &Receiver<InFlight>) {
     let _stop = StopOnDrop(Arc::clone(wal));
     let mut next = None;
-    let mut end = RecordedEnd::default();
-    loop {
-        let Ok(wait) = end.record_if_due(wal) else { return };
-        let first = match next.take().map_or_else(|| uploads.recv_timeout(wait), Ok) {
-            Ok(first) => first,
-            Err(RecvTimeoutError::Timeout) => continue,
-            Err(RecvTimeoutError::Disconnected) => return,
-        };
+    while let Some(first) = next.take().or_else(|| uploads.recv().ok()) {
         if !is_stored(wal, &first, STALL_TIMEOUT) {
             let reason = format!("the object store has accepted nothing for {STALL_TIMEOUT:?}");
             return wal.incarnation.step_down(&reason);
@@ -60,36 +47,6 @@ pub(super) fn run(wal: &Arc<Wal>, uploads: &Receiver<InFlight>) {
             return;
         }
         complete(wal, stored);
-    }
-}
-
-/// What etcd knows of the end of the log. Times are monotonic, and in real time.
-#[derive(Default)]
-struct RecordedEnd {
-    clock: SystemClock,
-    objects: u64,
-    not_before: Duration,
-    /// Set while the log is longer.
-    due: Option<Duration>,
-}
-
-impl RecordedEnd {
-    /// Returns how long the caller may wait before it calls again. Blocks.
-    fn record_if_due(&mut self, wal: &Wal) -> Result<Duration, Deposed> {
-        let objects = wal.queue.position().objects;
-        if objects == self.objects {
-            return Ok(Duration::MAX);
-        }
-        let now = self.clock.monotonic();
-        let due = *self.due.get_or_insert(self.not_before.max(now + END_DELAY));
-        if now < due {
-            return Ok(due - now);
-        }
-        wal.incarnation.record_end(objects)?;
-        self.objects = objects;
-        self.not_before = now + END_INTERVAL_MIN;
-        self.due = None;
-        Ok(Duration::MAX)
     }
 }
 
@@ -121,4 +78,5 @@ fn complete(wal: &Wal, stored: Vec<InFlight>) {
     }
     wal.store.metrics.wal.written_bytes.add(amount.bytes);
     wal.queue.advance(amount, groups);
+    wal.incarnation.record_end(wal.queue.position().objects);
 }

@@ -4,7 +4,7 @@
 //! - `queue` holds the changed partitions, and tracks what is confirmed.
 //! - `writer` is the thread that packs them into objects and starts their uploads.
 //! - `confirmer` is the thread that waits for the uploads in order, asks etcd whether the log is
-//!   still open, and only then completes the syncs. It also records the log's end in etcd.
+//!   still open, and only then completes the syncs.
 //!
 //! Whatever goes wrong ends the incarnation. The next leaders start from what is in the store.
 

@@ -1,6 +1,7 @@
 //! The few calls of etcd's v3 JSON gateway that a cluster needs. All exist in etcd 3.4.
 //!
-//! A call makes one attempt. After a failure the next call goes to the next endpoint.
+//! Calls stay with one member for as long as it responds. A call that finds it unavailable tries
+//! each other member once, which is safe because every call may be repeated.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -22,6 +23,7 @@ const MESSAGE_CHARS_MAX: usize = 300;
 
 /// The gRPC status codes that the gateway passes on.
 const INVALID_ARGUMENT: i64 = 3;
+const NOT_FOUND: i64 = 5;
 const PERMISSION_DENIED: i64 = 7;
 const FAILED_PRECONDITION: i64 = 9;
 const UNAUTHENTICATED: i64 = 16;
@@ -35,6 +37,21 @@ pub enum EtcdError {
     /// Another attempt may succeed.
     #[error("{0}")]
     Unavailable(String),
+    /// A lease has expired, or exists already. The member itself is available.
+    #[error("{0}")]
+    Lease(String),
+    /// Reads, deletions and the renewal of leases still work.
+    #[error(
+        "etcd has exceeded its space quota and refuses writes; compact and defragment it, and run \
+         `etcdctl alarm disarm`"
+    )]
+    NoSpace,
+}
+
+/// The result of a login. It has no token if etcd needs none.
+#[derive(Clone, Debug)]
+struct Login {
+    token: Option<String>,
 }
 
 /// A connection to etcd. Its futures must run on `Etcd::runtime`.
@@ -45,9 +62,9 @@ pub struct Etcd {
     /// Leases run on real time, whichever clock the broker has.
     pub(super) clock: Arc<dyn Clock>,
     http: Http,
-    /// Counts the failed calls, and so selects the endpoint.
+    /// Counts the members that were found unavailable, and so selects the endpoint.
     failures: AtomicUsize,
-    token: Mutex<Option<String>>,
+    login: Mutex<Option<Login>>,
 }
 
 /// The value of a key at a revision.
@@ -69,7 +86,7 @@ impl Etcd {
             clock: Arc::new(SystemClock::default()),
             http,
             failures: AtomicUsize::new(0),
-            token: Mutex::default(),
+            login: Mutex::default(),
         }))
     }
 
@@ -160,7 +177,7 @@ impl Etcd {
         let mut range = self.whole_prefix();
         range["start_revision"] = revision.saturating_add(1).to_string().into();
         let request = json!({ "create_request": range });
-        let token = self.token.lock().clone();
+        let token = self.login.lock().clone().and_then(|login| login.token);
         let changed = self.http.watch(self.url("watch"), token.as_deref(), request.to_string());
         if let Ok(has_changed) = self.clock.timeout(self.settings.lease, changed).await
             && !has_changed
@@ -174,36 +191,55 @@ impl Etcd {
     }
 
     async fn call(&self, method: &str, request: Value) -> Result<Value, EtcdError> {
-        let failures = self.failures.load(Ordering::Relaxed);
-        let cached = self.token.lock().clone();
-        let attempt = async {
-            let token = match &cached {
-                None => self.log_in().await?,
-                cached => cached.clone(),
-            };
-            self.post(method, token.as_deref(), &request).await
-        };
-        let timeout = self.settings.lease / 2;
-        let silent = |_| Err(EtcdError::Unavailable(format!("no response within {timeout:?}")));
-        let result = self.clock.timeout(timeout, attempt).await.unwrap_or_else(silent);
-        if result.is_err() {
+        let mut members_left = self.settings.endpoints.len();
+        loop {
+            let failures = self.failures.load(Ordering::Relaxed);
+            let timeout = self.settings.lease / 2;
+            let silent = |_| Err(EtcdError::Unavailable(format!("no response within {timeout:?}")));
+            let attempt = self.clock.timeout(timeout, self.post_logged_in(method, &request));
+            let result = attempt.await.unwrap_or_else(silent);
+            // A rejection may come from a proxy in front of one member.
+            if !matches!(result, Err(EtcdError::Unavailable(_) | EtcdError::Rejected(_))) {
+                return result;
+            }
             self.failures.fetch_max(failures + 1, Ordering::Relaxed);
-            *self.token.lock() = None;
-        }
-        match result {
-            // The token may have expired.
-            Err(EtcdError::Rejected(text)) if cached.is_some() => Err(EtcdError::Unavailable(text)),
-            result => result,
+            members_left -= 1;
+            if members_left == 0 {
+                return result;
+            }
         }
     }
 
-    async fn log_in(&self) -> Result<Option<String>, EtcdError> {
-        let Some((name, password)) = &self.settings.login else { return Ok(None) };
+    async fn post_logged_in(&self, method: &str, request: &Value) -> Result<Value, EtcdError> {
+        let cached = self.login.lock().clone();
+        if let Some(Login { token }) = cached {
+            match self.post(method, token.as_deref(), request).await {
+                // The token has expired, or authentication was switched on or off.
+                Err(EtcdError::Rejected(_)) => {}
+                // Not every release of etcd has a code for an outdated token.
+                Err(error @ EtcdError::Unavailable(_)) => {
+                    *self.login.lock() = None;
+                    return Err(error);
+                }
+                result => return result,
+            }
+        }
+        let login = self.log_in().await?;
+        *self.login.lock() = Some(login.clone());
+        self.post(method, login.token.as_deref(), request).await
+    }
+
+    /// Credentials may be deployed before authentication is enabled.
+    async fn log_in(&self) -> Result<Login, EtcdError> {
+        let Some((name, password)) = &self.settings.login else { return Ok(Login { token: None }) };
         let request = json!({ "name": name, "password": password });
-        let reply = self.post("auth/authenticate", None, &request).await?;
-        let token = reply["token"].as_str().ok_or_else(malformed)?.to_owned();
-        *self.token.lock() = Some(token.clone());
-        Ok(Some(token))
+        let token = match self.post("auth/authenticate", None, &request).await {
+            Err(EtcdError::Rejected(text)) if text.contains("authentication is not enabled") => {
+                None
+            }
+            reply => Some(reply?["token"].as_str().ok_or_else(malformed)?.to_owned()),
+        };
+        Ok(Login { token })
     }
 
     async fn post(
@@ -248,10 +284,12 @@ fn parse((status, body): Reply) -> Result<Value, EtcdError> {
     let text = error["message"].as_str().map_or_else(plain, str::to_owned);
     let message: String =
         text.chars().filter(|c| !c.is_control()).take(MESSAGE_CHARS_MAX).collect();
-    // A grant that was thought to have failed may have arrived late.
-    let is_transient = message.contains("lease already exists");
     Err(match integer(&error["code"]).or_else(|| integer(&error["grpc_code"])) {
-        _ if is_transient => EtcdError::Unavailable(message),
+        _ if message.contains("database space exceeded") => EtcdError::NoSpace,
+        // A grant that was thought to have failed may have arrived late.
+        Some(NOT_FOUND | FAILED_PRECONDITION) if message.contains("lease") => {
+            EtcdError::Lease(message)
+        }
         Some(INVALID_ARGUMENT | PERMISSION_DENIED | FAILED_PRECONDITION | UNAUTHENTICATED) => {
             EtcdError::Rejected(message)
         }
@@ -306,11 +344,9 @@ mod tests {
         ),
         (404, "404 page not found\n"),
     ];
-    const UNAVAILABLE: [(u16, &str); 3] = [
-        (
-            503,
-            r#"{"error":"etcdserver: request timed out","message":"etcdserver: request timed out","code":14}"#,
-        ),
+    const TIMED_OUT: &str = r#"{"error":"etcdserver: request timed out","message":"etcdserver: request timed out","code":14}"#;
+    const NO_SPACE: &str = r#"{"error":"etcdserver: mvcc: database space exceeded","message":"etcdserver: mvcc: database space exceeded","code":8}"#;
+    const OF_LEASES: [(u16, &str); 2] = [
         (
             404,
             r#"{"error":"etcdserver: requested lease not found","message":"etcdserver: requested lease not found","code":5}"#,
@@ -326,12 +362,11 @@ mod tests {
         for (status, body) in REJECTED {
             assert!(matches!(parse((status, body.into())), Err(EtcdError::Rejected(_))), "{body}");
         }
-        for (status, body) in UNAVAILABLE {
-            assert!(
-                matches!(parse((status, body.into())), Err(EtcdError::Unavailable(_))),
-                "{body}"
-            );
+        for (status, body) in OF_LEASES {
+            assert!(matches!(parse((status, body.into())), Err(EtcdError::Lease(_))), "{body}");
         }
+        assert!(matches!(parse((503, TIMED_OUT.into())), Err(EtcdError::Unavailable(_))));
+        assert_eq!(parse((429, NO_SPACE.into())), Err(EtcdError::NoSpace));
     }
 
     #[test]

@@ -9,43 +9,31 @@ pub(super) use self::client::Http;
 #[cfg(feature = "store")]
 mod client {
     use std::error::Error;
-    use std::path::Path;
+    use std::sync::Arc;
 
     use highwater_config::EtcdSettings;
-    use highwater_config::decode_text;
-    use highwater_env::read_regular_file;
+    use highwater_env as env;
+    use highwater_security::tls::ClientTls;
+    use parking_lot::Mutex;
+    use reqwest::Client;
     use reqwest::redirect::Policy;
-    use reqwest::{Certificate, Client, Identity};
 
     use super::Reply;
     use crate::etcd::watch::has_events;
 
     /// The keys of one broker take about 1 KiB.
     const BODY_BYTES_MAX: usize = 4 << 20;
-    const PEM_BYTES_MAX: u64 = 1 << 20;
 
     #[derive(Debug)]
-    pub(in crate::etcd) struct Http(Client);
+    pub(in crate::etcd) struct Http {
+        settings: EtcdSettings,
+        client: Mutex<Client>,
+    }
 
     impl Http {
         /// Blocks to read certificates.
         pub(in crate::etcd) fn new(settings: &EtcdSettings) -> Result<Self, String> {
-            #[expect(
-                deprecated,
-                reason = "ring has no post-quantum key exchange; see docs/security/tls.md"
-            )]
-            let _ = rustls::crypto::ring::default_provider().install_default();
-            let mut builder = Client::builder().no_proxy().redirect(Policy::none());
-            if let Some(path) = &settings.ca_file {
-                builder = builder.tls_certs_only(read_pem(path, Certificate::from_pem_bundle)?);
-            } else if settings.endpoints.iter().all(|endpoint| endpoint.starts_with("http://")) {
-                // A minimal image has no CA certificates to load.
-                builder = builder.tls_certs_only([]);
-            }
-            if let Some(path) = &settings.certificate_file {
-                builder = builder.identity(read_pem(path, Identity::from_pem)?);
-            }
-            builder.build().map(Self).map_err(|error| describe(&error))
+            Ok(Self { settings: settings.clone(), client: Mutex::new(build(settings)?) })
         }
 
         pub(in crate::etcd) async fn post(
@@ -54,7 +42,21 @@ mod client {
             token: Option<&str>,
             body: String,
         ) -> Result<Reply, String> {
-            self.post_until(url, token, body, |_| false).await
+            let reply = self.post_until(url, token, body, |_| false).await;
+            if reply.is_err() {
+                self.reload_certificates().await;
+            }
+            reply
+        }
+
+        /// The files may have been renewed since the last connection was made.
+        async fn reload_certificates(&self) {
+            let settings = self.settings.clone();
+            if (settings.ca_file.is_some() || settings.certificate_file.is_some())
+                && let Ok(Ok(client)) = env::spawn_blocking(move || build(&settings)).await
+            {
+                *self.client.lock() = client;
+            }
         }
 
         /// Returns true when the watch reports an event, or false if it ends without one.
@@ -76,7 +78,7 @@ mod client {
             body: String,
             is_enough: fn(&[u8]) -> bool,
         ) -> Result<Reply, String> {
-            let mut request = self.0.post(url).body(body);
+            let mut request = self.client.lock().post(url).body(body);
             if let Some(token) = token {
                 request = request.header("authorization", token);
             }
@@ -94,17 +96,26 @@ mod client {
         }
     }
 
-    fn read_pem<T>(path: &Path, parse: fn(&[u8]) -> reqwest::Result<T>) -> Result<T, String> {
-        let failed = |cause| format!("cannot read {}: {cause}", path.display());
-        let bytes =
-            read_regular_file(path, PEM_BYTES_MAX).map_err(|error| failed(error.to_string()))?;
-        let text = decode_text(&bytes).map_err(|error| failed(error.to_string()))?;
-        parse(text.as_bytes()).map_err(|error| failed(describe(&error)))
+    fn build(settings: &EtcdSettings) -> Result<Client, String> {
+        #[expect(
+            deprecated,
+            reason = "ring has no post-quantum key exchange; see docs/security/tls.md"
+        )]
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let builder = Client::builder().no_proxy().redirect(Policy::none());
+        let builder = if settings.endpoints.iter().all(|endpoint| endpoint.starts_with("http://")) {
+            builder.tls_certs_only([])
+        } else {
+            let tls = ClientTls::for_etcd(settings).map_err(|error| error.to_string())?;
+            builder.tls_backend_preconfigured(Arc::unwrap_or_clone(tls.config))
+        };
+        builder.build().map_err(|error| describe(&error))
     }
 
     fn describe(error: &reqwest::Error) -> String {
         let cause = std::iter::successors(error.source(), |cause| Error::source(*cause)).last();
-        cause.map_or_else(|| error.to_string(), ToString::to_string)
+        let cause = ClientTls::rejection_in(error).or(cause.map(ToString::to_string));
+        cause.unwrap_or_else(|| error.to_string())
     }
 }
 

@@ -6,7 +6,10 @@
 //! every object that was stored before the request.
 //!
 //! Every call is repeated until its outcome is known. If etcd stays unavailable, the incarnation
-//! ends. The methods that return a `Result` block.
+//! ends. While etcd is out of space, no broker can take over, so a write waits for as long as that
+//! lasts. The methods that return a `Result` block.
+
+mod tasks;
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -14,22 +17,21 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use highwater_env::Shutdown;
-use highwater_observe::warn;
+use highwater_observe::{LogInterval, warn};
 use highwater_storage::remote::wal::{EntryId, SummaryId, WalId};
 use highwater_types::BrokerId;
-use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use super::client::{Etcd, EtcdError};
 use super::lock::Claim;
 use super::members::{Member, Members};
 use super::state::{self, ClusterState, MetadataRoot, Stored, WalState};
-use super::view::{View, decode};
+use super::view::View;
 
-const RENEWALS_PER_LEASE: u32 = 4;
 /// A broker that cannot reach etcd gives up after this many lease periods. Its clients would
 /// otherwise keep polling it while others lead its partitions.
 const SILENT_LEASES_MAX: u32 = 2;
+const NO_SPACE_BACKOFF: Duration = Duration::from_secs(1);
 const FENCED: &str = "another broker has fenced this one";
 
 /// The incarnation has ended.
@@ -46,8 +48,8 @@ struct Shared {
     etcd: Arc<Etcd>,
     node: BrokerId,
     member: Member,
-    /// The last value that this incarnation has written to its log's key. Locked during a change.
-    wal_key: Mutex<Stored<WalState>>,
+    /// The number of confirmed objects in the log, which its key follows.
+    confirmed_end: watch::Sender<u64>,
     ended: Shutdown,
     was_lost: AtomicBool,
     read_requested: Notify,
@@ -59,22 +61,18 @@ struct Shared {
     state: watch::Sender<Option<Stored<ClusterState>>>,
     /// The newest entry of the metadata log that the image has.
     applied: watch::Sender<EntryId>,
+    is_outdated: AtomicBool,
     locks_taken: AtomicU64,
+    no_space_log: LogInterval<10>,
 }
 
 impl Incarnation {
-    pub(super) fn begin(
-        etcd: Arc<Etcd>,
-        node: BrokerId,
-        member: Member,
-        wal_key: Stored<WalState>,
-        view: View,
-    ) -> Self {
+    pub(super) fn begin(etcd: Arc<Etcd>, node: BrokerId, member: Member, view: View) -> Self {
         let shared = Arc::new(Shared {
             etcd,
             node,
             member,
-            wal_key: Mutex::new(wal_key),
+            confirmed_end: watch::Sender::new(0),
             ended: Shutdown::default(),
             was_lost: AtomicBool::new(false),
             read_requested: Notify::new(),
@@ -83,18 +81,12 @@ impl Incarnation {
             members: watch::Sender::new(Arc::new(view.members)),
             state: watch::Sender::new(view.state),
             applied: watch::Sender::default(),
+            is_outdated: AtomicBool::new(false),
             locks_taken: AtomicU64::new(0),
+            no_space_log: LogInterval::new(),
         });
         let running = Arc::clone(&shared);
-        shared.etcd.runtime.spawn(async move {
-            let Err(reason) = tokio::select! {
-                () = running.ended.requested() => return,
-                ended = running.keep_lease() => ended,
-                ended = running.serve_confirmations() => ended,
-                ended = running.follow(view.revision) => ended,
-            };
-            running.end(&reason);
-        });
+        shared.etcd.runtime.spawn(async move { running.run(view.revision).await });
         Self(shared)
     }
 
@@ -108,28 +100,28 @@ impl Incarnation {
 
     /// Makes `summary` the start of every later replay of this incarnation's log.
     pub fn commit(&self, summary: SummaryId) -> Result<(), Deposed> {
-        self.change_wal_key(|state| WalState { summary: Some(summary), ..state })
+        let change = |state| WalState { summary: Some(summary), ..state };
+        let is_open = self.call(|etcd| etcd.change_if_open(self.wal(), change))?;
+        if is_open { Ok(()) } else { Err(self.0.end(&FENCED)) }
     }
 
-    /// Records that the objects below `confirmed_end` exist, so that their loss is noticed.
-    pub fn record_end(&self, confirmed_end: u64) -> Result<(), Deposed> {
-        self.change_wal_key(|state| WalState { confirmed_end, ..state })
+    /// Has etcd learn soon that the objects below `confirmed_end` exist, so that their loss is
+    /// noticed. Does not block.
+    pub fn record_end(&self, confirmed_end: u64) {
+        self.0.confirmed_end.send_replace(confirmed_end);
     }
 
-    /// As [`Self::record_end`], with one attempt, for an incarnation that has ended. Blocks.
+    /// Records the end now, for an incarnation that has ended. Does not wait for an unavailable
+    /// etcd. Blocks.
     pub fn record_final_end(&self, confirmed_end: u64) {
         let etcd = &self.0.etcd;
         // After a failure, the end is known as it is after a crash.
         let _ = etcd.runtime.block_on(etcd.raise_end(self.wal(), confirmed_end));
     }
 
-    fn change_wal_key(&self, change: impl FnOnce(WalState) -> WalState) -> Result<(), Deposed> {
-        let key = self.wal().to_string();
-        let mut current = self.0.wal_key.lock();
-        let new = change(current.value);
-        let committed = self.call(|etcd| etcd.replace(&key, Some(&*current), new))?;
-        *current = committed.ok_or_else(|| self.0.end(&FENCED))?;
-        Ok(())
+    /// True while the image has lacked a change for a second. It may be a revoked right.
+    pub fn is_outdated(&self) -> bool {
+        self.0.is_outdated.load(Ordering::Acquire)
     }
 
     /// Completes once etcd has shown that the incarnation outlasted this call, and the image has
@@ -219,12 +211,22 @@ impl Incarnation {
         }))
     }
 
-    /// Takes the lock for changes of the metadata. [`Self::head`] is then current.
-    pub(crate) fn lock(&self) -> Result<(), Deposed> {
+    /// Takes the lock for changes of the metadata. [`Self::head`] is then current. The inner error
+    /// is etcd's refusal of any write.
+    pub(crate) fn lock(&self) -> Result<Result<(), EtcdError>, Deposed> {
         let claim =
             Claim::new(&self.0.member, self.0.locks_taken.fetch_add(1, Ordering::AcqRel) + 1);
-        while !self.call(|etcd| claim.try_acquire(etcd))? {}
-        self.confirm_blocking()
+        let try_acquire = || async {
+            match claim.try_acquire(&self.0.etcd).await {
+                Err(EtcdError::NoSpace) => Ok(Err(EtcdError::NoSpace)),
+                result => result.map(Ok),
+            }
+        };
+        let mut is_acquired = Ok(false);
+        while is_acquired == Ok(false) {
+            is_acquired = self.call(|_| try_acquire())?;
+        }
+        self.confirm_blocking().map(|()| is_acquired.map(drop))
     }
 
     pub(crate) fn unlock(&self) -> Result<(), Deposed> {
@@ -279,9 +281,6 @@ impl Drop for Incarnation {
     }
 }
 
-/// A task that returns only with the reason why the incarnation must end.
-type Endless = Result<std::convert::Infallible, String>;
-
 impl Shared {
     fn end(&self, reason: &dyn Display) -> Deposed {
         if !self.ended.is_requested() {
@@ -325,50 +324,6 @@ impl Shared {
         }
     }
 
-    async fn serve_confirmations(&self) -> Endless {
-        let key = self.member.wal.to_string();
-        let read_keys = || async {
-            let [wal, state] = self.etcd.get_each([&key, state::KEY]).await?;
-            Ok((decode::<WalState>(&key, wal)?, decode(state::KEY, state)?))
-        };
-        loop {
-            self.read_requested.notified().await;
-            let read = self.reads_started.fetch_add(1, Ordering::SeqCst) + 1;
-            let (wal, state) = self.retry_transient(read_keys).await?;
-            if !wal.is_some_and(|wal| wal.value.is_open) {
-                return Err(FENCED.to_owned());
-            }
-            self.saw(state.as_ref());
-            self.reads_confirmed.send_replace(read);
-        }
-    }
-
-    /// A lease that has lapsed while the log is still open is just taken again.
-    async fn keep_lease(&self) -> Endless {
-        loop {
-            self.etcd.clock.sleep(self.etcd.settings.lease / RENEWALS_PER_LEASE).await;
-            if !self.retry_transient(|| self.member.take_key(&self.etcd, self.node)).await? {
-                return Err(FENCED.to_owned());
-            }
-        }
-    }
-
-    async fn follow(&self, mut revision: i64) -> Endless {
-        loop {
-            self.etcd.watch(revision).await;
-            let view = self.retry_transient(|| self.etcd.view()).await?;
-            if !view.wal(self.member.wal).is_open {
-                return Err(FENCED.to_owned());
-            }
-            self.saw(view.state.as_ref());
-            // A broker may have come and gone between two reads.
-            if **self.members.borrow() != view.members || view.abandoned_wals().next().is_some() {
-                self.members.send_replace(Arc::new(view.members));
-            }
-            revision = view.revision;
-        }
-    }
-
     /// Repeats a call until it succeeds, or etcd has been unavailable for too long.
     async fn retry_transient<T, F>(&self, call: impl Fn() -> F) -> Result<T, String>
     where
@@ -376,10 +331,17 @@ impl Shared {
     {
         let clock = &self.etcd.clock;
         let limit = self.etcd.settings.lease * SILENT_LEASES_MAX;
-        let deadline = clock.monotonic() + limit;
+        let mut deadline = clock.monotonic() + limit;
         loop {
             match call().await {
                 Ok(value) => return Ok(value),
+                Err(error @ EtcdError::NoSpace) => {
+                    if self.no_space_log.is_due(clock.monotonic().as_secs()) {
+                        warn!(%error, "waiting to write to etcd; no partition can change its leader");
+                    }
+                    clock.sleep(NO_SPACE_BACKOFF).await;
+                    deadline = clock.monotonic() + limit;
+                }
                 Err(error) if clock.monotonic() >= deadline => {
                     return Err(format!("etcd has been unavailable for {limit:?}: {error}"));
                 }

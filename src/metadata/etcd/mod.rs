@@ -9,11 +9,12 @@
 //!
 //! - `http` and `client` speak etcd's JSON gateway, on a runtime of their own.
 //! - `state` and `members` define the values, and `view` reads them all at once.
-//! - `members` also claims a node id. `incarnation` keeps it, and `lock` takes the lock.
+//! - `join` claims a node id. `incarnation` keeps it, and `lock` takes the lock.
 
 mod client;
 mod http;
 mod incarnation;
+mod join;
 mod lock;
 mod members;
 mod state;
@@ -23,6 +24,7 @@ mod watch;
 
 pub use self::client::{Etcd, EtcdError};
 pub use self::incarnation::{Deposed, Incarnation};
-pub use self::members::{Candidacy, Member, Members, NodeChoice};
+pub use self::join::{Candidacy, NodeChoice};
+pub use self::members::{Member, Members};
 pub use self::state::{ClusterState, MetadataRoot, Stored};
 pub use self::view::View;

@@ -47,13 +47,12 @@ impl View {
 }
 
 impl Etcd {
-    /// Tries each endpoint once. Blocks.
+    /// Blocks.
     pub fn read_view(&self) -> Result<View, EtcdError> {
-        let read = || self.runtime.block_on(self.view());
-        self.settings.endpoints.iter().fold(read(), |found, _| found.or_else(|_| read()))
+        self.runtime.block_on(self.view())
     }
 
-    /// Makes one attempt, and returns `None` if the state is no longer `found`. Blocks.
+    /// Returns `None` if the state is no longer `found`. Blocks.
     pub fn replace_state(
         &self,
         found: Option<&Stored<ClusterState>>,
@@ -64,25 +63,32 @@ impl Etcd {
 
     /// Closes a write-ahead log for good. Whoever finds it closed may then read it to its end.
     pub(super) async fn close(&self, id: WalId) -> Result<(), EtcdError> {
-        let key = id.to_string();
-        while let Some(found) = decode::<WalState>(&key, self.get(&key).await?.value)?
-            && found.value.is_open
-        {
-            self.replace(&key, Some(&found), WalState { is_open: false, ..found.value }).await?;
-        }
-        Ok(())
+        self.change_if_open(id, |state| WalState { is_open: false, ..state }).await.map(drop)
     }
 
     /// Raises the recorded end of a write-ahead log, unless that has been closed.
-    pub(super) async fn raise_end(&self, id: WalId, confirmed_end: u64) -> Result<(), EtcdError> {
+    pub(super) async fn raise_end(&self, id: WalId, end: u64) -> Result<(), EtcdError> {
+        let raise =
+            |state: WalState| WalState { confirmed_end: state.confirmed_end.max(end), ..state };
+        self.change_if_open(id, raise).await.map(drop)
+    }
+
+    /// Returns false if the write-ahead log is closed. `change` must be idempotent.
+    pub(super) async fn change_if_open(
+        &self,
+        id: WalId,
+        change: impl Fn(WalState) -> WalState,
+    ) -> Result<bool, EtcdError> {
         let key = id.to_string();
         while let Some(found) = decode::<WalState>(&key, self.get(&key).await?.value)?
             && found.value.is_open
-            && found.value.confirmed_end < confirmed_end
         {
-            self.replace(&key, Some(&found), WalState { confirmed_end, ..found.value }).await?;
+            let new = change(found.value);
+            if new == found.value || self.replace(&key, Some(&found), new).await?.is_some() {
+                return Ok(true);
+            }
         }
-        Ok(())
+        Ok(false)
     }
 
     /// As `Self::close`. Blocks.

@@ -125,6 +125,12 @@ impl MetadataStore {
             .map_or(Ok(()), |shared| self.apply_remote(shared, &mut self.writer.lock()))
     }
 
+    /// Deletes the entries of the shared log that are no longer needed. Blocks.
+    #[doc(hidden)]
+    pub fn delete_old_entries(&self) -> io::Result<()> {
+        Ok(self.shared.as_ref().map_or(Ok(()), |shared| shared.log.delete_old_entries())?)
+    }
+
     /// As [`Self::subscribe`], only for the changes of other brokers, and after the listeners.
     pub fn on_remote_change(&self, listener: ImageListener) {
         if let Some(shared) = &self.shared {

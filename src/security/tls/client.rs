@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use highwater_config::EtcdSettings;
 use rustls::client::ResolvesClientCert;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
@@ -45,6 +46,27 @@ const HTTP_SERVER: Peer =
     Peer { name: "server", trust_settings: "SSL_CERT_FILE or the client's trust store" };
 const STORE: Peer =
     Peer { name: "store", trust_settings: "SSL_CERT_FILE, or AWS_CA_BUNDLE for S3" };
+const ETCD: Peer = Peer { name: "server", trust_settings: ETCD_CA_FILE };
+const ETCD_CA_FILE: &str = "highwater.etcd.ca.file";
+
+/// The files of the connections to etcd, under the names of Kafka's settings.
+struct EtcdFiles<'a>(&'a EtcdSettings);
+
+impl Lookup for EtcdFiles<'_> {
+    fn text(&self, name: &str) -> Option<String> {
+        let path = match name {
+            "ssl.truststore.location" => &self.0.ca_file,
+            "ssl.keystore.location" => &self.0.certificate_file,
+            _ => &None,
+        };
+        path.as_ref().map(|path| path.display().to_string())
+    }
+
+    fn key(&self, name: &str) -> String {
+        let is_trust = name.starts_with("ssl.truststore.");
+        if is_trust { ETCD_CA_FILE } else { "highwater.etcd.certificate.file" }.to_owned()
+    }
+}
 
 /// Why the server's certificate was rejected, and the remedy.
 #[derive(Debug, thiserror::Error)]
@@ -84,6 +106,15 @@ impl ClientTls {
         let StoreSources { keys, trust } = StoreSources::read(settings)?;
         let Some(trust) = load_trust(trust.as_ref())? else { return Ok(None) };
         Self::for_peer(settings, HTTP_SERVER, keys.as_ref(), trust, true).map(Some)
+    }
+
+    /// Reads the files that `settings` name. Blocks.
+    #[doc(hidden)]
+    pub fn for_etcd(settings: &EtcdSettings) -> Result<Self, InvalidSetting> {
+        let files = EtcdFiles(settings);
+        let StoreSources { keys, trust } = StoreSources::read(&files)?;
+        let trust = load_trust(trust.as_ref())?.unwrap_or_default();
+        Self::for_peer(&files, ETCD, keys.as_ref(), trust, true)
     }
 
     /// For an object store.

@@ -6,6 +6,7 @@ mod delivery;
 #[cfg(feature = "gateway")]
 mod delivery_gateway;
 mod descriptors;
+mod etcd;
 mod failover;
 mod fencing;
 mod handover;

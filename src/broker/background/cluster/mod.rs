@@ -1,22 +1,24 @@
-//! The two threads of a broker in a cluster (`docs/internals/decisions/27-cluster.md`). One applies
-//! the changes that other brokers make to the metadata. The other decides what is in this broker's
-//! summaries, so these steps never overlap:
+//! The three threads of a broker in a cluster (`docs/internals/decisions/27-cluster.md`). One
+//! applies the changes that other brokers make to the metadata. One decides what is in this
+//! broker's summaries, so these steps never overlap:
 //!
-//! - `summaries` bounds the write-ahead log, and `replaced` deletes what a summary has replaced.
+//! - `summaries` bounds the write-ahead log.
 //! - `plan` compares the partitions that this broker leads with those that it should lead.
 //!   `adoption` takes the missing ones, and `release` gives up the others.
-//! - `sweep` deletes the write-ahead logs of earlier incarnations.
+//!
+//! The third is in `cleanup`. It deletes what a summary has replaced and, by `sweep`, the
+//! write-ahead logs of earlier incarnations.
 
 mod adoption;
+mod cleanup;
 mod plan;
 mod release;
-mod replaced;
 mod summaries;
 mod sweep;
 
 use std::collections::BTreeSet;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -28,11 +30,10 @@ use highwater_storage::remote::wal::WalId;
 use highwater_storage::remote::{RemoteStorage, is_store_error};
 use tokio::sync::watch;
 
+use self::cleanup::{Cleanup, Unused};
 use self::plan::Plan;
-use self::replaced::ReplacedObjects;
 use super::tiering::TaskQueue;
 use crate::context::Context;
-use crate::dynamic_config::DynamicConfig;
 use crate::registry::{PartitionRegistry, ReleasedLog};
 use crate::wal::{StopOnDrop, Wal};
 
@@ -88,7 +89,6 @@ pub(super) struct Worker {
     registry: Arc<PartitionRegistry>,
     metadata: Arc<MetadataStore>,
     tiering: Arc<TaskQueue>,
-    dynamic_config: Arc<DynamicConfig>,
     on_coordinator: OnCoordinator,
     /// Marked as seen whenever the brokers without a lease are fenced.
     members: watch::Receiver<Arc<Members>>,
@@ -97,48 +97,53 @@ pub(super) struct Worker {
     download_bytes: usize,
     /// The number of the last attempt to write a summary.
     sequence: u64,
-    replaced: ReplacedObjects,
+    unused: mpsc::Sender<Unused>,
     released: Vec<ReleasedLog>,
     /// Their partitions stay without a leader.
     damaged_source_wals: BTreeSet<WalId>,
-    /// When the controller next looks for unused write-ahead logs, on the broker's clock.
-    next_sweep: Option<Duration>,
     warnings: LogInterval<10>,
-    deletion_warnings: LogInterval<60>,
 }
 
 impl Worker {
-    /// Returns `None` outside a cluster.
-    pub(super) fn new(
+    /// Registers the broker, adopts what waits for it, and starts its write-ahead log and the
+    /// threads. Does nothing outside a cluster.
+    pub(super) fn start(
         context: &Context,
         tiering: &Arc<TaskQueue>,
         on_coordinator: OnCoordinator,
-    ) -> Option<Self> {
-        Some(Self {
-            wal: Arc::clone(context.wal.as_ref()?),
-            storage: Arc::clone(context.partitions.remote_storage()?),
+    ) -> io::Result<Vec<JoinHandle<()>>> {
+        let (Some(wal), Some(storage)) = (&context.wal, context.partitions.remote_storage()) else {
+            return Ok(Vec::new());
+        };
+        let (unused, reports) = mpsc::channel();
+        let mut worker = Self {
+            wal: Arc::clone(wal),
+            storage: Arc::clone(storage),
             env: context.env.clone(),
             registry: Arc::clone(&context.partitions),
             metadata: Arc::clone(&context.metadata),
             tiering: Arc::clone(tiering),
-            dynamic_config: Arc::clone(&context.dynamic_config),
             on_coordinator,
-            members: context.wal.as_ref()?.incarnation.members(),
+            members: wal.incarnation.members(),
             replay_bytes: context.settings.wal().replay_bytes,
             download_bytes: context.settings.memory_bytes / 4,
             sequence: 0,
-            replaced: ReplacedObjects::default(),
+            unused,
             released: Vec::new(),
             damaged_source_wals: BTreeSet::new(),
-            next_sweep: None,
             warnings: LogInterval::new(),
-            deletion_warnings: LogInterval::new(),
-        })
+        };
+        let follower = worker.join()?;
+        let cleanup = Cleanup::new(&worker, Arc::clone(&context.dynamic_config));
+        Ok(vec![
+            follower,
+            spawn_thread("summaries", move || worker.run())?,
+            spawn_thread("cleanup", move || cleanup.run(&reports))?,
+        ])
     }
 
-    /// Registers the broker, adopts what waits for it, and starts its write-ahead log and the
-    /// threads.
-    pub(super) fn start(mut self) -> io::Result<[JoinHandle<()>; 2]> {
+    /// Returns the thread that applies the metadata of other brokers.
+    fn join(&mut self) -> io::Result<JoinHandle<()>> {
         let wal = Arc::downgrade(&self.wal);
         self.metadata.subscribe(Box::new(move |old, new| {
             let is_same =
@@ -167,7 +172,7 @@ impl Worker {
                 wal.queue.wake();
             }
         };
-        Ok([spawn_thread("metadata", follow)?, spawn_thread("summaries", move || self.run())?])
+        spawn_thread("metadata", follow)
     }
 
     /// Runs until the incarnation ends.
@@ -177,7 +182,6 @@ impl Worker {
         let mut next_cleanup = Duration::ZERO;
         let mut next_damage_check = Duration::ZERO;
         loop {
-            self.delete_unused();
             let Ok(is_due) = self.wal.queue.wait_for_summary(CHECK_INTERVAL) else { return };
             let now = clock.monotonic();
             if self.damaged_source_wals.is_empty() {
@@ -227,8 +231,7 @@ impl Worker {
         if !releases.is_empty() {
             self.release(&releases)?;
         }
-        let due = self.env.clock.monotonic() + self.deletion_delay();
-        self.next_sweep.get_or_insert(due);
+        self.report_unused(Unused::Wals { since: self.env.clock.monotonic() });
         Ok(())
     }
 
@@ -292,31 +295,8 @@ impl Worker {
         }
     }
 
-    fn deletion_delay(&self) -> Duration {
-        Duration::from_millis(
-            self.dynamic_config.get().topic_defaults.file_delete_delay_ms.unsigned_abs(),
-        )
-    }
-
-    fn delete_unused(&mut self) {
-        let now = self.env.clock.monotonic();
-        let delay = self.deletion_delay();
-        let mut result =
-            self.replaced.delete_due(&self.storage, now, delay).map_err(io::Error::from);
-        if self.registry.is_coordinator() && self.next_sweep.is_some_and(|due| due <= now) {
-            let swept = sweep::delete_unused_wals(
-                &self.storage.store,
-                &self.wal.incarnation,
-                &self.metadata,
-            );
-            self.next_sweep.take_if(|_| swept.is_ok());
-            result = result.and(swept);
-        }
-        if let Err(error) = result
-            && !self.wal.incarnation.ended().is_requested()
-            && self.deletion_warnings.is_due(now.as_secs())
-        {
-            warn!(%error, "failed to delete unused objects; retrying");
-        }
+    fn report_unused(&self, unused: Unused) {
+        // The receiver ends only with the incarnation.
+        let _ = self.unused.send(unused);
     }
 }

@@ -17,7 +17,7 @@ use highwater_log::tiering::{LogOwner, TierError};
 use highwater_observe::warn;
 use highwater_storage::remote::wal::{SummaryId, SummaryWriter};
 
-use super::replaced::Replaced;
+use super::cleanup::{Replaced, Unused};
 use super::{WorkError, Worker};
 use crate::background::summary::write_logs;
 use crate::background::tiering::Task;
@@ -129,12 +129,8 @@ impl Worker {
         }
         self.storage.store.metrics.wal.summaries.increment();
         let committed_at = self.env.clock.monotonic();
-        self.replaced.push(Replaced {
-            summary,
-            next_object: position.objects,
-            segments,
-            committed_at,
-        });
+        let replaced = Replaced { summary, next_object: position.objects, segments, committed_at };
+        self.report_unused(Unused::Replaced(replaced));
         written
     }
 }
