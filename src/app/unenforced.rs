@@ -1,10 +1,14 @@
 //! Metadata inherited from Kafka that Highwater does not enforce. ACLs without an authorizer fail
 //! startup unless the operator allows them to go unenforced; everything else is logged.
 
+use std::sync::Arc;
+
+use highwater_broker::Broker;
 use highwater_config::{
     ALLOW_UNENFORCED_ACLS, BrokerSettings, Overrides, STANDARD_AUTHORIZER, SchemaValidation,
     ineffective_overrides, reject_restart_only, table,
 };
+use highwater_metadata::etcd::Incarnation;
 use highwater_metadata::{ConfigResource, Image, OpenMetadataError};
 use highwater_observe::warn;
 use highwater_security::quota::{Quota, QuotaKey};
@@ -20,6 +24,21 @@ pub(super) fn reject_acls(
     let Some(refusal) = acl_refusal(settings, image) else { return Ok(()) };
     let directory = settings.metadata_log_dir.join(METADATA_DIRECTORY);
     Err(OpenMetadataError::CannotServe { directory, refusals: vec![refusal] })
+}
+
+/// Makes a broker without an authorizer leave its cluster once that has ACLs. It is then refused
+/// when it joins again.
+pub(super) fn leave_on_acls(broker: &Broker, incarnation: Arc<Incarnation>) {
+    let settings = BrokerSettings::clone(&broker.settings);
+    if settings.enforces_acls() || settings.allows_unenforced_acls() {
+        return;
+    }
+    let check = move |image: &Image| {
+        acl_refusal(&settings, image).inspect(|refusal| incarnation.step_down(refusal));
+    };
+    let check_change = check.clone();
+    broker.metadata.subscribe(Box::new(move |_, new| check_change(new)));
+    check(&broker.metadata.image());
 }
 
 fn acl_refusal(settings: &BrokerSettings, image: &Image) -> Option<String> {

@@ -423,6 +423,7 @@ impl MetadataStore {
         if let Some(Sharing { log, .. }) = &self.shared {
             let id = log.append([&old, &new], &batches).map_err(ended)?;
             writer.spares = spares;
+            log.incarnation.begin_publishing(id);
             self.publish(&old, new, changed);
             log.incarnation.set_applied(id);
         } else if let Some(journal) = &mut writer.journal {

@@ -242,7 +242,10 @@ impl Admission {
     pub(super) fn open(self, args: OpenBroker) -> Result<Arc<Broker>, OpenDirectoryError> {
         let Self { incarnation, store, peers } = self;
         let storage = attach(&args, store)?;
-        Broker::open_in_cluster(args, Joining { incarnation, storage, peers })
+        let joining = Joining { incarnation: Arc::clone(&incarnation), storage, peers };
+        let broker = Broker::open_in_cluster(args, joining)?;
+        super::unenforced::leave_on_acls(&broker, incarnation);
+        Ok(broker)
     }
 }
 

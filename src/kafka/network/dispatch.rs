@@ -184,7 +184,7 @@ impl Dispatch {
         let faults = &self.faults;
         let pool = &self.decoded_requests;
         let confirmed = match route.confirms {
-            Confirms::Nothing => None,
+            Confirms::Nothing => self.session.catch_up_if_outdated(),
             Confirms::Leadership => self.session.confirm_leadership(),
             Confirms::Coordinator => self.session.confirm_coordinator(),
         };

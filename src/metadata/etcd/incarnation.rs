@@ -61,6 +61,8 @@ struct Shared {
     state: watch::Sender<Option<Stored<ClusterState>>>,
     /// The newest entry of the metadata log that the image has.
     applied: watch::Sender<EntryId>,
+    /// Ahead of `applied` while the listeners to an entry run, which can take long.
+    published: watch::Sender<EntryId>,
     is_outdated: AtomicBool,
     locks_taken: AtomicU64,
     no_space_log: LogInterval<10>,
@@ -81,6 +83,7 @@ impl Incarnation {
             members: watch::Sender::new(Arc::new(view.members)),
             state: watch::Sender::new(view.state),
             applied: watch::Sender::default(),
+            published: watch::Sender::default(),
             is_outdated: AtomicBool::new(false),
             locks_taken: AtomicU64::new(0),
             no_space_log: LogInterval::new(),
@@ -193,7 +196,12 @@ impl Incarnation {
         *self.0.applied.borrow()
     }
 
+    pub(crate) fn begin_publishing(&self, entry: EntryId) {
+        self.0.published.send_replace(entry);
+    }
+
     pub(crate) fn set_applied(&self, entry: EntryId) {
+        self.begin_publishing(entry);
         self.0.applied.send_replace(entry);
     }
 

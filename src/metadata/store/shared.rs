@@ -165,6 +165,7 @@ impl MetadataStore {
             let built = builder.finish_with_spares(offsets.end);
             let (new, spares) = built.map_err(|reason| shared.log.fail(&reason))?;
             writer.spares = spares;
+            shared.log.incarnation.begin_publishing(id);
             let new = self.publish(&old, new, changed);
             shared.on_remote_change.get().into_iter().for_each(|listener| listener(&old, &new));
             shared.log.incarnation.set_applied(id);

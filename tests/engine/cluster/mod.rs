@@ -10,6 +10,7 @@ mod etcd;
 mod failover;
 mod fencing;
 mod handover;
+mod outdated;
 mod peers;
 mod placement;
 #[cfg(feature = "gateway")]

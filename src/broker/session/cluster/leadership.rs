@@ -23,6 +23,14 @@ impl Session {
         Some(Box::pin(self.broker().wal.as_ref()?.0.incarnation.confirm()))
     }
 
+    /// As [`Self::confirm_leadership`], only while the metadata is known to be outdated.
+    #[doc(hidden)]
+    #[inline]
+    pub fn catch_up_if_outdated(&self) -> Option<BoxFuture<Result<(), Deposed>>> {
+        let is_outdated = self.broker().wal.as_ref()?.0.incarnation.is_outdated();
+        is_outdated.then(|| self.confirm_leadership()).flatten()
+    }
+
     /// As [`Self::confirm_leadership`]. A new controller then waits for its coordinators, because
     /// librdkafka does not retry every request that gets NOT_COORDINATOR.
     pub fn confirm_coordinator(&self) -> Option<BoxFuture<Result<(), Deposed>>> {

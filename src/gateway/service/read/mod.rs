@@ -123,6 +123,9 @@ pub async fn read(
     // A session is served once after each refusal, so it must not outlive an unfinished pause.
     let session = &open_session(session, session.caller().principal.clone());
     loop {
+        if let Some(caught_up) = session.catch_up_if_outdated() {
+            caught_up.await.map_err(|deposed| ApiError::new(503, deposed))?;
+        }
         let fetched = tokio::select! {
             biased;
             fetched = fetch(session, &positions, &options, time_left()) => fetched,

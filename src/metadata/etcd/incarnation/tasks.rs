@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use highwater_observe::warn;
+use highwater_observe::info;
 use highwater_storage::remote::wal::EntryId;
 
 use super::{FENCED, Shared, head_of};
@@ -96,17 +96,18 @@ impl Shared {
 
     async fn watch_metadata_lag(&self) -> Endless {
         let mut state = self.state.subscribe();
-        let mut applied = self.applied.subscribe();
+        let mut published = self.published.subscribe();
         // This struct has the senders, so waiting cannot fail.
-        drop(applied.wait_for(|applied| *applied != EntryId::default()).await);
+        drop(published.wait_for(|published| *published != EntryId::default()).await);
         loop {
-            let known = *applied.borrow();
+            let known = *published.borrow();
             drop(state.wait_for(|state| head_of(state.as_ref()) > known).await);
             let head = self.head();
-            let caught_up = async { drop(applied.wait_for(|applied| *applied >= head).await) };
+            let caught_up =
+                async { drop(published.wait_for(|published| *published >= head).await) };
             tokio::pin!(caught_up);
             if self.etcd.clock.timeout(METADATA_LAG_MAX, &mut caught_up).await.is_err() {
-                warn!(entry = %head, "the metadata is behind the cluster's; requests wait until it has been read from the store");
+                info!(entry = %head, "the metadata is behind the cluster's; requests wait until it has been read from the store");
                 self.is_outdated.store(true, Ordering::Release);
                 caught_up.await;
                 self.is_outdated.store(false, Ordering::Release);
