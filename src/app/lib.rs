@@ -140,7 +140,7 @@ async fn start_with_faults(
 ) -> Result<Running, StartError> {
     match args.settings.etcd() {
         None => start_node(args, faults, None, &mut None).await,
-        Some(_) => Box::pin(cluster::start(args, faults)).await,
+        Some(_) => Box::pin(cluster::start(args, faults, cluster::Join::First)).await,
     }
 }
 

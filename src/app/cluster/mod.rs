@@ -35,10 +35,29 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 const DISK_FACTOR: u64 = 5;
 const PEER_SETTING: &str = "highwater.cluster.listen";
 
+/// Whether the settings have worked in this process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Join {
+    First,
+    Again,
+}
+
+/// As [`super::start`], for a broker that has left its cluster. Its settings have worked, so a
+/// refusal by etcd or the store is waited out like an outage.
+///
+/// # Errors
+///
+/// Fails if a port, the directory or the metadata cannot be used.
+#[doc(hidden)]
+pub async fn join_again(args: StartArgs) -> Result<Running, StartError> {
+    Box::pin(start(args, None, Join::Again)).await
+}
+
 /// Returns once this broker has joined. Outages of etcd and of the store are waited out.
 pub(super) async fn start(
     StartArgs { env, settings }: StartArgs,
     faults: Option<Arc<Faults>>,
+    join: Join,
 ) -> Result<Running, StartError> {
     if settings.topic_defaults.durability != Durability::Fsync {
         warn!(
@@ -55,14 +74,16 @@ pub(super) async fn start(
             let bound = super::bind_http(starting.settings.http_listen.clone()).await?;
             probes = bound.map(|bound| bound.serve_startup(Arc::clone(&starting.env.clock)));
         }
-        match starting.try_to_join(&mut probes, faults.clone()).await {
+        let error = match starting.try_to_join(&mut probes, faults.clone()).await {
             Ok(running) => return Ok(running),
             Err(Failure::Final(error)) => return Err(error),
+            Err(Failure::Refused(error)) if join == Join::First => return Err(error),
+            Err(Failure::Refused(error)) => error.to_string(),
+            Err(Failure::Transient(error)) => error,
             Err(Failure::Overtaken) => continue,
-            Err(Failure::Transient(error)) if failure_log.is_due(clock.monotonic().as_secs()) => {
-                warn!(error, "cannot join the cluster; retrying");
-            }
-            Err(Failure::Transient(_)) => {}
+        };
+        if failure_log.is_due(clock.monotonic().as_secs()) {
+            warn!(error, "cannot join the cluster; retrying");
         }
         clock.sleep(RETRY_BACKOFF).await;
     }
@@ -70,6 +91,8 @@ pub(super) async fn start(
 
 enum Failure {
     Final(StartError),
+    /// By etcd or the store.
+    Refused(StartError),
     Transient(String),
     /// Another broker has created or converted the cluster.
     Overtaken,
@@ -81,7 +104,7 @@ impl From<JoinError> for Failure {
             JoinError::Unavailable(text) => Self::Transient(text),
             JoinError::Overtaken => Self::Overtaken,
             JoinError::Refused { subject, reason } => {
-                Self::Final(ServiceRefusal::Cluster { subject, reason }.into())
+                Self::Refused(ServiceRefusal::Cluster { subject, reason }.into())
             }
         }
     }
@@ -141,7 +164,7 @@ impl Starting {
         };
         let failure = match started.await {
             Ok(running) => return Ok(Running { _cache: self.cache.clone(), ..running }),
-            Err(Failure::Final(error)) if incarnation.was_lost() => {
+            Err(Failure::Final(error) | Failure::Refused(error)) if incarnation.was_lost() => {
                 Failure::Transient(error.to_string())
             }
             Err(failure) => failure,

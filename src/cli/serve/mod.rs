@@ -85,10 +85,13 @@ async fn serve(
     let is_in_cluster = settings.etcd().is_some();
     let mut on_started = Some(on_started);
     loop {
+        let args = StartArgs { env: env.clone(), settings: settings.clone() };
+        let is_first = on_started.is_some();
+        let starting = async {
+            if is_first { app::start(args).await } else { app::cluster::join_again(args).await }
+        };
         let running = tokio::select! {
-            started = app::start(StartArgs { env: env.clone(), settings: settings.clone() }) => {
-                started.map_err(|e| CommandError::Failed(e.to_string()))?
-            }
+            started = starting => started.map_err(|e| CommandError::Failed(e.to_string()))?,
             name = signals.next(), if is_in_cluster => {
                 info!(signal = name, "stopped");
                 return Ok(ExitCode::SUCCESS);
@@ -114,6 +117,8 @@ async fn serve(
         let is_final = code == ExitCode::SUCCESS || !is_in_cluster;
         if is_final {
             systemd.stopping();
+        } else {
+            systemd.joining_again();
         }
         stop_exporting.await;
         if is_final {

@@ -46,6 +46,7 @@ struct Channels {
 enum Stage {
     Starting,
     Ready(Arc<Health>, Arc<Metrics>),
+    JoiningAgain,
     Stopping,
 }
 
@@ -72,6 +73,11 @@ impl Systemd {
     pub(super) fn ready(&self, running: &Running) {
         let broker = running.broker();
         self.enter(Stage::Ready(Arc::clone(&broker.health), Arc::clone(&broker.metrics)));
+    }
+
+    /// Reports that the broker has left its cluster.
+    pub(super) fn joining_again(&self) {
+        self.enter(Stage::JoiningAgain);
     }
 
     /// Reports that shutdown has begun.
@@ -109,7 +115,7 @@ fn report(stages: &Receiver<Stage>, mut watchdog: Option<Watchdog>) {
             Stage::Starting => states.push(NotifyState::ExtendTimeoutUsec(START_EXTENSION_MICROS)),
             Stage::Ready(..) if !is_announced => states.push(NotifyState::Ready),
             Stage::Stopping if !is_announced => states.push(NotifyState::Stopping),
-            Stage::Ready(..) | Stage::Stopping => {}
+            Stage::Ready(..) | Stage::JoiningAgain | Stage::Stopping => {}
         }
         if watchdog.as_mut().is_some_and(Watchdog::runtime_has_responded) {
             states.push(NotifyState::Watchdog);
@@ -152,6 +158,7 @@ impl Stage {
                     (None, logs) => format!("serving; logs left to recover: {logs}"),
                 }
             }
+            Self::JoiningAgain => "degraded: joining the cluster again".to_owned(),
             Self::Stopping => "stopping".to_owned(),
         }
     }
