@@ -144,6 +144,9 @@ impl ClosedPartition {
             log_start_offset: import.log_start,
             log_start_checkpoint: LogStartCheckpoint::Read,
             cleaned_to: import.cleaned_to,
+            // The previous leader may have just acknowledged a batch with an old timestamp. As on a
+            // follower in Kafka, only the periodic check expires its producer.
+            producer_id_expiration_ms: i64::MAX,
         };
         let log = log_dir.open_logs().retry(|| {
             self.open_log(log_dir, &params).map_err(|error| match error {
@@ -305,6 +308,7 @@ impl ClosedPartition {
                 .unwrap_or(Offset::ZERO),
             log_start_checkpoint: log_dir.log_start_checkpoint(),
             cleaned_to: log_dir.checkpoint_entry(Checkpoint::Cleaner, &name),
+            producer_id_expiration_ms: self.registry.dynamic_config.get().producer_id_expiration_ms,
         };
         let opened = self.open_log(log_dir, &params);
         let mut log = opened.inspect_err(|_| log_dir.note_failed_open(&name))?;
@@ -335,6 +339,7 @@ impl ClosedPartition {
             log_start_offset: Offset::ZERO,
             log_start_checkpoint: LogStartCheckpoint::Read,
             cleaned_to: None,
+            producer_id_expiration_ms: i64::MAX,
         };
         let mut log = self.open_log(log_dir, &new)?;
         self.record_in_manifest(log_dir, &mut log).map_err(failed)?;
@@ -413,7 +418,7 @@ impl ClosedPartition {
             leader_epoch: Some(self.leader_epoch),
             settings: Arc::clone(&self.topic.policy().settings),
             tail_pool: Arc::clone(&self.registry.tail_pool),
-            producer_id_expiration_ms: self.registry.dynamic_config.get().producer_id_expiration_ms,
+            producer_id_expiration_ms: params.producer_id_expiration_ms,
             start: params.start,
             log_start: params.log_start_offset,
             log_start_checkpoint: params.log_start_checkpoint,
@@ -464,6 +469,7 @@ struct OpenParams {
     log_start_offset: Offset,
     log_start_checkpoint: LogStartCheckpoint,
     cleaned_to: Option<Offset>,
+    producer_id_expiration_ms: i64,
 }
 
 fn io_error(directory: PathBuf, source: io::Error) -> OpenPartitionError {

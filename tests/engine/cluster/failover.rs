@@ -175,6 +175,26 @@ fn a_retry_of_any_of_five_batches_is_recognized_wherever_the_segment_ends() {
     }
 }
 
+#[test]
+fn a_retry_is_recognized_although_its_timestamp_is_older_than_the_producer_expiry() {
+    let cluster = Cluster::new(&[SHORT_LOG]);
+    let mut leader = cluster.start();
+    leader.create(&[]);
+    let template = BatchTemplate {
+        producer_id: ProducerId::new(7),
+        producer_epoch: ProducerEpoch::new(0),
+        base_sequence: 0,
+        ..Default::default()
+    };
+    let timestamp = BEGIN_MS - 48 * HOUR_MS;
+    let batch = encode(&[Message { timestamp, ..Message::new("x".repeat(5_000)) }], template);
+    for _ in 0..3 {
+        let response = leader.connect().produce("t", batch.clone()).unwrap();
+        assert_eq!((response.error_code, response.base_offset), (0, 0));
+        leader = cluster.replace_after_uploads(leader);
+    }
+}
+
 pub fn delete_records(node: &Node, offset: i64) -> std::io::Result<i16> {
     let partition = DeleteRecordsPartition::default().with_offset(offset);
     let topic = DeleteRecordsTopic::default().with_name(text("t").into());
