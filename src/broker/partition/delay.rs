@@ -17,16 +17,20 @@ use std::time::Duration;
 use highwater_env::{self as env, BytePermit, ClockReading};
 use highwater_log::{Isolation, LogView, TimeQuery};
 use highwater_observe::warn;
+use highwater_storage::remote::is_store_error;
 use highwater_types::{Offset, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::{OffsetSnapshot, Partition};
 use crate::delivery_context::DeliveryContext;
+use crate::step::off_thread;
 
 /// Appends within this fraction of the delay share an entry, and become visible with the last of
 /// them. This bounds the queue.
 const ENTRIES_PER_DELAY: i64 = 1024;
+
+const RESTORE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The hidden records of one partition.
 #[derive(Debug)]
@@ -75,11 +79,16 @@ impl Partition {
         let Some(queue) = self.delay.get() else { return };
         let view = self.view();
         let mut state = queue.state.lock();
-        let hidden = find_hidden(&view, started, queue.now_micros(), state.delay_ms);
+        let hidden = find_hidden(&view, view.log_end, started, queue.now_micros(), state.delay_ms);
         state.entries = hidden.unwrap_or_else(|error| {
-            warn!(partition = %self.name(), %error, "cannot read the append times of a delay topic; its records stay hidden until one delay after startup");
+            warn!(partition = %self.name(), %error, "cannot read the append times of a delay topic; its records stay hidden until they can be read, or until one delay after startup");
+            if is_store_error(&error) {
+                let retry = Arc::clone(queue).retry_restore(self.downgrade(), view.log_end, started);
+                drop(env::spawn(retry));
+            }
+            // Later appends join the second entry, so that a retry can replace the first.
             let appended_micros = micros(started.monotonic);
-            [Entry { first: view.log_start, appended_micros }].into()
+            [view.log_start, view.log_end].map(|first| Entry { first, appended_micros }).into()
         });
         self.watch_queue(queue, &mut state);
         drop(state);
@@ -160,6 +169,39 @@ impl DelayQueue {
         }
     }
 
+    /// Replaces the entry that hides all offsets below `end`, once their append times can be read.
+    async fn retry_restore(
+        self: Arc<Self>,
+        partition: Weak<Partition>,
+        end: Offset,
+        started: ClockReading,
+    ) {
+        let hides_all =
+            |state: &State| state.entries.front().is_some_and(|entry| entry.first < end);
+        loop {
+            self.context.clock.sleep(RESTORE_RETRY_INTERVAL).await;
+            let Some(partition) = partition.upgrade().filter(|open| !open.is_retired()) else {
+                return;
+            };
+            let (delay_ms, now_micros) = {
+                let state = self.state.lock();
+                if !hides_all(&state) {
+                    return;
+                }
+                (state.delay_ms, self.now_micros())
+            };
+            let find = move || find_hidden(&partition.view(), end, started, now_micros, delay_ms);
+            let Ok(hidden) = off_thread(find).await else { continue };
+            let mut state = self.state.lock();
+            if hides_all(&state) && state.delay_ms == delay_ms {
+                state.entries.pop_front();
+                hidden.into_iter().rev().for_each(|entry| state.entries.push_front(entry));
+                state.count_memory();
+                return self.delay_changed.notify_one();
+            }
+        }
+    }
+
     /// Returns when the next entry is due. If there is none, the task must end.
     fn drop_due(&self) -> Option<Duration> {
         let mut state = self.state.lock();
@@ -193,15 +235,17 @@ impl State {
     }
 }
 
-/// Builds the queue for the records of earlier runs, with one lookup by time for each entry. A
-/// timestamp after `started`, as a backward step leaves it, counts as that time. Blocks.
+/// Builds the queue for the records of earlier runs, which are below `end`, with one lookup by time
+/// for each entry. A timestamp after `started`, as a backward step leaves it, counts as that time.
+/// Blocks.
 fn find_hidden(
     view: &LogView,
+    end: Offset,
     started: ClockReading,
     now_micros: i64,
     delay_ms: i64,
 ) -> io::Result<VecDeque<Entry>> {
-    let lookup = |query| view.offset_at(query, view.log_end);
+    let lookup = |query| view.offset_at(query, end);
     let started_ms = started.wall.get();
     let started_micros = micros(started.monotonic);
     let uptime_ms = (now_micros - started_micros) / 1_000;
@@ -211,7 +255,7 @@ fn find_hidden(
     if lookup(TimeQuery::At(Timestamp::new(from_ms)))?.is_none() {
         return Ok(entries);
     }
-    let Some(newest) = lookup(TimeQuery::Max)? else { return Ok(entries) };
+    let Some(newest) = view.offset_at(TimeQuery::Max, view.log_end)? else { return Ok(entries) };
     let newest_ms = newest.timestamp.get().min(started_ms);
     while from_ms <= newest_ms
         && let Some(found) = lookup(TimeQuery::At(Timestamp::new(from_ms)))?

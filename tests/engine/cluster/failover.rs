@@ -1,6 +1,6 @@
 //! What a successor on an empty disk finds.
 
-use std::thread;
+use std::{fs, thread};
 
 use highwater::log::builder::BatchTemplate;
 use highwater::types::{ProducerEpoch, ProducerId};
@@ -13,9 +13,9 @@ use super::{Cluster, SHORT_LOG};
 use crate::support::golden;
 use crate::support::group_requests::text;
 use crate::support::requests::produce_batch;
-use crate::support::scheduling::Message;
+use crate::support::scheduling::{Message, encode};
 use crate::tiering::client::{EARLIEST, send};
-use crate::tiering::node::{HOUR_MS, Node};
+use crate::tiering::node::{BEGIN_MS, HOUR_MS, Node};
 use crate::tiering::reads::assert_committed_records;
 
 const LARGE_SEGMENTS: [(&str, &str); 1] = [("internal.segment.bytes", "1000000000")];
@@ -121,6 +121,31 @@ fn delayed_records_stay_hidden_when_they_are_only_in_the_store() {
 }
 
 #[test]
+fn due_records_appear_once_the_store_has_their_append_times_again() {
+    let cluster = Cluster::new(&[SHORT_LOG]);
+    let mut leader = cluster.start();
+    leader.create(&[
+        ("highwater.delivery.delay.ms", "3600000"),
+        ("message.timestamp.type", "LogAppendTime"),
+    ]);
+    leader.produce(2);
+    leader.clock.advance_ms(HOUR_MS);
+    leader.produce(16);
+    leader.settle();
+    assert!(super::force_summary(&leader));
+    let [segments, away] = ["store/log", "away"].map(|name| cluster.root.path().join(name));
+    fs::rename(&segments, &away).unwrap();
+    cluster.etcd.expire_leases();
+    let mut successor = super::empty_node();
+    successor.clock.advance_ms(HOUR_MS + 60_000);
+    cluster.try_start(&mut successor).unwrap();
+    assert_eq!(successor.read(0).len(), 0);
+    fs::rename(away, segments).unwrap();
+    successor.wait_until("the due records are served", || !successor.read(0).is_empty());
+    assert_eq!(successor.read(0).len(), 2);
+}
+
+#[test]
 fn a_broker_takes_the_id_of_its_directory_or_else_the_lowest_free_one() {
     let cluster = Cluster::new(&[]);
     let id = |node: &Node| node.broker().settings.node_id.get();
@@ -179,7 +204,7 @@ fn a_retry_of_any_of_five_batches_is_recognized_wherever_the_segment_ends() {
 fn a_retry_is_recognized_although_its_timestamp_is_older_than_the_producer_expiry() {
     let cluster = Cluster::new(&[SHORT_LOG]);
     let mut leader = cluster.start();
-    leader.create(&[]);
+    leader.create(&LARGE_SEGMENTS);
     let template = BatchTemplate {
         producer_id: ProducerId::new(7),
         producer_epoch: ProducerEpoch::new(0),
