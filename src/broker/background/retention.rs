@@ -98,6 +98,7 @@ impl Background {
                 self.metrics.segments_deleted.add(u64::try_from(segments).unwrap_or(0));
                 info!(partition = %partition.name(), segments, "retention deleted segments");
                 partition.directory().mark_changed();
+                self.partitions.note_deleted_records();
                 // The log's sync work includes the directory with the renamed files.
                 partition.queue_sync();
                 self.queue_for_tiering(partition);

@@ -239,6 +239,11 @@ impl PartitionRegistry {
         self.remote_storage.as_ref()
     }
 
+    /// Must follow the deletion of records that need not have been tiered.
+    pub(super) fn note_deleted_records(&self) {
+        self.remote_storage.iter().for_each(|storage| storage.note_deleted_records());
+    }
+
     pub(super) fn is_in_cluster(&self) -> bool {
         self.remote_storage.as_ref().is_some_and(|storage| storage.is_of_cluster())
     }

@@ -31,6 +31,9 @@ impl PartitionRegistry {
         self.topics.write().remove(&topic.id);
         let slots = topic.slots();
         let logs: Vec<_> = slots.iter().filter_map(|slot| self.retire(topic, slot)).collect();
+        if !logs.is_empty() {
+            self.note_deleted_records();
+        }
         self.schedule_deletion(topic.id, &logs, topic.policy().settings.file_delete_delay_ms);
     }
 

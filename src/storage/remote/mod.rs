@@ -70,6 +70,8 @@ pub struct RemoteStorage {
     binding: Option<Binding>,
     /// In a cluster, the unused objects that the committed summary may still refer to.
     deferred: Mutex<Vec<String>>,
+    /// In a cluster, records were deleted that the write-ahead log may still have.
+    has_deleted_records: AtomicBool,
     is_short_of_space: AtomicBool,
     memory: Arc<ByteBudget>,
 }
@@ -117,6 +119,7 @@ impl RemoteStorage {
             cache,
             binding: None,
             deferred: Mutex::default(),
+            has_deleted_records: AtomicBool::new(false),
             is_short_of_space: AtomicBool::new(false),
             memory,
         })
@@ -188,11 +191,19 @@ impl RemoteStorage {
         self.deferred.lock().extend(names);
     }
 
-    pub fn has_deferred_deletions(&self) -> bool {
-        !self.deferred.lock().is_empty()
+    /// Makes a cluster write a summary soon, which replaces the objects that have those records.
+    pub fn note_deleted_records(&self) {
+        self.has_deleted_records.store(true, Ordering::Release);
     }
 
+    /// True if a summary would let objects with deleted records go.
+    pub fn has_deferred_deletions(&self) -> bool {
+        self.has_deleted_records.load(Ordering::Acquire) || !self.deferred.lock().is_empty()
+    }
+
+    /// Called before a summary reads the logs.
     pub fn take_deferred_deletions(&self) -> Vec<String> {
+        self.has_deleted_records.store(false, Ordering::Release);
         std::mem::take(&mut self.deferred.lock())
     }
 

@@ -1,10 +1,15 @@
 //! How a leader frees space, on its disk and in the store.
 
+use std::fs;
+use std::path::PathBuf;
+
 use highwater::env::FileSystem;
 use highwater::log::builder::BatchTemplate;
+use kafka_protocol::messages::DeleteTopicsRequest;
 use tempfile::TempDir;
 
 use super::{Cluster, SHORT_LOG};
+use crate::support::group_requests::text;
 use crate::support::scheduling::Message;
 use crate::support::simulated_disk::SimulatedDisk;
 use crate::tiering::node::{HOUR_MS, Node};
@@ -44,6 +49,28 @@ fn what_a_summary_replaces_stays_for_the_delete_delay() {
     second.wait_until("the log is short", || cluster.log_objects().len() < 200);
     second.wait_until("the old log is deleted", || old.iter().all(|path| !path.exists()));
     cluster.replace(&second).assert_whole_from(0);
+}
+
+#[test]
+fn deleted_records_leave_the_store_of_a_quiet_cluster() {
+    const RECORD: &str = "to be erased";
+    for is_topic_deleted in [true, false] {
+        let cluster = Cluster::new(&[]);
+        let mut leader = cluster.start();
+        leader.create(&[("retention.ms", "3600000")]);
+        leader.send(Message::new(RECORD), BatchTemplate::default());
+        let has_record = |path: &PathBuf| {
+            fs::read(path).is_ok_and(|bytes| String::from_utf8_lossy(&bytes).contains(RECORD))
+        };
+        assert!(cluster.objects("").iter().any(has_record));
+        if is_topic_deleted {
+            let request = DeleteTopicsRequest::default().with_topic_names(vec![text("t").into()]);
+            assert_eq!(leader.call(5, &request).responses[0].error_code, 0);
+        } else {
+            leader.settle_after(2 * HOUR_MS);
+        }
+        leader.wait_until("the record is gone", || !cluster.objects("").iter().any(has_record));
+    }
 }
 
 #[test]

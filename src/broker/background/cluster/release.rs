@@ -56,6 +56,10 @@ impl Worker {
             let state = image.topic_by_id(topic).and_then(|topic| topic.partition(index));
             state.and_then(|state| state.source_wal()) != Some(wal)
         };
-        self.released.extract_if(.., is_adopted).for_each(|log| self.registry.discard(&log));
+        for log in self.released.extract_if(.., is_adopted) {
+            self.registry.discard(&log);
+            // Its next leader may delete records that the last summary of this broker has.
+            self.storage.note_deleted_records();
+        }
     }
 }
