@@ -20,7 +20,13 @@ from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
-from confluent_kafka import Consumer, Producer, TopicPartition  # type: ignore[import-not-found]
+from confluent_kafka import (  # type: ignore[import-not-found]
+    Consumer,
+    KafkaError,
+    Message,
+    Producer,
+    TopicPartition,
+)
 from harness import stores, tools
 from harness.expect import TIMEOUT_SECONDS, expect
 from harness.s3 import Bucket
@@ -33,6 +39,7 @@ from .kafka_nodes import start_kafka_nodes
 
 TOPIC, PARTITIONS, RECORD_BYTES = "measured", 12, 1024
 RECORDS_PER_SECOND, PRODUCERS = 200, 32
+KEYED_TOPIC, KEYED_PARTITIONS, KEYED_PER_SECOND = "keyed", 100, 2000
 # The logarithm of 2.5, divided by the 99th percentile of the normal distribution.
 DELAY_SIGMA = 0.394
 LOAD_SECONDS_MAX = 1800
@@ -105,6 +112,9 @@ def highwater_rows(brokers: Brokers, bucket: Bucket, sizes: Sizes) -> Iterator[R
     yield f"produce p50 at {RECORDS_PER_SECOND}/s", f"{p50} ms", f"{1.6 * put_p50 + 15:.0f} ms"
     yield "produce p99", f"{p99} ms", f"{put_p50 + 1.2 * put_p99 + 15:.0f} ms"
     yield from loaded.rows("under that load", ["", "200", "1", ""])
+    keyed = f"{keyed_p50_ms(brokers.servers, sizes.seconds):.0f} ms"
+    name = f"p50 of librdkafka, {KEYED_PER_SECOND} keyed records/s, {KEYED_PARTITIONS} partitions"
+    yield name, keyed, f"{2.5 * put_p50:.0f} ms"
     transaction, _ = transaction_ms(brokers.servers, sizes.samples)
     yield "transaction with offsets, p50", f"{transaction:.0f} ms", f"{8 * p50} ms"
     progress("idle")
@@ -157,9 +167,31 @@ def wait_for_quiet(brokers: Brokers) -> None:
             return
 
 
-def create_topic(servers: str) -> None:
-    options = [f"--partitions={PARTITIONS}", "--replication-factor=3", f"--broker={servers}"]
-    tools.run([tools.highwater_binary(), "topic", "create", TOPIC, *options])
+def create_topic(servers: str, topic: str = TOPIC, partitions: int = PARTITIONS) -> None:
+    options = [f"--partitions={partitions}", "--replication-factor=3", f"--broker={servers}"]
+    tools.run([tools.highwater_binary(), "topic", "create", topic, *options])
+
+
+def keyed_p50_ms(servers: str, seconds: int) -> float:
+    """One producer with default settings, which sends a request for each partition."""
+    create_topic(servers, KEYED_TOPIC, KEYED_PARTITIONS)
+    producer = Producer({"bootstrap.servers": servers, "log_level": 2})
+    for index in range(KEYED_PARTITIONS):
+        producer.produce(KEYED_TOPIC, b"", partition=index)
+    producer.flush(TIMEOUT_SECONDS)
+    latencies: list[float] = []
+
+    def record(error: KafkaError | None, message: Message) -> None:
+        expect(error is None, f"a record has failed: {error}")
+        latencies.append(message.latency() * 1000)
+
+    began = time.monotonic()
+    for number in range(seconds * KEYED_PER_SECOND):
+        producer.produce(KEYED_TOPIC, bytes(100), b"%d" % number, on_delivery=record)
+        producer.poll(0)
+        time.sleep(max(0, began + number / KEYED_PER_SECOND - time.monotonic()))
+    expect(producer.flush(LOAD_SECONDS_MAX) == 0, "not all records were acknowledged")
+    return statistics.median(latencies)
 
 
 def produce(servers: str, records: int, *more: str) -> tuple[int, int]:

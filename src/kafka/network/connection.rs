@@ -120,10 +120,10 @@ impl Connection {
                 frame_bytes: settings.socket_request_max_bytes,
                 budget_bytes: broker.budget.limit_bytes(),
             }),
-            responses: ResponseQueue::new(RequestMetrics::new(
-                Arc::clone(&broker.metrics),
-                Arc::clone(&broker.env.clock),
-            )),
+            responses: ResponseQueue::new(
+                RequestMetrics::new(Arc::clone(&broker.metrics), Arc::clone(&broker.env.clock)),
+                broker.budget.pool(Pool::DecodedRequests),
+            ),
             outbox: Outbox::new(Arc::clone(&broker.answer_memory)),
             idle: IdleTimer::new(&*broker.env.clock, max_idle),
             shutdown,

@@ -38,7 +38,7 @@ pub(super) struct Login<'a> {
 
 impl Login<'_> {
     pub(super) async fn run(mut self) -> Result<(), CloseReason> {
-        let mut responses = ResponseQueue::new(self.metrics.clone());
+        let mut responses = ResponseQueue::new(self.metrics.clone(), Arc::clone(self.memory));
         loop {
             let gate = self.dispatch.gate().ok_or(LoginError::NotLoaded)?;
             if gate.is_ready() {

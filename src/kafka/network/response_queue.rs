@@ -1,8 +1,11 @@
 //! The pending responses of one connection, in request order.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
+
+use highwater_env::{ByteBudget, BytePermit};
 
 use super::close_reason::CloseReason;
 use super::dispatch::Started;
@@ -12,16 +15,22 @@ use super::outbox::Outbox;
 use crate::api_table::Api;
 use crate::handler::{Disconnect, Effect, Outcome, Pending, Response};
 
-/// The maximum number of requests with a pending response.
-const IN_FLIGHT_MAX: usize = 64;
-/// The maximum number of delayed fetches among them. Each holds per-partition state of about ten
-/// times its request size for as long as the client chooses. Two are allowed so that requests after
-/// a delayed fetch are started and a disconnect is noticed.
+/// The maximum number of delayed fetches with a pending response. Each holds per-partition state of
+/// about ten times its request size for as long as the client chooses. Two are allowed so that
+/// requests after a delayed fetch are started and a disconnect is noticed.
 const LONG_POLLS_MAX: usize = 2;
 /// The maximum total size of requests with a pending response.
 const IN_FLIGHT_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// The maximum memory that those requests hold outside the budget; one request may exceed it.
+/// The memory that those requests may hold outside the budget; one request may exceed it. More is
+/// taken from the budget in steps of this size.
 const UNCOUNTED_BYTES_MAX: usize = 128 * 1024;
+/// The most that is taken like that. librdkafka sends a request for each partition, so thousands
+/// can wait for one write to an object store.
+const BORROWED_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// The memory of any pending response: its entry, its future and its waiters.
+const PENDING_BYTES_MIN: usize = 2 * 1024;
+/// The entries that an empty queue keeps room for.
+const KEPT_ENTRIES: usize = UNCOUNTED_BYTES_MAX / PENDING_BYTES_MIN;
 /// The maximum size of ready responses queued after a pending one; one response may exceed it.
 const READY_BYTES_MAX: usize = 64 * 1024;
 
@@ -35,8 +44,11 @@ pub struct ResponseQueue {
     effect: Option<(Request, Effect)>,
     /// The total size of the requests in `waiting`.
     bytes: usize,
-    /// The memory that they hold outside the budget.
+    /// The memory that they hold without a permit of their own.
     uncounted_bytes: usize,
+    /// Covers what that exceeds [`UNCOUNTED_BYTES_MAX`] by.
+    borrowed: BytePermit,
+    pool: Arc<ByteBudget>,
     /// The number of long polls in `waiting`.
     long_polls: usize,
     /// The total size of the ready responses in `waiting`.
@@ -84,13 +96,15 @@ pub enum Progress {
 }
 
 impl ResponseQueue {
-    pub fn new(metrics: RequestMetrics) -> Self {
+    pub fn new(metrics: RequestMetrics, pool: Arc<ByteBudget>) -> Self {
         Self {
             metrics,
             waiting: VecDeque::new(),
             effect: None,
             bytes: 0,
             uncounted_bytes: 0,
+            borrowed: pool.empty_permit(),
+            pool,
             long_polls: 0,
             ready_bytes: 0,
             end: None,
@@ -101,10 +115,9 @@ impl ResponseQueue {
     pub fn has_capacity(&self) -> bool {
         self.effect.is_none()
             && self.end.is_none()
-            && self.waiting.len() < IN_FLIGHT_MAX
             && self.long_polls < LONG_POLLS_MAX
             && self.bytes < IN_FLIGHT_BYTES_MAX
-            && self.uncounted_bytes < UNCOUNTED_BYTES_MAX
+            && self.uncounted_bytes < UNCOUNTED_BYTES_MAX + self.borrowed.bytes()
             && self.ready_bytes < READY_BYTES_MAX
     }
 
@@ -127,6 +140,7 @@ impl ResponseQueue {
     pub fn push(&mut self, started: Started, bytes: usize, outbox: &mut Outbox) {
         let Started { api, version, head, read_at, outcome, uncounted_bytes, then_close } = started;
         self.metrics.record_request(api, version, bytes);
+        let uncounted_bytes = uncounted_bytes.max(PENDING_BYTES_MIN);
         let request = Request { api, head, bytes, uncounted_bytes, read_at };
         self.handle_outcome(request, outcome, outbox);
         if let Some(error) = then_close {
@@ -161,6 +175,7 @@ impl ResponseQueue {
             self.bytes -= request.bytes;
             self.uncounted_bytes -= request.uncounted_bytes;
             self.long_polls -= usize::from(request.is_long_poll());
+            self.return_memory();
             progress = Progress::Some;
             if let Err(disconnect) =
                 response.and_then(|response| send(&self.metrics, request, response, outbox))
@@ -195,6 +210,25 @@ impl ResponseQueue {
         self.uncounted_bytes += request.uncounted_bytes;
         self.long_polls += usize::from(request.is_long_poll());
         self.waiting.push_back(InFlight { request, response });
+        if self.uncounted_bytes >= UNCOUNTED_BYTES_MAX + self.borrowed.bytes() {
+            self.borrow_memory();
+        }
+    }
+
+    /// Leaves half of the pool to the requests that cannot do without it.
+    fn borrow_memory(&mut self) {
+        let bytes = self.borrowed.bytes() + UNCOUNTED_BYTES_MAX;
+        if bytes <= BORROWED_BYTES_MAX && self.pool.used_bytes() < self.pool.limit_bytes() / 2 {
+            self.borrowed.try_grow(bytes);
+        }
+    }
+
+    fn return_memory(&mut self) {
+        let needed = self.uncounted_bytes.next_multiple_of(UNCOUNTED_BYTES_MAX);
+        if needed < self.borrowed.bytes() {
+            self.borrowed.resize(needed);
+            self.waiting.shrink_to(KEPT_ENTRIES.max(2 * self.waiting.len()));
+        }
     }
 }
 

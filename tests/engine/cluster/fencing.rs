@@ -67,6 +67,28 @@ fn etcd_is_asked_after_the_object_is_stored_and_before_the_record_is_visible() {
 }
 
 #[test]
+fn a_thousand_requests_of_one_connection_can_wait_for_one_confirmation() {
+    const REQUESTS: i64 = 1_000;
+    // Producers are held back once eight objects are unconfirmed.
+    let cluster = Cluster::new(&[("highwater.wal.interval.ms", "2000")]);
+    let mut leader = cluster.start();
+    leader.create(&[("internal.segment.bytes", "1000000")]);
+    leader.produce(1);
+    cluster.etcd.hold_next_confirmation();
+    let request = produce_batch("t", 0, encode(&[Message::new("x")], BatchTemplate::default()));
+    let mut connection = leader.connect();
+    (0..REQUESTS).for_each(|_| connection.send(11, &request).unwrap());
+    let log_end = || leader.partition().unwrap().offsets().view.log_end.get();
+    leader.wait_until("all are appended", || log_end() == 1 + REQUESTS);
+    cluster.etcd.wait_until_holding();
+    cluster.etcd.release();
+    for offset in 1..=REQUESTS {
+        let response = connection.receive::<ProduceRequest>(11).unwrap();
+        assert_eq!(response.responses[0].partition_responses[0].base_offset, offset);
+    }
+}
+
+#[test]
 fn a_deposed_leader_acknowledges_no_record() {
     for acks in [1, -1] {
         let cluster = Cluster::new(&[]);
