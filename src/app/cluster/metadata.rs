@@ -88,7 +88,7 @@ impl Services {
         let mut replay = Replay::new(Image::default());
         let mut end = None;
         wal::replay(&self.store, summary, 0, memory_bytes, &mut |section| {
-            match (section, end) {
+            match (section?, end) {
                 (Section::MetadataSnapshot { end: snapshot_end, bytes, .. }, None) => {
                     replay_snapshot(bytes, &mut replay).map_err(invalid)?;
                     end = Some(snapshot_end);

@@ -135,6 +135,7 @@ impl WalQueue {
         state.confirmed.objects += amount.objects;
         state.confirmed.bytes += amount.bytes;
         state.groups_confirmed += groups;
+        assert!(state.groups_confirmed <= state.groups_taken, "only a written group is confirmed");
         self.publish(&state);
         self.confirmed.notify_all();
         if self.is_summary_due(&state) {
@@ -150,6 +151,11 @@ impl WalQueue {
     /// Records that a summary with `bytes` of batches has replaced the log up to `position`.
     pub(crate) fn summarized(&self, position: Position, bytes: u64) {
         let mut state = self.state.lock();
+        let replaceable = state.summarized.objects..=state.confirmed.objects;
+        assert!(
+            replaceable.contains(&position.objects),
+            "a summary replaces only confirmed objects"
+        );
         state.summarized = position;
         state.summary_bytes = bytes;
         self.publish(&state);

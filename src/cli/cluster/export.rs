@@ -16,27 +16,32 @@ use highwater_metadata::etcd::View;
 use highwater_metadata::journal::{self, SnapshotId};
 use highwater_metadata::{Image, shared_log, transitions};
 use highwater_storage::checkpoint_file::encode_offsets;
-use highwater_storage::remote::wal::{self, Entry, LogId, SourceWal};
+use highwater_storage::remote::wal::{self, Entry, LogId};
 use highwater_storage::{Checkpoint, METADATA_DIRECTORY, MetaProperties, OffsetCheckpoint};
 use highwater_types::{Offset, TopicPartition};
 
-use super::{failed, source_wals};
+use super::source_wals::{self, ReadWal};
+use super::{ExportArguments, READ_ATTEMPTS_MAX, changes_too_fast, failed};
 use crate::CommandError;
 use crate::output::progress::Progress;
 use crate::stopped_node::without_deletions;
 
-/// A running broker may change the metadata, or delete its summary, while they are being read.
-const ATTEMPTS_MAX: usize = 10;
 const STAGING_DIRECTORY: &str = "restoring";
 
-type LogEnds = HashMap<LogId, Offset>;
+/// A log directory whose segments are still remote.
+struct Restored {
+    log_ends: HashMap<LogId, Offset>,
+    wals: Vec<ReadWal>,
+    losses: Vec<String>,
+}
 
 pub(super) fn run(
     env: &Env,
     settings: BrokerSettings,
-    directory: &Path,
+    arguments: &ExportArguments,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
+    let directory = &arguments.directory;
     let files = env.files.as_ref();
     let (Some(name), None) = (directory.file_name(), files.stat(directory)?) else {
         return Err(failed(format_args!("{} exists; name a new directory", directory.display())));
@@ -55,7 +60,16 @@ pub(super) fn run(
         metadata_log_dir: partial.clone(),
         ..without_deletions(settings)
     };
-    if let Err(error) = download(env, settings, &services) {
+    let downloaded = restore_latest(env, &settings, &services).and_then(|restored| {
+        if let Some(first) = restored.losses.first().filter(|_| !arguments.skip_damaged) {
+            return Err(failed(format_args!(
+                "{first}. Run `highwater cluster check` for all damage; --skip-damaged exports the rest"
+            )));
+        }
+        restored.losses.iter().try_for_each(|loss| writeln!(out, "{loss}"))?;
+        download(env, settings, &services, &restored.log_ends)
+    });
+    if let Err(error) = downloaded {
         // The cause matters more than a failure to clean up.
         let _ = files.remove_dir_all(&partial);
         return Err(error);
@@ -66,15 +80,19 @@ pub(super) fn run(
     Ok(writeln!(out, "Exported the cluster to {}.", directory.display())?)
 }
 
-fn download(env: &Env, settings: BrokerSettings, services: &Services) -> Result<(), CommandError> {
-    let log_ends = restore_latest(env, &settings, services)?;
+fn download(
+    env: &Env,
+    settings: BrokerSettings,
+    services: &Services,
+    log_ends: &HashMap<LogId, Offset>,
+) -> Result<(), CommandError> {
     let preflight = Preflight::read(env, settings).map_err(failed)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let opened = app::cluster::open_detached(env.clone(), preflight, Arc::clone(&services.store));
     let broker = runtime.block_on(opened).map_err(failed)?;
     let _context = runtime.enter();
     let recalled =
-        broker.open_exported(&log_ends).map_err(failed).and_then(|()| recall_all(&broker));
+        broker.open_exported(log_ends).map_err(failed).and_then(|()| recall_all(&broker));
     recalled.and(broker.close().map_err(failed))
 }
 
@@ -82,9 +100,9 @@ fn restore_latest(
     env: &Env,
     settings: &BrokerSettings,
     services: &Services,
-) -> Result<LogEnds, CommandError> {
+) -> Result<Restored, CommandError> {
     let inspect = || services.inspect().map_err(failed);
-    for _ in 0..ATTEMPTS_MAX {
+    for _ in 0..READ_ATTEMPTS_MAX {
         let view = inspect()?;
         if view.members.len() > 1 {
             return Err(failed(format_args!(
@@ -100,24 +118,18 @@ fn restore_latest(
         let after = inspect()?;
         let is_valid = match &restored {
             // A summary is deleted before its log, so this proves that the log was whole.
-            Ok((_, source_wals)) => source_wals
-                .iter()
-                .all(|source_wal| wal::has_summary(&services.store, source_wal.0).unwrap_or(false)),
-            Err(_) => after.has_same_wals_as(&view),
+            Ok(restored) if restored.losses.is_empty() => (restored.wals.iter())
+                .all(|read| wal::has_summary(&services.store, read.source.0).unwrap_or(false)),
+            Ok(_) | Err(_) => after.has_same_wals_as(&view),
         };
         if is_valid && after.state == view.state {
-            return restored
-                .map(|restored| restored.0)
-                .map_err(|error| failed(services.restore_error(error)));
+            return restored.map_err(|error| failed(services.restore_error(error)));
         }
         env.files.remove_dir_all(&settings.metadata_log_dir).or_else(|error| {
             if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) }
         })?;
     }
-    Err(failed(
-        "the cluster changes faster than it can be read; raise log.segment.delete.delay.ms on the \
-         broker, or stop it",
-    ))
+    Err(changes_too_fast())
 }
 
 /// Writes a log directory that a single node opens as it would after a crash.
@@ -127,19 +139,18 @@ fn restore(
     services: &Services,
     image: &Image,
     view: &View,
-) -> io::Result<(LogEnds, Vec<SourceWal>)> {
+) -> io::Result<Restored> {
     let files = env.files.as_ref();
     let directory = settings.metadata_log_dir.as_path();
     let staging = directory.join(STAGING_DIRECTORY);
     files.create_dir_all(&staging)?;
     let mut imports = LogImports::new(files, staging.clone());
-    let source_wals =
-        source_wals::read_all(&services.store, image, view, settings.memory_bytes, |log| {
-            imports.add(log)
-        })?;
+    let wals = source_wals::read_all(&services.store, image, view, settings.memory_bytes, |log| {
+        imports.add(log)
+    })?;
     let mut log_starts = OffsetCheckpoint::new();
     let mut cleaned = OffsetCheckpoint::new();
-    let mut log_ends = LogEnds::new();
+    let mut log_ends = HashMap::new();
     for ((id, partition), import) in imports.finish() {
         let name = TopicPartition { topic: image.topics_by_id[&id].name.clone(), partition };
         files.rename(import.directory(), &directory.join(name.to_string()))?;
@@ -157,7 +168,8 @@ fn restore(
         write_atomically(files, &directory.join(kind.file_name()), &encode_offsets(&offsets))?;
     }
     write_metadata(env, directory, image)?;
-    Ok((log_ends, source_wals))
+    let losses = wals.iter().flat_map(|wal| wal.losses(image)).collect();
+    Ok(Restored { log_ends, wals, losses })
 }
 
 fn write_metadata(env: &Env, directory: &Path, image: &Image) -> io::Result<()> {

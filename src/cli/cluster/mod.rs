@@ -1,11 +1,13 @@
 //! `highwater cluster`: runs a local cluster, shows and balances the brokers, moves data between a
-//! single node and a cluster, and rebuilds a lost etcd.
+//! single node and a cluster, rebuilds a lost etcd, and finds and repairs damage in the store.
 
+mod check;
 mod dev;
 mod export;
 mod migrate;
 mod rebalance;
 mod recover;
+mod repair;
 mod source_wals;
 mod status;
 mod unregister;
@@ -21,6 +23,9 @@ use super::CommandError;
 use super::broker_arguments::{BrokerArguments, parse_key_value};
 use super::connect;
 use super::stopped_node::NodeArguments;
+
+/// A running broker may change the metadata, or delete its summary, while they are being read.
+const READ_ATTEMPTS_MAX: usize = 10;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {
@@ -83,6 +88,23 @@ broker that still runs with another etcd or prefix, and what such a broker ackno
 Example:
   highwater cluster recover --brokers-are-stopped --config cluster.properties")]
     Recover(RecoverArguments),
+    /// List the records that lost or damaged objects have taken
+    #[command(after_help = "\
+Reads the metadata and the write-ahead logs, and looks for every segment without downloading it. \
+Changes nothing, so brokers may be running. The exit code is 1 if anything is damaged.
+
+Example:
+  highwater cluster check --config cluster.properties")]
+    Check(ClusterArguments),
+    /// Give up the damaged records of write-ahead logs, so that their partitions are served again
+    #[command(after_help = "\
+Without --execute nothing is changed. All other records keep their offsets, and brokers may be \
+running. The damaged objects are deleted once their partitions have leaders, so copy them first if \
+you want them. With --execute the exit code is 1 if damage remains.
+
+Example:
+  highwater cluster repair --config cluster.properties --execute")]
+    Repair(repair::RepairArguments),
 }
 
 /// The options that say where a cluster is.
@@ -101,6 +123,9 @@ pub(super) struct ExportArguments {
     /// The log directory to create
     #[arg(value_name = "DIR")]
     directory: PathBuf,
+    /// Leave out the records that damaged write-ahead logs have lost, and list them
+    #[arg(long)]
+    skip_damaged: bool,
     #[command(flatten)]
     cluster: ClusterArguments,
 }
@@ -122,8 +147,12 @@ pub(super) fn run(command: &ClusterCommand, out: &mut dyn Write) -> Result<(), C
         ClusterCommand::Rebalance(arguments) => connect::run(rebalance::run(arguments, out)),
         ClusterCommand::Unregister(arguments) => connect::run(unregister::run(arguments, out)),
         ClusterCommand::Migrate(node) => migrate::run(&env, node, out),
-        ClusterCommand::Export(ExportArguments { directory, cluster }) => {
-            export::run(&env, cluster.load(&env)?, directory, out)
+        ClusterCommand::Export(arguments) => {
+            export::run(&env, arguments.cluster.load(&env)?, arguments, out)
+        }
+        ClusterCommand::Check(cluster) => check::run(&cluster.load(&env)?, out),
+        ClusterCommand::Repair(arguments) => {
+            repair::run(arguments, &arguments.cluster.load(&env)?, out)
         }
         ClusterCommand::Recover(arguments) => recover::run(&arguments.cluster.load(&env)?, out),
     }
@@ -149,4 +178,11 @@ fn with_unenforced_acls(set: &[(String, String)]) -> Vec<(String, String)> {
 
 fn failed(error: impl std::fmt::Display) -> CommandError {
     CommandError::Failed(error.to_string())
+}
+
+fn changes_too_fast() -> CommandError {
+    failed(
+        "the cluster changes faster than it can be read; raise log.segment.delete.delay.ms on the \
+         brokers, or stop them",
+    )
 }

@@ -30,16 +30,22 @@ pub(super) fn run(settings: &BrokerSettings, out: &mut dyn Write) -> Result<(), 
     if let Some(head) = newest_entry(&services, entries)? {
         state.metadata = MetadataRoot::Entry(head);
     }
-    // Everything is read, so that damage is reported before anything is changed.
+    // Everything is read, so that a store that cannot be used changes nothing.
     let read = services.read_image(&state, settings.memory_bytes).and_then(|image| {
         source_wals::read_all(&services.store, &image, &view, settings.memory_bytes, |_| Ok(()))
     });
-    read.map_err(|error| failed(services.restore_error(error)))?;
+    let read = read.map_err(|error| failed(services.restore_error(error)))?;
     for wal in view.wals.keys() {
         services.etcd.close_blocking(*wal).map_err(|error| failed(services.etcd_error(error)))?;
     }
     let state = services.replace_state(view.state.as_ref(), state).map_err(failed)?.value;
     let cluster_id = state.cluster_id.escape_debug();
+    if let damaged @ 1.. = read.iter().map(|wal| wal.salvaged.losses.len()).sum::<usize>() {
+        writeln!(
+            out,
+            "Damaged partitions: {damaged}. Run `highwater cluster check` to list them."
+        )?;
+    }
     Ok(writeln!(out, "Recovered the cluster {cluster_id}. Start its brokers.")?)
 }
 

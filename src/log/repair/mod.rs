@@ -19,10 +19,15 @@ use highwater_types::{
 };
 
 use super::segment::{FileKind, file_name};
+pub(crate) use rewrite::empty_batch;
 pub use survey::survey;
 
 /// The offsets that one segment can cover.
-const SEGMENT_OFFSETS_MAX: i64 = i32::MAX as i64;
+pub(crate) const SEGMENT_OFFSETS_MAX: i64 = i32::MAX as i64;
+/// More missing offsets than this come from a damaged checkpoint or file name.
+pub(crate) const MISSING_OFFSETS_MAX: i64 = 1024 * SEGMENT_OFFSETS_MAX;
+/// The size of a transaction marker.
+pub(crate) const MARKER_BYTES: u64 = 78;
 
 /// The corruption in one log, which is also the plan that removes it and keeps the rest.
 #[derive(Clone, Debug)]

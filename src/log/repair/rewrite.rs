@@ -18,14 +18,12 @@ use highwater_records::marker::build_marker;
 use highwater_storage::quarantine;
 use highwater_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 
-use super::{Finding, Kind, SEGMENT_OFFSETS_MAX, Survey};
+use super::{Finding, Kind, MISSING_OFFSETS_MAX, SEGMENT_OFFSETS_MAX, Survey};
 use crate::leader_epochs::LeaderEpochCache;
 use crate::segment::{FileKind, Suffix, file_name};
 use crate::write::append::LEADER_EPOCH_CHECKPOINT;
 
 const COPY_BYTES: u64 = 1 << 20;
-/// More missing offsets than this come from a damaged checkpoint or file name.
-const MISSING_OFFSETS_MAX: i64 = 1024 * SEGMENT_OFFSETS_MAX;
 
 impl Survey {
     /// Syncs the whole log and makes the next startup rebuild the indexes above `recovery_point`,
@@ -199,7 +197,7 @@ impl Placeholders {
 }
 
 /// Returns no bytes for an empty range.
-fn empty_batch(offsets: Range<Offset>, epoch: LeaderEpoch) -> io::Result<Vec<u8>> {
+pub(crate) fn empty_batch(offsets: Range<Offset>, epoch: LeaderEpoch) -> io::Result<Vec<u8>> {
     if offsets.is_empty() {
         return Ok(Vec::new());
     }

@@ -18,7 +18,9 @@ use highwater_types::{
     TransactionResult, TransactionVersion,
 };
 
-use super::{Finding, Kind, OpenTransaction, SEGMENT_OFFSETS_MAX, Survey, add_later_marker};
+use super::{
+    Finding, Kind, MARKER_BYTES, OpenTransaction, SEGMENT_OFFSETS_MAX, Survey, add_later_marker,
+};
 use crate::read::previous_marker::LastMarkers;
 use crate::recovery::complete_swaps::complete_swaps;
 use crate::recovery::damage::{DamageRules, base_offsets_of};
@@ -26,8 +28,6 @@ use crate::recovery::failed_roll::overtaken_segments;
 use crate::segment::batch_reader::BatchReader;
 use crate::segment::{FileKind, file_name};
 
-/// The size of a transaction marker.
-const MARKER_BYTES: u64 = 78;
 /// A leader epoch that exceeds the previous batch's by more than this is treated as corrupt.
 const EPOCH_STEP_MAX: i32 = 1 << 16;
 

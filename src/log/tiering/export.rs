@@ -172,6 +172,6 @@ impl LogView {
     }
 }
 
-pub(super) fn invalid(offset: Offset, cause: impl std::fmt::Display) -> io::Error {
+fn invalid(offset: Offset, cause: impl std::fmt::Display) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("the batch at offset {offset}: {cause}"))
 }

@@ -1,9 +1,5 @@
-//! Writes partition directories from the sections of a write-ahead log. Ordinary recovery then
-//! builds their indexes and producer state. Nothing is synced.
-//!
-//! What recovery would reject or truncate is an error of the kind `InvalidData` here. A broker
-//! opens a log only after it has become the leader, and must leave the cluster if that fails, so
-//! one such log would otherwise stop every broker in turn.
+//! Writes partition directories from the sections that `salvage` has verified and joined. Ordinary
+//! recovery then builds their indexes and producer state. Nothing is synced.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -12,14 +8,12 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use highwater_env::{FileSystem, OpenMode};
-use highwater_records::format::tier_manifest::{FILE_NAME, TierManifest};
-use highwater_records::format::{partition_metadata, producer_snapshot};
-use highwater_records::scan::scan;
+use highwater_records::format::partition_metadata;
+use highwater_records::format::tier_manifest::FILE_NAME;
 use highwater_storage::mirrored_file::MirroredFile;
 use highwater_storage::remote::wal::{LogId, LogState, Section};
 use highwater_types::Offset;
 
-use super::export::invalid;
 use crate::segment::{FileKind, file_name};
 use crate::write::append::LEADER_EPOCH_CHECKPOINT;
 
@@ -95,7 +89,6 @@ impl LogImport {
         directory: PathBuf,
         state: &LogState<'_>,
     ) -> io::Result<Self> {
-        verify_state(state).map_err(|cause| io::Error::new(io::ErrorKind::InvalidData, cause))?;
         let base = state.untiered_start;
         files.create_dir_all(&directory)?;
         files.open(&directory.join(file_name(base, FileKind::Log)), OpenMode::CreateNew)?;
@@ -124,23 +117,16 @@ impl LogImport {
         &self.directory
     }
 
-    /// Appends those of `batches`, which cover `offsets`, that the log does not have yet.
     fn append(
         &mut self,
         files: &dyn FileSystem,
         offsets: Range<Offset>,
         batches: &[u8],
     ) -> io::Result<()> {
-        if offsets.start > self.log_end {
-            let text = format!("the records from offset {} are lost", self.log_end);
-            return Err(io::Error::new(io::ErrorKind::InvalidData, text));
-        }
-        if offsets.end <= self.log_end {
+        assert_eq!(offsets.start, self.log_end, "an adopted log must be contiguous");
+        if offsets.is_empty() {
             return Ok(());
         }
-        let known = scan(batches).take_while(|(_, batch)| batch.last_offset() < self.log_end);
-        let new = &batches[known.map(|(_, batch)| batch.bytes().len()).sum()..];
-        verify_batches(new, self.log_end..offsets.end)?;
         let span = offsets.end.get().saturating_sub(self.segment_base.get());
         let is_full = self.segment_len >= SEGMENT_BYTES_MAX || span > i64::from(i32::MAX);
         if is_full && self.segment_len > 0 {
@@ -148,41 +134,9 @@ impl LogImport {
             self.segment_len = 0;
         }
         let path = self.directory.join(file_name(self.segment_base, FileKind::Log));
-        files.open(&path, OpenMode::CreateOrKeep)?.write_all_at(new, self.segment_len)?;
-        self.segment_len += new.len() as u64;
+        files.open(&path, OpenMode::CreateOrKeep)?.write_all_at(batches, self.segment_len)?;
+        self.segment_len += batches.len() as u64;
         self.log_end = offsets.end;
         Ok(())
     }
-}
-
-fn verify_state(state: &LogState<'_>) -> Result<(), String> {
-    if !state.producers.is_empty() {
-        producer_snapshot::verify(state.producers)
-            .map_err(|damage| format!("the producer snapshot: {damage}"))?;
-    }
-    if state.tier_manifest.is_empty() {
-        return Ok(());
-    }
-    let manifest = TierManifest::decode(state.tier_manifest).map_err(|error| error.to_string())?;
-    if manifest.topic_id != state.log.0 || manifest.local_start > state.untiered_start {
-        return Err("the tier manifest does not match the log".to_owned());
-    }
-    Ok(())
-}
-
-fn verify_batches(bytes: &[u8], offsets: Range<Offset>) -> io::Result<()> {
-    let mut next = offsets.start;
-    let mut len = 0;
-    for (_, batch) in scan(bytes) {
-        batch.verify().map_err(|damage| invalid(next, damage))?;
-        if batch.offset_field() < next || batch.last_offset() >= offsets.end {
-            return Err(invalid(next, "its offsets are out of order"));
-        }
-        next = batch.last_offset().plus(1);
-        len += batch.bytes().len();
-    }
-    if next < offsets.end || len < bytes.len() {
-        return Err(invalid(next, "it is incomplete"));
-    }
-    Ok(())
 }

@@ -6,7 +6,8 @@
 //! - `commit` changes the manifest. That write is the only step that changes what the log is.
 //! - `sweep` deletes the objects that nothing refers to.
 //! - `recall` makes remote segments local again.
-//! - `export` and `import` carry a log from one leader of a cluster to the next.
+//! - `export` and `import` carry a log from one leader of a cluster to the next. `salvage`
+//!   verifies it in between.
 //!
 //! No lock is held during a request to the store. The manifest lock is taken after the cleaning
 //! lock and before the appender's lock.
@@ -16,6 +17,7 @@ mod export;
 mod import;
 mod plan;
 mod recall;
+mod salvage;
 mod sweep;
 mod upload;
 
@@ -32,7 +34,8 @@ use parking_lot::Mutex;
 
 pub use self::commit::ManifestLock;
 pub use self::import::{LogImport, LogImports};
-pub use self::sweep::delete_unknown_topics;
+pub use self::salvage::{Loss, Salvaged, salvage};
+pub use self::sweep::{delete_unknown_topics, missing_segments};
 pub use self::upload::{Uploaded, Uploader};
 use super::read::view::LogView;
 use super::write::log::Log;

@@ -40,7 +40,8 @@ impl View {
     }
 
     /// The open logs whose brokers have lost their leases.
-    pub(crate) fn abandoned_wals(&self) -> impl Iterator<Item = WalId> {
+    #[doc(hidden)]
+    pub fn abandoned_wals(&self) -> impl Iterator<Item = WalId> {
         let is_live = |id: &WalId| self.members.values().any(|member| member.wal == *id);
         self.wals.keys().copied().filter(move |id| self.wal(*id).is_open && !is_live(id))
     }

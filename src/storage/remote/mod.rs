@@ -167,11 +167,8 @@ impl RemoteStorage {
 
     /// Starts an upload, if this node owns the store. Blocks.
     pub fn create(&self, name: String) -> io::Result<ObjectWriter> {
-        self.confirm_ownership().map(|()| self.writer(name))
-    }
-
-    fn writer(&self, name: String) -> ObjectWriter {
-        ObjectWriter::new(Arc::clone(&self.store), name, self.memory.empty_permit())
+        self.confirm_ownership()?;
+        Ok(ObjectWriter::new(Arc::clone(&self.store), name, self.memory.empty_permit()))
     }
 
     /// Deletes objects, if this node owns the store. A cluster does so after its next summary.

@@ -18,6 +18,7 @@ mod queues;
 mod quotas;
 mod redirects;
 mod refusals;
+mod repair;
 mod share_groups;
 mod space;
 mod transactions;

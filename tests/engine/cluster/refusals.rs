@@ -183,7 +183,7 @@ fn a_lost_or_damaged_object_is_never_taken_for_the_end_of_the_log() {
     let log = cluster.log_objects();
     let damages: [(&PathBuf, Damage, &str); 7] = [
         (summary, |_| None, "it does not exist"),
-        (summary, |bytes| Some(bytes[..bytes.len() - 1].into()), "it is truncated"),
+        (&log[2], |bytes| Some(bytes[..bytes.len() - 20].into()), "it is truncated"),
         (&log[1], |_| None, "it is lost"),
         (&log[log.len() - 3], |_| None, "its records were acknowledged"),
         (log.last().unwrap(), |_| None, "its records were acknowledged"),

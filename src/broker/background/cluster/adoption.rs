@@ -3,16 +3,20 @@
 //! Their logs go from their source WALs into a summary of this broker, and into directories that
 //! nothing uses yet. Only the change of the metadata makes them this broker's. Until then another
 //! broker may win, and opening a log would let tiering delete that broker's segments.
+//!
+//! A log that is not proven whole stays without a leader, until its objects are restored or an
+//! operator gives up what it has lost.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io;
 use std::sync::Arc;
 
 use highwater_env::{self as env, Clock, SystemClock};
-use highwater_log::tiering::{LogImport, LogImports};
+use highwater_log::tiering::{LogImport, LogImports, salvage};
 use highwater_metadata::{Image, Topic, transitions};
-use highwater_observe::info;
+use highwater_observe::{error, info};
 use highwater_storage::remote::wal::{Extent, LogId, Section, SourceWal, SummaryWriter, WalId};
+use highwater_types::PartitionIndex;
 
 use super::plan::Partitions;
 use super::{WorkError, Worker};
@@ -20,6 +24,10 @@ use crate::registry::ClosedPartition;
 
 /// The subdirectory in which logs are written before they are adopted.
 const STAGING_DIRECTORY: &str = "adopting";
+const LOGGED_PARTITIONS_MAX: usize = 50;
+
+/// For each log that cannot be adopted, the first cause.
+type Damaged = HashMap<LogId, String>;
 
 impl Worker {
     /// After an error nothing has changed, or the incarnation has ended.
@@ -34,14 +42,24 @@ impl Worker {
         files.create_dir_all(&staging)?;
         let imports = self.summarize(|this, writer| {
             let mut imports = LogImports::new(files.as_ref(), staging.clone());
+            let mut damaged = Damaged::new();
             for (source_wal, partitions) in source_wals {
-                this.copy_source_wal(*source_wal, partitions, writer, &mut imports)?;
+                damaged.extend(this.copy_source_wal(
+                    *source_wal,
+                    partitions,
+                    writer,
+                    &mut imports,
+                )?);
             }
-            Ok(imports.finish())
+            Ok((imports.finish(), damaged))
         });
-        let adopted = imports.and_then(|imports| {
+        let adopted = imports.and_then(|(imports, damaged)| {
+            let (lost, whole): (Vec<_>, Vec<_>) = (source_wals.values().flatten())
+                .partition(|(topic, index)| damaged.contains_key(&(topic.id, *index)));
+            report_damage(&lost, &damaged);
+            self.damaged_logs.extend(damaged.into_keys());
             // The next summary would lack a log that is not open.
-            let won = self.take_lead(source_wals, &imports);
+            let won = self.take_lead(&whole, &imports);
             Ok(won.inspect_err(|error| self.wal.incarnation.step_down(error))?)
         });
         files.remove_dir_all(&staging)?;
@@ -58,7 +76,7 @@ impl Worker {
         partitions: &Partitions,
         writer: &mut SummaryWriter,
         imports: &mut LogImports<'_>,
-    ) -> Result<(), WorkError> {
+    ) -> Result<Damaged, WorkError> {
         let read_key = || {
             self.wal.incarnation.view().map(|view| view.wal(source_wal)).map_err(io::Error::other)
         };
@@ -81,19 +99,24 @@ impl Worker {
             self.wal.incarnation.close_wal(source_wal).map_err(io::Error::other)?;
         }
         let extent = if key.is_open && is_live { Extent::Summary } else { whole };
-        let copy =
+        let mut copy =
             |section: &Section<'_>| imports.add(section).and_then(|()| Ok(writer.add(section)?));
-        let copied = SourceWal::find(store, source_wal, key.summary)
-            .and_then(|found| found.read(store, extent, |log| wanted.contains(&log), copy));
-        match copied {
-            Err(cause) if cause.kind() != io::ErrorKind::InvalidData => Err(cause.into()),
-            // The objects that were being read are deleted after either of these.
-            Err(_) if !read_key()?.is_read_like(key) || self.has_any_moved(partitions) => {
-                Err(WorkError::Overtaken)
+        let source = SourceWal::find(store, source_wal, key.summary)?;
+        let damaged: Damaged = match salvage(store, source, extent, &wanted, &mut copy) {
+            Ok(found) => {
+                found.losses.iter().map(|(log, losses)| (*log, losses[0].to_string())).collect()
             }
-            Err(cause) => Err(WorkError::DamagedSource { source_wal, cause }),
-            Ok(()) => Ok(()),
+            Err(cause) if cause.kind() == io::ErrorKind::InvalidData => {
+                wanted.iter().map(|log| (*log, cause.to_string())).collect()
+            }
+            Err(cause) => return Err(cause.into()),
+        };
+        // The objects that were being read are deleted after either of these.
+        if !damaged.is_empty() && (!read_key()?.is_read_like(key) || self.has_any_moved(partitions))
+        {
+            return Err(WorkError::Overtaken);
         }
+        Ok(damaged)
     }
 
     fn has_any_moved(&self, partitions: &Partitions) -> bool {
@@ -109,12 +132,13 @@ impl Worker {
     /// Returns the number of partitions that this broker has won.
     fn take_lead(
         &self,
-        source_wals: &BTreeMap<WalId, Partitions>,
+        wanted: &[&(Arc<Topic>, PartitionIndex)],
         imports: &HashMap<LogId, LogImport>,
     ) -> io::Result<usize> {
-        let wanted = source_wals.values().flatten();
-        let withheld: Vec<_> =
-            wanted.filter_map(|(topic, index)| self.registry.withhold(topic, *index)).collect();
+        let withheld: Vec<_> = wanted
+            .iter()
+            .filter_map(|(topic, index)| self.registry.withhold(topic, *index))
+            .collect();
         let epochs =
             withheld.iter().map(|partition| (partition.log_id(), partition.leader_epoch()));
         let wal = self.wal.incarnation.wal();
@@ -134,6 +158,10 @@ impl Worker {
                 .and_then(|topic| topic.partition(index))
                 .filter(|state| state.leader == node);
             if let (Some(state), Some(import)) = (won, imports.get(&(topic, index))) {
+                assert!(
+                    state.leader_epoch > partition.leader_epoch(),
+                    "an adoption raises the epoch"
+                );
                 partition.adopt(state.leader_epoch, import)?;
             }
             partition.stop_withholding();
@@ -142,4 +170,12 @@ impl Worker {
         let opened = env::map_parallel("adopt", self.registry.open_parallelism(), withheld, open);
         opened.unwrap_or_else(|panic| std::panic::resume_unwind(panic)).into_iter().sum()
     }
+}
+
+fn report_damage(lost: &[&(Arc<Topic>, PartitionIndex)], damaged: &Damaged) {
+    let Some((topic, index)) = lost.first() else { return };
+    let error = &damaged[&(topic.id, *index)];
+    let names = lost.iter().map(|(topic, index)| format!("{}-{index}", topic.name));
+    let partitions = Vec::from_iter(names.take(LOGGED_PARTITIONS_MAX));
+    error!(%error, count = lost.len(), ?partitions, "cannot adopt partitions, so they have no leader; run `highwater cluster check`");
 }

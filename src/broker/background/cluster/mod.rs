@@ -16,7 +16,7 @@ mod release;
 mod summaries;
 mod sweep;
 
-use std::collections::BTreeSet;
+use std::collections::HashSet;
 use std::io;
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
@@ -25,8 +25,8 @@ use std::time::Duration;
 use highwater_env::{Clock, Env, SystemClock, is_resource_exhausted, spawn_thread};
 use highwater_metadata::MetadataStore;
 use highwater_metadata::etcd::Members;
-use highwater_observe::{LogInterval, error, info, warn};
-use highwater_storage::remote::wal::WalId;
+use highwater_observe::{LogInterval, info, warn};
+use highwater_storage::remote::wal::LogId;
 use highwater_storage::remote::{RemoteStorage, is_store_error};
 use tokio::sync::watch;
 
@@ -41,9 +41,8 @@ use crate::wal::{StopOnDrop, Wal};
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a summary is written only to free space, in the store or on the disk.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(10);
-/// How often a damaged source WAL is read again.
+/// How often the source WALs of damaged logs are read again.
 const DAMAGE_INTERVAL: Duration = Duration::from_secs(30);
-const LOGGED_TOPICS_MAX: usize = 50;
 const RETRY_BACKOFF: Duration = Duration::from_millis(250);
 /// A broker whose summaries or adoptions fail for this long leaves the cluster.
 const FAILING_MAX: Duration = Duration::from_secs(60);
@@ -53,8 +52,6 @@ const FAILING_MAX: Duration = Duration::from_secs(60);
 enum WorkError {
     #[error("another broker has changed a source WAL or adopted its partitions meanwhile")]
     Overtaken,
-    #[error("{cause}")]
-    DamagedSource { source_wal: WalId, cause: io::Error },
     #[error(transparent)]
     Io(#[from] io::Error),
 }
@@ -63,7 +60,7 @@ impl From<WorkError> for io::Error {
     fn from(error: WorkError) -> Self {
         match error {
             WorkError::Io(error) => error,
-            WorkError::Overtaken | WorkError::DamagedSource { .. } => Self::other(error),
+            WorkError::Overtaken => Self::other(error),
         }
     }
 }
@@ -72,7 +69,6 @@ impl WorkError {
     fn is_transient(&self) -> bool {
         match self {
             Self::Overtaken => true,
-            Self::DamagedSource { .. } => false,
             Self::Io(error) => is_store_error(error) || is_resource_exhausted(error),
         }
     }
@@ -99,8 +95,8 @@ pub(super) struct Worker {
     sequence: u64,
     unused: mpsc::Sender<Unused>,
     released: Vec<ReleasedLog>,
-    /// Their partitions stay without a leader.
-    damaged_source_wals: BTreeSet<WalId>,
+    /// These stay without a leader.
+    damaged_logs: HashSet<LogId>,
     warnings: LogInterval<10>,
 }
 
@@ -130,7 +126,7 @@ impl Worker {
             sequence: 0,
             unused,
             released: Vec::new(),
-            damaged_source_wals: BTreeSet::new(),
+            damaged_logs: HashSet::new(),
             warnings: LogInterval::new(),
         };
         let follower = worker.join()?;
@@ -156,7 +152,7 @@ impl Worker {
         self.retry_transient(|this| this.summarize(|_, _| Ok(())))?;
         self.metadata.fence_abandoned()?;
         self.metadata.register()?;
-        self.adopt_undamaged()?;
+        self.retry_transient(Self::adopt_all)?;
         self.wal.start()?;
         let wal = Arc::clone(&self.wal);
         let metadata = Arc::clone(&self.metadata);
@@ -184,10 +180,10 @@ impl Worker {
         loop {
             let Ok(is_due) = self.wal.queue.wait_for_summary(CHECK_INTERVAL) else { return };
             let now = clock.monotonic();
-            if self.damaged_source_wals.is_empty() {
+            if self.damaged_logs.is_empty() {
                 next_damage_check = now + DAMAGE_INTERVAL;
             } else if now >= next_damage_check {
-                self.damaged_source_wals.clear();
+                self.damaged_logs.clear();
                 self.wal.queue.wake();
             }
             let is_short_of_space = self.check_space();
@@ -226,7 +222,7 @@ impl Worker {
         self.members.mark_unchanged();
         self.metadata.fence_abandoned()?;
         self.metadata.admit_joining()?;
-        self.adopt_undamaged()?;
+        self.retry_transient(Self::adopt_all)?;
         let releases = self.plan().releases;
         if !releases.is_empty() {
             self.release(&releases)?;
@@ -235,26 +231,15 @@ impl Worker {
         Ok(())
     }
 
-    /// A damaged source WAL leaves only its own partitions without a leader.
-    fn adopt_undamaged(&mut self) -> Result<(), WorkError> {
-        while let Err(error) = self.retry_transient(Self::adopt_all) {
-            let WorkError::DamagedSource { source_wal, .. } = error else { return Err(error) };
-            let partitions = self.plan().adoptions.remove(&source_wal);
-            let topics: BTreeSet<_> =
-                partitions.iter().flatten().map(|(topic, _)| topic.name.as_str()).collect();
-            let topics = Vec::from_iter(topics.into_iter().take(LOGGED_TOPICS_MAX));
-            error!(%error, ?topics, "cannot adopt partitions, so they have no leader; see docs/operations/cluster-runbook.md");
-            self.damaged_source_wals.insert(source_wal);
-        }
-        Ok(())
-    }
-
     fn adopt_all(&mut self) -> Result<(), WorkError> {
         self.metadata.catch_up().map_err(io::Error::other)?;
         let mut adoptions = self.plan().adoptions;
         // This follows the plan, so that a log that is adopted again has no old copy.
         self.forget_adopted();
-        adoptions.retain(|source_wal, _| !self.damaged_source_wals.contains(source_wal));
+        for partitions in adoptions.values_mut() {
+            partitions.retain(|(topic, index)| !self.damaged_logs.contains(&(topic.id, *index)));
+        }
+        adoptions.retain(|_, partitions| !partitions.is_empty());
         if !adoptions.is_empty() {
             self.adopt(&adoptions)?;
             self.forget_adopted();

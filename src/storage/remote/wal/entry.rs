@@ -44,17 +44,22 @@ impl Entry {
     pub fn read(store: &Store, id: EntryId) -> io::Result<Self> {
         let mut entry = Self::default();
         let random = read_object(store, id.to_string(), &mut |section| {
-            match section {
+            match section? {
                 Section::Metadata { offsets, bytes } => {
                     entry.changes = Some((offsets, bytes.into()))
                 }
                 Section::MetadataSnapshot { end, bytes, .. } => {
                     entry.snapshot = Some((end, bytes.into()));
                 }
-                _ => return Err(format::damaged(&id.to_string(), "it holds more than metadata")),
+                _ => {
+                    return Err(
+                        format::damaged(&id.to_string(), "it holds more than metadata").into()
+                    );
+                }
             }
             Ok(())
         })?;
+        let random = random.expect("a damaged header is an error of the visitor");
         Ok(Self { previous: EntryId { sequence: id.sequence.saturating_sub(1), random }, ..entry })
     }
 

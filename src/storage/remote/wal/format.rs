@@ -32,6 +32,7 @@ const MAGIC: [u8; 4] = *b"HWAL";
 const VERSION: u32 = 1;
 const HEAD_LEN: usize = 5;
 const CHECKSUM_LEN: usize = 4;
+const WRONG_CHECKSUM: &str = "a section has a wrong checksum";
 
 const END: u8 = 0;
 const HEADER: u8 = 1;
@@ -52,6 +53,25 @@ pub enum Section<'a> {
     LogState(LogState<'a>),
     Batches { log: LogId, offsets: Range<Offset>, log_start: Offset, bytes: &'a [u8] },
 }
+
+/// A part of a write-ahead log that is lost or cannot be read.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot read the object {object}: {reason}")]
+pub struct Damage<'a> {
+    pub(super) object: &'a str,
+    pub(super) reason: &'static str,
+    /// What the bytes say, if they are one section with a wrong checksum.
+    pub unverified: Option<Section<'a>>,
+}
+
+impl From<Damage<'_>> for io::Error {
+    fn from(damage: Damage<'_>) -> Self {
+        Self::new(io::ErrorKind::InvalidData, damage.to_string())
+    }
+}
+
+/// Gets the sections and the damage in the order in which they were written.
+pub type Visit<'v> = &'v mut dyn FnMut(Result<Section<'_>, Damage<'_>>) -> io::Result<()>;
 
 /// Everything about a log except its untiered batches.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -156,65 +176,95 @@ fn put_offsets(out: &mut Vec<u8>, offsets: &[Offset]) {
     out.extend(offsets.iter().flat_map(|offset| offset.get().to_be_bytes()));
 }
 
-/// Calls `visit` for the sections of the object `name`, and returns the number of the next log
-/// object. Damage is an error of the kind `InvalidData`.
+/// Reads the object `name`, and returns the number of the next log object unless the header is
+/// damaged. It continues after a section with a wrong checksum, if that is otherwise well formed.
+/// It does not search for a later section, because a record's value may look like one.
 pub(super) fn decode(
     name: &str,
     source: &mut dyn Read,
-    visit: &mut dyn FnMut(Section<'_>) -> io::Result<()>,
-) -> io::Result<u64> {
-    let mut decoder = Decoder { name, source, buffer: Vec::new() };
-    let next = decoder.read_header()?;
-    loop {
-        let (kind, body) = decoder.read_section()?;
-        if kind == END {
-            return Ok(next);
-        }
-        let section = parse(kind, &mut Reader::new(body, false)).ok().flatten();
-        visit(section.ok_or_else(|| damaged(name, "a section is malformed"))?)?;
+    visit: Visit<'_>,
+) -> io::Result<Option<u64>> {
+    let mut decoder = Decoder { name, source, buffer: Vec::new(), next: None };
+    match decoder.read_object(visit) {
+        Ok(()) => {}
+        Err(Stop::Damaged(reason)) => visit(Err(damaged(name, reason)))?,
+        Err(Stop::Failed(error)) => return Err(error),
     }
+    Ok(decoder.next)
 }
 
 struct Decoder<'a> {
     name: &'a str,
     source: &'a mut dyn Read,
     buffer: Vec<u8>,
+    next: Option<u64>,
+}
+
+/// Why the rest of an object is not read.
+enum Stop {
+    Damaged(&'static str),
+    Failed(io::Error),
+}
+
+struct Frame<'a> {
+    kind: u8,
+    body: &'a [u8],
+    is_intact: bool,
 }
 
 impl Decoder<'_> {
-    fn read_header(&mut self) -> io::Result<u64> {
+    fn read_object(&mut self, visit: Visit<'_>) -> Result<(), Stop> {
+        let name = self.name;
+        self.next = Some(self.read_header()?);
+        loop {
+            let Frame { kind, body, is_intact } = self.read_frame()?;
+            let found = match parse(kind, &mut Reader::new(body, false)).ok().flatten() {
+                Some(section) if is_intact => Ok(section),
+                unverified @ Some(_) => Err(Damage { unverified, ..damaged(name, WRONG_CHECKSUM) }),
+                None if !is_intact => return Err(Stop::Damaged(WRONG_CHECKSUM)),
+                None if kind == END => return Ok(()),
+                None => Err(damaged(name, "a section is malformed")),
+            };
+            visit(found).map_err(Stop::Failed)?;
+        }
+    }
+
+    fn read_header(&mut self) -> Result<u64, Stop> {
         let name = self.name;
         self.read(MAGIC.len() + 4)?;
         match self.buffer.strip_prefix(&MAGIC) {
             Some(version) if version == VERSION.to_be_bytes() => {}
-            Some(_) => return Err(damaged(name, "it is from a newer release")),
-            None => return Err(damaged(name, "it is not part of a write-ahead log")),
+            Some(_) => return Err(Stop::Damaged("it is from a newer release")),
+            None => return Err(Stop::Damaged("it is not part of a write-ahead log")),
         }
-        let (kind, body) = self.read_section()?;
+        let Frame { kind, body, is_intact } = self.read_frame()?;
         match body.split_first_chunk() {
+            _ if !is_intact => Err(Stop::Damaged(WRONG_CHECKSUM)),
             Some((next, own)) if kind == HEADER && own == name.as_bytes() => {
                 Ok(u64::from_be_bytes(*next))
             }
-            _ => Err(damaged(name, "it was written under another name")),
+            _ => Err(Stop::Damaged("it was written under another name")),
         }
     }
 
-    fn read_section(&mut self) -> io::Result<(u8, &[u8])> {
+    fn read_frame(&mut self) -> Result<Frame<'_>, Stop> {
         self.buffer.clear();
         self.read(HEAD_LEN)?;
         let len = self.buffer[1..].iter().fold(0, |len, byte| len << 8 | usize::from(*byte));
         self.read(len + CHECKSUM_LEN)?;
         let (framed, checksum) = self.buffer.split_at(HEAD_LEN + len);
-        if checksum != crc32c(framed).to_be_bytes() {
-            return Err(damaged(self.name, "a section has a wrong checksum"));
-        }
-        Ok((framed[0], &framed[HEAD_LEN..]))
+        let is_intact = checksum == crc32c(framed).to_be_bytes();
+        Ok(Frame { kind: framed[0], body: &framed[HEAD_LEN..], is_intact })
     }
 
     /// The buffer grows only as bytes arrive, because `len` may be damaged.
-    fn read(&mut self, len: usize) -> io::Result<()> {
-        let read = (&mut self.source).take(len as u64).read_to_end(&mut self.buffer)?;
-        if read < len { Err(damaged(self.name, "it is truncated")) } else { Ok(()) }
+    fn read(&mut self, len: usize) -> Result<(), Stop> {
+        let read = (&mut self.source).take(len as u64).read_to_end(&mut self.buffer);
+        if read.map_err(Stop::Failed)? < len {
+            Err(Stop::Damaged("it is truncated"))
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -253,8 +303,8 @@ fn parse<'a>(kind: u8, from: &mut Reader<'a>) -> Result<Option<Section<'a>>, Mal
     Ok((from.remaining() == 0).then_some(section))
 }
 
-pub(super) fn damaged(name: &str, reason: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("cannot read the object {name}: {reason}"))
+pub(super) fn damaged<'a>(object: &'a str, reason: &'static str) -> Damage<'a> {
+    Damage { object, reason, unverified: None }
 }
 
 #[cfg(test)]
@@ -316,10 +366,10 @@ mod tests {
         [&section[..], &::crc32c::crc32c(&section).to_be_bytes()].concat()
     }
 
-    fn decoded(name: &str, mut bytes: &[u8]) -> io::Result<(u64, Vec<String>)> {
+    fn decoded(name: &str, mut bytes: &[u8]) -> io::Result<(Option<u64>, Vec<String>)> {
         let mut found = Vec::new();
         let next = decode(name, &mut bytes, &mut |section| {
-            found.push(format!("{section:?}"));
+            found.push(format!("{:?}", section?));
             Ok(())
         })?;
         Ok((next, found))
@@ -333,7 +383,7 @@ mod tests {
         end(&mut written);
         assert_eq!(written, example());
         let expected = sections().iter().map(|section| format!("{section:?}")).collect();
-        assert_eq!(decoded("n", &example()).unwrap(), (7, expected));
+        assert_eq!(decoded("n", &example()).unwrap(), (Some(7), expected));
     }
 
     #[test]

@@ -6,7 +6,7 @@
 //!
 //! - `names` and `format` define the objects.
 //! - `write` uploads them, and `replay` reads a summary and the objects after it.
-//! - `source` reads single logs out of that.
+//! - `source` chooses that summary for the log of another incarnation.
 //! - `entry` is an object of the metadata log, which has the same format.
 
 mod entry;
@@ -17,7 +17,7 @@ mod source;
 mod write;
 
 pub use self::entry::Entry;
-pub use self::format::{LogId, LogState, Section};
+pub use self::format::{Damage, LogId, LogState, Section};
 pub use self::names::{EntryId, SummaryId, WalId};
 pub use self::replay::replay;
 pub use self::source::{Extent, SourceWal, newest_summary};

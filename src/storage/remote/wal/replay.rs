@@ -8,7 +8,7 @@ use bytes::{Buf, Bytes};
 use highwater_observe::{StoreOperation, warn};
 
 use super::IN_FLIGHT_MAX;
-use super::format::{self, Section};
+use super::format::{self, Visit, damaged};
 use super::names::{self, SummaryId, WalId};
 use crate::remote::store::Pending;
 use crate::remote::{Store, StoreError};
@@ -19,74 +19,110 @@ const PART_BYTES: u64 = 9 << 20;
 const PARTS_AHEAD: usize = 4;
 const OBJECTS_AHEAD_MAX: usize = 32;
 
-/// Calls `visit` for every section, with up to about `memory_bytes` of downloads in progress. The
-/// result includes every record that was confirmed before the call. The objects below
-/// `confirmed_end` must exist. Blocks.
+/// Calls `visit` for every section and all damage, with up to about `memory_bytes` of downloads in
+/// progress. It sees every record that was confirmed before the call. The objects below
+/// `confirmed_end` must exist. Returns a number beyond all objects that the log can ever have, if
+/// it is closed. Blocks.
 pub fn replay(
     store: &Store,
     summary: SummaryId,
     confirmed_end: u64,
     memory_bytes: usize,
-    visit: &mut dyn FnMut(Section<'_>) -> io::Result<()>,
-) -> io::Result<()> {
+    visit: Visit<'_>,
+) -> io::Result<u64> {
     let listed = store.list(&summary.wal.to_string())?.objects;
-    let mut next = read_object(store, summary.to_string(), visit)?;
-    // Later objects may have arrived since, so a read decides where the log ends.
-    let listed: BTreeSet<u64> = listed.iter().filter_map(|name| names::number_of(name)).collect();
-    let last_listed = listed.last().copied();
-    let ahead_max = (memory_bytes / PART_BYTES as usize).clamp(1, OBJECTS_AHEAD_MAX);
-    let mut ahead = VecDeque::new();
-    loop {
-        let unrequested = (next..).take(ahead_max).skip(ahead.len());
-        let wanted = unrequested
-            .take_while(|sequence| *sequence == next || Some(*sequence - 1) <= last_listed);
-        ahead.extend(wanted.map(|number| Download::start(store, summary.wal.object(number))));
-        let download = ahead.pop_front().expect("the next object has been requested");
-        if download.decode(visit)?.is_none() {
-            break;
-        }
-        next += 1;
+    let log = ListedLog {
+        store,
+        wal: summary.wal,
+        listed: listed.iter().filter_map(|name| names::number_of(name)).collect(),
+        confirmed_end,
+        ahead_max: (memory_bytes / PART_BYTES as usize).clamp(1, OBJECTS_AHEAD_MAX),
+    };
+    let name = summary.to_string();
+    let start = read_object(store, name.clone(), visit)?;
+    let end = log.read_from(start.or(log.listed.first().copied()).unwrap_or(0), visit)?;
+    if start.is_none() {
+        // Those objects may be older than the summary, so they prove nothing about it.
+        visit(Err(damaged(&name, "it does not exist, or its header is damaged")))?;
     }
-    check_end(summary.wal, next, confirmed_end, &listed)
+    Ok(end.max(confirmed_end).saturating_add(2 * IN_FLIGHT_MAX))
 }
 
-/// Fails unless the log may end before the object `missing`.
-fn check_end(
+struct ListedLog<'a> {
+    store: &'a Store,
     wal: WalId,
-    missing: u64,
+    /// Later objects may have arrived since, so a read decides where the log ends.
+    listed: BTreeSet<u64>,
     confirmed_end: u64,
-    listed: &BTreeSet<u64>,
-) -> io::Result<()> {
-    let name = wal.object(missing);
-    if listed.contains(&missing) {
-        let text = format!("{name} was listed, and the store now says that it does not exist");
-        return Err(StoreError::Unavailable(text).into());
-    }
-    if missing < confirmed_end {
-        return Err(format::damaged(&name, "it is lost, and its records were acknowledged"));
-    }
-    if listed.last() >= Some(&missing.saturating_add(IN_FLIGHT_MAX)) {
-        return Err(format::damaged(&name, "it is lost, and later ones exist"));
-    }
-    if let later_objects @ 1.. = listed.range(missing..).count() {
-        warn!(
-            object = name,
-            later_objects,
-            "a write-ahead log ends at an object that its broker did not finish; later ones are ignored"
-        );
-    }
-    Ok(())
+    ahead_max: usize,
 }
 
-/// Calls `visit` for the sections of an object that must exist, and returns the number in its
-/// header. Blocks.
+impl ListedLog<'_> {
+    /// Returns the number of the first object after the log.
+    fn read_from(&self, mut next: u64, visit: Visit<'_>) -> io::Result<u64> {
+        loop {
+            let missing = self.read_until_missing(next, visit)?;
+            let name = self.wal.object(missing);
+            if self.listed.contains(&missing) {
+                let text =
+                    format!("{name} was listed, and the store now says that it does not exist");
+                return Err(StoreError::Unavailable(text).into());
+            }
+            let mut later = self.listed.range(missing..);
+            let Some(reason) = self.why_not_the_end(missing) else {
+                if let later_objects @ 1.. = later.count() {
+                    warn!(
+                        object = name,
+                        later_objects,
+                        "a write-ahead log ends at an object that its broker did not finish; later ones are ignored"
+                    );
+                }
+                return Ok(missing);
+            };
+            visit(Err(damaged(&name, reason)))?;
+            let Some(resumed) = later.next() else { return Ok(missing) };
+            next = *resumed;
+        }
+    }
+
+    fn read_until_missing(&self, mut next: u64, visit: Visit<'_>) -> io::Result<u64> {
+        let last_listed = self.listed.last().copied();
+        let mut ahead = VecDeque::new();
+        loop {
+            let unrequested = (next..).take(self.ahead_max).skip(ahead.len());
+            let wanted = unrequested
+                .take_while(|sequence| *sequence == next || Some(*sequence - 1) <= last_listed);
+            ahead.extend(wanted.map(|number| Download::start(self.store, self.wal.object(number))));
+            let mut download = ahead.pop_front().expect("the next object has been requested");
+            if !download.exists()? {
+                return Ok(next);
+            }
+            format::decode(&self.wal.object(next), &mut download, visit)?;
+            next += 1;
+        }
+    }
+
+    fn why_not_the_end(&self, missing: u64) -> Option<&'static str> {
+        if missing < self.confirmed_end {
+            return Some("it is lost, and its records were acknowledged");
+        }
+        let has_later = self.listed.last() >= Some(&missing.saturating_add(IN_FLIGHT_MAX));
+        has_later.then_some("it is lost, and later ones exist")
+    }
+}
+
+/// Reads an object that must exist. Returns the number in its header, unless `visit` has got the
+/// reason why there is none. Blocks.
 pub(super) fn read_object(
     store: &Store,
     name: String,
-    visit: &mut dyn FnMut(Section<'_>) -> io::Result<()>,
-) -> io::Result<u64> {
-    let number = Download::start(store, name.clone()).decode(visit)?;
-    number.ok_or_else(|| format::damaged(&name, "it does not exist"))
+    visit: Visit<'_>,
+) -> io::Result<Option<u64>> {
+    let mut download = Download::start(store, name.clone());
+    if !download.exists()? {
+        return visit(Err(damaged(&name, "it does not exist"))).map(|()| None);
+    }
+    format::decode(&name, &mut download, visit)
 }
 
 /// A sequential read of one object.
@@ -107,16 +143,12 @@ impl<'a> Download<'a> {
         download
     }
 
-    /// Returns the number of the next log object, or `None` if this object does not exist.
-    fn decode(
-        mut self,
-        visit: &mut dyn FnMut(Section<'_>) -> io::Result<()>,
-    ) -> io::Result<Option<u64>> {
+    /// Must precede the first read.
+    fn exists(&mut self) -> Result<bool, StoreError> {
         match self.receive_part() {
-            Err(StoreError::NotFound(_)) => return Ok(None),
-            received => received?,
+            Err(StoreError::NotFound(_)) => Ok(false),
+            received => received.map(|()| true),
         }
-        format::decode(&self.name.clone(), &mut self, visit).map(Some)
     }
 
     fn request_part(&mut self) {

@@ -1,8 +1,8 @@
-//! Reads logs out of the write-ahead log of another incarnation.
+//! Finds the objects of another incarnation's write-ahead log that hold its logs.
 
 use std::io;
 
-use super::format::{LogId, Section, damaged};
+use super::format::Visit;
 use super::names::{SummaryId, WalId};
 use super::replay::{read_object, replay};
 use crate::remote::{Store, StoreError};
@@ -29,27 +29,17 @@ impl SourceWal {
     /// is as complete as any, and using it makes an etcd from a backup harmless. Blocks.
     pub fn find(store: &Store, wal: WalId, committed: Option<SummaryId>) -> io::Result<Self> {
         let newest = newest_summary(store, wal)?.max(committed);
-        // A broker commits a summary before it registers.
-        newest.map(Self).ok_or_else(|| damaged(&format!("{wal}/summary-*"), "it does not exist"))
+        // A broker commits a summary before it registers, so reading this one reports the loss.
+        Ok(Self(newest.unwrap_or(SummaryId { wal, sequence: 1 })))
     }
 
-    /// Calls `visit` for the sections of the wanted logs. Blocks.
-    pub fn read(
-        self,
-        store: &Store,
-        extent: Extent,
-        is_wanted: impl Fn(LogId) -> bool,
-        mut visit: impl FnMut(&Section<'_>) -> io::Result<()>,
-    ) -> io::Result<()> {
+    /// Returns what [`replay`] does, or 0 for the summary alone. Blocks.
+    pub fn read(self, store: &Store, extent: Extent, visit: Visit<'_>) -> io::Result<u64> {
         let Self(summary) = self;
-        let mut filter = |section: Section<'_>| match section.log() {
-            Some(log) if is_wanted(log) => visit(&section),
-            _ => Ok(()),
-        };
         match extent {
-            Extent::Summary => read_object(store, summary.to_string(), &mut filter).map(drop),
+            Extent::Summary => read_object(store, summary.to_string(), visit).map(|_| 0),
             Extent::WholeLog { confirmed_end, memory_bytes } => {
-                replay(store, summary, confirmed_end, memory_bytes, &mut filter)
+                replay(store, summary, confirmed_end, memory_bytes, visit)
             }
         }
     }

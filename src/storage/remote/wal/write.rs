@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_env::{BytePermit, Shutdown};
+use highwater_env::{ByteBudget, BytePermit, Shutdown};
 use highwater_observe::{LogInterval, StoreOperation, warn};
 
 use super::format::{self, Section};
@@ -110,10 +110,21 @@ pub struct SummaryWriter {
 impl SummaryWriter {
     /// A replay will continue with the log object `next`.
     pub fn new(storage: &RemoteStorage, id: SummaryId, next: u64) -> Self {
+        Self::in_store(&storage.store, &storage.memory, id, next)
+    }
+
+    /// As [`Self::new`], for a command.
+    pub fn in_store(
+        store: &Arc<Store>,
+        memory: &Arc<ByteBudget>,
+        id: SummaryId,
+        next: u64,
+    ) -> Self {
         let name = id.to_string();
         let mut buffer = Vec::new();
         format::begin(&name, next, &mut buffer);
-        Self { writer: storage.writer(name), buffer, batch_bytes: 0 }
+        let writer = ObjectWriter::new(Arc::clone(store), name, memory.empty_permit());
+        Self { writer, buffer, batch_bytes: 0 }
     }
 
     pub fn add(&mut self, section: &Section<'_>) -> Result<(), StoreError> {

@@ -1,0 +1,138 @@
+//! Reads logs out of a write-ahead log that may be damaged, and confines the damage.
+//!
+//! The result is a stream of verified sections in which each log is contiguous, and a list of
+//! losses. Lost offsets are covered by empty batches, as by `repair`. A log without a loss is
+//! proven whole; only an operator's command may use the others.
+//!
+//! - Damage inside the batches of a section belongs to that section's log.
+//! - Any other damage may have held records of any log. A log is whole only if a later section
+//!   continues it without a gap.
+//!
+//! What recovery would reject or truncate is a loss too. A broker opens a log only after it has
+//! become the leader, and must leave the cluster if that fails, so one such log would otherwise
+//! stop every broker in turn.
+
+mod joined_log;
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::ops::Range;
+use std::{fmt, io};
+
+use highwater_records::scan::{StoredBatch, scan};
+use highwater_storage::remote::Store;
+use highwater_storage::remote::wal::{Damage, Extent, LogId, Section, SourceWal};
+use highwater_types::{Offset, ProducerId};
+
+use self::joined_log::JoinedLog;
+
+type Emit<'a> = &'a mut dyn FnMut(&Section<'_>) -> io::Result<()>;
+
+#[derive(Debug, PartialEq, Eq)]
+pub struct Salvaged {
+    /// Has only the logs that are not proven whole.
+    pub losses: BTreeMap<LogId, Vec<Loss>>,
+    /// The position for a summary that replaces the whole write-ahead log.
+    pub next_object: u64,
+}
+
+/// Records that a log lacks, or may lack.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Loss {
+    start: Offset,
+    /// `None` at the end of a log, where the number of records is unknown and may be zero.
+    end: Option<Offset>,
+    cause: String,
+    /// The producers whose transaction was open before it, if it may have had a marker.
+    pub undecided: Vec<ProducerId>,
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { start, end, cause, undecided } = self;
+        match end {
+            Some(end) => write!(f, "offsets {start} to {} are lost", end.plus(-1)),
+            None => write!(f, "any records from offset {start} on are lost"),
+        }?;
+        if !undecided.is_empty() {
+            let producers: Vec<_> = undecided.iter().map(ToString::to_string).collect();
+            write!(f, ", perhaps with a transaction marker of producer {}", producers.join(", "))?;
+        }
+        write!(f, " ({cause})")
+    }
+}
+
+/// Calls `emit` for the sections of the `wanted` logs. Blocks.
+pub fn salvage(
+    store: &Store,
+    source: SourceWal,
+    extent: Extent,
+    wanted: &HashSet<LogId>,
+    emit: Emit<'_>,
+) -> io::Result<Salvaged> {
+    let logs = wanted.iter().map(|log| (*log, JoinedLog::new(*log))).collect();
+    let mut salvage = Salvage { logs, doubt: Doubt::default() };
+    let next_object = source.read(store, extent, &mut |found| match found {
+        Ok(section) => salvage.add(&section, emit),
+        Err(damage) => salvage.add_damage(&damage, emit),
+    })?;
+    let Salvage { logs, doubt } = salvage;
+    let losses = logs.into_iter().map(|(id, log)| (id, log.finish(&doubt)));
+    Ok(Salvaged { losses: losses.filter(|(_, losses)| !losses.is_empty()).collect(), next_object })
+}
+
+struct Salvage {
+    logs: HashMap<LogId, JoinedLog>,
+    doubt: Doubt,
+}
+
+/// The damage so far that may concern any log.
+#[derive(Debug, Default)]
+struct Doubt {
+    count: u64,
+    last_cause: Option<String>,
+}
+
+impl Salvage {
+    fn add(&mut self, section: &Section<'_>, emit: Emit<'_>) -> io::Result<()> {
+        let Some(log) = section.log().and_then(|id| self.logs.get_mut(&id)) else { return Ok(()) };
+        match section {
+            Section::LogState(state) => log.start(state, emit),
+            Section::Batches { offsets, log_start, bytes, .. } => {
+                log.skip_to(offsets.start, &self.doubt, emit)?;
+                log.raise_log_start(*log_start, emit)?;
+                log.append(offsets.end, bytes, "a batch was invalid when it was stored", emit)
+            }
+            Section::Identity(_) | Section::MetadataSnapshot { .. } | Section::Metadata { .. } => {
+                Ok(())
+            }
+        }
+    }
+
+    fn add_damage(&mut self, damage: &Damage<'_>, emit: Emit<'_>) -> io::Result<()> {
+        match &damage.unverified {
+            Some(Section::Batches { log, offsets, bytes, .. }) if is_in_batches(offsets, bytes) => {
+                let Some(log) = self.logs.get_mut(log) else { return Ok(()) };
+                log.skip_to(offsets.start, &self.doubt, emit)?;
+                log.append(offsets.end, bytes, &damage.to_string(), emit)
+            }
+            _ => {
+                self.doubt.count += 1;
+                self.doubt.last_cause = Some(damage.to_string());
+                Ok(())
+            }
+        }
+    }
+}
+
+/// True if a batch explains the wrong checksum of its section, and the fields before the batches
+/// are intact. The offsets lie between the log's id and the batches, so damage that reaches both
+/// changes them too.
+fn is_in_batches(offsets: &Range<Offset>, bytes: &[u8]) -> bool {
+    let starts_right =
+        StoredBatch::first(bytes).is_some_and(|first| first.offset_field() == offsets.start);
+    let valid = scan(bytes).take_while(|(_, batch)| batch.verify().is_ok());
+    let valid_bytes: usize = valid.map(|(_, batch)| batch.bytes().len()).sum();
+    let is_plausible = offsets.start < offsets.end
+        && offsets.end.get().saturating_sub(offsets.start.get()) <= i64::from(i32::MAX);
+    starts_right && is_plausible && valid_bytes < bytes.len()
+}

@@ -1,0 +1,166 @@
+//! Damage in a write-ahead log stays with its partitions, and a command gives up only that.
+
+use std::fs;
+use std::path::Path;
+
+use highwater::log::builder::BatchTemplate;
+use kafka_protocol::messages::MetadataRequest;
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+
+use super::{Cluster, SHORT_LOG, empty_node};
+use crate::support::contents::snapshot_directory;
+use crate::support::group_requests::text;
+use crate::support::scheduling::{Message, encode};
+use crate::tiering::commands::word;
+use crate::tiering::node::Node;
+
+const LARGE_SEGMENTS: [(&str, &str); 1] = [("internal.segment.bytes", "100000")];
+
+fn produce_to(node: &Node, topic: &str) {
+    let named = MetadataRequestTopic::default().with_name(Some(text(topic).into()));
+    node.call(12, &MetadataRequest::default().with_topics(Some(vec![named])));
+    let batch = encode(&[Message::new(topic)], BatchTemplate::default());
+    assert_eq!(node.connect().produce(topic, batch).unwrap().error_code, 0);
+}
+
+/// Six objects: one record of `early`, four of `t` and one of `late`.
+fn stopped_cluster() -> Cluster {
+    let cluster = Cluster::new(&[]);
+    let mut leader = cluster.start();
+    produce_to(&leader, "early");
+    leader.create(&LARGE_SEGMENTS);
+    leader.produce(4);
+    produce_to(&leader, "late");
+    leader.stop();
+    assert_eq!(cluster.log_objects().len(), 6);
+    cluster
+}
+
+fn flip_bit(object: &Path, from_end: usize) {
+    let mut bytes = fs::read(object).unwrap();
+    let at = bytes.len() - from_end;
+    bytes[at] ^= 1;
+    fs::write(object, bytes).unwrap();
+}
+
+fn leaderless(node: &Node) -> Vec<String> {
+    let image = node.broker().metadata.image();
+    let topics = image.topics.values().filter(|topic| topic.partitions[0].leader.get() == -1);
+    let mut names = Vec::from_iter(topics.map(|topic| topic.name.to_string()));
+    names.sort();
+    names
+}
+
+fn offsets(node: &Node) -> Vec<i64> {
+    node.messages().iter().map(|message| message.offset).collect()
+}
+
+#[test]
+fn only_what_may_be_damaged_has_no_leader_and_a_repair_gives_up_only_what_is() {
+    type Damage = fn(&Path);
+    /// The object, its damage, the topics without a leader, the offsets of `t`, and its next one.
+    type Case = (usize, Damage, &'static [&'static str], [i64; 3], i64);
+    let in_a_record: Damage = |object| flip_bit(object, 30);
+    let lost: Damage = |object| fs::remove_file(object).unwrap();
+    let cases: [Case; 4] = [
+        (2, in_a_record, &["t"], [0, 2, 3], 4),
+        (4, in_a_record, &["t"], [0, 1, 2], 4),
+        (2, lost, &["early", "t"], [0, 2, 3], 4),
+        (4, lost, &["early", "t"], [0, 1, 2], 3),
+    ];
+    for (number, damage, offline, kept, next) in cases {
+        let cluster = stopped_cluster();
+        cluster.run(&["check"]).unwrap();
+        damage(&cluster.log_objects()[number]);
+        let mut running = cluster.start();
+        assert_eq!(leaderless(&running), offline);
+        assert!(cluster.run(&["check"]).unwrap_err().contains(&format!(": {}.", offline.len())));
+
+        let mut exported = empty_node();
+        let refusal = cluster.run(&["export", word(&exported.data())]).unwrap_err();
+        assert!(refusal.contains("--skip-damaged"), "{refusal}");
+        cluster.run(&["export", word(&exported.data()), "--skip-damaged"]).unwrap();
+        exported.start_with(&[]).unwrap();
+        assert_eq!(offsets(&exported), kept);
+
+        running.stop();
+        let before = snapshot_directory(&cluster.store());
+        let report = cluster.run(&["repair"]).unwrap();
+        assert!(report.contains(&format!("t-0: offsets {0} to {0}", number - 1)) || next == 3);
+        assert!(snapshot_directory(&cluster.store()) == before, "a dry run changes nothing");
+        cluster.run(&["repair", "--execute"]).unwrap();
+        cluster.run(&["check"]).unwrap();
+        let repaired = cluster.start();
+        assert_eq!((leaderless(&repaired).len(), offsets(&repaired)), (0, kept.into()));
+        assert_eq!(repaired.connect().read_all("early", 0).unwrap().len(), 1);
+        let batch = encode(&[Message::new("next")], BatchTemplate::default());
+        assert_eq!(repaired.connect().produce("t", batch).unwrap().base_offset, next);
+    }
+}
+
+#[test]
+fn no_changed_byte_of_an_object_loses_a_record_silently() {
+    let cluster = stopped_cluster();
+    let object = &cluster.log_objects()[4];
+    let intact = fs::read(object).unwrap();
+    // The last nine bytes are the section that ends the object.
+    for at in 0..intact.len() - 9 {
+        let mut bytes = intact.clone();
+        bytes[at] ^= 1 << (at % 8);
+        fs::write(object, bytes).unwrap();
+        let report = cluster.run(&["repair"]).unwrap();
+        let loses_last = ["t-0: offsets 3 to 3 ", "t-0: any records from offset 3 "];
+        assert!(loses_last.iter().any(|loss| report.contains(loss)), "byte {at}: {report}");
+        assert!(!report.contains("late-0"), "byte {at}: {report}");
+    }
+}
+
+#[test]
+fn a_lost_marker_needs_the_consent_of_the_operator() {
+    let cluster = Cluster::new(&[]);
+    let mut leader = cluster.start();
+    leader.create(&LARGE_SEGMENTS);
+    leader.produce_in_transaction(7, 0..2);
+    leader.end_transaction(7, false);
+    leader.produce(1);
+    leader.stop();
+    let objects = cluster.log_objects();
+    flip_bit(&objects[1], 30);
+    assert!(!cluster.run(&["repair"]).unwrap().contains("marker"));
+    flip_bit(&objects[2], 20);
+    assert!(cluster.run(&["repair"]).unwrap().contains("a transaction marker of producer 7"));
+    cluster.run(&["repair", "--execute"]).unwrap_err();
+    assert_eq!(leaderless(&cluster.start()), ["t"]);
+    cluster.run(&["repair", "--execute", "--leave-undecided"]).unwrap();
+    assert_eq!(leaderless(&cluster.start()).len(), 0);
+}
+
+#[test]
+fn the_log_of_a_running_broker_is_not_repaired() {
+    let cluster = Cluster::new(&[]);
+    let mut leader = cluster.start();
+    leader.create(&LARGE_SEGMENTS);
+    leader.produce(2);
+    flip_bit(&cluster.log_objects()[0], 30);
+    let before = cluster.objects("");
+    assert!(cluster.run(&["repair"]).unwrap().contains("still has these records"));
+    cluster.run(&["repair", "--execute"]).unwrap_err();
+    assert_eq!(cluster.objects(""), before);
+    leader.produce(1);
+}
+
+#[test]
+fn a_lost_segment_is_named() {
+    let cluster = Cluster::new(&[SHORT_LOG]);
+    let mut leader = cluster.start();
+    leader.create(&[]);
+    leader.produce(18);
+    cluster.replace_after_uploads(leader).stop();
+    cluster.run(&["check"]).unwrap();
+    let first = cluster.objects("log/").into_iter().find(|path| {
+        fs::read(path).is_ok_and(|bytes| String::from_utf8_lossy(&bytes).contains(&"0".repeat(100)))
+    });
+    fs::remove_file(first.unwrap()).unwrap();
+    cluster.run(&["check"]).unwrap_err();
+    assert!(cluster.run(&["repair"]).unwrap().contains("t-0: offsets 0 to 3 are missing"));
+}
