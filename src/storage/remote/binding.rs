@@ -145,7 +145,7 @@ impl Admitted {
             .to_owned())
     }
 
-    /// Marks an unused store as this node's. Blocks.
+    /// Marks the store as this node's, if it has no marker. Blocks.
     pub fn bind(mut self, env: &Env, cluster_id: &str) -> io::Result<Binding> {
         if self.lacks_marker {
             env.files.open(&self.directory.join(LOCK_FILE), OpenMode::CreateOrKeep)?;
