@@ -1,7 +1,7 @@
 """Deletes the empty groups that only Kafka has, as its own periodic expiry would later.
 
-Kafka is left with an empty group after a rejected join, aborted transactional offsets, or the
-deletion of the topics of all its offsets. Highwater then has no group. Any other missing group
+Kafka is left with an empty group after a rejected join or commit, aborted transactional offsets, or
+the deletion of the topics of all its offsets. Highwater then has no group. Any other missing group
 stays on Kafka, and shows as a difference.
 """
 
@@ -9,11 +9,13 @@ import re
 import time
 from typing import Any
 
+from .compare import errors_in
 from .evidence import ask, list_groups
 from .settle import PAUSE, SECONDS
 from .world import HIGHWATER, KAFKA
 
 GROUP_APIS = re.compile("Group|Heartbeat|OffsetCommit|OffsetFetch|OffsetDelete")
+OFFSET_METADATA_TOO_LARGE = 12
 
 
 def expire_before(chapter: Any, request: Any) -> None:
@@ -29,6 +31,17 @@ def expire_before(chapter: Any, request: Any) -> None:
         if not is_waiting or time.monotonic() > limit:
             return
         time.sleep(PAUSE)
+
+
+def expire_after(chapter: Any, exchange: Any) -> None:
+    """A commit that stores nothing creates a group in Kafka, which it does not list yet."""
+    request = exchange.request
+    is_commit = request.api.name.endswith("OffsetCommit") and not request.mangle
+    if not is_commit or OFFSET_METADATA_TOO_LARGE not in errors_in(exchange.answers[KAFKA]):
+        return
+    group = request.value["GroupId"]
+    if all(group not in listed for listed in list_groups(chapter).values()):
+        ask(chapter, "DeleteGroups", 2, GroupsNames=[group])
 
 
 def missing_groups(chapter: Any) -> list[str]:

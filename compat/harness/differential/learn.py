@@ -88,7 +88,8 @@ def cut(world, request, kafka, highwater):
 def marked(world, request, kafka, highwater):
     """Markers that no coordinator has sent."""
     if any(not part["ErrorCode"] for marker in kafka["Markers"] for topic in marker["Topics"] for part in topic["Partitions"]):
-        world.has_foreign_marker |= any(producer.id == marker["ProducerId"] and marker["ProducerEpoch"] > producer.epoch
+        world.has_foreign_marker |= any(producer.id == marker["ProducerId"]
+                                        and (marker["ProducerEpoch"] > producer.epoch or marker["CoordinatorEpoch"] > 0)
                                         for marker in request.value["Markers"] for producer in world.producers)
 
 

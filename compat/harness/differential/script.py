@@ -227,6 +227,16 @@ class Chapter:
         later = [finding for done in self.lab.client.arrived() for finding in self.compared(done)]
         if later:
             yield None, later
+        if exchange and not self.is_over:
+            empty_groups.expire_after(self, exchange)
+            yield from self.compare_ended_transaction(request)
+
+    def compare_ended_transaction(self, request):
+        """A marker that no coordinator wrote can keep Kafka from completing it."""
+        ends_one = request.api.name in ("EndTxn", "InitProducerId") and not request.mangle
+        if ends_one and self.world.has_foreign_marker and request.value["TransactionalId"]:
+            ids = [request.value["TransactionalId"]]
+            yield from self.step(self.settler.request("DescribeTransactions", 0, TransactionalIds=ids))
 
     def ask_again(self, exchange):
         """Kafka has a producer that returns in the middle of a transaction come again when that has been ended; Highwater waits."""
