@@ -5,6 +5,7 @@ Such rules require a tag, which is given only after asking the brokers.
 """
 
 import re
+from collections.abc import Callable
 from typing import Any
 
 from .compare import errors_in
@@ -12,6 +13,7 @@ from .world import HIGHWATER, KAFKA
 
 CLASSIC_GROUP = "the group is a classic group"
 ILLEGAL_TOPIC = "it subscribes to an illegal topic name"
+ONLY_ILLEGAL_TOPICS = "only illegal topic names are missing"
 AUTO_CREATION = "it may create topics that neither broker has"
 TOPIC_DELETED = "a topic was deleted in this chapter"
 KAFKA_FAILED = "Kafka failed with UNKNOWN_SERVER_ERROR"
@@ -43,8 +45,23 @@ def after(exchange: Any) -> list[str]:
         KAFKA_DENIED: KAFKA in denying,
         BOTH_DENIED: denying == {KAFKA, HIGHWATER},
         NO_PARTITIONS: lacks_partitions(exchange.request.value),
+        ONLY_ILLEGAL_TOPICS: lacks_only_illegal_topics(exchange),
     }
     return [tag for tag, is_true in holds.items() if is_true]
+
+
+def lacks_only_illegal_topics(exchange: Any) -> bool:
+    kafka, highwater = exchange.answers[KAFKA], exchange.answers[HIGHWATER]
+    if exchange.request.api.name not in ("ConsumerGroupDescribe", "ShareGroupDescribe"):
+        return False
+    if not isinstance(kafka, dict) or not isinstance(highwater, dict):
+        return False
+    return subscriptions(kafka, is_legal_topic) == subscriptions(highwater, lambda _: True)
+
+
+def subscriptions(response: Any, is_kept: Callable[[str], bool]) -> list[list[str]]:
+    members = (member for group in response["Groups"] for member in group["Members"])
+    return sorted(sorted(filter(is_kept, member["SubscribedTopicNames"])) for member in members)
 
 
 def lacks_partitions(value: Any) -> bool:

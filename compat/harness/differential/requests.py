@@ -219,11 +219,16 @@ def longer(request, random):
     request.mangle = measured(lambda frame: frame + b"\0more")
 
 
+ZEROED = "the changed byte = 0"
+
+
 def flip(request, random):
     place, byte = random.random(), random.randrange(1, 128)  # Names stay text, and ids that differ are both changed.
 
     def change(frame):
         at = min(14 + int((len(frame) - 14) * place), len(frame) - 1)
+        if frame[at] == byte and ZEROED not in request.oddities:
+            request.oddities.append(ZEROED)
         return frame[:at] + bytes([frame[at] ^ byte]) + frame[at + 1:]
     request.mangle = measured(change)
 

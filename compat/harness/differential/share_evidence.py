@@ -4,7 +4,7 @@ A rule that accepts any difference in acquired records would hide a lost or repe
 tag therefore states exactly how the two responses differ.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from itertools import cycle, pairwise
 from typing import Any
 
@@ -28,7 +28,6 @@ STILL_LOADING = "Kafka has not yet listed the partition in this session"
 OTHER_PIECE = "one broker returns a shorter piece of records that failed often"
 OVERLAP = "its acknowledgements overlap"
 NOTHING_ACQUIRED = "neither broker acquired records"
-ONLY_ILLEGAL_TOPICS = "only illegal topic names are missing"
 FAILED_RESET = "only a reset without a valid partition has named the group"
 START_TRAILS = "only finished records lie between the start offsets"
 EPOCH_OF_RESET = "leader epochs differ only after a reset that no fetch has followed"
@@ -61,9 +60,6 @@ class ShareEvidence:
             holds |= of_fetch(value, kafka, highwater)
             self.note_session(exchange.request, kafka)
             holds[STILL_LOADING] = sender(exchange.request) not in self.loaded_sessions
-        elif name == "ShareGroupDescribe":
-            legal = subscriptions(kafka, is_legal_topic)
-            holds[ONLY_ILLEGAL_TOPICS] = legal == subscriptions(highwater, lambda _: True)
         elif name == "DescribeShareGroupOffsets":
             holds[START_TRAILS] = self.only_trails(differing("StartOffset", kafka, highwater))
             epochs = differing("LeaderEpoch", kafka, highwater)
@@ -193,14 +189,6 @@ def acknowledgements_overlap(request: Fields) -> bool:
 def acknowledgements(request: Fields) -> Iterator[Fields]:
     for partition in partitions(request["Topics"]):
         yield from partition["AcknowledgementBatches"] or ()
-
-
-def subscriptions(response: Fields, is_kept: Callable[[str], bool]) -> dict[str, list[str]]:
-    return {
-        member["MemberId"]: sorted(filter(is_kept, member["SubscribedTopicNames"]))
-        for group in response["Groups"]
-        for member in group["Members"]
-    }
 
 
 def sender(request: Request) -> tuple[str, str]:
