@@ -276,7 +276,11 @@ impl Running {
         // Group members waiting for a rebalance would delay the shutdown.
         self.broker.stop_groups();
         self.broker.stop_transactions();
-        tokio::join!(self.server.stop(DRAIN_TIMEOUT), self.gateway.stop(DRAIN_TIMEOUT));
+        tokio::join!(
+            self.server.stop(DRAIN_TIMEOUT),
+            self.gateway.stop(DRAIN_TIMEOUT),
+            self.broker.stop_dead_letters(DRAIN_TIMEOUT),
+        );
         let broker = self.broker;
         let closed = env::spawn_blocking(move || broker.close()).await;
         if let Some(http) = self.http {

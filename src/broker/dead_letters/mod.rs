@@ -1,10 +1,10 @@
 //! Writes the dead letters of share groups (KIP-1191).
 //!
 //! A share-partition stores a range as archiving, has its dead letters written here, and then
-//! stores it as archived. A crash in between repeats the dead letters. Unlike in Kafka, a failed
-//! write is retried for as long as the group has a dead-letter topic; the range stays in the window
-//! of its share-partition meanwhile, which bounds the number of waiting writes. A hold on the
-//! source log keeps its records.
+//! stores it as archived. A crash in between repeats the dead letters; a shutdown waits for the
+//! last step. Unlike in Kafka, a failed write is retried for as long as the group has a dead-letter
+//! topic; the range stays in the window of its share-partition meanwhile, which bounds the number
+//! of waiting writes. A hold on the source log keeps its records.
 //!
 //! In every durability mode, a record is synced before its dead letter is written, and that before
 //! the range is archived. A power failure could otherwise lose the dead letter, or leave it
@@ -26,8 +26,9 @@ use std::time::Duration;
 use highwater_coordinator::share_state::SharePartitionKey;
 use highwater_env::{Backoff, BytePermit, Clock, Pool};
 use highwater_log::{BatchRejection, BatchRules, Origin, validate_batch};
+use highwater_observe::warn;
 use highwater_types::{BrokerId, Offset, Timestamp};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, OwnedRwLockReadGuard, RwLock, Semaphore};
 
 pub(super) use self::remote::append_dead_letters;
 use self::remote::{AppendDeadLetters, AppendedDeadLetters};
@@ -124,6 +125,16 @@ pub(crate) enum DeadLetterCause {
     DeliveryLimit,
 }
 
+/// Ranges whose dead letters are durable.
+pub(crate) struct Archivable {
+    pub(crate) ranges: Arc<[Undeliverable]>,
+    /// To be kept until the ranges are stored as archived.
+    pub(crate) in_progress: Option<InProgress>,
+}
+
+/// Delays a shutdown.
+pub(crate) type InProgress = OwnedRwLockReadGuard<()>;
+
 /// The writer of all dead letters of a broker.
 #[derive(Debug)]
 pub(crate) struct DeadLetters {
@@ -132,6 +143,8 @@ pub(crate) struct DeadLetters {
     /// One batch is copied at a time, which bounds memory and keeps the order of the requests.
     copying: Arc<Semaphore>,
     sending: Semaphore,
+    /// Shared by the writes that are in progress and not failing. A shutdown takes it for good.
+    running: Arc<RwLock<()>>,
     /// Ends the retry delays, because a new topic, config or policy may have removed their cause.
     changed: Arc<Notify>,
     stats: Arc<Stats>,
@@ -192,6 +205,7 @@ impl DeadLetters {
             clock: Arc::clone(&context.env.clock),
             copying: Arc::new(Semaphore::new(1)),
             sending: Semaphore::new(SENDING_MAX),
+            running: Arc::default(),
             changed,
             stats: Stats::new(Arc::clone(&context.health)),
         })
@@ -200,19 +214,21 @@ impl DeadLetters {
     /// Returns the ranges when their dead letters are durable, or are no longer wanted because the
     /// group has no dead-letter topic or the source topic is gone. Dropping the future
     /// ends the retries.
-    pub(crate) fn write(
-        self: &Arc<Self>,
-        mut letter: DeadLetter,
-    ) -> BoxFuture<Arc<[Undeliverable]>> {
+    pub(crate) fn write(self: &Arc<Self>, mut letter: DeadLetter) -> BoxFuture<Archivable> {
         let this = Arc::clone(self);
         let mut waiting = self.stats.begin(&letter);
         let mut hold = self.hold_source(&letter);
         Box::pin(async move {
             let mut backoff = RETRY_BACKOFF;
             let hold_until = this.clock.monotonic() + HOLD_TIME_MAX;
+            let mut in_progress = None;
             while !letter.remaining.is_empty() {
+                if in_progress.is_none() {
+                    in_progress = Some(Arc::clone(&this.running).read_owned().await);
+                }
                 let changed = this.changed.notified();
                 let written = this.write_batch(letter.clone()).await;
+                in_progress.take_if(|_| written.is_err());
                 // The attempt has opened the log if it was closed.
                 hold = hold.or_else(|| this.hold_source(&letter));
                 hold.take_if(|_| this.clock.monotonic() >= hold_until);
@@ -238,8 +254,17 @@ impl DeadLetters {
                     }
                 }
             }
-            letter.ranges
+            Archivable { ranges: letter.ranges, in_progress }
         })
+    }
+
+    /// Starts no more writes, and waits for at most `timeout` until those in progress have failed
+    /// or are stored as archived.
+    pub(super) async fn stop(&self, timeout: Duration) {
+        match self.clock.timeout(timeout, self.running.write()).await {
+            Ok(stopped) => std::mem::forget(stopped),
+            Err(_) => warn!("dead letters are unfinished at shutdown, and may be written again"),
+        }
     }
 
     /// The counts of each group that has had dead letters since the start.

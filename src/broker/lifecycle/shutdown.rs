@@ -3,6 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use highwater_env as env;
 use highwater_metadata::MetadataError;
@@ -31,6 +32,12 @@ pub enum CloseError {
 }
 
 impl Broker {
+    /// Lets the dead letters in progress finish for at most `timeout`, so that the next start does
+    /// not repeat them, and begins no others.
+    pub async fn stop_dead_letters(&self, timeout: Duration) {
+        self.dead_letters.stop(timeout).await;
+    }
+
     /// Stops the background work, syncs and closes every log, writes the checkpoints, closes the
     /// metadata store, and writes the clean shutdown marker in each directory that qualifies. The
     /// front ends must already have stopped. Blocks.

@@ -15,7 +15,7 @@ use super::SharePartitionError;
 use super::load::load;
 use super::partition::{PendingWrite, SharePartition};
 use crate::coordinators::ShareStateError;
-use crate::dead_letters::{DeadLetter, Undeliverable};
+use crate::dead_letters::{Archivable, DeadLetter};
 use crate::step::BoxFuture;
 
 pub(super) fn spawn(partition: Arc<SharePartition>) {
@@ -29,7 +29,7 @@ struct Driver {
     partition: Arc<SharePartition>,
     writes: VecDeque<PendingWrite>,
     /// Each yields its offsets when their dead letters are durable. The window bounds them.
-    dead_letters: FuturesUnordered<BoxFuture<Arc<[Undeliverable]>>>,
+    dead_letters: FuturesUnordered<BoxFuture<Archivable>>,
 }
 
 impl Driver {
@@ -56,6 +56,7 @@ impl Driver {
         partition.resume()?;
         let mut timer_at = None;
         let mut timer = None;
+        let mut archiving = None;
         loop {
             let wanted_at = partition.take_work(&mut self.writes)?;
             if wanted_at != timer_at {
@@ -63,6 +64,7 @@ impl Driver {
                 timer = timer_at.map(|at| delivery.env.clock.sleep_until(at));
             }
             let is_flushed = self.writes.is_empty();
+            archiving.take_if(|_| is_flushed);
             let write = self.writes.front_mut().map(|write| &mut write.result);
             tokio::select! {
                 biased;
@@ -71,7 +73,8 @@ impl Driver {
                     partition.on_timer()?;
                 }
                 result = or_pending(write) => self.on_written(result)?,
-                Some(ranges) = self.dead_letters.next() => {
+                Some(Archivable { ranges, in_progress }) = self.dead_letters.next() => {
+                    archiving = in_progress.or(archiving);
                     let policy = &partition.group.settings().policy;
                     partition.change(policy, |records, _, _| {
                         for written in ranges.iter() {

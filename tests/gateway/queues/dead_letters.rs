@@ -408,6 +408,19 @@ fn the_reason_of_a_dead_letter_that_waits_survives_a_crash() {
 }
 
 #[test]
+fn a_clean_restart_does_not_repeat_dead_letters_in_progress() {
+    let (broker, api) = start_with_dead_letters(COPIES);
+    for _ in 0..10 {
+        api.produce("t", &["a"]);
+        let receipt = &api.receive(json!({}))[0]["receipt"];
+        api.post("~/acknowledge", json!({ "reject": [receipt] })).ok();
+        broker.restart().unwrap();
+    }
+    api.reject_all(10);
+    assert_eq!(api.states(), json!(vec!["pending"; 10]));
+}
+
+#[test]
 fn redrive_positions_outlast_the_retention_of_offsets() {
     let (broker, api) = start_with_dead_letters(COPIES);
     cli(&broker, "topic alter dlq.t --set retention.ms=-1").unwrap();
