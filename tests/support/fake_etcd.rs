@@ -130,7 +130,8 @@ impl FakeEtcd {
         self.change(|state| state.hold = Some(("request_range", "wal/")));
     }
 
-    /// Delays the next write of a key that starts with `key` until [`Self::release`].
+    /// Delays the next write of a key that starts with `key` until [`Self::release`]. A timer
+    /// writes the end of a write-ahead log at any moment, so such a write does not count.
     pub fn hold_next_write(&self, key: &'static str) {
         self.change(|state| state.hold = Some(("request_put", key)));
     }
@@ -198,7 +199,7 @@ impl Shared {
             decoded(&request["success"][0][*operation]["key"])
                 .starts_with(&format!("{PREFIX}{start}"))
         };
-        if state.hold.take_if(is_held).is_some() {
+        if !state.changes_only_an_end(request) && state.hold.take_if(is_held).is_some() {
             state.is_holding = true;
             self.changed.notify_all();
             self.changed.wait_while(&mut state, |state| state.is_holding);
@@ -248,6 +249,15 @@ impl Shared {
 }
 
 impl State {
+    fn changes_only_an_end(&self, request: &Value) -> bool {
+        let Some(put) = request["success"][0].get("request_put") else { return false };
+        let Some((old, _)) = self.keys.get(&decoded(&put["key"])) else { return false };
+        let parse = |json: &str| serde_json::from_str::<Value>(json).unwrap_or_default();
+        let (old, new) = (parse(old), parse(&decoded(&put["value"])));
+        let is_same = |field| old[field] == new[field];
+        is_same("open") && is_same("summary") && !is_same("confirmedEnd")
+    }
+
     fn range(&self, request: &Value) -> Value {
         let first = decoded(&request["key"]);
         let end = decoded(&request["range_end"]);
