@@ -1,10 +1,10 @@
 //! Writes the dead letters of share groups (KIP-1191).
 //!
 //! A share-partition stores a range as archiving, has its dead letters written here, and then
-//! stores it as archived. A crash in between repeats the dead letters; a shutdown waits for the
-//! last step. Unlike in Kafka, a failed write is retried for as long as the group has a dead-letter
-//! topic; the range stays in the window of its share-partition meanwhile, which bounds the number
-//! of waiting writes. A hold on the source log keeps its records.
+//! stores the records of each batch as archived. A crash in between repeats that batch; a shutdown
+//! waits for it. Unlike in Kafka, a failed write is retried for as long as the group has a
+//! dead-letter topic; the range stays in the window of its share-partition meanwhile, which bounds
+//! the number of waiting writes. A hold on the source log keeps its records.
 //!
 //! In every durability mode, a record is synced before its dead letter is written, and that before
 //! the range is archived. A power failure could otherwise lose the dead letter, or leave it
@@ -125,11 +125,15 @@ pub(crate) enum DeadLetterCause {
     DeliveryLimit,
 }
 
-/// Ranges whose dead letters are durable.
+/// A batch of durable dead letters.
 pub(crate) struct Archivable {
     pub(crate) ranges: Arc<[Undeliverable]>,
-    /// To be kept until the ranges are stored as archived.
-    pub(crate) in_progress: Option<InProgress>,
+    /// The batch has the records of `ranges` within these offsets.
+    pub(crate) written: Range<Offset>,
+    /// To be kept until those records are stored as archived.
+    pub(crate) in_progress: InProgress,
+    /// Writes the next batch, if records remain.
+    pub(crate) rest: Option<BoxFuture<Self>>,
 }
 
 /// Delays a shutdown.
@@ -211,8 +215,8 @@ impl DeadLetters {
         })
     }
 
-    /// Returns the ranges when their dead letters are durable, or are no longer wanted because the
-    /// group has no dead-letter topic or the source topic is gone. Dropping the future
+    /// Completes when the first batch of dead letters is durable, or none is wanted any longer
+    /// because the group has no dead-letter topic or the source topic is gone. Dropping the future
     /// ends the retries.
     pub(crate) fn write(self: &Arc<Self>, mut letter: DeadLetter) -> BoxFuture<Archivable> {
         let this = Arc::clone(self);
@@ -221,31 +225,35 @@ impl DeadLetters {
         Box::pin(async move {
             let mut backoff = RETRY_BACKOFF;
             let hold_until = this.clock.monotonic() + HOLD_TIME_MAX;
-            let mut in_progress = None;
-            while !letter.remaining.is_empty() {
-                if in_progress.is_none() {
-                    in_progress = Some(Arc::clone(&this.running).read_owned().await);
-                }
+            loop {
+                let in_progress = Arc::clone(&this.running).read_owned().await;
                 let changed = this.changed.notified();
                 let written = this.write_batch(letter.clone()).await;
-                in_progress.take_if(|_| written.is_err());
                 // The attempt has opened the log if it was closed.
                 hold = hold.or_else(|| this.hold_source(&letter));
                 hold.take_if(|_| this.clock.monotonic() >= hold_until);
-                match written {
+                let error = match written {
                     Ok((next, letters)) => {
-                        letter.skip_to(next);
                         let from = letter.remaining.start;
-                        hold = hold.map(|hold| hold.replace(HoldReason::DeadLetter, from));
-                        waiting.advance(letter.remaining_records(), letters);
+                        letter.skip_to(next);
+                        let written = from..letter.remaining.start;
+                        let ranges = Arc::clone(&letter.ranges);
+                        // This takes its hold and its count before those of this write end.
+                        let rest = (!letter.remaining.is_empty()).then(|| this.write(letter));
+                        waiting.finish(letters);
+                        return Archivable { ranges, written, in_progress, rest };
                     }
+                    Err(error) => error,
+                };
+                drop(in_progress);
+                match error {
                     // The range must stay archiving, so that the next start writes it.
-                    Err(WriteError::Closed) => std::future::pending().await,
+                    WriteError::Closed => std::future::pending().await,
                     // The next leader writes it. This ends when the share-partition is closed.
-                    Err(WriteError::SourceMoved) => {
+                    WriteError::SourceMoved => {
                         let _ = this.clock.timeout(backoff.delay(), changed).await;
                     }
-                    Err(error) => {
+                    error => {
                         let from = letter.remaining.start;
                         hold = hold.map(|hold| hold.replace(HoldReason::FailingDeadLetter, from));
                         waiting.fail(&error);
@@ -254,7 +262,6 @@ impl DeadLetters {
                     }
                 }
             }
-            Archivable { ranges: letter.ranges, in_progress }
         })
     }
 

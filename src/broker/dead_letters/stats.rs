@@ -60,9 +60,9 @@ impl Stats {
 }
 
 impl Waiting {
-    /// Records that `letters` dead letters were written, and `remaining` records still wait.
-    pub(super) fn advance(&mut self, remaining: u64, letters: u64) {
-        let records = std::mem::replace(&mut self.records, remaining) - remaining;
+    /// Records that the write has ended with `letters` dead letters.
+    pub(super) fn finish(&mut self, letters: u64) {
+        let records = std::mem::take(&mut self.records);
         let mut groups = self.stats.groups.lock();
         let Some(counts) = groups.get_mut(&self.group) else { return };
         counts.waiting -= records;
@@ -95,7 +95,7 @@ impl Waiting {
 impl Drop for Waiting {
     fn drop(&mut self) {
         if self.records > 0 {
-            self.advance(0, 0);
+            self.finish(0);
         }
     }
 }

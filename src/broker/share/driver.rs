@@ -4,6 +4,7 @@
 
 use std::collections::VecDeque;
 use std::future::pending;
+use std::ops::Range;
 use std::sync::Arc;
 
 use futures_util::StreamExt;
@@ -15,7 +16,7 @@ use super::SharePartitionError;
 use super::load::load;
 use super::partition::{PendingWrite, SharePartition};
 use crate::coordinators::ShareStateError;
-use crate::dead_letters::{Archivable, DeadLetter};
+use crate::dead_letters::{Archivable, DeadLetter, InProgress};
 use crate::step::BoxFuture;
 
 pub(super) fn spawn(partition: Arc<SharePartition>) {
@@ -28,7 +29,7 @@ pub(super) fn spawn(partition: Arc<SharePartition>) {
 struct Driver {
     partition: Arc<SharePartition>,
     writes: VecDeque<PendingWrite>,
-    /// Each yields its offsets when their dead letters are durable. The window bounds them.
+    /// Each yields a batch of dead letters when it is durable. The window bounds them.
     dead_letters: FuturesUnordered<BoxFuture<Archivable>>,
 }
 
@@ -73,20 +74,27 @@ impl Driver {
                     partition.on_timer()?;
                 }
                 result = or_pending(write) => self.on_written(result)?,
-                Some(Archivable { ranges, in_progress }) = self.dead_letters.next() => {
-                    archiving = in_progress.or(archiving);
-                    let policy = &partition.group.settings().policy;
-                    partition.change(policy, |records, _, _| {
-                        for written in ranges.iter() {
-                            records.finish_archiving(written.offsets.clone());
-                            records.forget_reason(written);
-                        }
-                    })?;
-                }
+                Some(batch) = self.dead_letters.next() => archiving = Some(self.archive(batch)?),
                 () = partition.has_work.notified() => {}
                 () = &mut shutdown, if is_flushed => return Ok(()),
             }
         }
+    }
+
+    fn archive(&self, batch: Archivable) -> Result<InProgress, SharePartitionError> {
+        let Archivable { ranges, written, in_progress, rest } = batch;
+        self.partition.change(&self.partition.group.settings().policy, |records, _, _| {
+            let unfinished = ranges.iter().filter(|range| range.offsets.end > written.start);
+            for range in unfinished.take_while(|range| range.offsets.start < written.end) {
+                let Range { start, end } = range.offsets;
+                records.finish_archiving(start.max(written.start)..end.min(written.end));
+                if end <= written.end {
+                    records.forget_reason(range);
+                }
+            }
+        })?;
+        rest.into_iter().for_each(|rest| self.dead_letters.push(rest));
+        Ok(in_progress)
     }
 
     fn on_written(&mut self, result: Result<(), ShareStateError>) -> Result<(), ShareStateError> {

@@ -421,6 +421,26 @@ fn a_clean_restart_does_not_repeat_dead_letters_in_progress() {
 }
 
 #[test]
+fn a_restart_does_not_repeat_the_written_part_of_a_range_whose_rest_is_refused() {
+    const RECORDS: usize = 5;
+    let (broker, api) = start_with_dead_letters(COPIES);
+    let alter = |setting| cli(&broker, &format!("topic alter dlq.t --set {setting}")).unwrap();
+    alter("cleanup.policy=compact");
+    alter("max.message.bytes=2000");
+    for index in 1..RECORDS {
+        api.produce("t", &[&index.to_string().repeat(600)]);
+    }
+    api.0.produce("t", json!([{ "value": base64("x".repeat(1_200)) }])).ok();
+    let receipts = column(&api.receive(json!({})), "receipt");
+    api.post("~/acknowledge", json!({ "reject": receipts, "reason": "why" })).ok();
+    api.reject_all(RECORDS - 1);
+    broker.restart().unwrap();
+    alter("cleanup.policy=delete");
+    api.wait_for("~/dead-letters", |body| body.to_string().contains("xxx"));
+    assert_eq!(column(&api.dead_letters(""), "reason"), json!(vec!["why"; RECORDS]));
+}
+
+#[test]
 fn redrive_positions_outlast_the_retention_of_offsets() {
     let (broker, api) = start_with_dead_letters(COPIES);
     cli(&broker, "topic alter dlq.t --set retention.ms=-1").unwrap();
