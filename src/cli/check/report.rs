@@ -109,7 +109,7 @@ impl Report {
 
     pub(super) fn opened(&mut self, mut opened: PartitionTotals) {
         self.failures.append(&mut opened.failures);
-        self.damage.append(&mut opened.losses);
+        self.damage.extend_from_slice(&opened.losses);
         self.opened = opened;
     }
 
@@ -120,6 +120,9 @@ impl Report {
         }
         match self.failures.len() {
             0 if self.damage.is_empty() => Ok(()),
+            0 if self.damage.len() == self.opened.losses.len() => {
+                Err("logs have lost their oldest segments".to_owned())
+            }
             0 => Err("logs are damaged: `highwater repair` shows the options".to_owned()),
             1 => Err("the broker would start with 1 failure".to_owned()),
             many => Err(format!("the broker would start with {many} failures")),

@@ -23,6 +23,12 @@ const OFFSET_MAX: i64 = i64::MAX - 1;
 pub const ACCEPT_LOST_START: &str =
     "delete the file highwater-lost-offsets.* in the partition's directory to accept the loss";
 
+/// Whether the file `name` in a partition directory records lost offsets.
+#[doc(hidden)]
+pub fn is_loss_mark(name: &str) -> bool {
+    parse(name).is_some()
+}
+
 /// Returns the lost offsets, if `name` is that of a mark.
 pub(crate) fn parse(name: &str) -> Option<Range<Offset>> {
     let (first, last) = name.strip_prefix(PREFIX)?.split_once('.')?;
@@ -39,7 +45,7 @@ pub(crate) fn replace<'a>(
     names: impl IntoIterator<Item = &'a String>,
     lost: Option<&Range<Offset>>,
 ) -> io::Result<()> {
-    let marks = names.into_iter().filter(|name| parse(name).is_some());
+    let marks = names.into_iter().filter(|name| is_loss_mark(name));
     let (current, outdated): (Vec<_>, Vec<_>) =
         marks.partition(|name| parse(name).as_ref() == lost);
     if let Some(lost) = lost.filter(|_| current.is_empty()) {

@@ -267,8 +267,20 @@ async fn a_lost_oldest_segment_is_reported_until_it_is_accepted_or_would_have_be
             assert!(notes.contains(&format!("from offset 0 to {last};")), "{notes}");
             run.stop().await;
         }
+        let archive = scratch.path().join("archive").to_str().unwrap().to_owned();
+        command(&node, &["backup", &archive, "--data-dir"]).await.unwrap();
+        let restored = Node::new();
+        command(&restored, &["restore", &archive, "--data-dir"]).await.unwrap();
+        let error = command(&restored, &["check"]).await.unwrap_err();
+        assert!(error.contains("lost their oldest segments"), "{error}");
+        let run = restored.start();
+        run.values("t", 0, 3).await;
+        assert!(run.broker.health.notes_summary().unwrap().contains("from offset 0 to 1;"));
+        run.stop().await;
+        let mark = "t-0/highwater-lost-offsets.v1.0.1";
+        fs::remove_file(restored.path().join(mark)).unwrap();
         if is_accepted {
-            fs::remove_file(node.path().join("t-0/highwater-lost-offsets.v1.0.1")).unwrap();
+            fs::remove_file(node.path().join(mark)).unwrap();
         } else {
             let run = node.start();
             run.values("t", 0, 3).await;
