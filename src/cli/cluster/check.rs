@@ -54,10 +54,15 @@ impl Survey {
                 return Err(failed(services.refusal("it holds no cluster".to_owned())));
             };
             let image = services.read_image(&state.value, memory_bytes);
-            let survey = image.and_then(|image| Self::read(services, view, image, memory_bytes));
-            let survey = survey.map_err(|error| failed(services.restore_error(error)))?;
-            if survey.is_confirmed_by(&services.read_view().map_err(failed)?) {
-                return Ok(survey);
+            let survey =
+                image.and_then(|image| Self::read(services, view.clone(), image, memory_bytes));
+            let later = services.read_view().map_err(failed)?;
+            match survey {
+                Ok(survey) if survey.is_confirmed_by(&later) => return Ok(survey),
+                Err(error) if !may_have_replaced_objects(&view, &later) => {
+                    return Err(failed(services.restore_error(error)));
+                }
+                Ok(_) | Err(_) => {}
             }
         }
         Err(changes_too_fast())
@@ -125,4 +130,10 @@ impl Survey {
         }
         Ok(())
     }
+}
+
+fn may_have_replaced_objects(earlier: &View, later: &View) -> bool {
+    let head = |view: &View| view.state.as_ref().and_then(|state| state.value.head());
+    head(earlier) != head(later)
+        || earlier.wals.keys().any(|wal| !later.wal(*wal).is_read_like(earlier.wal(*wal)))
 }
