@@ -1,7 +1,7 @@
 //! `highwater cluster check`: reads the metadata and every write-ahead log as an adoption would,
 //! and looks for each remote segment. It changes nothing, so brokers may be running.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io::{self, Write};
 use std::ops::Range;
 
@@ -10,6 +10,7 @@ use highwater_config::BrokerSettings;
 use highwater_log::tiering::missing_segments;
 use highwater_metadata::Image;
 use highwater_metadata::etcd::View;
+use highwater_records::format::tier_manifest::LOG_FOLDER;
 use highwater_storage::remote::wal::{LogId, Section};
 use highwater_types::Offset;
 
@@ -24,6 +25,8 @@ pub(super) struct Survey {
     pub(super) wals: Vec<ReadWal>,
     /// The offsets and the names of the missing segments.
     missing: BTreeMap<LogId, Vec<(Range<Offset>, String)>>,
+    /// The folders with segments of the damaged logs whose state, and so whose manifest, is gone.
+    pub(super) unlisted: BTreeMap<LogId, String>,
 }
 
 pub(super) fn run(settings: &BrokerSettings, out: &mut dyn Write) -> Result<(), CommandError> {
@@ -77,7 +80,11 @@ impl Survey {
         let store = &services.store;
         let mut missing = BTreeMap::new();
         let mut log_starts = HashMap::new();
+        let mut with_state = HashSet::new();
         let wals = source_wals::read_all(store, &image, &view, memory_bytes, |section| {
+            if let Section::LogState(state) = section {
+                with_state.insert(state.log);
+            }
             match section {
                 Section::LogState(state) if !state.tier_manifest.is_empty() => {
                     missing.insert(state.log, missing_segments(store, state.tier_manifest)?);
@@ -91,7 +98,15 @@ impl Survey {
             segments.retain(|(offsets, _)| Some(&offsets.end) > log_starts.get(log));
         }
         missing.retain(|_, segments| !segments.is_empty());
-        Ok(Self { view, image, wals, missing })
+        let mut unlisted = BTreeMap::new();
+        let damaged = wals.iter().flat_map(|wal| wal.salvaged.losses.keys());
+        for log @ (topic, partition) in damaged.filter(|log| !with_state.contains(*log)) {
+            let folder = format!("{LOG_FOLDER}/{topic}/{partition}");
+            if !store.list(&folder)?.objects.is_empty() {
+                unlisted.insert(*log, folder);
+            }
+        }
+        Ok(Self { view, image, wals, missing, unlisted })
     }
 
     /// A broker deletes objects only after it has committed a later summary, or after their

@@ -81,12 +81,21 @@ fn obstacle(arguments: &RepairArguments, survey: &Survey, wal: &ReadWal) -> Opti
     let owner = survey.view.members.iter().find(|(_, member)| member.wal == wal.id());
     if let Some((node, _)) = owner {
         return Some(format!(
-            "broker {node} still has these records, and its next summary replaces the objects. \
-             Keep it running, or reassign its partitions"
+            "broker {node} still has these records, and they are lost if it stops before its next \
+             summary. Reassign one of its partitions now, which makes it write one"
         ));
     }
     if arguments.execute && survey.view.wal(wal.id()).is_open {
         return Some("its broker has just stopped; repeat the command".to_owned());
+    }
+    let unlisted = survey.unlisted.iter().filter(|(log, _)| wal.logs.contains(*log));
+    let folders = Vec::from_iter(unlisted.map(|(_, folder)| format!("{folder}/")));
+    if !folders.is_empty() {
+        return Some(format!(
+            "the segments below {} have lost records, and a broker would delete them after a \
+             repair. Restore the damaged object, or move these segments out of the store",
+            folders.join(", ")
+        ));
     }
     let is_undecided =
         wal.salvaged.losses.values().flatten().any(|loss| !loss.undecided.is_empty());

@@ -1,7 +1,7 @@
 //! Damage in a write-ahead log stays with its partitions, and a command gives up only that.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use highwater::log::builder::BatchTemplate;
 use kafka_protocol::messages::MetadataRequest;
@@ -163,4 +163,23 @@ fn a_lost_segment_is_named() {
     fs::remove_file(first.unwrap()).unwrap();
     cluster.run(&["check"]).unwrap_err();
     assert!(cluster.run(&["repair"]).unwrap().contains("t-0: offsets 0 to 3 are missing"));
+}
+
+#[test]
+fn a_repair_never_leaves_intact_segments_to_be_deleted() {
+    let cluster = Cluster::new(&[SHORT_LOG]);
+    let mut leader = cluster.start();
+    leader.create(&[]);
+    leader.produce(18);
+    cluster.replace_after_uploads(leader).stop();
+    let is_summary = |path: &&PathBuf| path.to_string_lossy().contains("summary-");
+    for summary in cluster.objects("wal/").iter().filter(is_summary) {
+        flip_bit(summary, fs::read(summary).unwrap().len());
+    }
+    assert!(cluster.run(&["repair"]).unwrap().contains("move these segments"));
+    let before = cluster.objects("");
+    cluster.run(&["repair", "--execute"]).unwrap_err();
+    assert_eq!(cluster.objects(""), before);
+    cluster.objects("log/").iter().for_each(|segment| fs::remove_file(segment).unwrap());
+    cluster.run(&["repair", "--execute"]).unwrap();
 }
