@@ -32,6 +32,8 @@ pub mod group_shard;
 mod group_state;
 pub mod groups;
 mod ids;
+#[doc(hidden)]
+pub mod java;
 pub mod machine;
 mod migration;
 pub mod offset_reset;

@@ -3,6 +3,7 @@
 
 use std::sync::{Arc, Weak};
 
+use highwater_coordinator::java;
 use highwater_coordinator::machine::Machine;
 use highwater_coordinator::runtime::{
     CallError, Coordinator, Inspected, NewCoordinator, ShardLog, ShardView, StateMemory,
@@ -203,11 +204,8 @@ pub(super) fn shards_on_disk(
 /// Maps a key to a shard as Kafka does: the absolute value of Java's string hash, modulo the number
 /// of partitions.
 fn partition_for(name: &str, partitions: usize) -> PartitionIndex {
-    let hash = name
-        .encode_utf16()
-        .fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
     // Kafka's `Utils.abs`: `i32::MIN` has no absolute value and maps to 0.
-    let positive = hash.checked_abs().unwrap_or(0);
+    let positive = java::string_hash(name).checked_abs().unwrap_or(0);
     let count = i32::try_from(partitions).unwrap_or(i32::MAX).max(1);
     PartitionIndex::new(positive % count)
 }

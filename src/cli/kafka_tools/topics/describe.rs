@@ -2,6 +2,7 @@
 
 use std::io::{self, Write};
 
+use highwater_coordinator::java;
 use highwater_kafka_client::{
     Cluster, ConfigEntry, ConfigResource, ConfigSource, PartitionDescription, TopicDescription,
 };
@@ -67,13 +68,8 @@ fn overrides(configs: &[ConfigEntry]) -> String {
 
 /// Kafka's tool prints topics and configs in the order of a `java.util.HashMap` keyed by name.
 fn in_java_order<T>(items: &[T], name: fn(&T) -> &String) -> Vec<&T> {
-    let buckets = (items.len() * 4).div_ceil(3).next_power_of_two();
     let mut ordered: Vec<&T> = items.iter().collect();
-    ordered.sort_by_cached_key(|item| {
-        let bytes = name(item).bytes();
-        let hash = bytes.fold(0_u32, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
-        (hash ^ (hash >> 16)) as usize % buckets
-    });
+    ordered.sort_by_cached_key(|item| java::bucket_of(name(item), items.len(), 1));
     ordered
 }
 

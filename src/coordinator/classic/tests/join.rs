@@ -277,6 +277,20 @@ fn group_left_during_the_initial_delay_becomes_empty() {
     assert_eq!((fixture.state(), fixture.group().generation), ("Empty", 1));
 }
 
+/// Kafka 4.4 chose `sticky` in this case.
+#[test]
+fn a_tie_of_the_vote_is_decided_as_in_kafka() {
+    let mut fixture = Fixture::new();
+    let members = [["roundrobin", "sticky"], ["sticky", "roundrobin"]].map(|protocols| {
+        let consumer = Consumer::with_protocols(&protocols);
+        consumer.as_member(&fixture.new_member_id(&consumer))
+    });
+    fixture.join(&members[0]);
+    for token in [1, 0].map(|at| fixture.join(&members[at])) {
+        assert_eq!(fixture.join_response(token).protocol_name.as_deref(), Some("sticky"));
+    }
+}
+
 #[test]
 fn members_vote_among_commonly_supported_protocols() {
     let mut fixture = Fixture::new();

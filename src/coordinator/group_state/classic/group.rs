@@ -4,6 +4,7 @@
 //! This module only does bookkeeping. Every method keeps the counters consistent; none sets a timer
 //! or sends a response.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -16,7 +17,7 @@ use super::member::{Awaiting, Member, Protocols};
 use super::pending::PendingMembers;
 use super::subscription;
 use crate::footprint::FootprintPart;
-use crate::{Footprint, GroupId, InstanceId, MemberId};
+use crate::{Footprint, GroupId, InstanceId, MemberId, java};
 
 /// The `protocol.type` of consumers.
 pub(crate) const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
@@ -359,7 +360,7 @@ impl ClassicGroup {
     }
 
     /// Each member votes for its most preferred protocol among those that all members support. A
-    /// tie goes to the name that sorts first.
+    /// tie goes to the name that comes first in Kafka's hash map of the votes.
     pub(crate) fn select_protocol(&self) -> Option<Arc<str>> {
         let is_common =
             |name: &&Arc<str>| self.supported_protocols.get(*name) == Some(&self.members.len());
@@ -369,7 +370,8 @@ impl ClassicGroup {
                 *votes.entry(choice).or_default() += 1;
             }
         }
-        let most = votes.iter().rev().max_by_key(|(_, count)| **count);
+        let bucket = |name: &str| java::bucket_of(name, votes.len(), java::DEFAULT_BUCKETS);
+        let most = votes.iter().min_by_key(|(name, count)| (Reverse(**count), bucket(name)));
         most.map(|(name, _)| Arc::clone(name))
     }
 

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use highwater_metadata::Image;
 
 use super::{InvalidTopology, incorrectly_partitioned};
+use crate::java;
 use crate::records::streams_group::{CopartitionGroup, InternalTopic, Subtopology, Topology};
 use crate::streams::messages::Status;
 
@@ -169,12 +170,9 @@ fn unequal_counts(counts: &BTreeMap<&str, i32>) -> Status {
 /// The order in which Kafka visits subtopologies, on which the counts can depend: that of a Java
 /// `HashMap` by id. It is the numeric order only up to ten subtopologies.
 fn in_kafka_order(subtopologies: &[Subtopology]) -> Vec<&Subtopology> {
-    let buckets = (subtopologies.len() * 4).div_ceil(3).next_power_of_two().max(16);
     let mut ordered: Vec<_> = subtopologies.iter().collect();
     ordered.sort_by_cached_key(|subtopology| {
-        let units = subtopology.id.encode_utf16();
-        let hash = units.fold(0_u32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
-        (hash ^ (hash >> 16)) as usize % buckets
+        java::bucket_of(&subtopology.id, subtopologies.len(), java::DEFAULT_BUCKETS)
     });
     ordered
 }
