@@ -41,7 +41,10 @@ class Settler:
         if name in ("CreateAcls", "DeleteAcls"):
             found += self.acls()
         if name in ("AlterUserScramCredentials", "AlterClientQuotas"):
-            found += self.until_same(self.request(name.replace("Alter", "Describe"), 0), None, lambda answer: True)
+            # Kafka applies the first of two entries for one entity, so an early agreement may not last.
+            entities = [str(entry["Entity"]) for entry in value.get("Entries") or ()]
+            is_distinct = len(set(entities)) == len(entities)
+            found += self.until_same(self.request(name.replace("Alter", "Describe"), 0), None, lambda answer: is_distinct)
         return found
 
     def acls(self):
