@@ -92,7 +92,7 @@ fn obstacle(arguments: &RepairArguments, survey: &Survey, wal: &ReadWal) -> Opti
     let folders = Vec::from_iter(unlisted.map(|(_, folder)| format!("{folder}/")));
     if !folders.is_empty() {
         return Some(format!(
-            "the segments below {} have lost records, and a broker would delete them after a \
+            "the segments below {} still hold records, and a broker would delete them after a \
              repair. Restore the damaged object, or move these segments out of the store",
             folders.join(", ")
         ));
