@@ -99,6 +99,7 @@ struct Inner {
     throttling: Throttling,
     share_sessions: OwnedSessions,
     commit_lines: parking_lot::Mutex<audit::CommitLines>,
+    refused_batches: parking_lot::Mutex<data::refused_batches::RefusedBatches>,
 }
 
 impl Session {
@@ -112,6 +113,7 @@ impl Session {
             throttling: Throttling::default(),
             share_sessions: OwnedSessions::default(),
             commit_lines: Default::default(),
+            refused_batches: Default::default(),
         };
         Self { inner: Arc::new(inner), api_rights: None, meter: None, credential_expires_at: None }
     }
