@@ -164,8 +164,11 @@ impl Node {
 
 impl BrokerRun {
     /// Shuts down, cleanly unless the test has injected a fault. A shutdown that reports success
-    /// must have written its clean shutdown markers.
+    /// must have written its clean shutdown markers, unless it has interrupted the reconciliation
+    /// of open transactions.
     pub async fn stop(self) {
+        let is_reconciled = || self.broker.has_reconciled_transactions();
+        let was_reconciled = is_reconciled();
         let broker = Arc::clone(&self.broker);
         let mut healthy = broker.partitions.directories().to_vec();
         healthy.retain(|directory| !directory.is_offline() && !directory.needs_recovery());
@@ -173,7 +176,8 @@ impl BrokerRun {
             .into_iter()
             .map(|directory| directory.path().join(".kafka_cleanshutdown"))
             .collect();
-        if tokio::task::spawn_blocking(move || broker.close()).await.unwrap().is_ok() {
+        let closed = tokio::task::spawn_blocking(move || broker.close()).await.unwrap();
+        if closed.is_ok() && was_reconciled && is_reconciled() {
             let is_missing = |mark: &&PathBuf| matches!(self.broker.env.files.stat(mark), Ok(None));
             assert_eq!(markers.iter().find(is_missing), None);
         }

@@ -38,6 +38,13 @@ impl Broker {
         self.dead_letters.stop(timeout).await;
     }
 
+    /// False while a shutdown would not be clean, because the transactions that logs had open at
+    /// startup are not reconciled with their coordinator yet.
+    #[doc(hidden)]
+    pub fn has_reconciled_transactions(&self) -> bool {
+        self.coordinators.has_reconciled_transactions()
+    }
+
     /// Stops the background work, syncs and closes every log, writes the checkpoints, closes the
     /// metadata store, and writes the clean shutdown marker in each directory that qualifies. The
     /// front ends must already have stopped. Blocks.
@@ -49,7 +56,7 @@ impl Broker {
         let mut online = self.partitions.directories().to_vec();
         online.retain(|directory| !directory.is_offline());
         self.stop_background();
-        let has_reconciled = self.coordinators.has_reconciled_transactions();
+        let has_reconciled = self.has_reconciled_transactions();
         let logs = self.close_partitions();
         let mark = CleanShutdown { broker_epoch: Some(self.metadata.broker_epoch()) };
         let closed = logs.and(self.metadata.close().map_err(CloseError::from));
