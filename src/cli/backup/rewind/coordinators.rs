@@ -28,6 +28,8 @@ pub(in crate::backup) struct Constraints {
     decided: BTreeMap<TopicPartition, BTreeMap<ProducerId, Decision>>,
     /// Transactions that the coordinator will abort when they time out.
     ongoing: BTreeMap<TopicPartition, BTreeMap<ProducerId, ProducerEpoch>>,
+    /// The highest epoch of each producer id that a transactional id has.
+    pub issued_epochs: BTreeMap<ProducerId, ProducerEpoch>,
 }
 
 impl Coordinators {
@@ -77,6 +79,8 @@ impl Coordinators {
             *committed = (*committed).max(*offset);
         }
         for transaction in self.transactions.values() {
+            constraints.issued_epochs.insert(transaction.next_id, transaction.next_epoch);
+            constraints.issued_epochs.insert(transaction.producer.id, transaction.producer.epoch);
             let is_decided = match transaction.state {
                 TransactionState::PrepareCommit | TransactionState::PrepareAbort => true,
                 TransactionState::Ongoing | TransactionState::PrepareEpochFence => false,

@@ -6,7 +6,10 @@
 //! - Broker timestamps (`LogAppendTime`, transaction markers, everything in a coordinator log) are
 //!   append times. The prefix ends before the first such batch after the restore point, and
 //!   includes the last one before it.
-//! - A record existed if a group had committed past it or its transaction was decided.
+//! - A record existed if its transaction was decided.
+//! - A record did not exist if the coordinator issued its producer epoch later. It must not be
+//!   kept, because the restored coordinator issues that epoch again.
+//! - A record existed if a group had committed past it. A group can commit any offset.
 //! - Between these bounds only producer timestamps are available. The prefix ends where the fewest
 //!   records contradict it: kept records with a later timestamp, and discarded records with an
 //!   earlier one. With accurate clocks there are none; otherwise they are counted and reported.
@@ -35,6 +38,8 @@ pub(in crate::backup) struct Evidence<'a> {
     pub committed: Offset,
     /// Producers whose transaction was decided but not yet complete at the restore point.
     pub decided: Option<&'a BTreeMap<ProducerId, Decision>>,
+    /// The highest epoch that the coordinator had issued for each producer id that it knew.
+    pub issued_epochs: &'a BTreeMap<ProducerId, ProducerEpoch>,
 }
 
 /// A transaction in the `PrepareCommit` or `PrepareAbort` state.
@@ -81,6 +86,8 @@ pub(in crate::backup) struct TruncationFinder<'a> {
     /// The part of `later` that is proven to have existed at the restore point.
     later_proven: u64,
     best: Candidate,
+    /// A batch has had an epoch from after the restore point, and nothing stronger has refuted that.
+    follows_later_epoch: bool,
     /// The first broker timestamp after the restore point.
     first_late_timestamp: Option<Timestamp>,
 }
@@ -105,6 +112,7 @@ impl<'a> TruncationFinder<'a> {
             later: 0,
             later_proven: 0,
             best: Candidate::default(),
+            follows_later_epoch: false,
             first_late_timestamp: None,
         }
     }
@@ -137,7 +145,13 @@ impl<'a> TruncationFinder<'a> {
             self.earlier += u64::from(records);
             self.score += i64::from(records);
         }
-        let is_proven = self.is_known_to_have_existed(batch) || is_stamped;
+        let is_certain = self.is_of_decided_transaction(batch) || is_stamped;
+        self.follows_later_epoch =
+            !is_certain && (self.follows_later_epoch || self.has_later_epoch(batch));
+        if self.follows_later_epoch {
+            return Ok(());
+        }
+        let is_proven = is_certain || batch.last_offset() < self.evidence.committed;
         if is_proven {
             self.later_proven = self.later;
         }
@@ -168,10 +182,14 @@ impl<'a> TruncationFinder<'a> {
             })
     }
 
-    fn is_known_to_have_existed(&mut self, batch: &StoredBatch<'_>) -> bool {
-        if batch.last_offset() < self.evidence.committed {
-            return true;
-        }
+    fn has_later_epoch(&self, batch: &StoredBatch<'_>) -> bool {
+        batch.header().filter(|header| header.is_transactional()).is_some_and(|header| {
+            let issued = self.evidence.issued_epochs.get(&header.producer_id);
+            issued.is_some_and(|issued| header.producer_epoch > *issued)
+        })
+    }
+
+    fn is_of_decided_transaction(&mut self, batch: &StoredBatch<'_>) -> bool {
         let Some(header) = batch.header().filter(|header| header.is_transactional()) else {
             return false;
         };

@@ -18,6 +18,7 @@ fn evidence() -> Evidence<'static> {
         is_coordinator_log: false,
         committed: Offset::ZERO,
         decided: None,
+        issued_epochs: const { &BTreeMap::new() },
     }
 }
 
@@ -154,6 +155,21 @@ fn records_of_a_decided_transaction_are_kept() {
     // The same with that marker before the restore point: the next transaction did not exist yet.
     let batches = [transactional(-5), marker(-1), transactional(2), marker(3)];
     assert_kept_batches(Evidence { decided: Some(&decided), ..evidence() }, &batches, 2);
+}
+
+#[test]
+fn records_of_an_epoch_that_was_issued_later_are_discarded() {
+    let current = BTreeMap::from([(PRODUCER.id, PRODUCER.epoch)]);
+    let previous = BTreeMap::from([(PRODUCER.id, ProducerEpoch::new(PRODUCER.epoch.get() - 1))]);
+    for committed in [Offset::ZERO, Offset::new(99)] {
+        let with = |issued_epochs| Evidence { issued_epochs, committed, ..evidence() };
+        let batches = [plain(1, -9), transactional(-8), plain(5, -7)];
+        assert_kept_batches(with(&current), &batches, 3);
+        assert_kept_batches(with(&previous), &batches, 1);
+        // The coordinator has lost records, since a marker dates the batch before the point.
+        let batches = [transactional(-8), marker(-7), plain(1, -6)];
+        assert_kept_batches(with(&previous), &batches, 3);
+    }
 }
 
 #[test]
