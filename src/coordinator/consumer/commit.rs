@@ -50,8 +50,7 @@ fn committed(request: &OffsetCommitRequest) -> impl Iterator<Item = (&str, i32)>
     })
 }
 
-/// Like [`check_commit`], for a transactional commit. A request that names no member is accepted,
-/// and a stale epoch is reported as `ILLEGAL_GENERATION`.
+/// Like [`check_commit`], for a transactional commit. A request that names no member is accepted.
 pub(crate) fn check_commit_in_transaction(
     turn: &GroupTurn<'_>,
     request: &TxnOffsetCommitRequest,
@@ -76,7 +75,7 @@ pub(crate) fn check_commit_in_transaction(
         {
             Ok(())
         }
-        Ordering::Less | Ordering::Greater => Err(ErrorCode::IllegalGeneration),
+        Ordering::Less | Ordering::Greater => Err(stale_epoch_error(member)),
     }
 }
 

@@ -33,8 +33,8 @@ use crate::{GroupId, classic, consumer, streams};
 /// The first version that supports `TRANSACTION_ABORTABLE` (KIP-890).
 const ABORTABLE_SINCE: i16 = 4;
 
-/// The first version that supports `GROUP_ID_NOT_FOUND`.
-const GROUP_ID_NOT_FOUND_SINCE: i16 = 6;
+/// The first version that supports `GROUP_ID_NOT_FOUND` and `STALE_MEMBER_EPOCH`.
+const PRECISE_ERRORS_SINCE: i16 = 6;
 
 /// Handles TxnOffsetCommit. The offsets take effect when the transaction commits.
 pub(crate) fn commit_in_transaction(
@@ -156,18 +156,23 @@ fn check(
     call: &Call<TxnOffsetCommitRequest>,
 ) -> Result<(), ErrorCode> {
     let request = &call.request;
-    match GroupKind::of(shard, turn.hard(), &request.group_id) {
+    let checked = match GroupKind::of(shard, turn.hard(), &request.group_id) {
         Some(GroupKind::Consumer) => consumer::check_commit_in_transaction(turn, request),
         Some(GroupKind::Streams) => streams::check_commit_in_transaction(turn.hard(), request),
         Some(GroupKind::Classic) => classic::check_commit_in_transaction(shard, request),
         // The group has no members.
         Some(GroupKind::Simple) if request.generation_id >= 0 => Err(ErrorCode::UnknownMemberId),
-        None if request.generation_id >= 0 && call.version >= GROUP_ID_NOT_FOUND_SINCE => {
-            Err(ErrorCode::GroupIdNotFound)
-        }
-        None if request.generation_id >= 0 => Err(ErrorCode::IllegalGeneration),
+        None if request.generation_id >= 0 => Err(ErrorCode::GroupIdNotFound),
         Some(GroupKind::Simple) | None => Ok(()),
-    }
+    };
+    checked.map_err(|code| match code {
+        ErrorCode::GroupIdNotFound | ErrorCode::StaleMemberEpoch
+            if call.version < PRECISE_ERRORS_SINCE =>
+        {
+            ErrorCode::IllegalGeneration
+        }
+        code => code,
+    })
 }
 
 fn commit_topic(

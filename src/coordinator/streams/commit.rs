@@ -30,8 +30,7 @@ pub(crate) fn check_commit(
     may_commit(group, member, epoch, partitions).then_some(()).ok_or(ErrorCode::StaleMemberEpoch)
 }
 
-/// Like [`check_commit`], for a transactional commit. A request that names no member is accepted,
-/// and a stale epoch is reported as `ILLEGAL_GENERATION`.
+/// Like [`check_commit`], for a transactional commit. A request that names no member is accepted.
 pub(crate) fn check_commit_in_transaction(
     hard: &GroupsHard,
     request: &TxnOffsetCommitRequest,
@@ -46,7 +45,7 @@ pub(crate) fn check_commit_in_transaction(
     let partitions = request.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|partition| (topic.name.as_str(), partition.partition_index))
     });
-    may_commit(group, member, epoch, partitions).then_some(()).ok_or(ErrorCode::IllegalGeneration)
+    may_commit(group, member, epoch, partitions).then_some(()).ok_or(ErrorCode::StaleMemberEpoch)
 }
 
 /// An older epoch is valid for the partitions of tasks that the member has had since that epoch.

@@ -122,7 +122,7 @@ fn offset_fetch_validates_the_member_epoch_if_given() {
 }
 
 #[test]
-fn transactional_commit_reports_stale_epoch_as_illegal_generation_and_allows_no_member() {
+fn transactional_commit_reports_a_stale_epoch_and_allows_no_member() {
     let mut fixture = two();
     let check = |fixture: &mut Fixture, member: &str, epoch, at| {
         let partition = TxnOffsetCommitRequestPartition::default().with_partition_index(at);
@@ -141,13 +141,13 @@ fn transactional_commit_reports_stale_epoch_as_illegal_generation_and_allows_no_
     };
     assert_eq!(check(&mut fixture, "a", 3, 0), None);
     assert_eq!(check(&mut fixture, "a", 2, 0), None, "owned since epoch 2");
-    assert_eq!(check(&mut fixture, "a", 1, 0), Some(E::IllegalGeneration));
+    assert_eq!(check(&mut fixture, "a", 1, 0), Some(E::StaleMemberEpoch));
     assert_eq!(
         check(&mut fixture, "a", 2, 1),
-        Some(E::IllegalGeneration),
+        Some(E::StaleMemberEpoch),
         "reassigned to another member"
     );
-    assert_eq!(check(&mut fixture, "a", 4, 0), Some(E::IllegalGeneration));
+    assert_eq!(check(&mut fixture, "a", 4, 0), Some(E::StaleMemberEpoch));
     assert_eq!(check(&mut fixture, "x", 3, 0), Some(E::UnknownMemberId));
     assert_eq!(check(&mut fixture, "", -1, 0), None, "the request names no member");
     assert_eq!(check(&mut fixture, "", -2, 0), Some(E::UnknownMemberId));
