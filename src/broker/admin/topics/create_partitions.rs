@@ -155,13 +155,13 @@ pub(super) fn plan(
     let mut emitted = HashSet::new();
     let unique: Vec<NewPartitions> =
         topics.into_iter().filter(|topic| emitted.insert(topic.name.clone())).collect();
-    let too_many =
-        unique.iter().map(|topic| additional(image, topic)).sum::<usize>() > BATCH_RECORDS_MAX;
+    let valid = unique.iter().filter(|topic| !duplicates.contains(&topic.name));
+    let too_many = valid.map(|topic| additional(image, topic)).sum::<usize>() > BATCH_RECORDS_MAX;
     let check = |topic: NewPartitions| {
-        let result = if duplicates.contains(&topic.name) {
-            Err(CreatePartitionsError::Duplicate)
-        } else if too_many {
+        let result = if too_many {
             Err(CreatePartitionsError::TooManyPartitions)
+        } else if duplicates.contains(&topic.name) {
+            Err(CreatePartitionsError::Duplicate)
         } else {
             plan_one(image, placer, &topic)
         };
