@@ -60,7 +60,8 @@ def lacks_only_illegal_topics(exchange: Any) -> bool:
 
 
 def subscriptions(response: Any, is_kept: Callable[[str], bool]) -> list[list[str]]:
-    members = (member for group in response["Groups"] for member in group["Members"])
+    groups = {group["GroupId"]: group for group in response["Groups"]}
+    members = (member for group in groups.values() for member in group["Members"])
     return sorted(sorted(filter(is_kept, member["SubscribedTopicNames"])) for member in members)
 
 

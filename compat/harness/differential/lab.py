@@ -57,9 +57,11 @@ class Lab:
     @staticmethod
     def beside(server, work, texts=False):
         """Starts a Kafka for one that runs."""
-        (work / KAFKA).mkdir()
+        # A changed byte is the same one in both requests only if their paths are equally long.
+        directory = work / KAFKA.ljust(len(HIGHWATER), "_")
+        directory.mkdir()
         try:
-            kafka = OlderKafka(work / KAFKA, server.settings, None, list(server.addresses)[1:])
+            kafka = OlderKafka(directory, server.settings, None, list(server.addresses)[1:])
             kafka.start()
         except BaseException:
             server.stop()

@@ -64,4 +64,4 @@ def in_groups(world, value):
 
 
 LEFT = {"Fetch": for_fetch, "Produce": in_logs, "ConsumerGroupHeartbeat": in_groups, "ListTransactions": in_transactions,
-        "DescribeTransactions": in_transactions}
+        "DescribeTransactions": in_transactions, "InitProducerId": in_transactions}
