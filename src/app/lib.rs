@@ -40,6 +40,7 @@ use highwater_storage::remote::RemoteStorage;
 
 pub use self::blueprint::Blueprint;
 pub use self::blueprint::Topic;
+use self::cluster::{Join, Network};
 pub use self::embedded::{EmbeddedBroker, EmbeddedBrokerBuilder};
 pub use self::hosted::BrokerError;
 pub use self::hosted::{HostOptions, Hosted};
@@ -140,7 +141,7 @@ async fn start_with_faults(
 ) -> Result<Running, StartError> {
     match args.settings.etcd() {
         None => start_node(args, faults, None, &mut None).await,
-        Some(_) => Box::pin(cluster::start(args, faults, cluster::Join::First)).await,
+        Some(_) => Box::pin(cluster::start(args, Network::default(), faults, Join::First)).await,
     }
 }
 

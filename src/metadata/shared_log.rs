@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use highwater_env::{Clock, Env, SystemClock};
+use highwater_env::Env;
 use highwater_storage::remote::wal::{Entry, EntryId};
 use highwater_storage::remote::{Store, StoreError, is_store_error};
 use highwater_types::Timestamp;
@@ -200,7 +200,7 @@ impl SharedLog {
     }
 
     fn retry_transient<T>(&self, request: impl Fn() -> io::Result<T>) -> Result<T, Deposed> {
-        let clock = SystemClock::default();
+        let clock = self.incarnation.clock();
         let deadline = clock.monotonic() + STALL_TIMEOUT;
         self.incarnation.pause(Duration::ZERO)?;
         loop {

@@ -14,7 +14,7 @@ use std::time::Duration;
 use highwater_broker::peers::PeerListener;
 use highwater_broker::{Broker, Joining, OpenBroker, off_thread};
 use highwater_config::{BrokerSettings, Durability};
-use highwater_env::{Clock, Env, SystemClock, Unsynced};
+use highwater_env::{Env, Unsynced};
 use highwater_kafka::faults::Faults;
 use highwater_metadata::Image;
 use highwater_metadata::etcd::{Candidacy, Incarnation, Member, NodeChoice};
@@ -26,7 +26,7 @@ use highwater_storage::remote::wal::WalId;
 use highwater_storage::remote::{RemoteStorage, Store};
 
 pub(crate) use self::services::JoinError;
-pub use self::services::Services;
+pub use self::services::{Network, Services};
 use super::cache_directory::CacheDirectory;
 use super::{Running, ServiceRefusal, StartArgs, StartError};
 
@@ -37,25 +37,27 @@ const PEER_SETTING: &str = "highwater.cluster.listen";
 
 /// Whether the settings have worked in this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Join {
+#[doc(hidden)]
+pub enum Join {
     First,
+    /// The broker has left its cluster. A refusal by etcd or the store is waited out like an outage.
     Again,
 }
 
-/// As [`super::start`], for a broker that has left its cluster. Its settings have worked, so a
-/// refusal by etcd or the store is waited out like an outage.
+/// As [`super::start`], for a broker of a cluster.
 ///
 /// # Errors
 ///
 /// Fails if a port, the directory or the metadata cannot be used.
 #[doc(hidden)]
-pub async fn join_again(args: StartArgs) -> Result<Running, StartError> {
-    Box::pin(start(args, None, Join::Again)).await
+pub async fn join(args: StartArgs, network: Network, join: Join) -> Result<Running, StartError> {
+    Box::pin(start(args, network, None, join)).await
 }
 
 /// Returns once this broker has joined. Outages of etcd and of the store are waited out.
 pub(super) async fn start(
     StartArgs { env, settings }: StartArgs,
+    network: Network,
     faults: Option<Arc<Faults>>,
     join: Join,
 ) -> Result<Running, StartError> {
@@ -65,8 +67,8 @@ pub(super) async fn start(
         );
     }
     let env = Env { files: Arc::new(Unsynced::for_cache(env.files)), ..env };
-    let mut starting = Starting { env, settings, cache: None };
-    let clock = SystemClock::default();
+    let clock = Arc::clone(&network.clock);
+    let mut starting = Starting { env, settings, network, cache: None };
     let failure_log = LogInterval::<10>::new();
     let mut probes = None;
     loop {
@@ -120,6 +122,7 @@ impl From<OpenDirectoryError> for Failure {
 struct Starting {
     env: Env,
     settings: BrokerSettings,
+    network: Network,
     /// Set once etcd and the store have been accepted.
     cache: Option<Arc<CacheDirectory>>,
 }
@@ -188,7 +191,7 @@ impl Starting {
             .into());
         }
         CacheDirectory::check(env, path)?;
-        let services = Services::connect(settings)?;
+        let services = Services::connect(settings, &self.network)?;
         services.store.report_outages_early();
         let found = services.inspect()?.state;
         match (&found, &settings.cluster_id) {
@@ -201,7 +204,7 @@ impl Starting {
             }
             (Some(_), _) => {}
         }
-        let peers = PeerListener::bind(settings)
+        let peers = PeerListener::bind(settings, self.network.peer_detour.clone())
             .map_err(|source| OpenDirectoryError::Io { path: PEER_SETTING.into(), source })?;
         let needed_bytes = settings.wal().replay_bytes.saturating_mul(DISK_FACTOR);
         let cache = match &mut self.cache {

@@ -3,8 +3,9 @@
 use std::io;
 use std::sync::Arc;
 
+use highwater_broker::peers::Detour;
 use highwater_config::{BrokerSettings, ETCD, STORE};
-use highwater_env::Random;
+use highwater_env::{Clock, Random, SystemClock};
 use highwater_metadata::etcd::{ClusterState, Etcd, EtcdError, MetadataRoot, Stored, View};
 use highwater_storage::remote::wal::Entry;
 use highwater_storage::remote::{Marker, Store, StoreError, check, find_other_owner, wal};
@@ -32,6 +33,23 @@ pub enum JoinError {
     Overtaken,
 }
 
+/// How a broker reaches etcd, the store and the other brokers. Only a simulation changes it.
+#[derive(Clone, Debug)]
+#[doc(hidden)]
+pub struct Network {
+    /// For leases, and for the timeouts and retries of requests.
+    pub clock: Arc<dyn Clock>,
+    /// Replaces the endpoint and the credentials in the environment.
+    pub s3_endpoint: Option<String>,
+    pub peer_detour: Option<Arc<dyn Detour>>,
+}
+
+impl Default for Network {
+    fn default() -> Self {
+        Self { clock: Arc::new(SystemClock::default()), s3_endpoint: None, peer_detour: None }
+    }
+}
+
 /// The connections of one incarnation.
 #[derive(Clone, Debug)]
 #[doc(hidden)]
@@ -42,7 +60,7 @@ pub struct Services {
 
 impl Services {
     /// Sends no request. Blocks.
-    pub fn connect(settings: &BrokerSettings) -> Result<Self, JoinError> {
+    pub fn connect(settings: &BrokerSettings, network: &Network) -> Result<Self, JoinError> {
         let refused = |subject: &str, reason: &dyn std::fmt::Display| JoinError::Refused {
             subject: subject.to_owned(),
             reason: reason.to_string(),
@@ -50,8 +68,12 @@ impl Services {
         let (Some(etcd), Some(url)) = (settings.etcd(), settings.store_url()) else {
             return Err(refused(ETCD, &format_args!("a cluster needs this setting and {STORE}")));
         };
-        let store = Store::open(&url).map_err(|error| refused(&url.to_string(), &error))?;
-        Ok(Self { etcd: Etcd::new(etcd).map_err(|error| refused(ETCD, &error))?, store })
+        let store =
+            Store::open_at(&url, network.s3_endpoint.as_deref(), Arc::clone(&network.clock))
+                .map_err(|error| refused(&url.to_string(), &error))?;
+        let etcd =
+            Etcd::new(etcd, Arc::clone(&network.clock)).map_err(|error| refused(ETCD, &error))?;
+        Ok(Self { etcd, store })
     }
 
     /// Returns the keys in etcd, which have no state if the store is unused too. Blocks.

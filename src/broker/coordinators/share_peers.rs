@@ -16,7 +16,6 @@ use highwater_coordinator::share_state::{
     Annotation, DeliveryState, SharePartitionKey, ShareState, ShareStateCommand, ShareStates,
     StateBatch,
 };
-use highwater_env::{Clock, SystemClock};
 use highwater_observe::debug;
 use highwater_types::wire::wire_structs;
 use highwater_types::{BrokerId, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
@@ -144,6 +143,7 @@ impl Coordinators {
         let controller = self.metadata.image().controller();
         let controller = controller.filter(|id| *id != self.settings.node_id);
         let call = request.zip(controller).map(|(request, id)| peers.call(id, request));
+        let clock = Arc::clone(peers.clock());
         Box::pin(async move {
             let result = match call {
                 Some(call) => call.await.map_err(|error| no_response(error).into()),
@@ -151,7 +151,7 @@ impl Coordinators {
             };
             let result = result.and_then(CalledShareState::into_result);
             if is_read && matches!(result, Err(ShareStateError::Unavailable(_))) {
-                SystemClock::default().sleep(FAILED_READ_DELAY).await;
+                clock.sleep(FAILED_READ_DELAY).await;
             }
             result
         })

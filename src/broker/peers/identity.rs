@@ -1,7 +1,9 @@
 //! The port of an incarnation, and what it publishes about it: `HOST:PORT FINGERPRINT VERSION`.
 
+use std::fmt::Debug;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
+use std::sync::Arc;
 
 use highwater_config::BrokerSettings;
 use highwater_env as env;
@@ -17,7 +19,14 @@ const BACKLOG: i32 = 1024;
 pub struct PeerListener {
     pub(super) socket: TcpListener,
     pub(super) tls: Tls,
+    pub(super) detour: Option<Arc<dyn Detour>>,
     address: String,
+}
+
+/// Leads a broker's connections to the others through a test's relays.
+pub trait Detour: Debug + Send + Sync {
+    /// The address to connect to in place of an advertised one.
+    fn to(&self, advertised: &str) -> String;
 }
 
 /// How to reach and recognize a member.
@@ -30,7 +39,7 @@ pub(super) struct Advertisement {
 
 impl PeerListener {
     /// Blocks.
-    pub fn bind(settings: &BrokerSettings) -> io::Result<Self> {
+    pub fn bind(settings: &BrokerSettings, detour: Option<Arc<dyn Detour>>) -> io::Result<Self> {
         let endpoint = settings.peer_endpoint();
         let socket = listen(&endpoint.host, endpoint.port).map_err(|error| {
             let host = &endpoint.host;
@@ -43,7 +52,7 @@ impl PeerListener {
             (host, port) if host.contains(':') => format!("[{host}]:{port}"),
             (host, port) => format!("{host}:{port}"),
         };
-        Ok(Self { socket, tls: Tls::generate()?, address })
+        Ok(Self { socket, tls: Tls::generate()?, detour, address })
     }
 
     /// The `peer` of this broker's [`Member`](highwater_metadata::etcd::Member).

@@ -10,7 +10,7 @@
 //! - A handler starts only after a confirmation, so its image has everything that the sender's had.
 //!
 //! Every broker keeps one link to each member for its own requests, and so notices at once when a
-//! process has died. All timeouts are in real time. The tasks end with the incarnation.
+//! process has died. All timeouts are on the network's clock. The tasks end with the incarnation.
 //!
 //! - `identity` binds the port, and `tls` authenticates both ends.
 //! - `frame` is the wire format, and `connection` reads and writes it.
@@ -33,7 +33,7 @@ mod tls;
 use std::io;
 use std::sync::{Arc, Weak};
 
-use highwater_env::{self as env, ByteBudget};
+use highwater_env::{self as env, ByteBudget, Clock};
 use highwater_metadata::MetadataStore;
 use highwater_metadata::etcd::Incarnation;
 use highwater_types::BrokerId;
@@ -42,7 +42,7 @@ use tokio::net::TcpListener;
 
 pub(crate) use self::error::PeerError;
 use self::frame::{Header, Kind};
-pub use self::identity::PeerListener;
+pub use self::identity::{Detour, PeerListener};
 use self::network::Network;
 pub(crate) use self::routes::PeerRequest;
 pub(super) use self::routes::Routes;
@@ -70,7 +70,7 @@ impl Peers {
         metadata: Arc<MetadataStore>,
         budget: &ByteBudget,
     ) -> Arc<Self> {
-        let network = Arc::new(Network::new(incarnation, listener.tls, budget));
+        let network = Arc::new(Network::new(incarnation, listener.tls, listener.detour, budget));
         Arc::new(Self { network, metadata, socket: Mutex::new(Some(listener.socket)) })
     }
 
@@ -83,6 +83,11 @@ impl Peers {
         drop(env::spawn(inbound::accept(Arc::clone(&self.network), socket)));
         drop(env::spawn(outbound::follow_members(Arc::clone(&self.network))));
         Ok(())
+    }
+
+    /// For waits between requests; see [`Incarnation::clock`].
+    pub(crate) fn clock(&self) -> &Arc<dyn Clock> {
+        self.network.incarnation.clock()
     }
 
     /// Sends a request to a broker, which may be this one. The request is queued before this

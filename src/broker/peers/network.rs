@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use highwater_env::{ByteBudget, BytePermit, Clock, Pool, SystemClock};
+use highwater_env::{ByteBudget, BytePermit, Clock, Pool};
 use highwater_metadata::etcd::{Incarnation, Members};
 use highwater_types::BrokerId;
 use parking_lot::Mutex;
@@ -14,6 +14,7 @@ use tokio::sync::watch;
 
 use super::error::PeerError;
 use super::frame::{BODY_BYTES_MAX, Frame, Header};
+use super::identity::Detour;
 use super::peer::{Peer, Unsent};
 use super::routes::Routes;
 use super::stream::PeerStream;
@@ -40,13 +41,18 @@ pub(super) struct Network {
     acceptor: Mutex<Option<Acceptor>>,
     peers: watch::Sender<BTreeMap<BrokerId, Arc<Peer>>>,
     links_opened: AtomicU64,
-    clock: SystemClock,
+    detour: Option<Arc<dyn Detour>>,
     frame_memory: Arc<ByteBudget>,
     stream_memory: Arc<ByteBudget>,
 }
 
 impl Network {
-    pub(super) fn new(incarnation: Arc<Incarnation>, tls: Tls, budget: &ByteBudget) -> Self {
+    pub(super) fn new(
+        incarnation: Arc<Incarnation>,
+        tls: Tls,
+        detour: Option<Arc<dyn Detour>>,
+        budget: &ByteBudget,
+    ) -> Self {
         Self {
             incarnation,
             tls,
@@ -54,14 +60,19 @@ impl Network {
             acceptor: Mutex::new(None),
             peers: watch::Sender::default(),
             links_opened: AtomicU64::new(0),
-            clock: SystemClock::default(),
+            detour,
             frame_memory: budget.pool(Pool::Requests),
             stream_memory: budget.pool(Pool::Tls),
         }
     }
 
     pub(super) fn clock(&self) -> &dyn Clock {
-        &self.clock
+        self.incarnation.clock().as_ref()
+    }
+
+    pub(super) fn address_of(&self, peer: &Peer) -> String {
+        let advertised = &peer.advertisement.address;
+        self.detour.as_ref().map_or_else(|| advertised.clone(), |detour| detour.to(advertised))
     }
 
     pub(super) fn peer(&self, id: BrokerId) -> Result<Arc<Peer>, PeerError> {

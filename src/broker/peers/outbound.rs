@@ -175,7 +175,7 @@ async fn connect(
         drop(env::spawn(inbound::serve_own(Arc::clone(network), Arc::clone(peer), Box::new(far))));
         return Ok((Box::new(near), None));
     }
-    let socket = TcpStream::connect(peer.advertisement.address.as_str()).await?;
+    let socket = TcpStream::connect(network.address_of(peer)).await?;
     let address = socket.peer_addr()?;
     let (connection, fingerprint) = network.tls.connect(socket).await?;
     if fingerprint != peer.advertisement.fingerprint {

@@ -7,25 +7,26 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use highwater_env::{self as env, Clock, SystemClock};
+use highwater_env::{self as env, Clock};
 use highwater_metadata::{Image, PartitionState};
 use tokio::sync::Notify;
 
 use super::{ShareDelivery, SharePartitionError, TopicIdPartition};
 
-/// The delay before an incomplete search for dead letters is repeated, in real time.
+/// The delay before an incomplete search for dead letters is repeated.
 const SEARCH_BACKOFF: Duration = Duration::from_millis(500);
 
 impl ShareDelivery {
     /// Must be called inside the async runtime.
-    pub(super) fn follow_leadership(self: &Arc<Self>) {
+    pub(super) fn follow_leadership(self: &Arc<Self>, clock: Arc<dyn Clock>) {
         let weak = Arc::downgrade(self);
         self.metadata.subscribe(Box::new(move |before, after| {
             if let Some(this) = weak.upgrade() {
                 this.image_changed(before, after);
             }
         }));
-        let searches = search_on_request(Arc::downgrade(self), self.dead_letters_missed.clone());
+        let searches =
+            search_on_request(Arc::downgrade(self), self.dead_letters_missed.clone(), clock);
         let shutdown = self.shutdown.clone();
         // Detached: it ends at shutdown.
         drop(env::spawn(async move {
@@ -110,8 +111,11 @@ impl TopicIdPartition {
     }
 }
 
-async fn search_on_request(delivery: Weak<ShareDelivery>, requests: Arc<Notify>) {
-    let clock = SystemClock::default();
+async fn search_on_request(
+    delivery: Weak<ShareDelivery>,
+    requests: Arc<Notify>,
+    clock: Arc<dyn Clock>,
+) {
     while let Some(this) = delivery.upgrade() {
         let is_complete = this.search_for_dead_letters().await;
         // The waiting task must not keep the broker alive.

@@ -147,8 +147,8 @@ impl ShareDelivery {
                 this.load_without_fetch(key);
             }
         }));
-        if this.wal.is_some() {
-            this.follow_leadership();
+        if let Some(wal) = &this.wal {
+            this.follow_leadership(Arc::clone(wal.incarnation.clock()));
         }
         this
     }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
-use highwater_env::{Clock, SystemClock};
 use highwater_storage::remote::wal::PendingPut;
 
 use super::queue::Position;
@@ -53,14 +52,14 @@ pub(super) fn run(wal: &Arc<Wal>, uploads: &Receiver<InFlight>) {
 /// An upload fails only when the incarnation has ended.
 fn is_stored(wal: &Wal, upload: &InFlight, timeout: Duration) -> bool {
     let Some(put) = &upload.put else { return true };
-    let Some(Ok(latency)) = put.wait(timeout) else { return false };
+    let Some(Ok(latency)) = put.wait(&wal.store, timeout) else { return false };
     wal.latencies.lock().record(latency);
     wal.store.metrics.wal.puts.observe(latency);
     true
 }
 
 fn confirm(wal: &Wal) -> bool {
-    let clock = SystemClock::default();
+    let clock = wal.incarnation.clock();
     let started = clock.monotonic();
     let confirmed = wal.incarnation.confirm_blocking();
     wal.store.metrics.wal.confirmations.observe(clock.monotonic().saturating_sub(started));

@@ -50,7 +50,8 @@ impl Wal {
         settings: WalSettings,
         memory: Arc<ByteBudget>,
     ) -> Arc<Self> {
-        let queue = WalQueue::new(settings.replay_bytes, Arc::clone(&store.metrics));
+        let clock = Arc::clone(incarnation.clock());
+        let queue = WalQueue::new(settings.replay_bytes, Arc::clone(&store.metrics), clock);
         Arc::new(Self {
             incarnation,
             queue,

@@ -4,10 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_env::Clock;
 use highwater_metadata::etcd::Deposed;
 use highwater_observe::StoreMetrics;
 use highwater_storage::remote::wal::IN_FLIGHT_MAX;
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use crate::partition::Partition;
@@ -40,6 +41,7 @@ pub(crate) struct WalQueue {
     accepts_appends: watch::Sender<bool>,
     replay_bytes: u64,
     metrics: Arc<StoreMetrics>,
+    clock: Arc<dyn Clock>,
 }
 
 #[derive(Debug, Default)]
@@ -59,7 +61,11 @@ struct State {
 }
 
 impl WalQueue {
-    pub(super) fn new(replay_bytes: u64, metrics: Arc<StoreMetrics>) -> Self {
+    pub(super) fn new(
+        replay_bytes: u64,
+        metrics: Arc<StoreMetrics>,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
         let accepts_appends = watch::Sender::new(true);
         Self {
             state: Mutex::default(),
@@ -69,6 +75,7 @@ impl WalQueue {
             accepts_appends,
             replay_bytes,
             metrics,
+            clock,
         }
     }
 
@@ -98,7 +105,7 @@ impl WalQueue {
         let mut state = self.state.lock();
         let is_pending = |state: &mut State| state.groups_confirmed <= group && !state.is_closed;
         match limit {
-            Some(limit) => _ = self.confirmed.wait_while_for(&mut state, is_pending, limit),
+            Some(limit) => self.wait_while(&self.confirmed, &mut state, is_pending, limit),
             None => self.confirmed.wait_while(&mut state, is_pending),
         }
         if state.groups_confirmed > group { Ok(()) } else { Err(Deposed) }
@@ -109,7 +116,7 @@ impl WalQueue {
         let mut state = self.state.lock();
         state.is_congested = false;
         self.publish(&state);
-        self.pushed.wait_while_for(&mut state, |state| !state.is_closed, pause);
+        self.wait_while(&self.pushed, &mut state, |state| !state.is_closed, pause);
         self.pushed.wait_while(&mut state, |state| !state.waiting.is_pending && !state.is_closed);
         if state.is_closed {
             return None;
@@ -167,7 +174,7 @@ impl WalQueue {
         let mut state = self.state.lock();
         let is_waiting =
             |state: &mut State| !self.is_summary_due(state) && !state.is_woken && !state.is_closed;
-        self.summary_due.wait_while_for(&mut state, is_waiting, limit);
+        self.wait_while(&self.summary_due, &mut state, is_waiting, limit);
         if state.is_closed { Err(Deposed) } else { Ok(self.is_summary_due(&state)) }
     }
 
@@ -184,7 +191,7 @@ impl WalQueue {
 
     /// Waits for `pause`, unless the queue is closed. Blocks.
     pub(crate) fn pause(&self, pause: Duration) {
-        self.summary_due.wait_while_for(&mut self.state.lock(), |state| !state.is_closed, pause);
+        self.wait_while(&self.summary_due, &mut self.state.lock(), |state| !state.is_closed, pause);
     }
 
     /// Returns `None` if producers may append now, and otherwise the wait until they may.
@@ -206,6 +213,18 @@ impl WalQueue {
         for condition in [&self.pushed, &self.confirmed, &self.summary_due] {
             condition.notify_all();
         }
+    }
+
+    fn wait_while(
+        &self,
+        signal: &Condvar,
+        state: &mut MutexGuard<'_, State>,
+        condition: impl Fn(&mut State) -> bool,
+        limit: Duration,
+    ) {
+        self.clock.block_for(limit, |step| {
+            (!signal.wait_while_for(state, &condition, step).timed_out()).then_some(())
+        });
     }
 
     fn is_summary_due(&self, state: &State) -> bool {

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::sync::mpsc::Sender;
 use std::time::Duration;
 
-use highwater_env::{Clock, SystemClock};
 use highwater_metadata::etcd::Deposed;
 use highwater_storage::remote::wal::{IN_FLIGHT_MAX, LogObject, Section};
 
@@ -25,8 +24,7 @@ const LATENCY_SAMPLES: usize = 32;
 pub(super) fn run(wal: &Arc<Wal>, uploads: Sender<InFlight>) {
     let _stop = StopOnDrop(Arc::clone(wal));
     let mut writer = Writer { wal, uploads, number: 0, object: object(wal, 0), syncs: Vec::new() };
-    // The store runs on real time, whichever clock the broker has.
-    let clock = SystemClock::default();
+    let clock = wal.incarnation.clock();
     let mut next_start = Duration::ZERO;
     while let Some(group) = wal.queue.take(next_start.saturating_sub(clock.monotonic())) {
         let started = clock.monotonic();

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io::{self, Write};
 use std::ops::Range;
 
-use highwater_app::cluster::Services;
+use highwater_app::cluster::{Network, Services};
 use highwater_config::BrokerSettings;
 use highwater_log::tiering::missing_segments;
 use highwater_metadata::Image;
@@ -30,7 +30,7 @@ pub(super) struct Survey {
 }
 
 pub(super) fn run(settings: &BrokerSettings, out: &mut dyn Write) -> Result<(), CommandError> {
-    let services = Services::connect(settings).map_err(failed)?;
+    let services = Services::connect(settings, &Network::default()).map_err(failed)?;
     let survey = Survey::take(&services, settings.memory_bytes)?;
     for wal in survey.wals.iter().filter(|wal| wal.is_damaged()) {
         survey.write_losses(wal, out)?;

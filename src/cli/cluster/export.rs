@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
 
-use highwater_app::cluster::Services;
+use highwater_app::cluster::{Network, Services};
 use highwater_app::{self as app, Preflight};
 use highwater_broker::{Broker, Recall};
 use highwater_config::BrokerSettings;
@@ -53,7 +53,7 @@ pub(super) fn run(
             "{partial} is left from an interrupted export; remove it"
         )));
     }
-    let services = Services::connect(&settings).map_err(failed)?;
+    let services = Services::connect(&settings, &Network::default()).map_err(failed)?;
     let settings = BrokerSettings {
         node_id_given: false,
         log_dirs: vec![partial.clone()],

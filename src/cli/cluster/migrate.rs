@@ -5,7 +5,7 @@
 use std::io::{self, Write};
 use std::sync::Arc;
 
-use highwater_app::cluster::Services;
+use highwater_app::cluster::{Network, Services};
 use highwater_app::store::CheckedStore;
 use highwater_app::{self as app, Preflight};
 use highwater_broker::Broker;
@@ -31,7 +31,7 @@ pub(super) fn run(
     let mut node = node.clone();
     node.set = with_unenforced_acls(&node.set);
     let settings = without_deletions(node.load(env.files.as_ref())?.settings);
-    let services = Services::connect(&settings).map_err(failed)?;
+    let services = Services::connect(&settings, &Network::default()).map_err(failed)?;
     check_unused(&services)?;
     let overlay = Env { files: Arc::new(Overlay::new(Arc::clone(&env.files))), ..env.clone() };
     let preflight = node.preflight(&overlay, settings.clone()).map_err(failed)?;

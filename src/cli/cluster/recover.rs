@@ -3,7 +3,7 @@
 
 use std::io::Write;
 
-use highwater_app::cluster::Services;
+use highwater_app::cluster::{Network, Services};
 use highwater_config::BrokerSettings;
 use highwater_metadata::etcd::{ClusterState, MetadataRoot};
 use highwater_storage::remote::wal::{Entry, EntryId};
@@ -12,7 +12,7 @@ use super::{failed, source_wals};
 use crate::CommandError;
 
 pub(super) fn run(settings: &BrokerSettings, out: &mut dyn Write) -> Result<(), CommandError> {
-    let services = Services::connect(settings).map_err(failed)?;
+    let services = Services::connect(settings, &Network::default()).map_err(failed)?;
     // etcd is read first: if a broker changes the metadata from now on, the change below fails.
     let view = services.read_view().map_err(failed)?;
     let entries = Entry::list(&services.store).map_err(failed)?;

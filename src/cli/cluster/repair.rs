@@ -5,7 +5,7 @@
 use std::io::{self, Write};
 
 use clap::Args;
-use highwater_app::cluster::Services;
+use highwater_app::cluster::{Network, Services};
 use highwater_config::BrokerSettings;
 use highwater_env::ByteBudget;
 use highwater_log::tiering::salvage;
@@ -37,7 +37,7 @@ pub(super) fn run(
     settings: &BrokerSettings,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let services = Services::connect(settings).map_err(failed)?;
+    let services = Services::connect(settings, &Network::default()).map_err(failed)?;
     if arguments.execute {
         close_abandoned(&services)?;
     }

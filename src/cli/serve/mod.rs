@@ -10,6 +10,7 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use highwater_app::cluster::{self, Join, Network};
 use highwater_app::{self as app, Running, StartArgs};
 use highwater_config::{BrokerSettings, Loaded};
 use highwater_env::{self as env, Clock, Env};
@@ -88,7 +89,10 @@ async fn serve(
         let args = StartArgs { env: env.clone(), settings: settings.clone() };
         let is_first = on_started.is_some();
         let starting = async {
-            if is_first { app::start(args).await } else { app::cluster::join_again(args).await }
+            match is_first {
+                true => app::start(args).await,
+                false => cluster::join(args, Network::default(), Join::Again).await,
+            }
         };
         let running = tokio::select! {
             started = starting => started.map_err(|e| CommandError::Failed(e.to_string()))?,

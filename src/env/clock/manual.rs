@@ -9,6 +9,9 @@ use highwater_types::Timestamp;
 use super::timeline::{ManualTimer, Timeline};
 use super::{Clock, Sleep};
 
+/// Nothing wakes a blocked thread when the clock is advanced, so it reads the clock this often.
+const BLOCKING_STEP: Duration = Duration::from_millis(4);
+
 /// A clock that moves only when it is advanced.
 #[derive(Debug)]
 pub struct ManualClock {
@@ -75,5 +78,9 @@ impl Clock for ManualClock {
             return Sleep::system(duration);
         }
         Sleep::manual(ManualTimer::start(Arc::clone(&self.timeline), duration))
+    }
+
+    fn blocking_step(&self, remaining: Duration) -> Duration {
+        remaining.min(BLOCKING_STEP)
     }
 }

@@ -42,6 +42,12 @@ pub trait Clock: Send + Sync + Debug {
     fn sleep_until(&self, deadline: Duration) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
         Box::pin(self.sleep(deadline.saturating_sub(self.monotonic())))
     }
+
+    /// For how much real time a thread may block that must wake up when `remaining` has passed.
+    #[doc(hidden)]
+    fn blocking_step(&self, remaining: Duration) -> Duration {
+        remaining
+    }
 }
 
 impl dyn Clock + '_ {
@@ -51,6 +57,25 @@ impl dyn Clock + '_ {
     /// succeeds, even with a zero `duration`.
     pub fn timeout<F: IntoFuture>(&self, duration: Duration, future: F) -> Timeout<F::IntoFuture> {
         Timeout::new(self.sleep(duration), future.into_future())
+    }
+
+    /// The same for a thread. Calls `wait`, which blocks for at most the given real time, until it
+    /// returns a value or `duration` has passed. It is called at least once.
+    #[doc(hidden)]
+    pub fn block_for<T>(
+        &self,
+        duration: Duration,
+        mut wait: impl FnMut(Duration) -> Option<T>,
+    ) -> Option<T> {
+        let deadline = self.monotonic().saturating_add(duration);
+        let mut remaining = duration;
+        loop {
+            let value = wait(self.blocking_step(remaining));
+            remaining = deadline.saturating_sub(self.monotonic());
+            if value.is_some() || remaining.is_zero() {
+                return value;
+            }
+        }
     }
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use highwater_config::EtcdSettings;
-use highwater_env::{Clock, IoRuntime, SystemClock};
+use highwater_env::{Clock, IoRuntime};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
@@ -59,7 +59,7 @@ struct Login {
 pub struct Etcd {
     pub(super) settings: EtcdSettings,
     pub(super) runtime: IoRuntime,
-    /// Leases run on real time, whichever clock the broker has.
+    /// The network's, which runs on real time whichever clock the broker has.
     pub(super) clock: Arc<dyn Clock>,
     http: Http,
     /// Counts the members that were found unavailable, and so selects the endpoint.
@@ -76,14 +76,14 @@ pub(super) struct Found {
 
 impl Etcd {
     /// Sends no request. Blocks to read certificates.
-    pub fn new(settings: EtcdSettings) -> Result<Arc<Self>, EtcdError> {
+    pub fn new(settings: EtcdSettings, clock: Arc<dyn Clock>) -> Result<Arc<Self>, EtcdError> {
         let http = Http::new(&settings).map_err(EtcdError::Rejected)?;
         let runtime = IoRuntime::start("etcd", 1)
             .map_err(|error| EtcdError::Rejected(format!("cannot start a thread: {error}")))?;
         Ok(Arc::new(Self {
             settings,
             runtime,
-            clock: Arc::new(SystemClock::default()),
+            clock,
             http,
             failures: AtomicUsize::new(0),
             login: Mutex::default(),

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use highwater_env::Shutdown;
+use highwater_env::{Clock, Shutdown};
 use highwater_observe::{LogInterval, warn};
 use highwater_storage::remote::wal::{EntryId, SummaryId, WalId};
 use highwater_types::BrokerId;
@@ -99,6 +99,11 @@ impl Incarnation {
 
     pub fn wal(&self) -> WalId {
         self.0.member.wal
+    }
+
+    /// The clock for everything that waits for etcd, the store or another broker.
+    pub fn clock(&self) -> &Arc<dyn Clock> {
+        &self.0.etcd.clock
     }
 
     /// Makes `summary` the start of every later replay of this incarnation's log.
@@ -242,7 +247,7 @@ impl Incarnation {
         self.call(|etcd| claim.release(etcd))
     }
 
-    /// Waits for `duration` of real time.
+    /// Waits for `duration` on [`Self::clock`].
     pub(crate) fn pause(&self, duration: Duration) -> Result<(), Deposed> {
         let Self(shared) = self;
         shared.etcd.runtime.block_on(shared.unless_ended(async {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt, stream};
 use highwater_config::{Provider, StoreUrl};
-use highwater_env::{self as env, Disk, FileSystem, SystemClock};
+use highwater_env::{self as env, Disk, FileSystem};
 use highwater_security::tls::ClientTls;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::MicrosoftAzureBuilder;
@@ -42,13 +42,18 @@ pub(super) struct Client {
 }
 
 impl Client {
-    /// Takes the endpoint and the credentials from the environment. Sends no request. Blocks.
-    pub(super) fn new(url: &StoreUrl, patience: &Patience) -> Result<Self, StoreError> {
+    /// Takes the credentials and the default endpoint from the environment. Sends no request.
+    /// Blocks.
+    pub(super) fn new(
+        url: &StoreUrl,
+        s3_endpoint: Option<&str>,
+        patience: &Patience,
+    ) -> Result<Self, StoreError> {
         match url {
             StoreUrl::Directory(path) => Self::in_directory(path),
             StoreUrl::Bucket { provider, bucket, prefix } => {
-                let store =
-                    PrefixStore::new(connect(*provider, bucket, patience)?, prefix.as_str());
+                let store = connect(*provider, bucket, s3_endpoint, patience)?;
+                let store = PrefixStore::new(store, prefix.as_str());
                 Ok(Self { store: Arc::new(store), directory: None })
             }
         }
@@ -89,17 +94,22 @@ fn install_crypto_provider() {
 fn connect(
     provider: Provider,
     bucket: &str,
+    s3_endpoint: Option<&str>,
     patience: &Patience,
 ) -> Result<Arc<dyn ObjectStore>, StoreError> {
     install_crypto_provider();
     let backoff = BackoffConfig::default();
     let retry = RetryConfig { backoff, max_retries: RETRIES_MAX, retry_timeout: RETRY_TIMEOUT };
     let rejected = |error: object_store::Error| StoreError::Rejected(describe(&error));
-    let clock = Arc::new(SystemClock::default());
+    let clock = Arc::clone(&patience.clock);
     // Only a built client has the provider of credentials that the environment selects.
     Ok(match provider {
         Provider::S3 => {
-            let builder = s3_builder(patience)?.with_bucket_name(bucket).with_retry(retry);
+            let builder = match s3_endpoint {
+                Some(endpoint) => s3_builder_at(endpoint, patience),
+                None => s3_builder(patience)?,
+            };
+            let builder = builder.with_bucket_name(bucket).with_retry(retry);
             let plain = builder.clone().build().map_err(rejected)?;
             let builder = builder.with_credentials(WithFallback::new(plain.credentials(), clock));
             Arc::new(builder.build().map_err(rejected)?)
@@ -162,6 +172,16 @@ fn s3_builder(patience: &Patience) -> Result<AmazonS3Builder, StoreError> {
         [Key::S3Endpoint, Key::Endpoint].iter().find_map(|key| builder.get_config_value(key));
     let is_plain = endpoint.is_some_and(|endpoint| endpoint.starts_with("http://"));
     Ok(if is_plain { builder.with_allow_http(true) } else { builder })
+}
+
+/// For a server that accepts any credentials.
+fn s3_builder_at(endpoint: &str, patience: &Patience) -> AmazonS3Builder {
+    AmazonS3Builder::new()
+        .with_http_connector(Connector::new(patience))
+        .with_endpoint(endpoint)
+        .with_allow_http(true)
+        .with_access_key_id("any")
+        .with_secret_access_key("any")
 }
 
 /// The client panics on a value that it cannot put into a URL or a header.
@@ -378,13 +398,9 @@ mod tests {
             (String::new(), "Unavailable"),
         ] {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let store = AmazonS3Builder::new()
-                .with_http_connector(Connector::new(&Patience::default()))
-                .with_endpoint(format!("http://{}", listener.local_addr().unwrap()))
-                .with_allow_http(true)
-                .with_bucket_name("bucket")
-                .with_access_key_id("key")
-                .with_secret_access_key("secret");
+            let endpoint = format!("http://{}", listener.local_addr().unwrap());
+            let patience = Patience::new(Arc::new(env::SystemClock::default()));
+            let store = s3_builder_at(&endpoint, &patience).with_bucket_name("bucket");
             let client = Client { store: Arc::new(store.build().unwrap()), directory: None };
             let respond = async {
                 let (mut socket, _) = listener.accept().await.unwrap();

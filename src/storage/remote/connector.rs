@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use highwater_config::decode_text;
-use highwater_env::{self as env, SystemClock};
+use highwater_env as env;
 use highwater_security::tls::{ClientTls, system_authorities};
 use object_store::client::{HttpClient, HttpConnector, ReqwestConnector};
 use object_store::{ClientConfigKey as Key, ClientOptions};
@@ -89,8 +89,7 @@ impl HttpConnector for Connector {
         let client = self
             .build(options)
             .map_err(|source| object_store::Error::Generic { store: "HTTP client", source })?;
-        let clock = Arc::new(SystemClock::default());
-        Ok(HttpClient::new(Retrying::new(client, self.patience.clone(), clock)))
+        Ok(HttpClient::new(Retrying::new(client, self.patience.clone())))
     }
 }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
+use highwater_env::Clock;
 
 /// A request, which starts when it is polled and includes its retries.
 pub(super) type Request<T> = BoxFuture<'static, Result<T, StoreError>>;
@@ -42,8 +43,9 @@ pub(super) trait Upload: Debug + Send {
 
 /// For how long the requests to one store are repeated. A command has no retry of its own, so it
 /// waits for minutes. A broker has one, which releases its memory and its thread in between.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(super) struct Patience {
+    pub(super) clock: Arc<dyn Clock>,
     is_short: Arc<AtomicBool>,
 }
 
@@ -52,6 +54,10 @@ impl Patience {
     /// Leaves room for further attempts within the 30 s after which a broker leaves its cluster.
     pub(super) const SHORT: Duration = Duration::from_secs(10);
     const LONG: Duration = Duration::from_secs(180);
+
+    pub(super) fn new(clock: Arc<dyn Clock>) -> Self {
+        Self { clock, is_short: Arc::default() }
+    }
 
     pub(super) fn get(&self) -> Duration {
         if self.is_short.load(Ordering::Relaxed) { Self::SHORT } else { Self::LONG }

@@ -93,7 +93,8 @@ impl HttpService for Retrying {
 }
 
 impl Retrying {
-    pub(super) fn new(client: HttpClient, patience: Patience, clock: Arc<dyn Clock>) -> Self {
+    pub(super) fn new(client: HttpClient, patience: Patience) -> Self {
+        let clock = Arc::clone(&patience.clock);
         let hedges = Semaphore::new(HEDGES_MAX);
         Self { client, patience, clock, has_worked: AtomicBool::new(false), hedges }
     }

@@ -24,7 +24,7 @@ pub struct Store {
     url: StoreUrl,
     pub(super) objects: Box<dyn Objects>,
     pub(super) runtime: IoRuntime,
-    /// The network runs on real time, whichever clock the broker has.
+    /// The network's, which runs on real time whichever clock the broker has.
     pub(super) clock: Arc<dyn Clock>,
     patience: Patience,
     closed: Shutdown,
@@ -41,20 +41,33 @@ impl<T> Pending<T> {
     }
 
     /// Returns `None` if the request has not ended within `timeout`.
-    pub(super) fn wait_for(&self, timeout: Duration) -> Option<Result<T, StoreError>> {
-        match self.0.recv_timeout(timeout) {
+    pub(super) fn wait_for(
+        &self,
+        clock: &dyn Clock,
+        timeout: Duration,
+    ) -> Option<Result<T, StoreError>> {
+        clock.block_for(timeout, |step| match self.0.recv_timeout(step) {
             Err(RecvTimeoutError::Timeout) => None,
             received => Some(received.unwrap_or(Err(StoreError::Closed))),
-        }
+        })
     }
 }
 
 impl Store {
     /// Sends no request.
-    #[cfg(feature = "store")]
     pub fn open(url: &StoreUrl) -> Result<Arc<Self>, StoreError> {
-        let patience = Patience::default();
-        let client = super::client::Client::new(url, &patience)?;
+        Self::open_at(url, None, Arc::new(SystemClock::default()))
+    }
+
+    /// With `s3_endpoint`, an `s3://` store is there, and nothing is taken from the environment.
+    #[cfg(feature = "store")]
+    pub fn open_at(
+        url: &StoreUrl,
+        s3_endpoint: Option<&str>,
+        clock: Arc<dyn Clock>,
+    ) -> Result<Arc<Self>, StoreError> {
+        let patience = Patience::new(clock);
+        let client = super::client::Client::new(url, s3_endpoint, &patience)?;
         let objects: Box<dyn Objects> = match url {
             StoreUrl::Directory(root) => {
                 Box::new(super::mounted::Mounted::new(client, root.as_ref()))
@@ -65,7 +78,11 @@ impl Store {
     }
 
     #[cfg(not(feature = "store"))]
-    pub fn open(_: &StoreUrl) -> Result<Arc<Self>, StoreError> {
+    pub fn open_at(
+        _: &StoreUrl,
+        _: Option<&str>,
+        _: Arc<dyn Clock>,
+    ) -> Result<Arc<Self>, StoreError> {
         Err(StoreError::Rejected(highwater_config::NO_CLIENT.to_owned()))
     }
 
@@ -81,7 +98,7 @@ impl Store {
             url: url.clone(),
             objects,
             runtime,
-            clock: Arc::new(SystemClock::default()),
+            clock: Arc::clone(&patience.clock),
             patience,
             closed: Shutdown::default(),
             metrics: Arc::default(),

@@ -83,7 +83,7 @@ impl Bucket {
         Store::new(
             &StoreUrl::Directory(path.to_owned()),
             Box::new(self.clone()),
-            Patience::default(),
+            Patience::new(Arc::new(highwater_env::SystemClock::default())),
         )
         .unwrap()
     }

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io;
 use std::sync::Arc;
 
-use highwater_env::{self as env, Clock, SystemClock};
+use highwater_env as env;
 use highwater_log::tiering::{LogImport, LogImports, salvage};
 use highwater_metadata::{Image, Topic, transitions};
 use highwater_observe::{error, info};
@@ -35,7 +35,7 @@ impl Worker {
         &mut self,
         source_wals: &BTreeMap<WalId, Partitions>,
     ) -> Result<(), WorkError> {
-        let clock = SystemClock::default();
+        let clock = Arc::clone(self.wal.incarnation.clock());
         let staging = self.metadata.directory().join(STAGING_DIRECTORY);
         let started = clock.monotonic();
         let files = Arc::clone(&self.env.files);

@@ -74,10 +74,12 @@ impl Cleanup {
         let _stop = StopOnDrop(Arc::clone(&self.wal));
         let warnings = LogInterval::<60>::new();
         loop {
-            let first = match reports.recv_timeout(CHECK_INTERVAL) {
-                Err(RecvTimeoutError::Disconnected) => return,
-                received => received.ok(),
+            let receive = |step| match reports.recv_timeout(step) {
+                Err(RecvTimeoutError::Timeout) => None,
+                received => Some(received),
             };
+            let received = self.wal.incarnation.clock().block_for(CHECK_INTERVAL, receive);
+            let Ok(first) = received.transpose() else { return };
             for unused in first.into_iter().chain(reports.try_iter()) {
                 match unused {
                     Unused::Replaced(replaced) => self.replaced.push_back(replaced),

@@ -22,7 +22,7 @@ use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use highwater_env::{Clock, Env, SystemClock, is_resource_exhausted, spawn_thread};
+use highwater_env::{Env, is_resource_exhausted, spawn_thread};
 use highwater_metadata::MetadataStore;
 use highwater_metadata::etcd::Members;
 use highwater_observe::{LogInterval, info, warn};
@@ -174,7 +174,7 @@ impl Worker {
     /// Runs until the incarnation ends.
     fn run(mut self) {
         let _stop = StopOnDrop(Arc::clone(&self.wal));
-        let clock = SystemClock::default();
+        let clock = Arc::clone(self.wal.incarnation.clock());
         let mut next_cleanup = Duration::ZERO;
         let mut next_damage_check = Duration::ZERO;
         loop {
@@ -260,7 +260,7 @@ impl Worker {
         &mut self,
         attempt: impl Fn(&mut Self) -> Result<(), WorkError>,
     ) -> Result<(), WorkError> {
-        let clock = SystemClock::default();
+        let clock = Arc::clone(self.wal.incarnation.clock());
         let deadline = clock.monotonic() + FAILING_MAX;
         loop {
             let Err(error) = attempt(self) else { return Ok(()) };

@@ -92,13 +92,10 @@ impl Worker {
     }
 
     fn wait_for_uploads(&self) {
-        for _ in 0..UPLOAD_TIMEOUT.div_duration_f32(UPLOAD_CHECK_INTERVAL) as u32 {
-            if self.tiering.wait_until_idle_for(UPLOAD_CHECK_INTERVAL)
-                || self.members.has_changed().unwrap_or(true)
-            {
-                return;
-            }
-        }
+        self.wal.incarnation.clock().block_for(UPLOAD_TIMEOUT, |step| {
+            let is_idle = self.tiering.wait_until_idle_for(step.min(UPLOAD_CHECK_INTERVAL));
+            (is_idle || self.members.has_changed().unwrap_or(true)).then_some(())
+        });
     }
 
     /// Writes and commits a summary with the open and the released logs, and with whatever `extend`

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use highwater_coordinator::transactions::WriteMarkers;
-use highwater_env::{Backoff, Clock, SystemClock};
+use highwater_env::Backoff;
 use highwater_metadata::Image;
 use highwater_observe::warn;
 use highwater_types::wire::wire_structs;
@@ -76,7 +76,8 @@ impl Coordinators {
         shard: PartitionIndex,
         request: &WriteMarkers,
     ) -> Option<()> {
-        let clock = SystemClock::default();
+        let clock = cluster.peers.clock();
+        let warn_at = clock.monotonic() + DELAY_WARNING;
         let mut changes = cluster.metadata_changes();
         let mut backoff = RETRY_BACKOFF;
         let mut has_warned = false;
@@ -90,7 +91,7 @@ impl Coordinators {
             if remaining.is_empty() {
                 return Some(());
             }
-            if !has_warned && clock.monotonic() >= DELAY_WARNING {
+            if !has_warned && clock.monotonic() >= warn_at {
                 has_warned = true;
                 let id = request.id.as_str();
                 let partitions = remaining.len();

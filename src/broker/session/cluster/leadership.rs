@@ -2,16 +2,16 @@
 //! old log end offset or committed offset would make a consumer repeat records, and
 //! OFFSET_OUT_OF_RANGE would make it skip them.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_env::{Clock, SystemClock};
 use highwater_metadata::etcd::Deposed;
 
 use crate::fetch_sessions::SessionError;
 use crate::session::Session;
 use crate::{BoxFuture, FetchError, Fetched, SessionFetched, Step};
 
-/// In real time. It is below the clients' request timeouts.
+/// It is below the clients' request timeouts.
 const ADOPTION_WAIT_MAX: Duration = Duration::from_secs(20);
 
 type FetchResult = Result<SessionFetched, SessionError>;
@@ -35,12 +35,12 @@ impl Session {
     /// librdkafka does not retry every request that gets NOT_COORDINATOR.
     pub fn confirm_coordinator(&self) -> Option<BoxFuture<Result<(), Deposed>>> {
         let confirmed = self.confirm_leadership()?;
+        let clock = Arc::clone(self.broker().wal.as_ref()?.0.incarnation.clock());
         let session = self.clone();
         Some(Box::pin(async move {
             confirmed.await?;
             let broker = session.broker();
             if broker.metadata.image().controller() == Some(session.node_id()) {
-                let clock: &dyn Clock = &SystemClock::default();
                 let loaded = broker.partitions.until_coordinator();
                 // After the timeout, the handler responds with NOT_COORDINATOR.
                 let _ = clock.timeout(ADOPTION_WAIT_MAX, loaded).await;

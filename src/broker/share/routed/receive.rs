@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use highwater_env::{Clock, Sleep, SystemClock};
+use highwater_env::Sleep;
 use highwater_metadata::leaders::NO_LEADER;
 use highwater_types::BrokerId;
 
@@ -93,7 +93,7 @@ impl Receive {
                 return None;
             }
             if woken_by.is_some() {
-                SystemClock::default().sleep(MISS_BACKOFF).await;
+                self.router.peers.clock().sleep(MISS_BACKOFF).await;
             }
             woken_by = match self.wait(topics_changed).await {
                 Wakeup::Watch(leader) => Some(leader),
@@ -183,7 +183,7 @@ impl Receive {
                 leader
             });
         }
-        let backoff = SystemClock::default().sleep(RETRY_BACKOFF);
+        let backoff = self.router.peers.clock().sleep(RETRY_BACKOFF);
         tokio::select! {
             biased;
             () = self.session.ended() => Wakeup::End,

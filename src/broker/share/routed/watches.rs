@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_env::{self as env, Clock, Shutdown, SystemClock};
+use highwater_env::{self as env, Shutdown};
 use highwater_types::BrokerId;
 use parking_lot::Mutex;
 
@@ -55,7 +55,7 @@ impl Router {
             if is_admitted {
                 this.run_watch(key).await;
             } else {
-                SystemClock::default().sleep(POLL_INTERVAL).await;
+                this.peers.clock().sleep(POLL_INTERVAL).await;
             }
             signal.request();
         }));

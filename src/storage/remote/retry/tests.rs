@@ -68,7 +68,7 @@ impl Fixture {
     fn new(replies: &[Reply]) -> Self {
         let clock = Arc::new(ManualClock::with_timers(Timestamp::new(0)));
         let server = HttpClient::new(Server(Mutex::new(replies.iter().copied().collect())));
-        Self { client: Retrying::new(server, Patience::default(), Arc::clone(&clock) as _), clock }
+        Self { client: Retrying::new(server, Patience::new(Arc::clone(&clock) as _)), clock }
     }
 
     /// Returns the status of the whole response, if there is one, and the seconds that it took.

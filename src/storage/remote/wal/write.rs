@@ -94,8 +94,8 @@ pub struct PendingPut(Pending<Duration>);
 
 impl PendingPut {
     /// Returns how long the upload took, or `None` if it has not ended within `timeout`. Blocks.
-    pub fn wait(&self, timeout: Duration) -> Option<Result<Duration, StoreError>> {
-        self.0.wait_for(timeout)
+    pub fn wait(&self, store: &Store, timeout: Duration) -> Option<Result<Duration, StoreError>> {
+        self.0.wait_for(store.clock.as_ref(), timeout)
     }
 }
 
