@@ -273,6 +273,7 @@ impl Running {
     /// then runs recovery.
     pub async fn stop(self) -> Result<(), CloseError> {
         self.health.enter(Phase::Stopping);
+        self.broker.prepare_handover().await;
         self.gateway.end_tasks().await;
         // Group members waiting for a rebalance would delay the shutdown.
         self.broker.stop_groups();

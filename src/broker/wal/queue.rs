@@ -53,6 +53,8 @@ struct State {
     /// What the committed summary has replaced, and the size of the batches in it.
     summarized: Position,
     summary_bytes: u64,
+    /// See [`WalQueue::summarize_now`].
+    is_summary_requested: bool,
     /// The writer has had to wait for an upload since it took its group.
     is_congested: bool,
     /// The summary thread has other work; see [`WalQueue::wake`].
@@ -165,7 +167,18 @@ impl WalQueue {
         );
         state.summarized = position;
         state.summary_bytes = bytes;
+        state.is_summary_requested = false;
         self.publish(&state);
+        self.confirmed.notify_all();
+    }
+
+    /// Makes a summary due, and waits up to `limit` until one is committed. Blocks.
+    pub(crate) fn summarize_now(&self, limit: Duration) {
+        let mut state = self.state.lock();
+        state.is_summary_requested = true;
+        self.summary_due.notify_all();
+        let is_pending = |state: &mut State| state.is_summary_requested && !state.is_closed;
+        self.wait_while(&self.confirmed, &mut state, is_pending, limit);
     }
 
     /// Waits up to `limit` until the log needs a summary or [`Self::wake`] is called, and returns
@@ -228,7 +241,8 @@ impl WalQueue {
     }
 
     fn is_summary_due(&self, state: &State) -> bool {
-        state.confirmed.bytes - state.summarized.bytes >= self.replay_bytes
+        state.is_summary_requested
+            || state.confirmed.bytes - state.summarized.bytes >= self.replay_bytes
             || state.confirmed.objects - state.summarized.objects >= REPLAY_OBJECTS_MAX
             || self.is_replay_too_long(state)
     }

@@ -81,8 +81,8 @@ fn obstacle(arguments: &RepairArguments, survey: &Survey, wal: &ReadWal) -> Opti
     let owner = survey.view.members.iter().find(|(_, member)| member.wal == wal.id());
     if let Some((node, _)) = owner {
         return Some(format!(
-            "broker {node} still has these records, and they are lost if it stops before its next \
-             summary. Reassign one of its partitions now, which makes it write one"
+            "broker {node} still has these records, and they are lost if it is killed before its \
+             next summary. Restart it cleanly now, which makes it write one"
         ));
     }
     if arguments.execute && survey.view.wal(wal.id()).is_open {

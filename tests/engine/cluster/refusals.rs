@@ -17,7 +17,7 @@ fn stopped_cluster() -> (Cluster, Node) {
     let mut leader = cluster.start();
     leader.create(&[("internal.segment.bytes", "100000")]);
     leader.produce(12);
-    leader.stop();
+    leader.stop_without_summary();
     (cluster, leader)
 }
 

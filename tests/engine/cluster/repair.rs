@@ -31,7 +31,7 @@ fn stopped_cluster() -> Cluster {
     leader.create(&LARGE_SEGMENTS);
     leader.produce(4);
     produce_to(&leader, "late");
-    leader.stop();
+    leader.stop_without_summary();
     assert_eq!(cluster.log_objects().len(), 6);
     cluster
 }
@@ -123,7 +123,7 @@ fn a_lost_marker_needs_the_consent_of_the_operator() {
     leader.produce_in_transaction(7, 0..2);
     leader.end_transaction(7, false);
     leader.produce(1);
-    leader.stop();
+    leader.stop_without_summary();
     let objects = cluster.log_objects();
     flip_bit(&objects[1], 30);
     assert!(!cluster.run(&["repair"]).unwrap().contains("marker"));
@@ -136,7 +136,7 @@ fn a_lost_marker_needs_the_consent_of_the_operator() {
 }
 
 #[test]
-fn the_log_of_a_running_broker_is_not_repaired() {
+fn the_log_of_a_running_broker_is_repaired_only_by_its_clean_stop() {
     let cluster = Cluster::new(&[]);
     let mut leader = cluster.start();
     leader.create(&LARGE_SEGMENTS);
@@ -147,6 +147,10 @@ fn the_log_of_a_running_broker_is_not_repaired() {
     cluster.run(&["repair", "--execute"]).unwrap_err();
     assert_eq!(cluster.objects(""), before);
     leader.produce(1);
+
+    leader.stop();
+    cluster.run(&["check"]).unwrap();
+    cluster.replace(&leader).assert_whole_from(0);
 }
 
 #[test]

@@ -122,6 +122,14 @@ impl Node {
         stopped.map_err(|error| error.to_string())
     }
 
+    /// Leaves a cluster as if the last summary had timed out, so that the log objects are needed.
+    pub fn stop_without_summary(&mut self) {
+        let (runtime, running) = self.process.take().unwrap();
+        let broker = Arc::clone(running.broker());
+        finish(&runtime, runtime.spawn_blocking(move || broker.close())).unwrap().unwrap();
+        runtime.shutdown_timeout(HANG_TIMEOUT);
+    }
+
     /// Waits until the broker asks to be stopped.
     pub fn wait_for_failure(&self) {
         finish(&self.process.as_ref().unwrap().0, self.running().failed());
