@@ -122,6 +122,7 @@ impl Worker {
         let written = write();
         if written.is_err() {
             self.storage.defer_deletions(segments);
+            self.storage.note_deleted_records();
             return written;
         }
         self.storage.store.metrics.wal.summaries.increment();
