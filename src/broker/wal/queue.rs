@@ -113,13 +113,18 @@ impl WalQueue {
         if state.groups_confirmed > group { Ok(()) } else { Err(Deposed) }
     }
 
-    /// Waits for `pause`, and then for a group. Returns `None` once the queue is closed. Blocks.
-    pub(super) fn take(&self, pause: Duration) -> Option<Group> {
+    /// Waits for `pause`, and then for a group. One that begins only then is given `linger` to
+    /// grow. Returns `None` once the queue is closed. Blocks.
+    pub(super) fn take(&self, pause: Duration, linger: Duration) -> Option<Group> {
         let mut state = self.state.lock();
         state.is_congested = false;
         self.publish(&state);
         self.wait_while(&self.pushed, &mut state, |state| !state.is_closed, pause);
-        self.pushed.wait_while(&mut state, |state| !state.waiting.is_pending && !state.is_closed);
+        if !state.waiting.is_pending {
+            let is_empty = |state: &mut State| !state.waiting.is_pending && !state.is_closed;
+            self.pushed.wait_while(&mut state, is_empty);
+            self.wait_while(&self.pushed, &mut state, |state| !state.is_closed, linger);
+        }
         if state.is_closed {
             return None;
         }

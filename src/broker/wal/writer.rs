@@ -18,6 +18,9 @@ const OBJECT_BYTES_MAX: usize = 8 << 20;
 /// The bounds of the interval between objects, when it follows the latency of the store.
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
 const INTERVAL_MAX: Duration = Duration::from_millis(250);
+/// A client sends its requests in a burst. An idle writer waits one part in this many of a PUT for
+/// the rest of it, which would otherwise wait for a second PUT.
+const LINGER_PARTS: u32 = 32;
 const HEDGE_AFTER_MIN: Duration = Duration::from_millis(100);
 const LATENCY_SAMPLES: usize = 32;
 
@@ -26,7 +29,8 @@ pub(super) fn run(wal: &Arc<Wal>, uploads: Sender<InFlight>) {
     let mut writer = Writer { wal, uploads, number: 0, object: object(wal, 0), syncs: Vec::new() };
     let clock = wal.incarnation.clock();
     let mut next_start = Duration::ZERO;
-    while let Some(group) = wal.queue.take(next_start.saturating_sub(clock.monotonic())) {
+    let mut linger = Duration::ZERO;
+    while let Some(group) = wal.queue.take(next_start.saturating_sub(clock.monotonic()), linger) {
         let started = clock.monotonic();
         let first = writer.number;
         if let Err(error) = writer.write(group) {
@@ -34,8 +38,10 @@ pub(super) fn run(wal: &Arc<Wal>, uploads: Sender<InFlight>) {
         }
         // After a group that has filled an object, waiting would save no request.
         if writer.number == first + 1 {
-            let median = || wal.latencies.lock().percentile(50).clamp(INTERVAL_MIN, INTERVAL_MAX);
-            next_start = started + wal.settings.interval.unwrap_or_else(median);
+            let median = wal.latencies.lock().percentile(50).min(INTERVAL_MAX);
+            let interval = wal.settings.interval.unwrap_or(median.max(INTERVAL_MIN));
+            next_start = started + interval;
+            linger = median.min(interval) / LINGER_PARTS;
         }
     }
 }
