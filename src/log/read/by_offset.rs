@@ -11,7 +11,7 @@ use smallvec::{SmallVec, smallvec};
 use super::view::{LogView, ReadError, ReadLimit};
 use crate::segment::FileKind;
 use crate::segment::access::Access;
-use crate::segment::checked_scan::{CheckedScan, CorruptBatch, Gaps};
+use crate::segment::checked_scan::{CheckedScan, CorruptBatch, Gaps, has_valid_checksum};
 use crate::segment::header_scan::{HeaderScan, LocatedBatch};
 use crate::slice::{Part, Slice};
 
@@ -81,7 +81,14 @@ impl LogView {
             end = end.min(first.end().next_multiple_of(BLOCK_BYTES));
         }
         let (start, end) = limit_range(&first, end, &limit);
-        Ok(self.read_segment(number, start, end, access)?)
+        let slice = self.read_segment(number, start, end, access)?;
+        // A consumer that meets a corrupt batch later in the slice fetches from there next.
+        if let Some(remote) = self.segments[number].files.remote()
+            && !has_valid_checksum(self.segments[number].open_log(access)?.as_ref(), &first)?
+        {
+            remote.object()?.discard_corrupt();
+        }
+        Ok(slice)
     }
 
     /// Finds the batch with which a read from `from` begins, and the number of its segment.
@@ -127,7 +134,10 @@ impl LogView {
             if access == Access::Cached {
                 return Err(io::ErrorKind::WouldBlock.into());
             }
-            segment.files.report_corruption(&corrupt.to_string());
+            match segment.files.remote() {
+                Some(remote) => remote.object()?.discard_corrupt(),
+                None => segment.files.report_corruption(&corrupt.to_string()),
+            }
         }
         Ok(found)
     }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use highwater_env::{self as env, ByteBudget, BytePermit, File, FileSystem, OpenMode};
-use highwater_observe::{LogInterval, StoreOperation, warn};
+use highwater_observe::{LogInterval, StoreOperation, error, warn};
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::watch;
 
@@ -169,6 +169,21 @@ impl BlockCache {
 
     pub(super) fn contains(&self, key: Key) -> bool {
         self.state.lock().entries.contains_key(&key)
+    }
+
+    /// Drops the downloaded blocks of an object that has damaged content. Blocks.
+    pub(super) fn discard(&self, object: u64, name: &str) {
+        if self.failure_log.is_due(self.store.clock.monotonic().as_secs()) {
+            error!(
+                object = name,
+                "a batch of a remote segment is corrupt; it is downloaded again for each read until the object is restored"
+            );
+        }
+        let mut state = self.state.lock();
+        let keys = Vec::from_iter(state.by_use.values().copied().filter(|key| key.0 == object));
+        let file_numbers = Vec::from_iter(keys.into_iter().filter_map(|key| state.remove(key)));
+        drop(state);
+        self.remove_blocks(&file_numbers);
     }
 
     /// Opens the file of a block. Blocks.

@@ -54,6 +54,11 @@ impl RemoteObject {
         miss.map_or(Ok(opened), Err)
     }
 
+    /// Reports that a batch is corrupt, and makes the next read download it again. Blocks.
+    pub fn discard_corrupt(&self) {
+        self.cache.discard(self.id, &self.name);
+    }
+
     /// How many blocks to download ahead of a read at `position`. A reader that continues from the
     /// previous block gets two rounds of downloads, so that they go on while it waits for one.
     pub fn read_ahead_blocks(&self, position: u64) -> usize {

@@ -1,12 +1,15 @@
 //! Outages of the store, a full disk, damaged files and power cuts.
 
+use std::fs;
+use std::path::PathBuf;
+
 use highwater::env::{FileSystem, OpenMode};
 use highwater::metadata::{ConfigChange, ConfigResource};
 use highwater::types::TopicName;
 use kafka_protocol::ResponseError::KafkaStorageError;
 
 use super::client::{Configs, TIERED};
-use super::node::{DELETE_DELAY_MS, Node};
+use super::node::{DELETE_DELAY_MS, Node, name_of};
 use crate::faults::file_kinds::{DAMAGES, Damage, Source, assert_covers};
 use crate::support::scheduling::decode;
 use crate::support::tier::sweep_stride;
@@ -28,6 +31,25 @@ fn an_outage_fails_only_remote_reads_drops_nothing_and_ends_by_itself() {
     node.settle();
     assert_eq!((node.uploaded(), node.local()), (vec![0, 4, 8, 12, 16, 20], vec![24]));
     node.assert_whole_from(0);
+}
+
+#[test]
+fn a_restored_object_is_served_again_without_a_restart() {
+    // The base offset and the length of the first batch, and one of its records.
+    for position in [6, 10, 100] {
+        let node = Node::simulated().offloaded();
+        let is_first = |path: &PathBuf| name_of(path).contains("-00000000000000000000-");
+        let object = node.objects().into_iter().find(is_first).unwrap();
+        let intact = fs::read(&object).unwrap();
+        let mut damaged = intact.clone();
+        damaged[position] ^= 0x40;
+        fs::write(&object, damaged).unwrap();
+        let served = node.fetch(0).records.unwrap_or_default();
+        assert!(served.is_empty() || served[position] != intact[position], "{position}");
+
+        fs::write(&object, intact).unwrap();
+        node.assert_whole_from(0);
+    }
 }
 
 #[test]
