@@ -21,6 +21,7 @@ mod io_runtime;
 mod listening_socket;
 mod mapped;
 mod memory;
+mod mistakes;
 mod overlay;
 mod pinned;
 mod platform;
@@ -58,6 +59,8 @@ pub use mapped::MappedFile;
 pub use memory::memory_limit;
 #[doc(hidden)]
 pub use memory::{trim_heap, tune_allocator};
+#[doc(hidden)]
+pub use mistakes::Mistake;
 #[doc(hidden)]
 pub use overlay::{Change, Overlay};
 pub use pinned::{PinBudget, PinnedFile};

@@ -1,6 +1,7 @@
 //! The records with which brokers join and leave a cluster, and partitions change their leaders
 //! (`docs/internals/decisions/27-cluster.md`). These are pure functions of the image.
 
+use highwater_env::Mistake;
 use highwater_storage::remote::wal::{LogId, WalId};
 use highwater_types::{BrokerId, DirectoryId, LeaderEpoch, Offset, PartitionIndex};
 
@@ -63,8 +64,10 @@ pub fn adopt(
     logs: impl Iterator<Item = (LogId, LeaderEpoch)>,
 ) -> Vec<MetadataRecord> {
     let Some(node) = live_node(image, wal) else { return Vec::new() };
-    let unchanged =
-        |(log, epoch)| find(image, log).filter(|partition| partition.2.leader_epoch == epoch);
+    let is_checked = !Mistake::AdoptWithoutEpochCheck.is_planted();
+    let unchanged = |(log, epoch)| {
+        find(image, log).filter(|partition| partition.2.leader_epoch == epoch || !is_checked)
+    };
     logs.filter_map(unchanged).map(|partition| change(partition, node, DirectoryId::ZERO)).collect()
 }
 

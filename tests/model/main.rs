@@ -13,6 +13,7 @@
 //! | `MODEL_SEED=7` | runs one seed, or a comma-separated list |
 //! | `MODEL_SECONDS=3600` | runs new seeds for that long and lists those that failed; with `MODEL_SEED`, repeats those |
 //! | `MODEL_ONLY=Gateway` | skips the cases whose name does not contain this text |
+//! | `MODEL_MISTAKE=Adopt` | only searches for the planted mistakes whose name contains this text |
 //!
 //! A seed fixes the operations, the faults and the broker's random numbers, but not the
 //! interleaving of its threads, so a failure may need several runs to recur.
@@ -82,6 +83,9 @@ const REGRESSION_SEEDS_WITH_FEATURES: [u64; 2] = [1_591_224_681, 1_591_224_724];
 
 #[test]
 fn the_broker_keeps_everything_it_acknowledged() {
+    if let Ok(name) = std::env::var("MODEL_MISTAKE") {
+        return runner::run_all(std::iter::empty(), Some(&name));
+    }
     let chosen: Option<Vec<u64>> = std::env::var("MODEL_SEED")
         .ok()
         .map(|list| list.split(',').map(|seed| seed.parse().expect("MODEL_SEED")).collect());
@@ -89,7 +93,9 @@ fn the_broker_keeps_everything_it_acknowledged() {
         .ok()
         .map(|seconds| Duration::from_secs(seconds.parse().expect("MODEL_SECONDS")))
         .map(|duration| Instant::now() + duration);
-    let scenarios = if chosen.is_none() && deadline.is_none() { scenarios::all() } else { vec![] };
+    let is_default = chosen.is_none() && deadline.is_none();
+    let scenarios = if is_default { scenarios::all() } else { vec![] };
+    let has_mistakes = is_default && support::tier::is_long() && cfg!(feature = "store");
     let seeds: Box<dyn Iterator<Item = u64>> = match (chosen, deadline) {
         (None, None) => Box::new(support::tier::seeds(FIXED_SEEDS).chain(REGRESSION_SEEDS)),
         (Some(chosen), None) => Box::new(chosen.into_iter()),
@@ -97,5 +103,8 @@ fn the_broker_keeps_everything_it_acknowledged() {
         (None, Some(_)) => Box::new(u64::from(SystemRandom.next_u64() as u32)..),
     };
     let seeds = seeds.take_while(|_| deadline.is_none_or(|end| Instant::now() < end));
-    runner::run_all(scenarios.into_iter().chain(seeds.flat_map(Case::of_seed)));
+    runner::run_all(
+        scenarios.into_iter().chain(seeds.flat_map(Case::of_seed)),
+        has_mistakes.then_some(""),
+    );
 }

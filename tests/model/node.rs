@@ -3,12 +3,13 @@
 //! A crash takes a snapshot of the disk. The old broker keeps running on the abandoned disk until
 //! the test notices, and its responses after the snapshot count as lost.
 
+use std::collections::HashMap;
 use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use highwater::app::{Running, StartArgs};
-use highwater::config::BrokerSettings;
 use highwater::env::{Clock, Env, ManualClock, Random, SeededRandom};
 use highwater::types::Timestamp;
 use highwater_broker::DeadLetterCounts;
@@ -19,8 +20,8 @@ use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
 use crate::client::{Failure, Reply, http};
-use crate::settings::{self, Profile};
-use crate::support::fake_etcd::FakeEtcd;
+use crate::cluster::{self, Brokers, Cluster, Recipient};
+use crate::settings::{self, Flags, Profile};
 use crate::support::raw::Connection;
 use crate::support::simulated_disk::{self, DiskOp, SimulatedDisk};
 use crate::{access, trace};
@@ -75,52 +76,60 @@ pub struct Injected {
     request_in_flight: bool,
 }
 
+/// A single node, or a cluster.
 pub struct Node {
+    /// In a cluster, that of the broker that was started last.
     pub disk: SimulatedDisk,
     pub profile: Profile,
     pub injected: Injected,
     clock: Arc<ManualClock>,
     random: SeededRandom,
-    settings: BrokerSettings,
+    flags: Flags,
     process: Option<Process>,
-    /// A leader that has crashed as far as clients can tell, but has not been fenced yet.
-    deposed: Option<Process>,
+    /// Takes the place of `process`.
+    cluster: Option<Cluster>,
+    /// By the first address of a broker, each with its listener and its read timeout.
+    connections: HashMap<SocketAddr, (Connection, (Listener, Duration))>,
     /// The directory of the object store.
     pub store: Option<TempDir>,
-    pub etcd: Option<FakeEtcd>,
 }
 
 impl Node {
-    pub fn new(
-        seed: u64,
-        profile: Profile,
-        store: Option<TempDir>,
-        etcd: Option<FakeEtcd>,
-    ) -> Self {
+    pub fn new(seed: u64, profile: Profile, store: Option<TempDir>) -> Self {
         let random = SeededRandom::new(seed);
-        let cluster = etcd.as_ref().map(|etcd| crate::cluster::settings(seed, etcd));
         Self {
             disk: SimulatedDisk::new(),
             profile,
             injected: Injected::default(),
             clock: Arc::new(ManualClock::new(Timestamp::new(1_700_000_000_000))),
-            settings: settings::of_broker(
-                seed,
-                &random,
-                profile,
-                store.as_ref(),
-                &cluster.unwrap_or_default(),
-            ),
+            flags: settings::of_broker(seed, &random, profile, store.as_ref()),
             random,
             process: None,
-            deposed: None,
+            cluster: None,
+            connections: HashMap::new(),
             store,
-            etcd,
         }
+    }
+
+    pub fn into_cluster(self, seed: u64) -> Self {
+        let brokers = Brokers::new(seed, self.flags.clone(), Arc::clone(&self.clock));
+        Self { cluster: Some(Cluster::new(brokers)), ..self }
+    }
+
+    pub fn is_cluster(&self) -> bool {
+        self.cluster.is_some()
+    }
+
+    pub fn brokers(&mut self) -> &mut Brokers {
+        &mut self.cluster.as_mut().expect("a case with a cluster").brokers
     }
 
     /// Starts a broker, or returns the startup error.
     pub fn start(&mut self) -> Result<(), String> {
+        if let Some(cluster) = &mut self.cluster {
+            cluster.start(self.disk.clone());
+            return Ok(());
+        }
         if self.store.is_some() {
             self.disk.fail_after_power_cut();
         }
@@ -131,33 +140,36 @@ impl Node {
         };
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let runtime = builder.worker_threads(1).enable_all().build().unwrap();
-        let args = StartArgs { env, settings: self.settings.clone() };
+        let args = StartArgs { env, settings: settings::parse(self.flags.clone()) };
         let running = runtime.block_on(highwater::app::start(args)).map_err(|e| e.to_string())?;
-        self.process = Some(Process { broker: Some((runtime, running)), connection: None });
-        self.deposed = None;
+        self.process = Some(Process { broker: Some((runtime, running)) });
         Ok(())
     }
 
     /// Ends the process, if any, and clears all injected faults. Returns how the process actually
     /// ended, since an injected crash may come first.
     pub fn shut_down(&mut self, mut shutdown: Shutdown) -> Shutdown {
+        let has_disk_fault = self.has_disk_fault();
+        // A killed broker must not see its clients leave.
+        let connections = std::mem::take(&mut self.connections);
+        if let Some(cluster) = &mut self.cluster {
+            // A request without a response may wait on any broker.
+            let shutdown =
+                if self.injected.request_in_flight { Shutdown::PowerCut } else { shutdown };
+            cluster.shut_down(shutdown, has_disk_fault, &self.random);
+            self.disk = SimulatedDisk::new();
+            self.injected = Injected::default();
+            return shutdown;
+        }
         let mut process = self.process.take();
         if shutdown.is_clean() && !self.has_crashed() {
+            drop(connections);
             let stopped = process.as_mut().map_or(Ok(()), Process::stop);
             if let Err(error) = stopped {
                 assert!(self.is_impaired(), "a clean shutdown failed without a fault: {error}");
                 shutdown =
                     if shutdown.loses_page_cache() { Shutdown::PowerCut } else { Shutdown::Kill };
             }
-        }
-        if let Some(etcd) = &self.etcd {
-            let is_clean = shutdown.is_clean() && !self.is_impaired();
-            etcd.expire_leases();
-            self.disk = SimulatedDisk::new();
-            self.injected = Injected::default();
-            self.deposed = process;
-            trace::cover("takeovers");
-            return if is_clean { Shutdown::Clean } else { Shutdown::PowerCut };
         }
         let disk = match self.disk.after_kill() {
             Some(disk) => {
@@ -176,6 +188,7 @@ impl Node {
     }
 
     pub fn inject(&mut self, fault: Fault) {
+        self.cluster.iter().for_each(Cluster::expect_disk_faults);
         let break_at = |what, after, lasting, errno| {
             self.disk.inject_fault(Some(simulated_disk::Fault {
                 op: what,
@@ -217,12 +230,23 @@ impl Node {
 
     /// Whether requests may fail because of an injected fault.
     pub fn is_impaired(&self) -> bool {
+        self.has_failing_disk()
+            || self.cluster.as_ref().is_some_and(|cluster| cluster.brokers.is_disturbed())
+    }
+
+    /// Includes a crash that is still to come.
+    pub fn has_disk_fault(&self) -> bool {
+        self.has_failing_disk() || self.injected.crash.is_some()
+    }
+
+    fn has_failing_disk(&self) -> bool {
         self.injected.io_error || self.injected.exhaustion || self.has_crashed()
     }
 
-    /// Whether the broker has decided to exit.
+    /// Whether the broker has decided to exit. That of a cluster joins again by itself.
     pub fn wants_to_exit(&self) -> bool {
-        let (runtime, running) = self.process.as_ref().unwrap().broker.as_ref().unwrap();
+        let Some(process) = &self.process else { return false };
+        let (runtime, running) = process.broker.as_ref().unwrap();
         runtime.block_on(async {
             tokio::select! {
                 biased;
@@ -239,6 +263,9 @@ impl Node {
     /// Advances the clock and runs the retention, checkpoints and file removals that become due.
     pub fn advance_clock(&self, step_ms: i64) {
         self.clock.advance_ms(step_ms);
+        if let Some(cluster) = &self.cluster {
+            return cluster.run_due_jobs();
+        }
         let (runtime, running) = self.process.as_ref().unwrap().broker.as_ref().unwrap();
         let _context = runtime.enter();
         running.broker().run_due_jobs();
@@ -267,56 +294,94 @@ impl Node {
     }
 
     pub fn call<R: Request>(&mut self, version: i16, request: &R) -> Reply<R::Response> {
-        self.call_on(Listener::Plaintext, version, request)
+        self.call_to(Recipient::of(R::KEY), version, request)
     }
 
-    pub fn call_logged_in<R: Request>(&mut self, version: i16, request: &R) -> Reply<R::Response> {
-        self.call_on(Listener::Sasl, version, request)
-    }
-
-    pub fn call_raw(&mut self, key: i16, version: i16, body: &[u8]) -> Reply<bytes::Bytes> {
-        self.exchange(&format!("API {key}"), |process, wait| {
-            process.connection(Listener::Plaintext, wait)?.call_raw(key, version, body)
-        })
-    }
-
-    fn call_on<R: Request>(
+    pub fn call_to<R: Request>(
         &mut self,
-        listener: Listener,
+        recipient: Recipient,
         version: i16,
         request: &R,
     ) -> Reply<R::Response> {
-        self.exchange(&format!("API {}", R::KEY), |process, wait| {
-            process.connection(listener, wait)?.call(version, request)
+        self.exchange(&format!("API {}", R::KEY), |node, wait| {
+            node.connection(recipient, Listener::Plaintext, wait)?.call(version, request)
+        })
+    }
+
+    pub fn call_logged_in<R: Request>(&mut self, version: i16, request: &R) -> Reply<R::Response> {
+        self.exchange(&format!("API {}", R::KEY), |node, wait| {
+            node.connection(Recipient::Any, Listener::Sasl, wait)?.call(version, request)
+        })
+    }
+
+    pub fn call_raw(&mut self, key: i16, version: i16, body: &[u8]) -> Reply<bytes::Bytes> {
+        self.exchange(&format!("API {key}"), |node, wait| {
+            let connection = node.connection(Recipient::of(key), Listener::Plaintext, wait)?;
+            connection.call_raw(key, version, body)
         })
     }
 
     /// Sends `request`, such as `GET /subjects`, to the gateway.
     pub fn http(&mut self, request: &str, body: Option<&Value>) -> Reply<Value> {
-        self.exchange(request, |process, wait| {
-            let address = process.broker.as_ref().unwrap().1.gateway_address().unwrap();
-            http::exchange(address, request, body, wait)
+        self.exchange(request, |node, wait| {
+            let address = match &node.cluster {
+                Some(cluster) => cluster.choose(Recipient::Any)?.gateway,
+                None => node.running().gateway_address(),
+            };
+            http::exchange(address.unwrap(), request, body, wait)
         })?
+    }
+
+    /// A later broker may get the port of one that has ended.
+    pub fn close_connections(&mut self) {
+        self.connections.clear();
+    }
+
+    fn running(&self) -> &Running {
+        &self.process.as_ref().unwrap().broker.as_ref().unwrap().1
+    }
+
+    /// A client keeps one connection to each broker, for as long as its kind is the same.
+    fn connection(
+        &mut self,
+        recipient: Recipient,
+        listener: Listener,
+        wait: Duration,
+    ) -> io::Result<&mut Connection> {
+        let addresses = match &self.cluster {
+            Some(cluster) => cluster.choose(recipient)?.addresses.clone(),
+            None => self.running().addresses().to_vec(),
+        };
+        let kind = (listener, wait);
+        if self.connections.get(&addresses[0]).is_none_or(|(_, current)| *current != kind) {
+            self.connections.remove(&addresses[0]);
+            let mut connection = Connection::open(&addresses[listener as usize].to_string(), wait)?;
+            if listener == Listener::Sasl {
+                access::log_in(&mut connection)?;
+            }
+            self.connections.insert(addresses[0], (connection, kind));
+        }
+        Ok(&mut self.connections.get_mut(&addresses[0]).unwrap().0)
     }
 
     fn exchange<T>(
         &mut self,
         what: &str,
-        send: impl FnOnce(&mut Process, Duration) -> io::Result<T>,
+        send: impl FnOnce(&mut Self, Duration) -> io::Result<T>,
     ) -> Reply<T> {
         if self.has_crashed() {
             return Err(Failure::NoResponse);
         }
-        let wait = if self.is_impaired() { WAIT_UNDER_FAULT } else { HANG_TIMEOUT };
-        let process = self.process.as_mut().unwrap();
-        match send(process, wait) {
+        let may_wait = self.has_failing_disk() || self.is_cluster() && self.has_disk_fault();
+        let hang_timeout = if self.is_cluster() { cluster::HANG_TIMEOUT } else { HANG_TIMEOUT };
+        match send(self, if may_wait { WAIT_UNDER_FAULT } else { hang_timeout }) {
             Ok(response) if self.disk.has_power() => Ok(response),
             Ok(_) => Err(Failure::NoResponse),
             Err(error) => {
                 trace::detail(format_args!("no response to {what}: {error}"));
-                process.connection = None;
+                self.connections.clear();
                 if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) {
-                    assert!(self.is_impaired(), "{what} hangs without a fault");
+                    assert!(may_wait || self.has_failing_disk(), "{what} hangs without a fault");
                     trace::cover("requests that waited under a fault");
                     self.injected.request_in_flight = true;
                 }
@@ -336,26 +401,10 @@ enum Listener {
 struct Process {
     /// `None` once stopped.
     broker: Option<(Runtime, Running)>,
-    /// The connection, its listener and its read timeout.
-    connection: Option<(Connection, (Listener, Duration))>,
 }
 
 impl Process {
-    fn connection(&mut self, listener: Listener, wait: Duration) -> io::Result<&mut Connection> {
-        self.connection.take_if(|(_, current)| *current != (listener, wait));
-        if self.connection.is_none() {
-            let address = self.broker.as_ref().unwrap().1.addresses()[listener as usize];
-            let mut connection = Connection::open(&address.to_string(), wait).unwrap();
-            if listener == Listener::Sasl {
-                access::log_in(&mut connection)?;
-            }
-            self.connection = Some((connection, (listener, wait)));
-        }
-        Ok(&mut self.connection.as_mut().unwrap().0)
-    }
-
     fn stop(&mut self) -> Result<(), String> {
-        self.connection = None;
         let Some((runtime, running)) = self.broker.take() else { return Ok(()) };
         let stopped =
             runtime.block_on(async { tokio::time::timeout(HANG_TIMEOUT, running.stop()).await });

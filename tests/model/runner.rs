@@ -8,14 +8,13 @@ use crate::mixed_durability::{self, Modes};
 use crate::node::Node;
 use crate::operations::{self, Operation};
 use crate::settings::Profile;
-use crate::support::fake_etcd::FakeEtcd;
 use crate::world::World;
 use crate::{
     REGRESSION_SEEDS, REGRESSION_SEEDS_WITH_FEATURES, access, cluster, gateway, jobs, oracles,
     scheduling, streams, tiering, trace,
 };
 
-/// Operations generated for the main case of a seed. The other cases start from half as many.
+/// Operations generated for the main case of a seed. The other cases start from a part of them.
 const OPERATIONS: usize = 150;
 
 pub struct Case {
@@ -65,9 +64,23 @@ impl Case {
         }
         main.name += " (Main)";
         let features = Feature::of_seed(seed).into_iter();
-        let others =
-            features.map(move |feature| Self::generated(seed, OPERATIONS / 2).with(feature));
-        std::iter::once(main).chain(others)
+        std::iter::once(main).chain(features.map(move |feature| Self::of_feature(seed, feature)))
+    }
+
+    fn of_feature(seed: u64, feature: Feature) -> Self {
+        let parts = if matches!(feature, Feature::Cluster) { 4 } else { 2 };
+        Self::generated(seed, OPERATIONS / parts).with(feature)
+    }
+
+    pub fn of_cluster(seed: u64) -> Self {
+        Self::of_feature(seed, Feature::Cluster)
+    }
+
+    /// Runs the case, whose trace then remains.
+    pub fn violation(&self) -> Option<String> {
+        trace::clear();
+        let _ = catch_unwind(AssertUnwindSafe(|| self.run()));
+        trace::first_panic()
     }
 
     pub fn scripted(name: &str, profile: Profile, operations: &[Operation]) -> Self {
@@ -121,9 +134,9 @@ impl Case {
         let profile = Profile { has_gateway, ..self.profile };
         let has_store =
             self.operations.iter().any(|operation| matches!(operation, Operation::AwaitTiering));
-        let store = (has_store || self.is_in_cluster).then(tiering::empty_store);
-        let etcd = self.is_in_cluster.then(FakeEtcd::start);
-        let mut world = World::new(self.seed, Node::new(self.seed, profile, store, etcd));
+        let node = Node::new(self.seed, profile, has_store.then(tiering::empty_store));
+        let node = if self.is_in_cluster { node.into_cluster(self.seed) } else { node };
+        let mut world = World::new(self.seed, node);
         for (index, &operation) in self.operations.iter().enumerate() {
             trace::line(format!("{index}: {operation:?}"));
             operations::apply(&mut world, operation);
@@ -136,25 +149,27 @@ impl Case {
     }
 }
 
-/// Continues after a failing case; panics at the end if there was one.
-pub fn run_all(cases: impl Iterator<Item = Case>) {
+/// Continues after a failing case; panics at the end if there was one. Then plants the mistakes
+/// whose name contains `mistakes`.
+pub fn run_all(cases: impl Iterator<Item = Case>, mistakes: Option<&str>) {
     trace::install();
     let mut count = 0;
     let mut failures = Vec::new();
     let only = std::env::var("MODEL_ONLY").unwrap_or_default();
     for case in cases.filter(|case| case.name.contains(&only)) {
         count += 1;
-        trace::clear();
         let started = Instant::now();
-        let _ = catch_unwind(AssertUnwindSafe(|| case.run()));
+        let violation = case.violation();
         println!("{:.1?} {}", started.elapsed(), case.name);
-        if let Some(violation) = trace::first_panic() {
+        if let Some(violation) = violation {
             let failure = format!("{} failed: {violation}", case.name);
             println!("==== {}\n{}\n==== {failure}\n", case.name, trace::text());
             failures.push(failure);
         }
     }
-    trace::uninstall();
     println!("{count} cases, {} failed; coverage: {:#?}", failures.len(), trace::coverage());
+    let undetected = mistakes.map(cluster::mistakes::undetected).unwrap_or_default();
+    failures.extend(undetected.iter().map(|name| format!("no case finds the mistake {name}")));
+    trace::uninstall();
     assert!(failures.is_empty(), "\n{}", failures.join("\n"));
 }

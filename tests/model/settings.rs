@@ -42,13 +42,15 @@ impl Profile {
     }
 }
 
+/// Of two with the same key, the later counts.
+pub type Flags = Vec<(String, String)>;
+
 pub fn of_broker(
     seed: u64,
     random: &SeededRandom,
     profile: Profile,
     store: Option<&TempDir>,
-    cluster: &[(&str, String)],
-) -> BrokerSettings {
+) -> Flags {
     let pick = |choices: &[&'static str]| choices[below(random, choices.len())];
     // A separate stream, so that the regression seeds keep their other choices.
     let for_journal = SeededRandom::new(!seed);
@@ -88,10 +90,14 @@ pub fn of_broker(
         ("highwater.journal.bytes", pick_for_journal(&["128KiB", "128KiB", "256MiB", "0"])),
         ("highwater.journal.batch.max.bytes", pick_for_journal(&["200", "32KiB", "32KiB"])),
     ];
-    trace::line(format!("settings: {flags:?} {cluster:?}"));
-    let cluster = cluster.iter().map(|(key, value)| (*key, value.as_str()));
-    let flags =
-        flags.into_iter().chain(access::SETTINGS).chain(crate::streams::SETTINGS).chain(cluster);
-    let flags = flags.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+    trace::line(format!("settings: {flags:?}"));
+    owned(flags.into_iter().chain(access::SETTINGS).chain(crate::streams::SETTINGS))
+}
+
+pub fn owned<'a>(flags: impl IntoIterator<Item = (&'a str, &'a str)>) -> Flags {
+    flags.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+}
+
+pub fn parse(flags: Flags) -> BrokerSettings {
     load(Sources { flags, ..Sources::default() }).expect("valid settings").settings
 }

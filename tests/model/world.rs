@@ -70,8 +70,8 @@ impl World {
         self.damaged || self.node.is_impaired()
     }
 
-    /// Repeats `attempt` after retriable errors, as a client does. Under a fault, only transient
-    /// errors are retried.
+    /// Repeats `attempt` after retriable errors, as a client does. Under a fault, a single node's
+    /// errors are retried only if they are transient.
     pub fn retry<T>(&mut self, mut attempt: impl FnMut(&mut Self) -> Reply<T>) -> Reply<T> {
         let deadline = Instant::now() + RETRY_FOR;
         let mut attempts = 0;
@@ -82,7 +82,8 @@ impl World {
             };
             attempts += 1;
             let again = if self.may_fail() {
-                failure.is_transient() && attempts < ATTEMPTS_BEFORE_CLOCK_ADVANCE
+                let may_move = self.node.is_cluster() && failure.is_retriable();
+                (failure.is_transient() || may_move) && attempts < ATTEMPTS_BEFORE_CLOCK_ADVANCE
             } else {
                 failure.is_retriable() && Instant::now() < deadline
             };

@@ -2,16 +2,15 @@
 //! and requests can be held. `compat/run cluster` runs the broker against the real etcd.
 
 use std::collections::{BTreeMap, HashSet};
-use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use parking_lot::{Condvar, Mutex};
 use serde_json::{Value, json};
+
+use super::http_server::{Request, Response, Server};
 
 const HANG_TIMEOUT: Duration = Duration::from_secs(60);
 const PREFIX: &str = "/highwater/";
@@ -21,7 +20,7 @@ pub type Keys = BTreeMap<String, String>;
 
 /// A server on a loopback port. Dropping it closes the port.
 pub struct FakeEtcd {
-    address: SocketAddr,
+    server: Server,
     shared: Arc<Shared>,
 }
 
@@ -49,23 +48,35 @@ struct State {
 
 impl FakeEtcd {
     pub fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let address = listener.local_addr().expect("it is bound");
         let shared = Arc::new(Shared::default());
-        let server = Arc::clone(&shared);
-        thread::spawn(move || {
-            for stream in
-                listener.incoming().flatten().take_while(|_| !server.state.lock().is_closed)
-            {
-                let server = Arc::clone(&server);
-                thread::spawn(move || server.serve(stream));
-            }
-        });
-        Self { address, shared }
+        let served = Arc::clone(&shared);
+        Self { server: Server::http(move |request| Some(served.respond(request))), shared }
     }
 
     pub fn url(&self) -> String {
-        format!("http://{}", self.address)
+        self.server.url()
+    }
+
+    /// Serves a request that has arrived at another port. A watch blocks.
+    pub fn respond(&self, request: &Request) -> Response {
+        self.shared.respond(request)
+    }
+
+    /// `lease` is the id in the requests.
+    pub fn expire_lease(&self, lease: &str) {
+        self.change(|state| {
+            if state.leases.contains(lease) {
+                state.revoke(lease);
+            }
+        });
+    }
+
+    /// Ends all watches and holds, now and later.
+    pub fn close(&self) {
+        self.change(|state| {
+            state.is_closed = true;
+            state.is_holding = false;
+        });
     }
 
     /// As if every broker had been cut off for its lease period, so their watches stall too.
@@ -163,34 +174,15 @@ impl FakeEtcd {
 
 impl Drop for FakeEtcd {
     fn drop(&mut self) {
-        self.change(|state| {
-            state.is_closed = true;
-            state.is_holding = false;
-        });
-        let _ = TcpStream::connect(self.address);
+        self.close();
     }
 }
 
 impl Shared {
-    fn serve(&self, stream: TcpStream) -> io::Result<()> {
-        stream.set_nodelay(true)?;
-        let mut reader = BufReader::new(stream);
-        loop {
-            let lines = reader.by_ref().lines().map_while(Result::ok);
-            let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-            let Some(path) = head.first().and_then(|line| line.split(' ').nth(1)) else {
-                return Ok(());
-            };
-            let len =
-                head.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
-            let mut body = vec![0; len.unwrap_or(0)];
-            reader.read_exact(&mut body)?;
-            let (status, reply) =
-                self.handle(&path["/v3/".len()..], &serde_json::from_slice(&body)?);
-            let reply = reply.to_string();
-            let head = format!("HTTP/1.1 {status} -\r\ncontent-length: {}\r\n\r\n", reply.len());
-            reader.get_mut().write_all((head + &reply).as_bytes())?;
-        }
+    fn respond(&self, request: &Request) -> Response {
+        let body = serde_json::from_slice(&request.body).expect("JSON");
+        let (status, reply) = self.handle(&request.target["/v3/".len()..], &body);
+        Response::new(status, reply.to_string())
     }
 
     fn handle(&self, method: &str, request: &Value) -> (u16, Value) {

@@ -40,7 +40,7 @@ const PEER_SETTING: &str = "highwater.cluster.listen";
 #[doc(hidden)]
 pub enum Join {
     First,
-    /// The broker has left its cluster. A refusal by etcd or the store is waited out like an outage.
+    /// After leaving the cluster, a broker waits out a refusal by etcd or the store like an outage.
     Again,
 }
 

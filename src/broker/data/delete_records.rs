@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_env::Mistake;
 use highwater_env::is_resource_exhausted;
 use highwater_observe::info;
 use highwater_types::Offset;
@@ -94,7 +95,8 @@ impl DataPlane {
         if let Some(wal) = &self.wal {
             let partitions =
                 opened.iter().flatten().map(|(partition, _)| Arc::clone(partition)).collect();
-            if wal.flush(partitions).is_err() {
+            if !Mistake::DeleteRecordsWithoutWaiting.is_planted() && wal.flush(partitions).is_err()
+            {
                 results.fill(Err(DeleteRecordsError::Storage));
             }
             // The next leader may have been given the old log start offset.

@@ -10,6 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use highwater_env::Mistake;
 use highwater_log::tiering::LogImport;
 use highwater_metadata::Topic;
 use highwater_storage::remote::wal::LogId;
@@ -43,7 +44,7 @@ impl PartitionRegistry {
         }
         let slot = partitions.slot(index)?;
         let state = slot.lock();
-        slot.is_withheld.store(true, Ordering::Release);
+        slot.is_withheld.store(!Mistake::CreateLogInTransit.is_planted(), Ordering::Release);
         drop(state);
         let registry = Arc::clone(self);
         Some(ClosedPartition { registry, topic: partitions, slot, leader_epoch, rejection: None })

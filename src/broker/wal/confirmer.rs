@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
+use highwater_env::Mistake;
 use highwater_storage::remote::wal::PendingPut;
 
 use super::queue::Position;
@@ -51,7 +52,8 @@ pub(super) fn run(wal: &Arc<Wal>, uploads: &Receiver<InFlight>) {
 
 /// An upload fails only when the incarnation has ended.
 fn is_stored(wal: &Wal, upload: &InFlight, timeout: Duration) -> bool {
-    let Some(put) = &upload.put else { return true };
+    let put = upload.put.as_ref().filter(|_| !Mistake::AcknowledgeBeforePutEnds.is_planted());
+    let Some(put) = put else { return true };
     let Some(Ok(latency)) = put.wait(&wal.store, timeout) else { return false };
     wal.latencies.lock().record(latency);
     wal.store.metrics.wal.puts.observe(latency);
@@ -59,6 +61,9 @@ fn is_stored(wal: &Wal, upload: &InFlight, timeout: Duration) -> bool {
 }
 
 fn confirm(wal: &Wal) -> bool {
+    if Mistake::AcknowledgeWithoutConfirmation.is_planted() {
+        return true;
+    }
     let clock = wal.incarnation.clock();
     let started = clock.monotonic();
     let confirmed = wal.incarnation.confirm_blocking();

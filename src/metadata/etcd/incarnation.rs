@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use highwater_env::{Clock, Shutdown};
+use highwater_env::{Clock, Mistake, Shutdown};
 use highwater_observe::{LogInterval, warn};
 use highwater_storage::remote::wal::{EntryId, SummaryId, WalId};
 use highwater_types::BrokerId;
@@ -170,6 +170,9 @@ impl Incarnation {
 
     /// Fences the owner of a write-ahead log.
     pub fn close_wal(&self, id: WalId) -> Result<(), Deposed> {
+        if Mistake::FenceWithoutClosing.is_planted() {
+            return Ok(());
+        }
         self.call(|etcd| etcd.close(id))
     }
 

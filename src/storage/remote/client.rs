@@ -20,7 +20,8 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
 use object_store::{
-    BackoffConfig, GetOptions, MultipartUpload, ObjectStore, ObjectStoreExt, RetryConfig,
+    BackoffConfig, ClientConfigKey, GetOptions, MultipartUpload, ObjectStore, ObjectStoreExt,
+    RetryConfig,
 };
 
 use super::connector::Connector;
@@ -174,12 +175,13 @@ fn s3_builder(patience: &Patience) -> Result<AmazonS3Builder, StoreError> {
     Ok(if is_plain { builder.with_allow_http(true) } else { builder })
 }
 
-/// For a server that accepts any credentials.
+/// For a server without TLS that accepts any credentials.
 fn s3_builder_at(endpoint: &str, patience: &Patience) -> AmazonS3Builder {
     AmazonS3Builder::new()
         .with_http_connector(Connector::new(patience))
         .with_endpoint(endpoint)
         .with_allow_http(true)
+        .with_config(AmazonS3ConfigKey::Client(ClientConfigKey::NoSystemCertificates), "true")
         .with_access_key_id("any")
         .with_secret_access_key("any")
 }

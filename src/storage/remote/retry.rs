@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use highwater_env::{Backoff, Clock, Random, Sleep, SystemRandom};
+use highwater_env::{Backoff, Clock, Mistake, Random, Sleep, SystemRandom};
 use http_body::{Body, Frame, SizeHint};
 use object_store::client::{
     HttpClient, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody, HttpService,
@@ -135,6 +135,12 @@ impl Retrying {
             ));
         }
         let body = body.bytes().await?;
+        if head.status == 404 && Mistake::TakeAny404ForTheEnd.is_planted() {
+            return Ok(HttpResponse::from_parts(
+                head,
+                Bytes::from("<Code>NoSuchKey</Code>").into(),
+            ));
+        }
         if head.status == 404 && !String::from_utf8_lossy(&body).contains("<Code>") {
             let quoted = String::from_utf8_lossy(&body[..body.len().min(QUOTED_BYTES_MAX)]);
             let fault = Fault::ForeignNotFound(quoted.trim().to_owned());

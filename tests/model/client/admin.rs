@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use kafka_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
 use kafka_protocol::messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,
 };
@@ -12,8 +15,9 @@ use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use kafka_protocol::messages::{
-    AlterReplicaLogDirsRequest, CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest,
-    DescribeConfigsRequest, IncrementalAlterConfigsRequest, MetadataRequest,
+    AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, CreatePartitionsRequest,
+    CreateTopicsRequest, DeleteTopicsRequest, DescribeConfigsRequest,
+    IncrementalAlterConfigsRequest, MetadataRequest,
 };
 use uuid::Uuid;
 
@@ -109,4 +113,18 @@ pub fn move_partition(node: &mut Node, partition: TopicPartition, log_dir: &str)
     let directory = AlterReplicaLogDir::default().with_path(text(log_dir)).with_topics(vec![topic]);
     let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![directory]);
     check(node.call(2, &request)?.results[0].partitions[0].error_code)
+}
+
+/// Makes `leader` the only replica.
+pub fn reassign(node: &mut Node, at: TopicPartition, leader: i32) -> Reply<()> {
+    let partition = ReassignablePartition::default()
+        .with_partition_index(at.index)
+        .with_replicas(Some(vec![leader.into()]));
+    let topic = ReassignableTopic::default()
+        .with_name(topic_name(at.topic))
+        .with_partitions(vec![partition]);
+    let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
+    let response = node.call(0, &request)?;
+    check(response.error_code)?;
+    check(response.responses[0].partitions[0].error_code)
 }

@@ -18,6 +18,7 @@ use kafka_protocol::messages::{
 };
 
 use super::{Reply, TopicPartition, TransactionalId, check, text, topic_name};
+use crate::cluster::Recipient::{Leader, NewestLeader};
 use crate::node::Node;
 
 /// The timestamps of ListOffsets that select the high watermark and the log start offset.
@@ -58,7 +59,8 @@ pub fn produce(
         .with_transactional_id(transactional_id.map(|id| text(id.name).into()))
         .with_topic_data(vec![topic]);
     let version = if transactional_id.is_some_and(|id| id.uses_version_2) { 12 } else { 9 };
-    let produced = node.call(version, &request)?.responses.remove(0).partition_responses.remove(0);
+    let mut response = node.call_to(Leader(partition), version, &request)?;
+    let produced = response.responses.remove(0).partition_responses.remove(0);
     check(produced.error_code).map(|()| produced.base_offset)
 }
 
@@ -94,7 +96,7 @@ fn fetch_from(
         .with_partitions(vec![position]);
     let request =
         FetchRequest::default().with_isolation_level(isolation as i8).with_topics(vec![topic]);
-    let mut response = node.call(12, &request)?;
+    let mut response = node.call_to(NewestLeader(partition), 12, &request)?;
     check(response.error_code)?;
     let fetched = response.responses.remove(0).partitions.remove(0);
     check(fetched.error_code).map(|()| fetched)
@@ -106,18 +108,19 @@ pub fn list_offset(
     timestamp: i64,
     isolation: Isolation,
 ) -> Reply<i64> {
-    let query = ListOffsetsPartition::default()
-        .with_partition_index(partition.index)
-        .with_timestamp(timestamp);
-    let topic = ListOffsetsTopic::default()
-        .with_name(topic_name(partition.topic))
-        .with_partitions(vec![query]);
-    let request = ListOffsetsRequest::default()
-        .with_replica_id((-1).into())
-        .with_isolation_level(isolation as i8)
-        .with_topics(vec![topic]);
-    let listed = node.call(7, &request)?.topics.remove(0).partitions.remove(0);
+    let request = list_offsets_request(partition.topic, partition.index, timestamp)
+        .with_isolation_level(isolation as i8);
+    let listed =
+        node.call_to(Leader(partition), 7, &request)?.topics.remove(0).partitions.remove(0);
     check(listed.error_code).map(|()| listed.offset)
+}
+
+pub fn list_offsets_request(topic: &str, index: i32, timestamp: i64) -> ListOffsetsRequest {
+    let query =
+        ListOffsetsPartition::default().with_partition_index(index).with_timestamp(timestamp);
+    let topic =
+        ListOffsetsTopic::default().with_name(topic_name(topic)).with_partitions(vec![query]);
+    ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic])
 }
 
 /// Returns the current leader epoch.
@@ -141,19 +144,23 @@ pub fn end_of_epoch(node: &mut Node, partition: TopicPartition, epoch: i32) -> R
     let request = OffsetForLeaderEpochRequest::default()
         .with_replica_id((-1).into())
         .with_topics(vec![topic]);
-    let ended = node.call(4, &request)?.topics.remove(0).partitions.remove(0);
+    let ended = node.call_to(Leader(partition), 4, &request)?.topics.remove(0).partitions.remove(0);
     check(ended.error_code).map(|()| ended.end_offset)
 }
 
 /// Returns the new log start offset.
 pub fn delete_records(node: &mut Node, partition: TopicPartition, before: i64) -> Reply<i64> {
+    let request = delete_records_request(partition, before);
+    let deleted =
+        node.call_to(Leader(partition), 2, &request)?.topics.remove(0).partitions.remove(0);
+    check(deleted.error_code).map(|()| deleted.low_watermark)
+}
+
+pub fn delete_records_request(partition: TopicPartition, before: i64) -> DeleteRecordsRequest {
     let bound =
         DeleteRecordsPartition::default().with_partition_index(partition.index).with_offset(before);
     let topic = DeleteRecordsTopic::default()
         .with_name(topic_name(partition.topic))
         .with_partitions(vec![bound]);
-    let request =
-        DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-    let deleted = node.call(2, &request)?.topics.remove(0).partitions.remove(0);
-    check(deleted.error_code).map(|()| deleted.low_watermark)
+    DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS)
 }

@@ -11,8 +11,7 @@ pub fn supervise(world: &mut World) {
         if world.node.has_crashed() {
             restart(world, Shutdown::Kill, None);
         } else if world.node.wants_to_exit() {
-            let is_deposed = world.node.etcd.is_some() && world.node.is_impaired();
-            assert!(world.node.injected.io_error || is_deposed, "the broker exits without a fault");
+            assert!(world.node.injected.io_error, "the broker exits without a fault");
             trace::cover("exits after an I/O error");
             restart(world, Shutdown::Clean, None);
         } else {

@@ -93,6 +93,8 @@ pub enum Operation {
     WriteBack,
     /// An operation on a job queue with dead letters.
     Job(crate::jobs::Step),
+    /// A fault of a cluster, or an operator's action on it.
+    Cluster(crate::cluster::Step),
 }
 
 impl Operation {
@@ -213,6 +215,7 @@ fn try_apply(world: &mut World, operation: Operation) -> Option<()> {
         Operation::ConfigureCoordinators => crate::mixed_durability::configure_coordinators(world),
         Operation::WriteBack => world.node.disk.write_back_all(),
         Operation::Job(step) => crate::jobs::apply(world, step),
+        Operation::Cluster(step) => crate::cluster::apply(world, step)?,
         Operation::MarkRestorePoint => rewind::mark(world)?,
         Operation::RestoreToPoint => rewind::restore(world)?,
         Operation::Backup => backup::back_up(world),

@@ -11,6 +11,7 @@ use kafka_protocol::messages::share_fetch_response::PartitionData;
 
 use crate::client::data::Isolation;
 use crate::client::{Failure, Reply, TopicPartition, check};
+use crate::cluster::Recipient::Leader;
 use crate::ledger::Acquired;
 use crate::oracles::scan;
 use crate::support::share::{ACCEPT, REJECT, RELEASE, ShareMember, Verdict, acquired, start_at};
@@ -80,12 +81,13 @@ fn session(world: &World, member: usize, at: TopicPartition) -> ShareMember {
 fn fetch(world: &mut World, member: usize, at: TopicPartition, records_max: i32) -> Option<usize> {
     let fetched = world.request(("ShareFetch", at), |world| {
         let request = session(world, member, at).fetch(records_max, &[]);
-        let fetched =
-            world.node.call(1, &request).and_then(|mut response| -> Reply<PartitionData> {
+        let fetched = world.node.call_to(Leader(at), 1, &request).and_then(
+            |mut response| -> Reply<PartitionData> {
                 check(response.error_code)?;
                 let partition = response.responses.remove(0).partitions.remove(0);
                 check(partition.error_code).map(|()| partition)
-            });
+            },
+        );
         world.ledger.partition(at).share.lost_fetches += usize::from(fetched.is_err());
         fetched
     })?;
@@ -129,11 +131,13 @@ fn send_verdicts(world: &mut World, member: usize, at: TopicPartition, kinds: &[
     let finishing = Vec::from_iter(finishing.map(|(record, _)| record));
     let is_confirmed = world.request(("ShareAcknowledge", at, &verdicts), |world| {
         let mut session = session(world, member, at);
-        check(world.node.call(1, &session.fetch(0, &[]))?.error_code)?;
-        let result = world.node.call(1, &session.acknowledge(&verdicts)).and_then(|response| {
-            check(response.error_code)?;
-            check(response.responses[0].partitions[0].error_code)
-        });
+        check(world.node.call_to(Leader(at), 1, &session.fetch(0, &[]))?.error_code)?;
+        let result = world.node.call_to(Leader(at), 1, &session.acknowledge(&verdicts)).and_then(
+            |response| {
+                check(response.error_code)?;
+                check(response.responses[0].partitions[0].error_code)
+            },
+        );
         // The locks have expired, or ended with a connection or the process.
         if let Err(Failure::Error(InvalidRecordState | InvalidRequest | UnknownTopicOrPartition)) =
             result

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io;
 use std::sync::Arc;
 
-use highwater_env as env;
+use highwater_env::{self as env, Mistake};
 use highwater_log::tiering::{LogImport, LogImports, salvage};
 use highwater_metadata::{Image, Topic, transitions};
 use highwater_observe::{error, info};
@@ -99,8 +99,14 @@ impl Worker {
             self.wal.incarnation.close_wal(source_wal).map_err(io::Error::other)?;
         }
         let extent = if key.is_open && is_live { Extent::Summary } else { whole };
-        let mut copy =
-            |section: &Section<'_>| imports.add(section).and_then(|()| Ok(writer.add(section)?));
+        let mut copy = |section: &Section<'_>| {
+            imports.add(section)?;
+            if Mistake::AdoptWithoutSummary.is_planted() {
+                Ok(())
+            } else {
+                Ok(writer.add(section)?)
+            }
+        };
         let source = SourceWal::find(store, source_wal, key.summary)?;
         let damaged: Damaged = match salvage(store, source, extent, &wanted, &mut copy) {
             Ok(found) => {

@@ -4,6 +4,7 @@
 use std::io;
 use std::sync::Arc;
 
+use highwater_env::Mistake;
 use highwater_metadata::transitions;
 use highwater_observe::info;
 
@@ -20,7 +21,7 @@ impl Worker {
             .iter()
             .filter_map(|(topic, index)| self.registry.withhold(topic, *index))
             .collect();
-        if self.close_logs(&withheld)? {
+        if self.close_logs(&withheld)? && !Mistake::ReleaseWithoutSummary.is_planted() {
             self.retry_transient(|this| this.summarize(|_, _| Ok(())))?;
         }
         let wal = self.wal.incarnation.wal();
@@ -55,6 +56,7 @@ impl Worker {
             let (topic, index) = log.partition.log_id();
             let state = image.topic_by_id(topic).and_then(|topic| topic.partition(index));
             state.and_then(|state| state.source_wal()) != Some(wal)
+                || Mistake::DropReleasedLogEarly.is_planted()
         };
         for log in self.released.extract_if(.., is_adopted) {
             self.registry.discard(&log);

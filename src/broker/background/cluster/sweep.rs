@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::io;
 
+use highwater_env::Mistake;
 use highwater_metadata::etcd::Incarnation;
 use highwater_metadata::records::MetadataRecord;
 use highwater_metadata::{Image, MetadataStore};
@@ -46,6 +47,7 @@ fn remove_needed(wals: &mut BTreeSet<WalId>, image: &Image) {
         .topics
         .values()
         .flat_map(|topic| &topic.partitions)
-        .filter_map(|partition| partition.source_wal());
+        .filter_map(|partition| partition.source_wal())
+        .filter(|_| !Mistake::SweepSourceWals.is_planted());
     registered.chain(source_wals).for_each(|needed| _ = wals.remove(&needed));
 }

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_env::Mistake;
 use highwater_metadata::etcd::Deposed;
 
 use crate::fetch_sessions::SessionError;
@@ -20,7 +21,11 @@ impl Session {
     /// In a cluster, returns a wait after which this broker's state includes everything that any
     /// broker acknowledged before the call.
     pub fn confirm_leadership(&self) -> Option<BoxFuture<Result<(), Deposed>>> {
-        Some(Box::pin(self.broker().wal.as_ref()?.0.incarnation.confirm()))
+        let wal = self.broker().wal.as_ref()?;
+        if Mistake::ReadWithoutConfirmation.is_planted() {
+            return Some(Box::pin(std::future::ready(Ok(()))));
+        }
+        Some(Box::pin(wal.0.incarnation.confirm()))
     }
 
     /// As [`Self::confirm_leadership`], only while the metadata is known to be outdated.

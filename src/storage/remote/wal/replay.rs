@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::io::{self, Read};
 
 use bytes::{Buf, Bytes};
+use highwater_env::Mistake;
 use highwater_observe::{StoreOperation, warn};
 
 use super::IN_FLIGHT_MAX;
@@ -62,6 +63,9 @@ impl ListedLog<'_> {
     fn read_from(&self, mut next: u64, visit: Visit<'_>) -> io::Result<u64> {
         loop {
             let missing = self.read_until_missing(next, visit)?;
+            if Mistake::TakeAny404ForTheEnd.is_planted() {
+                return Ok(missing);
+            }
             let name = self.wal.object(missing);
             if self.listed.contains(&missing) {
                 let text =

@@ -86,7 +86,7 @@ pub(in crate::backup) struct TruncationFinder<'a> {
     /// The part of `later` that is proven to have existed at the restore point.
     later_proven: u64,
     best: Candidate,
-    /// A batch has had an epoch from after the restore point, and nothing stronger has refuted that.
+    /// A batch has had an epoch from after the restore point, and nothing has refuted that.
     follows_later_epoch: bool,
     /// The first broker timestamp after the restore point.
     first_late_timestamp: Option<Timestamp>,

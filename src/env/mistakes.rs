@@ -1,0 +1,37 @@
+//! Mistakes that the simulation of a cluster plants in the real code, one at a time, to show that
+//! it finds them (`tests/model/cluster/mistakes.rs`). A release build contains none of them.
+
+use std::sync::atomic::{AtomicU8, Ordering};
+
+static PLANTED: AtomicU8 = AtomicU8::new(0);
+
+/// Each omits one step of the protocol in `docs/internals/decisions/27-cluster.md`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "the place where each is planted shows what it omits")]
+pub enum Mistake {
+    AcknowledgeWithoutConfirmation = 1,
+    AcknowledgeBeforePutEnds,
+    ReadWithoutConfirmation,
+    DeleteRecordsWithoutWaiting,
+    FenceWithoutClosing,
+    ReleaseWithoutSummary,
+    DropReleasedLogEarly,
+    AdoptWithoutSummary,
+    AdoptWithoutEpochCheck,
+    CreateLogInTransit,
+    SweepSourceWals,
+    TakeAny404ForTheEnd,
+}
+
+impl Mistake {
+    /// Affects every broker of the process.
+    pub fn plant(mistake: Option<Self>) {
+        PLANTED.store(mistake.map_or(0, |mistake| mistake as u8), Ordering::Relaxed);
+    }
+
+    /// Always false without debug assertions.
+    #[inline]
+    pub fn is_planted(self) -> bool {
+        cfg!(debug_assertions) && PLANTED.load(Ordering::Relaxed) == self as u8
+    }
+}
