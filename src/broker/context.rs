@@ -9,9 +9,9 @@ use highwater_observe::{Health, Metrics};
 
 use super::dynamic_config::DynamicConfig;
 use super::peers::Peers;
+use super::persistence::Persistence;
 use super::registry::PartitionRegistry;
 use super::scheduler::Scheduler;
-use super::wal::Wal;
 
 /// Handles to the shared services. It is passed to constructors only: each component keeps just the
 /// handles that it uses, so its fields show its dependencies.
@@ -27,8 +27,7 @@ pub(super) struct Context {
     pub(super) metrics: Arc<Metrics>,
     pub(super) health: Arc<Health>,
     pub(super) shutdown: Shutdown,
-    /// Set in a cluster.
-    pub(super) wal: Option<Arc<Wal>>,
+    pub(super) persistence: Persistence,
     /// Set in a cluster.
     pub(super) peers: Option<Arc<Peers>>,
 }

@@ -12,6 +12,7 @@
 //! - `partition`: an open partition, its offsets, and its purgatory of delayed fetches.
 //! - `sync`, `wal`, `scheduler`: the sync threads, the write-ahead log that replaces them in a
 //!   cluster, and the queue of timed jobs.
+//! - `persistence`: syncs on a single node and the write-ahead log in a cluster, as one interface.
 //! - `listeners`: turns the events of partitions and log directories into syncs and jobs.
 //! - `peers`: requests and streams between the brokers of a cluster.
 //! - `leader_calls`: requests to the leaders of several partitions.
@@ -47,6 +48,7 @@ mod log_dir;
 mod partition;
 mod peer_routes;
 pub mod peers;
+mod persistence;
 mod quotas;
 mod recall;
 mod record_spans;
@@ -172,7 +174,8 @@ pub struct Broker {
     share_delivery: Arc<ShareDelivery>,
     background: Arc<Background>,
     sync_threads: Arc<SyncThreads>,
-    /// Set in a cluster.
+    persistence: persistence::Persistence,
+    /// Ends the incarnation of a broker that is dropped without being closed.
     wal: Option<wal::StopOnDrop>,
 }
 
@@ -180,5 +183,5 @@ highwater_env::thread_safe! { Broker {
     env, settings, in_force, metadata, budget, answer_memory, coordinator_memory, metrics, health,
     changes, admin_turns, partitions, fetch_sessions, moves, shutdown, tls, sasl, peers, quotas,
     telemetry, tokens, bootstrap_loops, data_plane, coordinators, dead_letters, share_delivery,
-    background, sync_threads, wal,
+    background, sync_threads, persistence, wal,
 }}

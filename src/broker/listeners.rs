@@ -8,9 +8,9 @@ use highwater_config::{Durability, TopicSettings};
 
 use super::log_dir::{DirectoryEvent, DirectoryListener, LogDir};
 use super::partition::{Partition, PartitionEvent, PartitionListener};
+use super::persistence::Persistence;
 use super::scheduler::{Job, Scheduler};
-use super::sync::{SyncQueues, SyncThreads};
-use super::wal::Wal;
+use super::sync::SyncQueues;
 
 /// A log without appends for one to two intervals releases its file descriptors and tail cache.
 const IDLE_CHECK_INTERVAL_MS: i64 = 10_000;
@@ -23,9 +23,7 @@ const PURGE_DELAY_MS: i64 = 500;
 #[derive(Debug)]
 pub(super) struct PartitionEventHandler {
     pub(super) scheduler: Arc<Scheduler>,
-    pub(super) sync_threads: Arc<SyncThreads>,
-    /// Takes the place of the sync threads in a cluster.
-    pub(super) wal: Option<Arc<Wal>>,
+    pub(super) persistence: Persistence,
 }
 
 impl PartitionListener for PartitionEventHandler {
@@ -34,7 +32,7 @@ impl PartitionListener for PartitionEventHandler {
             PartitionEvent::Appended => {
                 schedule_sync(&self.scheduler, partition, &partition.topic().policy().settings);
             }
-            PartitionEvent::SyncRequested => self.queue_sync(partition),
+            PartitionEvent::SyncRequested => self.persistence.request_sync(partition),
             PartitionEvent::Rolled | PartitionEvent::CleaningCheckRequested => {
                 self.schedule_cleaning_check(partition);
             }
@@ -65,16 +63,6 @@ impl PartitionListener for PartitionEventHandler {
 }
 
 impl PartitionEventHandler {
-    fn queue_sync(&self, partition: &Partition) {
-        let queued = partition.to_arc();
-        match &self.wal {
-            Some(wal) => wal.queue.push(queued),
-            None => {
-                self.sync_threads.of(partition.directory().id()).push(partition.sync_lane(), queued)
-            }
-        }
-    }
-
     /// Does nothing if the topic is not compacted or a check is already pending.
     fn schedule_cleaning_check(&self, partition: &Partition) {
         let is_compacted = partition.topic().policy().settings.cleanup_policy.compact;

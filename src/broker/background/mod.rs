@@ -138,9 +138,7 @@ impl Background {
         context: &Context,
         on_coordinator: OnCoordinator,
     ) -> io::Result<()> {
-        let Some(tiering) = self.tiering.as_ref().filter(|_| context.wal.is_some()) else {
-            return Ok(());
-        };
+        let Some(tiering) = &self.tiering else { return Ok(()) };
         let this = Arc::downgrade(self);
         self.metadata.on_remote_change(Box::new(move |old, new| {
             this.upgrade().inspect(|this| this.apply_change(old, new));

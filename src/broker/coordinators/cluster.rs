@@ -20,7 +20,7 @@ impl Cluster {
     /// `None` on a single node.
     pub(super) fn of(context: &Context) -> Option<Self> {
         let peers = context.peers.clone()?;
-        let wal = context.wal.as_ref()?;
+        let wal = context.persistence.wal()?;
         let (changed, metadata_changes) = watch::channel(());
         context.metadata.subscribe(Box::new(move |_, _| changed.send_replace(())));
         Some(Self { peers, incarnation: wal.incarnation.wal(), metadata_changes })

@@ -92,7 +92,7 @@ impl DataPlane {
     fn advance_all(&self, opened: &[OpenedPartition], synced_in_time: bool) -> DeletedRecords {
         let mut results: DeletedRecords =
             opened.iter().map(|entry| advance_log_start_offset(entry, synced_in_time)).collect();
-        if let Some(wal) = &self.wal {
+        if let Some(wal) = self.persistence.wal() {
             let partitions =
                 opened.iter().flatten().map(|(partition, _)| Arc::clone(partition)).collect();
             if !Mistake::DeleteRecordsWithoutWaiting.is_planted() && wal.flush(partitions).is_err()

@@ -28,9 +28,9 @@ use super::context::Context;
 use super::coordinators::Coordinators;
 use super::dynamic_config::DynamicConfig;
 use super::log_dir::stalls::StallDetector;
+use super::persistence::Persistence;
 use super::registry::PartitionRegistry;
 use super::scheduler::Scheduler;
-use super::wal::Wal;
 
 /// Serves the requests that write, read and delete records.
 #[derive(Debug)]
@@ -47,8 +47,7 @@ pub(super) struct DataPlane {
     coordinators: Arc<Coordinators>,
     fetch_sessions: FetchSessions,
     stalls: StallDetector,
-    /// Set in a cluster.
-    wal: Option<Arc<Wal>>,
+    persistence: Persistence,
     is_evicting_caches: AtomicBool,
     /// Set when the gateway starts.
     pub(super) schema_ids: OnceLock<Arc<dyn SchemaIds>>,
@@ -71,7 +70,7 @@ impl DataPlane {
             scheduler,
             budget,
             metrics,
-            wal,
+            persistence,
             ..
         } = context.clone();
         Arc::new(Self {
@@ -86,7 +85,7 @@ impl DataPlane {
             coordinators,
             fetch_sessions,
             stalls: StallDetector::default(),
-            wal,
+            persistence,
             is_evicting_caches: AtomicBool::new(false),
             schema_ids: OnceLock::new(),
             schema_cache: SchemaCache::new(context),

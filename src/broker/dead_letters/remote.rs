@@ -38,7 +38,7 @@ pub(crate) fn append_dead_letters(
     request: AppendDeadLetters,
 ) -> Step<AppendedDeadLetters> {
     let broker = Arc::clone(broker);
-    let backpressure = broker.wal.as_ref().and_then(|wal| wal.0.queue.backpressure());
+    let backpressure = broker.persistence.backpressure();
     Step::serial(async move {
         let appended = off_thread(move || append_received(&broker, request)).await;
         Step::later(async move {

@@ -11,7 +11,6 @@ use highwater_storage::CleanShutdown;
 
 use crate::Broker;
 use crate::partition::Partition;
-use crate::step::off_thread;
 
 /// The first error of a shutdown. The affected log directories get no clean shutdown marker, so the
 /// next startup recovers them.
@@ -32,18 +31,13 @@ pub enum CloseError {
     Panicked,
 }
 
-/// A broker that stops does not wait longer than this for its last summary.
-const SUMMARY_TIMEOUT: Duration = Duration::from_secs(10);
-
 impl Broker {
     /// In a cluster, replaces the write-ahead log with a summary while clients are still served.
     /// The next leaders then have less to replay, and need no object that has been damaged while
     /// this broker had the only good copy of its records.
     #[doc(hidden)]
     pub async fn prepare_handover(&self) {
-        if let Some(wal) = self.wal.as_ref().map(|wal| Arc::clone(&wal.0)) {
-            off_thread(move || wal.queue.summarize_now(SUMMARY_TIMEOUT)).await;
-        }
+        self.persistence.prepare_handover().await;
     }
 
     /// Lets the dead letters in progress finish for at most `timeout`, so that the next start does

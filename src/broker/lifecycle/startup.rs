@@ -30,6 +30,7 @@ use crate::dynamic_config::DynamicConfig;
 use crate::internal_topics::is_internal;
 use crate::listeners::PartitionEventHandler;
 use crate::peers::Peers;
+use crate::persistence::Persistence;
 use crate::quotas::Quotas;
 use crate::registry::{NewRegistry, PartitionRegistry, Placement};
 use crate::response_memory::ResponseMemory;
@@ -92,8 +93,9 @@ impl Broker {
             start_directories(&mut args, &image, &scheduler)?;
         let sync_threads = Arc::new(sync_threads);
         let (wal, peers) = cluster.unzip();
-        let listener =
-            PartitionEventHandler { scheduler, sync_threads: Arc::clone(&sync_threads), wal };
+        let persistence =
+            wal.map_or_else(|| Persistence::Disk(Arc::clone(&sync_threads)), Persistence::Wal);
+        let listener = PartitionEventHandler { scheduler, persistence };
         let context = Context { peers, ..new_context(args, &image, placement, listener, store) };
         context.partitions.check_at_startup(&absent);
         let background = Background::new(&context, &sync_threads).map_err(|source| {
@@ -152,7 +154,8 @@ impl Broker {
             background,
             sync_threads,
             peers: context.peers,
-            wal: context.wal.map(StopOnDrop),
+            wal: context.persistence.wal().cloned().map(StopOnDrop),
+            persistence: context.persistence,
         }
     }
 
@@ -204,7 +207,7 @@ fn new_context(
     let OpenBroker { env, settings, metadata, budget, metrics, health, shutdown, .. } = args;
     let dynamic_config = Arc::new(DynamicConfig::new(Arc::clone(&settings), image));
     let scheduler = Arc::clone(&listener.scheduler);
-    let wal = listener.wal.clone();
+    let persistence = listener.persistence.clone();
     let partitions = PartitionRegistry::new(NewRegistry {
         metadata: Arc::clone(&metadata),
         placement,
@@ -229,7 +232,7 @@ fn new_context(
         metrics,
         health,
         shutdown,
-        wal,
+        persistence,
         peers: None,
     }
 }

@@ -40,7 +40,8 @@ impl ShareDelivery {
     /// True if the partition has another leader or none, or this broker is releasing or adopting
     /// it. Always false on a single node.
     pub(super) fn has_moved(&self, id: TopicIdPartition) -> bool {
-        self.wal.is_some() && self.partitions.find_by_id(id.topic_id, id.partition).lacks_leader()
+        self.persistence.can_be_deposed()
+            && self.partitions.find_by_id(id.topic_id, id.partition).lacks_leader()
     }
 
     /// Returns the cause of `error`. A log that has moved away looks deleted or unreadable.

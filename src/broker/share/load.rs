@@ -22,8 +22,11 @@ pub(super) async fn load(partition: &SharePartition) -> Result<(), SharePartitio
     let read = |leader_epoch| delivery.coordinators.read_share_state(partition.key(), leader_epoch);
     // A read stores its leader epoch, so a check against the previous one needs a read without any.
     // The logs of a cluster lose no records, and its controller fences such a read.
-    let first_epoch =
-        if delivery.wal.is_some() { partition.leader_epoch } else { LeaderEpoch::NONE };
+    let first_epoch = if delivery.persistence.can_be_deposed() {
+        partition.leader_epoch
+    } else {
+        LeaderEpoch::NONE
+    };
     let mut stored = read(first_epoch).await?;
     // The leader may have changed before this share-partition could be found and closed.
     if delivery.has_moved(partition.id) {

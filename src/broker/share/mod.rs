@@ -61,8 +61,8 @@ use super::context::Context;
 use super::coordinators::Coordinators;
 use super::data::DataPlane;
 use super::dead_letters::DeadLetters;
+use super::persistence::Persistence;
 use super::registry::PartitionRegistry;
-use super::wal::Wal;
 
 /// The least time between two searches of all share-partitions for unused ones.
 const ROOM_SEARCH_INTERVAL: Duration = Duration::from_millis(100);
@@ -98,8 +98,7 @@ pub(super) struct ShareDelivery {
     /// When this broker started, or last gained a partition. Restored back-offs count from here, so
     /// that a share-partition that was unloaded as idle does not repeat them.
     leading_since: Mutex<Duration>,
-    /// Set in a cluster.
-    wal: Option<Arc<Wal>>,
+    persistence: Persistence,
     /// Set in a cluster.
     router: Option<Arc<routed::Router>>,
     /// In a cluster, asks for a search for unwritten dead letters.
@@ -131,7 +130,7 @@ impl ShareDelivery {
             stopping: Shutdown::default(),
             groups: Mutex::default(),
             session_slots: Arc::default(),
-            wal: context.wal.clone(),
+            persistence: context.persistence.clone(),
             router: context.peers.clone().map(|peers| routed::Router::new(peers, &budget)),
             dead_letters_missed: Arc::default(),
         });
@@ -147,7 +146,7 @@ impl ShareDelivery {
                 this.load_without_fetch(key);
             }
         }));
-        if let Some(wal) = &this.wal {
+        if let Some(wal) = this.persistence.wal() {
             this.follow_leadership(Arc::clone(wal.incarnation.clock()));
         }
         this

@@ -8,8 +8,8 @@ use highwater_log::Slice;
 use super::group::GroupSettings;
 use super::partition::{SharePartition, WriteNumber};
 use super::{AcquiredRange, SharePartitionError, ShareRequestError, TopicIdPartition};
+use crate::persistence::Persistence;
 use crate::step::Step;
-use crate::wal::Wal;
 
 #[derive(Debug)]
 pub struct ShareResponse {
@@ -53,14 +53,16 @@ impl Reply {
 
     pub(super) fn into_step(self) -> Step<Result<ShareResponse, ShareRequestError>> {
         let mut writes = self.acknowledged.iter().chain(&self.fetched);
-        if writes.all(|(partition, write)| partition.is_durable(*write)) && self.wal().is_none() {
+        if writes.all(|(partition, write)| partition.is_durable(*write))
+            && !self.persistence().is_some_and(Persistence::can_be_deposed)
+        {
             return Step::Now(Ok(self.response));
         }
         Step::later(async move { Ok(self.when_durable().await) })
     }
 
     pub(super) async fn when_durable(mut self) -> ShareResponse {
-        let confirmation = self.wal().map(|wal| wal.incarnation.confirm());
+        let confirmation = self.persistence().and_then(Persistence::confirm_leadership);
         for (partition, write) in self.acknowledged {
             if let Err(error) = partition.wait_until_durable(write).await {
                 self.response.partitions.entry(partition.id).or_default().acknowledge_error =
@@ -82,9 +84,9 @@ impl Reply {
         self.response
     }
 
-    /// The write-ahead log that must still be open if records are sent in a cluster. A fenced
-    /// broker would deliver records that have been acknowledged to its successor.
-    fn wal(&self) -> Option<&Wal> {
-        self.fetched.first()?.0.group.delivery.wal.as_deref()
+    /// Set if records are sent. A deposed broker would deliver records that have been acknowledged
+    /// to its successor.
+    fn persistence(&self) -> Option<&Persistence> {
+        Some(&self.fetched.first()?.0.group.delivery.persistence)
     }
 }

@@ -108,7 +108,9 @@ impl Worker {
         tiering: &Arc<TaskQueue>,
         on_coordinator: OnCoordinator,
     ) -> io::Result<Vec<JoinHandle<()>>> {
-        let (Some(wal), Some(storage)) = (&context.wal, context.partitions.remote_storage()) else {
+        let (Some(wal), Some(storage)) =
+            (context.persistence.wal(), context.partitions.remote_storage())
+        else {
             return Ok(Vec::new());
         };
         let (unused, reports) = mpsc::channel();

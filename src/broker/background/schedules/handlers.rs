@@ -60,7 +60,7 @@ pub(super) fn append_firings(
     AppendFirings { source, firings }: AppendFirings,
 ) -> Step<Vec<AppendedFiring>> {
     let schedules = Arc::clone(&broker.background.schedules);
-    let backpressure = broker.wal.as_ref().and_then(|wal| wal.0.queue.backpressure());
+    let backpressure = broker.persistence.backpressure();
     Step::later(async move {
         if let Some(backpressure) = backpressure {
             backpressure.await;

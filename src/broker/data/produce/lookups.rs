@@ -71,7 +71,7 @@ impl DataPlane {
         request: Produce,
         appends: Vec<AppendResult>,
     ) -> Step<Produced> {
-        if self.wal.is_none() || !appends.iter().any(needs_lookup) {
+        if !self.persistence.can_be_deposed() || !appends.iter().any(needs_lookup) {
             return self.respond_after_removals(request, appends);
         }
         let this = Arc::clone(self);
@@ -94,10 +94,13 @@ impl DataPlane {
     }
 
     async fn look_up(&self, lookups: &Lookups) {
-        let (Some(wal), Some(cache)) = (&self.wal, &self.schema_cache) else { return };
+        let Some(cache) = &self.schema_cache else { return };
         let keys: Vec<_> = lookups.0.lock().wanted_schemas.drain().collect();
         if keys.is_empty() {
-            let is_confirmed = wal.incarnation.confirm().await.is_ok();
+            let is_confirmed = match self.persistence.confirm_leadership() {
+                Some(confirmed) => confirmed.await.is_ok(),
+                None => true,
+            };
             lookups.0.lock().is_image_current = is_confirmed;
         } else {
             let results = cache.look_up(keys).await;

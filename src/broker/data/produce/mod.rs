@@ -145,7 +145,7 @@ pub type Produced = Vec<Result<Appended, ProduceError>>;
 impl DataPlane {
     /// Validates batches and appends them to their partitions.
     pub(crate) fn produce(self: &Arc<Self>, mut request: Produce) -> Step<Produced> {
-        if let Some(backpressure) = self.wal.as_ref().and_then(|wal| wal.queue.backpressure()) {
+        if let Some(backpressure) = self.persistence.backpressure() {
             let this = Arc::clone(self);
             return Step::serial(async move {
                 backpressure.await;

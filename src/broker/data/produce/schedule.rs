@@ -168,7 +168,7 @@ impl ScheduleCheck<'_> {
 
     /// Another broker of a cluster may just have created what is missing.
     fn doubt_image(&self) {
-        if self.data_plane.wal.is_some() {
+        if self.data_plane.persistence.can_be_deposed() {
             self.lookups.need_current_image();
         }
     }

@@ -5,7 +5,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_env::Mistake;
 use highwater_metadata::etcd::Deposed;
 
 use crate::fetch_sessions::SessionError;
@@ -21,26 +20,21 @@ impl Session {
     /// In a cluster, returns a wait after which this broker's state includes everything that any
     /// broker acknowledged before the call.
     pub fn confirm_leadership(&self) -> Option<BoxFuture<Result<(), Deposed>>> {
-        let wal = self.broker().wal.as_ref()?;
-        if Mistake::ReadWithoutConfirmation.is_planted() {
-            return Some(Box::pin(std::future::ready(Ok(()))));
-        }
-        Some(Box::pin(wal.0.incarnation.confirm()))
+        self.broker().persistence.confirm_leadership()
     }
 
     /// As [`Self::confirm_leadership`], only while the metadata is known to be outdated.
     #[doc(hidden)]
     #[inline]
     pub fn catch_up_if_outdated(&self) -> Option<BoxFuture<Result<(), Deposed>>> {
-        let is_outdated = self.broker().wal.as_ref()?.0.incarnation.is_outdated();
-        is_outdated.then(|| self.confirm_leadership()).flatten()
+        self.broker().persistence.is_outdated().then(|| self.confirm_leadership()).flatten()
     }
 
     /// As [`Self::confirm_leadership`]. A new controller then waits for its coordinators, because
     /// librdkafka does not retry every request that gets NOT_COORDINATOR.
     pub fn confirm_coordinator(&self) -> Option<BoxFuture<Result<(), Deposed>>> {
         let confirmed = self.confirm_leadership()?;
-        let clock = Arc::clone(self.broker().wal.as_ref()?.0.incarnation.clock());
+        let clock = Arc::clone(self.broker().peers.as_ref()?.clock());
         let session = self.clone();
         Some(Box::pin(async move {
             confirmed.await?;
@@ -56,7 +50,7 @@ impl Session {
 
     /// Delays a result that would move a consumer until the leadership is confirmed.
     pub(in crate::session) fn confirm_resets(&self, fetch: Step<FetchResult>) -> Step<FetchResult> {
-        if self.broker().wal.is_none() {
+        if !self.broker().persistence.can_be_deposed() {
             return fetch;
         }
         let session = self.clone();

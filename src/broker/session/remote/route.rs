@@ -139,7 +139,7 @@ pub(super) async fn route<O: Operation>(
 
 fn may_get_leaders(broker: &Broker) -> bool {
     let is_stopping = broker.shutdown.is_requested() || broker.health.phase() == Phase::Stopping;
-    broker.wal.is_some() && !is_stopping
+    broker.peers.is_some() && !is_stopping
 }
 
 /// Groups indexes by the current leader of their partition, which is `None` if it does not exist.

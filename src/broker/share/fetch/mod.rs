@@ -237,7 +237,7 @@ impl Fetcher {
     fn must_report_error(&self) -> bool {
         let errors = self.targets.iter().filter_map(|target| target.error);
         let mut errors = errors.chain(self.unresolved.iter().map(|(_, error)| *error));
-        self.session.group.delivery.wal.is_some()
+        self.session.group.delivery.persistence.can_be_deposed()
             && errors.any(|error| self.only_watches || error == SharePartitionError::NotLeader)
     }
 
