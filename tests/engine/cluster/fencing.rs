@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use highwater::log::builder::BatchTemplate;
+use highwater::types::{ProducerEpoch, ProducerId};
 use kafka_protocol::messages::{ListOffsetsRequest, OffsetFetchRequest, ProduceRequest};
 
 use super::failover::delete_records;
@@ -17,6 +18,7 @@ use crate::support::scheduling::{Message, encode, fetch_at};
 use crate::tiering::node::{HANG_TIMEOUT, Node};
 
 const KAFKA_STORAGE_ERROR: i16 = 56;
+const OUT_OF_ORDER_SEQUENCE_NUMBER: i16 = 45;
 const NOT_LEADER_OR_FOLLOWER: i16 = 6;
 /// A broker takes its directory offline once it has noticed that it is deposed, so it responds with
 /// either error. Both make a client refresh its metadata and retry.
@@ -41,6 +43,26 @@ fn deposed_and_successor(cluster: &Cluster) -> (Node, Node) {
     let mut successor = cluster.replace(&leader);
     successor.produce(2);
     (leader, successor)
+}
+
+#[test]
+fn a_deposed_leader_reports_no_gap_that_its_successor_has_filled() {
+    let send = |node: &Node, base_sequence| {
+        let template = BatchTemplate {
+            producer_id: ProducerId::new(7),
+            producer_epoch: ProducerEpoch::new(0),
+            base_sequence,
+            ..BatchTemplate::default()
+        };
+        node.connect().produce("t", encode(&[Message::new("x")], template)).unwrap().error_code
+    };
+    let cluster = Cluster::new(&[]);
+    let mut leader = cluster.start();
+    leader.create(&[]);
+    assert_eq!([send(&leader, 0), send(&leader, 2)], [0, OUT_OF_ORDER_SEQUENCE_NUMBER]);
+    let successor = cluster.replace(&leader);
+    assert_eq!(send(&successor, 1), 0);
+    assert!(DEPOSED_ERRORS.contains(&send(&leader, 2)));
 }
 
 #[test]

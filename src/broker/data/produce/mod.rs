@@ -26,9 +26,10 @@ use highwater_coordinator::TransactionalId;
 use highwater_coordinator::transactions::TransactionError;
 use highwater_env as env;
 use highwater_log::{
-    Admission, Appended, BatchRejection, BatchRules, Origin, ValidatedBatch, validate_batch,
-    validate_batch_inline, validate_framing,
+    Admission, AppendError, Appended, BatchRejection, BatchRules, Origin, ValidatedBatch,
+    validate_batch, validate_batch_inline, validate_framing,
 };
+use highwater_metadata::etcd::Deposed;
 use highwater_records::batch::BatchHeader;
 use highwater_types::{Timestamp, TransactionVersion};
 
@@ -40,9 +41,9 @@ pub(crate) use self::schema_cache::{SchemaCache, look_up_schemas};
 pub use self::schemas::SchemaIds;
 use super::metrics::GaugeGuard;
 use super::{DataPlane, metrics};
-use crate::partition::{Partition, SyncNeed, SyncWaiter, TopicPolicy};
+use crate::partition::{Partition, PartitionAppendError, SyncNeed, SyncWaiter, TopicPolicy};
 use crate::registry::{Lookup, OpenPartitionError};
-use crate::step::{Step, off_thread};
+use crate::step::{BoxFuture, Step, off_thread};
 
 /// The acknowledgement that a producer requests (`acks`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -222,7 +223,8 @@ impl DataPlane {
             }
         }
         let must_wait = appends.iter().flatten().any(|append| awaits_sync(append, acks));
-        if !must_wait {
+        let confirmed = self.confirm_if_stale(&appends);
+        if !must_wait && confirmed.is_none() {
             return Step::Now(appends.into_iter().map(|append| Ok(append?.appended)).collect());
         }
         let waiter = SyncWaiter::new();
@@ -235,8 +237,23 @@ impl DataPlane {
             let _waiting = GaugeGuard::begin(&this.metrics.acks_waiting);
             // After a timeout, each partition's synced offset shows what is still unsynced.
             let _ = this.env.clock.timeout(timeout, waiter.completed()).await;
-            appends.into_iter().map(|append| result_after_wait(append?, acks)).collect()
+            let is_deposed = match confirmed {
+                Some(confirmed) => confirmed.await.is_err(),
+                None => false,
+            };
+            let result = |append: AppendResult| match append {
+                Err(error) if is_deposed && may_be_stale(&error) => Err(ProduceError::NoLeader),
+                append => result_after_wait(append?, acks),
+            };
+            appends.into_iter().map(result).collect()
         })
+    }
+
+    /// A deposed leader lacks the batches that a producer has sent to its successor. It would
+    /// report a gap in the sequence numbers, which is fatal to the producer.
+    fn confirm_if_stale(&self, appends: &[AppendResult]) -> Option<BoxFuture<Result<(), Deposed>>> {
+        let mut errors = appends.iter().filter_map(|append| append.as_ref().err());
+        errors.any(may_be_stale).then(|| self.persistence.confirm_leadership()).flatten()
     }
 }
 
@@ -383,6 +400,16 @@ fn append(
     }
     let (appended, need) = partition.append_batch(&checked, now)?;
     Ok(Append { partition: Arc::clone(partition), appended, need })
+}
+
+/// True if the error follows from the producer's state in the log.
+fn may_be_stale(error: &ProduceError) -> bool {
+    matches!(
+        error,
+        ProduceError::Append(PartitionAppendError::Log(
+            AppendError::OutOfOrderSequence(_) | AppendError::InvalidTransactionState(_)
+        ))
+    )
 }
 
 fn awaits_sync(append: &Append, acks: Acks) -> bool {
