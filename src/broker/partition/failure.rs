@@ -3,7 +3,6 @@
 
 use std::error::Error;
 use std::io;
-use std::sync::atomic::Ordering;
 
 use highwater_env::{is_out_of_descriptors, is_path_error};
 use highwater_log::{AppendError, is_corrupt_batch};
@@ -11,6 +10,7 @@ use highwater_observe::error;
 use highwater_storage::remote::is_store_error;
 use parking_lot::MutexGuard;
 
+use super::state::{Event, State};
 use super::{Appender, Partition, PartitionAppendError};
 
 impl Partition {
@@ -24,7 +24,7 @@ impl Partition {
     pub fn retire(&self) {
         // Taking the lock ensures that any append in progress has finished.
         let appender = self.appender.lock();
-        self.retired.store(true, Ordering::Release);
+        self.state.apply(Event::Retire);
         drop(appender);
         self.release_descriptors();
         self.release_waiters();
@@ -43,16 +43,12 @@ impl Partition {
     }
 
     pub(super) fn check_open(&self) -> Result<(), PartitionAppendError> {
-        if self.is_released() {
-            return Err(PartitionAppendError::NotLeader(self.name()));
+        match self.state.get() {
+            State::Serving if !self.directory().is_offline() => Ok(()),
+            State::Serving | State::Broken => Err(PartitionAppendError::Offline),
+            State::Releasing | State::Released => Err(PartitionAppendError::NotLeader(self.name())),
+            State::Retired | State::RetiredBroken => Err(PartitionAppendError::Retired),
         }
-        if self.is_retired() {
-            return Err(PartitionAppendError::Retired);
-        }
-        if self.is_offline() {
-            return Err(PartitionAppendError::Offline);
-        }
-        Ok(())
     }
 
     pub(super) fn append_failed(
@@ -85,7 +81,7 @@ impl Partition {
         if !is_path_error(source) {
             return self.fail_directory(what, source);
         }
-        if self.is_retired() || self.broken.swap(true, Ordering::AcqRel) {
+        if !self.state.apply(Event::Fail) {
             return;
         }
         error!(partition = %self.name(), %source, "{what} failed; rejecting appends to the partition until the broker restarts");

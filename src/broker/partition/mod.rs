@@ -11,6 +11,7 @@
 //! - `holds`: the records that scheduled delivery keeps from being deleted.
 //! - `firing_leases`: the fencing tokens and holds of a cluster's schedule partitions.
 //! - `events`: what a partition reports to its listener.
+//! - `state`: whether the partition accepts appends.
 //! - `idle`, `failure`, `cleaning_state`: idle logs, offline partitions and the cleaner's state.
 //! - `tiering`: the state of tiered storage.
 //! - `topic`: the partition slots and config of one topic.
@@ -39,6 +40,7 @@ mod index_queries;
 mod journal;
 mod offsets;
 mod purgatory;
+mod state;
 mod sync;
 mod sync_waiter;
 mod tiering;
@@ -68,6 +70,7 @@ use self::journal::JournalState;
 pub(super) use self::journal::{JournaledAppends, WRITE_BACK_BYTES};
 pub use self::offsets::OffsetSnapshot;
 pub(super) use self::purgatory::{Competitors, FetchPurgatory, VisibilityChange};
+use self::state::{AtomicState, State};
 pub(super) use self::sync::{SyncLane, TakenSync};
 pub(super) use self::sync_waiter::SyncWaiter;
 use self::tiering::TieringState;
@@ -106,11 +109,7 @@ pub struct Partition {
     /// How often the current sync has been deferred for lack of file descriptors or disk space.
     sync_retries: AtomicU32,
     open_logs_key: ListKey,
-    retired: AtomicBool,
-    /// The partition is being handed to another broker of the cluster, or has been.
-    released: AtomicBool,
-    /// The partition's files are unwritable, although its log directory is still online.
-    broken: AtomicBool,
+    state: AtomicState,
     /// A read may have opened files since the last idle check.
     was_read: AtomicBool,
     cleaning: CleaningState,
@@ -126,7 +125,7 @@ pub struct Partition {
 highwater_env::thread_safe! { Partition {
     this, topic, slot, directory, leader_epoch, prepared_epoch, appender, view, high_watermark,
     synced_offset, visible_bytes, last_stable_offset, sync_lane, sync_lock, queued, sync_retries,
-    open_logs_key, retired, released, broken, was_read, cleaning, sync_waiters, delay, holds,
+    open_logs_key, state, was_read, cleaning, sync_waiters, delay, holds,
     tiering,
 }}
 
@@ -191,10 +190,8 @@ impl Partition {
             queued: AtomicBool::new(false),
             sync_retries: AtomicU32::new(0),
             open_logs_key: ListKey::default(),
-            retired: AtomicBool::new(false),
-            released: AtomicBool::new(false),
+            state: AtomicState::default(),
             was_read: AtomicBool::new(false),
-            broken: AtomicBool::new(false),
             cleaning: CleaningState::new(cleaned_to),
             sync_waiters: Mutex::new(Vec::new()),
             delay: OnceLock::new(),
@@ -261,18 +258,19 @@ impl Partition {
 
     /// Returns true once the topic has been deleted or the broker has closed the partition.
     pub fn is_retired(&self) -> bool {
-        self.retired.load(Ordering::Acquire)
+        matches!(self.state.get(), State::Retired | State::Released | State::RetiredBroken)
     }
 
     /// Returns true once this broker has begun to give up the partition. Appends then fail as
     /// [`PartitionAppendError::NotLeader`]. It is retired once the earlier ones are durable.
     pub(crate) fn is_released(&self) -> bool {
-        self.released.load(Ordering::Acquire)
+        matches!(self.state.get(), State::Releasing | State::Released)
     }
 
     /// Returns true if the log directory or the partition's own files are no longer writable.
     pub fn is_offline(&self) -> bool {
-        self.broken.load(Ordering::Acquire) || self.directory().is_offline()
+        matches!(self.state.get(), State::Broken | State::RetiredBroken)
+            || self.directory().is_offline()
     }
 
     /// Returns the purgatory of fetches that wait for this partition.

@@ -8,6 +8,7 @@ use highwater_log::LogView;
 use highwater_storage::remote::wal::{LogId, Section};
 use highwater_types::Offset;
 
+use super::state::Event;
 use super::{Partition, TakenSync};
 
 /// How much of a log has been handed to the write-ahead log. Guarded by the partition's lock.
@@ -42,7 +43,7 @@ impl Partition {
     pub(crate) fn begin_release(&self) {
         // Taking the lock ensures that any append in progress has finished.
         let _appender = self.appender.lock();
-        self.released.store(true, Ordering::Release);
+        self.state.apply(Event::Release);
     }
 
     /// As [`Partition::take_sync`], for the write-ahead log. The caller must write the changes, or
