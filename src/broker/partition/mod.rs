@@ -76,6 +76,7 @@ pub(super) use self::sync_waiter::SyncWaiter;
 use self::tiering::TieringState;
 pub(super) use self::topic::{Slot, SlotState, TopicPartitions, TopicPolicy};
 use self::wal::LoggedRange;
+pub(crate) use self::wal::UnloggedChanges;
 use crate::internal_topics::is_internal;
 use crate::log_dir::LogDir;
 use crate::log_dir::open_logs::ListKey;

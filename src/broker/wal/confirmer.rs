@@ -14,7 +14,7 @@ use crate::partition::{Partition, TakenSync};
 
 /// A broker that cannot store an object for this long steps down, since another broker may be able
 /// to reach the store.
-const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// An object that is being uploaded, and what its confirmation completes.
 #[derive(Debug)]

@@ -153,7 +153,7 @@ impl WalQueue {
         self.publish(&state);
         self.confirmed.notify_all();
         if self.is_summary_due(&state) {
-            self.summary_due.notify_one();
+            self.summary_due.notify_all();
         }
     }
 

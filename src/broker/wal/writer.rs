@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::sync::mpsc::Sender;
 use std::time::Duration;
 
+use highwater_env::is_out_of_descriptors;
 use highwater_metadata::etcd::Deposed;
 use highwater_storage::remote::wal::{IN_FLIGHT_MAX, LogObject, Section};
 
-use super::confirmer::InFlight;
+use super::confirmer::{InFlight, STALL_TIMEOUT};
 use super::queue::Group;
 use super::{StopOnDrop, Wal};
-use crate::partition::{Partition, TakenSync};
+use crate::partition::{Partition, TakenSync, UnloggedChanges};
 
 const OBJECT_BYTES_MAX: usize = 8 << 20;
 /// The bounds of the interval between objects, when it follows the latency of the store.
@@ -23,6 +24,7 @@ const INTERVAL_MAX: Duration = Duration::from_millis(250);
 const LINGER_PARTS: u32 = 32;
 const HEDGE_AFTER_MIN: Duration = Duration::from_millis(100);
 const LATENCY_SAMPLES: usize = 32;
+const DESCRIPTOR_BACKOFF: Duration = Duration::from_millis(20);
 
 pub(super) fn run(wal: &Arc<Wal>, uploads: Sender<InFlight>) {
     let _stop = StopOnDrop(Arc::clone(wal));
@@ -62,9 +64,7 @@ impl Writer<'_> {
             let changes = partition.take_unlogged();
             let written = match partition.is_offline() {
                 true => Err(io::Error::other("its files are unusable")),
-                // A replay skips the batches that a second attempt repeats.
-                false => (partition.directory().open_logs())
-                    .retry(|| changes.read(&mut |section| self.add(section))),
+                false => self.add_changes(&partition, &changes),
             };
             match written {
                 // Its topic was deleted, so a replay ignores the log.
@@ -76,6 +76,25 @@ impl Writer<'_> {
             }
         }
         self.send(1).map_err(io::Error::other)
+    }
+
+    /// Waits out a lack of descriptors, which another broker would soon have too. A replay skips
+    /// the batches that a second attempt repeats.
+    fn add_changes(&mut self, partition: &Partition, changes: &UnloggedChanges) -> io::Result<()> {
+        let wal = self.wal;
+        let clock = wal.incarnation.clock();
+        let mut deadline = None;
+        loop {
+            let read = || changes.read(&mut |section| self.add(section));
+            let result = partition.directory().open_logs().retry(read);
+            if !result.as_ref().is_err_and(is_out_of_descriptors)
+                || clock.monotonic() >= *deadline.get_or_insert(clock.monotonic() + STALL_TIMEOUT)
+                || wal.incarnation.ended().is_requested()
+            {
+                return result;
+            }
+            wal.queue.pause(DESCRIPTOR_BACKOFF);
+        }
     }
 
     fn add(&mut self, section: &Section<'_>) -> io::Result<()> {

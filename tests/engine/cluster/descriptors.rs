@@ -1,10 +1,12 @@
 //! The file descriptors of a leader, whose write-ahead log reads back what was appended.
 
 use highwater::log::builder::BatchTemplate;
+use kafka_protocol::messages::ProduceRequest;
 use tempfile::TempDir;
 
 use super::Cluster;
-use crate::support::scheduling::Message;
+use crate::support::requests::produce_batch;
+use crate::support::scheduling::{Message, encode};
 use crate::support::simulated_disk::{DiskOp, Fault, SimulatedDisk};
 use crate::tiering::node::Node;
 
@@ -46,5 +48,16 @@ fn a_leader_that_briefly_has_no_descriptor_stays_in_the_cluster() {
         leader.produce(3);
         assert!(leader.disk().count(DiskOp::Open) > after, "no open has failed");
     }
-    cluster.replace(&leader).assert_whole_from(0);
+    let disk = leader.disk().clone();
+    leader.partition().unwrap().offsets().view.close_files();
+    let fault = Fault { op: DiskOp::Open, after: 0, persistent: true, errno: libc::EMFILE };
+    disk.inject_fault(Some(fault));
+    let mut connection = leader.connect();
+    let batch = encode(&[Message::new("x".repeat(5_000))], BatchTemplate::default());
+    connection.send(11, &produce_batch("t", 0, batch)).unwrap();
+    leader.wait_until("many opens have failed", || disk.count(DiskOp::Open) > 20);
+    disk.inject_fault(None);
+    let response = connection.receive::<ProduceRequest>(11).unwrap();
+    assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+    assert_eq!(cluster.replace(&leader).messages().len(), leader.produced.len() + 1);
 }
