@@ -21,6 +21,8 @@ pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) struct InFlight {
     /// `None` if there was nothing to write. The syncs then wait only for earlier objects.
     pub(super) put: Option<PendingPut>,
+    /// The number of objects before it.
+    pub(super) number: u64,
     pub(super) bytes: u64,
     pub(super) syncs: Vec<(Arc<Partition>, TakenSync)>,
     pub(super) groups: u64,
@@ -74,7 +76,9 @@ fn confirm(wal: &Wal) -> bool {
 fn complete(wal: &Wal, stored: Vec<InFlight>) {
     let mut amount = Position::default();
     let mut groups = 0;
+    let confirmed = wal.queue.position().objects;
     for upload in stored {
+        assert_eq!(upload.number, confirmed + amount.objects, "objects are confirmed in order");
         upload.syncs.iter().for_each(|(partition, sync)| partition.synced(sync));
         amount.objects += u64::from(upload.put.is_some());
         amount.bytes += upload.bytes;

@@ -110,6 +110,7 @@ impl Writer<'_> {
     fn send(&mut self, groups: u64) -> Result<(), Deposed> {
         let wal = self.wal;
         let bytes = self.object.content_bytes() as u64;
+        let number = self.number;
         let mut put = None;
         if bytes > 0 {
             wal.queue.wait_for_slot(self.number)?;
@@ -119,7 +120,7 @@ impl Writer<'_> {
             put = Some(full.put(&wal.store, hedge_after, wal.incarnation.ended().clone()));
         }
         let syncs = std::mem::take(&mut self.syncs);
-        self.uploads.send(InFlight { put, bytes, syncs, groups }).map_err(|_| Deposed)
+        self.uploads.send(InFlight { put, number, bytes, syncs, groups }).map_err(|_| Deposed)
     }
 }
 
