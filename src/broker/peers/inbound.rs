@@ -1,5 +1,6 @@
 //! The connections that other brokers open: authenticates them, and starts their requests in order.
 
+use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use highwater_metadata::etcd::Deposed;
 use highwater_observe::debug;
 use tokio::io::AsyncRead;
 use tokio::net::TcpStream;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use super::connection::{self, Connection, HANDSHAKE_TIMEOUT, REQUESTS_MAX, within};
 use super::error::PeerError;
@@ -19,21 +20,27 @@ use super::peer::Peer;
 use super::stream::PeerStream;
 use crate::step::{BoxFuture, Step};
 
-/// The connections that are not yet authenticated. Further ones wait in the backlog.
+/// The connections that are not yet authenticated. A further one closes the oldest, so idle
+/// connections cannot keep a broker out.
 const HANDSHAKES_MAX: usize = 256;
 /// The pause after a failed accept, which usually lacks a file descriptor.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Keeps the port open until the incarnation ends, because a closed port causes an eviction.
 pub(super) async fn accept(network: Arc<Network>, listener: ListeningSocket) {
-    let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
+    let mut handshakes = VecDeque::<oneshot::Sender<()>>::new();
     let accepting = async {
-        while let Ok(slot) = Arc::clone(&handshakes).acquire_owned().await {
-            match listener.accept().await {
-                // Detached: it ends with the handshake timeout, or when the peer is gone.
-                Ok((socket, _)) => drop(env::spawn(serve_socket(network.clone(), socket, slot))),
-                Err(_) => network.clock().sleep(ACCEPT_BACKOFF).await,
-            }
+        loop {
+            let Ok((socket, _)) = listener.accept().await else {
+                network.clock().sleep(ACCEPT_BACKOFF).await;
+                continue;
+            };
+            handshakes.retain(|slot| !slot.is_closed());
+            handshakes.truncate(HANDSHAKES_MAX - 1);
+            let (slot, evicted) = oneshot::channel();
+            handshakes.push_front(slot);
+            // Detached: it ends with the handshake timeout, or when the peer is gone.
+            drop(env::spawn(serve_socket(Arc::clone(&network), socket, evicted)));
         }
     };
     tokio::select! {
@@ -42,14 +49,20 @@ pub(super) async fn accept(network: Arc<Network>, listener: ListeningSocket) {
     }
 }
 
-async fn serve_socket(network: Arc<Network>, socket: TcpStream, slot: OwnedSemaphorePermit) {
+async fn serve_socket(network: Arc<Network>, socket: TcpStream, evicted: oneshot::Receiver<()>) {
     let address = socket.peer_addr().ok();
-    let served = async {
+    let authenticated = async {
         let handshake = within(network.clock(), HANDSHAKE_TIMEOUT, network.tls.accept(socket));
         let (connection, fingerprint) = handshake.await?;
         let peer = network.identify(&fingerprint).await;
         let peer = peer.ok_or_else(|| io::Error::other("the certificate is not a member's"))?;
-        drop(slot);
+        io::Result::Ok((peer, connection))
+    };
+    let served = async {
+        let (peer, connection) = tokio::select! {
+            authenticated = authenticated => authenticated?,
+            _ = evicted => return Err(io::Error::other("too many newer handshakes are pending")),
+        };
         serve(&network, &peer, connection).await
     };
     if let Err(error) = served.await {

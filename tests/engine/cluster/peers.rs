@@ -79,18 +79,22 @@ impl Identity {
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(AnyServer))
             .with_client_cert_resolver(Arc::new(identity));
-        let member = cluster.etcd.get(&format!("live/{broker}")).unwrap();
-        let member: Value = serde_json::from_str(&member).unwrap();
-        let socket =
-            TcpStream::connect(member["peer"].as_str().unwrap().split(' ').next().unwrap())?;
-        socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(HANG_TIMEOUT))?;
+        let socket = connect(cluster, broker)?;
         let tls = ClientConnection::new(Arc::new(config), "broker".try_into().unwrap()).unwrap();
         let mut link = Link(StreamOwned::new(tls, socket));
         link.send(&Frame { kind: OPEN_LINK, key: 0, id: sequence, body: Vec::new() })?;
         assert_eq!(link.receive()?.kind, ACCEPTED);
         Ok(link)
     }
+}
+
+fn connect(cluster: &TestCluster, broker: i32) -> io::Result<TcpStream> {
+    let member = cluster.etcd.get(&format!("live/{broker}")).unwrap();
+    let member: Value = serde_json::from_str(&member).unwrap();
+    let socket = TcpStream::connect(member["peer"].as_str().unwrap().split(' ').next().unwrap())?;
+    socket.set_nodelay(true)?;
+    socket.set_read_timeout(Some(HANG_TIMEOUT))?;
+    Ok(socket)
 }
 
 impl Link {
@@ -181,6 +185,18 @@ fn only_the_holder_of_a_current_members_key_is_served() {
     let _successor = Identity::new().join(&cluster);
     cluster.wait_until("the link is closed", || !link.is_served());
     assert!(member.open(&cluster, 1, 3).is_err());
+}
+
+#[test]
+fn idle_connections_do_not_keep_a_member_out() {
+    let cluster = TestCluster::start(1, &[]);
+    let member = Identity::new().join(&cluster);
+    let idle = Vec::from_iter((0..260).map(|_| connect(&cluster, 1).unwrap()));
+    assert!(member.open(&cluster, 1, 1).unwrap().is_served());
+    // The oldest has made room, and the member has not waited for the timeout of the others.
+    assert_eq!(idle[0].peek(&mut [0]).unwrap(), 0);
+    idle[200].set_nonblocking(true).unwrap();
+    assert_eq!(idle[200].peek(&mut [0]).unwrap_err().kind(), io::ErrorKind::WouldBlock);
 }
 
 #[test]
