@@ -51,7 +51,7 @@ pub(super) fn run(settings: &BrokerSettings, out: &mut dyn Write) -> Result<(), 
 impl Survey {
     /// Blocks.
     pub(super) fn take(services: &Services, memory_bytes: usize) -> Result<Self, CommandError> {
-        for _ in 0..READ_ATTEMPTS_MAX {
+        for attempts_left in (0..READ_ATTEMPTS_MAX).rev() {
             let view = services.inspect().map_err(failed)?;
             let Some(state) = &view.state else {
                 return Err(failed(services.refusal("it holds no cluster".to_owned())));
@@ -62,7 +62,7 @@ impl Survey {
             let later = services.read_view().map_err(failed)?;
             match survey {
                 Ok(survey) if survey.is_confirmed_by(&later) => return Ok(survey),
-                Err(error) if !may_have_replaced_objects(&view, &later) => {
+                Err(error) if attempts_left == 0 || !may_have_replaced_objects(&view, &later) => {
                     return Err(failed(services.restore_error(error)));
                 }
                 Ok(_) | Err(_) => {}
@@ -149,6 +149,5 @@ impl Survey {
 
 fn may_have_replaced_objects(earlier: &View, later: &View) -> bool {
     let head = |view: &View| view.state.as_ref().and_then(|state| state.value.head());
-    head(earlier) != head(later)
-        || earlier.wals.keys().any(|wal| !later.wal(*wal).is_read_like(earlier.wal(*wal)))
+    head(earlier) != head(later) || !earlier.has_same_wals_as(later)
 }
