@@ -2,13 +2,15 @@
 
 import os
 import shutil
-import subprocess
 import sys
+from collections.abc import Mapping
 from contextlib import ExitStack
+from dataclasses import dataclass
 from pathlib import Path
 
 from .expect import expect, wait_until
 from .s3 import ACCESS_KEY, SECRET_KEY, Bucket
+from .servers import launch
 from .tools import BUILT, free_port, run, spare_port
 
 # The conda-forge package of each store, its version and its program.
@@ -24,6 +26,18 @@ MINIO_VARIABLES = {
     "MINIO_BROWSER": "off",
     "MINIO_CALLHOME_ENABLE": "off",
 }
+
+
+@dataclass(frozen=True)
+class Store:
+    """What a broker needs to use a store: the endpoint and static credentials are variables."""
+
+    root: str
+    port: int
+    variables: Mapping[str, str]
+
+    def url(self, prefix: str) -> str:
+        return f"{self.root}/{prefix}"
 
 
 def install(store: str) -> Path:
@@ -56,10 +70,7 @@ def start(stack: ExitStack, program: Path, data: Path, log: Path) -> Bucket:
     command = [str(program), *arguments(bucket.port)]
     endpoint = {"AWS_ENDPOINT_URL": f"http://127.0.0.1:{bucket.port}"}
     variables = os.environ | MINIO_VARIABLES | endpoint
-    with open(log, "wb") as output:
-        process = subprocess.Popen(command, cwd=data, env=variables, stdout=output, stderr=output)
-    stack.enter_context(process)
-    stack.callback(process.kill)
+    process = launch(stack, command, data, log, variables)
 
     def accepts(method: str, key: str = "", body: bytes = b"") -> bool:
         expect(process.poll() is None, f"the store has exited; see {log}")
