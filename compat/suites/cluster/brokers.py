@@ -1,6 +1,6 @@
 """Three brokers on three members of etcd, and waits for the states of their metadata."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
@@ -10,32 +10,20 @@ from harness.expect import wait_until
 from harness.s3 import Bucket
 
 from .member import Member, Routes
+from .node import ClusterNode
 
 IDS = (1, 2, 3)
 QUERY_SECONDS = 0.25
 
 
-class Brokers:
-    """All processes are killed when `stack` closes."""
+class BrokerSet:
+    """Launches the brokers of a new cluster, by their ids, and waits until it has settled."""
 
-    def __init__(
-        self,
-        stack: ExitStack,
-        work: Path,
-        bucket: Bucket,
-        settings: Sequence[str],
-        routes: Routes = Routes.RELAYS,
-    ) -> None:
-        self.etcd = Etcd(stack, work / "etcd", members=3)
-
-        def member(name: str, *more: str) -> Member:
-            return Member(stack, work / name, (self.etcd, bucket), [*settings, *more], routes)
-
-        self.members = {node: member(f"broker-{node}", f"node.id={node}") for node in IDS}
-        self.spare = member("spare")
-        self.servers = ",".join(member.address for member in self.members.values())
+    def __init__(self, members: Mapping[int, ClusterNode]) -> None:
+        self.members = members
+        self.servers = ",".join(member.address for member in members.values())
         # All find etcd and the store empty.
-        for starting in self.members.values():
+        for starting in members.values():
             starting.launch()
         self.wait_until_settled()
 
@@ -87,3 +75,30 @@ class Brokers:
                 if leader != (metadata.controller if topic.startswith("_") else live[0]):
                     return f"broker {node} names {leader} the leader of {topic}-{index}: {replicas}"
         return ""
+
+
+class Brokers(BrokerSet):
+    """Also starts etcd. All processes are killed when `stack` closes."""
+
+    members: dict[int, Member]
+
+    def __init__(
+        self,
+        stack: ExitStack,
+        work: Path,
+        bucket: Bucket,
+        settings: Sequence[str],
+        routes: Routes = Routes.RELAYS,
+        binary: Path | None = None,
+    ) -> None:
+        """`binary` replaces the one under test."""
+        self.etcd = Etcd(stack, work / "etcd", members=3)
+
+        def member(name: str, *more: str) -> Member:
+            created = Member(stack, work / name, (self.etcd, bucket), [*settings, *more], routes)
+            created.binary = binary or created.binary
+            return created
+
+        members = {node: member(f"broker-{node}", f"node.id={node}") for node in IDS}
+        self.spare = member("spare")
+        super().__init__(members)

@@ -1,22 +1,17 @@
 """A broker of a cluster, with its own routes to etcd and to the store, and from its peers."""
 
 import enum
-import shutil
-import signal
-import subprocess
-import urllib.request
 from collections.abc import Sequence
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 from harness.etcd import Etcd
-from harness.expect import expect, wait_until
 from harness.s3 import Bucket
 from harness.stores import unused_port
 
-from suites.tiering.node import Node
 from suites.tiering.proxy import Proxy
 
+from .node import ClusterNode
 from .relay import Relay
 
 PREFIX = "cluster"
@@ -33,7 +28,7 @@ class Routes(enum.Enum):
     DIRECT = enum.auto()
 
 
-class Member(Node):
+class Member(ClusterNode):
     def __init__(
         self,
         stack: ExitStack,
@@ -62,31 +57,3 @@ class Member(Node):
         ]
         super().__init__(work, bucket.url(PREFIX), store_port, settings)
         stack.callback(lambda: self.process and self.kill())
-
-    def launch(self) -> None:
-        """Does not wait until the broker has started."""
-        with open(self.work / "broker.log", "ab") as log:
-            command, variables = self.command(), self.variables
-            self.process = subprocess.Popen(command, stdout=log, stderr=log, env=variables)
-
-    def replace(self) -> None:
-        """Launches the broker on an empty disk."""
-        shutil.rmtree(self.data)
-        self.launch()
-
-    def is_ready(self) -> bool:
-        self.check_alive()
-        with suppress(OSError), urllib.request.urlopen(f"http://{self.http}/readyz", timeout=2):
-            return True
-        return False
-
-    def send_signal(self, number: signal.Signals) -> None:
-        self.check_alive().send_signal(number)
-
-    def terminate(self) -> None:
-        process = self.check_alive()
-        process.terminate()
-        wait_until("the broker has stopped", lambda: process.poll() is not None)
-        expect(process.returncode == 0, f"the broker exited with {process.returncode}")
-        expect("panicked" not in (self.work / "broker.log").read_text(), "the broker panicked")
-        self.process = None
