@@ -94,6 +94,11 @@ COMMANDS = {
         "compat/suites/ping_pong.py",
         "Apache Kafka and Highwater take turns on one data directory",
     ),
+    "real-servers": Command(
+        "compat/suites/real_servers/command.py",
+        "takeovers on secured etcd 3.4 and 3.6, MinIO behind nginx, and Azurite",
+        python=python_environment,
+    ),
     "released": Command(
         "compat/suites/released.sh",
         "the data, commands and APIs of earlier releases",
