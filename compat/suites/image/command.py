@@ -5,8 +5,10 @@
     compat/run image benchmark       time until ready, compared with Apache Kafka
 
 The default image holds the `dist` binary, or the one that HIGHWATER_BIN names. The minimal one
-holds that of the profile `small` without the gateway, or HIGHWATER_SMALL_BIN. The containers run in
-a separate network namespace, so podman's bridges and firewall rules do not touch the host's.
+holds that of the profile `small` without the gateway, or HIGHWATER_SMALL_BIN. That binary has no
+clients for object stores, so the check `store` uses a minimal image with the default binary. The
+containers run in a separate network namespace, so podman's bridges and firewall rules do not touch
+the host's.
 """
 
 import argparse
@@ -15,10 +17,11 @@ import subprocess
 import sys
 from collections.abc import Callable
 
+from harness import nginx
 from harness.expect import Failed
 from harness.tools import ROOT, highwater_binary, need_program
 
-from . import benchmark, modules, podman, runs
+from . import benchmark, modules, podman, runs, trust
 
 CHECKS: dict[str, Callable[[], None]] = {
     "port": runs.published_port,
@@ -27,7 +30,8 @@ CHECKS: dict[str, Callable[[], None]] = {
     "file": runs.mounted_file,
     "arguments": runs.arguments,
     "sasl": runs.sasl_is_refused,
-    "roots": runs.public_roots,
+    "roots": trust.public_roots,
+    "store": trust.https_store,
     "size": runs.size,
     "compose": modules.compose,
     "java": modules.java,
@@ -37,6 +41,7 @@ CHECKS: dict[str, Callable[[], None]] = {
     "benchmark": benchmark.benchmark,
 }
 INSTALLS: dict[str, Callable[[], None]] = {
+    "store": nginx.install_with_store,
     "java": modules.install_java,
     "python": modules.install_python,
     "go": modules.install_go,

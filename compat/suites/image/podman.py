@@ -18,6 +18,8 @@ BASE = "localhost/highwater-base"
 IMAGE = "localhost/highwater:8.0.0"
 OLD_TAG = "localhost/highwater:0.1.0"
 MINIMAL = "localhost/highwater:minimal"
+# The small binary in MINIMAL has no clients for object stores. This image has the default binary.
+MINIMAL_WITH_STORE = "localhost/highwater:minimal-with-store"
 TIMEOUT_SECONDS = 180
 
 # These need neither systemd nor the right to raise resource limits.
@@ -93,8 +95,10 @@ def build_images() -> None:
         shutil.copytree(ROOT / "docker", Path(context, "docker"))
         for name in ["LICENSE", "NOTICE"]:
             shutil.copy(ROOT / name, context)
-        for binary, options in [(highwater_binary(), ["-t", IMAGE, "-t", OLD_TAG]),
-                                (small_binary(), ["-t", MINIMAL, "--target", "minimal"])]:
+        builds = [(highwater_binary(), ["-t", IMAGE, "-t", OLD_TAG]),
+                  (highwater_binary(), ["-t", MINIMAL_WITH_STORE, "--target", "minimal"]),
+                  (small_binary(), ["-t", MINIMAL, "--target", "minimal"])]
+        for binary, options in builds:
             run("strip", "-o", Path(context, "highwater"), binary)
             # The OCI format has no health check.
             run("podman", "build", "--format", "docker", "--isolation", "chroot", "--pull=never",

@@ -105,17 +105,6 @@ def sasl_is_refused() -> None:
     expect(done.returncode == 1 and "sasl.enabled.mechanisms" in done.stderr, str(done))
 
 
-def public_roots() -> None:
-    """Both flavours can verify the certificates of the public clouds."""
-    for image in [IMAGE, MINIMAL]:
-        container = podman("create", image).split()[-1]
-        with tempfile.TemporaryDirectory() as work:
-            podman("cp", f"{container}:/etc/ssl/certs/ca-certificates.crt", work)
-            count = Path(work, "ca-certificates.crt").read_text().count("BEGIN CERTIFICATE")
-        expect(count > 100, f"{image} has {count} CA certificates")
-        podman("rm", "--volumes", container)
-
-
 def size() -> None:
     sizes = {image: int(podman("inspect", "--format", "{{.Size}}", image))
              for image in [IMAGE, MINIMAL]}
