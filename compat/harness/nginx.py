@@ -26,7 +26,10 @@ http {
     scgi_temp_path temp;
     uwsgi_temp_path temp;
     map $$upstream_addr $$is_refused { "" 1; default 0; }
-    map $$request_method:$$uri $$wal_outage { ~^GET:.*/wal/ WAL_NOT_FOUND; default none; }
+    map $$request_method:$$uri $$wal_outage {
+        ~^GET:.*/wal/[^/]+/[0-9a-f]+$$ WAL_NOT_FOUND;
+        default none;
+    }
     log_format request "$$status $$request_method $$request_uri";
     access_log access.log;
     access_log refused.log request if=$$is_refused;
@@ -56,7 +59,7 @@ http {
 class Outage(enum.Enum):
     BAD_GATEWAY = "502 to every request"
     NOT_FOUND = "404 to every request"
-    # Listings and the metadata work, so a takeover could mistake this for the end of the log.
+    # Listings and summaries work, so a takeover could mistake this for the end of the log.
     WAL_NOT_FOUND = "404 to reads of the write-ahead log"
 
 
