@@ -136,4 +136,9 @@ COMMANDS = {
         "the PostgreSQL example, killed after each step",
         has_help=False,
     ),
+    "upgrade": Command(
+        "compat/suites/upgrade/command.py",
+        "a cluster of the previous release is upgraded under load",
+        python=python_environment,
+    ),
 }

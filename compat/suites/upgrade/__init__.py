@@ -1,0 +1,1 @@
+"""A rolling upgrade of a cluster from the previous release."""
