@@ -12,6 +12,9 @@ use super::lifecycle::{self, Node, partitions};
 use super::rebalance::give_share;
 use super::records::{FencedChange, MetadataRecord, PartitionChange, directories_supported};
 
+#[cfg(test)]
+mod tests;
+
 /// Fences the brokers whose write-ahead logs are `closed`, and makes those their partitions' source
 /// WALs.
 pub(crate) fn fence(image: &Image, closed: &[WalId]) -> Vec<MetadataRecord> {
