@@ -1,6 +1,7 @@
 //! Brokers of a cluster, with a directory as their object store, a fake etcd and manual clocks.
 
 mod commands;
+mod contracts;
 mod damage;
 mod delivery;
 #[cfg(feature = "gateway")]
