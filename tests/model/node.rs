@@ -27,6 +27,8 @@ use crate::support::simulated_disk::{self, DiskOp, SimulatedDisk};
 use crate::{access, trace};
 
 pub const LOG_DIRS: [&str; 2] = ["/data/first", "/data/second"];
+/// Where the manual clock starts.
+pub const START_TIME: Timestamp = Timestamp::new(1_700_000_000_000);
 
 /// A broker without faults that takes this long to respond or to stop is hanging.
 const HANG_TIMEOUT: Duration = Duration::from_secs(30);
@@ -101,7 +103,7 @@ impl Node {
             disk: SimulatedDisk::new(),
             profile,
             injected: Injected::default(),
-            clock: Arc::new(ManualClock::new(Timestamp::new(1_700_000_000_000))),
+            clock: Arc::new(ManualClock::new(START_TIME)),
             flags: settings::of_broker(seed, &random, profile, store.as_ref()),
             random,
             process: None,

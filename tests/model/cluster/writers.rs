@@ -19,6 +19,7 @@ use super::brokers::{Directory, Recipient};
 use super::links::Outside;
 use crate::client::data::{self, EARLIEST, Isolation, LATEST};
 use crate::client::{TopicPartition, admin, check, messages};
+use crate::node::START_TIME;
 use crate::support::raw::Connection;
 use crate::support::requests::produce_batch;
 use crate::support::scheduling::{Message, encode};
@@ -181,7 +182,9 @@ impl Writer {
             base_sequence: number as i32,
             ..BatchTemplate::default()
         };
-        let batch = encode(&[Message::new(number)], template);
+        // A broker expires a producer by the timestamp of its last record.
+        let message = Message { timestamp: START_TIME.get(), ..Message::new(number) };
+        let batch = encode(&[message], template);
         produce_batch(TOPIC, self.at.index, batch)
     }
 }
