@@ -16,6 +16,7 @@ use super::gates::{Fate, Gates, Object, Passage, ProcessId, Refusal, Service};
 use crate::support::fake_etcd::FakeEtcd;
 use crate::support::fake_s3::{self, FakeS3};
 use crate::support::http_server::{Request, Response, Server};
+use crate::trace;
 
 /// What all brokers share.
 pub struct Outside {
@@ -108,7 +109,7 @@ impl Relays {
 
     fn relay(&self, near: &TcpStream, advertised: &str) -> io::Result<()> {
         // The sender finds a port closed if its target's is.
-        let far = TcpStream::connect(advertised)
+        let far = connect_onward(near, advertised)
             .inspect_err(|_| drop(self.servers.lock().remove(advertised)))?;
         near.set_nodelay(true)?;
         far.set_nodelay(true)?;
@@ -145,6 +146,16 @@ impl fmt::Debug for Relays {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.passage.fmt(f)
     }
+}
+
+/// A relay can be given the very port that its target has closed, and would then connect to itself
+/// without end.
+fn connect_onward(near: &TcpStream, advertised: &str) -> io::Result<TcpStream> {
+    if advertised.ends_with(&format!(":{}", near.local_addr()?.port())) {
+        trace::cover("relays on the closed port of their target");
+        return Err(io::ErrorKind::ConnectionRefused.into());
+    }
+    TcpStream::connect(advertised)
 }
 
 /// Copies for as long as `passes` holds, and then ends the stream.
