@@ -35,8 +35,12 @@ class Request:
 
     @property
     def may_wait(self):
-        """Whether its answer may only come when others have done something."""
-        return self.api.name in ("JoinGroup", "SyncGroup", "Fetch")
+        """Whether its answer may only come when others have done something.
+
+        A fetch waits only if a changed byte says so, and does not stay pending beside later requests, because the result would
+        depend on timing: Kafka deletes a topic partition by partition, and responds to the fetch after the first.
+        """
+        return self.api.name in ("JoinGroup", "SyncGroup")
 
     @property
     def wants_no_answer(self):
