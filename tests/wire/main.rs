@@ -60,6 +60,7 @@ mod quorum;
 mod quotas;
 mod recording;
 mod records;
+mod refused_batches;
 mod removed_versions;
 mod replay;
 mod request_memory;

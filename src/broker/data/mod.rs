@@ -12,7 +12,7 @@ pub(super) mod delete_records;
 pub(super) mod fetch;
 pub(super) mod list_offsets;
 mod metrics;
-pub(super) mod produce;
+pub(crate) mod produce;
 
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};

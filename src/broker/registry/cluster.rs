@@ -1,31 +1,18 @@
 //! Where a partition or a coordinator is served, for a broker that shares them with others.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use highwater_metadata::PartitionState;
 use highwater_metadata::leaders::NO_LEADER;
-use highwater_types::{BrokerId, PartitionIndex, TopicId};
+use highwater_types::BrokerId;
 
-use super::open::Rejection;
-use super::{ClosedPartition, Lookup, PartitionRegistry};
+use super::{ClosedPartition, PartitionRegistry};
 
 impl PartitionRegistry {
     /// The leader of a partition, if that is another broker of a cluster.
     pub(crate) fn remote_leader(&self, state: &PartitionState) -> Option<BrokerId> {
         let is_remote = state.leader != self.settings.node_id && state.leader != NO_LEADER;
         (is_remote && self.is_in_cluster()).then_some(state.leader)
-    }
-
-    /// Looks up a partition as if another broker led it.
-    pub(crate) fn find_without_leader(
-        self: &Arc<Self>,
-        topic: TopicId,
-        index: PartitionIndex,
-    ) -> Lookup {
-        let image = self.metadata.image();
-        let Some(topic) = image.topic_by_id(topic) else { return Lookup::Unknown };
-        self.lookup(topic, index, Some(Rejection::NotLeader))
     }
 
     /// True if the coordinators run on this broker, which then never changes. Always true on a

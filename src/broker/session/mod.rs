@@ -71,6 +71,7 @@ pub use self::transactions::{
 };
 pub use self::users::ScramUsers;
 use crate::Broker;
+use crate::data::produce::Refusals;
 pub use crate::data::produce::SchemaIds;
 use crate::share::OwnedSessions;
 
@@ -99,7 +100,7 @@ struct Inner {
     throttling: Throttling,
     share_sessions: OwnedSessions,
     commit_lines: parking_lot::Mutex<audit::CommitLines>,
-    refused_batches: parking_lot::Mutex<data::refused_batches::RefusedBatches>,
+    refusals: Arc<Refusals>,
 }
 
 impl Session {
@@ -113,7 +114,7 @@ impl Session {
             throttling: Throttling::default(),
             share_sessions: OwnedSessions::default(),
             commit_lines: Default::default(),
-            refused_batches: Default::default(),
+            refusals: Arc::default(),
         };
         Self { inner: Arc::new(inner), api_rights: None, meter: None, credential_expires_at: None }
     }

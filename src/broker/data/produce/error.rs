@@ -73,6 +73,8 @@ pub enum Unchecked {
     Removals,
     #[error("cannot read the records that the batch replaces or cancels: {0}")]
     RemovedRecords(io::Error),
+    #[error("the producer's previous batch was refused, and must be retried first")]
+    Predecessor,
 }
 
 /// Why the broker cannot tell whether a batch is written.

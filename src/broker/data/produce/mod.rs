@@ -11,6 +11,7 @@
 
 mod error;
 mod lookups;
+mod refusals;
 mod removals;
 mod schedule;
 mod schema_cache;
@@ -35,6 +36,7 @@ use highwater_types::{Timestamp, TransactionVersion};
 
 pub use self::error::{ProduceError, Unchecked, UnknownOutcome};
 use self::lookups::Lookups;
+pub(crate) use self::refusals::Refusals;
 use self::schedule::ScheduleCheck;
 pub(crate) use self::schedule::WriteRights;
 pub(crate) use self::schema_cache::{SchemaCache, look_up_schemas};
@@ -95,6 +97,8 @@ pub struct ProduceBatch {
     is_of_internal_topic: bool,
     /// For the targets of scheduled records; `None` if ACLs are not enforced.
     pub(crate) rights: Option<Arc<dyn WriteRights>>,
+    /// Those of the producer's connection.
+    pub(crate) refusals: Option<Arc<Refusals>>,
     /// Set when the batch is checked again.
     lookups: Option<Arc<Lookups>>,
     /// The rights on the records that it replaces or cancels have been checked.
@@ -111,6 +115,7 @@ impl ProduceBatch {
             transactional: None,
             is_of_internal_topic: false,
             rights: None,
+            refusals: None,
             lookups: None,
             may_remove_schedules: false,
         }
@@ -122,13 +127,13 @@ impl ProduceBatch {
     }
 
     /// Rejects a batch with invalid acks or an internal topic. Errors that Kafka checks earlier
-    /// take precedence: partition, framing, transaction. For other batches this returns `None`, and
-    /// the append path reports those errors.
+    /// take precedence: partition, framing, transaction. Of the other batches, this rejects only
+    /// one that follows a refused batch, and the append path reports those errors.
     fn rejection(&self, request: &Produce) -> Option<ProduceError> {
         let fallback = match request.acks {
             Acks::Undefined => ProduceError::UndefinedAcks,
             _ if self.is_of_internal_topic => ProduceError::InternalTopic,
-            Acks::None | Acks::Leader | Acks::All => return None,
+            Acks::None | Acks::Leader | Acks::All => return self.refusals.as_ref()?.check(self),
         };
         if matches!(self.partition, Lookup::Unknown) {
             return Some(ProduceError::UnknownPartition);
@@ -213,6 +218,9 @@ impl DataPlane {
         let mut totals = metrics::AppendTotals::default();
         for (batch, append) in request.batches.iter().zip(&appends) {
             totals.add(batch.records.len(), append.as_ref().ok().map(|append| &append.appended));
+            if let Some(refusals) = &batch.refusals {
+                refusals.record(batch, append.as_ref().err());
+            }
         }
         totals.record(&self.metrics);
         let acks = request.acks;

@@ -3,7 +3,6 @@
 pub(super) mod fetch;
 pub(super) mod offsets;
 pub(super) mod produce;
-pub(super) mod refused_batches;
 mod schedule_rights;
 mod schedule_topics;
 mod schemas;

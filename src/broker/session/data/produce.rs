@@ -1,5 +1,6 @@
 //! Appending record batches, and the rules about who may write where.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -55,20 +56,16 @@ impl Session {
         self.charge_produce();
         let mut batches = Vec::with_capacity(options.partition_count);
         let mut is_routed = self.routes_to_leaders();
-        let leaders_can_change = !is_routed && self.is_in_cluster();
         for (topic, partitions) in topics {
             let is_writable = self.is_writable(topic, client_id);
             // Any broker can refuse a write to an internal topic.
             is_routed &= is_writable;
             let is_allowed = self.authorize_topic(Operation::Write, topic).is_ok();
             for (partition, records) in partitions {
-                let mut found =
-                    if is_allowed { self.find(topic, partition) } else { Lookup::Unknown };
-                if leaders_can_change {
-                    found = self.keep_in_sequence(found, partition, &records);
-                }
+                let found = if is_allowed { self.find(topic, partition) } else { Lookup::Unknown };
                 let mut batch = ProduceBatch::new(found, records);
                 batch.rights = self.write_rights();
+                batch.refusals = Some(Arc::clone(&self.inner.refusals));
                 batches.push(if is_writable { batch } else { batch.to_internal_topic() });
             }
         }
