@@ -1,5 +1,6 @@
 //! Lists the logs found on disk at startup, for commands that read them without running a broker.
 
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -44,5 +45,19 @@ impl PartitionRegistry {
             self.placement.stored_partitions().into_iter().filter_map(stored).collect();
         all.sort_by(|a, b| a.name.cmp(&b.name));
         all
+    }
+
+    /// Returns the offsets of the oldest segments of `log`, if they are lost. Blocks.
+    #[doc(hidden)]
+    pub fn lost_start(&self, log: &StoredLog) -> Option<Range<Offset>> {
+        let mut directories = self.placement.directories().iter();
+        let directory =
+            directories.find(|directory| log.path.parent() == Some(directory.path()))?;
+        let files = directory.env().files.as_ref();
+        let names = files.list(&log.path).ok()?.into_iter().map(|entry| entry.name).collect();
+        let has_all_deletions = directory
+            .evidence(&log.name)
+            .has_all_deletions(directory.start_mode(&log.name), directory.log_start_checkpoint());
+        log.rules.lost_start(files, &log.path, &names, has_all_deletions)
     }
 }

@@ -1,12 +1,14 @@
 //! Repairs partition logs, including those of the coordinators.
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use highwater_app::{self as app, Preflight, StartError};
 use highwater_broker::{Broker, MissingLog, StoredLog, TRANSACTION_STATE};
 use highwater_env::{Env, Overlay};
+use highwater_log::accept_lost_start;
 use highwater_log::repair::{Survey, survey};
 use highwater_storage::journal::JournalDamage;
 use highwater_storage::{
@@ -134,15 +136,34 @@ impl Repair<'_> {
     }
 
     fn repair_stored_log(&mut self, log: &StoredLog, broker: &Broker) -> Result<(), CommandError> {
-        let found = match find_damage(&self.files, log) {
-            Ok(None) => return Ok(()),
-            Ok(Some(found)) => found,
-            Err(error) => {
-                self.begin_log(&log.path)?;
-                return self.print_line(&format!("  cannot be repaired: {error}"));
-            }
-        };
+        let lost_start = broker.partitions.lost_start(log);
+        let found = find_damage(&self.files, log).transpose();
+        if lost_start.is_none() && found.is_none() {
+            return Ok(());
+        }
         self.begin_log(&log.path)?;
+        if let Some(lost) = &lost_start {
+            let offsets = format_offsets(std::slice::from_ref(lost));
+            self.print_line(&format!("  the oldest segments, with {offsets}, are missing"))?;
+            self.print_line("  --drop-damaged and --truncate accept that loss")?;
+        }
+        match found {
+            Some(Ok(found)) => self.remove_damage(log, broker, &found, lost_start),
+            Some(Err(error)) => self.print_line(&format!("  cannot be repaired: {error}")),
+            None if self.arguments.execute && self.arguments.strategy().is_some() => {
+                self.finish_log(self.accept_loss(log, lost_start).map(|()| Vec::new())).map(drop)
+            }
+            None => self.print_missing_strategy(),
+        }
+    }
+
+    fn remove_damage(
+        &mut self,
+        log: &StoredLog,
+        broker: &Broker,
+        found: &Survey,
+        lost_start: Option<Range<Offset>>,
+    ) -> Result<(), CommandError> {
         found.findings.iter().try_for_each(|finding| self.print_line(&format!("  {finding}")))?;
         for strategy in self.arguments.strategies_to_show() {
             let plan = strategy.plan(found.clone());
@@ -151,11 +172,22 @@ impl Repair<'_> {
             if !self.arguments.execute || self.arguments.strategy().is_none() {
                 continue;
             }
-            return match decisions.need_choice() {
-                true => self.print_line("  not repaired: a transaction needs an outcome"),
-                false => self.finish_log(self.execute(log, strategy, &decisions)).map(drop),
-            };
+            if decisions.need_choice() {
+                return self.print_line("  not repaired: a transaction needs an outcome");
+            }
+            let accepted = self.accept_loss(log, lost_start);
+            let saved = accepted.and_then(|()| self.execute(log, strategy, &decisions));
+            return self.finish_log(saved).map(drop);
         }
+        self.print_missing_strategy()
+    }
+
+    fn accept_loss(&self, log: &StoredLog, lost_start: Option<Range<Offset>>) -> io::Result<()> {
+        let accept = |lost: Range<Offset>| accept_lost_start(&*self.files, &log.path, lost.end);
+        lost_start.map_or(Ok(()), accept)
+    }
+
+    fn print_missing_strategy(&mut self) -> Result<(), CommandError> {
         match self.arguments.execute {
             true => self.print_line("  not repaired: use --drop-damaged or --truncate"),
             false => Ok(()),

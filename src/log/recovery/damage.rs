@@ -15,7 +15,7 @@ use highwater_storage::Checkpoint;
 use highwater_types::Offset;
 
 use super::complete_swaps::end_offset_of;
-use super::open::StartMode;
+use super::open::{LogStartCheckpoint, StartMode};
 use crate::segment::{FileKind, base_offset_of, file_name};
 
 /// What the log directory's checkpoints record about the previous run of a log.
@@ -34,6 +34,15 @@ impl Evidence {
     /// Nothing is known.
     pub const NONE: Self =
         Self { synced_offset: Offset::ZERO, cache_survived: false, deletions_recorded: false };
+
+    /// True if the checkpointed log start offset reflects every deletion of segments.
+    #[doc(hidden)]
+    pub fn has_all_deletions(&self, start: StartMode, checkpoint: LogStartCheckpoint) -> bool {
+        match start {
+            StartMode::Clean => checkpoint == LogStartCheckpoint::Read,
+            StartMode::Unclean { .. } => self.deletions_recorded,
+        }
+    }
 }
 
 /// Corruption that prevents a log from being opened. Nothing was removed from the log.

@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-use highwater_env::{FileSystem, Overlay};
+use highwater_env::{FileSystem, Overlay, write_atomically};
 use highwater_records::format::{leader_epochs, tier_manifest};
 use highwater_types::Offset;
 
@@ -15,6 +15,7 @@ use super::complete_swaps::{complete_swaps, end_offset_of};
 use super::damage::{DamageRules, base_offsets_of};
 use super::loss_mark;
 use super::tier_manifest::read_tier_manifest;
+use crate::leader_epochs::LeaderEpochCache;
 use crate::segment::{FileKind, Suffix, base_offset_of, file_name};
 use crate::write::append::LEADER_EPOCH_CHECKPOINT;
 
@@ -90,6 +91,24 @@ impl DamageRules {
         names.iter().any(|name| name.starts_with(tier_manifest::FILE_NAME))
             && !(self.was_closed() && lists_nothing())
     }
+}
+
+/// Removes the evidence that the log in `directory` has lost the offsets below `start`, as recovery
+/// and an operator would together. Blocks.
+#[doc(hidden)]
+pub fn accept_lost_start(
+    files: &dyn FileSystem,
+    directory: &Path,
+    start: Offset,
+) -> io::Result<()> {
+    let path = directory.join(LEADER_EPOCH_CHECKPOINT);
+    if let Some(entries) = files.read(&path)?.and_then(|bytes| leader_epochs::decode(&bytes).ok()) {
+        let kept = LeaderEpochCache::new(entries).truncated(start, Offset::new(i64::MAX));
+        write_atomically(files, &path, &leader_epochs::encode(kept.entries()))?;
+    }
+    let names: Vec<_> = files.list(directory)?.into_iter().map(|entry| entry.name).collect();
+    loss_mark::replace(files, directory, &names, None)?;
+    files.sync_dir(directory)
 }
 
 /// True if a segment that retention has renamed may have some of `offsets`.

@@ -94,10 +94,7 @@ impl OpenLog {
         evidence: Evidence,
         names: &BTreeSet<String>,
     ) -> Option<Range<Offset>> {
-        let deletions_recorded = match self.start {
-            StartMode::Clean => self.log_start_checkpoint == LogStartCheckpoint::Read,
-            StartMode::Unclean { .. } => evidence.deletions_recorded,
-        };
+        let deletions_recorded = evidence.has_all_deletions(self.start, self.log_start_checkpoint);
         let files = self.env.files.as_ref();
         let rules = self.damage_rules(evidence);
         let lost = rules.lost_start(files, &self.directory, names, deletions_recorded);

@@ -294,6 +294,34 @@ async fn a_lost_oldest_segment_is_reported_until_it_is_accepted_or_would_have_be
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn repair_lists_and_accepts_a_lost_oldest_segment() {
+    for has_been_opened in [false, true] {
+        let node = Node::new();
+        let run = node.start();
+        run.create("t", 1, &[("internal.segment.bytes", "100")]);
+        for value in ["a", "b", "c"] {
+            run.send_value("t", value).await;
+        }
+        run.stop().await;
+        fs::remove_file(node.path().join(format!("t-0/{:020}.log", 0))).unwrap();
+        if has_been_opened {
+            let run = node.start();
+            run.values("t", 0, 1).await;
+            run.stop().await;
+        }
+        let listed = command(&node, &["repair"]).await.unwrap();
+        assert!(listed.contains("the oldest segments, with offsets 0 to 0, are"), "{listed}");
+        assert!(listed.contains("Damaged logs: 1."), "{listed}");
+        command(&node, &["check"]).await.unwrap_err();
+        command(&node, &["repair", "--drop-damaged", "--execute"]).await.unwrap();
+        command(&node, &["check"]).await.unwrap();
+        let run = node.start();
+        assert_eq!(run.values("t", 0, 1).await, [(1, "b".to_owned()), (2, "c".to_owned())]);
+        run.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn check_finds_an_oldest_segment_that_is_removed_after_a_kill_in_the_first_run() {
     let node = Node::new();
     node.directories.skip_verification();
