@@ -1,6 +1,8 @@
 //! `highwater restore --at`. It either restores what was acknowledged at the restore point, without
 //! the records that were deleted since, or fails and names something that is really missing.
 
+use std::collections::BTreeSet;
+
 use super::backup;
 use crate::ledger::{Ledger, Partition, Sent, TransactionNumber};
 use crate::trace;
@@ -106,9 +108,10 @@ fn carry_over_records(then: &mut Partition, now: &Partition, undecided: Transact
         return;
     }
     then.appended_bytes_max = now.appended_bytes_max;
+    // A transaction that had this partition at the restore point can still end either way.
+    let open: BTreeSet<_> = then.sent.values().filter_map(|sent| sent.transaction).collect();
     for (id, sent) in &now.sent {
-        // A transaction that was open at the restore point can still end either way.
-        let transaction = sent.transaction.map(|number| number.min(undecided));
+        let transaction = sent.transaction.map(|number| *open.get(&number).unwrap_or(&undecided));
         then.sent.entry(*id).or_insert(Sent { offset: None, transaction, ..*sent });
     }
 }
