@@ -8,9 +8,9 @@ use highwater_metadata::MetadataStore;
 use highwater_observe::{Health, Metrics};
 
 use super::dynamic_config::DynamicConfig;
-use super::peers::Peers;
 use super::persistence::Persistence;
 use super::registry::PartitionRegistry;
+use super::router::Router;
 use super::scheduler::Scheduler;
 
 /// Handles to the shared services. It is passed to constructors only: each component keeps just the
@@ -28,6 +28,5 @@ pub(super) struct Context {
     pub(super) health: Arc<Health>,
     pub(super) shutdown: Shutdown,
     pub(super) persistence: Persistence,
-    /// Set in a cluster.
-    pub(super) peers: Option<Arc<Peers>>,
+    pub(super) router: Arc<Router>,
 }

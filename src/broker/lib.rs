@@ -15,7 +15,8 @@
 //! - `persistence`: syncs on a single node and the write-ahead log in a cluster, as one interface.
 //! - `listeners`: turns the events of partitions and log directories into syncs and jobs.
 //! - `peers`: requests and streams between the brokers of a cluster.
-//! - `leader_calls`: requests to the leaders of several partitions.
+//! - `router`: requests to the leaders of partitions, which may be this broker.
+//! - `deployment`: how a single node and a cluster differ.
 //! - `registry`: looks up, opens and removes partitions.
 //! - `background`, `admin`, `coordinators`, `data`: the four components of a [`Broker`].
 //! - `quotas`: measures the usage of clients against their quotas.
@@ -38,10 +39,10 @@ mod coordinators;
 mod data;
 mod dead_letters;
 mod delivery_context;
+mod deployment;
 mod dynamic_config;
 mod hosting;
 mod internal_topics;
-mod leader_calls;
 mod lifecycle;
 mod listeners;
 mod log_dir;
@@ -55,6 +56,7 @@ mod record_spans;
 pub mod redrive;
 mod registry;
 mod response_memory;
+mod router;
 mod scheduler;
 pub mod session;
 pub mod share;
@@ -161,8 +163,7 @@ pub struct Broker {
     pub tls: Arc<TlsListeners>,
     /// Set before the listeners accept connections.
     pub sasl: OnceLock<SaslListeners>,
-    /// Set in a cluster.
-    pub(crate) peers: Option<Arc<peers::Peers>>,
+    router: Arc<router::Router>,
     quotas: Arc<quotas::Quotas>,
     telemetry: telemetry::Telemetry,
     /// `None` if delegation tokens are disabled.
@@ -181,7 +182,7 @@ pub struct Broker {
 
 highwater_env::thread_safe! { Broker {
     env, settings, in_force, metadata, budget, answer_memory, coordinator_memory, metrics, health,
-    changes, admin_turns, partitions, fetch_sessions, moves, shutdown, tls, sasl, peers, quotas,
+    changes, admin_turns, partitions, fetch_sessions, moves, shutdown, tls, sasl, router, quotas,
     telemetry, tokens, bootstrap_loops, data_plane, coordinators, dead_letters, share_delivery,
     background, sync_threads, persistence, wal,
 }}

@@ -1,4 +1,4 @@
-//! The dispatch table for requests from other brokers.
+//! The dispatch table for the requests that `router` sends, to this broker or to another.
 //!
 //! | keys | subject |
 //! |---|---|
@@ -29,11 +29,9 @@ fn add_share_routes(routes: &mut Routes) {
     routes.add(|broker, _, request| broker.coordinators.serve_share_state(request));
     routes.add(|broker, _, request| broker.coordinators.serve_reload(request));
     routes.add(|broker, _, request| broker.coordinators.serve_dead_letter_search(request));
-    {
-        routes.add(|broker, sender, request| broker.share_delivery.serve_member(sender, request));
-        routes.add(|broker, sender, request| broker.share_delivery.serve_failures(sender, request));
-        routes.add(|broker, sender, request| broker.share_delivery.serve_release(sender, request));
-        routes.add(|broker, _, request| broker.share_delivery.serve_watch(request));
-        routes.add(|broker, _, request| broker.share_delivery.serve_count(request));
-    }
+    routes.add(|broker, sender, request| broker.share_delivery.serve_member(sender, request));
+    routes.add(|broker, sender, request| broker.share_delivery.serve_failures(sender, request));
+    routes.add(|broker, sender, request| broker.share_delivery.serve_release(sender, request));
+    routes.add(|broker, _, request| broker.share_delivery.serve_watch(request));
+    routes.add(|broker, _, request| broker.share_delivery.serve_count(request));
 }

@@ -1,13 +1,16 @@
 //! What makes appends durable: the syncs of a single node's disks, or the write-ahead log of a
 //! cluster. The operations are the same for both.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_env::Mistake;
+use highwater_env::{Mistake, is_resource_exhausted};
 use highwater_metadata::etcd::Deposed;
 
+use crate::log_dir::LogDir;
 use crate::partition::Partition;
+use crate::registry::PartitionRegistry;
 use crate::step::{BoxFuture, off_thread};
 use crate::sync::SyncThreads;
 use crate::wal::Wal;
@@ -21,6 +24,13 @@ pub(crate) enum Persistence {
     Wal(Arc<Wal>),
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StoreFailure {
+    /// Disk space or file descriptors are exhausted.
+    Exhausted,
+    Other,
+}
+
 impl Persistence {
     /// The caller queues a partition only once ([`Partition::queue_sync`]).
     pub(crate) fn request_sync(&self, partition: &Partition) {
@@ -32,6 +42,19 @@ impl Persistence {
             }
             Self::Wal(wal) => wal.queue.push(partition.to_arc()),
         }
+    }
+
+    /// Makes the log start offsets of `partitions` durable, with one result for each. Blocks.
+    pub(crate) fn store_log_starts(
+        &self,
+        registry: &Arc<PartitionRegistry>,
+        partitions: Vec<&Arc<Partition>>,
+    ) -> Vec<Result<(), StoreFailure>> {
+        let Self::Wal(wal) = self else { return checkpoint_log_starts(registry, &partitions) };
+        let count = partitions.len();
+        let is_stored = Mistake::DeleteRecordsWithoutWaiting.is_planted()
+            || wal.flush(partitions.into_iter().cloned().collect()).is_ok();
+        vec![is_stored.then_some(()).ok_or(StoreFailure::Other); count]
     }
 
     /// Returns `None` if producers may append now, and otherwise the wait until they may.
@@ -76,4 +99,25 @@ impl Persistence {
             Self::Wal(wal) => Some(wal),
         }
     }
+}
+
+/// Writes the checkpoint of each directory once.
+fn checkpoint_log_starts(
+    registry: &Arc<PartitionRegistry>,
+    partitions: &[&Arc<Partition>],
+) -> Vec<Result<(), StoreFailure>> {
+    let mut written = HashMap::new();
+    let write = |directory: &Arc<LogDir>| {
+        registry.persist_log_start_offsets(directory).map_err(|error| {
+            if is_resource_exhausted(&error) {
+                StoreFailure::Exhausted
+            } else {
+                StoreFailure::Other
+            }
+        })
+    };
+    let directories = partitions.iter().map(|partition| partition.directory());
+    directories
+        .map(|directory| *written.entry(directory.id()).or_insert_with(|| write(&directory)))
+        .collect()
 }

@@ -43,7 +43,8 @@ fn cluster(
         out.sample(&[("id", &id), ("address", address)], 1_u64);
     }
     let states = metadata.topics().flat_map(|topic| topic.partitions.iter());
-    let partitions = states.filter(|state| !session.is_in_cluster() || state.leader == id).count();
+    let partitions =
+        states.filter(|state| !session.leaders_can_move() || state.leader == id).count();
     let offline = stats.offline_log_dirs;
     for (name, help, value) in [
         (

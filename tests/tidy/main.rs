@@ -9,6 +9,7 @@ mod apis;
 mod bindings;
 mod crates;
 mod cycles;
+mod deployment;
 mod fences;
 mod front_ends;
 mod links;
@@ -29,6 +30,7 @@ struct Findings {
     bindings: Vec<String>,
     front_ends: Vec<String>,
     cycles: Vec<String>,
+    deployment: Vec<String>,
     fences: Vec<String>,
     sizes: Vec<String>,
     words: Vec<String>,
@@ -44,6 +46,7 @@ fn findings() -> &'static Findings {
             bindings: each(bindings::check),
             front_ends: each(front_ends::check),
             cycles: cycles::check(&sources),
+            deployment: each(deployment::check),
             fences: each(fences::check),
             sizes: each(sizes::check),
             words: each(words::check_product),
@@ -87,6 +90,11 @@ fn the_top_level_has_only_the_known_folders() {
 #[test]
 fn external_crates_stay_behind_their_fences() {
     expect_none(&findings().fences);
+}
+
+#[test]
+fn a_single_node_and_a_cluster_share_their_operations() {
+    expect_none(&findings().deployment);
 }
 
 #[test]

@@ -56,7 +56,7 @@ impl Admin<'_> {
         name: &TopicPartition,
         directory: &str,
     ) -> Result<(), MoveRequestError> {
-        if self.partitions.is_in_cluster() {
+        if self.partitions.deployment.disk_is_cache() {
             let reason = "the log directory of a cluster's broker is only a cache";
             return Err(MoveRequestError::Failed(reason.to_owned()));
         }

@@ -73,7 +73,7 @@ impl<'a> Admin<'a> {
     /// Returns the leadership of a partition. A single node leads it only if its log directory is
     /// online.
     pub(crate) fn leadership(&self, partition: &PartitionState) -> PartitionLeadership {
-        if self.partitions.is_in_cluster() {
+        if self.partitions.deployment.leaders_can_move() {
             return leadership_in_cluster(&self.metadata.image(), partition);
         }
         let node = self.settings.node_id;
@@ -87,14 +87,13 @@ impl<'a> Admin<'a> {
 
     /// Returns the number of registered brokers; 1 on a single node.
     pub(crate) fn broker_count(&self) -> usize {
-        if self.partitions.is_in_cluster() { self.metadata.image().brokers.len() } else { 1 }
+        let image = self.metadata.image();
+        self.partitions.deployment.members(&image).map_or(1, |image| image.brokers.len())
     }
 
     pub(super) fn replica_placer(&self, image: &Image) -> ReplicaPlacer {
-        match self.partitions.is_in_cluster() {
-            true => ReplicaPlacer::of(image),
-            false => ReplicaPlacer::single(self.settings.node_id),
-        }
+        let members = self.partitions.deployment.members(image);
+        members.map_or_else(|| ReplicaPlacer::single(self.settings.node_id), ReplicaPlacer::of)
     }
 }
 

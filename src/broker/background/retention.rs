@@ -158,7 +158,7 @@ impl Background {
     fn roll_for_local_retention(&self, partition: &Arc<Partition>) {
         let Tiering::On(limits) = partition.topic().policy().tiering else { return };
         // Summaries decide when a cluster uploads its active segments.
-        if self.partitions.is_in_cluster() {
+        if self.partitions.deployment.disk_is_cache() {
             return;
         }
         match partition.with_log(|log| log.roll_for_local_retention(&limits, self.env.clock.wall()))

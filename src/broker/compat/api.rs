@@ -220,3 +220,10 @@ impl Broker {
         self.coordinators.verify_transaction(requested)
     }
 }
+
+impl crate::session::Session {
+    /// True for a broker of a cluster.
+    pub fn is_in_cluster(&self) -> bool {
+        self.leaders_can_move()
+    }
+}

@@ -88,15 +88,15 @@ impl Coordinators {
         for position in positions {
             let topic = image.topic_by_id(position.topic);
             let state = topic.and_then(|topic| topic.partition(position.index));
-            if let Some(leader) = state.and_then(|state| self.partitions.remote_leader(state)) {
+            if let Some(leader) = state.and_then(|state| self.router.remote_leader(state)) {
                 leaders.entry(leader).or_default().insert(position);
             }
         }
-        let calls = leaders.into_iter().filter_map(|(leader, positions)| {
+        let calls = leaders.into_iter().map(|(leader, positions)| {
             let positions: Vec<_> = positions.into_iter().take(REMOTE_POSITIONS_MAX).collect();
             let request = ReadBacklogs { positions: positions.clone() };
-            let response = self.cluster.as_ref()?.peers.call(leader, request);
-            Some(async move { positions.into_iter().zip(response.await.unwrap_or_default()) })
+            let response = self.router.call(leader, request);
+            async move { positions.into_iter().zip(response.await.unwrap_or_default()) }
         });
         let responses = join_all(calls.collect::<Vec<_>>());
         Box::pin(async move {
@@ -145,7 +145,7 @@ impl<'a> BacklogReader<'a> {
     ) -> Option<Backlog> {
         let partitions = &self.coordinators.partitions;
         let lookup = partitions.find(topic, index);
-        if lookup.lacks_leader() && partitions.is_in_cluster() {
+        if lookup.lacks_leader() && partitions.deployment.leaders_can_move() {
             return self.remote.get(&Position { topic: topic.id, index, offset }).copied();
         }
         let high_watermark = known_high_watermark(&lookup)?;

@@ -83,7 +83,7 @@ impl Coordinators {
     ) -> (Vec<GroupLag>, Vec<ShareGroupLag>) {
         let mut input = LagInput { image: self.metadata.image(), groups, shares };
         let mut remote = RemoteBacklogs::new();
-        if self.cluster.is_some() {
+        if self.partitions.deployment.leaders_can_move() {
             let this = Arc::clone(self);
             let request = move || {
                 let responses = this.request_backlogs(&input.image, input.positions());

@@ -10,10 +10,9 @@
 //! - `share_state` is the entry point for the durable state of share-partitions, and `share_peers`
 //!   connects it with the other brokers of a cluster.
 //! - `producer_ids` allocates producer ids.
-//! - `backlog` reads the high watermarks for lag, and `cluster` reaches the other brokers.
+//! - `backlog` reads the high watermarks for lag.
 
 mod backlog;
-mod cluster;
 mod group_lag;
 mod group_metrics;
 mod groups;
@@ -43,7 +42,6 @@ use highwater_metadata::MetadataStore;
 use highwater_observe::Counter;
 use tokio::sync::watch;
 
-use self::cluster::Cluster;
 pub use self::group_lag::{GroupLag, GroupLags, PartitionLag};
 pub use self::group_metrics::GroupScrape;
 pub use self::groups::GROUP_VERSION;
@@ -64,6 +62,7 @@ use super::admin::configs::BrokerConfigs;
 use super::admin::topics::CreateTopicError;
 use super::context::Context;
 use super::registry::PartitionRegistry;
+use super::router::Router;
 
 /// Creates the internal topic of a coordinator on first use.
 pub(super) trait InternalTopicCreator: Debug + Send + Sync {
@@ -89,13 +88,13 @@ pub struct Coordinators {
     share_state: ShareCoordinator,
     marker_writer: MarkerWriter,
     producer_ids: Arc<ProducerIds>,
-    cluster: Option<Cluster>,
+    router: Arc<Router>,
 }
 
 highwater_env::thread_safe! { Coordinators {
     env, settings, metadata, partitions, shutdown, topic_creator, groups, streams_rebalances,
     transactions, transaction_settings, transaction_gate, share_state, marker_writer, producer_ids,
-    cluster, offset_rewind,
+    router, offset_rewind,
 }}
 
 impl Coordinators {
@@ -139,7 +138,7 @@ impl Coordinators {
                 share_state,
                 marker_writer: MarkerWriter::default(),
                 producer_ids,
-                cluster: Cluster::of(context),
+                router: Arc::clone(&context.router),
             }
         })
     }

@@ -21,10 +21,9 @@ use highwater_types::wire::wire_structs;
 use highwater_types::{BrokerId, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
 
 use super::Coordinators;
-use super::cluster::Cluster;
 use super::shards::CoordinatorError;
 use super::share_state::{ShareStateError, StateFuture};
-use crate::peers::{PeerError, PeerRequest, Peers};
+use crate::peers::{PeerError, PeerRequest};
 use crate::step::Step;
 
 /// Delays a failed read, in real time. Clients fetch again at once, and would otherwise spin while
@@ -134,7 +133,6 @@ impl Coordinators {
     /// Sends a command to the controller. It is queued in order before this returns.
     pub(super) fn call_remote_share_state(
         &self,
-        peers: &Peers,
         command: ShareStateCommand,
     ) -> StateFuture<Option<ShareState>> {
         let request = CallShareState::of(command);
@@ -142,8 +140,8 @@ impl Coordinators {
         // Once this broker's coordinators run, a direct call could overtake a request to itself.
         let controller = self.metadata.image().controller();
         let controller = controller.filter(|id| *id != self.settings.node_id);
-        let call = request.zip(controller).map(|(request, id)| peers.call(id, request));
-        let clock = Arc::clone(peers.clock());
+        let call = request.zip(controller).map(|(request, id)| self.router.call(id, request));
+        let clock = Arc::clone(self.router.clock());
         Box::pin(async move {
             let result = match call {
                 Some(call) => call.await.map_err(|error| no_response(error).into()),
@@ -161,7 +159,7 @@ impl Coordinators {
     /// the share coordinator is unavailable.
     pub(crate) async fn find_unwritten_dead_letters(&self) -> Option<Vec<SharePartitionKey>> {
         let request = FindDeadLetters { leader: self.settings.node_id };
-        let found = self.cluster.as_ref()?.peers.call_controller(request).await.ok()?;
+        let found = self.router.call_controller(request).await.ok()?;
         found.is_complete.then(|| found.keys.into_iter().map(Into::into).collect())
     }
 }
@@ -226,18 +224,17 @@ impl Coordinators {
         &self,
         keys: impl Iterator<Item = SharePartitionKey>,
     ) -> Result<(), CoordinatorError> {
-        let Some(Cluster { peers, .. }) = &self.cluster else { return Ok(()) };
         let image = self.metadata.image();
         let mut requests = BTreeMap::<_, ReloadShareState>::new();
         for key in keys {
             let state =
                 image.topic_by_id(key.topic_id).and_then(|topic| topic.partition(key.partition));
-            if let Some(leader) = state.and_then(|state| self.partitions.remote_leader(state)) {
+            if let Some(leader) = state.and_then(|state| self.router.remote_leader(state)) {
                 requests.entry(leader).or_default().keys.push(Key::from(&key));
             }
         }
         let calls: Vec<_> =
-            requests.into_iter().map(|(id, request)| peers.call(id, request)).collect();
+            requests.into_iter().map(|(id, request)| self.router.call(id, request)).collect();
         for call in calls {
             call.await.map_err(no_response)?;
         }

@@ -183,11 +183,9 @@ impl Coordinators {
         key: &SharePartitionKey,
         command: ShareStateCommand,
     ) -> StateFuture<Option<ShareState>> {
-        match &self.cluster {
-            Some(cluster) if !self.partitions.is_coordinator() => {
-                self.call_remote_share_state(&cluster.peers, command)
-            }
-            _ => self.call_local_share_state(key, command),
+        match self.partitions.is_coordinator() {
+            true => self.call_local_share_state(key, command),
+            false => self.call_remote_share_state(command),
         }
     }
 

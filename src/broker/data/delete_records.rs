@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_env::Mistake;
 use highwater_env::is_resource_exhausted;
 use highwater_observe::info;
 use highwater_types::Offset;
@@ -12,6 +11,7 @@ use highwater_types::Offset;
 use super::DataPlane;
 use crate::internal_topics::is_internal;
 use crate::partition::{HoldReason, Partition, SyncWaiter};
+use crate::persistence::StoreFailure;
 use crate::registry::{Lookup, OpenPartitionError};
 use crate::scheduler::Job;
 use crate::step::{Step, off_thread};
@@ -92,38 +92,17 @@ impl DataPlane {
     fn advance_all(&self, opened: &[OpenedPartition], synced_in_time: bool) -> DeletedRecords {
         let mut results: DeletedRecords =
             opened.iter().map(|entry| advance_log_start_offset(entry, synced_in_time)).collect();
-        if let Some(wal) = self.persistence.wal() {
-            let partitions =
-                opened.iter().flatten().map(|(partition, _)| Arc::clone(partition)).collect();
-            if !Mistake::DeleteRecordsWithoutWaiting.is_planted() && wal.flush(partitions).is_err()
-            {
-                results.fill(Err(DeleteRecordsError::Storage));
-            }
+        let partitions = opened.iter().flatten().map(|(partition, _)| partition);
+        let stored = self.persistence.store_log_starts(&self.partitions, partitions.collect());
+        let entries = results.iter_mut().zip(opened);
+        let entries = entries.filter_map(|(result, entry)| Some((result, &entry.as_ref().ok()?.0)));
+        for ((result, partition), stored) in entries.zip(stored) {
             // The next leader may have been given the old log start offset.
-            for (result, entry) in results.iter_mut().zip(opened) {
-                if entry.as_ref().is_ok_and(|(partition, _)| partition.is_released()) {
-                    *result = Err(DeleteRecordsError::NotLeader);
-                }
-            }
-            return results;
-        }
-        for directory in self.partitions.directories() {
-            let is_in_directory = |entry: &OpenedPartition| {
-                entry
-                    .as_ref()
-                    .is_ok_and(|(partition, _)| Arc::ptr_eq(&partition.directory(), directory))
-            };
-            if !opened.iter().any(is_in_directory) {
-                continue;
-            }
-            let Err(error) = self.partitions.persist_log_start_offsets(directory) else {
-                continue;
-            };
-            for (result, entry) in
-                results.iter_mut().zip(opened).filter(|(_, entry)| is_in_directory(entry))
-            {
+            if partition.is_released() {
+                *result = Err(DeleteRecordsError::NotLeader);
+            } else if let Err(failure) = stored {
                 *result = Err(DeleteRecordsError::Storage);
-                if let (true, Ok((partition, _))) = (is_resource_exhausted(&error), entry) {
+                if failure == StoreFailure::Exhausted {
                     self.free_deleted_segments(partition);
                 }
             }

@@ -37,10 +37,10 @@ use self::stats::Stats;
 use self::target::TargetError;
 use super::Broker;
 use super::context::Context;
-use super::leader_calls::PartitionRef;
 use super::partition::{Hold, HoldReason, Partition, PartitionAppendError};
 use super::peers::PeerError;
 use super::registry::{Lookup, OpenPartitionError};
+use super::router::PartitionRef;
 use super::step::{BoxFuture, off_thread};
 use crate::record_spans::RecordSpans;
 
@@ -346,7 +346,7 @@ fn append_batch(broker: &Broker, letter: &DeadLetter) -> Result<(Offset, Written
         return Ok((end, Written::Nothing));
     };
     let source = broker.partitions.find_by_id(key.topic_id, key.partition);
-    if source.lacks_leader() && broker.partitions.is_in_cluster() {
+    if source.lacks_leader() && broker.partitions.deployment.leaders_can_move() {
         return Err(WriteError::SourceMoved);
     }
     let Some(source) = open(source)? else { return Ok((end, Written::Nothing)) };
@@ -364,10 +364,10 @@ fn append_batch(broker: &Broker, letter: &DeadLetter) -> Result<(Offset, Written
     }
     let (next, batch) = built?;
     let Some(bytes) = batch else { return Ok((next, Written::Nothing)) };
-    if let Some((leader, peers)) = target.remote_leader.zip(broker.peers.as_ref()) {
+    if let Some(leader) = target.remote_leader {
         memory.resize(bytes.capacity());
         let request = AppendDeadLetters { target: target.partition, batch: bytes.into() };
-        return Ok((next, Written::Remote(leader, peers.call(leader, request), memory)));
+        return Ok((next, Written::Remote(leader, broker.router.call(leader, request), memory)));
     }
     let partition = open(broker.partitions.find_by_id(topic_id, index))?;
     Ok((next, Written::Local(append(partition, bytes, now)?)))

@@ -9,8 +9,8 @@ use highwater_types::wire::wire_structs;
 
 use super::{Appended, WriteError, append, open};
 use crate::Broker;
-use crate::leader_calls::{PartitionRef, is_plain_batch};
 use crate::peers::PeerRequest;
+use crate::router::{PartitionRef, is_plain_batch};
 use crate::step::{Step, off_thread};
 
 wire_structs! {

@@ -11,7 +11,7 @@ use highwater_types::{BrokerId, PartitionIndex};
 use crate::Broker;
 use crate::admin::configs::BrokerConfigs;
 use crate::admin::topics::CreateTopicError;
-use crate::leader_calls::PartitionRef;
+use crate::router::PartitionRef;
 
 const ENABLED: &str = "errors.deadletterqueue.group.enable";
 
@@ -79,8 +79,6 @@ pub(super) fn find(
     Ok(Target {
         partition: PartitionRef { topic_id: topic.id, index },
         settings: broker.partitions.policy_of(&image, topic).settings,
-        remote_leader: topic
-            .partition(index)
-            .and_then(|state| broker.partitions.remote_leader(state)),
+        remote_leader: topic.partition(index).and_then(|state| broker.router.remote_leader(state)),
     })
 }

@@ -31,13 +31,12 @@ impl Broker {
         let path = args.settings.metadata_log_dir.clone();
         let store = Arc::clone(&storage.store);
         let memory = args.budget.pool(Pool::Journal);
-        let peers =
-            Peers::new(peers, Arc::clone(&incarnation), Arc::clone(&args.metadata), &args.budget);
+        let peers = Peers::new(peers, Arc::clone(&incarnation), &args.budget);
         let wal = Wal::new(incarnation, store, args.settings.wal(), memory);
         let (broker, context, _) = Self::open_with_interrupted_moves(
             args,
             Some(storage),
-            Some((Arc::clone(&wal), Arc::clone(&peers))),
+            Some((Arc::clone(&wal), peers)),
         )?;
         broker.stop_when_deposed(wal);
         let coordinators = Arc::downgrade(&broker.coordinators);
@@ -45,7 +44,7 @@ impl Broker {
             move || drop(coordinators.upgrade().inspect(|coordinators| coordinators.load_shards()));
         // No request is served before that, because the predecessor's partitions would look empty.
         let joined = broker.background.join_cluster(&context, Box::new(load_shards));
-        if let Err(source) = joined.and_then(|()| peers.start(Arc::downgrade(&broker), routes())) {
+        if let Err(source) = joined.and_then(|()| broker.router.start(&broker, routes())) {
             // The directory is a cache, and the cause is already known.
             let _ = broker.close();
             return Err(OpenDirectoryError::Io { path, source });

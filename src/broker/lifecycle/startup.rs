@@ -29,11 +29,13 @@ use crate::delivery_context::DeliveryContext;
 use crate::dynamic_config::DynamicConfig;
 use crate::internal_topics::is_internal;
 use crate::listeners::PartitionEventHandler;
+use crate::peer_routes::routes;
 use crate::peers::Peers;
 use crate::persistence::Persistence;
 use crate::quotas::Quotas;
 use crate::registry::{NewRegistry, PartitionRegistry, Placement};
 use crate::response_memory::ResponseMemory;
+use crate::router::Router;
 use crate::scheduler::Scheduler;
 use crate::share::ShareDelivery;
 use crate::sync::SyncThreads;
@@ -96,13 +98,19 @@ impl Broker {
         let persistence =
             wal.map_or_else(|| Persistence::Disk(Arc::clone(&sync_threads)), Persistence::Wal);
         let listener = PartitionEventHandler { scheduler, persistence };
-        let context = Context { peers, ..new_context(args, &image, placement, listener, store) };
+        let must_join = peers.is_some();
+        let context = new_context(args, &image, placement, listener, store, peers);
         context.partitions.check_at_startup(&absent);
-        let background = Background::new(&context, &sync_threads).map_err(|source| {
-            OpenDirectoryError::Io { path: context.settings.metadata_log_dir.clone(), source }
-        })?;
+        let failed = |source| OpenDirectoryError::Io {
+            path: context.settings.metadata_log_dir.clone(),
+            source,
+        };
+        let background = Background::new(&context, &sync_threads).map_err(failed)?;
         let broker =
             Arc::new_cyclic(|this| Self::assemble(this, context.clone(), background, sync_threads));
+        if !must_join {
+            broker.router.start(&broker, routes()).map_err(failed)?;
+        }
         broker.start_background();
         Ok((broker, context, moves))
     }
@@ -153,7 +161,7 @@ impl Broker {
             coordinators,
             background,
             sync_threads,
-            peers: context.peers,
+            router: context.router,
             wal: context.persistence.wal().cloned().map(StopOnDrop),
             persistence: context.persistence,
         }
@@ -203,6 +211,7 @@ fn new_context(
     placement: Placement,
     listener: PartitionEventHandler,
     remote_storage: Option<Arc<RemoteStorage>>,
+    peers: Option<Arc<Peers>>,
 ) -> Context {
     let OpenBroker { env, settings, metadata, budget, metrics, health, shutdown, .. } = args;
     let dynamic_config = Arc::new(DynamicConfig::new(Arc::clone(&settings), image));
@@ -222,6 +231,7 @@ fn new_context(
         remote_storage,
     });
     Context {
+        router: Router::new(settings.node_id, Arc::clone(&metadata), &env.clock, peers),
         env,
         settings,
         dynamic_config,
@@ -233,7 +243,6 @@ fn new_context(
         health,
         shutdown,
         persistence,
-        peers: None,
     }
 }
 

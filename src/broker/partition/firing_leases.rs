@@ -1,10 +1,10 @@
-//! What a target of scheduled records grants to the schedule partitions of a cluster
+//! What a target of scheduled records grants to the schedule partitions
 //! (`docs/internals/decisions/21-scheduled-delivery.md`): a fencing token for one firing, and a
 //! hold on the fired records.
 //!
 //! Leases are not stored, so a partition that is opened again accepts no earlier token. They
-//! expire, because their source may never return. An expired token is refused, so no clock is part
-//! of the fencing.
+//! expire, because their source may never return, unless it is on this broker. An expired token is
+//! refused, so no clock is part of the fencing.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -15,7 +15,7 @@ use highwater_types::wire::wire_structs;
 use highwater_types::{LeaderEpoch, Offset};
 
 use super::Partition;
-use crate::leader_calls::PartitionRef;
+use crate::router::PartitionRef;
 
 /// How long a lease lasts after its last use, and how long an adopted log is held for the searches
 /// of all sources. It is many times the duration of a failover.
@@ -48,6 +48,8 @@ struct Lease {
     appends: usize,
     /// The first held offset, and the token that releases it.
     hold: Option<(Offset, FiringToken)>,
+    /// The source, if it was on this broker when it took the hold.
+    holder: Weak<Partition>,
     expires: Duration,
 }
 
@@ -71,11 +73,13 @@ impl Partition {
     pub(crate) fn admit_firing(
         &self,
         source: Source,
+        holder: &Weak<Self>,
         token: &FiringToken,
     ) -> Option<AdmittedFiring<'_>> {
         let log_end = self.view().log_end;
         self.renew_lease(source, |lease| {
             lease.hold = Some((log_end, lease.token.take_if(|valid| valid == token)?));
+            lease.holder = Weak::clone(holder);
             lease.appends += 1;
             Some(AdmittedFiring { partition: self, source })
         })
@@ -83,12 +87,18 @@ impl Partition {
 
     /// Revokes the token of `source` before a search, and holds the log from `from` on. Returns
     /// the token that releases the hold, or `None` if a firing is being appended right now.
-    pub(crate) fn fence_firings(&self, source: Source, from: Offset) -> Option<FiringToken> {
+    pub(crate) fn fence_firings(
+        &self,
+        source: Source,
+        holder: &Weak<Self>,
+        from: Offset,
+    ) -> Option<FiringToken> {
         let token = self.new_token();
         self.renew_lease(source, |lease| {
             let from = lease.hold.as_ref().map_or(from, |(held, _)| from.min(*held));
             lease.token = None;
             lease.hold = Some((from, token.clone()));
+            lease.holder = Weak::clone(holder);
             (lease.appends == 0).then_some(token)
         })
     }
@@ -111,6 +121,12 @@ impl Partition {
             leases.adopted_until = Some(until);
             self.watch_leases(leases);
         });
+    }
+
+    /// True while this is an open partition of a schedule topic.
+    pub(crate) fn is_scheduling(&self) -> bool {
+        let is_closed = self.is_released() || self.is_retired();
+        self.topic.policy().delivery.schedule().is_some() && !is_closed
     }
 
     fn new_token(&self) -> FiringToken {
@@ -144,6 +160,12 @@ impl FiringLeases {
         self.by_source.values().filter_map(|lease| Some(lease.hold.as_ref()?.0)).min()
     }
 
+    /// Leaves out the holds of other brokers.
+    pub(super) fn first_held_locally(&self) -> Option<Offset> {
+        let local = self.by_source.values().filter(|lease| lease.holder.strong_count() > 0);
+        local.filter_map(|lease| Some(lease.hold.as_ref()?.0)).min()
+    }
+
     pub(super) fn is_newly_adopted(&self) -> bool {
         self.adopted_until.is_some()
     }
@@ -151,7 +173,7 @@ impl FiringLeases {
     /// Returns the next expiry. If there is none, the task must end.
     fn expire(&mut self, now: Duration) -> Option<Duration> {
         self.adopted_until.take_if(|until| *until <= now);
-        for lease in self.by_source.values_mut().filter(|lease| lease.appends > 0) {
+        for lease in self.by_source.values_mut().filter(|lease| lease.is_in_use()) {
             lease.expires = now + LEASE_DURATION;
         }
         self.by_source.retain(|_, lease| lease.expires > now);
@@ -159,6 +181,13 @@ impl FiringLeases {
             self.by_source.values().map(|lease| lease.expires).chain(self.adopted_until).min();
         self.has_task = next.is_some();
         next
+    }
+}
+
+impl Lease {
+    fn is_in_use(&self) -> bool {
+        let has_holder = || self.holder.upgrade().is_some_and(|source| source.is_scheduling());
+        self.appends > 0 || self.hold.is_some() && has_holder()
     }
 }
 

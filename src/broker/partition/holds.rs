@@ -15,7 +15,7 @@ use super::index_queries::IndexQueries;
 pub(super) struct Holds {
     /// The reason and first offset of each [`Hold`].
     taken: Vec<(HoldReason, Offset)>,
-    /// Take the place of the holds for firings in a cluster.
+    /// The holds for firings.
     leases: FiringLeases,
     schedule: Option<ScheduleProgress>,
     queries: IndexQueries,
@@ -34,8 +34,6 @@ pub(crate) struct ScheduleProgress {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HoldReason {
-    /// Also stops local retention.
-    Firing,
     /// DeleteRecords waits for it, as for a firing.
     DeadLetter,
     /// An attempt to write the dead letter has failed, so DeleteRecords is refused at once.
@@ -63,19 +61,19 @@ impl Partition {
 
     /// Returns the first offset that DeleteRecords must leave alone, if there is one.
     pub(crate) fn first_held(&self) -> Option<Offset> {
-        let firsts = [self.first_held_locally(), self.first_leased(), self.first_dead_letter()];
+        let firsts = [self.first_pending(), self.first_leased(), self.first_dead_letter()];
         firsts.into_iter().flatten().min()
     }
 
-    /// Leaves out the leases. They can last for minutes, which must not fill a broker's cache.
+    /// Returns the first offset that local retention must leave alone. The leases of other brokers
+    /// can last for minutes, which must not fill this one's cache.
     pub(super) fn first_held_locally(&self) -> Option<Offset> {
-        self.first_held_for(HoldReason::Firing).into_iter().chain(self.first_pending()).min()
+        let leased = self.holds.get().and_then(|holds| holds.borrow().leases.first_held_locally());
+        leased.into_iter().chain(self.first_pending()).min()
     }
 
     /// For each cause of a hold, its name and the number of offsets that it keeps.
     pub(crate) fn held_offsets(&self) -> [(&'static str, u64); 3] {
-        let firing =
-            self.first_held_for(HoldReason::Firing).into_iter().chain(self.first_leased()).min();
         let count = |first: Option<Offset>| {
             first.map_or(0, |first| {
                 let view = self.view();
@@ -84,7 +82,7 @@ impl Partition {
         };
         [
             ("pending", count(self.first_pending())),
-            ("firing", count(firing)),
+            ("firing", count(self.first_leased())),
             ("dead_letter", count(self.first_dead_letter())),
         ]
     }
@@ -122,9 +120,9 @@ impl Partition {
             return;
         }
         let is_settled = |holds: &Holds| {
-            [HoldReason::Firing, HoldReason::DeadLetter]
+            holds
+                .first_for(HoldReason::DeadLetter)
                 .into_iter()
-                .filter_map(|reason| holds.first_for(reason))
                 .chain(holds.leases.first_held())
                 .all(|from| from >= end)
                 && (!is_schedule || holds.schedule.is_some_and(|schedule| schedule.replayed >= end))

@@ -34,7 +34,7 @@ use std::io;
 use std::sync::{Arc, Weak};
 
 use highwater_env::{self as env, ByteBudget, Clock};
-use highwater_metadata::MetadataStore;
+use highwater_metadata::BrokerRegistration;
 use highwater_metadata::etcd::Incarnation;
 use highwater_types::BrokerId;
 use parking_lot::Mutex;
@@ -58,7 +58,6 @@ const VERSION: i16 = 1;
 #[derive(Debug)]
 pub(crate) struct Peers {
     network: Arc<Network>,
-    metadata: Arc<MetadataStore>,
     /// Taken by [`Self::start`].
     socket: Mutex<Option<std::net::TcpListener>>,
 }
@@ -67,15 +66,14 @@ impl Peers {
     pub(super) fn new(
         listener: PeerListener,
         incarnation: Arc<Incarnation>,
-        metadata: Arc<MetadataStore>,
         budget: &ByteBudget,
     ) -> Arc<Self> {
         let network = Arc::new(Network::new(incarnation, listener.tls, listener.detour, budget));
-        Arc::new(Self { network, metadata, socket: Mutex::new(Some(listener.socket)) })
+        Arc::new(Self { network, socket: Mutex::new(Some(listener.socket)) })
     }
 
     /// Connects to the members and serves their requests. Must be called inside the async runtime.
-    pub(super) fn start(&self, broker: Weak<Broker>, routes: Routes) -> io::Result<()> {
+    pub(super) fn start(&self, broker: Weak<Broker>, routes: Arc<Routes>) -> io::Result<()> {
         let socket = self.socket.lock().take().expect("a broker starts once");
         let socket = TcpListener::from_std(socket)?.into();
         self.network.service.get_or_init(|| (broker, routes));
@@ -88,6 +86,11 @@ impl Peers {
     /// For waits between requests; see [`Incarnation::clock`].
     pub(crate) fn clock(&self) -> &Arc<dyn Clock> {
         self.network.incarnation.clock()
+    }
+
+    /// False for another run of this broker, which has the same id.
+    pub(crate) fn is_own(&self, registration: &BrokerRegistration) -> bool {
+        registration.wal() == self.network.incarnation.wal()
     }
 
     /// Sends a request to a broker, which may be this one. The request is queued before this
@@ -112,18 +115,6 @@ impl Peers {
             let response = network.clock().timeout(remaining, call.response()).await??;
             routes::decode(&response.body, version)
         })
-    }
-
-    /// As [`Self::call`], to the controller of the current image. It may have been replaced, or not
-    /// have started its coordinators yet, so the handler must check.
-    pub(crate) fn call_controller<R: PeerRequest>(
-        &self,
-        request: R,
-    ) -> BoxFuture<Result<R::Response, PeerError>> {
-        match self.metadata.image().controller() {
-            Some(controller) => self.call(controller, request),
-            None => Box::pin(std::future::ready(Err(PeerError::NotLive))),
-        }
     }
 
     /// Opens a connection of its own to the broker's [acceptor](Self::accept_streams). Without one,

@@ -37,7 +37,7 @@ pub(super) struct Network {
     pub(super) incarnation: Arc<Incarnation>,
     pub(super) tls: Tls,
     /// Set before the first connection.
-    pub(super) service: OnceLock<(Weak<Broker>, Routes)>,
+    pub(super) service: OnceLock<(Weak<Broker>, Arc<Routes>)>,
     acceptor: Mutex<Option<Acceptor>>,
     peers: watch::Sender<BTreeMap<BrokerId, Arc<Peer>>>,
     links_opened: AtomicU64,

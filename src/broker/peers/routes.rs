@@ -1,5 +1,6 @@
 //! Typed requests, and the table that finds their handlers.
 
+use std::any::Any;
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
@@ -29,30 +30,43 @@ pub(crate) trait PeerRequest: Wire + 'static {
     }
 }
 
-type Handler =
+/// Gets the sender's id.
+type Handler<R> = fn(&Arc<Broker>, BrokerId, R) -> Step<<R as PeerRequest>::Response>;
+
+type FrameHandler =
     Box<dyn Fn(&Arc<Broker>, BrokerId, &Frame) -> Result<Step<Vec<u8>>, PeerError> + Send + Sync>;
+
+struct Route {
+    /// A [`Handler`].
+    typed: Box<dyn Any + Send + Sync>,
+    encoded: FrameHandler,
+}
 
 /// The handlers, by the key of their request.
 #[derive(Default)]
-pub(crate) struct Routes(HashMap<i16, Handler>);
+pub(crate) struct Routes(HashMap<i16, Route>);
 
 impl Routes {
-    /// The handler gets the sender's id. It runs on the async runtime, and must not block.
+    /// The handler runs on the async runtime, and must not block.
     ///
     /// - [`Step::Later`] runs concurrently with other requests. It is dropped when the request's
     ///   timeout passes or the link fails, so work that must complete needs a task of its own.
     /// - [`Step::Serial`] is never cancelled, and delays *all* later requests of that sender. It
     ///   must be short, and must not call a broker.
-    pub(crate) fn add<R: PeerRequest>(
-        &mut self,
-        handler: impl Fn(&Arc<Broker>, BrokerId, R) -> Step<R::Response> + Send + Sync + 'static,
-    ) {
-        let erased: Handler = Box::new(move |broker, sender, frame| {
+    pub(crate) fn add<R: PeerRequest>(&mut self, handler: Handler<R>) {
+        let encoded: FrameHandler = Box::new(move |broker, sender, frame| {
             let version = frame.header.version;
             let step = handler(broker, sender, decode(&frame.body, version)?);
             Ok(step.map(move |response| encode(&response, version)))
         });
-        assert!(self.0.insert(R::KEY, erased).is_none(), "two requests have the key {}", R::KEY);
+        let route = Route { typed: Box::new(handler), encoded };
+        assert!(self.0.insert(R::KEY, route).is_none(), "two requests have the key {}", R::KEY);
+    }
+
+    /// For a broker's requests to itself.
+    pub(crate) fn handler<R: PeerRequest>(&self) -> Handler<R> {
+        let handler = self.0.get(&R::KEY).and_then(|route| route.typed.downcast_ref());
+        *handler.expect("every request has a route")
     }
 
     /// Calls the handler. The step yields the body of the response.
@@ -62,8 +76,8 @@ impl Routes {
         sender: BrokerId,
         request: &Frame,
     ) -> Result<Step<Vec<u8>>, PeerError> {
-        let handler = self.0.get(&request.header.key).filter(|_| request.header.version <= VERSION);
-        handler.ok_or(PeerError::Unsupported)?(broker, sender, request)
+        let route = self.0.get(&request.header.key).filter(|_| request.header.version <= VERSION);
+        (route.ok_or(PeerError::Unsupported)?.encoded)(broker, sender, request)
     }
 }
 

@@ -54,7 +54,7 @@ impl PartitionRegistry {
     /// Lets `directory` vouch for its log start offsets, once no log awaits recovery. Blocks.
     pub(crate) fn settle_log_starts(&self, directory: &Arc<LogDir>) {
         // A log that a cluster imports from the object store starts without a checkpoint entry.
-        if !self.is_in_cluster() {
+        if !self.deployment.disk_is_cache() {
             directory.settle_log_starts();
         }
     }

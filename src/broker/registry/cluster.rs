@@ -2,19 +2,9 @@
 
 use std::sync::atomic::Ordering;
 
-use highwater_metadata::PartitionState;
-use highwater_metadata::leaders::NO_LEADER;
-use highwater_types::BrokerId;
-
 use super::{ClosedPartition, PartitionRegistry};
 
 impl PartitionRegistry {
-    /// The leader of a partition, if that is another broker of a cluster.
-    pub(crate) fn remote_leader(&self, state: &PartitionState) -> Option<BrokerId> {
-        let is_remote = state.leader != self.settings.node_id && state.leader != NO_LEADER;
-        (is_remote && self.is_in_cluster()).then_some(state.leader)
-    }
-
     /// True if the coordinators run on this broker, which then never changes. Always true on a
     /// single node.
     pub(crate) fn is_coordinator(&self) -> bool {
@@ -39,7 +29,7 @@ impl ClosedPartition {
     pub(super) fn has_moved(&self) -> bool {
         let metadata = &self.registry.metadata;
         // A release clears the flag only after it has changed the image.
-        metadata.is_shared()
+        self.registry.deployment.leaders_can_move()
             && (self.slot.is_withheld.load(Ordering::Acquire) || {
                 let image = metadata.image();
                 let node = self.registry.settings.node_id;

@@ -8,7 +8,7 @@ impl PartitionRegistry {
     /// Called before the partition is published. Blocks.
     pub(super) fn restore_delivery(&self, partition: &Partition) {
         let context = &self.delivery_context;
-        if !self.is_in_cluster() {
+        if !self.deployment.leaders_can_move() {
             return partition.restore_delay(context.started);
         }
         // Another broker may have appended since this one started.

@@ -116,7 +116,7 @@ impl PartitionRegistry {
     /// Reports the partitions that cannot be served, as far as that is known without opening their
     /// logs. `absent` lists those without a directory. Blocks.
     pub(crate) fn check_at_startup(self: &Arc<Self>, absent: &[TopicPartition]) {
-        if !self.metadata.is_shared() {
+        if !self.deployment.disk_is_cache() {
             self.report_unavailable();
         }
         absent.iter().for_each(|name| self.check_directory_of(name));

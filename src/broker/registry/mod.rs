@@ -65,6 +65,7 @@ use self::recovered_transactions::RecoveredTransactions;
 pub(super) use self::remove::remove_deleted_directory;
 pub use self::stored::StoredLog;
 use super::delivery_context::DeliveryContext;
+use super::deployment::Deployment;
 use super::dynamic_config::DynamicConfig;
 use super::internal_topics::is_internal;
 use super::log_dir::LogDir;
@@ -96,6 +97,7 @@ pub struct PartitionRegistry {
     /// The unopened logs that have already been checked for cleaning. Cleared when configs may have
     /// changed.
     checked_for_cleaning: Mutex<BTreeSet<TopicPartition>>,
+    pub(crate) deployment: Deployment,
     pub(super) orphaned_transactions: OrphanedTransactions,
     pub(super) recovered_transactions: RecoveredTransactions,
     /// In a cluster, set once this broker serves the partitions of the controller.
@@ -108,6 +110,7 @@ highwater_env::thread_safe! { PartitionRegistry {
     topics, metadata, placement, scheduler, listener, delivery_context, tail_pool, settings,
     dynamic_config, budget, health, remote_storage, next_retention_check, checked_for_cleaning,
     updating_policy, topics_changed, orphaned_transactions, recovered_transactions, is_coordinator,
+    deployment,
     closed,
 }}
 
@@ -188,9 +191,11 @@ impl Lookup {
 impl PartitionRegistry {
     /// Creates a registry with no open partitions.
     pub fn new(args: NewRegistry) -> Arc<Self> {
+        let deployment = Deployment::of(&args.metadata, args.remote_storage.as_deref());
         Arc::new(Self {
             topics: RwLock::default(),
-            is_coordinator: watch::Sender::new(!args.metadata.is_shared()),
+            is_coordinator: watch::Sender::new(!deployment.leaders_can_move()),
+            deployment,
             metadata: args.metadata,
             placement: args.placement,
             scheduler: args.scheduler,
@@ -242,10 +247,6 @@ impl PartitionRegistry {
     /// Must follow the deletion of records that need not have been tiered.
     pub(super) fn note_deleted_records(&self) {
         self.remote_storage.iter().for_each(|storage| storage.note_deleted_records());
-    }
-
-    pub(super) fn is_in_cluster(&self) -> bool {
-        self.remote_storage.as_ref().is_some_and(|storage| storage.is_of_cluster())
     }
 
     /// Returns the memory held by the tail caches of all logs.
@@ -337,7 +338,7 @@ impl PartitionRegistry {
         let assigned = || topic.partition(index)?.directory_of(self.settings.node_id);
         open.is_some()
             || self.placement.found(&topic.name, index).is_some()
-            || !self.metadata.is_shared() && !self.placement.is_available(assigned())
+            || !self.deployment.disk_is_cache() && !self.placement.is_available(assigned())
     }
 
     /// Returns the partitions that are stored in `directory`, whether or not they are open.
@@ -352,7 +353,7 @@ impl PartitionRegistry {
     /// Returns the partitions that are stored in `directory` and are not open.
     pub fn unopened(self: &Arc<Self>, directory: &Arc<LogDir>) -> Vec<ClosedPartition> {
         // In a cluster, such a log is being adopted or released.
-        if self.metadata.is_shared() {
+        if self.deployment.leaders_can_move() {
             return Vec::new();
         }
         let image = self.metadata.image();
@@ -452,8 +453,8 @@ impl PartitionRegistry {
         let overrides = image.overrides(&ConfigResource::Topic(topic.name.clone()));
         let layers = self.settings.layers(&broker, &cluster);
         let mut settings = TopicSettings::resolve(layers, &overrides);
-        if self.is_in_cluster() {
-            // The local disk is a cache, so every response waits for the write-ahead log.
+        if self.deployment.disk_is_cache() {
+            // Every response waits for the write-ahead log.
             settings.durability = Durability::Fsync;
             settings.flush_messages = 1;
         }
@@ -470,7 +471,7 @@ impl PartitionRegistry {
 
     /// The topic's configs count only on a single node with a store, and not for a coordinator.
     pub(super) fn tiering_of(&self, image: &Image, topic: &Topic) -> Tiering {
-        if self.is_in_cluster() {
+        if self.deployment.disk_is_cache() {
             return Tiering::IN_CLUSTER;
         }
         if self.remote_storage.is_none() || is_internal(topic.name.as_str()) {

@@ -54,7 +54,7 @@ impl ClosedPartition {
 
     /// True if a client knows a leader epoch that this broker of a cluster has not seen yet.
     pub(crate) fn lags_behind(&self, claimed: LeaderEpoch) -> bool {
-        claimed > self.leader_epoch && self.registry.is_in_cluster()
+        claimed > self.leader_epoch && self.registry.deployment.leaders_can_move()
     }
 
     pub(crate) fn topic_id(&self) -> TopicId {

@@ -435,7 +435,7 @@ impl ClosedPartition {
             directory.fail(&error.to_string());
         }
         let mut log = opened?;
-        if self.registry.is_in_cluster() {
+        if self.registry.deployment.disk_is_cache() {
             let prepared = log.prepare_for_export();
             prepared.map_err(|source| OpenError::Io { directory: path.clone(), source })?;
         }

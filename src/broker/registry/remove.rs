@@ -73,7 +73,7 @@ impl PartitionRegistry {
             return;
         }
         // The producer may write to the next topic of this name on another broker.
-        if self.is_in_cluster() {
+        if self.deployment.leaders_can_move() {
             return;
         }
         let producers = partition.lock().log.active_producers();

@@ -48,9 +48,8 @@ pub enum MembershipChangeError {
 impl Session {
     pub fn describe_quorum(&self) -> Result<QuorumDescription, Denied> {
         let image = self.cluster_metadata(Operation::Describe)?.image;
-        if let Some(controller) =
-            image.controller().and_then(|id| image.broker(id)).filter(|_| self.is_in_cluster())
-        {
+        let members = self.deployment().members(&image);
+        if let Some(controller) = members.and_then(|image| image.broker(image.controller()?)) {
             let listeners = controller.endpoints.iter();
             return Ok(QuorumDescription {
                 leader: ReplicaKey { id: controller.broker_id, directory: DirectoryId::ZERO },
@@ -103,7 +102,7 @@ impl Session {
         let broker = self.broker();
         let _changes = broker.lock_changes();
         let records = match role {
-            NodeRole::Broker if self.is_in_cluster() => {
+            NodeRole::Broker if self.leaders_can_move() => {
                 self.membership(&broker.metadata.image()).unregister_fenced(id)?
             }
             _ => vec![self.membership(&broker.metadata.image()).unregister(role, id)?],
@@ -121,7 +120,7 @@ impl Session {
         voter: ReplicaKey,
     ) -> Result<(), MembershipChangeError> {
         self.authorize(Operation::Alter, Resource::CLUSTER)?;
-        if self.is_in_cluster() {
+        if self.leaders_can_move() {
             return Err(MembershipError::NoQuorum.into());
         }
         Err(self

@@ -93,7 +93,7 @@ impl Session {
 
     /// `None` on a single node.
     pub fn leader_moves(&self, metadata: &MetadataView) -> Option<LeaderMoves> {
-        self.is_in_cluster().then(|| LeaderMoves(LiveBrokers::of(&metadata.image)))
+        self.deployment().members(&metadata.image).map(LiveBrokers::of).map(LeaderMoves)
     }
 }
 

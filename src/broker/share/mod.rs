@@ -131,7 +131,11 @@ impl ShareDelivery {
             groups: Mutex::default(),
             session_slots: Arc::default(),
             persistence: context.persistence.clone(),
-            router: context.peers.clone().map(|peers| routed::Router::new(peers, &budget)),
+            router: context
+                .router
+                .peers()
+                .cloned()
+                .map(|peers| routed::Router::new(peers, &budget)),
             dead_letters_missed: Arc::default(),
         });
         let weak = Arc::downgrade(&this);
@@ -146,8 +150,8 @@ impl ShareDelivery {
                 this.load_without_fetch(key);
             }
         }));
-        if let Some(wal) = this.persistence.wal() {
-            this.follow_leadership(Arc::clone(wal.incarnation.clock()));
+        if this.persistence.can_be_deposed() {
+            this.follow_leadership(Arc::clone(context.router.clock()));
         }
         this
     }

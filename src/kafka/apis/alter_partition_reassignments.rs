@@ -46,7 +46,7 @@ fn respond(
     session: &Session,
     body: &AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
-    let results = match session.is_in_cluster() {
+    let results = match session.leaders_can_move() {
         true => reassign_in_cluster(session, body),
         false => validate_on_single_node(session, body),
     };

@@ -72,7 +72,7 @@ fn move_one(session: &Session, topic: &str, index: i32, path: &str) -> ErrorCode
             "rejected a request to move the partition to another log directory"
         );
     }
-    if session.is_in_cluster() { ErrorCode::PolicyViolation } else { code(&error) }
+    if session.disk_is_cache() { ErrorCode::PolicyViolation } else { code(&error) }
 }
 
 fn code(error: &MoveRequestError) -> ErrorCode {

@@ -47,7 +47,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let session = request.session.clone();
     let requested: usize =
         body.topic_partitions.iter().flatten().map(|t| 1 + t.partitions.len()).sum();
-    let scans = body.topic_partitions.is_none() && session.is_in_cluster();
+    let scans = body.topic_partitions.is_none() && session.leaders_can_move();
     let scanned = if scans { metadata.partition_count() } else { 0 };
     let elements = requested.max(metadata.topic_count() + scanned);
     if elements <= TOPICS_INLINE_MAX {
@@ -120,7 +120,7 @@ impl Election<'_> {
 
     /// Kafka lists every topic, but only the partitions for which it attempted an election.
     fn needed(&self, topic: &Topic) -> ReplicaElectionResult {
-        let partitions = if self.session.is_in_cluster() { &topic.partitions[..] } else { &[] };
+        let partitions = if self.session.leaders_can_move() { &topic.partitions[..] } else { &[] };
         let codes = partitions.iter().map(|state| self.outcome(topic, state)).zip(0..);
         let needed = codes.filter(|(code, _)| *code != ErrorCode::ElectionNotNeeded);
         ReplicaElectionResult::default()
@@ -145,7 +145,7 @@ impl Election<'_> {
     fn outcome(&self, topic: &Topic, state: &PartitionState) -> ErrorCode {
         let leadership = self.session.leadership(state);
         let is_led = leadership.state == LeaderState::Led;
-        if !self.session.is_in_cluster() {
+        if !self.session.leaders_can_move() {
             return if is_led {
                 ErrorCode::ElectionNotNeeded
             } else {

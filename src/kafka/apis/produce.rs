@@ -304,7 +304,7 @@ impl Responder<'_> {
             .log_start_offset_for_write(topic_ref(key), index)
             .filter(|_| reports_log_start_offset(error));
         let has_moved =
-            code == ErrorCode::NotLeaderOrFollower && self.request.session.is_in_cluster();
+            code == ErrorCode::NotLeaderOrFollower && self.request.session.leaders_can_move();
         response.partition(&PartitionResponse {
             current_leader: has_moved.then(|| hints.leader(topic_ref(key), index)).flatten(),
             record_errors: &records,

@@ -46,7 +46,7 @@ struct Fixture {
     broker: TestBroker,
     /// For steps of the wall clock.
     clock: Arc<ManualClock>,
-    _directory: tempfile::TempDir,
+    directory: tempfile::TempDir,
 }
 
 impl Fixture {
@@ -69,7 +69,7 @@ impl Fixture {
         flags.extend(more);
         let settings = settings(directory.path(), &flags);
         let broker = TestBroker::start_with(StartArgs { env, settings }).unwrap();
-        Self { broker, clock, _directory: directory }
+        Self { broker, clock, directory }
     }
 
     /// A broker with the schedule topic `timers`, whose default target is `orders`.

@@ -417,6 +417,30 @@ fn the_commands_list_and_cancel_pending_records() {
 }
 
 #[test]
+fn records_without_a_key_keep_their_order_while_a_partition_fails() {
+    let fixture = Fixture::with_timers();
+    assert_eq!(fixture.try_create("wide", 2, &[]).0, 0);
+    let obstacle = fixture.directory.path().join("wide-0");
+    std::fs::write(&obstacle, "").unwrap();
+    let values: Vec<_> = (0..12).map(|number| format!("{number:02}")).collect();
+    for value in &values {
+        fixture.send("timers", &[Message::after(10, value).with("x-deliver-topic", "wide")]);
+        // Less than the pause of a blocked target.
+        fixture.advance(20);
+    }
+    std::fs::remove_file(&obstacle).unwrap();
+    fixture.advance(MINUTE_MS);
+    let mut fired = Vec::new();
+    for partition in 0..2 {
+        let read = super::values(fixture.connect().read_all("wide", partition).unwrap());
+        assert!(read.is_sorted(), "{read:?}");
+        fired.extend(read);
+    }
+    fired.sort();
+    assert_eq!(fired, values);
+}
+
+#[test]
 fn a_record_that_its_target_no_longer_accepts_blocks_no_other_record() {
     let fixture = Fixture::with_timers();
     assert_eq!(fixture.try_create("wide", 4, &[]).0, 0);
@@ -431,7 +455,7 @@ fn a_record_that_its_target_no_longer_accepts_blocks_no_other_record() {
     let health = fixture.http("/readyz");
     for text in [
         "partition 3 of the target 'wide' of timers-0: its due records stay pending, the first at offset 0",
-        "the first at offset 1: they have no key",
+        "the first at offset 1: they have no key, and the topic is compacted",
     ] {
         assert!(health.contains(text), "{health}");
     }

@@ -26,7 +26,8 @@ pub(super) enum Scope<'a> {
     /// Needed after an intent, since the records in doubt must not go to another partition.
     Topic(&'a str),
     Partition(&'a str, PartitionIndex),
-    /// Those without a key, which a compacted topic would drop.
+    /// Those without a key. A compacted topic would drop them; elsewhere they must not overtake one
+    /// that waits for another partition.
     Keyless(&'a str),
 }
 
@@ -54,13 +55,12 @@ impl BlockedTargets {
     /// Blocks `scope`, whose records from `key` on have not been fired.
     pub(super) fn block(&mut self, scope: Scope<'_>, key: TimerKey, reason: &str) {
         let hash = scope.hash();
-        let (Scope::Topic(topic) | Scope::Partition(topic, _) | Scope::Keyless(topic)) = scope;
         let schedules = &self.schedules;
         let retry_at = schedules.env.clock.monotonic() + RETRY_INTERVAL;
         let blocked = self.blocked.entry(hash).or_insert(Blocked { first_skipped: key, retry_at });
         blocked.first_skipped = blocked.first_skipped.min(key);
         let subject = self.reported.entry(hash).or_insert_with(|| {
-            warn!(partition = %self.source, topic, reason, "cannot fire into a target; its records stay pending, and other targets are not affected");
+            warn!(partition = %self.source, %scope, reason, "cannot fire into a target; its records stay pending, and other targets are not affected");
             schedules.context.metrics.blocked_targets.increment();
             format!("{scope} of {}", self.source)
         });
@@ -142,7 +142,7 @@ impl fmt::Display for Scope<'_> {
         match self {
             Self::Topic(topic) => write!(f, "the target '{topic}'"),
             Self::Partition(topic, index) => write!(f, "partition {index} of the target '{topic}'"),
-            Self::Keyless(topic) => write!(f, "the compacted target '{topic}'"),
+            Self::Keyless(topic) => write!(f, "the keyless part of the target '{topic}'"),
         }
     }
 }

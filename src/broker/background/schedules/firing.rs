@@ -5,50 +5,40 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_config::TargetCodec;
-use highwater_env::Clock;
 use highwater_log::schedule::TimerKey;
 use highwater_log::schedule::firing_log::{Intent, Target};
 use highwater_records::builder::{BatchBuilder, BatchTemplate};
 use highwater_records::compress::Compression;
 use highwater_types::{Offset, Timestamp};
 
-use super::appends::Appends;
 use super::messages::FiringBatches;
 use crate::delivery_context::DeliveryContext;
-use crate::partition::{FiringToken, Hold, HoldReason, Partition, SyncWaiter, TopicPolicy};
+use crate::partition::{FiringToken, TopicPolicy};
 
 #[derive(Debug)]
 pub(super) struct Firing {
     pub(super) intent: Intent,
     pub(super) first_key: TimerKey,
+    /// The first record that a retry may send to another partition.
+    pub(super) first_rotated: Option<TimerKey>,
     pub(super) policy: Arc<TopicPolicy>,
     /// When each record could first have been fired.
     ready_times: Vec<Timestamp>,
     batches: Vec<BatchBuilder>,
-    /// Set on a single node.
-    appends: Option<Appends>,
-    /// Set in a cluster, by [`Self::begin`].
-    token: Option<FiringToken>,
+    /// Set by [`Self::begin`]. No leader accepts the default.
+    token: FiringToken,
 }
 
 impl Firing {
-    /// In a cluster there is no `partition`.
-    pub(super) fn new(
-        target: Target,
-        policy: Arc<TopicPolicy>,
-        partition: Option<Arc<Partition>>,
-        first_key: TimerKey,
-    ) -> Self {
-        let search_from =
-            partition.as_ref().map_or(Offset::ZERO, |partition| partition.offsets().view.log_end);
+    pub(super) fn new(target: Target, policy: Arc<TopicPolicy>, first_key: TimerKey) -> Self {
         Self {
-            intent: Intent { target, search_from, offsets: Vec::new() },
+            intent: Intent { target, search_from: Offset::ZERO, offsets: Vec::new() },
             first_key,
+            first_rotated: None,
             policy,
             ready_times: Vec::new(),
             batches: Vec::new(),
-            appends: partition.map(Appends::to),
-            token: None,
+            token: FiringToken::default(),
         }
     }
 
@@ -81,7 +71,7 @@ impl Firing {
 
     /// Takes what the target's leader has returned. Must precede the intent.
     pub(super) fn begin(&mut self, token: FiringToken, log_end: Offset) {
-        self.token = Some(token);
+        self.token = token;
         self.intent.search_from = log_end;
     }
 
@@ -91,28 +81,9 @@ impl Firing {
             std::mem::take(&mut self.batches).into_iter().map(|batch| Ok(batch.build()?.into()));
         Ok(FiringBatches {
             target: (&self.intent.target).into(),
-            token: self.token.take().expect("a firing in a cluster has begun"),
+            token: self.token.clone(),
             batches: built.collect::<io::Result<_>>()?,
         })
-    }
-
-    /// Appends the records to the local target, and returns the hold on them. Blocks.
-    pub(super) fn append(&mut self, clock: &dyn Clock) -> Hold {
-        let appends = self.appends.as_mut().expect("a single node has its targets");
-        let hold = appends.partition.hold(HoldReason::Firing, self.intent.search_from);
-        let batches = std::mem::take(&mut self.batches).into_iter();
-        appends.append(batches.map(BatchBuilder::build), clock);
-        hold
-    }
-
-    /// Keeps `waiter` pending until the records are durable in the local target.
-    pub(super) fn request_sync(&self, waiter: &Arc<SyncWaiter>) {
-        self.appends.iter().for_each(|appends| appends.request_sync(waiter));
-    }
-
-    /// Returns the offsets of the records in the local target, if all are durable.
-    pub(super) fn result(&self) -> Result<Vec<Offset>, String> {
-        self.appends.as_ref().expect("a single node has its targets").result()
     }
 
     pub(super) fn observe_lateness(&self, context: &DeliveryContext) {

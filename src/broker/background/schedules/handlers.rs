@@ -1,10 +1,11 @@
-//! What the leader of a target does for the schedulers of a cluster, including its own.
+//! What the leader of a target does for the schedulers, on this broker or on others.
 //!
 //! Any request may arrive late, or from a broker that no longer leads the source. The partition's
 //! fencing tokens make that harmless.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use highwater_types::BrokerId;
 
@@ -16,16 +17,22 @@ use super::messages::{
 };
 use super::pending_ids::find_pending_ids;
 use super::progress::describe_schedules;
-use super::{Schedules, open, sync_to};
+use super::{Schedules, open};
 use crate::Broker;
-use crate::leader_calls::{PartitionRef, is_plain_batch};
 use crate::partition::{Partition, SyncWaiter};
 use crate::peers::Routes;
 use crate::registry::Lookup;
+use crate::router::{PartitionRef, is_plain_batch};
 use crate::step::Step;
 
 /// One request searches about this much of a log, so that it ends within its timeout.
 const SEARCH_BYTES_MAX: usize = 8 << 20;
+
+/// The longest that a round waits for its targets to sync. A slower target is then treated as
+/// failing, so that it cannot hold back the others.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(2);
+/// Shorter, because a search is repeated every second while its target is failing.
+const SEARCH_SYNC_TIMEOUT: Duration = Duration::from_millis(250);
 
 pub(crate) fn add_routes(routes: &mut Routes) {
     routes.add(begin_firings);
@@ -56,20 +63,22 @@ pub(super) fn begin_firings(
 
 pub(super) fn append_firings(
     broker: &Arc<Broker>,
-    _: BrokerId,
+    sender: BrokerId,
     AppendFirings { source, firings }: AppendFirings,
 ) -> Step<Vec<AppendedFiring>> {
     let schedules = Arc::clone(&broker.background.schedules);
+    let holder = local_source(broker, sender, source);
     let backpressure = broker.persistence.backpressure();
     Step::later(async move {
         if let Some(backpressure) = backpressure {
             backpressure.await;
         }
-        let append = move |schedules: &Schedules, firing| append(schedules, source, firing);
+        let append =
+            move |schedules: &Schedules, firing| append(schedules, source, &holder, firing);
         let appended = for_each_blocking(&schedules, firings, append).await;
         let waiter = SyncWaiter::new();
         appended.iter().flatten().for_each(|appends| appends.request_sync(&waiter));
-        waiter.completed().await;
+        let _ = schedules.router.clock().timeout(SYNC_TIMEOUT, waiter.completed()).await;
         let result =
             |appends: Result<Appends, String>| match appends.and_then(|appends| appends.result()) {
                 Ok(offsets) => AppendedFiring { error: None, offsets },
@@ -83,13 +92,14 @@ pub(super) fn append_firings(
 fn append(
     schedules: &Schedules,
     source: PartitionRef,
+    holder: &Weak<Partition>,
     firing: FiringBatches,
 ) -> Result<Appends, String> {
     let partition = open_target(schedules, firing.target)?;
     if !firing.batches.iter().all(|batch| is_plain_batch(batch)) {
         return Err(format!("a batch for {} is malformed", partition.name()));
     }
-    let Some(_admitted) = partition.admit_firing(source, &firing.token) else {
+    let Some(_admitted) = partition.admit_firing(source, holder, &firing.token) else {
         return Err(format!("the firing was fenced by {}", partition.name()));
     };
     let mut appends = Appends::to(Arc::clone(&partition));
@@ -102,16 +112,21 @@ fn append(
 
 pub(super) fn search_firing(
     broker: &Arc<Broker>,
-    _: BrokerId,
+    sender: BrokerId,
     request: SearchFiring,
 ) -> Step<SearchedFiring> {
     let schedules = Arc::clone(&broker.background.schedules);
+    let holder = local_source(broker, sender, request.source);
     let searched = async move {
         let this = Arc::clone(&schedules);
-        let work = move || fence_and_search(&this, &request).map_err(io::Error::other);
+        let work = move || fence_and_search(&this, &request, &holder).map_err(io::Error::other);
         let (partition, searched) = schedules.run_blocking(&schedules.firing_threads, work).await?;
         if let Some(last) = searched.found.last() {
-            sync_to(&partition, last.target_offset.plus(1)).await?;
+            let synced = partition.sync_to(last.target_offset.plus(1));
+            if !schedules.router.clock().timeout(SEARCH_SYNC_TIMEOUT, synced).await.unwrap_or(false)
+            {
+                return Err(io::Error::other(format!("{} has not been synced", partition.name())));
+            }
         }
         io::Result::Ok(searched)
     };
@@ -126,9 +141,10 @@ pub(super) fn search_firing(
 fn fence_and_search(
     schedules: &Schedules,
     request: &SearchFiring,
+    holder: &Weak<Partition>,
 ) -> Result<(Arc<Partition>, SearchedFiring), String> {
     let partition = open_target(schedules, request.target)?;
-    let token = partition.fence_firings(request.source, request.from);
+    let token = partition.fence_firings(request.source, holder, request.from);
     let token = token.ok_or_else(|| format!("{} is being appended to", partition.name()))?;
     // Taken after the fence, so it has every record that was admitted.
     let view = partition.offsets().view;
@@ -164,6 +180,14 @@ pub(super) fn release_holds(
         true
     };
     Step::Now(request.holds.iter().map(release).collect())
+}
+
+/// The schedule partition, if its scheduler on this broker has sent the request.
+fn local_source(broker: &Broker, sender: BrokerId, source: PartitionRef) -> Weak<Partition> {
+    match broker.partitions.find_by_id(source.topic_id, source.index) {
+        Lookup::Open(partition) if sender == broker.settings.node_id => Arc::downgrade(&partition),
+        _ => Weak::new(),
+    }
 }
 
 /// Blocks.

@@ -1,8 +1,8 @@
 //! Decides an intent that has no outcome, by searching its target for the fired records.
 //!
 //! Nothing else appends these records, and the scheduler is not appending now, so what the target's
-//! log holds is final once it is synced. In a cluster, `handlers` first fences the appends that are
-//! still under way.
+//! log holds is final once it is synced. `handlers` first fences the appends that are still under
+//! way.
 
 use std::collections::HashSet;
 use std::io;
@@ -14,40 +14,6 @@ use highwater_log::schedule::reading::{for_each_record, read_batches, whole_batc
 use highwater_observe::{info, warn};
 use highwater_records::record::Record;
 use highwater_types::{Offset, PartitionIndex, TopicPartition};
-
-use super::{Schedules, open};
-use crate::partition::{Hold, HoldReason};
-use crate::registry::Lookup;
-
-/// Returns the records of `intent` that are durable in the target, each with its offset there, or
-/// why that cannot be known now. Adds a hold on the target to `holds`. For a single node. Blocks.
-pub(super) fn find_fired(
-    schedules: &Schedules,
-    source: &TopicPartition,
-    intent: &Intent,
-    holds: &mut Vec<(Target, Hold)>,
-) -> Result<Vec<(Offset, Offset)>, String> {
-    let target =
-        match schedules.partitions.find_by_id(intent.target.topic_id, intent.target.partition) {
-            // The records were deleted with the topic, if they were ever there.
-            Lookup::Unknown => return Ok(Vec::new()),
-            lookup => open(lookup)?,
-        };
-    if !holds.iter().any(|(held, _)| *held == intent.target) {
-        holds.push((intent.target.clone(), target.hold(HoldReason::Firing, intent.search_from)));
-    }
-    let view = target.offsets().view;
-    let origin = (source.topic.as_str(), source.partition);
-    let searched = search(&view, origin, &intent.offsets, intent.search_from, usize::MAX);
-    target.files_were_read();
-    let (fired, _) = searched.map_err(|error| format!("cannot read {}: {error}", target.name()))?;
-    if fired.last().is_some_and(|(_, offset)| *offset >= target.synced_offset()) {
-        target.queue_sync();
-        return Err(format!("{} has not been synced", target.name()));
-    }
-    report_search(source, intent, fired.len(), target.offsets().view.log_start);
-    Ok(fired)
-}
 
 /// Logs the result of a search. `log_start` is that of the target.
 pub(super) fn report_search(

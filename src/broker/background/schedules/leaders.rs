@@ -1,5 +1,4 @@
-//! The calls of one scheduler in a cluster. It reaches every target through its leader, also if
-//! that is this broker, because the source may move away at any moment.
+//! The calls of one scheduler to the leaders of its targets.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -15,16 +14,16 @@ use super::messages::{
     AppendFirings, BeginFirings, FiringBatches, LeasedHold, ReleaseHolds, SearchFiring,
     SearchedFiring,
 };
-use crate::leader_calls::{LeaderCallError, PartitionRef, call_leaders, leader_of};
 use crate::partition::{FiringToken, Partition};
-use crate::peers::Peers;
+use crate::peers::{PeerError, PeerRequest};
+use crate::router::{LeaderCallError, PartitionRef, Router, leader_of};
 
 /// The most target topics that one scheduler searches at a time.
 const SEARCHES_MAX: usize = 16;
 
 #[derive(Debug)]
 pub(super) struct TargetLeaders {
-    peers: Arc<Peers>,
+    router: Arc<Router>,
     metadata: Arc<MetadataStore>,
     source: PartitionRef,
     source_name: TopicPartition,
@@ -42,14 +41,13 @@ pub(super) struct Resolved {
 pub(super) type Searched = (Target, Result<Resolved, String>);
 
 impl TargetLeaders {
-    /// Returns `None` on a single node.
-    pub(super) fn of(schedules: &Schedules, source: &Partition) -> Option<Arc<Self>> {
-        Some(Arc::new(Self {
-            peers: schedules.peers.clone()?,
+    pub(super) fn of(schedules: &Schedules, source: &Partition) -> Arc<Self> {
+        Arc::new(Self {
+            router: Arc::clone(&schedules.router),
             metadata: Arc::clone(&schedules.metadata),
             source: PartitionRef { topic_id: source.topic().id, index: source.index() },
             source_name: source.name(),
-        }))
+        })
     }
 
     /// Returns a token and the log end offset of each target. No earlier token stays valid.
@@ -59,7 +57,7 @@ impl TargetLeaders {
     ) -> Vec<Result<(FiringToken, Offset), String>> {
         let items = targets.into_iter().map(|target| (target, target)).collect();
         let request = |targets| BeginFirings { source: self.source, targets };
-        let call = call_leaders(&self.peers, &self.metadata.image(), items, request);
+        let call = self.router.call_leaders(&self.metadata.image(), items, request);
         let results = call.await.into_iter();
         results
             .map(|result| {
@@ -76,7 +74,7 @@ impl TargetLeaders {
     ) -> Vec<Result<Vec<Offset>, String>> {
         let items = firings.into_iter().map(|firing| (firing.target, firing)).collect();
         let request = |firings| AppendFirings { source: self.source, firings };
-        let call = call_leaders(&self.peers, &self.metadata.image(), items, request);
+        let call = self.router.call_leaders(&self.metadata.image(), items, request);
         call.await
             .into_iter()
             .map(|result| flatten(result.map(|appended| (appended.error, appended.offsets))))
@@ -87,7 +85,7 @@ impl TargetLeaders {
     pub(super) async fn release(&self, holds: Vec<LeasedHold>) {
         let items = holds.into_iter().map(|hold| (hold.target, hold)).collect();
         let request = |holds| ReleaseHolds { source: self.source, holds };
-        let call = call_leaders(&self.peers, &self.metadata.image(), items, request);
+        let call = self.router.call_leaders(&self.metadata.image(), items, request);
         call.await;
     }
 
@@ -154,7 +152,11 @@ impl TargetLeaders {
         };
         let leader = leader_of(&self.metadata.image(), request.target);
         let leader = leader.ok_or_else(|| LeaderCallError::NoLeader.to_string())?;
-        let response = self.peers.call(leader, request).await;
+        // This broker's own search may wait for the object store too.
+        let timeout = request.timeout();
+        let response =
+            self.router.clock().timeout(timeout, self.router.call(leader, request)).await;
+        let response = response.unwrap_or(Err(PeerError::TimedOut));
         let response = response.map_err(|error| LeaderCallError::Failed(leader, error));
         flatten(response.map(|mut searched| (searched.error.take(), searched)))
     }

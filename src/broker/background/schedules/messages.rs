@@ -8,9 +8,9 @@ use highwater_log::schedule::firing_log::Target;
 use highwater_types::Offset;
 use highwater_types::wire::wire_structs;
 
-use crate::leader_calls::PartitionRef;
 use crate::partition::FiringToken;
 use crate::peers::PeerRequest;
+use crate::router::PartitionRef;
 
 /// The longest that one target holds back the others of a scheduler.
 const TIMEOUT: Duration = Duration::from_secs(5);

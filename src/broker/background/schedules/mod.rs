@@ -7,7 +7,7 @@
 //! - `scheduler`: what the task does in between, on the blocking pool. `term` is its index.
 //! - `round`: the records that are fired together. `firing` is those of one target, and `appends`
 //!   writes them. `in_doubt` completes an interrupted round.
-//! - In a cluster, `leaders` sends `messages` to the leaders of the targets, which run `handlers`.
+//! - `leaders` sends `messages` to the leaders of the targets, which run `handlers`.
 //! - `progress`: what is pending, for the gateway.
 //! - `blocked`: the targets that cannot be written.
 //! - `clock`: the time by which records come due.
@@ -46,8 +46,8 @@ pub(crate) use self::handlers::add_routes;
 use crate::context::Context;
 use crate::delivery_context::{DeliveryContext, Recovering};
 use crate::partition::Partition;
-use crate::peers::Peers;
 use crate::registry::{Lookup, PartitionRegistry};
+use crate::router::Router;
 use crate::step::off_thread;
 
 /// The most threads of the blocking pool that fire records, and that write checkpoints. The others
@@ -67,8 +67,7 @@ pub(super) struct Schedules {
     context: Arc<DeliveryContext>,
     health: Arc<Health>,
     shutdown: Shutdown,
-    /// Set in a cluster.
-    peers: Option<Arc<Peers>>,
+    router: Arc<Router>,
     /// By [`task_key`].
     tasks: Mutex<HashMap<usize, Arc<Mailbox>>>,
     /// Counts the files that the indexes keep open between two steps.
@@ -98,7 +97,7 @@ impl Schedules {
             context: Arc::clone(&context.partitions.delivery_context),
             health: Arc::clone(&context.health),
             shutdown: context.shutdown.clone(),
-            peers: context.peers.clone(),
+            router: Arc::clone(&context.router),
             tasks: Mutex::default(),
             descriptors: ByteBudget::new(
                 descriptor_limit().unwrap_or(usize::MAX) / DESCRIPTOR_FRACTION,
@@ -201,9 +200,7 @@ impl Schedules {
                 Lookup::Open(open) if task_key(&open) == task_key(partition)
             )
         };
-        let is_schedule = partition.topic().policy().delivery.schedule().is_some();
-        let is_closed = partition.is_released() || partition.is_retired();
-        is_schedule && !is_closed && !self.shutdown.is_requested() && is_led()
+        partition.is_scheduling() && !self.shutdown.is_requested() && is_led()
     }
 
     /// Removes the task of a partition, unless it has become necessary again. Deciding under the

@@ -20,9 +20,9 @@ use highwater_types::{BrokerId, PartitionIndex};
 use tokio::runtime::Handle;
 
 use crate::Broker;
-use crate::leader_calls::{PartitionRef, call_leaders};
 use crate::partition::Partition;
 use crate::peers::PeerRequest;
+use crate::router::PartitionRef;
 use crate::step::{Step, off_thread};
 
 wire_structs! {
@@ -50,16 +50,11 @@ pub(crate) fn has_pending_ids(broker: &Broker, topic: &Topic) -> Option<bool> {
     }
     let indexes = (0..).take(topic.partitions.len()).map(PartitionIndex::new);
     let partitions = indexes.map(|index| PartitionRef { topic_id: topic.id, index });
-    let found: Vec<_> = match &broker.peers {
-        None => partitions.map(|partition| search(broker, partition)).collect(),
-        Some(peers) => {
-            let items = partitions.map(|partition| (partition, partition)).collect();
-            let call =
-                call_leaders(peers, &image, items, |partitions| FindPendingIds { partitions });
-            let results = Handle::current().block_on(call);
-            results.into_iter().map(|result| Some(result.ok()??.exist)).collect()
-        }
-    };
+    let items = partitions.map(|partition| (partition, partition)).collect();
+    let results = Handle::current().block_on(async {
+        broker.router.call_leaders(&image, items, |partitions| FindPendingIds { partitions }).await
+    });
+    let found: Vec<_> = results.into_iter().map(|result| Some(result.ok()??.exist)).collect();
     if found.contains(&Some(true)) { Some(true) } else { (!found.contains(&None)).then_some(false) }
 }
 

@@ -6,9 +6,9 @@ use highwater_types::wire::wire_structs;
 use highwater_types::{BrokerId, Offset};
 
 use crate::Broker;
-use crate::leader_calls::PartitionRef;
 use crate::peers::PeerRequest;
 use crate::registry::{Lookup, Readable};
+use crate::router::PartitionRef;
 use crate::step::Step;
 
 wire_structs! {
@@ -32,7 +32,7 @@ impl PeerRequest for DescribeSchedules {
 
 impl PendingSchedules {
     /// Returns `None` if the partition has no scheduler on this broker that is ready.
-    pub(crate) fn of(broker: &Broker, partition: PartitionRef) -> Option<Self> {
+    fn of(broker: &Broker, partition: PartitionRef) -> Option<Self> {
         let progress = match broker.partitions.find_by_id(partition.topic_id, partition.index) {
             Lookup::Open(log) => log.schedule_progress()?,
             Lookup::Closed(closed) => match closed.readable() {

@@ -21,10 +21,10 @@ use highwater_records::batch::BatchHeader;
 use highwater_records::record::{OwnedHeaders, Record};
 use highwater_types::{Offset, PartitionIndex, Timestamp, TopicName, TopicPartition};
 
+use super::Schedules;
 use super::blocked::{BlockedTargets, Scope};
 use super::clock::ScheduleClock;
 use super::firing::Firing;
-use super::{Schedules, open};
 use crate::partition::Partition;
 
 /// The limits of a round. They bound its memory, and how long it holds a target's lock.
@@ -103,7 +103,7 @@ impl<'a> Planner<'a> {
             } else if !self.blocked.skip(target_hash(topic), timer.key) {
                 match self.route(topic, &record, timer.key, rotation) {
                     Ok(Some(position)) => {
-                        self.round.add(position, offset, &record, clock.expiry_time())
+                        self.round.add(position, timer.key, &record, clock.expiry_time())
                     }
                     Ok(None) => {}
                     Err((scope, reason)) => self.blocked.block(scope, timer.key, &reason),
@@ -183,20 +183,20 @@ impl<'a> Planner<'a> {
             None => self.schedules.partitions.target_policy(topic).map_err(unusable)?,
         };
         if policy.rules.keys_required && record.key.is_none() {
-            return Err((Scope::Keyless(name), "they have no key".to_owned()));
+            return Err((
+                Scope::Keyless(name),
+                "they have no key, and the topic is compacted".to_owned(),
+            ));
         }
         if position.is_some() {
             return Ok(position);
         }
-        let partition = match self.schedules.peers {
-            None => open(self.schedules.partitions.find(topic, index)).map(Some),
-            Some(_) if topic.partition(index).is_some() => Ok(None),
-            Some(_) => Err("the partition does not exist".to_owned()),
-        };
-        let partition = partition.map_err(|reason| (scope, reason))?;
+        if topic.partition(index).is_none() {
+            return Err((scope, "the partition does not exist".to_owned()));
+        }
         let target = Target { topic_id: topic.id, topic: topic.name.clone(), partition: index };
         self.positions.insert((topic.name.clone(), index), self.round.firings.len());
-        self.round.firings.push(Firing::new(target, policy, partition, key));
+        self.round.firings.push(Firing::new(target, policy, key));
         Ok(Some(self.round.firings.len() - 1))
     }
 }
@@ -229,8 +229,12 @@ impl DueRecord {
 }
 
 impl Round {
-    fn add(&mut self, position: usize, offset: Offset, record: &DueRecord, now: Timestamp) {
-        let batch = self.firings[position].add(offset, record.ready, record.bytes);
+    fn add(&mut self, position: usize, key: TimerKey, record: &DueRecord, now: Timestamp) {
+        let firing = &mut self.firings[position];
+        if record.key.is_none() && record.partition.is_none() {
+            firing.first_rotated.get_or_insert(key);
+        }
+        let batch = firing.add(key.offset(), record.ready, record.bytes);
         let provenance = PROVENANCE.iter().zip(&record.provenance);
         let provenance = provenance.map(|(name, value)| (name.as_bytes(), Some(value.as_bytes())));
         let headers =

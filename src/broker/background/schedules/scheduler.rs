@@ -23,13 +23,12 @@ use super::Schedules;
 use super::blocked::{BlockedTargets, Scope};
 use super::clock::ScheduleClock;
 use super::firing::Firing;
-use super::in_doubt::find_fired;
-use super::leaders::{Resolved, Searched, TargetLeaders};
+use super::leaders::{Resolved, Searched};
 use super::messages::{FiringBatches, LeasedHold};
 use super::round::{Planner, Round};
 use super::term::{Goal, IndexSource, Term};
-use crate::leader_calls::PartitionRef;
-use crate::partition::{FiringToken, Hold, Partition, ScheduleProgress};
+use crate::partition::{FiringToken, Partition, ScheduleProgress};
+use crate::router::PartitionRef;
 
 /// Due records wait for at most this many index queries.
 const QUERIES_IN_ROW_MAX: usize = 64;
@@ -42,14 +41,11 @@ pub(super) enum Next {
     AwaitCheckpoint,
     /// Sync the schedule partition.
     Sync,
-    /// The intents of this round have been appended.
     Fire(Round),
-    /// The intents of this round need tokens before they are appended.
-    FireInCluster(Arc<TargetLeaders>, Round),
     /// These intents are in doubt.
-    Search(Arc<TargetLeaders>, Vec<Intent>),
+    Search(Vec<Intent>),
     /// The outcomes of these firings are durable.
-    Release(Arc<TargetLeaders>, Vec<LeasedHold>),
+    Release(Vec<LeasedHold>),
     /// Nothing is due before the monotonic time `until`, unless the log grows beyond `position`.
     Idle {
         position: Offset,
@@ -69,12 +65,9 @@ pub(super) struct Scheduler {
     /// Set once the log has been replayed for the first time.
     clock: Option<ScheduleClock>,
     blocked: BlockedTargets,
-    /// Keeps fired records in their targets until their outcome is durable.
-    holds: Vec<(Target, Hold)>,
-    /// The same in a cluster. These outlast the scheduler, because its successor may need them.
+    /// The holds that keep fired records in their targets until their outcome is durable. They
+    /// outlast the scheduler, because its successor may need them.
     leased: HashMap<PartitionRef, FiringToken>,
-    /// Set in a cluster.
-    leaders: Option<Arc<TargetLeaders>>,
     index_source: IndexSource,
     has_failed: bool,
     /// The queries that have run since the last attempt to fire.
@@ -92,13 +85,11 @@ impl Scheduler {
             memory: schedules.context.memory.empty_permit(),
             descriptors: schedules.descriptors.empty_permit(),
             leader_epoch: partition.leader_epoch(),
-            leaders: TargetLeaders::of(&schedules, &partition),
             schedules,
             partition,
             term: None,
             written: None,
             clock: None,
-            holds: Vec::new(),
             leased: HashMap::new(),
             index_source: IndexSource::Checkpoint,
             has_failed: false,
@@ -129,19 +120,6 @@ impl Scheduler {
         Ok(next)
     }
 
-    /// Appends the records of a round, whose intents are now durable, to their targets.
-    pub(super) fn deliver(&mut self, mut round: Round) -> io::Result<Round> {
-        self.check_leader_epoch()?;
-        if let Some(term) = &self.term {
-            self.holds.retain(|(target, _)| term.is_in_doubt(target.into()));
-        }
-        for firing in &mut round.firings {
-            let hold = firing.append(self.schedules.env.clock.as_ref());
-            self.holds.push((firing.intent.target.clone(), hold));
-        }
-        Ok(round)
-    }
-
     /// Logs the intents of the firings that have got a token, and drops the others.
     pub(super) fn log_begun(
         &mut self,
@@ -155,7 +133,7 @@ impl Scheduler {
                     self.log_event(&Event::Intent(firing.intent.clone()))?;
                     round.firings.push(firing);
                 }
-                Err(reason) => self.block(&firing, &reason),
+                Err(reason) => self.block_partition(&firing, &reason),
             }
         }
         Ok(round)
@@ -191,7 +169,10 @@ impl Scheduler {
                     let fired = firing.intent.offsets.iter().copied().zip(appended).collect();
                     self.log_outcome(firing.intent.target.clone(), fired)?;
                 }
-                Err(reason) => self.block(firing, &reason),
+                Err(reason) => {
+                    let scope = Scope::Topic(firing.intent.target.topic.as_str());
+                    self.blocked.block(scope, firing.first_key, &reason);
+                }
             }
         }
         Ok(())
@@ -247,8 +228,8 @@ impl Scheduler {
         false
     }
 
-    /// Ends the responsibility for the partition.
-    pub(super) fn stop(&mut self) {
+    /// Ends the responsibility for the partition. Returns the holds that no successor will need.
+    pub(super) fn stop(&mut self) -> Vec<LeasedHold> {
         let is_schedule = self.partition.topic().policy().delivery.schedule().is_some();
         if !is_schedule && self.counted > 0 {
             warn!(partition = %self.partition.name(), pending = self.counted, "the topic is no longer a schedule topic; its pending records do not fire, and retention may delete them");
@@ -257,7 +238,12 @@ impl Scheduler {
         self.partition.set_schedule_progress(None);
         self.partition.drop_index_queries();
         self.schedules.health.forget(self.subject());
+        let is_deleted =
+            self.schedules.metadata.image().topic_by_id(self.partition.topic().id).is_none();
+        let unneeded = self.leased.drain().filter(|_| is_deleted);
+        let unneeded = unneeded.map(|(target, token)| LeasedHold { target, token }).collect();
         *self = Self::new(Arc::clone(&self.schedules), Arc::clone(&self.partition));
+        unneeded
     }
 
     fn begin_term(&mut self) -> io::Result<Term> {
@@ -319,16 +305,12 @@ impl Scheduler {
         if let Some(first_skipped) = self.blocked.take_due(goal.clocks.monotonic) {
             term.index.rewind(first_skipped);
         }
-        if let Some(leaders) = &self.leaders {
-            let is_due = |intent: &&Intent| !self.blocked.contains(intent.target.topic.as_str());
-            let intents: Vec<_> = term.index.intents().iter().filter(is_due).cloned().collect();
-            if !intents.is_empty() {
-                // With a later goal, slow failures could take turns, and starve the other targets.
-                term.goal = Some(goal);
-                return Ok(Next::Search(Arc::clone(leaders), intents));
-            }
-        } else if self.resolve_intents(&term.index)? {
-            return Ok(Next::Again);
+        let is_due = |intent: &&Intent| !self.blocked.contains(intent.target.topic.as_str());
+        let intents: Vec<_> = term.index.intents().iter().filter(is_due).cloned().collect();
+        if !intents.is_empty() {
+            // With a later goal, slow failures could take turns, and starve the other targets.
+            term.goal = Some(goal);
+            return Ok(Next::Search(intents));
         }
         let planner =
             Planner::new(&self.schedules, &self.partition, &term.settings, &mut self.blocked);
@@ -338,54 +320,21 @@ impl Scheduler {
         }
     }
 
-    /// Looks up the firings in doubt in their targets. Returns true if any was resolved.
-    fn resolve_intents(&mut self, index: &ScheduleIndex) -> io::Result<bool> {
-        let mut has_resolved = false;
-        for intent in index.intents() {
-            let topic = intent.target.topic.as_str();
-            if self.blocked.contains(topic) {
-                continue;
-            }
-            match find_fired(&self.schedules, &self.partition.name(), intent, &mut self.holds) {
-                Ok(fired) => {
-                    self.log_outcome(intent.target.clone(), fired)?;
-                    has_resolved = true;
-                }
-                Err(reason) => self.blocked.block(Scope::Topic(topic), TimerKey::MAX, &reason),
-            }
-        }
-        Ok(has_resolved)
-    }
-
     fn begin_round(&mut self, round: Round) -> io::Result<Next> {
         if !round.expired.is_empty() {
             self.log_event(&Event::Expired(round.expired.clone()))?;
             self.schedules.context.metrics.expired.add(round.expired.len() as u64);
         }
-        if round.firings.is_empty() {
-            return Ok(Next::Again);
-        }
-        if let Some(leaders) = self.leaders.clone() {
-            return Ok(Next::FireInCluster(leaders, round));
-        }
-        round
-            .firings
-            .iter()
-            .try_for_each(|firing| self.log_event(&Event::Intent(firing.intent.clone())))?;
-        Ok(Next::Fire(round))
+        Ok(if round.firings.is_empty() { Next::Again } else { Next::Fire(round) })
     }
 
     fn idle(&mut self, term: &Term, clock: ScheduleClock) -> Next {
         let position = term.index.position();
-        let held = self.holds.iter().map(|(target, _)| target.into());
-        if held.chain(self.leased.keys().copied()).any(|target| !term.is_in_doubt(target)) {
+        if self.leased.keys().any(|target| !term.is_in_doubt(*target)) {
             if self.partition.synced_offset() < position {
                 return Next::Sync;
             }
-            if let Some(leaders) = self.leaders.clone() {
-                return Next::Release(leaders, take_settled(&mut self.leased, term));
-            }
-            self.holds.retain(|(target, _)| term.is_in_doubt(target.into()));
+            return Next::Release(take_settled(&mut self.leased, term));
         }
         self.blocked.clear_reports();
         self.clear_failure();
@@ -396,9 +345,13 @@ impl Scheduler {
         Next::Idle { position, until }
     }
 
-    fn block(&mut self, firing: &Firing, reason: &str) {
-        let scope = Scope::Topic(firing.intent.target.topic.as_str());
-        self.blocked.block(scope, firing.first_key, reason);
+    /// For a firing without an intent, which need not hold back the topic's other partitions.
+    fn block_partition(&mut self, firing: &Firing, reason: &str) {
+        let Target { topic, partition, .. } = &firing.intent.target;
+        self.blocked.block(Scope::Partition(topic.as_str(), *partition), firing.first_key, reason);
+        if let Some(key) = firing.first_rotated {
+            self.blocked.block(Scope::Keyless(topic.as_str()), key, reason);
+        }
     }
 
     fn log_outcome(&mut self, target: Target, fired: Vec<(Offset, Offset)>) -> io::Result<()> {

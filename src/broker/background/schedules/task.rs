@@ -17,24 +17,20 @@ use highwater_types::Offset;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
-use super::firing::Firing;
 use super::leaders::TargetLeaders;
 use super::round::Round;
 use super::scheduler::{Next, Scheduler};
 use super::{Mailbox, Schedules, sync_to};
-use crate::partition::{DelayedFetch, Partition, SyncWaiter};
+use crate::partition::{DelayedFetch, Partition};
 
 /// The pause after an error.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The longest that a round waits for its targets to sync. A slower target is then treated as
-/// failing, so that it cannot hold back the others.
-const TARGET_SYNC_TIMEOUT: Duration = Duration::from_secs(2);
 
 struct Task {
     schedules: Arc<Schedules>,
     partition: Arc<Partition>,
     mailbox: Arc<Mailbox>,
+    leaders: Arc<TargetLeaders>,
     /// Locked by one piece of blocking work at a time, so never contended.
     scheduler: Arc<Mutex<Scheduler>>,
     checkpoint: Option<JoinHandle<io::Result<WrittenRuns>>>,
@@ -50,6 +46,7 @@ pub(super) async fn run(
     let scheduler = Scheduler::new(Arc::clone(&schedules), Arc::clone(&partition));
     let scheduler = Arc::new(Mutex::new(scheduler));
     let mut task = Task {
+        leaders: TargetLeaders::of(&schedules, &partition),
         schedules,
         partition,
         mailbox,
@@ -65,7 +62,8 @@ pub(super) async fn run(
             }
         }
         let _ = task.finish_checkpoint().await;
-        task.scheduler.lock().stop();
+        let unneeded = task.scheduler.lock().stop();
+        task.leaders.release(unneeded).await;
         if task.schedules.try_remove(&task.partition) {
             return;
         }
@@ -86,15 +84,11 @@ impl Task {
                 self.mailbox.recovering.lock().clear();
                 self.fire(round).await?;
             }
-            Next::FireInCluster(leaders, round) => {
-                self.mailbox.recovering.lock().clear();
-                self.fire_in_cluster(&leaders, round).await?;
-            }
-            Next::Search(leaders, intents) => {
-                let searched = leaders.search(intents).await;
+            Next::Search(intents) => {
+                let searched = self.leaders.search(intents).await;
                 self.work(|scheduler| scheduler.resolve(searched)).await?;
             }
-            Next::Release(leaders, holds) => leaders.release(holds).await,
+            Next::Release(holds) => self.leaders.release(holds).await,
             Next::Idle { position, until } => {
                 self.mailbox.recovering.lock().clear();
                 self.idle(position, until).await?;
@@ -104,19 +98,10 @@ impl Task {
     }
 
     /// Each write is durable before the next one: the intents, the records, the outcomes.
+    /// The tokens are older than the intents, so whoever finds an intent in the log revokes its
+    /// token by searching for it.
     async fn fire(&self, round: Round) -> io::Result<()> {
-        sync(&self.partition).await?;
-        let round = self.work(|scheduler| scheduler.deliver(round)).await?;
-        let waiter = SyncWaiter::new();
-        round.firings.iter().for_each(|firing| firing.request_sync(&waiter));
-        let _ = self.schedules.env.clock.timeout(TARGET_SYNC_TIMEOUT, waiter.completed()).await;
-        let results = round.firings.iter().map(Firing::result).collect();
-        self.work(move |scheduler| scheduler.complete(&round, results)).await
-    }
-
-    /// As [`Self::fire`]. The tokens are older than the intents, so whoever finds an intent in the
-    /// log revokes its token by searching for it.
-    async fn fire_in_cluster(&self, leaders: &TargetLeaders, round: Round) -> io::Result<()> {
+        let leaders = &self.leaders;
         let targets = round.firings.iter().map(|firing| (&firing.intent.target).into()).collect();
         let begun = leaders.begin(targets).await;
         let mut round = self.work(|scheduler| scheduler.log_begun(round, begun)).await?;

@@ -13,8 +13,8 @@ use highwater_types::{DirectoryId, Offset};
 use super::Schedules;
 use super::clock::ScheduleClock;
 use crate::delivery_context::STEP_MS_MIN;
-use crate::leader_calls::PartitionRef;
 use crate::partition::Partition;
+use crate::router::PartitionRef;
 
 /// A checkpoint is taken after this much of the log, which bounds the replay after a restart.
 const CHECKPOINT_LOG_BYTES: usize = 32 << 20;

@@ -1,8 +1,9 @@
 //! The fencing of firings, with the requests in orders that a network can produce.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use highwater_config::BrokerSettings;
+use highwater_env::{Clock, Env, ManualClock};
 use highwater_log::schedule::headers::PROVENANCE;
 use highwater_records::builder::{BatchBuilder, BatchTemplate};
 use highwater_types::{BrokerId, Offset, PartitionIndex, Timestamp, Uuid};
@@ -12,8 +13,8 @@ use super::handlers::{append_firings, begin_firings, release_holds, search_firin
 use super::messages::*;
 use super::open;
 use crate::Broker;
-use crate::leader_calls::PartitionRef;
 use crate::partition::FiringToken;
+use crate::router::PartitionRef;
 
 const SENDER: BrokerId = BrokerId::new(2);
 const SOURCE: PartitionRef = PartitionRef { topic_id: Uuid::ZERO, index: PartitionIndex::new(0) };
@@ -27,8 +28,12 @@ struct Leader {
 
 impl Leader {
     fn start() -> Self {
+        Self::start_in(Env::system())
+    }
+
+    fn start_in(env: Env) -> Self {
         let directory = TempDir::new().unwrap();
-        let broker = crate::test_broker::open(directory.path(), BrokerSettings::default());
+        let broker = crate::test_broker::open_in(env, directory.path(), BrokerSettings::default());
         broker.admin().create_missing_topic("out", &[]).unwrap();
         let topic_id = broker.metadata.image().topic("out").unwrap().id;
         let target = PartitionRef { topic_id, index: PartitionIndex::new(0) };
@@ -98,4 +103,24 @@ async fn late_requests_do_not_end_the_hold_of_a_search() {
     leader.begin().await;
     assert_eq!(leader.release(token).await, Some(Offset::ZERO));
     assert_eq!(leader.release(searched.token).await, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_hold_of_a_source_on_another_broker_expires() {
+    let clock = Arc::new(ManualClock::with_timers(Timestamp::new(0)));
+    let leader =
+        Leader::start_in(Env { clock: Arc::clone(&clock) as Arc<dyn Clock>, ..Env::system() });
+    let broker = &leader.broker;
+    let schedule = [("highwater.delivery.mode", "schedule")];
+    broker.admin().create_missing_topic("timers", &schedule).unwrap();
+    let find = |name| open(broker.partitions.find_by_name(name, PartitionIndex::new(0))).unwrap();
+    let target = find("out");
+    let timers = find("timers");
+    let local = PartitionRef { topic_id: timers.topic().id, index: timers.index() };
+    target.fence_firings(SOURCE, &Weak::new(), Offset::new(1)).unwrap();
+    target.fence_firings(local, &Arc::downgrade(&timers), Offset::new(2)).unwrap();
+    assert_eq!(target.first_held(), Some(Offset::new(1)));
+    clock.advance_ms(5 * 60_000);
+    target.holds_settled(Offset::new(2)).await;
+    assert_eq!(target.first_held(), Some(Offset::new(2)));
 }

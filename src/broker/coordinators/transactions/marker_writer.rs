@@ -1,6 +1,6 @@
 //! Writes the transaction markers that the transaction coordinator requests, retrying until every
-//! partition has one (Kafka's `TransactionMarkerChannelManager`, without the network). The appends
-//! themselves are in `markers`, and `cluster_markers` takes over the retries in a cluster.
+//! partition has one (Kafka's `TransactionMarkerChannelManager`). `marker_requests` sends them to
+//! the leaders, and `markers` appends them.
 //!
 //! Each ending transaction has its own task, so that none waits for another's partitions. A
 //! transactional id has only one task at a time. A shard that is reloaded repeats a request that
@@ -16,11 +16,9 @@ use highwater_coordinator::TransactionalId;
 use highwater_coordinator::runtime::CallError;
 use highwater_coordinator::transactions::{TransactionCommand, TransactionEffect, WriteMarkers};
 use highwater_env::{self as env, Backoff};
-use highwater_observe::warn;
-use highwater_types::{PartitionIndex, TopicName, TopicPartition, TransactionMarker};
+use highwater_types::PartitionIndex;
 use parking_lot::Mutex;
 
-use super::markers::WriteMarkerError;
 use crate::coordinators::Coordinators;
 
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(10));
@@ -82,51 +80,9 @@ impl Coordinators {
         shard: PartitionIndex,
         request: WriteMarkers,
     ) {
-        let written = match &self.cluster {
-            Some(cluster) => self.write_markers_in_cluster(cluster, shard, &request).await,
-            None => self.write_markers_locally(shard, &request).await,
-        };
-        if written.is_some() {
+        if self.send_markers(shard, &request).await.is_some() {
             self.report_written(shard, request).await;
         }
-    }
-
-    /// Returns `None` if the broker is shutting down.
-    async fn write_markers_locally(
-        self: &Arc<Self>,
-        shard: PartitionIndex,
-        request: &WriteMarkers,
-    ) -> Option<()> {
-        let marker = TransactionMarker {
-            producer: request.producer,
-            outcome: request.outcome,
-            coordinator_epoch: self.coordinator_epoch(shard),
-            version: request.version,
-        };
-        let mut backoff = RETRY_BACKOFF;
-        let mut remaining = request.partitions.clone();
-        let orphaned = self.partitions.orphaned_transactions.take(request.producer.id);
-        remaining.retain(|partition| !orphaned.contains(partition));
-        let topic_id =
-            |name: &TopicName| self.metadata.image().topic(name.as_str()).map(|topic| topic.id);
-        let topics: HashMap<_, _> = remaining
-            .iter()
-            .map(|partition| (partition.topic.clone(), topic_id(&partition.topic)))
-            .collect();
-        while !remaining.is_empty() {
-            let results = self.write_markers(&marker, &remaining).await;
-            remaining = partitions_to_retry(&request.id, remaining, results, &backoff);
-            if !remaining.is_empty() && !self.back_off(&mut backoff).await {
-                return None;
-            }
-            // A retry must not reach a later topic of the same name.
-            remaining.retain(|partition| {
-                topics.get(&partition.topic) == Some(&topic_id(&partition.topic))
-            });
-        }
-        // Discard the entries of topics that were deleted in the meantime.
-        self.partitions.orphaned_transactions.take(request.producer.id);
-        Some(())
     }
 
     async fn report_written(&self, shard: PartitionIndex, request: WriteMarkers) {
@@ -153,39 +109,6 @@ impl Coordinators {
             () = self.shutdown.requested() => false,
         }
     }
-
-    /// Returns the coordinator epoch, which is the leader epoch of the shard's partition.
-    fn coordinator_epoch(&self, shard: PartitionIndex) -> i32 {
-        let image = self.metadata.image();
-        let topic = image.topic(super::TRANSACTION_STATE);
-        let partition = topic.and_then(|topic| topic.partition(shard));
-        partition.map_or(-1, |partition| partition.leader_epoch.get())
-    }
-}
-
-/// Returns the partitions in which writing the marker must be retried.
-fn partitions_to_retry(
-    id: &TransactionalId,
-    attempted: Vec<TopicPartition>,
-    results: Vec<Result<(), WriteMarkerError>>,
-    backoff: &Backoff,
-) -> Vec<TopicPartition> {
-    let mut remaining = Vec::new();
-    for (partition, result) in attempted.into_iter().zip(results) {
-        let Err(error) = result else { continue };
-        if error.is_final() {
-            if !matches!(error, WriteMarkerError::Gone) {
-                warn!(id = id.as_str(), %partition, %error, "the partition rejected a transaction marker; not retrying");
-            }
-            continue;
-        }
-        // Log only the first attempt of each transaction, because a failed disk stays offline.
-        if backoff.delay() == RETRY_BACKOFF.delay() {
-            warn!(id = id.as_str(), %partition, %error, "failed to write a transaction marker; retrying");
-        }
-        remaining.push(partition);
-    }
-    remaining
 }
 
 #[cfg(test)]

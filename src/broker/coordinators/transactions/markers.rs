@@ -59,7 +59,18 @@ pub enum WriteMarkerError {
 impl WriteMarkerError {
     /// Returns true if the partition exists, and will never accept the marker.
     pub(super) fn is_fenced(&self) -> bool {
-        self.is_final() && !matches!(self, Self::Gone | Self::Append(PartitionAppendError::Retired))
+        self.is_final() && !self.is_elsewhere()
+    }
+
+    /// Returns true if the partition was deleted, or has another leader or soon will.
+    pub(super) fn is_elsewhere(&self) -> bool {
+        matches!(
+            self,
+            Self::Gone
+                | Self::NotLeader
+                | Self::Open(OpenPartitionError::NotLeader(_))
+                | Self::Append(PartitionAppendError::Retired | PartitionAppendError::NotLeader(_))
+        )
     }
 
     /// Returns true if a retry cannot succeed: the partition is gone, or it has seen a newer

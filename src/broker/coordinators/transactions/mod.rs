@@ -2,7 +2,7 @@
 //!
 //! - `marker_writer` completes transactions for the coordinator, with retries.
 //! - `markers` appends a transaction marker to partitions.
-//! - `cluster_markers` and `cluster_verification` connect the coordinator with other brokers.
+//! - `marker_requests` and `verification_requests` connect it with the leaders of partitions.
 //! - `admin` serves WriteTxnMarkers and DescribeProducers.
 //! - `reconciliation` ends transactions that would hang, with what `outcomes` finds out.
 //! - `fencing` stops the producer of a transaction that `reconciliation` aborts.
@@ -10,15 +10,15 @@
 //! - `metrics` reports open and hanging transactions.
 
 mod admin;
-mod cluster_markers;
-mod cluster_verification;
 mod fencing;
 mod gate;
+mod marker_requests;
 mod marker_writer;
 mod markers;
 mod metrics;
 mod outcomes;
 mod reconciliation;
+mod verification_requests;
 
 use std::sync::Arc;
 
@@ -160,8 +160,8 @@ impl Coordinators {
         self: &Arc<Self>,
         request: Partitions,
     ) -> BoxFuture<Vec<Result<(), TransactionError>>> {
-        if let Some(cluster) = self.cluster.as_ref().filter(|_| !self.partitions.is_coordinator()) {
-            return cluster_verification::verify_at_controller(&cluster.peers, &request);
+        if !self.partitions.is_coordinator() {
+            return verification_requests::verify_at_controller(&self.router, &request);
         }
         let id = request.id.clone();
         let count = request.partitions.len();

@@ -19,8 +19,9 @@ use highwater_types::{
 use crate::coordinators::Coordinators;
 use crate::coordinators::shards::shards_on_disk;
 use crate::internal_topics::TRANSACTION_STATE;
-use crate::peers::{PeerRequest, Peers};
+use crate::peers::PeerRequest;
 use crate::registry::Lookup;
+use crate::router::Router;
 use crate::step::{Step, off_thread};
 
 /// What the coordinator says about an open transaction.
@@ -74,18 +75,19 @@ impl Coordinators {
         queries: Vec<OutcomeQuery>,
         previous_marker: impl Fn(usize) -> Option<Timestamp> + Send + 'static,
     ) -> Vec<CoordinatorView> {
-        if let Some(cluster) = self.cluster.as_ref().filter(|_| !self.partitions.is_coordinator()) {
-            return find_at_controller(&cluster.peers, &queries).await;
+        if !self.partitions.is_coordinator() {
+            return find_at_controller(&self.router, &queries).await;
         }
         let uncovered = self.uncovered(queries.clone()).await;
         let mut views = vec![CoordinatorView::Covered; queries.len()];
         if uncovered.is_empty() {
             return views;
         }
+        let has_one_clock = !self.partitions.deployment.leaders_can_move();
         let this = Arc::clone(self);
         let search = move || {
             let complete = |index: &usize| OutcomeQuery {
-                previous_marker: this.cluster.is_none().then(|| previous_marker(*index)).flatten(),
+                previous_marker: has_one_clock.then(|| previous_marker(*index)).flatten(),
                 ..queries[*index].clone()
             };
             let recorded = this.read_outcomes(&uncovered.iter().map(complete).collect::<Vec<_>>());
@@ -208,9 +210,9 @@ fn by_producer(queries: &[OutcomeQuery]) -> HashMap<ProducerId, Vec<usize>> {
     indexes
 }
 
-async fn find_at_controller(peers: &Peers, queries: &[OutcomeQuery]) -> Vec<CoordinatorView> {
+async fn find_at_controller(router: &Router, queries: &[OutcomeQuery]) -> Vec<CoordinatorView> {
     let transactions = queries.iter().map(OpenInPartition::of).collect();
-    let codes = peers.call_controller(FindOutcomes { transactions }).await.unwrap_or_default();
+    let codes = router.call_controller(FindOutcomes { transactions }).await.unwrap_or_default();
     let view_at = |index| VIEWS.get(usize::try_from(*codes.get(index)?).ok()?).copied();
     (0..queries.len()).map(|index| view_at(index).unwrap_or(CoordinatorView::Unavailable)).collect()
 }

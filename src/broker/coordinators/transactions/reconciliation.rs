@@ -224,7 +224,7 @@ impl Reconciler {
     /// No crash takes records from the coordinator of a cluster, so their absence is damage. And
     /// without verification, a producer may write before it tells the coordinator.
     fn absence_is_evidence(&self) -> bool {
-        self.coordinators.cluster.is_none()
+        !self.coordinators.partitions.deployment.disk_is_cache()
             && self.dynamic_config.get().transaction_partition_verification_enable
     }
 

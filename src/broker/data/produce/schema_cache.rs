@@ -15,7 +15,8 @@ use parking_lot::Mutex;
 use super::schemas::Registration;
 use crate::Broker;
 use crate::context::Context;
-use crate::peers::{PeerRequest, Peers};
+use crate::peers::PeerRequest;
+use crate::router::Router;
 use crate::step::Step;
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
@@ -58,7 +59,7 @@ pub(crate) fn look_up_schemas(
 
 #[derive(Debug)]
 pub(crate) struct SchemaCache {
-    peers: Arc<Peers>,
+    router: Arc<Router>,
     clock: Arc<dyn Clock>,
     state: Mutex<State>,
 }
@@ -74,11 +75,12 @@ struct State {
 impl SchemaCache {
     /// Returns `None` on a single node.
     pub(crate) fn new(context: &Context) -> Option<Arc<Self>> {
-        let peers = context.peers.clone()?;
+        let can_move = context.partitions.deployment.leaders_can_move();
+        let router = can_move.then(|| Arc::clone(&context.router))?;
         let clock = Arc::clone(&context.env.clock);
         let memory = context.budget.pool(Pool::Schemas).empty_permit();
         let state = State { confirmed: HashMap::new(), next_refresh: Duration::ZERO, memory };
-        Some(Arc::new(Self { peers, clock, state: Mutex::new(state) }))
+        Some(Arc::new(Self { router, clock, state: Mutex::new(state) }))
     }
 
     /// True if `key` was registered recently. Never waits.
@@ -101,7 +103,7 @@ impl SchemaCache {
     /// Asks the controller, and updates the cache.
     pub(super) async fn look_up(&self, keys: Vec<SchemaKey>) -> Vec<(SchemaKey, Registration)> {
         let requested = self.clock.monotonic();
-        let response = self.peers.call_controller(LookUpSchemas { keys: keys.clone() }).await;
+        let response = self.router.call_controller(LookUpSchemas { keys: keys.clone() }).await;
         let mut codes = response.unwrap_or_default().into_iter();
         let mut next = || codes.next().map_or(Registration::NotLoaded, Registration::from_code);
         let results: Vec<_> = keys.into_iter().map(|key| (key, next())).collect();

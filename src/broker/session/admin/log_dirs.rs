@@ -25,7 +25,7 @@ impl Session {
                 metadata.partition_for_describe(TopicRef::Name(name.topic.as_str()), name.partition)
             };
             let is_led = || state().is_some_and(|state| state.leader == self.node_id());
-            is_requested(name) && (!self.is_in_cluster() || is_led())
+            is_requested(name) && (!self.disk_is_cache() || is_led())
         };
         let mut directories = self.broker().admin().directory_usage();
         let mut stored = HashSet::new();
@@ -79,7 +79,7 @@ impl Session {
         directories: &'a mut [DirectoryUsage],
         partition: &PartitionState,
     ) -> Option<&'a mut DirectoryUsage> {
-        match partition.directory_of(self.node_id()).filter(|_| !self.is_in_cluster()) {
+        match partition.directory_of(self.node_id()).filter(|_| !self.disk_is_cache()) {
             Some(id) => directories.iter_mut().find(|directory| directory.id == id),
             None => directories.first_mut(),
         }

@@ -34,7 +34,7 @@ impl Session {
     /// librdkafka does not retry every request that gets NOT_COORDINATOR.
     pub fn confirm_coordinator(&self) -> Option<BoxFuture<Result<(), Deposed>>> {
         let confirmed = self.confirm_leadership()?;
-        let clock = Arc::clone(self.broker().peers.as_ref()?.clock());
+        let clock = Arc::clone(self.broker().router.clock());
         let session = self.clone();
         Some(Box::pin(async move {
             confirmed.await?;

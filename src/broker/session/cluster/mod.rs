@@ -13,6 +13,7 @@ use highwater_types::{BrokerId, PartitionIndex};
 use super::{ListenerId, MetadataView, Session, TopicRef};
 use crate::BoxFuture;
 use crate::cluster::{LeaderState, PartitionLeadership, leadership_in_cluster};
+use crate::deployment::Deployment;
 
 /// A broker and the address at which the caller can reach it (Kafka's `Node`).
 #[derive(Clone, Copy, Debug)]
@@ -54,8 +55,20 @@ impl Session {
         self.broker().settings.node_id
     }
 
-    pub fn is_in_cluster(&self) -> bool {
-        self.broker().partitions.is_in_cluster()
+    /// True if partitions can change their leader: by a failure, an election or a reassignment.
+    #[doc(hidden)]
+    pub fn leaders_can_move(&self) -> bool {
+        self.deployment().leaders_can_move()
+    }
+
+    /// True if the log directory only caches the object store.
+    #[doc(hidden)]
+    pub fn disk_is_cache(&self) -> bool {
+        self.deployment().disk_is_cache()
+    }
+
+    pub(super) fn deployment(&self) -> Deployment {
+        self.broker().partitions.deployment
     }
 
     /// This broker, with the advertised address of the caller's listener. An HTTP caller gets the
@@ -67,7 +80,7 @@ impl Session {
     }
 
     pub fn topology<'a>(&'a self, metadata: &'a MetadataView) -> Topology<'a> {
-        Topology { session: self, cluster: self.is_in_cluster().then_some(&*metadata.image) }
+        Topology { session: self, cluster: self.deployment().members(&metadata.image) }
     }
 
     /// The current leader and the offline replicas of a partition.
@@ -87,7 +100,7 @@ impl Session {
         mut partitions: impl Iterator<Item = (TopicRef<'t>, PartitionIndex)>,
     ) -> Option<BoxFuture<Result<(), Deposed>>> {
         let may_lag =
-            self.is_in_cluster() && !partitions.all(|(topic, index)| self.exists(topic, index));
+            self.leaders_can_move() && !partitions.all(|(topic, index)| self.exists(topic, index));
         may_lag.then(|| self.confirm_leadership()).flatten()
     }
 

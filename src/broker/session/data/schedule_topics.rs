@@ -1,6 +1,5 @@
 //! The settings of schedule topics, and the progress of their schedulers.
 
-use std::future::ready;
 use std::time::Duration;
 
 use highwater_config::{Delivery, ScheduleSettings};
@@ -9,8 +8,8 @@ use highwater_security::acl::{Operation, Resource};
 use highwater_types::{Offset, PartitionIndex, Uuid};
 
 use crate::background::schedules::progress::{DescribeSchedules, PendingSchedules};
-use crate::leader_calls::{PartitionRef, call_leaders};
 use crate::registry::Lookup;
+use crate::router::PartitionRef;
 use crate::session::{MetadataView, Session};
 use crate::step::BoxFuture;
 
@@ -68,15 +67,10 @@ impl Session {
                 image.topic(name).filter(|_| is_allowed).map_or(Uuid::ZERO, |topic| topic.id);
             PartitionRef { topic_id, index }
         };
-        let partitions = partitions.iter().map(find);
-        let Some(peers) = &broker.peers else {
-            return Box::pin(ready(
-                partitions.map(|partition| PendingSchedules::of(broker, partition)).collect(),
-            ));
-        };
-        let items = partitions.map(|partition| (partition, partition)).collect();
-        let call =
-            call_leaders(peers, &image, items, |partitions| DescribeSchedules { partitions });
+        let items = partitions.iter().map(find).map(|partition| (partition, partition)).collect();
+        let call = broker
+            .router
+            .call_leaders(&image, items, |partitions| DescribeSchedules { partitions });
         Box::pin(async { call.await.into_iter().map(|result| result.ok().flatten()).collect() })
     }
 }

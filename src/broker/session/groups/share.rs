@@ -293,7 +293,7 @@ impl DescribableShareGroup {
         });
         let lookups = lookups.collect::<Vec<_>>();
         let isolation = Isolation::ReadUncommitted;
-        let ends = if broker.partitions.is_in_cluster() {
+        let ends = if self.session.leaders_can_move() {
             self.session.list_offsets_on_leaders(&lookups, isolation)
         } else {
             broker.data_plane.list_offsets(lookups, isolation)

@@ -32,7 +32,7 @@ impl Session {
     /// `None` on a single node. Visits every partition.
     pub fn cluster_stats(&self) -> Option<ClusterStats> {
         let broker = self.broker();
-        let storage = broker.persistence.wal().and(broker.partitions.remote_storage())?;
+        let storage = broker.partitions.remote_storage().filter(|_| self.disk_is_cache())?;
         Some(ClusterStats {
             brokers: self.member_stats(),
             store: storage.store.url().to_string(),

@@ -118,7 +118,7 @@ impl Session {
     /// Whether this broker's metrics cover a partition. In a cluster, exactly one broker's do: its
     /// leader's, or else the controller's.
     pub fn monitors(&self, partition: &PartitionState) -> bool {
-        !self.is_in_cluster()
+        !self.leaders_can_move()
             || partition.leader == self.node_id()
             || partition.leader == NO_LEADER && self.broker().partitions.is_coordinator()
     }

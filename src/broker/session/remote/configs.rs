@@ -103,8 +103,7 @@ impl Session {
         broker: BrokerId,
     ) -> Result<Vec<DescribedConfig>, RemoteConfigError> {
         self.authorize(Operation::DescribeConfigs, Resource::CLUSTER)?;
-        let peers = self.broker().peers.as_ref().ok_or(PeerError::NotLive)?;
-        let configs = peers.call(broker, DescribeOwnConfigs::default()).await?;
+        let configs = self.broker().router.call(broker, DescribeOwnConfigs::default()).await?;
         // Types and descriptions are the same on every broker.
         let own = own_configs(self.broker(), Vec::new());
         let own: HashMap<&str, _> = own.iter().map(|config| (&*config.name, config)).collect();
@@ -135,12 +134,11 @@ impl Session {
         mode: Mode,
     ) -> Result<(), RemoteConfigError> {
         self.authorize(Operation::AlterConfigs, Resource::CLUSTER)?;
-        let peers = self.broker().peers.as_ref().ok_or(PeerError::NotLive)?;
         let keys = changes.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ");
         let changes = changes.into_iter().map(|(name, value)| ConfigChange { name, value });
         let request =
             AlterOwnConfigs { changes: changes.collect(), validate_only: mode != Mode::Apply };
-        match peers.call(broker, request).await? {
+        match self.broker().router.call(broker, request).await? {
             Altered { error: None, .. } => {
                 if mode == Mode::Apply {
                     self.audit_with("changed configs", format_args!("Broker:{broker}"), keys);

@@ -53,6 +53,6 @@ pub(crate) fn add_routes(routes: &mut Routes) {
 impl Session {
     /// True if this session's operations on partitions run on their leaders.
     pub(super) fn routes_to_leaders(&self) -> bool {
-        self.caller().reach == Reach::Cluster && self.broker().peers.is_some()
+        self.caller().reach == Reach::Cluster && self.leaders_can_move()
     }
 }

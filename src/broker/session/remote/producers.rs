@@ -44,7 +44,7 @@ impl Session {
         &self,
         partitions: impl Iterator<Item = (&'a str, PartitionIndex)>,
     ) -> HashMap<(&'a str, PartitionIndex), Vec<ActiveProducer>> {
-        if !self.is_in_cluster() {
+        if !self.leaders_can_move() {
             return HashMap::new();
         }
         let metadata = self.metadata();

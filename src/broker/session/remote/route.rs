@@ -11,7 +11,6 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use highwater_env::Backoff;
 use highwater_metadata::Image;
-use highwater_metadata::leaders::NO_LEADER;
 use highwater_observe::{Phase, debug};
 use highwater_types::wire::{
     StructReader, StructWriter, Wire, WireError, WireStruct, wire_structs,
@@ -139,7 +138,7 @@ pub(super) async fn route<O: Operation>(
 
 fn may_get_leaders(broker: &Broker) -> bool {
     let is_stopping = broker.shutdown.is_requested() || broker.health.phase() == Phase::Stopping;
-    broker.peers.is_some() && !is_stopping
+    broker.partitions.deployment.leaders_can_move() && !is_stopping
 }
 
 /// Groups indexes by the current leader of their partition, which is `None` if it does not exist.
@@ -192,14 +191,8 @@ async fn call<O: Operation>(
     request: LeaderRequest<O>,
 ) -> Result<Vec<Option<O::Outcome>>, Unserved> {
     let leader = leader.ok_or(Unserved::UnknownPartition)?;
-    if leader == broker.settings.node_id {
-        return Ok(request.serve(Arc::clone(broker)).await);
-    }
-    let Some(peers) = broker.peers.as_ref().filter(|_| leader != NO_LEADER) else {
-        return Err(Unserved::NoLeader);
-    };
     let count = request.parts.len();
-    match peers.call(leader, request).await {
+    match broker.router.call(leader, request).await {
         Ok(outcomes) if outcomes.len() == count => Ok(outcomes),
         Ok(_) => Err(Unserved::NoResponse(leader)),
         Err(error) => {

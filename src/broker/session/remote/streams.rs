@@ -19,16 +19,12 @@ impl SessionFactory {
 
     /// Fails if the controller is this broker, or does not accept streams yet.
     pub async fn open_stream_to_controller(&self) -> Result<PeerStream, PeerError> {
-        let controller = self.broker.metadata.image().controller();
-        let controller = controller.filter(|id| *id != self.broker.settings.node_id);
-        let (peers, id) = self.broker.peers.as_ref().zip(controller).ok_or(PeerError::NotLive)?;
-        peers.open_stream(id).await
+        let controller = self.broker.metadata.image().controller().ok_or(PeerError::NotLive)?;
+        self.broker.router.open_stream(controller).await
     }
 
     /// The broker owns `acceptor`, which therefore must not own a session. It must not block.
     pub fn accept_streams(&self, acceptor: impl Fn(BrokerId, PeerStream) + Send + Sync + 'static) {
-        if let Some(peers) = &self.broker.peers {
-            peers.accept_streams(acceptor);
-        }
+        self.broker.router.accept_streams(acceptor);
     }
 }

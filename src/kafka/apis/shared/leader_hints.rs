@@ -30,7 +30,7 @@ impl<'a> LeaderHints<'a> {
         let session = self.session;
         let metadata = &*self.metadata.get_or_insert_with(|| session.metadata());
         let state = metadata.partition_for_describe(topic, partition)?;
-        let id = if session.is_in_cluster() { state.leader } else { session.node_id() };
+        let id = if session.leaders_can_move() { state.leader } else { session.node_id() };
         session.topology(metadata).node(id)?;
         self.named.insert(id);
         Some(LeaderIdAndEpoch { id, epoch: state.leader_epoch })

@@ -1,4 +1,4 @@
-//! Sends transaction markers to the leaders of their partitions, in a cluster.
+//! Sends transaction markers to the leaders of their partitions.
 //!
 //! A marker is given up only if the topic's id has left this broker's image, or if the partition
 //! has seen a newer producer or coordinator. Everything else is retried.
@@ -12,26 +12,24 @@
 //! - A new coordinator repeats the markers with a higher coordinator epoch, which fences those of
 //!   its predecessor.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use highwater_coordinator::transactions::WriteMarkers;
 use highwater_env::Backoff;
 use highwater_metadata::Image;
 use highwater_observe::warn;
 use highwater_types::wire::wire_structs;
 use highwater_types::{
-    BrokerId, LeaderEpoch, PartitionIndex, ProducerEpoch, ProducerId, ProducerIdAndEpoch, TopicId,
+    LeaderEpoch, PartitionIndex, ProducerEpoch, ProducerId, ProducerIdAndEpoch, TopicId,
     TransactionMarker, TransactionResult, TransactionVersion,
 };
 
 use super::markers::{MarkerTarget, WriteMarkerError};
 use crate::coordinators::Coordinators;
-use crate::coordinators::cluster::Cluster;
 use crate::internal_topics::TRANSACTION_STATE;
 use crate::peers::PeerRequest;
-use crate::step::{BoxFuture, Step};
+use crate::router::PartitionRef;
+use crate::step::Step;
 
 /// The backoff doubles up to the maximum. A change of the metadata cuts it short.
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
@@ -58,6 +56,7 @@ wire_structs! {
     struct MarkerOutcome {
         /// The marker is durable, or a newer producer or coordinator has made it obsolete.
         is_done: bool,
+        /// Not set if the partition has left the broker.
         error: Option<String>,
     }
 }
@@ -68,34 +67,44 @@ impl PeerRequest for AppendMarkers {
     type Response = Vec<MarkerOutcome>;
 }
 
+/// Why a partition still needs its marker.
+enum Delay {
+    /// The leader is changing, or cannot be reached.
+    Leadership(String),
+    /// The leader has failed to write it.
+    Failure(String),
+}
+
 impl Coordinators {
     /// Returns once no partition needs the marker, or `None` if the broker is shutting down.
-    pub(super) async fn write_markers_in_cluster(
+    pub(super) async fn send_markers(
         &self,
-        cluster: &Cluster,
         shard: PartitionIndex,
         request: &WriteMarkers,
     ) -> Option<()> {
-        let clock = cluster.peers.clock();
+        let clock = self.router.clock();
         let warn_at = clock.monotonic() + DELAY_WARNING;
-        let mut changes = cluster.metadata_changes();
+        let mut changes = self.router.metadata_changes();
         let mut backoff = RETRY_BACKOFF;
         let mut has_warned = false;
-        let mut remaining = resolve(&self.metadata.image(), request);
+        let mut remaining = self.resolve(request);
         loop {
             changes.mark_unchanged();
-            let mut error = None;
-            if let Some(epoch) = self.own_coordinator_epoch(cluster, shard) {
-                (remaining, error) = self.attempt(cluster, request, epoch, remaining).await;
-            }
+            let delay = self.attempt(shard, request, &mut remaining).await;
             if remaining.is_empty() {
+                // Discard the entries of topics that were deleted in the meantime.
+                self.partitions.orphaned_transactions.take(request.producer.id);
                 return Some(());
             }
-            if !has_warned && clock.monotonic() >= warn_at {
+            let error = match delay {
+                Some(Delay::Failure(error)) => Some(error),
+                Some(Delay::Leadership(error)) if clock.monotonic() >= warn_at => Some(error),
+                Some(Delay::Leadership(_)) | None => None,
+            };
+            // Only once, because a failed disk stays offline.
+            if let Some(error) = error.filter(|_| !has_warned) {
                 has_warned = true;
-                let id = request.id.as_str();
-                let partitions = remaining.len();
-                warn!(id, partitions, error, "failed to write a transaction marker; retrying");
+                warn!(id = request.id.as_str(), partitions = remaining.len(), %error, "failed to write a transaction marker; retrying");
             }
             tokio::select! {
                 biased;
@@ -106,67 +115,64 @@ impl Coordinators {
         }
     }
 
-    /// The shard's leader epoch, but only from an image in which this incarnation leads it. A
-    /// deposed coordinator would otherwise use its successor's epoch, and not be fenced.
-    fn own_coordinator_epoch(&self, cluster: &Cluster, shard: PartitionIndex) -> Option<i32> {
+    /// Fixes the topic ids, so that a retry does not reach a later topic of the same name.
+    fn resolve(&self, request: &WriteMarkers) -> Vec<PartitionRef> {
         let image = self.metadata.image();
-        let own_id = self.settings.node_id;
-        let state = image.topic(TRANSACTION_STATE)?.partition(shard)?;
-        let is_own = state.leader == own_id && cluster.is_own(image.brokers.get(&own_id)?);
-        is_own.then_some(state.leader_epoch.get())
+        let orphaned = self.partitions.orphaned_transactions.take(request.producer.id);
+        let names = request.partitions.iter().filter(|name| !orphaned.contains(name));
+        let resolved = names.filter_map(|name| {
+            let topic_id = image.topic(name.topic.as_str())?.id;
+            Some(PartitionRef { topic_id, index: name.partition })
+        });
+        resolved.collect()
     }
 
-    /// Sends one request to each leader. Returns the partitions that still need the marker, and one
-    /// of the reasons.
+    /// Sends one request to each leader, and keeps the partitions that still need the marker.
+    /// Returns the gravest of their reasons.
     async fn attempt(
         &self,
-        cluster: &Cluster,
+        shard: PartitionIndex,
         request: &WriteMarkers,
-        coordinator_epoch: i32,
-        partitions: Vec<MarkedPartition>,
-    ) -> (Vec<MarkedPartition>, Option<String>) {
-        let leaders = by_leader(&self.metadata.image(), partitions);
-        let sent = leaders.iter().map(|(leader, partitions)| {
-            let markers = AppendMarkers::new(request, coordinator_epoch, partitions.clone());
-            self.send_markers(cluster, *leader, markers)
-        });
-        let responses = join_all(sent.collect::<Vec<_>>()).await;
-        let mut remaining = Vec::new();
-        let mut reason = None;
-        for (partitions, outcomes) in leaders.into_values().zip(responses) {
-            let mut outcomes = outcomes.into_iter();
-            for partition in partitions {
-                let MarkerOutcome { is_done, error } = outcomes.next().unwrap_or_default();
-                if !is_done {
-                    remaining.push(partition);
-                    reason = reason.or(error);
-                } else if let Some(error) = error {
-                    let id = request.id.as_str();
-                    let topic_id = partition.topic;
-                    warn!(id, %topic_id, partition = %partition.index, error, "the partition rejected a transaction marker; not retrying");
+        partitions: &mut Vec<PartitionRef>,
+    ) -> Option<Delay> {
+        let image = self.metadata.image();
+        let items: Vec<_> = partitions.iter().filter_map(|at| current(&image, *at)).collect();
+        *partitions = items.iter().map(|(partition, _)| *partition).collect();
+        let Some(epoch) = self.own_coordinator_epoch(&image, shard) else {
+            return Some(Delay::Leadership(format!("{TRANSACTION_STATE}-{shard} has moved")));
+        };
+        let markers = |partitions| AppendMarkers::new(request, epoch, partitions);
+        let results = self.router.call_leaders(&image, items, markers).await;
+        let mut delay = None;
+        for (partition, result) in std::mem::take(partitions).into_iter().zip(results) {
+            let name = || name_of(&image, partition);
+            let reason = match result {
+                Ok(MarkerOutcome { is_done: true, error: None }) => continue,
+                Ok(MarkerOutcome { is_done: true, error: Some(error) }) => {
+                    warn!(id = request.id.as_str(), partition = %name(), %error, "the partition rejected a transaction marker; not retrying");
+                    continue;
                 }
+                Ok(MarkerOutcome { error: Some(error), .. }) => {
+                    Delay::Failure(format!("{}: {error}", name()))
+                }
+                Ok(MarkerOutcome { error: None, .. }) => {
+                    Delay::Leadership(format!("{}: the leader is changing", name()))
+                }
+                Err(error) => Delay::Leadership(format!("{}: {error}", name())),
+            };
+            partitions.push(partition);
+            if !matches!(delay, Some(Delay::Failure(_))) {
+                delay = Some(reason);
             }
         }
-        (remaining, reason)
+        delay
     }
 
-    /// A missing outcome stands for a failure.
-    fn send_markers(
-        &self,
-        cluster: &Cluster,
-        leader: BrokerId,
-        markers: AppendMarkers,
-    ) -> BoxFuture<Vec<MarkerOutcome>> {
-        if leader == self.settings.node_id {
-            return Box::pin(self.serve_markers(markers).finish());
-        }
-        let response = cluster.peers.call(leader, markers);
-        Box::pin(async move {
-            response.await.unwrap_or_else(|error| {
-                let error = Some(format!("leader {leader}: {error}"));
-                vec![MarkerOutcome { is_done: false, error }]
-            })
-        })
+    /// The shard's leader epoch, but only from an image in which this run of the broker leads it. A
+    /// deposed coordinator would otherwise use its successor's epoch, and not be fenced.
+    fn own_coordinator_epoch(&self, image: &Image, shard: PartitionIndex) -> Option<i32> {
+        let state = image.topic(TRANSACTION_STATE)?.partition(shard)?;
+        self.router.leads(image, state).then_some(state.leader_epoch.get())
     }
 
     /// Appends the markers to the partitions that this broker leads in the given epochs.
@@ -188,30 +194,16 @@ impl Coordinators {
     }
 }
 
-/// Fixes the topic ids, so that a retry does not reach a later topic of the same name.
-fn resolve(image: &Image, request: &WriteMarkers) -> Vec<MarkedPartition> {
-    let resolved = request.partitions.iter().filter_map(|name| {
-        let topic = image.topic(name.topic.as_str())?.id;
-        Some(MarkedPartition { topic, index: name.partition, leader_epoch: LeaderEpoch::NONE })
-    });
-    resolved.collect()
+/// Adds the leader epoch. Returns `None` if the partition no longer exists.
+fn current(image: &Image, partition: PartitionRef) -> Option<(PartitionRef, MarkedPartition)> {
+    let PartitionRef { topic_id: topic, index } = partition;
+    let leader_epoch = image.topic_by_id(topic)?.partition(index)?.leader_epoch;
+    Some((partition, MarkedPartition { topic, index, leader_epoch }))
 }
 
-/// Omits the partitions that no longer exist. Those without a leader have the leader -1, to which
-/// every call fails.
-fn by_leader(
-    image: &Image,
-    partitions: Vec<MarkedPartition>,
-) -> BTreeMap<BrokerId, Vec<MarkedPartition>> {
-    let mut leaders = BTreeMap::<_, Vec<_>>::new();
-    for partition in partitions {
-        let topic = image.topic_by_id(partition.topic);
-        if let Some(state) = topic.and_then(|topic| topic.partition(partition.index)) {
-            let current = MarkedPartition { leader_epoch: state.leader_epoch, ..partition };
-            leaders.entry(state.leader).or_default().push(current);
-        }
-    }
-    leaders
+fn name_of(image: &Image, partition: PartitionRef) -> String {
+    let topic = image.topic_by_id(partition.topic_id).map_or("", |topic| topic.name.as_str());
+    format!("{topic}-{}", partition.index)
 }
 
 impl AppendMarkers {
@@ -245,7 +237,8 @@ impl AppendMarkers {
 impl MarkerOutcome {
     /// A partition that seems to be gone may only have moved. The sender's image decides.
     fn of(result: Result<(), WriteMarkerError>) -> Self {
-        let is_done = result.as_ref().err().is_none_or(WriteMarkerError::is_fenced);
-        Self { is_done, error: result.err().map(|error| error.to_string()) }
+        let Err(error) = result else { return Self { is_done: true, error: None } };
+        let error_text = (!error.is_elsewhere()).then(|| error.to_string());
+        Self { is_done: error.is_fenced(), error: error_text }
     }
 }

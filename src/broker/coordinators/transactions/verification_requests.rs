@@ -16,7 +16,8 @@ use highwater_types::{
 };
 
 use crate::coordinators::Coordinators;
-use crate::peers::{PeerRequest, Peers};
+use crate::peers::PeerRequest;
+use crate::router::Router;
 use crate::step::{BoxFuture, Step};
 
 wire_structs! {
@@ -43,11 +44,11 @@ impl PeerRequest for VerifyPartitions {
 
 /// Every failure of the call is [`TransactionError::NotAvailable`], which the producer retries.
 pub(super) fn verify_at_controller(
-    peers: &Peers,
+    router: &Router,
     request: &Partitions,
 ) -> BoxFuture<Vec<Result<(), TransactionError>>> {
     let count = request.partitions.len();
-    let response = peers.call_controller(VerifyPartitions::new(request));
+    let response = router.call_controller(VerifyPartitions::new(request));
     Box::pin(async move {
         match response.await {
             Ok(codes) if codes.len() == count => codes.into_iter().map(result_of).collect(),
