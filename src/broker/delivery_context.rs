@@ -54,7 +54,8 @@ impl DeliveryContext {
     }
 
     /// True until the firings that the previous run left in doubt have been looked up in their
-    /// targets, and its dead letters hold their records. Whatever deletes records must wait.
+    /// targets, and the dead letters of that run or of a previous leader hold their records.
+    /// Whatever deletes records must wait.
     pub(super) fn is_recovering(&self) -> bool {
         !self.recovering.is_closed()
     }

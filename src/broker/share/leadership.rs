@@ -2,7 +2,7 @@
 //! and resumes the dead letters of those that it has gained.
 //!
 //! The leader asks the share coordinator for unwritten dead letters, and repeats that until it has
-//! a response. So no notification can be lost.
+//! a response. So no notification can be lost. Until then it deletes no records.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -15,6 +15,8 @@ use super::{ShareDelivery, SharePartitionError, TopicIdPartition};
 
 /// The delay before an incomplete search for dead letters is repeated.
 const SEARCH_BACKOFF: Duration = Duration::from_millis(500);
+/// Deletions resume after this time, because a damaged shard would otherwise stop them for good.
+const SUSPENSION_MAX: Duration = Duration::from_secs(5 * 60);
 
 impl ShareDelivery {
     /// Must be called inside the async runtime.
@@ -58,6 +60,7 @@ impl ShareDelivery {
             self.close_outdated(after);
             if self.has_gained_partitions(before, after) {
                 *self.leading_since.lock() = self.env.clock.monotonic();
+                *self.adopted.lock() = self.suspend_deletions(after);
                 self.dead_letters_missed.notify_one();
             }
         }
@@ -95,14 +98,11 @@ impl ShareDelivery {
         let Some(keys) = self.coordinators.find_unwritten_dead_letters().await else {
             return false;
         };
-        let mut is_complete = true;
-        for key in &keys {
-            // An adopted log is opened only after the image names its leader.
-            is_complete &= !self
-                .has_moved(TopicIdPartition { topic_id: key.topic_id, partition: key.partition });
-            self.load_without_fetch(key);
-        }
-        is_complete
+        // An adopted log is opened only after the image names its leader.
+        let are_open = keys.iter().all(|key| {
+            !self.has_moved(TopicIdPartition { topic_id: key.topic_id, partition: key.partition })
+        });
+        self.restore_holds(&keys).await && are_open
     }
 }
 
@@ -117,10 +117,15 @@ async fn search_on_request(
     requests: Arc<Notify>,
     clock: Arc<dyn Clock>,
 ) {
+    let mut suspension = None;
     while let Some(this) = delivery.upgrade() {
+        if let Some(recovering) = this.adopted.lock().take() {
+            suspension = Some((recovering, clock.monotonic() + SUSPENSION_MAX));
+        }
         let is_complete = this.search_for_dead_letters().await;
         // The waiting task must not keep the broker alive.
         drop(this);
+        suspension.take_if(|(_, end)| is_complete || clock.monotonic() >= *end);
         if is_complete {
             requests.notified().await;
         } else {

@@ -61,6 +61,7 @@ use super::context::Context;
 use super::coordinators::Coordinators;
 use super::data::DataPlane;
 use super::dead_letters::DeadLetters;
+use super::delivery_context::Recovering;
 use super::persistence::Persistence;
 use super::registry::PartitionRegistry;
 
@@ -103,6 +104,8 @@ pub(super) struct ShareDelivery {
     router: Option<Arc<routed::Router>>,
     /// In a cluster, asks for a search for unwritten dead letters.
     dead_letters_missed: Arc<Notify>,
+    /// Taken when a partition is gained, and handed to the next search.
+    adopted: Mutex<Option<Recovering>>,
 }
 
 impl ShareDelivery {
@@ -137,6 +140,7 @@ impl ShareDelivery {
                 .cloned()
                 .map(|peers| routed::Router::new(peers, &budget)),
             dead_letters_missed: Arc::default(),
+            adopted: Mutex::default(),
         });
         let weak = Arc::downgrade(&this);
         coordinators.on_share_state_reset(Box::new(move |key| {

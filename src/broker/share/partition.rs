@@ -237,14 +237,14 @@ impl SharePartition {
     }
 
     /// Waits until the dead letters of the stored state hold their records, or the share-partition
-    /// is closed. Cancel safe.
-    pub(super) async fn wait_until_restored(&self) {
+    /// is closed. Returns why it was. Cancel safe.
+    pub(super) async fn wait_until_restored(&self) -> Option<SharePartitionError> {
         let is_over = |durability: &Durability| {
             durability.failure.is_some()
                 || durability.restored.is_some_and(|write| durability.durable >= write)
         };
         // The share-partition owns the sender, so this cannot fail.
-        let _ = self.durability.subscribe().wait_for(is_over).await;
+        self.durability.subscribe().wait_for(is_over).await.ok()?.failure
     }
 
     /// Discards the state in memory. Only the first reason is kept.

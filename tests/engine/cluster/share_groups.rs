@@ -2,14 +2,17 @@
 
 use std::ops::RangeInclusive;
 
+use kafka_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
 use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use kafka_protocol::messages::share_fetch_response::PartitionData;
 use kafka_protocol::messages::{
-    DescribeShareGroupOffsetsRequest, IncrementalAlterConfigsRequest, ShareFetchRequest,
-    ShareFetchResponse,
+    DeleteRecordsRequest, DescribeShareGroupOffsetsRequest, IncrementalAlterConfigsRequest,
+    ShareFetchRequest, ShareFetchResponse,
 };
 use uuid::Uuid;
 
@@ -205,6 +208,33 @@ fn only_the_controller_describes_the_offsets_of_a_remote_partition() {
     let partition = &describe(1).topics[0].partitions[0];
     assert_eq!((partition.error_code, partition.start_offset), (0, 3));
     assert_eq!(describe(2).error_code, NOT_COORDINATOR);
+}
+
+#[test]
+fn a_waiting_dead_letter_holds_its_record_from_the_first_request_to_a_new_leader() {
+    const POLICY_VIOLATION: i16 = 44;
+    let mut cluster = start();
+    configure_group(&mut cluster, "errors.deadletterqueue.topic.name", "dlq.t");
+    let mut worker = Worker::new(&cluster, "first");
+    assert_eq!(worker.fetch(), [(0..=9, 1)]);
+    assert_eq!(worker.acknowledge(&[(0..=1, REJECT)]), 0);
+    let partitions = vec![DeleteRecordsPartition::default().with_offset(10)];
+    let topic = DeleteRecordsTopic::default().with_name(text("t").into());
+    let request = DeleteRecordsRequest::default()
+        .with_topics(vec![topic.with_partitions(partitions)])
+        .with_timeout_ms(30_000);
+    for leader in [3, 1, 2] {
+        let mut connection = cluster.connect(leader);
+        cluster.begin_reassignment("t", 0, leader);
+        let code = loop {
+            match connection.call(2, &request).unwrap().topics[0].partitions[0].error_code {
+                NOT_LEADER_OR_FOLLOWER => {}
+                code => break code,
+            }
+        };
+        assert_eq!(code, POLICY_VIOLATION, "at broker {leader}");
+        cluster.settle();
+    }
 }
 
 #[test]
