@@ -141,7 +141,10 @@ async fn start_with_faults(
 ) -> Result<Running, StartError> {
     match args.settings.etcd() {
         None => start_node(args, faults, None, &mut None).await,
-        Some(_) => Box::pin(cluster::start(args, Network::default(), faults, Join::First)).await,
+        Some(_) => {
+            let attempt = cluster::JoinAttempt::default();
+            Box::pin(cluster::start(args, Network::default(), faults, Join::First, attempt)).await
+        }
     }
 }
 

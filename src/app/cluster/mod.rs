@@ -8,7 +8,7 @@ mod metadata;
 mod services;
 
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use highwater_broker::peers::PeerListener;
@@ -44,14 +44,38 @@ pub enum Join {
     Again,
 }
 
+/// The node id that a [`join`] holds before it returns.
+#[derive(Clone, Debug, Default)]
+#[doc(hidden)]
+pub struct JoinAttempt(Arc<Mutex<Option<Arc<Incarnation>>>>);
+
+impl JoinAttempt {
+    /// Gives the node id up, so that nobody waits for its lease to expire. For a `join` that has
+    /// failed or was dropped.
+    pub async fn abandon(&self) {
+        if let Some(incarnation) = self.replace(None) {
+            off_thread(move || incarnation.resign()).await;
+        }
+    }
+
+    fn replace(&self, incarnation: Option<Arc<Incarnation>>) -> Option<Arc<Incarnation>> {
+        std::mem::replace(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner), incarnation)
+    }
+}
+
 /// As [`super::start`], for a broker of a cluster.
 ///
 /// # Errors
 ///
 /// Fails if a port, the directory or the metadata cannot be used.
 #[doc(hidden)]
-pub async fn join(args: StartArgs, network: Network, join: Join) -> Result<Running, StartError> {
-    Box::pin(start(args, network, None, join)).await
+pub async fn join(
+    args: StartArgs,
+    network: Network,
+    join: Join,
+    attempt: JoinAttempt,
+) -> Result<Running, StartError> {
+    Box::pin(start(args, network, None, join, attempt)).await
 }
 
 /// Returns once this broker has joined. Outages of etcd and of the store are waited out.
@@ -60,6 +84,7 @@ pub(super) async fn start(
     network: Network,
     faults: Option<Arc<Faults>>,
     join: Join,
+    attempt: JoinAttempt,
 ) -> Result<Running, StartError> {
     if settings.topic_defaults.durability != Durability::Fsync {
         warn!(
@@ -68,7 +93,7 @@ pub(super) async fn start(
     }
     let env = Env { files: Arc::new(Unsynced::for_cache(env.files)), ..env };
     let clock = Arc::clone(&network.clock);
-    let mut starting = Starting { env, settings, network, cache: None };
+    let mut starting = Starting { env, settings, network, attempt, cache: None };
     let failure_log = LogInterval::<10>::new();
     let mut probes = None;
     loop {
@@ -123,6 +148,7 @@ struct Starting {
     env: Env,
     settings: BrokerSettings,
     network: Network,
+    attempt: JoinAttempt,
     /// Set once etcd and the store have been accepted.
     cache: Option<Arc<CacheDirectory>>,
 }
@@ -158,6 +184,7 @@ impl Starting {
         let (prepared, candidacy) = prepared?;
         let joined = candidacy.join(&prepared.services.etcd).await;
         let incarnation = Arc::new(joined.map_err(|error| prepared.services.etcd_error(error))?);
+        self.attempt.replace(Some(Arc::clone(&incarnation)));
         let this = self.clone();
         let held = Arc::clone(&incarnation);
         let started = async {
@@ -166,13 +193,16 @@ impl Starting {
             super::start_node(args, faults, Some(admitted), probes).await.map_err(Failure::Final)
         };
         let failure = match started.await {
-            Ok(running) => return Ok(Running { _cache: self.cache.clone(), ..running }),
+            Ok(running) => {
+                self.attempt.replace(None);
+                return Ok(Running { _cache: self.cache.clone(), ..running });
+            }
             Err(Failure::Final(error) | Failure::Refused(error)) if incarnation.was_lost() => {
                 Failure::Transient(error.to_string())
             }
             Err(failure) => failure,
         };
-        off_thread(move || incarnation.resign()).await;
+        self.attempt.abandon().await;
         Err(failure)
     }
 

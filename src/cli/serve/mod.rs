@@ -10,8 +10,8 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use highwater_app::cluster::{self, Join, Network};
-use highwater_app::{self as app, Running, StartArgs};
+use highwater_app::cluster::{self, Join, JoinAttempt, Network};
+use highwater_app::{self as app, Running, StartArgs, StartError};
 use highwater_config::{BrokerSettings, Loaded};
 use highwater_env::{self as env, Clock, Env};
 use highwater_observe::{self as observe, Logging, info, warn};
@@ -23,6 +23,8 @@ use super::{BrokerArguments, CommandError};
 
 /// A clean shutdown is abandoned after this time, and the next startup runs recovery.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
+/// A broker that is stopped while it joins waits this long for etcd to end its lease.
+const RESIGN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs a broker until it is stopped.
 pub(super) fn run(env: &Env, arguments: &BrokerArguments) -> Result<ExitCode, CommandError> {
@@ -87,20 +89,13 @@ async fn serve(
     let mut on_started = Some(on_started);
     loop {
         let args = StartArgs { env: env.clone(), settings: settings.clone() };
-        let is_first = on_started.is_some();
-        let starting = async {
-            match is_first {
-                true => app::start(args).await,
-                false => cluster::join(args, Network::default(), Join::Again).await,
-            }
+        let join = if on_started.is_some() { Join::First } else { Join::Again };
+        let started = match is_in_cluster {
+            true => join_unless_stopped(args, join, &mut signals).await,
+            false => Some(app::start(args).await),
         };
-        let running = tokio::select! {
-            started = starting => started.map_err(|e| CommandError::Failed(e.to_string()))?,
-            name = signals.next(), if is_in_cluster => {
-                info!(signal = name, "stopped");
-                return Ok(ExitCode::SUCCESS);
-            }
-        };
+        let Some(started) = started else { return Ok(ExitCode::SUCCESS) };
+        let running = started.map_err(|e| CommandError::Failed(e.to_string()))?;
         match on_started.take() {
             Some(on_started) => {
                 if let Err(error) = on_started(&running).await {
@@ -135,6 +130,23 @@ async fn serve(
             )));
         }
     }
+}
+
+/// Returns `None` after a signal.
+async fn join_unless_stopped(
+    args: StartArgs,
+    join: Join,
+    signals: &mut Signals,
+) -> Option<Result<Running, StartError>> {
+    let network = Network::default();
+    let attempt = JoinAttempt::default();
+    let signal = tokio::select! {
+        joined = cluster::join(args, network.clone(), join, attempt.clone()) => return Some(joined),
+        signal = signals.next() => signal,
+    };
+    let _ = network.clock.timeout(RESIGN_TIMEOUT, attempt.abandon()).await;
+    info!(signal, "stopped");
+    None
 }
 
 async fn stop(

@@ -11,6 +11,7 @@ mod etcd;
 mod failover;
 mod fencing;
 mod handover;
+mod joining;
 mod outdated;
 mod peers;
 mod placement;
