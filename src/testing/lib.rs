@@ -14,6 +14,7 @@ mod security;
 
 pub use self::broker::TestBroker;
 pub use self::builder::TestBrokerBuilder;
+pub use self::port::ReservedPorts;
 pub use self::security::ClientSettings;
 pub use highwater_app::{BrokerError, Topic};
 pub use highwater_kafka::faults::{Action, Fault, FaultId, FaultStatus, InvalidFault, Timing};

@@ -8,7 +8,8 @@ use socket2::{Domain, Socket, Type};
 /// Sockets that are bound but not listening. The kernel refuses connections to their ports, and
 /// does not hand the ports to anyone who asks for a free one.
 #[derive(Debug)]
-pub(super) struct ReservedPorts {
+#[doc(hidden)]
+pub struct ReservedPorts {
     _sockets: Vec<Socket>,
 }
 
@@ -16,6 +17,12 @@ impl ReservedPorts {
     /// Best effort: if a port has been taken, the restart reports it.
     pub(super) fn bind<'a>(addresses: impl Iterator<Item = &'a SocketAddr>) -> Self {
         Self { _sockets: addresses.filter_map(|address| bind(*address).ok()).collect() }
+    }
+
+    /// Keeps the ports also while servers listen on them. Only Linux allows that, so elsewhere this
+    /// reserves nothing.
+    pub fn bind_shared<'a>(addresses: impl Iterator<Item = &'a SocketAddr>) -> Self {
+        Self::bind(addresses.filter(|_| std::env::consts::OS == "linux"))
     }
 }
 

@@ -11,6 +11,7 @@ use clap::Args;
 use futures_util::future::join_all;
 use highwater_config::{ETCD, STORE};
 use highwater_env::{self as env, Clock, Env, Shutdown};
+use highwater_testing::ReservedPorts;
 use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 
@@ -81,6 +82,8 @@ struct Plan<'a> {
     etcd: SocketAddr,
     etcd_peer: SocketAddr,
     brokers: Vec<BrokerPlan>,
+    /// An outgoing connection could otherwise take the port of a broker that is not running.
+    _ports: ReservedPorts,
 }
 
 struct BrokerPlan {
@@ -118,7 +121,8 @@ impl<'a> Plan<'a> {
             broker.validate(env)?;
             brokers.push(broker);
         }
-        Ok(Self { root, highwater: std::env::current_exe()?, etcd, etcd_peer, brokers })
+        let highwater = std::env::current_exe()?;
+        Ok(Self { root, highwater, etcd, etcd_peer, brokers, _ports: ports.share()? })
     }
 
     fn start_etcd(&self, program: &Path) -> Result<Child, CommandError> {
@@ -218,6 +222,12 @@ impl Ports {
         let address = listener.local_addr().map_err(failed);
         self.0.push(listener);
         address
+    }
+
+    /// Lets the servers listen on the ports.
+    fn share(self) -> io::Result<ReservedPorts> {
+        let addresses = self.0.into_iter().map(|listener| listener.local_addr());
+        Ok(ReservedPorts::bind_shared(addresses.collect::<io::Result<Vec<_>>>()?.iter()))
     }
 
     /// An address for each broker: `first`, then the next ports, or any in place of a used one.

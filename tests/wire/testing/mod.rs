@@ -3,6 +3,8 @@
 mod clock;
 mod faults;
 mod lifecycle;
+#[cfg(target_os = "linux")]
+mod ports;
 
 use std::time::{Duration, Instant};
 
