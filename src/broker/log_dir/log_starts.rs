@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use highwater_env::FileSystem;
+use highwater_metadata::Image;
 use highwater_observe::{Health, error};
 use highwater_storage::log_starts::LogStarts;
 use highwater_storage::manifest::Manifest;
@@ -26,7 +27,39 @@ pub(super) struct StoredLogStarts {
     pub(super) corrections: Vec<LogStartCorrection>,
 }
 
+/// Returns the log start offsets that directories record for partitions which they no longer hold,
+/// because an operator may have moved those to another one. Blocks.
+pub(crate) fn log_starts_left_behind(
+    files: &dyn FileSystem,
+    directories: &[LogDirectory],
+    image: &Image,
+) -> OffsetCheckpoint {
+    let mut left = OffsetCheckpoint::new();
+    for directory in directories.iter().filter(|_| directories.len() > 1) {
+        // The start of that directory reports an error.
+        let Ok(Some(mut copy)) = LogStarts::read(files, directory.path()) else { continue };
+        directory.partitions().iter().for_each(|name| _ = copy.entries.remove(name));
+        for (name, (id, offset)) in copy.entries {
+            if image.topic(name.topic.as_str()).is_some_and(|topic| topic.id == id) {
+                let highest = left.entry(name).or_insert(offset);
+                *highest = offset.max(*highest);
+            }
+        }
+    }
+    left
+}
+
 impl StoredLogStarts {
+    /// Adds the entries of those of `partitions` that have come from another directory.
+    pub(super) fn take_over(&mut self, left: &OffsetCheckpoint, partitions: &[TopicPartition]) {
+        for (name, offset) in partitions.iter().filter_map(|name| left.get_key_value(name)) {
+            if self.offsets.get(name) < Some(offset) {
+                self.offsets.insert(name.clone(), *offset);
+                self.needs_rewrite |= !self.is_lost;
+            }
+        }
+    }
+
     /// Blocks.
     pub(super) fn read(
         files: &dyn FileSystem,

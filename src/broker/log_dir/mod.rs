@@ -50,6 +50,7 @@ pub(super) use self::failures::DirectoryFailures;
 pub use self::failures::FailedDirectory;
 pub use self::log_starts::LogStartCorrection;
 use self::log_starts::StoredLogStarts;
+pub(crate) use self::log_starts::log_starts_left_behind;
 use self::open_logs::OpenLogs;
 use self::stale_entries::StaleEntries;
 use self::start_mark::StartMark;
@@ -113,6 +114,7 @@ impl LogDir {
         journal: &JournalSettings,
         listener: Arc<dyn DirectoryListener>,
         failures: Arc<DirectoryFailures>,
+        left_behind: &OffsetCheckpoint,
     ) -> Result<Arc<Self>, OpenDirectoryError> {
         let path = directory.path().to_owned();
         let manifest = Manifest::recover(&env.files, &path)
@@ -124,8 +126,9 @@ impl LogDir {
         let recovery_points = read(Checkpoint::RecoveryPoint)?;
         let high_watermarks = read(Checkpoint::HighWatermark)?;
         let cleaner_offsets = read(Checkpoint::Cleaner)?;
-        let log_starts =
+        let mut log_starts =
             StoredLogStarts::read(env.files.as_ref(), &directory, &manifest, &failures)?;
+        log_starts.take_over(left_behind, directory.partitions());
         let others = [&recovery_points, &high_watermarks, &cleaner_offsets];
         let some_are_lost = log_starts.is_lost || others.iter().any(|found| found.is_none());
         let directory = Arc::new(Self {
