@@ -148,8 +148,8 @@ pub fn describe_cluster_default(layers: Layers<'_>) -> Vec<DescribedConfig> {
     let set = table::broker_settings().filter(|row| layers.cluster.contains_key(row.name));
     set.filter_map(|row| {
         let value = row.parse(layers.cluster.get(row.name)?).ok()?;
-        let synonyms = vec![synonym(row, &value, Source::DynamicDefault)];
-        Some(described(row, Some(value), synonyms))
+        let set = broker_synonym(layers, row, &value, Source::DynamicDefault);
+        Some(DescribedConfig { value: set.value.clone(), ..described(row, None, vec![set]) })
     })
     .chain(describe_unlisted(
         Layers { broker: &Overrides::new(), ..layers },
@@ -243,11 +243,31 @@ fn broker_synonyms(layers: Layers<'_>, name: &str) -> Vec<Synonym> {
     };
     let settings = family.iter().filter_map(|name| table::broker(name));
     let of_setting = |row: &'static Setting| {
-        layers.all(row).into_iter().map(move |(value, source)| synonym(row, &value, source))
+        layers
+            .all(row)
+            .into_iter()
+            .map(move |(value, source)| broker_synonym(layers, row, &value, source))
     };
     let mut all: Vec<Synonym> = settings.flat_map(of_setting).collect();
     all.sort_by_key(|synonym| synonym.source.wire_code());
     all.into_iter().skip_while(|synonym| synonym.name != name).collect()
+}
+
+/// Like Kafka, this keeps the spaces around a dynamic value.
+fn broker_synonym(
+    layers: Layers<'_>,
+    row: &'static Setting,
+    value: &Value,
+    source: Source,
+) -> Synonym {
+    let parsed = synonym(row, value, source);
+    let written = match source {
+        Source::DynamicBroker => layers.broker.get(row.name),
+        Source::DynamicDefault => layers.cluster.get(row.name),
+        _ => None,
+    };
+    let written = written.filter(|text| Some(text.trim()) == parsed.value.as_deref());
+    Synonym { value: written.cloned().or(parsed.value), ..parsed }
 }
 
 fn synonym(row: &'static Setting, value: &Value, source: Source) -> Synonym {

@@ -114,6 +114,22 @@ async fn config_changes_take_effect_before_the_response() {
     session.broker.stop().await;
 }
 
+/// As seen on Kafka 4.4.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_default_is_described_with_its_spaces() {
+    let mut session = Session::start().await;
+    set(&mut session, BROKER, "", "log.retention.ms", Some(" 1 ")).await;
+    let resource = DescribeConfigsResource::default().with_resource_type(BROKER);
+    let request = DescribeConfigsRequest::default()
+        .with_resources(vec![resource])
+        .with_include_synonyms(true);
+    let described: DescribeConfigsResponse = session.call(DESCRIBE_CONFIGS, 4, &request).await;
+    let config = &described.results[0].configs[0];
+    assert_eq!(config.value.as_deref(), Some(" 1 "));
+    assert_eq!(config.synonyms[0].value.as_deref(), Some(" 1 "));
+    session.broker.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_has_configs_before_it_exists() {
     let mut session = Session::start().await;
