@@ -261,3 +261,20 @@ fn listed(mut response: ListTransactionsResponse) -> ListTransactionsResponse {
     response.transaction_states.sort_by_key(|state| state.transactional_id.clone());
     response
 }
+
+/// As seen on Kafka 4.4.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_that_is_added_twice_has_one_entry() {
+    let mut session = crate::calls::Session::start().await;
+    let producer = crate::transactional::Producer::init(&mut session, "id", 60_000).await;
+    let mut request = producer.add("unknown", 2);
+    request.v3_and_below_topics.extend(producer.add("unknown", 0).v3_and_below_topics);
+    let key = crate::transactional::ADD_PARTITIONS_TO_TXN;
+    let topics = added(session.call(key, 3, &request).await).results_by_topic_v3_and_below;
+    assert_eq!(topics.len(), 1);
+    let results = topics[0].results_by_partition.iter();
+    let codes: Vec<_> =
+        results.map(|result| (result.partition_index, result.partition_error_code)).collect();
+    assert_eq!(codes, [(0, 3), (2, 3)]);
+    session.broker.stop().await;
+}

@@ -4,6 +4,8 @@
 //! request verification only. Those requests follow the rules of transaction version 2. Kafka
 //! advertises them to clients as well.
 
+use std::collections::HashMap;
+
 use highwater_broker::BoxFuture;
 use highwater_broker::session::{
     MetadataView, Session, TxnPartition, TxnPartitionError, TxnPartitions, TxnRequester,
@@ -157,19 +159,24 @@ fn result(
     let is_included =
         |topic: &AddPartitionsToTxnTopic| includes_empty_topics || !topic.partitions.is_empty();
     let mut codes = codes.into_iter();
-    let topics = transaction.topics.into_iter().filter(is_included).map(|topic| {
+    // As in Kafka, a topic that is named twice has one entry.
+    let mut positions = HashMap::new();
+    let mut topics = Vec::new();
+    for topic in transaction.topics.into_iter().filter(is_included) {
         let partitions = topic.partitions.into_iter().zip(codes.by_ref());
         let partitions = partitions.map(|(index, code)| {
             AddPartitionsToTxnPartitionResult::default()
                 .with_partition_index(index)
                 .with_partition_error_code(code.number())
         });
-        AddPartitionsToTxnTopicResult::default()
-            .with_results_by_partition(partitions.collect())
-            .with_name(topic.name)
-    });
+        let position = *positions.entry(topic.name.clone()).or_insert(topics.len());
+        if position == topics.len() {
+            topics.push(AddPartitionsToTxnTopicResult::default().with_name(topic.name));
+        }
+        topics[position].results_by_partition.extend(partitions);
+    }
     AddPartitionsToTxnResult::default()
-        .with_topic_results(topics.collect())
+        .with_topic_results(topics)
         .with_transactional_id(transaction.transactional_id)
 }
 
