@@ -1,11 +1,13 @@
 """One seeded script of requests, plain and odd, to Apache Kafka and to the broker under test: answers compared field by field."""
 
+import shutil
 import time
 
 from harness.differential.kinds import KINDS
 from harness.differential.lab import OURS, RESTRICTED, SASL, SETTINGS, Lab
 from harness.differential.script import Chapter, play
 from harness.differential.tally import Tally
+from harness.differential.world import KAFKA
 
 from harness.results import Row
 from harness.script import progress
@@ -30,13 +32,14 @@ class Differential(Suite):
     def run(self, lab):
         seed = lab.options.seed if lab.options.seed is not None else time.time_ns() % 1_000_000
         progress(f"--seed {seed}")
-        both, tally, began = Lab.beside(lab.server, lab.work), Tally(seed, bool(self.protocols), self.kind), time.monotonic()
+        both, tally, began = Lab.beside(lab.server), Tally(seed, bool(self.protocols), self.kind), time.monotonic()
         try:
             chapter = KINDS.get(self.kind, Chapter)
             chapter.enable(both)
             play(both, tally, self.requests, chapter)
         finally:
             both.stop_kafka()
+            shutil.move(both.servers[KAFKA].work, lab.work)
         progress(tally.sum(time.monotonic() - began))
         for (api, version), counts in tally.by_api.items():
             yield Row(f"{api} v{version}", "fail" if counts["differ"] else "pass", 0, tally.first(api, version))

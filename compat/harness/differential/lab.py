@@ -52,13 +52,13 @@ class Lab:
         settings, protocols = (SETTINGS + RESTRICTED, [SASL]) if restricted else (SETTINGS, [])
         server = (OlderKafka if other == "kafka" else Highwater)(work / HIGHWATER, settings + OURS, None, protocols)
         server.start()
-        return Lab.beside(server, work, texts)
+        return Lab.beside(server, texts)
 
     @staticmethod
-    def beside(server, work, texts=False):
+    def beside(server, texts=False):
         """Starts a Kafka for one that runs."""
         # A changed byte is the same one in both requests only if their paths are equally long.
-        directory = work / KAFKA.ljust(len(HIGHWATER), "_")
+        directory = server.work.with_name(KAFKA.ljust(len(HIGHWATER), "_") + server.work.name[len(HIGHWATER):])
         directory.mkdir()
         try:
             kafka = OlderKafka(directory, server.settings, None, list(server.addresses)[1:])

@@ -75,7 +75,10 @@ def odd_text(api, field, value, focus):
         choices = ["(", "", None]
     if field.name == "TransactionalIdPattern":
         choices = ["(", "a" * 50, ".*tx-a", None]
-    return focus.random.choice([one for one in choices if one != value])
+    chosen = focus.random.choice([one for one in choices if one != value])
+    # With such a limit for all topics, Kafka's coordinators fail every write with an internal error.
+    is_broker_limit = field.name == "Value" and focus.config and focus.config[0] == "message.max.bytes"
+    return "2000000" if is_broker_limit and chosen in ("0", " 1 ") else chosen
 
 
 def odd_array(field, value, focus):
