@@ -6,11 +6,16 @@ use std::io::Write;
 use clap::Args;
 use highwater_kafka_client::Topics;
 use highwater_log::Isolation;
+use highwater_types::error_code::ErrorCode;
 
 use crate::CommandError;
 use crate::connect::ConnectionArguments;
 use crate::consume::consumer::{OffsetRange, StartPosition, offset_ranges, select_partitions};
 use crate::output::table::{Table, printable};
+
+/// The response of DeleteRecords has no message.
+const POLICY_CAUSES: &str = " (the topic is only compacted, or one of the records is a pending \
+    schedule or waits for its dead letter)";
 
 #[derive(Debug, Args)]
 pub struct TrimArguments {
@@ -49,7 +54,9 @@ pub(super) async fn trim(
                 Ok(start) => drop(starts.insert(partition, start)),
                 Err(error) => {
                     starts.remove(&partition);
-                    failures.push(printable(&error.to_string()).into_owned());
+                    let is_held = error.code() == Some(ErrorCode::PolicyViolation);
+                    let causes = if is_held { POLICY_CAUSES } else { "" };
+                    failures.push(printable(&format!("{error}{causes}")).into_owned());
                 }
             }
         }
