@@ -417,6 +417,27 @@ fn the_commands_list_and_cancel_pending_records() {
 }
 
 #[test]
+fn a_backlog_that_outlasts_the_pause_of_its_target_blocks_no_other_record() {
+    let fixture = Fixture::with_timers();
+    fixture.create("gone", &[]);
+    let lost = |_| Message::after(10, "lost").with("x-deliver-topic", "gone");
+    let backlog: Vec<_> = (0..2_000).map(lost).collect();
+    for _ in 0..12 {
+        fixture.send("timers", &backlog);
+    }
+    fixture.send("timers", &[Message::after(20, "behind")]);
+    fixture.run("topic delete gone").unwrap();
+    fixture.clock.advance_ms(10);
+    // Wakes the scheduler.
+    fixture.send("timers", &[Message::after(20, "behind")]);
+    let deadline = std::time::Instant::now() + super::TIMEOUT;
+    while fixture.values("orders").is_empty() {
+        assert!(std::time::Instant::now() < deadline, "the records behind the backlog starve");
+        fixture.clock.advance_ms(MINUTE_MS);
+    }
+}
+
+#[test]
 fn records_without_a_key_keep_their_order_while_a_partition_fails() {
     let fixture = Fixture::with_timers();
     assert_eq!(fixture.try_create("wide", 2, &[]).0, 0);

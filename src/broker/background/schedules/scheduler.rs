@@ -65,6 +65,8 @@ pub(super) struct Scheduler {
     /// Set once the log has been replayed for the first time.
     clock: Option<ScheduleClock>,
     blocked: BlockedTargets,
+    /// Set while a retry waits for the records that are due by this time.
+    retry_after_ms: Option<i64>,
     /// The holds that keep fired records in their targets until their outcome is durable. They
     /// outlast the scheduler, because its successor may need them.
     leased: HashMap<PartitionRef, FiringToken>,
@@ -90,6 +92,7 @@ impl Scheduler {
             term: None,
             written: None,
             clock: None,
+            retry_after_ms: None,
             leased: HashMap::new(),
             index_source: IndexSource::Checkpoint,
             has_failed: false,
@@ -302,9 +305,7 @@ impl Scheduler {
         let last_append = term.index.last_append();
         let resume = || ScheduleClock::resume(context, goal.clocks, term.saved, last_append);
         let clock = *self.clock.get_or_insert_with(resume);
-        if let Some(first_skipped) = self.blocked.take_due(goal.clocks.monotonic) {
-            term.index.rewind(first_skipped);
-        }
+        self.retry_blocked(&mut term.index, goal.clocks.monotonic, clock.now_ms());
         let is_due = |intent: &&Intent| !self.blocked.contains(intent.target.topic.as_str());
         let intents: Vec<_> = term.index.intents().iter().filter(is_due).cloned().collect();
         if !intents.is_empty() {
@@ -316,7 +317,21 @@ impl Scheduler {
             Planner::new(&self.schedules, &self.partition, &term.settings, &mut self.blocked);
         match planner.plan(&mut term.index, clock)? {
             Some(round) => self.begin_round(round),
+            None if self.retry_after_ms.is_some() => Ok(Next::Again),
             None => Ok(self.idle(term, clock)),
+        }
+    }
+
+    /// Rewinds the index for the targets whose pause is over, but only after everything that was
+    /// due by then. A backlog that takes longer to skip than the pause would otherwise starve the
+    /// records behind it.
+    fn retry_blocked(&mut self, index: &mut ScheduleIndex, now: Duration, now_ms: i64) {
+        let is_over = self.blocked.next_retry().is_some_and(|retry| retry <= now);
+        let after_ms = self.retry_after_ms.take().unwrap_or(now_ms).min(now_ms);
+        if is_over && index.next_due_ms().is_some_and(|due_ms| due_ms <= after_ms) {
+            self.retry_after_ms = Some(after_ms);
+        } else if let Some(first_skipped) = self.blocked.take_due(now) {
+            index.rewind(first_skipped);
         }
     }
 
