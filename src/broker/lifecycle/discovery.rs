@@ -13,7 +13,7 @@ use highwater_env::{Env, Pool};
 use highwater_metadata::{DirectoryAssignment, Image};
 use highwater_observe::{error, info, warn};
 use highwater_storage::journal::JournalSettings;
-use highwater_storage::{LastShutdown, LogDirectory, OffsetCheckpoint, OpenDirectoryError};
+use highwater_storage::{LastShutdown, LogDirectory, OpenDirectoryError};
 use highwater_types::{BrokerId, TopicPartition};
 
 use super::checkpoint_entries::{add_absent, discard_inherited, discard_orphans};
@@ -21,7 +21,7 @@ use super::future_logs::{DiscoveredFutureLog, recover_future_logs};
 use super::{OpenBroker, PartitionLocations};
 use crate::background::moves::Move;
 use crate::listeners::DirectoryEventHandler;
-use crate::log_dir::{DirectoryFailures, FailedDirectory, LogDir, log_starts_left_behind};
+use crate::log_dir::{DirectoryFailures, FailedDirectory, LogDir, follow_moved_log_starts};
 use crate::registry::Placement;
 use crate::registry::stray::{StrayOrigin, UnknownDirectory, rename_to_stray};
 use crate::scheduler::{Job, Scheduler};
@@ -63,7 +63,7 @@ pub(super) fn start_directories(
     let mut directories = Vec::with_capacity(args.directories.len());
     let mut found = PartitionLocations::new();
     let mut future_logs = Vec::new();
-    let left_behind = log_starts_left_behind(args.env.files.as_ref(), &args.directories, image);
+    follow_moved_log_starts(args.env.files.as_ref(), &args.directories, image);
     for directory in std::mem::take(&mut args.directories) {
         let held = known_partitions(&args.env, &directory, image, scheduler);
         let futures = directory.future_logs().to_vec();
@@ -73,7 +73,7 @@ pub(super) fn start_directories(
         }
         let path = directory.path().to_owned();
 
-        match start_directory(args, directory, &journal, scheduler, &failures, &left_behind) {
+        match start_directory(args, directory, &journal, scheduler, &failures) {
             Ok((directory, queues)) => {
                 sync_threads.add(queues);
                 discard_inherited(&directory, &being_deleted, &held, image);
@@ -119,7 +119,6 @@ fn start_directory(
     journal: &JournalSettings,
     scheduler: &Arc<Scheduler>,
     failures: &Arc<DirectoryFailures>,
-    left_behind: &OffsetCheckpoint,
 ) -> Result<(Arc<LogDir>, Arc<SyncQueues>), OpenDirectoryError> {
     let queues = SyncQueues::start(&args.env, directory.directory_id(), &args.metrics)
         .map(Arc::new)
@@ -129,8 +128,7 @@ fn start_directory(
         checkpoint_interval_ms: args.settings.log_flush_offset_checkpoint_interval_ms,
         sync_queues: Arc::clone(&queues),
     });
-    let directory =
-        LogDir::start(&args.env, directory, journal, listener, Arc::clone(failures), left_behind)?;
+    let directory = LogDir::start(&args.env, directory, journal, listener, Arc::clone(failures))?;
     Ok((directory, queues))
 }
 

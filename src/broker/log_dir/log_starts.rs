@@ -1,7 +1,7 @@
 //! Reads and writes the log start offsets of a log directory, which are stored twice: in Kafka's
 //! checkpoint, and with a checksum and topic ids in [`LogStarts`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::io;
 
 use highwater_env::FileSystem;
@@ -27,39 +27,36 @@ pub(super) struct StoredLogStarts {
     pub(super) corrections: Vec<LogStartCorrection>,
 }
 
-/// Returns the log start offsets that directories record for partitions which they no longer hold,
-/// because an operator may have moved those to another one. Blocks.
-pub(crate) fn log_starts_left_behind(
+/// Records the log start offsets of partitions that an operator has moved in their new directories.
+/// Must precede the start of any directory, which discards the old entries. Blocks.
+pub(crate) fn follow_moved_log_starts(
     files: &dyn FileSystem,
     directories: &[LogDirectory],
     image: &Image,
-) -> OffsetCheckpoint {
-    let mut left = OffsetCheckpoint::new();
-    for directory in directories.iter().filter(|_| directories.len() > 1) {
-        // The start of that directory reports an error.
-        let Ok(Some(mut copy)) = LogStarts::read(files, directory.path()) else { continue };
-        directory.partitions().iter().for_each(|name| _ = copy.entries.remove(name));
-        for (name, (id, offset)) in copy.entries {
-            if image.topic(name.topic.as_str()).is_some_and(|topic| topic.id == id) {
-                let highest = left.entry(name).or_insert(offset);
-                *highest = offset.max(*highest);
-            }
+) {
+    if directories.len() < 2 {
+        return;
+    }
+    // The start of a directory reports that its file cannot be read.
+    let read = |directory| Some((directory, read_copy(files, directory).ok()?));
+    let (directories, mut copies): (Vec<_>, Vec<_>) = directories.iter().filter_map(read).unzip();
+    let held: Vec<HashSet<_>> =
+        directories.iter().map(|directory| directory.partitions().iter().collect()).collect();
+    let holds = |position: usize, name: &TopicPartition| held[position].contains(name);
+    let topic_id = |name: &TopicName| image.topic(name.as_str()).map(|topic| topic.id);
+    for position in LogStarts::follow_moves(&mut copies, holds, topic_id) {
+        let path = directories[position].path();
+        if let Err(error) = copies[position].write(files, path) {
+            error!(directory = %path.display(), %error, "failed to record the log start offsets of partitions that were moved here; their deleted records may be served again");
         }
     }
-    left
+}
+
+fn read_copy(files: &dyn FileSystem, directory: &LogDirectory) -> io::Result<LogStarts> {
+    LogStarts::read(files, directory.path()).map(Option::unwrap_or_default)
 }
 
 impl StoredLogStarts {
-    /// Adds the entries of those of `partitions` that have come from another directory.
-    pub(super) fn take_over(&mut self, left: &OffsetCheckpoint, partitions: &[TopicPartition]) {
-        for (name, offset) in partitions.iter().filter_map(|name| left.get_key_value(name)) {
-            if self.offsets.get(name) < Some(offset) {
-                self.offsets.insert(name.clone(), *offset);
-                self.needs_rewrite |= !self.is_lost;
-            }
-        }
-    }
-
     /// Blocks.
     pub(super) fn read(
         files: &dyn FileSystem,

@@ -50,7 +50,7 @@ pub(super) use self::failures::DirectoryFailures;
 pub use self::failures::FailedDirectory;
 pub use self::log_starts::LogStartCorrection;
 use self::log_starts::StoredLogStarts;
-pub(crate) use self::log_starts::log_starts_left_behind;
+pub(super) use self::log_starts::follow_moved_log_starts;
 use self::open_logs::OpenLogs;
 use self::stale_entries::StaleEntries;
 use self::start_mark::StartMark;
@@ -114,7 +114,6 @@ impl LogDir {
         journal: &JournalSettings,
         listener: Arc<dyn DirectoryListener>,
         failures: Arc<DirectoryFailures>,
-        left_behind: &OffsetCheckpoint,
     ) -> Result<Arc<Self>, OpenDirectoryError> {
         let path = directory.path().to_owned();
         let manifest = Manifest::recover(&env.files, &path)
@@ -126,9 +125,8 @@ impl LogDir {
         let recovery_points = read(Checkpoint::RecoveryPoint)?;
         let high_watermarks = read(Checkpoint::HighWatermark)?;
         let cleaner_offsets = read(Checkpoint::Cleaner)?;
-        let mut log_starts =
+        let log_starts =
             StoredLogStarts::read(env.files.as_ref(), &directory, &manifest, &failures)?;
-        log_starts.take_over(left_behind, directory.partitions());
         let others = [&recovery_points, &high_watermarks, &cleaner_offsets];
         let some_are_lost = log_starts.is_lost || others.iter().any(|found| found.is_none());
         let directory = Arc::new(Self {
