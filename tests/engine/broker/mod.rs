@@ -1,5 +1,6 @@
 //! A whole broker, called in process without the network layer.
 
+mod added_partitions;
 mod cleaning;
 mod consumer_lag;
 mod coordinator_limits;

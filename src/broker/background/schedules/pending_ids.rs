@@ -50,11 +50,19 @@ pub(crate) fn has_pending_ids(broker: &Broker, topic: &Topic) -> Option<bool> {
     }
     let indexes = (0..).take(topic.partitions.len()).map(PartitionIndex::new);
     let partitions = indexes.map(|index| PartitionRef { topic_id: topic.id, index });
-    let items = partitions.map(|partition| (partition, partition)).collect();
-    let results = Handle::current().block_on(async {
-        broker.router.call_leaders(&image, items, |partitions| FindPendingIds { partitions }).await
-    });
-    let found: Vec<_> = results.into_iter().map(|result| Some(result.ok()??.exist)).collect();
+    let is_local = |partition: &PartitionRef| {
+        topic.partition(partition.index).is_some_and(|state| broker.router.leads(&image, state))
+    };
+    let (local, remote): (Vec<_>, Vec<_>) = partitions.partition(is_local);
+    // An embedder may call this on an async thread, or without a runtime.
+    let mut found: Vec<_> = local.into_iter().map(|partition| search(broker, partition)).collect();
+    if !remote.is_empty() {
+        let items = remote.into_iter().map(|partition| (partition, partition)).collect();
+        let request = |partitions| FindPendingIds { partitions };
+        let results = Handle::current()
+            .block_on(async { broker.router.call_leaders(&image, items, request).await });
+        found.extend(results.into_iter().map(|result| Some(result.ok()??.exist)));
+    }
     if found.contains(&Some(true)) { Some(true) } else { (!found.contains(&None)).then_some(false) }
 }
 
