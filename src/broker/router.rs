@@ -35,10 +35,10 @@ pub(crate) struct Router {
 }
 
 wire_structs! {
-    /// A partition, in a request between brokers.
+    /// A partition, in a request between brokers. The default does not exist.
     #[derive(Copy, Hash)]
     struct PartitionRef {
-        topic_id: TopicId,
+        topic_id: TopicId = TopicId::ZERO,
         index: PartitionIndex,
     }
 }

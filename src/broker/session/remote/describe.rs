@@ -9,7 +9,8 @@ use highwater_security::acl::{self, Resource};
 use highwater_types::wire::wire_structs;
 use highwater_types::{Offset, PartitionIndex, ProducerEpoch, ProducerId, ProducerIdAndEpoch};
 
-use super::route::{Located, NoArguments, Operation, Target, Unserved, route};
+use super::route::{Located, NoArguments, Operation, Unserved, route};
+use crate::router::PartitionRef;
 use crate::session::monitoring::inventory::{DescribableLog, DescribableLogs, LogSummary, Sizes};
 use crate::session::{LeaderError, Session, TopicRef};
 use crate::{BoxFuture, Broker, DescribeProducersError, off_thread};
@@ -48,7 +49,7 @@ impl Session {
             let indexes = (0..).take(topic.partitions.len()).map(PartitionIndex::new);
             names.extend(indexes.map(|index| (topic.id, index)));
         }
-        let parts = names.iter().map(|(id, index)| (Target::new(*id, *index), NoArguments));
+        let parts = names.iter().map(|(id, index)| (PartitionRef::new(*id, *index), NoArguments));
         let operation = DescribeLogs { with_sizes: sizes == Sizes::With };
         let parts = parts.collect();
         Box::pin(async move {
@@ -71,7 +72,8 @@ impl Session {
         self.authorize(acl::Operation::Read, Resource::topic(topic))
             .map_err(LeaderError::Denied)?;
         let operation = FindSequence { producer_id: producer.id, producer_epoch: producer.epoch };
-        let parts = vec![(Target::of(&self.find(TopicRef::Name(topic), partition)), NoArguments)];
+        let parts =
+            vec![(PartitionRef::of(&self.find(TopicRef::Name(topic), partition)), NoArguments)];
         match route(self.broker(), operation, parts).await.remove(0) {
             Ok(last) if last.is_offline => {
                 Err(LeaderError::Failed(DescribeProducersError::Storage))

@@ -10,14 +10,15 @@ use highwater_log::Appended;
 use highwater_types::wire::wire_structs;
 use highwater_types::{LeaderEpoch, Offset};
 
-use super::route::{Located, Operation, Target, Unserved, from_ms, open_logs, route, to_ms};
+use super::route::{Located, Operation, Unserved, from_ms, open_logs, route, to_ms};
 use crate::partition::SyncWaiter;
+use crate::router::PartitionRef;
 use crate::{Broker, Partition, ProduceError, Produced, UnknownOutcome};
 
 /// A batch that a leader has appended.
 #[derive(Debug)]
 pub(super) struct Written {
-    pub(super) target: Target,
+    pub(super) target: PartitionRef,
     pub(super) leader_epoch: LeaderEpoch,
     pub(super) appended: Appended,
 }

@@ -16,12 +16,11 @@ use highwater_types::wire::wire_structs;
 use highwater_types::{LeaderEpoch, Offset, ProducerId};
 
 use super::codes::Coded;
-use super::route::{
-    Located, Operation, Routed, Target, Unserved, by_leader, from_ms, route, to_ms,
-};
+use super::route::{Located, Operation, Routed, Unserved, by_leader, from_ms, route, to_ms};
 use crate::fetch_sessions::{
     NO_SESSION, PartitionFetchParams, SessionError, SessionFetch, SessionPartition,
 };
+use crate::router::PartitionRef;
 use crate::session::Session;
 use crate::{
     Broker, Fetch, FetchError, FetchPartition, Fetched, FetchedPartitions, Reader, SessionFetched,
@@ -72,7 +71,8 @@ impl Session {
         let part = |(at, params): &(SessionPartition, PartitionFetchParams)| {
             let is_allowed = fetch.filter.as_ref().is_none_or(|filter| filter.allows(&at.topic));
             let topic = metadata.topic((&at.topic).into()).filter(|_| is_allowed);
-            let target = topic.map(|topic| Target::new(topic.id, at.partition)).unwrap_or_default();
+            let target =
+                topic.map(|topic| PartitionRef::new(topic.id, at.partition)).unwrap_or_default();
             (target, ReadPosition { offset: params.offset, bytes_max: params.bytes_max })
         };
         let parts = fetch.partitions.iter().map(part).collect();
@@ -89,7 +89,7 @@ impl Session {
 
 async fn poll_leaders(
     broker: &Arc<Broker>,
-    parts: Vec<(Target, ReadPosition)>,
+    parts: Vec<(PartitionRef, ReadPosition)>,
     limits: &Fetch,
 ) -> Routed<ReadRecords> {
     let deadline = broker.env.clock.monotonic() + limits.wait;

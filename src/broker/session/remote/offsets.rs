@@ -9,7 +9,8 @@ use highwater_types::{LeaderEpoch, Offset, Timestamp};
 
 use super::codes::Coded;
 use super::fetch::isolation;
-use super::route::{Located, Operation, Target, Unserved, from_ms, route, to_ms};
+use super::route::{Located, Operation, Unserved, from_ms, route, to_ms};
+use crate::router::PartitionRef;
 use crate::session::{LeaderError, Session};
 use crate::{
     Broker, DeleteRecords, DeleteRecordsError, FetchError, ListOffsetsPartition, ListedOffset,
@@ -54,7 +55,7 @@ impl Session {
         let operation = FindOffsets { is_read_committed: isolation == Isolation::ReadCommitted };
         let parts = lookups
             .iter()
-            .map(|lookup| (Target::of(&lookup.partition), lookup.query.into()))
+            .map(|lookup| (PartitionRef::of(&lookup.partition), lookup.query.into()))
             .collect();
         let broker = Arc::clone(self.broker());
         Step::later(async move {
@@ -71,8 +72,9 @@ impl Session {
         deletions: &[DeleteRecords],
         timeout: Duration,
     ) -> Step<Vec<Result<Offset, LeaderError<DeleteRecordsError>>>> {
-        let parts =
-            deletions.iter().map(|deletion| (Target::of(&deletion.partition), deletion.before));
+        let parts = deletions
+            .iter()
+            .map(|deletion| (PartitionRef::of(&deletion.partition), deletion.before));
         let broker = Arc::clone(self.broker());
         let parts = parts.collect();
         let result = |outcome: Result<LogStart, Unserved>| match outcome {

@@ -15,7 +15,8 @@ use highwater_types::{LeaderEpoch, Offset, Timestamp, TransactionVersion};
 
 use super::codes::{decode_produce_error, encode_produce_error};
 use super::durability::{self, Written};
-use super::route::{Located, Operation, Target, Unserved, open_logs, route};
+use super::route::{Located, Operation, Unserved, open_logs, route};
+use crate::router::PartitionRef;
 use crate::session::{Caller, ListenerId, Session};
 use crate::{
     Acks, Broker, PartitionAppendError, Produce, ProduceBatch, ProduceError, ProduceTransaction,
@@ -61,7 +62,8 @@ impl Session {
                 .any(|transaction| transaction.version == TransactionVersion::V2),
             transactional_id: transaction.map(|transaction| transaction.id.as_str().to_owned()),
         };
-        let targets: Vec<_> = batches.iter().map(|batch| Target::of(&batch.partition)).collect();
+        let targets: Vec<_> =
+            batches.iter().map(|batch| PartitionRef::of(&batch.partition)).collect();
         let parts =
             targets.iter().cloned().zip(batches.into_iter().map(|batch| batch.records)).collect();
         let broker = Arc::clone(self.broker());
@@ -173,7 +175,7 @@ impl AppendOutcome {
         }
     }
 
-    fn into_written(self, target: Target) -> Result<Written, ProduceError> {
+    fn into_written(self, target: PartitionRef) -> Result<Written, ProduceError> {
         if self.error_code != 0 {
             return Err(decode_produce_error(self.error_code, self.error_message));
         }

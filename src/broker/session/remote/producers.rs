@@ -14,7 +14,8 @@ use highwater_types::wire::{StructReader, StructWriter, Wire, WireError, wire_st
 use highwater_types::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp};
 use tokio::runtime::Handle;
 
-use super::route::{Located, NoArguments, Operation, Target, route};
+use super::route::{Located, NoArguments, Operation, route};
+use crate::router::PartitionRef;
 use crate::session::{Session, TopicRef};
 use crate::{Broker, off_thread};
 
@@ -53,7 +54,7 @@ impl Session {
             let topic = metadata.topic_for(acl::Operation::Read, TopicRef::Name(name)).ok()??;
             let state = topic.partition(index)?;
             let is_follower = state.leader != node && state.replicas.contains(&node);
-            is_follower.then(|| ((name, index), (Target::new(topic.id, index), NoArguments)))
+            is_follower.then(|| ((name, index), (PartitionRef::new(topic.id, index), NoArguments)))
         });
         let (names, parts): (Vec<_>, Vec<_>) = followed.unzip();
         let outcomes = Handle::current().block_on(route(self.broker(), ListProducers, parts));

@@ -12,12 +12,11 @@ use futures_util::future::join_all;
 use highwater_env::Backoff;
 use highwater_metadata::Image;
 use highwater_observe::{Phase, debug};
-use highwater_types::wire::{
-    StructReader, StructWriter, Wire, WireError, WireStruct, wire_structs,
-};
+use highwater_types::wire::{StructReader, StructWriter, Wire, WireError, WireStruct};
 use highwater_types::{BrokerId, PartitionIndex, TopicId};
 
 use crate::peers::{PeerError, PeerRequest};
+use crate::router::PartitionRef;
 use crate::{Broker, Lookup, Partition, Step, off_thread};
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(250));
@@ -62,14 +61,6 @@ pub(crate) trait Operation: Wire + Clone + Send + Sync + 'static {
     ) -> impl Future<Output = Vec<Option<Self::Outcome>>> + Send;
 }
 
-wire_structs! {
-    /// A partition. The default does not exist.
-    struct Target {
-        topic: TopicId = TopicId::ZERO,
-        partition: PartitionIndex,
-    }
-}
-
 /// The part of an operation that needs nothing but the partition.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NoArguments;
@@ -77,7 +68,7 @@ pub(crate) struct NoArguments;
 /// A partition as its leader has found it.
 #[derive(Clone, Debug)]
 pub(crate) struct Located {
-    target: Target,
+    target: PartitionRef,
     pub(super) lookup: Lookup,
 }
 
@@ -96,14 +87,14 @@ pub(super) type Routed<O> = Vec<Result<<O as Operation>::Outcome, Unserved>>;
 #[derive(Debug)]
 pub(crate) struct LeaderRequest<O: Operation> {
     operation: O,
-    parts: Vec<(Target, O::Part)>,
+    parts: Vec<(PartitionRef, O::Part)>,
 }
 
 /// Returns the outcomes in the order of `parts`.
 pub(super) async fn route<O: Operation>(
     broker: &Arc<Broker>,
     operation: O,
-    parts: Vec<(Target, O::Part)>,
+    parts: Vec<(PartitionRef, O::Part)>,
 ) -> Routed<O> {
     let clock = &broker.env.clock;
     let deadline = clock.monotonic() + O::LEADER_WAIT_MAX;
@@ -144,7 +135,7 @@ fn may_get_leaders(broker: &Broker) -> bool {
 /// Groups indexes by the current leader of their partition, which is `None` if it does not exist.
 pub(super) fn by_leader<'a>(
     broker: &Broker,
-    targets: impl Iterator<Item = (usize, &'a Target)>,
+    targets: impl Iterator<Item = (usize, &'a PartitionRef)>,
 ) -> BTreeMap<Option<BrokerId>, Vec<usize>> {
     let image = broker.metadata.image();
     let mut leaders = BTreeMap::<_, Vec<_>>::new();
@@ -158,7 +149,7 @@ async fn call_in_chunks<O: Operation>(
     broker: &Arc<Broker>,
     leader: Option<BrokerId>,
     operation: &O,
-    mut parts: Vec<(Target, O::Part)>,
+    mut parts: Vec<(PartitionRef, O::Part)>,
 ) -> Routed<O> {
     let mut results = Vec::with_capacity(parts.len());
     while !parts.is_empty() {
@@ -176,7 +167,7 @@ async fn call_in_chunks<O: Operation>(
     results
 }
 
-fn chunk_len<Part: Wire>(parts: &[(Target, Part)]) -> usize {
+fn chunk_len<Part: Wire>(parts: &[(PartitionRef, Part)]) -> usize {
     let mut bytes = 0;
     let fitting = parts.iter().take(PARTS_MAX).take_while(|(_, part)| {
         bytes += part.heap_bytes();
@@ -230,16 +221,17 @@ impl<O: Operation> LeaderRequest<O> {
     }
 
     async fn serve(self, broker: Arc<Broker>) -> Vec<Option<O::Outcome>> {
-        let locate =
-            |(target, part): (Target, _)| (Located { lookup: target.find(&broker), target }, part);
+        let locate = |(target, part): (PartitionRef, _)| {
+            (Located { lookup: target.find(&broker), target }, part)
+        };
         let parts = self.parts.into_iter().map(locate).collect();
         self.operation.serve(broker, parts).await
     }
 }
 
-impl Target {
-    pub(super) fn new(topic: TopicId, partition: PartitionIndex) -> Self {
-        Self { topic, partition }
+impl PartitionRef {
+    pub(super) fn new(topic_id: TopicId, index: PartitionIndex) -> Self {
+        Self { topic_id, index }
     }
 
     pub(super) fn of(lookup: &Lookup) -> Self {
@@ -251,11 +243,11 @@ impl Target {
     }
 
     fn leader(&self, image: &Image) -> Option<BrokerId> {
-        Some(image.topic_by_id(self.topic)?.partition(self.partition)?.leader)
+        Some(image.topic_by_id(self.topic_id)?.partition(self.index)?.leader)
     }
 
     fn find(&self, broker: &Broker) -> Lookup {
-        broker.partitions.find_by_id(self.topic, self.partition)
+        broker.partitions.find_by_id(self.topic_id, self.index)
     }
 }
 
@@ -330,7 +322,8 @@ impl Wire for NoArguments {
 impl<O: Operation> Wire for LeaderRequest<O> {
     fn read(r: &mut StructReader<'_>, version: i16) -> Result<Self, WireError> {
         let operation = O::read(r, version)?;
-        let parts = r.array_of(|r| Ok((Target::read(r, version)?, O::Part::read(r, version)?)))?;
+        let parts =
+            r.array_of(|r| Ok((PartitionRef::read(r, version)?, O::Part::read(r, version)?)))?;
         Ok(Self { operation, parts })
     }
 
