@@ -47,6 +47,7 @@ pub(super) struct DataPlane {
     coordinators: Arc<Coordinators>,
     fetch_sessions: FetchSessions,
     stalls: StallDetector,
+    pub(super) refusal_memory: Arc<produce::RefusalMemory>,
     persistence: Persistence,
     is_evicting_caches: AtomicBool,
     /// Set when the gateway starts.
@@ -74,6 +75,7 @@ impl DataPlane {
             ..
         } = context.clone();
         Arc::new(Self {
+            refusal_memory: produce::RefusalMemory::new(&budget),
             env,
             settings,
             dynamic_config,

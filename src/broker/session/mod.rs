@@ -106,6 +106,7 @@ struct Inner {
 impl Session {
     pub fn new(broker: Arc<Broker>, caller: Caller) -> Self {
         let subject = rights::Subject::of(&broker, &caller);
+        let refusals = Refusals::new(&broker.data_plane.refusal_memory);
         let inner = Inner {
             broker,
             caller,
@@ -114,7 +115,7 @@ impl Session {
             throttling: Throttling::default(),
             share_sessions: OwnedSessions::default(),
             commit_lines: Default::default(),
-            refusals: Arc::default(),
+            refusals,
         };
         Self { inner: Arc::new(inner), api_rights: None, meter: None, credential_expires_at: None }
     }

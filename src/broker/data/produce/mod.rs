@@ -36,7 +36,7 @@ use highwater_types::{Timestamp, TransactionVersion};
 
 pub use self::error::{ProduceError, Unchecked, UnknownOutcome};
 use self::lookups::Lookups;
-pub(crate) use self::refusals::Refusals;
+pub(crate) use self::refusals::{RefusalMemory, Refusals};
 use self::schedule::ScheduleCheck;
 pub(crate) use self::schedule::WriteRights;
 pub(crate) use self::schema_cache::{SchemaCache, look_up_schemas};

@@ -8,8 +8,10 @@
 //! the refusals.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use highwater_env::{ByteBudget, BytePermit, Pool};
 use highwater_log::{AppendError, BatchRejection};
 use highwater_records::batch::{BatchHeader, increment_sequence};
 use highwater_storage::remote::wal::LogId;
@@ -20,22 +22,58 @@ use super::{ProduceBatch, ProduceError, Unchecked};
 use crate::partition::PartitionAppendError;
 use crate::registry::{Lookup, OpenPartitionError};
 
-/// A connection remembers at least this many refusals, and at most twice as many.
+/// A connection remembers this many refusals, and at most twice as many.
 const GENERATION_SIZE: usize = 1_024;
+
+/// It remembers this many even if other connections have used up the [`RefusalMemory`].
+const RESERVED_ENTRIES: usize = 7;
+
+/// The memory for each entry that a table has room for, with the table's spare slots.
+const ENTRY_BYTES: usize = (size_of::<(Stream, Successor)>() + 1) * 4 / 3;
+
+/// The memory of the refusals of all connections: an eighth of the pool for producer state, even
+/// if that is full, since a full pool is a reason for refusals. Beyond it, a refusal is forgotten,
+/// as every refusal is by Kafka.
+#[derive(Debug)]
+pub(crate) struct RefusalMemory {
+    limit_bytes: usize,
+    permit: Mutex<BytePermit>,
+}
+
+impl RefusalMemory {
+    pub(crate) fn new(budget: &ByteBudget) -> Arc<Self> {
+        let pool = budget.pool(Pool::ProducerState);
+        let limit_bytes = pool.limit_bytes() / 8;
+        Arc::new(Self { limit_bytes, permit: Mutex::new(pool.empty_permit()) })
+    }
+
+    fn has_room(&self) -> bool {
+        self.permit.lock().bytes() < self.limit_bytes
+    }
+
+    fn replace(&self, old_bytes: usize, new_bytes: usize) {
+        let mut permit = self.permit.lock();
+        let total = permit.bytes() - old_bytes + new_bytes;
+        permit.resize(total);
+    }
+}
 
 /// For each producer and partition whose latest batch on one connection was refused, the batch that
 /// would follow it.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Refusals {
     /// Spares the lock on a connection without refusals.
     has_entries: AtomicBool,
     entries: Mutex<Generations>,
+    memory: Arc<RefusalMemory>,
 }
 
 #[derive(Debug, Default)]
 struct Generations {
     current: HashMap<Stream, Successor>,
     previous: HashMap<Stream, Successor>,
+    /// The highest capacity of both tables, which report less after removals.
+    capacity: usize,
 }
 
 /// The batches of one producer for one partition.
@@ -59,6 +97,11 @@ enum Cause {
 }
 
 impl Refusals {
+    pub(crate) fn new(memory: &Arc<RefusalMemory>) -> Arc<Self> {
+        let memory = Arc::clone(memory);
+        Arc::new(Self { has_entries: AtomicBool::new(false), entries: Mutex::default(), memory })
+    }
+
     /// Returns the error for `batch` if it follows a refused one.
     pub(super) fn check(&self, batch: &ProduceBatch) -> Option<ProduceError> {
         if !self.has_entries.load(Ordering::Relaxed) {
@@ -81,22 +124,46 @@ impl Refusals {
             return;
         }
         let Some((stream, header)) = stream_of(batch) else { return };
+        let sequence = increment_sequence(header.last_sequence(), 1);
+        let successor = |cause| Successor { epoch: header.producer_epoch, sequence, cause };
+        self.set(stream, cause.map(successor));
+    }
+
+    fn set(&self, stream: Stream, next: Option<Successor>) {
         let mut entries = self.entries.lock();
+        let old_bytes = entries.bytes();
         entries.previous.remove(&stream);
-        entries.current.remove(&stream);
-        if let Some(cause) = cause {
+        let has_slot = entries.current.remove(&stream).is_some();
+        let count = entries.current.len() + entries.previous.len();
+        let fits = || has_slot || count < RESERVED_ENTRIES || self.memory.has_room();
+        if let Some(next) = next.filter(|_| fits()) {
             if entries.current.len() == GENERATION_SIZE {
                 entries.previous = std::mem::take(&mut entries.current);
             }
-            let sequence = increment_sequence(header.last_sequence(), 1);
-            let next = Successor { epoch: header.producer_epoch, sequence, cause };
             entries.current.insert(stream, next);
         }
         let is_empty = entries.current.is_empty() && entries.previous.is_empty();
         if is_empty {
             *entries = Generations::default();
         }
+        let capacity = entries.current.capacity() + entries.previous.capacity();
+        entries.capacity = entries.capacity.max(capacity);
+        self.memory.replace(old_bytes, entries.bytes());
         self.has_entries.store(!is_empty, Ordering::Relaxed);
+    }
+}
+
+impl Drop for Refusals {
+    fn drop(&mut self) {
+        if *self.has_entries.get_mut() {
+            self.memory.replace(self.entries.get_mut().bytes(), 0);
+        }
+    }
+}
+
+impl Generations {
+    fn bytes(&self) -> usize {
+        self.capacity * ENTRY_BYTES
     }
 }
 
@@ -130,4 +197,35 @@ fn stream_of(batch: &ProduceBatch) -> Option<(Stream, BatchHeader)> {
     };
     let log = (batch.partition.topic()?.id, index);
     Some((Stream { log, producer: header.producer_id }, header))
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_types::{PartitionIndex, TopicId};
+
+    use super::*;
+
+    fn refuse(refusals: &Refusals, producers: i64) -> usize {
+        let next = Successor { epoch: ProducerEpoch::new(0), sequence: 1, cause: Cause::Storage };
+        for producer in (0..producers).map(ProducerId::new) {
+            let log = (TopicId::ZERO, PartitionIndex::new(0));
+            refusals.set(Stream { log, producer }, Some(next));
+        }
+        let entries = refusals.entries.lock();
+        entries.current.len() + entries.previous.len()
+    }
+
+    #[test]
+    fn many_connections_stay_within_their_share_and_leave_room_for_another() {
+        let budget = ByteBudget::new(16 << 20);
+        let pool = budget.pool(Pool::ProducerState);
+        let memory = RefusalMemory::new(&budget);
+        let connections: Vec<_> = (0..100).map(|_| Refusals::new(&memory)).collect();
+        let remembered: Vec<_> = connections.iter().map(|each| refuse(each, 2_000)).collect();
+        assert_eq!((remembered[0], remembered[99]), (2_000, RESERVED_ENTRIES));
+        let share = pool.limit_bytes() / 8;
+        assert!((share..share * 3 / 2).contains(&pool.used_bytes()), "{}", pool.used_bytes());
+        drop(connections);
+        assert_eq!(pool.used_bytes(), 0);
+    }
 }
