@@ -141,13 +141,18 @@ suite("a new broker", {}, (test) => {
 
   test("charts throughput and latency, and notices when the broker is gone", async (ui, broker) => {
     await ui.visit("overview");
-    await broker.cli("bench", "produce", "events", "--records", "1000");
-    await ui.poll();
-    await ui.sees(/[KM]iB\/s/, ui.main.getByRole("figure").filter({ hasText: "Throughput" }));
-    await ui.sees(
-      /[1-9]\d* [µm]?s$/,
-      ui.main.getByRole("figure").filter({ hasText: "produce latency" }),
-    );
+    // A chart shows the value of its newest sample, so the traffic must last until that is seen.
+    let isSeen = false;
+    const produce = async () => {
+      while (!isSeen) await broker.cli("bench", "produce", "events", "--records", "1000");
+    };
+    /** @param {string} hasText */
+    const chart = (hasText) => ui.main.getByRole("figure").filter({ hasText });
+    const watch = async () => {
+      await ui.sees(/[KM]iB\/s/, chart("Throughput"));
+      await ui.sees(/[1-9]\d* [µm]?s$/, chart("produce latency"));
+    };
+    await Promise.all([produce(), watch().finally(() => (isSeen = true))]);
     await broker.stop();
     await ui.poll();
     await ui.sees("Unreachable");
