@@ -151,8 +151,8 @@ fn open_partitions(broker: &Arc<Broker>) -> PartitionTotals {
                     if let Some(Range { start, end }) = partition.lock().log.lost_start() {
                         opened.losses.push(format!(
                             "{}-{index}: the oldest segments, with offsets {start} to {}, are missing; \
-                             restore them before the broker is started. Once it has opened the log, \
-                             {ACCEPT_LOST_START}",
+                             they can be put back only until a broker opens the log. \
+                             Afterwards, {ACCEPT_LOST_START}",
                             topic.name,
                             end.plus(-1)
                         ));

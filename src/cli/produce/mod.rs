@@ -159,7 +159,10 @@ pub(super) async fn produce(
     let written =
         format!("{} to {}", format_count(sender.progress.records(), "record"), arguments.topic);
     let Err((error, first_unwritten)) = sent else { return Ok(writeln!(out, "{written}")?) };
-    let mut text = format!("{error}\nwritten: {written}, every line before line {first_unwritten}");
+    let mut text = format!("{error}\nwritten: {written}");
+    if first_unwritten > 1 {
+        text = format!("{text}, every line before line {first_unwritten}");
+    }
     if sender.first_unwritten.is_some() {
         text.push_str("; after a failed request, some later lines may be written too");
     }
