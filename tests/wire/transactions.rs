@@ -264,17 +264,24 @@ fn listed(mut response: ListTransactionsResponse) -> ListTransactionsResponse {
 
 /// As seen on Kafka 4.4.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_that_is_added_twice_has_one_entry() {
+async fn repeated_entries_are_merged_only_if_a_partition_is_unknown() {
     let mut session = crate::calls::Session::start().await;
+    session.create("known", 3, &[]).await;
     let producer = crate::transactional::Producer::init(&mut session, "id", 60_000).await;
-    let mut request = producer.add("unknown", 2);
-    request.v3_and_below_topics.extend(producer.add("unknown", 0).v3_and_below_topics);
-    let key = crate::transactional::ADD_PARTITIONS_TO_TXN;
-    let topics = added(session.call(key, 3, &request).await).results_by_topic_v3_and_below;
-    assert_eq!(topics.len(), 1);
-    let results = topics[0].results_by_partition.iter();
-    let codes: Vec<_> =
-        results.map(|result| (result.partition_index, result.partition_error_code)).collect();
-    assert_eq!(codes, [(0, 3), (2, 3)]);
+    let merged = vec![vec![(0, 3), (2, 3)]];
+    let echoed = vec![vec![(0, 0), (2, 0)], vec![(0, 0)]];
+    for (topic, expected) in [("unknown", merged), ("known", echoed)] {
+        let mut request = producer.add(topic, 2);
+        request.v3_and_below_topics.extend(producer.add(topic, 0).v3_and_below_topics);
+        request.v3_and_below_topics[0].partitions = vec![0, 2];
+        request.v3_and_below_topics[1].partitions = vec![0];
+        let key = crate::transactional::ADD_PARTITIONS_TO_TXN;
+        let topics = added(session.call(key, 3, &request).await).results_by_topic_v3_and_below;
+        let codes = topics.iter().map(|topic| {
+            let results = topic.results_by_partition.iter();
+            results.map(|result| (result.partition_index, result.partition_error_code)).collect()
+        });
+        assert_eq!(codes.collect::<Vec<Vec<_>>>(), expected);
+    }
     session.broker.stop().await;
 }

@@ -4,8 +4,6 @@
 //! request verification only. Those requests follow the rules of transaction version 2. Kafka
 //! advertises them to clients as well.
 
-use std::collections::HashMap;
-
 use highwater_broker::BoxFuture;
 use highwater_broker::session::{
     MetadataView, Session, TxnPartition, TxnPartitionError, TxnPartitions, TxnRequester,
@@ -20,8 +18,8 @@ use kafka_protocol::messages::add_partitions_to_txn_response::{
 };
 use kafka_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 
-use super::shared::denials;
 use super::shared::transactions::{self, SupportedCodes};
+use super::shared::{denials, duplicates};
 use crate::request::{HandlerResult, RequestContext};
 use crate::responses::coordinators;
 use crate::{ErrorCode, codec};
@@ -153,27 +151,29 @@ fn result(
     transaction: AddPartitionsToTxnTransaction,
     codes: Vec<ErrorCode>,
 ) -> AddPartitionsToTxnResult {
-    // Kafka includes a topic without partitions, unless the request only verifies or a lookup
-    // failed.
-    let includes_empty_topics = !transaction.verify_only && !codes.iter().any(is_lookup_error);
-    let is_included =
-        |topic: &AddPartitionsToTxnTopic| includes_empty_topics || !topic.partitions.is_empty();
+    let is_by_partition = transaction.verify_only || codes.iter().any(is_lookup_error);
     let mut codes = codes.into_iter();
-    // As in Kafka, a topic that is named twice has one entry.
-    let mut positions = HashMap::new();
-    let mut topics = Vec::new();
-    for topic in transaction.topics.into_iter().filter(is_included) {
+    let topics = transaction.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.into_iter().zip(codes.by_ref());
         let partitions = partitions.map(|(index, code)| {
             AddPartitionsToTxnPartitionResult::default()
                 .with_partition_index(index)
                 .with_partition_error_code(code.number())
         });
-        let position = *positions.entry(topic.name.clone()).or_insert(topics.len());
-        if position == topics.len() {
-            topics.push(AddPartitionsToTxnTopicResult::default().with_name(topic.name));
-        }
-        topics[position].results_by_partition.extend(partitions);
+        AddPartitionsToTxnTopicResult::default()
+            .with_results_by_partition(partitions.collect())
+            .with_name(topic.name)
+    });
+    let mut topics: Vec<_> = topics.collect();
+    // Kafka builds these results from a map of partitions, and the others from the request.
+    if is_by_partition {
+        topics.retain(|topic| !topic.results_by_partition.is_empty());
+        duplicates::merge_topics(
+            &mut topics,
+            |topic| topic.name.clone(),
+            |topic| &mut topic.results_by_partition,
+            |partition| partition.partition_index,
+        );
     }
     AddPartitionsToTxnResult::default()
         .with_topic_results(topics)
