@@ -110,6 +110,8 @@ class Comparison:
         unpaired = {side: [] for side in SIDES}
         for identity in sorted({*sides[KAFKA], *sides[HIGHWATER]}, key=repr):
             ours, theirs = (sides[side].get(identity, []) for side in SIDES)
+            if len(ours) > len(theirs) == 1:  # The one result for a repeated entry may be any of Kafka's.
+                ours = sorted(ours, key=lambda one: any(self.structs(path, one, theirs[0])))
             for pair in zip(ours, theirs):
                 yield from self.structs(path, *pair)
             unpaired[KAFKA] += ours[len(theirs):]

@@ -8,8 +8,9 @@ import re
 from collections.abc import Callable
 from typing import Any
 
+from .batches import CONTROL, taken_apart
 from .compare import errors_in
-from .world import HIGHWATER, KAFKA
+from .world import HIGHWATER, KAFKA, resolved
 
 CLASSIC_GROUP = "the group is a classic group"
 ILLEGAL_TOPIC = "it subscribes to an illegal topic name"
@@ -19,9 +20,14 @@ TOPIC_DELETED = "a topic was deleted in this chapter"
 KAFKA_FAILED = "Kafka failed with UNKNOWN_SERVER_ERROR"
 BOTH_DENIED = "both brokers denied it"
 KAFKA_DENIED = "Kafka denied it"
+STABLE_BELOW_START = "only Kafka's last stable offsets are below the log start offsets"
+ENDS_BEFORE_ABORT = "Highwater's records end before an abort marker"
 NO_PARTITIONS = "it has a topic without partitions"
 UNKNOWN_SERVER_ERROR = -1
 DENIALS = {29, 30, 31, 53}
+STABLE_OFFSETS = {"Fetch": "LastStableOffset", "ListOffsets": "Offset"}
+ABORT_KEY = "0800000000"
+"""The length, version and type in the key of an abort marker, in hexadecimal."""
 
 
 def before(chapter: Any, request: Any) -> list[str]:
@@ -36,7 +42,7 @@ def before(chapter: Any, request: Any) -> list[str]:
     return []
 
 
-def after(exchange: Any) -> list[str]:
+def after(chapter: Any, exchange: Any) -> list[str]:
     """The tags that follow from the responses."""
     failed = UNKNOWN_SERVER_ERROR in errors_in(exchange.answers[KAFKA])
     denying = {side for side, one in exchange.answers.items() if DENIALS & set(errors_in(one))}
@@ -46,8 +52,51 @@ def after(exchange: Any) -> list[str]:
         BOTH_DENIED: denying == {KAFKA, HIGHWATER},
         NO_PARTITIONS: lacks_partitions(exchange.request.value),
         ONLY_ILLEGAL_TOPICS: lacks_only_illegal_topics(exchange),
+        STABLE_BELOW_START: is_stable_below_start(chapter.world, exchange),
+        ENDS_BEFORE_ABORT: ends_before_abort(chapter.world, exchange),
     }
     return [tag for tag, is_true in holds.items() if is_true]
+
+
+def is_stable_below_start(world: Any, exchange: Any) -> bool:
+    """True if the offsets differ, and each of Highwater's is Kafka's, raised to the log start."""
+    field = STABLE_OFFSETS.get(exchange.request.api.name)
+    pairs = by_partition(world, exchange, field) if field else {}
+    differing = {key: pair for key, pair in pairs.items() if pair[0] != pair[1]}
+    return bool(differing) and all(
+        0 <= kafka < highwater == world.cut.get(key)
+        for key, (kafka, highwater) in differing.items()
+    )
+
+
+def ends_before_abort(world: Any, exchange: Any) -> bool:
+    """True if Highwater returns fewer batches, but some, and Kafka's next one is an abort marker."""
+    if exchange.request.api.name != "Fetch":
+        return False
+    records = by_partition(world, exchange, "Records").values()
+    pairs = [(taken_apart(kafka)[0], taken_apart(highwater)[0]) for kafka, highwater in records]
+    shorter = [(kafka, len(highwater)) for kafka, highwater in pairs if len(kafka) > len(highwater)]
+    return bool(shorter) and all(count > 0 and is_abort(kafka[count]) for kafka, count in shorter)
+
+
+def is_abort(batch: dict[str, Any]) -> bool:
+    return bool(batch["Attributes"] & CONTROL) and batch["Payload"][8:].startswith(ABORT_KEY)
+
+
+def by_partition(world: Any, exchange: Any, field: str) -> dict[Any, tuple[Any, Any]]:
+    """Kafka's and Highwater's value of a field, for each partition in both responses."""
+    def of(side: str) -> dict[Any, Any]:
+        response = exchange.answers[side] if isinstance(exchange.answers[side], dict) else {}
+        names = {resolved(topic.id, side): topic.name for topic in world.topics}
+        return {
+            (topic.get("Name") or topic.get("Topic") or names.get(topic.get("TopicId")),
+             partition["PartitionIndex"]): partition[field]
+            for topic in response.get("Responses") or response.get("Topics") or ()
+            for partition in topic["Partitions"] if field in partition
+        }
+
+    kafka, highwater = of(KAFKA), of(HIGHWATER)
+    return {key: (kafka[key], highwater[key]) for key in kafka.keys() & highwater.keys()}
 
 
 def lacks_only_illegal_topics(exchange: Any) -> bool:

@@ -9,7 +9,6 @@ from .world import Member
 EARLIER = "earlier in its session: "
 REFUSED = "its transaction has refused a batch of the producer there"
 TIE = "two assignors with as many votes"
-CUT = "records were deleted there"
 FOREIGN_MARKER = "a marker was written with an epoch that no coordinator gave"
 
 
@@ -19,13 +18,10 @@ def left_behind(world, request):
 
 
 def for_fetch(world, value):
-    names = {topic.id: topic.name for topic in world.topics}
     told = in_sessions(world, value)
     for topic in value["Topics"] or ():
         if topic.get("TopicId") == uuid.UUID(int=0):
             told.append("TopicId = that of a topic that never was")
-        name = names.get(topic.get("TopicId"), topic.get("Topic"))
-        told += [CUT for part in topic["Partitions"] or () if (name, part["Partition"]) in world.cut]
     return told
 
 

@@ -253,7 +253,7 @@ class Chapter:
         if self.lab.trace:
             self.lab.trace("".join(f"    {side}: {exchange.answers[side]}\n" for side in SIDES))
         request = exchange.request
-        request.oddities += evidence.after(exchange)
+        request.oddities += evidence.after(self, exchange)
         found = [("", one) for one in self.lab.comparison.differences(exchange)]
         learn(self.world, exchange)
         found += self.settler.after(request, self.world)

@@ -31,8 +31,6 @@ class Settler:
             self.transaction(value["TransactionalId"])
         if name == "JoinGroup" and value["GroupId"] and value.get("RebalanceTimeoutMs", 1) <= 0:
             self.sync_timeout(value["GroupId"])
-        if request.mangle:
-            return []
         found = []
         if name in ("CreateTopics", "DeleteTopics", "CreatePartitions") or name == "Metadata" and value.get("AllowAutoTopicCreation", True):
             found += self.topics(world)
@@ -45,7 +43,8 @@ class Settler:
             entities = [str(entry["Entity"]) for entry in value.get("Entries") or ()]
             is_distinct = len(set(entities)) == len(entities)
             found += self.until_same(self.request(name.replace("Alter", "Describe"), 0), None, lambda answer: is_distinct)
-        return found
+        # A broken frame may have changed something too, but what it asked for is not known.
+        return [] if request.mangle else found
 
     def acls(self):
         return self.until_same(self.request("DescribeAcls", 3, **acl_filter()), None, lambda answer: True)
