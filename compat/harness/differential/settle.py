@@ -14,6 +14,8 @@ from .values import BROKER, TOPIC
 from .world import KAFKA, SIDES
 
 SECONDS = 2.0
+BUSY_SECONDS = 30.0
+"""How long a broker may differ while it says itself that it has not finished."""
 PAUSE = 0.005
 ENDING = {"PrepareCommit", "PrepareAbort", "PrepareEpochFence"}
 UNCERTAIN = {5, 6, 14, 15, 16}
@@ -42,7 +44,7 @@ class Settler:
             # Kafka applies the first of two entries for one entity, so an early agreement may not last.
             entities = [str(entry["Entity"]) for entry in value.get("Entries") or ()]
             is_distinct = len(set(entities)) == len(entities)
-            found += self.until_same(self.request(name.replace("Alter", "Describe"), 0), None, lambda answer: is_distinct)
+            found += self.until_same(self.request(name.replace("Alter", "Describe"), 0), None, lambda answer: True, is_distinct)
         # A broken frame may have changed something too, but what it asked for is not known.
         return [] if request.mangle else found
 
@@ -81,13 +83,19 @@ class Settler:
         self.until(self.request("DescribeGroups", 5, Groups=[group]), lambda answers: not any(
             one["GroupState"] == "CompletingRebalance" for answer in answers.values() for one in answer["Groups"]))
 
-    def until_same(self, request, world, is_settled):
+    def until_same(self, request, world, is_settled, may_end_early=True):
         found = []
 
         def same(answers):
             found[:] = self.comparison.differences(self.last)
-            return not found and all(is_settled(answers[side]) for side in SIDES)
+            return may_end_early and not found and all(is_settled(answers[side]) for side in SIDES)
+
+        def is_busy():
+            return not all(is_settled(answer) for answer in self.last.answers.values() if isinstance(answer, dict))
+        limit = time.monotonic() + BUSY_SECONDS
         self.until(request, same)
+        while found and is_busy() and time.monotonic() < limit:
+            self.until(request, same)
         if world:
             learn(world, self.last)
         return [(f"{request.api.name} after it", one) for one in found]
