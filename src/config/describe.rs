@@ -12,6 +12,7 @@ use super::load::shown;
 use super::setting::value::Value;
 use super::setting::{Kind, Scope, Setting, Status, Update};
 use super::table;
+use crate::setting::trim_value;
 
 /// One entry of a DescribeConfigs response.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -266,7 +267,7 @@ fn broker_synonym(
         Source::DynamicDefault => layers.cluster.get(row.name),
         _ => None,
     };
-    let written = written.filter(|text| Some(text.trim()) == parsed.value.as_deref());
+    let written = written.filter(|text| Some(trim_value(text)) == parsed.value.as_deref());
     Synonym { value: written.cloned().or(parsed.value), ..parsed }
 }
 

@@ -60,6 +60,8 @@ pub use overrides::broker::validate_tls_changes;
 pub use properties::encoding::{EncodingError, decode_text};
 #[doc(hidden)]
 pub use properties::wide_encoding::{WIDE_ENCODINGS, WideEncoding};
+#[doc(hidden)]
+pub use setting::trim_value;
 pub use setting::units::{parse_bytes, parse_millis, without_unit};
 pub use setting::value::Value;
 

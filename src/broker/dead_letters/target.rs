@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use highwater_config::share::{check_dead_letter_name, creates_dead_letter_topics};
+use highwater_config::trim_value;
 use highwater_config::{SchemaValidation, TopicSettings};
 use highwater_metadata::ChangeError;
 use highwater_metadata::ConfigResource;
@@ -61,7 +62,7 @@ pub(super) fn find(
     let topic = image.topic(name).ok_or_else(|| TargetError::Missing(name.to_owned()))?;
     let overrides = image.overrides(&ConfigResource::Topic(topic.name.clone()));
     let is_set = |key, value: &str| {
-        overrides.get::<str>(key).is_some_and(|set| set.trim().eq_ignore_ascii_case(value))
+        overrides.get::<str>(key).is_some_and(|set| trim_value(set).eq_ignore_ascii_case(value))
     };
     if !is_set(ENABLED, "true") {
         return Err(TargetError::NotEnabled(name.to_owned()));

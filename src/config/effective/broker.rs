@@ -16,6 +16,7 @@ use super::topic::TopicSettings;
 use super::{connection_limits, gateway, paths, tiering, unsupported};
 use crate::findings::Conflict;
 use crate::layers::{Layers, Overrides, StaticValues};
+use crate::setting::trim_value;
 use crate::table;
 
 /// How record batches from producers are validated (`highwater.validation`).
@@ -390,7 +391,7 @@ fn listener_creation_rates(listeners: &[Listener], layers: Layers<'_>) -> Vec<u3
     let rate = |listener: &Listener| {
         let key = format!("listener.name.{}.{CREATION_RATE}", listener.name.to_lowercase());
         let text = layers.broker.get(&key).or_else(|| layers.cluster.get(&key));
-        text.and_then(|text| text.trim().parse().ok()).unwrap_or(UNLIMITED_CREATION_RATE)
+        text.and_then(|text| trim_value(text).parse().ok()).unwrap_or(UNLIMITED_CREATION_RATE)
     };
     listeners.iter().map(rate).collect()
 }

@@ -4,6 +4,7 @@ use highwater_types::{Timestamp, TopicName};
 
 use super::topic::{TimestampType, TopicSettings};
 use crate::layers::Overrides;
+use crate::setting::trim_value;
 use crate::setting::value::{InvalidValue, Value};
 use crate::table;
 
@@ -144,7 +145,7 @@ pub fn may_have_schedules(overrides: &Overrides) -> bool {
     is_schedule(overrides)
         || overrides
             .get(WAS_SCHEDULE)
-            .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+            .is_some_and(|value| trim_value(value).eq_ignore_ascii_case("true"))
 }
 
 /// Marks a topic while its schedule mode is turned off.

@@ -3,6 +3,7 @@
 
 use super::gateway::LISTEN;
 use crate::layers::{Layers, Overrides};
+use crate::setting::trim_value;
 use crate::setting::value::InvalidValue;
 
 /// The prefix of both configs. They have no broker defaults.
@@ -52,7 +53,7 @@ pub(crate) fn require_registry(
 }
 
 fn requirement(overrides: &Overrides, name: &str) -> Option<SchemaRequirement> {
-    match overrides.get(name)?.trim() {
+    match trim_value(overrides.get(name)?) {
         "id" => Some(SchemaRequirement::Id),
         "subject" => Some(SchemaRequirement::Subject),
         _ => None,

@@ -8,6 +8,7 @@ use super::broker::BrokerSettings;
 use super::topic::{Lookup, TopicSettings};
 use crate::findings::Conflict;
 use crate::layers::{Layers, Overrides};
+use crate::setting::trim_value;
 use crate::setting::value::InvalidValue;
 
 #[doc(hidden)]
@@ -183,7 +184,7 @@ pub fn is_tiering_config(name: &str) -> bool {
 }
 
 fn is_true(overrides: &Overrides, name: &str) -> bool {
-    overrides.get(name).is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
+    overrides.get(name).is_some_and(|text| trim_value(text).eq_ignore_ascii_case("true"))
 }
 
 /// Validates the overrides of a tiered topic as Kafka's `LogConfig` does, but allows compaction.

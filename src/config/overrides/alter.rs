@@ -1,5 +1,6 @@
 //! APPEND and SUBTRACT of IncrementalAlterConfigs.
 
+use crate::setting::trim_value;
 use crate::setting::value::{InvalidValue, Value};
 use crate::setting::{Kind, Setting};
 
@@ -58,5 +59,5 @@ fn list(
 }
 
 fn split(entries: &str) -> impl Iterator<Item = String> {
-    entries.split(',').map(|entry| entry.trim().to_owned()).filter(|entry| !entry.is_empty())
+    entries.split(',').map(|entry| trim_value(entry).to_owned()).filter(|entry| !entry.is_empty())
 }

@@ -5,6 +5,7 @@ use crate::effective::topic::TopicSettings;
 use crate::findings::Conflict;
 use crate::layers::{Layers, Overrides, StaticValues};
 use crate::listener_keys::ListenerKey;
+use crate::setting::trim_value;
 use crate::setting::value::InvalidValue;
 use crate::setting::{Scope, Update};
 use crate::table;
@@ -95,7 +96,7 @@ pub fn validate_changes(
 ) -> Result<(), InvalidBrokerOverride> {
     let changed = |key: &str| {
         let value = after.get(key).filter(|value| before.get(key) != Some(value))?;
-        value.trim().parse::<i64>().ok()
+        trim_value(value).parse::<i64>().ok()
     };
     if let Some(threads) = changed(CLEANER_THREADS) {
         check_cleaner_threads(current.number(CLEANER_THREADS), threads)?;
@@ -103,7 +104,7 @@ pub fn validate_changes(
     let is_rate = |key: &&String| key.ends_with(CONNECTION_CREATION_RATE);
     for key in after.keys().filter(is_rate).filter(|key| before.get(*key) != after.get(*key)) {
         let rate = &after[key];
-        if !rate.trim().parse::<i32>().is_ok_and(|rate| rate > 0) {
+        if !trim_value(rate).parse::<i32>().is_ok_and(|rate| rate > 0) {
             let reason = format!("Invalid {CONNECTION_CREATION_RATE} {rate}");
             return Err(InvalidBrokerOverride::Change(reason));
         }

@@ -3,6 +3,7 @@
 use crate::effective::group_bounds::GROUP_TYPES;
 use crate::effective::share::check_dead_letter_override;
 use crate::layers::{Layers, Overrides};
+use crate::setting::trim_value;
 use crate::setting::value::{InvalidValue, Value};
 use crate::table;
 
@@ -221,7 +222,7 @@ impl GroupConfig<'_> {
 
     fn check_unique_tags(self) -> Result<(), InvalidGroupOverride> {
         let text = self.overrides.get(RACK_TAGS).map(String::as_str).unwrap_or_default();
-        let mut tags: Vec<&str> = text.split(',').map(str::trim).collect();
+        let mut tags: Vec<&str> = text.split(',').map(trim_value).collect();
         tags.sort_unstable();
         if tags.windows(2).any(|pair| pair[0] == pair[1]) {
             return Err(InvalidGroupOverride::DuplicateTags);
@@ -230,7 +231,7 @@ impl GroupConfig<'_> {
     }
 
     fn assignor_is_known(self) -> Result<(), InvalidGroupOverride> {
-        let Some(name) = self.overrides.get(ASSIGNOR).map(|name| name.trim()) else {
+        let Some(name) = self.overrides.get(ASSIGNOR).map(|name| trim_value(name)) else {
             return Ok(());
         };
         let known = self.layers.list("group.streams.assignors");

@@ -5,6 +5,8 @@ pub(crate) mod units;
 pub(crate) mod valid;
 pub(crate) mod value;
 
+pub use self::parse::trim_value;
+
 use self::valid::Valid;
 
 /// The definition of a broker, topic or group setting.

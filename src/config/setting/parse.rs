@@ -7,6 +7,13 @@ use super::valid::Valid;
 use super::value::{InvalidValue, Value};
 use super::{Kind, Setting};
 
+/// Removes white space and control characters, as Java's `String.trim` does. Every reader of a
+/// stored value must use this, since validation does.
+#[doc(hidden)]
+pub fn trim_value(text: &str) -> &str {
+    text.trim_matches(|c: char| c <= ' ' || c.is_whitespace())
+}
+
 impl Setting {
     /// Parses and validates a value.
     pub fn parse(&self, text: &str) -> Result<Value, InvalidValue> {
@@ -26,7 +33,7 @@ impl Setting {
     }
 
     fn parse_kind(&self, text: &str) -> Result<Value, InvalidValue> {
-        let trimmed = text.trim();
+        let trimmed = trim_value(text);
         let number = |parsed: Option<i64>| {
             parsed.map(Value::Number).ok_or_else(|| self.not_a_number(trimmed))
         };
@@ -56,7 +63,7 @@ impl Setting {
         let needs_one = self.valid == Valid::NonEmptyList;
         let mut list: Vec<String> = Vec::new();
         let mut seen = HashSet::new();
-        for part in text.split(',').map(str::trim).filter(|_| !text.is_empty()) {
+        for part in text.split(',').map(trim_value).filter(|_| !text.is_empty()) {
             if part.is_empty() && needs_one {
                 continue;
             }

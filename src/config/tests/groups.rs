@@ -244,3 +244,10 @@ fn conflicting_group_bounds_fail_startup() {
         assert!(refusal.contains(reason), "{refusal}");
     }
 }
+
+/// Kafka 4.4 accepts such a value.
+#[test]
+fn control_characters_around_a_value_are_ignored() {
+    let setting = crate::table::group("consumer.session.timeout.ms").unwrap();
+    assert_eq!(setting.parse("\u{1a}50000\0 ").unwrap(), crate::Value::Number(50_000));
+}

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use highwater_config::trim_value;
 use highwater_metadata::{ConfigResource, Image};
 
 use crate::group_state::GroupSettings;
@@ -47,7 +48,7 @@ pub(super) fn assignment_interval_ms(settings: &GroupSettings, image: &Image, gr
 }
 
 fn number(overrides: &BTreeMap<String, String>, name: &str) -> Option<i32> {
-    overrides.get(name)?.trim().parse().ok()
+    trim_value(overrides.get(name)?).parse().ok()
 }
 
 /// The broker's bounds may have been narrowed since the group's value was set.

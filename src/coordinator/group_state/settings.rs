@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use highwater_config::Layers;
+use highwater_config::{Layers, trim_value};
 use highwater_metadata::{ConfigResource, Image};
 use highwater_types::BrokerId;
 
@@ -96,7 +96,7 @@ impl GroupSettings {
 
     /// The dynamic value of a broker config: per broker if set, else the cluster default.
     fn dynamic_value<T: FromStr>(&self, image: &Image, key: &str) -> Option<T> {
-        let changed = |resource| image.overrides(&resource).get(key)?.trim().parse().ok();
+        let changed = |resource| trim_value(image.overrides(&resource).get(key)?).parse().ok();
         changed(ConfigResource::Broker(self.node_id))
             .or_else(|| changed(ConfigResource::ClusterDefault))
     }

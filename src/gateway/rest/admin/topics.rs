@@ -4,7 +4,7 @@ use axum::Extension;
 use axum::response::Response;
 use highwater_broker::session::{DescribableLogs, MetadataView, Session, Sizes};
 use highwater_broker::topics::is_internal;
-use highwater_config::{Delivery, DescribedConfig, Overrides};
+use highwater_config::{Delivery, DescribedConfig, Overrides, trim_value};
 use highwater_gateway_service::admin::topics::{PartitionDescription, TopicSummary};
 use highwater_gateway_service::admin::{blocking, offsets, topics};
 use highwater_gateway_service::error::ApiError;
@@ -192,7 +192,7 @@ fn usage(
 fn kind(overrides: &Overrides) -> &'static str {
     let dead_letters = overrides.get("errors.deadletterqueue.group.enable");
     match Delivery::of(overrides) {
-        _ if dead_letters.is_some_and(|value| value.trim().eq_ignore_ascii_case("true")) => {
+        _ if dead_letters.is_some_and(|value| trim_value(value).eq_ignore_ascii_case("true")) => {
             "dead_letter"
         }
         Delivery::Immediate => "regular",
