@@ -345,6 +345,12 @@ fn apply_change(
             values.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect()
         }
         KeyChange::Incremental(changes) => {
+            // As in Kafka, an unknown operation precedes the errors of other keys.
+            for (_, operation) in changes {
+                if let ConfigOperation::Unknown(code) = operation {
+                    return Err(AlterConfigError::UnknownOperation(*code));
+                }
+            }
             let mut after = current_overrides.clone();
             for (key, operation) in changes {
                 match value_after(key, operation, current_overrides.get(key), setting(key))? {
