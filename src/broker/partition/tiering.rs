@@ -27,7 +27,8 @@ impl Partition {
         self.view().tiered_end().is_some()
     }
 
-    /// Takes the manifest lock of a log that has a manifest. Requires the cleaning lock. Blocks.
+    /// Takes the manifest lock of a log that has a manifest, which may be created meanwhile unless
+    /// the caller has the cleaning lock. Blocks.
     pub(crate) fn lock_tier_manifest(&self) -> Option<ManifestLock<'_>> {
         self.has_tier_manifest().then(|| self.tier().lock())
     }

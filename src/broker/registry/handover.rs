@@ -123,8 +123,7 @@ impl ClosedPartition {
                 _ => Ok(None),
             };
         };
-        // The cleaner and tiering must not touch a later directory of the same name.
-        drop((partition.cleaning().lock(), partition.lock_tier_manifest()));
+        self.registry.vacated.add(&partition);
         let from = partition.path();
         let log_dir = Arc::clone(&partition.directory());
         let env = log_dir.env();

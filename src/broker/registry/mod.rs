@@ -10,7 +10,7 @@
 //! - `downloads`: waiting for remote segments. `delivery`: the delay and holds of an opened log.
 //! - `placement`: which log directory holds which partition.
 //! - `checkpoints`: collects and writes the offset checkpoints.
-//! - `remove`, `stray`, `orphaned_transactions`: deleted topics and unknown directories.
+//! - `remove`, `stray`, `vacated`, `orphaned_transactions`: deleted topics and unknown directories.
 //! - `recovered_transactions`: the open transactions of logs that were just opened.
 //! - `missing`, `stored`: lost logs, and the list of logs for offline tools.
 //! - `closed_retention`, `closed_cleaning`: which unopened logs need retention or cleaning.
@@ -34,6 +34,7 @@ mod recovery_progress;
 mod remove;
 mod stored;
 pub(super) mod stray;
+mod vacated;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -64,6 +65,7 @@ pub(super) use self::recovered_transactions::RecoveredTransaction;
 use self::recovered_transactions::RecoveredTransactions;
 pub(super) use self::remove::remove_deleted_directory;
 pub use self::stored::StoredLog;
+use self::vacated::VacatedNames;
 use super::delivery_context::DeliveryContext;
 use super::deployment::Deployment;
 use super::dynamic_config::DynamicConfig;
@@ -99,6 +101,7 @@ pub struct PartitionRegistry {
     checked_for_cleaning: Mutex<BTreeSet<TopicPartition>>,
     pub(crate) deployment: Deployment,
     pub(super) orphaned_transactions: OrphanedTransactions,
+    vacated: VacatedNames,
     pub(super) recovered_transactions: RecoveredTransactions,
     /// In a cluster, set once this broker serves the partitions of the controller.
     is_coordinator: watch::Sender<bool>,
@@ -110,8 +113,7 @@ highwater_env::thread_safe! { PartitionRegistry {
     topics, metadata, placement, scheduler, listener, delivery_context, tail_pool, settings,
     dynamic_config, budget, health, remote_storage, next_retention_check, checked_for_cleaning,
     updating_policy, topics_changed, orphaned_transactions, recovered_transactions, is_coordinator,
-    deployment,
-    closed,
+    deployment, vacated, closed,
 }}
 
 /// The arguments of [`PartitionRegistry::new`].
@@ -212,6 +214,7 @@ impl PartitionRegistry {
             topics_changed: Arc::default(),
             checked_for_cleaning: Mutex::default(),
             orphaned_transactions: OrphanedTransactions::default(),
+            vacated: VacatedNames::default(),
             recovered_transactions: RecoveredTransactions::default(),
             closed: RwLock::new(false),
         })

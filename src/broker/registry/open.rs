@@ -135,6 +135,7 @@ impl ClosedPartition {
         log_dir: &Arc<LogDir>,
         import: &LogImport,
     ) -> Result<Arc<Partition>, OpenPartitionError> {
+        self.registry.vacated.wait_for(&self.name());
         let path = self.path_in(log_dir);
         let moved = log_dir.env().files.rename(import.directory(), &path);
         moved.map_err(|source| io_error(path, source))?;
@@ -241,6 +242,7 @@ impl ClosedPartition {
         if log_dir.is_offline() {
             return Err(OpenPartitionError::Offline);
         }
+        self.registry.vacated.wait_for(&self.name());
         let result = if state.is_being_created {
             self.create(&log_dir)
         } else {

@@ -58,9 +58,7 @@ impl PartitionRegistry {
         if let Some(partition) = &partition {
             partition.retire();
             slot.set_partition(None);
-            // Wait for the cleaner and for tiering, so that they cannot touch a later directory of
-            // the same name.
-            drop((partition.cleaning().lock(), partition.lock_tier_manifest()));
+            self.vacated.add(partition);
             self.orphan_transactions(partition, &name);
         }
         self.forget(&name);

@@ -138,3 +138,33 @@ async fn deletion_between_lookup_and_opening_the_log_is_an_unknown_partition() {
     assert!(matches!(deleted[..], [Err(DeleteRecordsError::UnknownPartition)]), "{deleted:?}");
     assert_healthy_and_stop(run).await;
 }
+
+/// The cleaner of a tiered log holds its lock while it waits for the object store.
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_next_log_of_that_name_waits_for_the_cleaner() {
+    let node = Node::new();
+    let run = node.start();
+    run.create("t", 1, &[]);
+    send(&run, "t").await;
+    let partition = run.broker.partitions.open_partitions().remove(0);
+    let next_directory = node.path().join("t-0");
+    let (has_lock, locked) = std::sync::mpsc::channel();
+    let (proceed, wait) = std::sync::mpsc::channel();
+    let cleaner = std::thread::spawn(move || {
+        let _cleaning = partition.cleaning().lock();
+        has_lock.send(()).unwrap();
+        wait.recv().unwrap();
+        next_directory.exists()
+    });
+    locked.recv().unwrap();
+    run.delete("t");
+    run.create("t", 1, &[]);
+    let other_topic = async {
+        run.create("u", 1, &[]);
+        send(&run, "u").await;
+        proceed.send(()).unwrap();
+    };
+    tokio::join!(biased; send(&run, "t"), other_topic);
+    assert!(!cleaner.join().unwrap(), "the next log was created under the cleaner");
+    assert_healthy_and_stop(run).await;
+}

@@ -165,7 +165,7 @@ impl Task {
             sync(&partition).await?;
             let shared = Arc::clone(&schedules);
             let write = move || {
-                // Topic deletion and a move wait for this lock before they rename the directory.
+                // A move waits for this lock, and so does a later log of the same name.
                 let _directory_stays = partition.cleaning().lock();
                 let is_cancelled = || partition.is_retired() || shared.shutdown.is_requested();
                 if is_cancelled() || partition.is_offline() {
