@@ -15,7 +15,12 @@ from .settle import PAUSE, SECONDS
 from .world import HIGHWATER, KAFKA
 
 GROUP_APIS = re.compile("Group|Heartbeat|OffsetCommit|OffsetFetch|OffsetDelete")
-OFFSET_METADATA_TOO_LARGE = 12
+OFFSET_METADATA_TOO_LARGE, INCONSISTENT_GROUP_PROTOCOL = 12, 23
+LEAVE_A_GROUP = {
+    "OffsetCommit": OFFSET_METADATA_TOO_LARGE,
+    "TxnOffsetCommit": OFFSET_METADATA_TOO_LARGE,
+    "JoinGroup": INCONSISTENT_GROUP_PROTOCOL,
+}
 
 
 def expire_before(chapter: Any, request: Any) -> None:
@@ -34,10 +39,10 @@ def expire_before(chapter: Any, request: Any) -> None:
 
 
 def expire_after(chapter: Any, exchange: Any) -> None:
-    """A commit that stores nothing creates a group in Kafka, which it does not list yet."""
+    """A commit or join that stores nothing creates a group in Kafka, which it does not list yet."""
     request = exchange.request
-    is_commit = request.api.name.endswith("OffsetCommit") and not request.mangle
-    if not is_commit or OFFSET_METADATA_TOO_LARGE not in errors_in(exchange.answers[KAFKA]):
+    error = LEAVE_A_GROUP.get(request.api.name)
+    if request.mangle or error not in errors_in(exchange.answers[KAFKA]):
         return
     group = request.value["GroupId"]
     if all(group not in listed for listed in list_groups(chapter).values()):

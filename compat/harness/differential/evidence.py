@@ -9,7 +9,7 @@ from collections.abc import Callable
 from typing import Any
 
 from .batches import CONTROL, taken_apart
-from .compare import errors_in
+from .compare import errors_in, is_today
 from .world import HIGHWATER, KAFKA, resolved
 
 CLASSIC_GROUP = "the group is a classic group"
@@ -22,6 +22,7 @@ BOTH_DENIED = "both brokers denied it"
 KAFKA_DENIED = "Kafka denied it"
 STABLE_BELOW_START = "only Kafka's last stable offsets are below the log start offsets"
 ENDS_BEFORE_ABORT = "Highwater's records end before an abort marker"
+SAME_TIME = "the records at both offsets have the same timestamp"
 NO_PARTITIONS = "it has a topic without partitions"
 UNKNOWN_SERVER_ERROR = -1
 DENIALS = {29, 30, 31, 53}
@@ -54,6 +55,7 @@ def after(chapter: Any, exchange: Any) -> list[str]:
         ONLY_ILLEGAL_TOPICS: lacks_only_illegal_topics(exchange),
         STABLE_BELOW_START: is_stable_below_start(chapter.world, exchange),
         ENDS_BEFORE_ABORT: ends_before_abort(chapter.world, exchange),
+        SAME_TIME: is_tie_of_timestamps(chapter, exchange),
     }
     return [tag for tag, is_true in holds.items() if is_true]
 
@@ -77,6 +79,29 @@ def ends_before_abort(world: Any, exchange: Any) -> bool:
     pairs = [(taken_apart(kafka)[0], taken_apart(highwater)[0]) for kafka, highwater in records]
     shorter = [(kafka, len(highwater)) for kafka, highwater in pairs if len(kafka) > len(highwater)]
     return bool(shorter) and all(count > 0 and is_abort(kafka[count]) for kafka, count in shorter)
+
+
+def is_tie_of_timestamps(chapter: Any, exchange: Any) -> bool:
+    """True if the offsets differ only where the broker with the lower one has given its time to the
+    batch at the higher one too."""
+    if exchange.request.api.name != "ListOffsets":
+        return False
+    times = by_partition(chapter.world, exchange, "Timestamp")
+
+    def is_tie(key: Any, offsets: tuple[int, int]) -> bool:
+        lower = offsets.index(min(offsets))
+        if not all(map(is_today, times[key])):
+            return False
+        position = {"Partition": key[1], "FetchOffset": max(offsets), "PartitionMaxBytes": 1 << 20}
+        topics = [{"Topic": key[0], "Partitions": [position]}]
+        fetch = chapter.maker.given(chapter.lab.known["Fetch"], 12, {"Topics": topics})
+        response = chapter.lab.wire.ask(fetch).answers[(KAFKA, HIGHWATER)[lower]]
+        batches = taken_apart(response["Responses"][0]["Partitions"][0]["Records"])[0]
+        return bool(batches) and batches[0]["MaxTime"] == times[key][lower]
+
+    pairs = by_partition(chapter.world, exchange, "Offset")
+    differing = {key: pair for key, pair in pairs.items() if pair[0] != pair[1]}
+    return bool(differing) and all(is_tie(key, pair) for key, pair in differing.items())
 
 
 def is_abort(batch: dict[str, Any]) -> bool:
