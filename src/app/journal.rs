@@ -1,7 +1,12 @@
 //! Tells the replay of a write-ahead journal what the cluster metadata says about its directory.
 
+use std::collections::HashMap;
+use std::path::{Path, PathBuf};
+
+use highwater_env::FileSystem;
 use highwater_log::DirectoryHistory;
 use highwater_metadata::Image;
+use highwater_storage::moved_logs::MovedLogs;
 use highwater_types::{BrokerId, DirectoryId, TopicId, TopicPartition};
 
 /// A log directory as the metadata describes it, before this run has registered.
@@ -10,6 +15,22 @@ pub struct RegisteredDirectory<'a> {
     pub image: &'a Image,
     pub node: BrokerId,
     pub id: Option<DirectoryId>,
+    pub path: &'a Path,
+    pub moved: &'a MovedLogs,
+}
+
+/// Finds the partitions that are not in the directories to which `image` assigns them. Blocks.
+#[doc(hidden)]
+pub fn find_moved_logs(
+    files: &dyn FileSystem,
+    directories: &[(&Path, Option<DirectoryId>)],
+    image: &Image,
+    node: BrokerId,
+) -> MovedLogs {
+    MovedLogs::find(files, directories, |name| {
+        let topic = image.topic(name.topic.as_str())?;
+        Some((topic.id, topic.partition(name.partition)?.directory_of(node)?))
+    })
 }
 
 impl DirectoryHistory for RegisteredDirectory<'_> {
@@ -38,5 +59,9 @@ impl DirectoryHistory for RegisteredDirectory<'_> {
             self.image.topic_by_id(topic).and_then(|topic| topic.partition(partition.partition));
         state
             .is_some_and(|state| state.directory_of(self.node).is_none_or(|id| Some(id) == self.id))
+    }
+
+    fn moved_logs(&self) -> HashMap<TopicPartition, PathBuf> {
+        self.moved.targets_of(self.path)
     }
 }

@@ -15,6 +15,7 @@ use highwater_metadata::{
     Image, MetadataLocation, MetadataStore, NodeIdentity, OpenMetadata, ValidatedLog,
 };
 use highwater_observe::info;
+use highwater_storage::moved_logs::MovedLogs;
 use highwater_storage::{
     FoundDirectory, LastShutdown, LogDirectory, MetaProperties, OpenDirectoryError,
 };
@@ -23,7 +24,7 @@ use highwater_types::{BrokerId, DirectoryId};
 use super::StartError;
 use super::cache_directory::CacheDirectory;
 use super::directories::{is_disk_failure, is_disk_full, reject_duplicates, reject_lost_metadata};
-use super::journal::RegisteredDirectory;
+use super::journal::{RegisteredDirectory, find_moved_logs};
 
 /// A node's directories, locked and validated but not modified.
 #[derive(Debug)]
@@ -35,6 +36,7 @@ pub struct Preflight {
     has_dedicated_metadata_dir: bool,
     /// The directories that could not be read.
     failed: Vec<FailedDirectory>,
+    moved: MovedLogs,
     metadata: ValidatedLog,
     /// In a cluster, this replaces `metadata`, which is empty.
     shared: Option<(SharedLog, Image)>,
@@ -79,11 +81,16 @@ impl Preflight {
         let metadata = ValidatedLog::read(env.files.as_ref(), &found)?;
         reject_lost_metadata(&directories)?;
         super::unenforced::reject_acls(&settings, metadata.image())?;
+        let places = log_directories.iter().map(|found| (found.path(), found.directory_id()));
+        let places = Vec::from_iter(places);
+        let moved =
+            find_moved_logs(env.files.as_ref(), &places, metadata.image(), settings.node_id);
         Ok(Self {
             settings,
             directories,
             has_dedicated_metadata_dir,
             failed,
+            moved,
             metadata,
             shared: None,
         })
@@ -159,7 +166,7 @@ impl Preflight {
         let node = self.node_id();
         let id = directory.directory_id();
         let directory = directory.path();
-        let history = &RegisteredDirectory { image, node, id };
+        let history = &RegisteredDirectory { image, node, id, path: directory, moved: &self.moved };
         run(StoredJournal { files, directory, history })
             .map_err(|source| OpenDirectoryError::Io { path: directory.to_owned(), source })
     }
@@ -187,11 +194,16 @@ impl Preflight {
     /// Opens the directories and the metadata log for writing. Blocks.
     pub fn claim(mut self, env: &Env) -> Result<ClaimedStorage, StartError> {
         self.replay_journals(env)?;
+        let epoch = self.image().broker(self.node_id()).map(|broker| broker.broker_epoch);
+        self.moved
+            .transfer_records(env.files.as_ref(), epoch)
+            .map_err(|(path, source)| OpenDirectoryError::Io { path: path.to_owned(), source })?;
         let Self {
             settings,
             directories,
             has_dedicated_metadata_dir,
             mut failed,
+            moved: _,
             metadata,
             shared,
         } = self;

@@ -72,6 +72,12 @@ pub fn deleted_name(partition: &TopicPartition, id: Uuid) -> String {
     suffixed_name(partition, id, "delete")
 }
 
+/// Returns the name of a `-delete` directory without its unique suffix.
+#[doc(hidden)]
+pub fn deleted_stem(name: &str) -> &str {
+    name.rsplit_once('.').map_or(name, |(stem, _)| stem)
+}
+
 /// Returns the directory name of a future log. As in Kafka it is not truncated, so it may exceed
 /// [`NAME_LENGTH_MAX`].
 pub fn future_name(partition: &TopicPartition, id: Uuid) -> String {

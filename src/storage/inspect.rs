@@ -303,7 +303,7 @@ fn parent_of(path: &Path) -> &Path {
     }
 }
 
-fn list_directories(
+pub(crate) fn list_directories(
     files: &dyn FileSystem,
     path: &Path,
 ) -> Result<Vec<(String, DirectoryName)>, OpenDirectoryError> {

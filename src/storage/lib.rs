@@ -24,6 +24,8 @@ pub mod log_starts;
 pub mod manifest;
 mod meta_properties;
 pub mod mirrored_file;
+#[doc(hidden)]
+pub mod moved_logs;
 pub mod quarantine;
 pub mod remote;
 #[doc(hidden)]
@@ -32,6 +34,8 @@ pub mod space_reserve;
 pub use self::inspect::FoundDirectory;
 pub use checkpoint_file::{CheckpointError, OffsetCheckpoint};
 pub use clean_shutdown::CleanShutdown;
+#[doc(hidden)]
+pub use directory_name::deleted_stem;
 pub use directory_name::{
     DirectoryName, METADATA_DIRECTORY, NAME_LENGTH_MAX, deleted_name, future_name, stray_name,
 };

@@ -11,7 +11,7 @@
 //! broker has run since. The epoch tells: each run replaces it in place, without a sync, since a
 //! wrong epoch only makes the entries lower bounds. Kafka ignores the file.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -62,35 +62,6 @@ impl LogStarts {
     pub fn renew(files: &dyn FileSystem, directory: &Path, broker_epoch: i64) -> io::Result<()> {
         let file = files.open(&Self::path_in(directory), OpenMode::Existing)?;
         file.write_all_at(header(broker_epoch).as_bytes(), 0)
-    }
-
-    /// Adds to each of `copies` the entries that the others have for partitions which its directory
-    /// now holds, because an operator has moved them. Returns the positions of the changed copies,
-    /// whose entries are only lower bounds from then on.
-    pub fn follow_moves(
-        copies: &mut [Self],
-        holds: impl Fn(usize, &TopicPartition) -> bool,
-        topic_id: impl Fn(&TopicName) -> Option<TopicId>,
-    ) -> BTreeSet<usize> {
-        let mut left_behind = Vec::new();
-        for (position, copy) in copies.iter().enumerate() {
-            let entries = copy.entries.iter().filter(|(name, (id, _))| {
-                !holds(position, name) && topic_id(&name.topic) == Some(*id)
-            });
-            left_behind.extend(entries.map(|(name, entry)| (name.clone(), *entry)));
-        }
-        let mut changed = BTreeSet::new();
-        for (name, (id, offset)) in left_behind {
-            for (position, copy) in copies.iter_mut().enumerate() {
-                let own = copy.entries.get(&name).filter(|own| own.0 == id).map(|own| own.1);
-                if holds(position, &name) && own < Some(offset) {
-                    copy.entries.insert(name.clone(), (id, offset));
-                    copy.broker_epoch = None;
-                    changed.insert(position);
-                }
-            }
-        }
-        changed
     }
 
     /// True if no broker has changed a log start offset without recording it here.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use highwater_log::topic_id_in;
 use highwater_metadata::Image;
 use highwater_observe::warn;
-use highwater_storage::deleted_name;
+use highwater_storage::{deleted_name, deleted_stem};
 use highwater_types::{BrokerId, TopicId, TopicPartition, Uuid};
 
 use super::PartitionLocations;
@@ -31,12 +31,12 @@ pub(super) fn discard_inherited(
     let mut deleted: HashMap<&str, Vec<TopicId>> = HashMap::new();
     for name in being_deleted {
         let id = topic_id_in(files, &directory.path().join(name)).ok().flatten();
-        deleted.entry(stem(name)).or_default().extend(id);
+        deleted.entry(deleted_stem(name)).or_default().extend(id);
     }
     let stored_partitions: BTreeSet<_> = stored_partitions.iter().collect();
     for name in checkpointed(directory) {
         let Some(topic) = image.topic(name.topic.as_str()) else { continue };
-        let ids = deleted.get(stem(&deleted_name(name, Uuid::ZERO)));
+        let ids = deleted.get(deleted_stem(&deleted_name(name, Uuid::ZERO)));
         let has_predecessor = ids.is_some_and(|ids| ids.iter().any(|id| *id != topic.id));
         // A clean shutdown wrote current entries for every log in use.
         let is_current = directory.manifest().topic_of(name) == Some(topic.id)
@@ -96,9 +96,4 @@ pub(super) fn discard_orphans(directory: &Arc<LogDir>, found: &PartitionLocation
 /// Returns the partitions that have an entry in any checkpoint read at startup.
 fn checkpointed(directory: &LogDir) -> BTreeSet<&TopicPartition> {
     CHECKPOINTS.iter().flat_map(|kind| directory.checkpoint_at_startup(*kind).keys()).collect()
-}
-
-/// Returns the name of a `-delete` directory without its unique suffix.
-fn stem(name: &str) -> &str {
-    name.rsplit_once('.').map_or(name, |(stem, _)| stem)
 }

@@ -21,7 +21,7 @@ use super::future_logs::{DiscoveredFutureLog, recover_future_logs};
 use super::{OpenBroker, PartitionLocations};
 use crate::background::moves::Move;
 use crate::listeners::DirectoryEventHandler;
-use crate::log_dir::{DirectoryFailures, FailedDirectory, LogDir, follow_moved_log_starts};
+use crate::log_dir::{DirectoryFailures, FailedDirectory, LogDir};
 use crate::registry::Placement;
 use crate::registry::stray::{StrayOrigin, UnknownDirectory, rename_to_stray};
 use crate::scheduler::{Job, Scheduler};
@@ -63,7 +63,6 @@ pub(super) fn start_directories(
     let mut directories = Vec::with_capacity(args.directories.len());
     let mut found = PartitionLocations::new();
     let mut future_logs = Vec::new();
-    follow_moved_log_starts(args.env.files.as_ref(), &args.directories, image);
     for directory in std::mem::take(&mut args.directories) {
         let held = known_partitions(&args.env, &directory, image, scheduler);
         let futures = directory.future_logs().to_vec();
@@ -96,7 +95,7 @@ pub(super) fn start_directories(
     }
     let moves =
         recover_future_logs(args, image, scheduler, &mut found, future_logs, !failed.is_empty());
-    update_directory_assignments(args, image, &found);
+    update_directory_assignments(args, image, &directories, &found);
     let absent = add_absent(&directories, &mut found, image, node);
     directories.iter().for_each(|directory| discard_orphans(directory, &found));
     let placement = Placement::new(directories, failed, found);
@@ -164,13 +163,20 @@ fn add_partitions(
     }
 }
 
-/// Updates the directory assignments in the metadata to match the disks.
-fn update_directory_assignments(args: &OpenBroker, image: &Image, found: &PartitionLocations) {
+/// Updates the directory assignments in the metadata to match the disks. A log with held batches
+/// keeps its assignment, by which the next replay finds it.
+fn update_directory_assignments(
+    args: &OpenBroker,
+    image: &Image,
+    directories: &[Arc<LogDir>],
+    found: &PartitionLocations,
+) {
     let node = args.settings.node_id;
     let corrections = found.iter().filter_map(|(name, directory)| {
         let topic = image.topic(name.topic.as_str())?;
         let assigned = topic.partition(name.partition)?.directory_of(node);
-        (assigned != Some(directory.id())).then(|| DirectoryAssignment {
+        let is_held = directories.iter().any(|any| any.has_held_batches(topic.id, name.partition));
+        (assigned != Some(directory.id()) && !is_held).then(|| DirectoryAssignment {
             topic: topic.id,
             partition: name.partition,
             directory: directory.id(),

@@ -1,11 +1,10 @@
 //! Reads and writes the log start offsets of a log directory, which are stored twice: in Kafka's
 //! checkpoint, and with a checksum and topic ids in [`LogStarts`].
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::io;
 
 use highwater_env::FileSystem;
-use highwater_metadata::Image;
 use highwater_observe::{Health, error};
 use highwater_storage::log_starts::LogStarts;
 use highwater_storage::manifest::Manifest;
@@ -25,35 +24,6 @@ pub(super) struct StoredLogStarts {
     /// The two files do not both have `offsets`.
     pub(super) needs_rewrite: bool,
     pub(super) corrections: Vec<LogStartCorrection>,
-}
-
-/// Records the log start offsets of partitions that an operator has moved in their new directories.
-/// Must precede the start of any directory, which discards the old entries. Blocks.
-pub(crate) fn follow_moved_log_starts(
-    files: &dyn FileSystem,
-    directories: &[LogDirectory],
-    image: &Image,
-) {
-    if directories.len() < 2 {
-        return;
-    }
-    // The start of a directory reports that its file cannot be read.
-    let read = |directory| Some((directory, read_copy(files, directory).ok()?));
-    let (directories, mut copies): (Vec<_>, Vec<_>) = directories.iter().filter_map(read).unzip();
-    let held: Vec<HashSet<_>> =
-        directories.iter().map(|directory| directory.partitions().iter().collect()).collect();
-    let holds = |position: usize, name: &TopicPartition| held[position].contains(name);
-    let topic_id = |name: &TopicName| image.topic(name.as_str()).map(|topic| topic.id);
-    for position in LogStarts::follow_moves(&mut copies, holds, topic_id) {
-        let path = directories[position].path();
-        if let Err(error) = copies[position].write(files, path) {
-            error!(directory = %path.display(), %error, "failed to record the log start offsets of partitions that were moved here; their deleted records may be served again");
-        }
-    }
-}
-
-fn read_copy(files: &dyn FileSystem, directory: &LogDirectory) -> io::Result<LogStarts> {
-    LogStarts::read(files, directory.path()).map(Option::unwrap_or_default)
 }
 
 impl StoredLogStarts {

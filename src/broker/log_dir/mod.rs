@@ -50,7 +50,6 @@ pub(super) use self::failures::DirectoryFailures;
 pub use self::failures::FailedDirectory;
 pub use self::log_starts::LogStartCorrection;
 use self::log_starts::StoredLogStarts;
-pub(super) use self::log_starts::follow_moved_log_starts;
 use self::open_logs::OpenLogs;
 use self::stale_entries::StaleEntries;
 use self::start_mark::StartMark;

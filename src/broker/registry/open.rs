@@ -350,7 +350,8 @@ impl ClosedPartition {
 
     /// Appends would take the offsets of acknowledged batches that are still to be replayed.
     fn check_no_held_batches(&self, log_dir: &LogDir) -> Result<(), OpenError> {
-        if !log_dir.has_held_batches(self.topic.id, self.slot.index) {
+        let is_held = |other: &Arc<LogDir>| other.has_held_batches(self.topic.id, self.slot.index);
+        if !self.registry.directories().iter().any(is_held) {
             return Ok(());
         }
         let reason = "the log was missing or inaccessible, or the disk was full, when the journal \

@@ -17,7 +17,7 @@ use highwater_metadata::{ConfigResource, Image};
 use highwater_storage::checkpoint_file::encode_offsets;
 use highwater_storage::log_starts::LogStarts;
 use highwater_storage::manifest::Manifest;
-use highwater_storage::{Checkpoint, DirectoryName, OffsetCheckpoint};
+use highwater_storage::{Checkpoint, DirectoryName};
 use highwater_types::{BrokerId, Offset, Timestamp, TopicName, TopicPartition};
 
 use super::BackupError;
@@ -81,9 +81,9 @@ pub(super) fn capture(
     let missing = missing(files, log_dirs, &snapshot, &earlier_image, image, written)?;
     let synced = recovery_points.iter().flatten().flat_map(|file| file.current(&creation_times));
     let synced = synced.map(|(name, offset)| (name.to_string(), offset)).collect();
+    let log_starts = log_starts.into_iter().zip(log_start_copies).collect();
     let node = log_dirs.identity().node_id;
-    let log_starts =
-        log_start_checkpoints(&snapshot.logs, log_starts, log_start_copies, &creation_times, node);
+    let log_starts = log_start_checkpoints(&snapshot.logs, log_starts, &creation_times, node);
     let losses = losses::find(&env.files, log_dirs, image, &snapshot.logs)?;
     let at = snapshot.time;
     Ok(Capture {
@@ -276,8 +276,7 @@ fn committed_future_logs(
 /// justify its log start offset may be later than the snapshot or a restore point.
 fn log_start_checkpoints(
     logs: &[PinnedLog],
-    checkpoints: Vec<Option<CheckpointFile>>,
-    mut copies: Vec<LogStarts>,
+    stored: Vec<(Option<CheckpointFile>, LogStarts)>,
     creation_times: &TopicCreationTimes<'_>,
     node: BrokerId,
 ) -> Vec<Option<Vec<u8>>> {
@@ -290,40 +289,15 @@ fn log_start_checkpoints(
     let image = creation_times.image;
     let last_broker_epoch = image.broker(node).map(|broker| broker.broker_epoch);
     let topic_id = |name: &TopicName| image.topic(name.as_str()).map(|topic| topic.id);
-    let held: HashSet<_> = logs.iter().map(|log| (log.root, log.name.as_str())).collect();
-    let holds = |root, name: &TopicPartition| held.contains(&(root, name.to_string().as_str()));
-    LogStarts::follow_moves(&mut copies, holds, topic_id);
-    let corrected = |(root, (file, copy)): (usize, (Option<CheckpointFile>, LogStarts))| {
+    let corrected = |(file, copy): (Option<CheckpointFile>, LogStarts)| {
         let mut offsets =
             file.as_ref().map(|file| file.not_stale(creation_times)).unwrap_or_default();
         copy.correct(&mut offsets, last_broker_epoch, topic_id);
         offsets.retain(|name, offset| *offset == Offset::ZERO || keep(name));
         match file {
             Some(file) => Some(file.encode(&offsets)),
-            None if copy.is_complete(last_broker_epoch) => Some(encode_offsets(&offsets)),
-            None if offsets.is_empty() => None,
-            None => {
-                raise_to_first_segments(&mut offsets, logs.iter().filter(|log| log.root == root));
-                Some(encode_offsets(&offsets))
-            }
+            None => copy.is_complete(last_broker_epoch).then(|| encode_offsets(&offsets)),
         }
     };
-    checkpoints.into_iter().zip(copies).enumerate().map(corrected).collect()
-}
-
-/// Completes log start offsets that are only lower bounds, so that no late start counts as a loss.
-fn raise_to_first_segments<'a>(
-    offsets: &mut OffsetCheckpoint,
-    logs: impl Iterator<Item = &'a PinnedLog>,
-) {
-    for log in logs {
-        if let DirectoryName::Partition(name) = DirectoryName::parse(&log.name)
-            && let Some(first) = log.segments.first()
-            && first.base_offset > Offset::ZERO
-            && log.tier_manifest.is_none()
-        {
-            let offset = offsets.entry(name).or_insert(first.base_offset);
-            *offset = first.base_offset.max(*offset);
-        }
-    }
+    stored.into_iter().map(corrected).collect()
 }

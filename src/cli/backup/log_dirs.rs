@@ -5,12 +5,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use highwater_app::journal::RegisteredDirectory;
+use highwater_app::journal::{RegisteredDirectory, find_moved_logs};
 use highwater_env::{FileSystem, LockError};
 use highwater_log::StoredJournal;
 use highwater_metadata::Image;
 use highwater_storage::checkpoint_file::decode_offsets;
 use highwater_storage::journal::JournalDamage;
+use highwater_storage::moved_logs::MovedLogs;
 use highwater_storage::{Checkpoint, LOCK_FILE, METADATA_DIRECTORY, MetaProperties, boot_mark};
 use highwater_types::Offset;
 
@@ -84,6 +85,13 @@ impl LogDirs {
         )))
     }
 
+    /// Blocks.
+    pub fn moved_logs(&self, files: &dyn FileSystem, image: &Image) -> MovedLogs {
+        let ids = self.identities.iter().map(|identity| identity.directory_id);
+        let places = Vec::from_iter(self.paths.iter().map(PathBuf::as_path).zip(ids));
+        find_moved_logs(files, &places, image, self.identity().node_id)
+    }
+
     /// Fails if a power failure has left batches that are only in a write-ahead journal, because
     /// the archive holds segments.
     pub fn check_journals_replayed(
@@ -91,6 +99,7 @@ impl LogDirs {
         files: &Arc<dyn FileSystem>,
         image: &Image,
     ) -> Result<(), BackupError> {
+        let moved = &self.moved_logs(files.as_ref(), image);
         for (path, identity) in self.paths.iter().zip(&self.identities) {
             // Without a reboot or a failed sync, the segments have everything.
             let lock = files.probe_lock(&path.join(LOCK_FILE));
@@ -99,8 +108,8 @@ impl LogDirs {
             {
                 continue;
             }
-            let history =
-                &RegisteredDirectory { image, node: identity.node_id, id: identity.directory_id };
+            let MetaProperties { node_id: node, directory_id: id, .. } = *identity;
+            let history = &RegisteredDirectory { image, node, id, path, moved };
             let journal = StoredJournal { files, directory: path, history };
             let batches = match journal.count_lacking() {
                 // A file that a running broker retires during the read looks damaged.

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use highwater_config::{Layers, StaticValues, TopicSettings};
-use highwater_env::FileSystem;
+use highwater_env::{FileSystem, Overlay};
 use highwater_log::{DamageRules, Evidence, StartMode, topic_id_in};
 use highwater_metadata::{ConfigResource, Image};
 use highwater_storage::journal::held::{self, HeldLogs};
@@ -34,6 +34,14 @@ pub(super) fn find(
 ) -> Result<Vec<String>, BackupError> {
     let node_id = log_dirs.identity().node_id;
     let broker_epoch = image.broker(node_id).map(|broker| broker.broker_epoch);
+    // As at startup, but in memory, a log that was moved by hand gets its records.
+    let moved = log_dirs.moved_logs(files.as_ref(), image);
+    let files = &match moved.is_empty() {
+        true => Arc::clone(files),
+        false => Arc::new(Overlay::new(Arc::clone(files))),
+    };
+    let transferred = moved.transfer_records(files.as_ref(), broker_epoch);
+    transferred.map_err(|(path, error)| BackupError::at(path)(error))?;
     let mut losses = Vec::new();
     for (index, root) in log_dirs.paths.iter().enumerate() {
         let directory = Directory { files, root, image, node_id, broker_epoch };

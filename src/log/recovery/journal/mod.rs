@@ -9,8 +9,9 @@ mod source;
 #[cfg(test)]
 mod tests;
 
+use std::collections::HashMap;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use highwater_env::{FileSystem, is_disk_full};
@@ -37,6 +38,10 @@ pub trait DirectoryHistory {
     fn was_last_used_by_kafka(&self) -> bool;
     /// True if the topic exists and the partition has not moved to another directory.
     fn is_assigned(&self, partition: &TopicPartition, topic: TopicId) -> bool;
+    /// The log directories to which an operator has moved partitions that are assigned to this one.
+    fn moved_logs(&self) -> HashMap<TopicPartition, PathBuf> {
+        HashMap::new()
+    }
 }
 
 /// The journal of a log directory that no broker writes to. All methods block.
@@ -102,6 +107,7 @@ impl StoredJournal<'_> {
             return Ok(());
         }
         let manifest = &Manifest::load(self.files, self.directory)?;
+        let moved = &self.history.moved_logs();
         for mut source in sources {
             let reader = JournalReader::open(files, &source.paths)?;
             let broker_epoch = source.broker_epoch(&reader);
@@ -115,7 +121,7 @@ impl StoredJournal<'_> {
                 source.deferred.broker_epoch = broker_epoch.unwrap_or_default();
             }
             let only = (source.kind == SourceKind::Deferred).then_some(&source.deferred.logs);
-            let pass = Pass { files, directory: self.directory, manifest, reader, only };
+            let pass = Pass { files, directory: self.directory, moved, manifest, reader, only };
             visit(&source, pass, is_stale)?;
         }
         Ok(())

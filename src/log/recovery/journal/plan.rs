@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use highwater_env::{
@@ -56,6 +56,8 @@ pub(super) enum Found {
 pub(super) struct Pass<'a> {
     pub(super) files: &'a dyn FileSystem,
     pub(super) directory: &'a Path,
+    /// The log directories of the partitions that have left `directory`.
+    pub(super) moved: &'a HashMap<TopicPartition, PathBuf>,
     pub(super) manifest: &'a Manifest,
     pub(super) reader: JournalReader,
     /// If set, the batches of other logs are skipped.
@@ -123,7 +125,8 @@ impl Pass<'_> {
     }
 
     fn open(&self, mode: Mode, segment: &SegmentId) -> io::Result<Result<Arc<dyn File>, Found>> {
-        let directory = self.directory.join(segment.partition.to_string());
+        let root = self.moved.get(&segment.partition).map_or(self.directory, PathBuf::as_path);
+        let directory = root.join(segment.partition.to_string());
         let named = topic_id_in(self.files, &directory)?;
         if named.or_else(|| self.manifest.topic_of(&segment.partition)) != Some(segment.topic_id) {
             return Ok(Err(Found::NoLog));
