@@ -11,7 +11,7 @@ use std::time::Duration;
 use highwater_log::schedule::firing_log::Target;
 use highwater_log::schedule::{TimerKey, target_hash};
 use highwater_observe::warn;
-use highwater_types::{PartitionIndex, TopicPartition};
+use highwater_types::{Offset, PartitionIndex, TopicPartition};
 
 use super::Schedules;
 
@@ -19,6 +19,9 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Added to the pause for each skipped record, so that skipping them again takes a small part of
 /// the scheduler's time.
 const RETRY_INTERVAL_PER_RECORD: Duration = Duration::from_micros(10);
+/// The same, while the metadata that forbids a target is unchanged. A retry can then only find
+/// records that have expired, for which it must read them all.
+const EXPIRY_INTERVAL_PER_RECORD: Duration = Duration::from_millis(10);
 
 /// The records that a failure holds back.
 #[derive(Clone, Copy, Debug)]
@@ -45,6 +48,10 @@ pub(super) struct BlockedTargets {
 struct Blocked {
     first_skipped: TimerKey,
     retry_at: Duration,
+    /// The end offset of the metadata that is the cause, if it is.
+    forbidden_by: Option<Offset>,
+    /// Replaces `retry_at` while that metadata is current.
+    expire_at: Duration,
 }
 
 impl BlockedTargets {
@@ -54,10 +61,32 @@ impl BlockedTargets {
 
     /// Blocks `scope`, whose records from `key` on have not been fired.
     pub(super) fn block(&mut self, scope: Scope<'_>, key: TimerKey, reason: &str) {
+        self.insert(scope, key, reason, None);
+    }
+
+    /// As [`Self::block`], for a cause that only metadata beyond `metadata_end` can remove.
+    pub(super) fn forbid(
+        &mut self,
+        scope: Scope<'_>,
+        key: TimerKey,
+        reason: &str,
+        metadata_end: Offset,
+    ) {
+        self.insert(scope, key, reason, Some(metadata_end));
+    }
+
+    fn insert(
+        &mut self,
+        scope: Scope<'_>,
+        key: TimerKey,
+        reason: &str,
+        forbidden_by: Option<Offset>,
+    ) {
         let hash = scope.hash();
         let schedules = &self.schedules;
         let retry_at = schedules.env.clock.monotonic() + RETRY_INTERVAL;
-        let blocked = self.blocked.entry(hash).or_insert(Blocked { first_skipped: key, retry_at });
+        let new = Blocked { first_skipped: key, retry_at, forbidden_by, expire_at: retry_at };
+        let blocked = self.blocked.entry(hash).or_insert(new);
         blocked.first_skipped = blocked.first_skipped.min(key);
         let subject = self.reported.entry(hash).or_insert_with(|| {
             warn!(partition = %self.source, %scope, reason, "cannot fire into a target; its records stay pending, and other targets are not affected");
@@ -84,6 +113,7 @@ impl BlockedTargets {
         let Some(blocked) = self.blocked.get_mut(&target) else { return false };
         blocked.first_skipped = blocked.first_skipped.min(key);
         blocked.retry_at += RETRY_INTERVAL_PER_RECORD;
+        blocked.expire_at += EXPIRY_INTERVAL_PER_RECORD;
         true
     }
 
@@ -93,6 +123,15 @@ impl BlockedTargets {
 
     /// Unblocks the targets whose pause is over, and returns the first record that they skipped.
     pub(super) fn take_due(&mut self, now: Duration) -> Option<TimerKey> {
+        if self.blocked.is_empty() {
+            return None;
+        }
+        let metadata_end = Some(self.schedules.metadata.image().end_offset);
+        for blocked in self.blocked.values_mut().filter(|blocked| blocked.retry_at <= now) {
+            if blocked.forbidden_by == metadata_end {
+                blocked.retry_at = blocked.expire_at.min(now + RETRY_INTERVAL);
+            }
+        }
         let due = self.blocked.extract_if(|_, blocked| blocked.retry_at <= now);
         due.map(|(_, blocked)| blocked.first_skipped).min()
     }
