@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::ops::Deref;
+use std::path::Path;
 use std::sync::Arc;
 
 use highwater::app::StartArgs;
@@ -98,8 +99,11 @@ impl TestBroker {
             ..base
         };
         change(&mut settings);
-        let handle =
-            testing::TestBroker::start_with(StartArgs { env, settings }).expect("a broker");
+        Self::start_on(directory, StartArgs { env, settings })
+    }
+
+    fn start_on(directory: DataDirectories, args: StartArgs) -> Self {
+        let handle = testing::TestBroker::start_with(args).expect("a broker");
         let running = Running { internals: handle.internals().expect("it is running"), handle };
         Self { address: running.addresses()[0], running, directory }
     }
@@ -113,6 +117,16 @@ impl TestBroker {
             directories.map(|entry| entry.file_name().into_string().expect("a name")).collect();
         names.sort();
         names
+    }
+
+    /// Shuts the broker down cleanly, lets `change` alter its directory, and starts it again.
+    pub(crate) async fn restart(self, env: Env, change: impl FnOnce(&Path)) -> Self {
+        let Self { running: Running { internals, handle }, directory, .. } = self;
+        let settings = BrokerSettings::clone(&internals.settings);
+        drop(internals);
+        tokio::task::spawn_blocking(move || handle.stop()).await.unwrap().expect("the logs close");
+        change(directory.path());
+        Self::start_on(directory, StartArgs { env, settings })
     }
 
     /// Shuts the broker down cleanly, as SIGTERM would.

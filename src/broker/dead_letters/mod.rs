@@ -48,7 +48,7 @@ const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::fr
 
 /// A write that has failed for this long no longer holds its source log, so that it cannot fill the
 /// disk. Its dead letters become pointers once retention has deleted their records.
-const HOLD_TIME_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
+pub(crate) const HOLD_TIME_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// The most batches that are on their way to other brokers.
 const SENDING_MAX: usize = 64;

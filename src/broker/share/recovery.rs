@@ -1,15 +1,23 @@
 //! Keeps records from being deleted after a startup or an adoption, until the dead letters that
 //! were left unwritten hold theirs again.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
+use highwater_coordinator::group_shard::GroupShard;
 use highwater_coordinator::runtime::ShardView;
+use highwater_coordinator::share::TopicIdPartition;
 use highwater_coordinator::share_state::{SharePartitionKey, ShareStates};
 use highwater_env as env;
 use highwater_metadata::{ConfigResource, Image};
+use highwater_observe::warn;
+use highwater_types::Offset;
 
 use super::{ShareDelivery, SharePartitionError};
+use crate::dead_letters::HOLD_TIME_MAX;
 use crate::delivery_context::Recovering;
+use crate::partition::{Hold, HoldReason};
+use crate::step::off_thread;
 
 impl ShareDelivery {
     /// Must precede retention and the first request.
@@ -18,24 +26,32 @@ impl ShareDelivery {
         let this = Arc::clone(self);
         // Detached: it ends at shutdown at the latest.
         drop(env::spawn(async move {
+            let recover = async {
+                let holds = this.wait_for_holds().await;
+                drop(recovering);
+                if !holds.is_empty() {
+                    this.env.clock.sleep(HOLD_TIME_MAX).await;
+                }
+            };
             tokio::select! {
                 () = this.shutdown.requested() => {}
-                () = this.wait_for_holds() => {}
+                () = recover => {}
             }
-            drop(recovering);
         }));
     }
 
     /// Returns `None` if no group has a dead-letter topic.
     pub(super) fn suspend_deletions(&self, image: &Image) -> Option<Recovering> {
-        let has_dead_letter_topic = |resource: &ConfigResource| match resource {
-            ConfigResource::Group(group) => {
-                self.coordinators.share_settings(group).dead_letters.is_some()
-            }
-            _ => false,
-        };
-        let is_needed = image.configs.keys().any(has_dead_letter_topic);
+        let is_needed = self.groups_with_dead_letters(image).next().is_some();
         is_needed.then(|| self.partitions.delivery_context.begin_recovery())
+    }
+
+    fn groups_with_dead_letters<'a>(&'a self, image: &'a Image) -> impl Iterator<Item = &'a str> {
+        let groups = image.configs.keys().filter_map(|resource| match resource {
+            ConfigResource::Group(group) => Some(&**group),
+            _ => None,
+        });
+        groups.filter(|group| self.coordinators.share_settings(group).dead_letters.is_some())
     }
 
     /// Loads the share-partitions, and waits until their dead letters hold their records. Returns
@@ -51,11 +67,38 @@ impl ShareDelivery {
         is_complete
     }
 
-    async fn wait_for_holds(self: &Arc<Self>) {
+    /// Returns the holds that stand in for those of share state which cannot be read.
+    async fn wait_for_holds(self: &Arc<Self>) -> Vec<Hold> {
         let visit = |keys: &mut Vec<SharePartitionKey>, shard: &ShardView<'_, ShareStates>| {
             keys.extend(shard.hard.with_unwritten_dead_letters().cloned());
         };
-        let (keys, _) = self.coordinators.fold_shards(Vec::new(), visit).await;
+        let (keys, shards) = self.coordinators.fold_shards(Vec::new(), visit).await;
         self.restore_holds(&keys).await;
+        // Where leaders can move, an offline shard moves too, and each adoption asks it again.
+        if shards.iter().all(Result::is_ok) || self.partitions.deployment.leaders_can_move() {
+            return Vec::new();
+        }
+        self.hold_all_sources().await
+    }
+
+    /// Holds the whole logs that groups with a dead-letter topic consume.
+    async fn hold_all_sources(&self) -> Vec<Hold> {
+        let image = self.metadata.image();
+        let groups = Vec::from_iter(self.groups_with_dead_letters(&image).map(str::to_owned));
+        let visit = move |all: &mut HashSet<TopicIdPartition>,
+                          shard: &ShardView<'_, GroupShard>| {
+            all.extend(groups.iter().flat_map(|id| shard.hard.share.initialized_partitions(id)));
+        };
+        let (sources, _) = self.coordinators.fold_shards(HashSet::new(), visit).await;
+        warn!(
+            partitions = sources.len(),
+            "share state is offline; keeping all records that groups with a dead-letter topic consume, for at most seven days"
+        );
+        let partitions = Arc::clone(&self.partitions);
+        let hold = move |source: TopicIdPartition| {
+            let log = partitions.find_by_id(source.topic, source.partition).open_existing();
+            Some(log.ok()??.hold(HoldReason::FailingDeadLetter, Offset::ZERO))
+        };
+        off_thread(move || sources.into_iter().filter_map(hold).collect()).await
     }
 }

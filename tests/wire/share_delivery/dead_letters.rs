@@ -1,7 +1,10 @@
 //! What a dead letter contains, and what happens while it cannot be written. The headers and their
 //! texts are those that Kafka 4.4.0 writes.
 
+use std::path::Path;
+
 use highwater::config::Codec;
+use highwater::env::Env;
 use highwater::log::builder::BatchTemplate;
 use highwater::log::compress::Compression;
 
@@ -39,6 +42,13 @@ impl Queue {
         let letters = decode(response.responses[0].partitions[0].records.as_ref().unwrap()).0;
         assert_eq!(letters.len(), count);
         letters
+    }
+
+    async fn restart(self, change: impl FnOnce(&Path)) -> Self {
+        let Self { admin, clock, topic_id } = self;
+        let env = Env { clock: Arc::<ManualClock>::clone(&clock), ..Env::system() };
+        let admin = Session::with(admin.broker.restart(env, change).await).await;
+        Self { admin, clock, topic_id }
     }
 
     /// Returns the error code.
@@ -220,6 +230,24 @@ async fn retention_keeps_a_record_for_a_week_while_its_dead_letter_waits() {
         assert_eq!(content(&queue.dead_letters(1).await[0]), rejected(expected, 0));
         queue.stop().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn records_are_kept_while_the_state_of_their_dead_letters_is_offline() {
+    const STATE: &str = "__share_group_state-0";
+    let settings = [("share.coordinator.state.topic.num.partitions", "1")];
+    let mut queue = Queue::start_with(&settings, &[], &[TARGET, COPY]).await;
+    let mut worker = queue.acquire(&[job("a")], Codec::None).await;
+    assert_eq!(worker.acknowledge(&[(0..=0, REJECT)]).await, 0);
+    queue.wait_for_metric(FAILURES, Some(1.0)).await;
+    let elsewhere = tempfile::tempdir().unwrap();
+    let away = elsewhere.path().join(STATE);
+    let mut queue = queue.restart(|root| std::fs::rename(root.join(STATE), &away).unwrap()).await;
+    assert_eq!(queue.delete_records(1).await, POLICY_VIOLATION);
+    let mut queue = queue.restart(|root| std::fs::rename(&away, root.join(STATE)).unwrap()).await;
+    queue.admin.create("dlq.g", 1, &[ENABLED]).await;
+    assert_eq!(content(&queue.dead_letters(1).await[0]), rejected(job("a"), 0));
+    queue.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
