@@ -24,7 +24,7 @@ impl Content {
         match self {
             Self::Present => None,
             Self::Lost => (!skips_lost).then_some("has been deleted or aborted, or cannot be read"),
-            Self::Uncommitted => Some("is held back by an open transaction"),
+            Self::Uncommitted => Some("is held back by an open transaction or its topic's delay"),
         }
     }
 }

@@ -103,6 +103,7 @@ async fn find(
                 listed.push(Listed { partition, letter, state });
             }
         }
+        reader.note_hidden_records();
     }
     Ok(listed)
 }

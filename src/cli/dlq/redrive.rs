@@ -114,6 +114,7 @@ impl Redrive<'_> {
             while let Some(fetched) = reader.next(&mut self.cluster).await? {
                 self.redrive_records(partition, fetched.records, fetched.next_offset).await?;
             }
+            reader.note_hidden_records();
         }
         Ok(())
     }
