@@ -1,8 +1,8 @@
 //! Keeps the cleaner out of a later directory with the name of one that was moved aside.
 //!
 //! The cleaner may be waiting for the object store. Neither the deletion of a topic nor the release
-//! of a partition waits for that, since the metadata and failovers would wait too. Only the next log
-//! of the same name does.
+//! of a partition waits for that, since the metadata and failovers would wait too. Only the next
+//! log of the same name does.
 
 use std::sync::{Arc, Weak};
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use highwater::broker::DeleteRecords;
 use highwater::cli::CommandLine;
+use highwater::env::{Disk, FileSystem};
 use highwater::types::Offset;
 
 use crate::support::broker::{Node, only};
@@ -132,6 +133,9 @@ async fn a_segment_that_is_lost_in_the_move_is_reported() {
     for (is_clean, lost) in [(true, 0), (true, 2), (false, 0)] {
         let node = written(is_clean).await;
         let segment = move_partition(&node).join(format!("{lost:020}.log"));
+        // The file system of these brokers has no boot id.
+        let mark = format!("highwater-boot 1 {}\n", Disk.boot_id().unwrap());
+        node.paths().iter().for_each(|root| fs::write(root.join(".lock"), &mark).unwrap());
         run_on(&["check"], &node.paths()).await.unwrap();
         let bytes = fs::read(&segment).unwrap();
         fs::remove_file(&segment).unwrap();
