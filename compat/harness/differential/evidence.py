@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import Any
 
 from .batches import CONTROL, taken_apart
+from .changed_byte import as_received
 from .compare import errors_in, is_today
 from .world import HIGHWATER, KAFKA, resolved
 
@@ -35,7 +36,7 @@ def before(chapter: Any, request: Any) -> list[str]:
     """The tags that hold just before `request` is sent."""
     name = request.api.name
     if name == "ConsumerGroupHeartbeat":
-        return of_heartbeat(chapter, request.value)
+        return of_heartbeat(chapter, as_received(request))
     if name in ("ConsumerGroupDescribe", "Fetch"):
         return [TOPIC_DELETED] if chapter.world.deleted else []
     if name == "Metadata":
@@ -72,7 +73,7 @@ def is_stable_below_start(world: Any, exchange: Any) -> bool:
 
 
 def ends_before_abort(world: Any, exchange: Any) -> bool:
-    """True if Highwater returns fewer batches, but some, and Kafka's next one is an abort marker."""
+    """True if Highwater returns some batches, and Kafka's go on with an abort marker."""
     if exchange.request.api.name != "Fetch":
         return False
     records = by_partition(world, exchange, "Records").values()

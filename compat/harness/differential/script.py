@@ -12,6 +12,7 @@ from harness.acls import acl_filter
 from harness.script import progress
 
 from . import empty_groups, evidence, restart, security
+from .changed_byte import changed_fields
 from .learn import learn
 from .left_behind import left_behind
 from .requests import Maker
@@ -217,6 +218,7 @@ class Chapter:
 
     def step(self, request):
         empty_groups.expire_before(self, request)
+        request.oddities += changed_fields(request)
         request.oddities += left_behind(self.world, request) + evidence.before(self, request) + [restart.RESTARTED] * self.has_restarted
         if self.lab.trace:
             self.lab.trace(f"{self.number}:{self.asked} {request.name} {request.value} {request.oddities}")
