@@ -46,7 +46,7 @@ pub(super) async fn wait(
 ) -> Produced {
     let parts = written.iter().flatten().map(|batch| {
         (
-            batch.target.clone(),
+            batch.target,
             BatchEnd { leader_epoch: batch.leader_epoch, end_offset: batch.appended.end_offset },
         )
     });
