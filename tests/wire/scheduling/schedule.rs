@@ -485,3 +485,31 @@ fn a_record_that_its_target_no_longer_accepts_blocks_no_other_record() {
     fixture.advance(MINUTE_MS);
     assert_eq!(fixture.values("wide"), ["ordinary", "keyless"]);
 }
+
+/// They are read again only to find the expired ones, so an expiry shows when that has happened.
+#[test]
+fn a_backlog_for_a_missing_partition_is_read_again_only_after_its_pause_or_a_remedy() {
+    const RECORDS: usize = 2_000;
+    let fixture = Fixture::with_timers();
+    assert_eq!(fixture.try_create("wide", 2, &[]).0, 0);
+    let misplaced = || {
+        let message = Message { key: Some(b"k".to_vec()), ..Message::after(10, "v") };
+        message.with("x-deliver-topic", "wide").with("x-deliver-partition", 1)
+    };
+    fixture.send("timers", &vec![misplaced(); RECORDS]);
+    fixture.send("timers", &[misplaced().with("x-expires-at", START_MS + 500)]);
+    fixture.run("topic delete wide").unwrap();
+    fixture.create("wide", &[]);
+    fixture.advance(10);
+    let pending = || fixture.metric("highwater_schedules_pending") as usize;
+
+    fixture.create("unrelated", &[]);
+    fixture.advance(10_000);
+    assert_eq!(pending(), RECORDS + 1);
+    fixture.advance(12_000);
+    assert_eq!(pending(), RECORDS);
+
+    fixture.run("topic add-partitions wide --total 2").unwrap();
+    fixture.advance(2_000);
+    assert_eq!(pending(), 0);
+}

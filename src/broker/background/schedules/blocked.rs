@@ -11,7 +11,7 @@ use std::time::Duration;
 use highwater_log::schedule::firing_log::Target;
 use highwater_log::schedule::{TimerKey, target_hash};
 use highwater_observe::warn;
-use highwater_types::{Offset, PartitionIndex, TopicPartition};
+use highwater_types::{PartitionIndex, TopicPartition};
 
 use super::Schedules;
 
@@ -19,8 +19,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Added to the pause for each skipped record, so that skipping them again takes a small part of
 /// the scheduler's time.
 const RETRY_INTERVAL_PER_RECORD: Duration = Duration::from_micros(10);
-/// The same, while the metadata that forbids a target is unchanged. A retry can then only find
-/// records that have expired, for which it must read them all.
+/// The same, while an [`Obstacle`] lasts. A retry can then only find records that have expired, for
+/// which it must read them all.
 const EXPIRY_INTERVAL_PER_RECORD: Duration = Duration::from_millis(10);
 
 /// The records that a failure holds back.
@@ -48,10 +48,17 @@ pub(super) struct BlockedTargets {
 struct Blocked {
     first_skipped: TimerKey,
     retry_at: Duration,
-    /// The end offset of the metadata that is the cause, if it is.
-    forbidden_by: Option<Offset>,
-    /// Replaces `retry_at` while that metadata is current.
+    obstacle: Option<Obstacle>,
+    /// Replaces `retry_at` while the obstacle lasts.
     expire_at: Duration,
+}
+
+/// A cause in the metadata of a target topic. Whether it lasts is known without reading a record.
+#[derive(Debug)]
+enum Obstacle {
+    UnusableTopic(String),
+    MissingPartition(String, PartitionIndex),
+    KeysRequired(String),
 }
 
 impl BlockedTargets {
@@ -64,15 +71,14 @@ impl BlockedTargets {
         self.insert(scope, key, reason, None);
     }
 
-    /// As [`Self::block`], for a cause that only metadata beyond `metadata_end` can remove.
-    pub(super) fn forbid(
-        &mut self,
-        scope: Scope<'_>,
-        key: TimerKey,
-        reason: &str,
-        metadata_end: Offset,
-    ) {
-        self.insert(scope, key, reason, Some(metadata_end));
+    /// As [`Self::block`], for records that the metadata of their target does not allow.
+    pub(super) fn forbid(&mut self, scope: Scope<'_>, key: TimerKey, reason: &str) {
+        let obstacle = match scope {
+            Scope::Topic(topic) => Obstacle::UnusableTopic(topic.to_owned()),
+            Scope::Partition(topic, index) => Obstacle::MissingPartition(topic.to_owned(), index),
+            Scope::Keyless(topic) => Obstacle::KeysRequired(topic.to_owned()),
+        };
+        self.insert(scope, key, reason, Some(obstacle));
     }
 
     fn insert(
@@ -80,12 +86,12 @@ impl BlockedTargets {
         scope: Scope<'_>,
         key: TimerKey,
         reason: &str,
-        forbidden_by: Option<Offset>,
+        obstacle: Option<Obstacle>,
     ) {
         let hash = scope.hash();
         let schedules = &self.schedules;
         let retry_at = schedules.env.clock.monotonic() + RETRY_INTERVAL;
-        let new = Blocked { first_skipped: key, retry_at, forbidden_by, expire_at: retry_at };
+        let new = Blocked { first_skipped: key, retry_at, obstacle, expire_at: retry_at };
         let blocked = self.blocked.entry(hash).or_insert(new);
         blocked.first_skipped = blocked.first_skipped.min(key);
         let subject = self.reported.entry(hash).or_insert_with(|| {
@@ -123,12 +129,8 @@ impl BlockedTargets {
 
     /// Unblocks the targets whose pause is over, and returns the first record that they skipped.
     pub(super) fn take_due(&mut self, now: Duration) -> Option<TimerKey> {
-        if self.blocked.is_empty() {
-            return None;
-        }
-        let metadata_end = Some(self.schedules.metadata.image().end_offset);
         for blocked in self.blocked.values_mut().filter(|blocked| blocked.retry_at <= now) {
-            if blocked.forbidden_by == metadata_end {
+            if blocked.obstacle.as_ref().is_some_and(|obstacle| obstacle.lasts(&self.schedules)) {
                 blocked.retry_at = blocked.expire_at.min(now + RETRY_INTERVAL);
             }
         }
@@ -162,6 +164,22 @@ impl BlockedTargets {
         {
             self.schedules.context.metrics.blocked_targets.decrement();
             self.schedules.health.forget(subject);
+        }
+    }
+}
+
+impl Obstacle {
+    fn lasts(&self, schedules: &Schedules) -> bool {
+        let image = schedules.metadata.image();
+        let policy = |name: &str| schedules.partitions.target_policy(image.topic(name)?).ok();
+        match self {
+            Self::UnusableTopic(name) => policy(name).is_none(),
+            Self::MissingPartition(name, index) => {
+                image.topic(name).is_some_and(|topic| topic.partition(*index).is_none())
+            }
+            Self::KeysRequired(name) => {
+                policy(name).is_some_and(|policy| policy.rules.keys_required)
+            }
         }
     }
 }

@@ -90,7 +90,6 @@ impl<'a> Planner<'a> {
         let mut records = self.read(&timers)?;
         // Records without a key share a partition within a round, which saves syncs.
         let rotation = self.schedules.env.random.next_u64() as usize;
-        let metadata_end = self.schedules.metadata.image().end_offset;
         for timer in &timers {
             let offset = timer.key.offset();
             let Some(record) = records.remove(&offset) else {
@@ -107,9 +106,7 @@ impl<'a> Planner<'a> {
                         self.round.add(position, timer.key, &record, clock.expiry_time())
                     }
                     Ok(None) => {}
-                    Err((scope, reason)) => {
-                        self.blocked.forbid(scope, timer.key, &reason, metadata_end)
-                    }
+                    Err((scope, reason)) => self.blocked.forbid(scope, timer.key, &reason),
                 }
             }
         }
