@@ -9,8 +9,14 @@
 //! 1. Startup fails if it is the metadata directory.
 //! 2. Startup fails if it is the metadata directory and another directory is already formatted.
 
-use highwater_env::LockError;
-use highwater_storage::{FoundDirectory, OpenDirectoryError};
+use highwater_env::{FileSystem, LockError};
+use highwater_log::topic_id_in;
+use highwater_metadata::Image;
+use highwater_storage::manifest::Manifest;
+use highwater_storage::{FoundDirectory, LastShutdown, OpenDirectoryError};
+use highwater_types::{BrokerId, DirectoryId, TopicPartition};
+
+use super::journal::assignment;
 
 pub(super) fn is_disk_full(error: &OpenDirectoryError) -> bool {
     matches!(error, OpenDirectoryError::Io { source, .. } if highwater_env::is_resource_exhausted(source))
@@ -48,6 +54,45 @@ pub(super) fn reject_lost_metadata(
         formatted.path().display()
     );
     Err(OpenDirectoryError::CannotServe { path: directories[0].path().to_owned(), reason })
+}
+
+/// Rejects a log that was moved by hand after a crash, while its previous directory is unavailable.
+/// Appends would take the offsets of the records in that directory's journal. Blocks.
+pub(super) fn reject_moves_without_journal(
+    files: &dyn FileSystem,
+    directories: &[FoundDirectory],
+    image: &Image,
+    node: BrokerId,
+) -> Result<(), OpenDirectoryError> {
+    let Some(broker) = image.broker(node).filter(|broker| broker.is_by_highwater()) else {
+        return Ok(());
+    };
+    let is_available = |id: &DirectoryId| {
+        directories.iter().any(|directory| directory.directory_id() == Some(*id))
+    };
+    let unavailable = Vec::from_iter(broker.log_dirs.iter().filter(|id| !is_available(id)));
+    let has_crashed = |found: &&FoundDirectory| found.last_shutdown() == LastShutdown::Unclean;
+    for directory in directories.iter().filter(|_| !unavailable.is_empty()).filter(has_crashed) {
+        // The directory fails later if this cannot be read.
+        let Ok(recorded) = Manifest::read_entries(files, directory.path()) else { continue };
+        let is_moved = |name: &&TopicPartition| {
+            let path = directory.path().join(name.to_string());
+            assignment(image, node, name).is_some_and(|(topic, home)| {
+                unavailable.contains(&&home)
+                    && recorded.get(name) != Some(&topic)
+                    && topic_id_in(files, &path).ok().flatten() == Some(topic)
+            })
+        };
+        if let Some(name) = directory.partitions().find(is_moved) {
+            let reason = "it was moved here after a crash, and its previous log directory is \
+                          unavailable, whose journal may hold acknowledged records. Mount that \
+                          directory. If it is lost, move the partition out of the log directories, \
+                          start and stop the broker, and move it back";
+            let path = directory.path().join(name.to_string());
+            return Err(OpenDirectoryError::CannotServe { path, reason: reason.to_owned() });
+        }
+    }
+    Ok(())
 }
 
 /// Rejects two paths to the same directory. A process may lock a file twice, so this compares

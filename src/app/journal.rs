@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
 use highwater_env::FileSystem;
-use highwater_log::DirectoryHistory;
+use highwater_log::{DirectoryHistory, topic_id_in};
 use highwater_metadata::Image;
 use highwater_storage::moved_logs::MovedLogs;
 use highwater_types::{BrokerId, DirectoryId, TopicId, TopicPartition};
@@ -27,10 +27,18 @@ pub fn find_moved_logs(
     image: &Image,
     node: BrokerId,
 ) -> MovedLogs {
-    MovedLogs::find(files, directories, |name| {
-        let topic = image.topic(name.topic.as_str())?;
-        Some((topic.id, topic.partition(name.partition)?.directory_of(node)?))
-    })
+    let topic_in = |path: &Path| topic_id_in(files, path).ok().flatten();
+    MovedLogs::find(files, directories, |name| assignment(image, node, name), topic_in)
+}
+
+/// Returns the topic id and the log directory of a partition.
+pub(super) fn assignment(
+    image: &Image,
+    node: BrokerId,
+    name: &TopicPartition,
+) -> Option<(TopicId, DirectoryId)> {
+    let topic = image.topic(name.topic.as_str())?;
+    Some((topic.id, topic.partition(name.partition)?.directory_of(node)?))
 }
 
 impl DirectoryHistory for RegisteredDirectory<'_> {

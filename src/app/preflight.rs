@@ -23,7 +23,10 @@ use highwater_types::{BrokerId, DirectoryId};
 
 use super::StartError;
 use super::cache_directory::CacheDirectory;
-use super::directories::{is_disk_failure, is_disk_full, reject_duplicates, reject_lost_metadata};
+use super::directories::{
+    is_disk_failure, is_disk_full, reject_duplicates, reject_lost_metadata,
+    reject_moves_without_journal,
+};
 use super::journal::{RegisteredDirectory, find_moved_logs};
 
 /// A node's directories, locked and validated but not modified.
@@ -80,6 +83,12 @@ impl Preflight {
         };
         let metadata = ValidatedLog::read(env.files.as_ref(), &found)?;
         reject_lost_metadata(&directories)?;
+        reject_moves_without_journal(
+            env.files.as_ref(),
+            &directories,
+            metadata.image(),
+            settings.node_id,
+        )?;
         super::unenforced::reject_acls(&settings, metadata.image())?;
         let places = log_directories.iter().map(|found| (found.path(), found.directory_id()));
         let places = Vec::from_iter(places);

@@ -99,6 +99,12 @@ impl Manifest {
         })
     }
 
+    /// Returns the entries of a manifest that is not open. Blocks.
+    pub fn read_entries(files: &dyn FileSystem, directory: &Path) -> io::Result<Entries> {
+        let path = Self::path_in(directory);
+        Ok(State::decode(&files.read(&path)?.unwrap_or_default(), &path).entries)
+    }
+
     pub fn path_in(directory: &Path) -> PathBuf {
         directory.join(FILE_NAME)
     }

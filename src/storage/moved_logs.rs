@@ -14,10 +14,15 @@ use highwater_types::{DirectoryId, TopicId, TopicPartition, Uuid};
 use crate::checkpoint_file::decode_offsets;
 use crate::inspect::list_directories;
 use crate::log_starts::LogStarts;
+use crate::manifest::Manifest;
 use crate::{
     Checkpoint, CleanShutdown, DirectoryName, OffsetCheckpoint, deleted_name, deleted_stem,
     log_start_mark,
 };
+
+/// All but the log start offsets, which have rules of their own.
+const OTHER_CHECKPOINTS: [Checkpoint; 3] =
+    [Checkpoint::HighWatermark, Checkpoint::Cleaner, Checkpoint::RecoveryPoint];
 
 /// The logs that are missing from their assigned directory, and present in another one.
 #[derive(Debug, Default)]
@@ -44,12 +49,14 @@ struct Listing {
 }
 
 impl MovedLogs {
-    /// `assignment` returns the topic id and the directory that the metadata has for a partition.
+    /// `assignment` returns the topic id and the directory that the metadata has for a partition,
+    /// and `topic_in` the topic id in a partition directory.
     /// Leaves out a directory that cannot be listed, whose own checks report that. Blocks.
     pub fn find(
         files: &dyn FileSystem,
         directories: &[(&Path, Option<DirectoryId>)],
         assignment: impl Fn(&TopicPartition) -> Option<(TopicId, DirectoryId)>,
+        topic_in: impl Fn(&Path) -> Option<TopicId>,
     ) -> Self {
         if directories.len() < 2 {
             return Self::default();
@@ -58,15 +65,22 @@ impl MovedLogs {
             .iter()
             .filter_map(|(path, id)| Some((*path, *id, Listing::of(files, path)?)));
         let listed = Vec::from_iter(listed);
+        // A directory that was offline during a deletion still has the logs of that topic.
+        let has_log = |root: &Path, listing: &Listing, name: &TopicPartition, topic: TopicId| {
+            listing.partitions.contains(name)
+                && topic_in(&root.join(name.to_string())).is_none_or(|found| found == topic)
+        };
         let mut moves = Vec::new();
         for (to, _, target) in &listed {
             let assigned =
                 target.partitions.iter().filter_map(|name| Some((name, assignment(name)?)));
             let assigned = Vec::from_iter(assigned);
-            for (from, id, source) in &listed {
+            for (from, id, source) in listed.iter().filter(|(from, ..)| from != to) {
                 let logs: BTreeMap<_, _> = (assigned.iter())
-                    .filter(|(name, (_, home))| {
-                        Some(*home) == *id && !source.partitions.contains(name)
+                    .filter(|(name, (topic, home))| {
+                        Some(*home) == *id
+                            && has_log(to, target, name, *topic)
+                            && !has_log(from, source, name, *topic)
                     })
                     .map(|(name, (topic, _))| ((*name).clone(), *topic))
                     .collect();
@@ -97,23 +111,29 @@ impl MovedLogs {
     }
 
     /// Copies the records of the moved logs to their new directories, durably. This may be
-    /// repeated, because it only raises offsets. An error comes with its directory. Blocks.
+    /// repeated. An error comes with the new directory. Blocks.
     pub fn transfer_records(
         &self,
         files: &dyn FileSystem,
         last_broker_epoch: Option<i64>,
     ) -> Result<(), (&Path, io::Error)> {
         self.0.iter().try_for_each(|moved| {
-            moved.transfer(files, last_broker_epoch).map_err(|error| (moved.to.as_path(), error))
+            moved.transfer(files, last_broker_epoch).map_err(|error| {
+                let source = moved.from.display();
+                let text =
+                    format!("cannot copy the checkpoints of logs moved from {source}: {error}");
+                (moved.to.as_path(), io::Error::new(error.kind(), text))
+            })
         })
     }
 }
 
 impl Move {
     fn transfer(&self, files: &dyn FileSystem, epoch: Option<i64>) -> io::Result<()> {
-        // This comes first, because the existence of the other files changes what the mark proves.
+        self.discard_predecessors(files)?;
+        // This precedes the others, because the existence of the other files changes what the mark proves.
         self.transfer_log_starts(files, epoch)?;
-        for kind in [Checkpoint::HighWatermark, Checkpoint::Cleaner, Checkpoint::RecoveryPoint] {
+        for kind in OTHER_CHECKPOINTS {
             let mut offsets = kind.read_in(files, &self.to)?;
             if raise(&mut offsets, &self.entries(files, kind)?) {
                 kind.write_in(files, &self.to, &offsets)?;
@@ -126,6 +146,22 @@ impl Move {
             }
         }
         files.sync_dir(&self.to)
+    }
+
+    /// Discards the target's entries of a deleted topic of the same name, which it has if it was
+    /// offline during that deletion.
+    fn discard_predecessors(&self, files: &dyn FileSystem) -> io::Result<()> {
+        let recorded = Manifest::read_entries(files, &self.to)?;
+        let is_replaced = |name: &TopicPartition| {
+            self.logs.get(name).zip(recorded.get(name)).is_some_and(|(new, old)| new != old)
+        };
+        for kind in [Checkpoint::LogStart].into_iter().chain(OTHER_CHECKPOINTS) {
+            let mut offsets = kind.read_in(files, &self.to)?;
+            if offsets.extract_if(.., |name, _| is_replaced(name)).count() > 0 {
+                kind.write_in(files, &self.to, &offsets)?;
+            }
+        }
+        Ok(())
     }
 
     fn transfer_log_starts(&self, files: &dyn FileSystem, epoch: Option<i64>) -> io::Result<()> {

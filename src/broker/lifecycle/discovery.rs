@@ -2,14 +2,15 @@
 //!
 //! - A partition that the metadata does not know is renamed to `-stray`, as in Kafka. If its topic
 //!   is known to be deleted, the interrupted deletion is finished instead.
-//! - If two log directories hold the same partition, the one named by the metadata is used and the
-//!   other copy becomes a stray.
+//! - If two log directories hold the same partition, the one named by the metadata is used, unless
+//!   it has the log of another topic id. The other copy becomes a stray.
 //! - If the metadata names a different log directory than the one that holds the partition, the
 //!   metadata is updated (Kafka's `ReplicaManager.maybeUpdateTopicAssignment`).
 
 use std::sync::Arc;
 
 use highwater_env::{Env, Pool};
+use highwater_log::topic_id_in;
 use highwater_metadata::{DirectoryAssignment, Image};
 use highwater_observe::{error, info, warn};
 use highwater_storage::journal::JournalSettings;
@@ -146,7 +147,13 @@ fn add_partitions(
         };
         let topic = image.topic(name.topic.as_str());
         let assigned = topic.and_then(|topic| topic.partition(name.partition)?.directory_of(node));
-        let (kept, duplicate) = match assigned == Some(directory.id()) {
+        let claim = |holder: &LogDir| {
+            let path = holder.path().join(name.to_string());
+            let id = topic_id_in(holder.env().files.as_ref(), &path).ok().flatten();
+            let is_of_topic = id.is_none() || id == topic.map(|topic| topic.id);
+            (is_of_topic, assigned == Some(holder.id()))
+        };
+        let (kept, duplicate) = match claim(directory) > claim(other) {
             true => (Arc::clone(directory), Arc::clone(other)),
             false => (Arc::clone(other), Arc::clone(directory)),
         };

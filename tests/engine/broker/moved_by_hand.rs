@@ -9,7 +9,7 @@ use highwater::cli::CommandLine;
 use highwater::env::{Disk, FileSystem};
 use highwater::types::Offset;
 
-use crate::support::broker::{Node, only};
+use crate::support::broker::{BrokerRun, Node, only};
 
 const LOG_STARTS: &str = "log-start-offset-checkpoint";
 
@@ -98,13 +98,17 @@ async fn deleted_records_stay_deleted() {
 async fn deleted_records_stay_deleted_in_a_backup_from_before_the_next_start() {
     for case in CASES {
         let node = moved(case.0, case.1).await;
+        let moved_at =
+            jiff::Timestamp::from_millisecond(node.clock.wall().get()).unwrap().to_string();
         let work = tempfile::tempdir().unwrap();
         let archive = work.path().join("backup.tar.zst");
         let archive = archive.to_str().unwrap();
         run_on(&["backup", archive, "--strict"], &node.paths()).await.unwrap();
-        let restored = Node::with_directories(2);
-        run_on(&["restore", archive], &restored.paths()).await.unwrap();
-        assert_starts_at_2(&restored, case).await;
+        for words in [&["restore", archive][..], &["restore", archive, "--at", &moved_at]] {
+            let restored = Node::with_directories(2);
+            run_on(words, &restored.paths()).await.unwrap();
+            assert_starts_at_2(&restored, case).await;
+        }
         assert_starts_at_2(&node, case).await;
     }
 }
@@ -144,5 +148,82 @@ async fn a_segment_that_is_lost_in_the_move_is_reported() {
         let run = node.start();
         assert_eq!(run.values("t", 0, 2).await, [(2, "c".to_owned())]);
         run.stop().await;
+    }
+}
+
+/// Creates `t` in the second directory.
+fn create_in_second(run: &BrokerRun) {
+    run.create("first", 1, &[]);
+    run.create("t", 1, &[]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_crash_a_moved_log_waits_for_its_previous_directory() {
+    let node = Node::with_directories(2);
+    let run = node.start();
+    create_in_second(&run);
+    run.send_value("first", "x").await;
+    run.send_value("t", "a").await;
+    run.crash().await;
+    let moved = move_partition(&node);
+    assert!(moved.starts_with(&node.paths()[0]));
+    fs::write(moved.join(format!("{:020}.log", 0)), []).unwrap();
+
+    let previous = &node.paths()[1];
+    let away = tempfile::tempdir_in(previous.parent().unwrap()).unwrap();
+    fs::rename(previous, away.path()).unwrap();
+    let refusal = node.try_start().err().expect("a refusal").to_string();
+    assert!(refusal.contains("t-0: it was moved here after a crash"), "{refusal}");
+    fs::rename(away.path(), previous).unwrap();
+    let run = node.start();
+    assert_eq!(run.values("t", 0, 0).await, [(0, "a".to_owned())]);
+    run.stop().await;
+}
+
+/// The directory of the deleted topic's log was away, and still has that log and its checkpoints.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_moved_log_inherits_nothing_from_a_deleted_topic_of_its_name() {
+    for replaces_old_log in [true, false] {
+        let node = Node::with_directories(3);
+        let run = node.start();
+        create_in_second(&run);
+        run.send_value("first", "x").await;
+        for value in ["a", "b", "c"] {
+            run.send_value("t", value).await;
+        }
+        let request = DeleteRecords { partition: run.find("t", 0), before: Offset::new(2) };
+        let deleted = run.broker.delete_records(vec![request], Duration::from_secs(60));
+        only(deleted.finish().await).unwrap();
+        run.stop().await;
+
+        let [first, second, third] = node.paths().try_into().unwrap();
+        let away = tempfile::tempdir_in(second.parent().unwrap()).unwrap();
+        fs::rename(&second, away.path()).unwrap();
+        fs::write(&second, []).unwrap();
+        let run = node.start();
+        run.delete("t");
+        run.create("t", 1, &[]);
+        run.send_value("t", "new").await;
+        run.stop().await;
+        fs::remove_file(&second).unwrap();
+        fs::rename(away.path(), &second).unwrap();
+
+        let mut places = [first.join("t-0"), third.join("t-0")];
+        places.sort_by_key(|place| !place.exists());
+        if replaces_old_log {
+            places[1] = second.join("t-0");
+            fs::remove_dir_all(&places[1]).unwrap();
+        }
+        fs::rename(&places[0], &places[1]).unwrap();
+        for _ in 0..2 {
+            let run = node.start();
+            assert_eq!(run.values("t", 0, 0).await, [(0, "new".to_owned())], "{replaces_old_log}");
+            run.stop().await;
+        }
+        let entries = fs::read_dir(&second).unwrap().map(|entry| entry.unwrap().path());
+        let strays =
+            Vec::from_iter(entries.filter(|path| path.to_str().unwrap().ends_with("-stray")));
+        assert_eq!(strays.len(), usize::from(!replaces_old_log));
+        strays.iter().for_each(|stray| fs::remove_dir_all(stray).unwrap());
     }
 }

@@ -28,7 +28,7 @@ use highwater_log::topic_id_in;
 use highwater_metadata::Image;
 use highwater_metadata::journal::rewind::{self as journal, RewindError as JournalError};
 use highwater_storage::checkpoint_file::decode_offsets;
-use highwater_storage::{Checkpoint, DirectoryName, METADATA_DIRECTORY};
+use highwater_storage::{Checkpoint, DirectoryName, METADATA_DIRECTORY, OffsetCheckpoint};
 use highwater_types::{Offset, Timestamp, TopicPartition};
 
 use self::coordinators::{Constraints, Coordinators};
@@ -195,6 +195,7 @@ struct KeptPartition {
     root: PathBuf,
     directory: PathBuf,
     role: Role,
+    log_start: Offset,
 }
 
 struct Rewinder<'a> {
@@ -213,6 +214,7 @@ impl<'a> Rewinder<'a> {
     ) -> Result<Partitions, RewindError> {
         let mut kept = Vec::new();
         let mut later = Vec::new();
+        let log_starts = read_log_starts(self.files, log_dirs)?;
         for root in log_dirs {
             for entry in self.files.list(root).map_err(failed(root))? {
                 let Some(name) = DirectoryName::parse(&entry.name).partition() else { continue };
@@ -221,7 +223,14 @@ impl<'a> Rewinder<'a> {
                     .map_err(failed(&directory))?
                 {
                     let role = role(&entry.name);
-                    kept.push(KeptPartition { name, root: root.clone(), directory, role });
+                    let log_start = log_starts.get(&name).copied().unwrap_or(Offset::ZERO);
+                    kept.push(KeptPartition {
+                        name,
+                        root: root.clone(),
+                        directory,
+                        role,
+                        log_start,
+                    });
                 } else {
                     self.summary.topics.insert(name.topic.to_string());
                     later.push(directory);
@@ -263,7 +272,7 @@ impl<'a> Rewinder<'a> {
             return Ok(());
         }
         let log = RestoredLog::find(self.files, &source.directory)?;
-        let start = self.log_start_offset(source)?.max(log.base_offset());
+        let start = source.log_start.max(log.base_offset());
         if is_schedule {
             self.moved_records.watch_firings(&source.name, start);
         }
@@ -393,13 +402,8 @@ impl<'a> Rewinder<'a> {
             log.abort(&mut log_end, &orphans, self.at)?;
         }
         // The log start offset is not rewound: deleted records stay deleted.
-        let start = self.log_start_offset(kept)?;
+        let start = kept.log_start;
         if start > log_end.log_end_offset { log.reset_to(start) } else { Ok(()) }
-    }
-
-    fn log_start_offset(&self, kept: &KeptPartition) -> io::Result<Offset> {
-        let starts = Checkpoint::LogStart.read_in(self.files, &kept.root)?;
-        Ok(starts.get(&kept.name).copied().unwrap_or(Offset::ZERO))
     }
 }
 
@@ -427,12 +431,29 @@ fn existed_at_restore_point(
     Ok(topic.partition(name.partition).is_some() && id.is_none_or(|id| id == topic.id))
 }
 
+/// The entry of a log that was moved by hand is still in its previous directory.
+fn read_log_starts(
+    files: &dyn FileSystem,
+    log_dirs: &[PathBuf],
+) -> Result<OffsetCheckpoint, RewindError> {
+    let mut all = OffsetCheckpoint::new();
+    for root in log_dirs {
+        for (name, offset) in Checkpoint::LogStart.read_in(files, root).map_err(failed(root))? {
+            let highest = all.entry(name).or_insert(offset);
+            *highest = offset.max(*highest);
+        }
+    }
+    Ok(all)
+}
+
 /// Removes the log start offsets of the partitions that were deleted.
 fn trim_log_starts(files: &dyn FileSystem, root: &Path, logs: &[KeptPartition]) -> io::Result<()> {
     let path = root.join(Checkpoint::LogStart.file_name());
     let Some(bytes) = files.read(&path)? else { return Ok(()) };
     // The broker also ignores a corrupt checkpoint.
     let Ok(mut starts) = decode_offsets(&bytes) else { return Ok(()) };
-    starts.retain(|name, _| logs.iter().any(|log| log.root == root && log.name == *name));
+    starts.retain(|name, _| logs.iter().any(|log| log.name == *name));
+    let trimmed = logs.iter().filter(|log| log.root == root && log.log_start > Offset::ZERO);
+    starts.extend(trimmed.map(|log| (log.name.clone(), log.log_start)));
     Checkpoint::LogStart.write_in(files, root, &starts)
 }
