@@ -70,6 +70,21 @@ fn disabling_needs_consent_and_then_deletes_the_remote_segments() {
 }
 
 #[test]
+fn disabling_waits_for_the_records_that_retention_must_keep() {
+    let mut node = Node::simulated().started();
+    node.create(TIERED);
+    node.produce_in_transaction(7, 0..10);
+    node.settle();
+    assert_eq!(node.local(), [8]);
+    node.alter(&[("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")]);
+    node.settle_after(DELETE_DELAY_MS);
+    assert_eq!(node.fetch(0).error_code, 0);
+    node.end_transaction(7, true);
+    node.settle_after(DELETE_DELAY_MS);
+    assert_eq!(node.fetch(0).error_code, OffsetOutOfRange.code());
+}
+
+#[test]
 fn deleting_a_topic_deletes_its_objects_but_not_those_of_its_successor() {
     for is_interrupted in [false, true] {
         let mut node = Node::simulated().offloaded();

@@ -14,6 +14,9 @@ use crate::partition::Partition;
 use crate::registry::PartitionRegistry;
 use crate::scheduler::{Job, Scheduler};
 
+/// How often a partition whose tiering is turned off checks whether its records are still held.
+const HELD_RETRY_MS: i64 = 1_000;
+
 /// When the partition needs another pass.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Next {
@@ -43,6 +46,10 @@ impl Pass<'_> {
             }
             Tiering::On(limits) => self.offload(&limits),
             _ if !partition.has_tier_manifest() => return Ok(Next::WhenRequested),
+            Tiering::DeleteRemote if self.needs_remote_records() => {
+                let now = partition.directory().env().clock.wall();
+                return Ok(Next::At(Timestamp::new(now.get().saturating_add(HELD_RETRY_MS))));
+            }
             Tiering::DeleteRemote => tier.lock().remove_all(partition).map(|()| false),
             Tiering::ReadOnly | Tiering::Off => {
                 tier.lock().remove_expired(partition).map(|()| false)
@@ -61,6 +68,12 @@ impl Pass<'_> {
             self.partition.request_cleaning_check();
         }
         Ok(if has_more { Next::Now } else { next.map_or(Next::WhenRequested, Next::At) })
+    }
+
+    /// True if retention would have to keep some record that is only in the store.
+    fn needs_remote_records(&self) -> bool {
+        let view = self.partition.offsets().view;
+        self.partition.deletable_end().max(view.log_start) < view.local_start()
     }
 
     /// Returns true if more segments are due.
