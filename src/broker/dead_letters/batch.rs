@@ -233,7 +233,7 @@ impl Copy<'_> {
     }
 
     fn message_bytes_max(&self) -> usize {
-        usize::try_from(self.target.max_message_bytes).unwrap_or(0)
+        usize::try_from(self.target.max_message_bytes.min(self.target.segment_bytes)).unwrap_or(0)
     }
 
     fn pointer_instead(&self, offset: Offset, reason: &str) -> io::Result<Built> {

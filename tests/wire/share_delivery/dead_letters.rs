@@ -38,8 +38,17 @@ impl Queue {
         self.wait_for_metric(series, Some(count as f64)).await;
         let mut request = fetch_request("dlq.g", 1).with_max_bytes(i32::MAX);
         request.topics[0].partitions[0].partition_max_bytes = i32::MAX;
-        let response: FetchResponse = self.admin.call(FETCH, 12, &request).await;
-        let letters = decode(response.responses[0].partitions[0].records.as_ref().unwrap()).0;
+        let mut letters = Vec::new();
+        // A response ends with its segment.
+        loop {
+            request.topics[0].partitions[0].fetch_offset = letters.len() as i64;
+            let response: FetchResponse = self.admin.call(FETCH, 12, &request).await;
+            let fetched = &response.responses[0].partitions[0];
+            letters.extend(decode(fetched.records.as_ref().unwrap()).0);
+            if letters.len() as i64 >= fetched.high_watermark {
+                break;
+            }
+        }
         assert_eq!(letters.len(), count);
         letters
     }
@@ -108,17 +117,19 @@ async fn a_dead_letter_keeps_the_records_headers_in_front_of_kafkas() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_large_range_is_copied_in_order_and_an_oversized_record_becomes_a_pointer() {
-    let mut queue = Queue::start(&[TARGET, COPY]).await;
-    queue.admin.create("dlq.g", 1, &[ENABLED, ("max.message.bytes", "5000")]).await;
-    let value = |offset| if offset == 7 { "x".repeat(9_000) } else { format!("{offset:100}") };
-    let jobs = Vec::from_iter((0..300).map(value).map(job));
-    let mut worker = queue.acquire(&jobs, Codec::None).await;
-    assert_eq!(worker.acknowledge(&[(0..=299, REJECT)]).await, 0);
-    for (offset, letter) in (0..).zip(queue.dead_letters(300).await) {
-        let expected = if offset == 7 { Message::default() } else { job(value(offset)) };
-        assert_eq!(content(&letter), rejected(expected, offset));
+    for limit in ["max.message.bytes", "internal.segment.bytes"] {
+        let mut queue = Queue::start(&[TARGET, COPY]).await;
+        queue.admin.create("dlq.g", 1, &[ENABLED, (limit, "5000")]).await;
+        let value = |offset| if offset == 7 { "x".repeat(9_000) } else { format!("{offset:100}") };
+        let jobs = Vec::from_iter((0..300).map(value).map(job));
+        let mut worker = queue.acquire(&jobs, Codec::None).await;
+        assert_eq!(worker.acknowledge(&[(0..=299, REJECT)]).await, 0);
+        for (offset, letter) in (0..).zip(queue.dead_letters(300).await) {
+            let expected = if offset == 7 { Message::default() } else { job(value(offset)) };
+            assert_eq!(content(&letter), rejected(expected, offset));
+        }
+        queue.stop().await;
     }
-    queue.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
