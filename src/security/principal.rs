@@ -16,6 +16,12 @@ impl Principal {
     /// A caller that has not authenticated.
     pub const ANONYMOUS: Self = Self { principal_type: USER, name: Cow::Borrowed("ANONYMOUS") };
 
+    /// In the audit log, the broker itself.
+    #[doc(hidden)]
+    pub fn of_broker() -> Self {
+        Self::new("Broker", "internal")
+    }
+
     pub fn user(name: String) -> Self {
         Self { principal_type: USER, name: name.into() }
     }

@@ -68,6 +68,8 @@ fn changes_to_users_schemas_and_transactions_say_what_was_done() {
     assert_logged(&lines, "permanently deleted a subject", "Subject:s");
     assert_logged(&lines, "aborted a transaction", "resource=\"h\"");
     assert!(!lines.concat().contains("secret-password"));
+    let of_internal_topic = lines.iter().find(|line| line.contains("resource=\"_schemas\""));
+    assert!(of_internal_topic.unwrap().contains("principal=\"Broker:internal\""));
 }
 
 #[test]

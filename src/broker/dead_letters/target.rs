@@ -1,5 +1,6 @@
 //! Finds the partition for a dead letter, and checks that its topic may be used.
 
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use highwater_config::share::{check_dead_letter_name, creates_dead_letter_topics};
@@ -7,6 +8,8 @@ use highwater_config::trim_value;
 use highwater_config::{SchemaValidation, TopicSettings};
 use highwater_metadata::ChangeError;
 use highwater_metadata::ConfigResource;
+use highwater_security::Principal;
+use highwater_security::audit::{self, Change};
 use highwater_types::{BrokerId, PartitionIndex};
 
 use crate::Broker;
@@ -57,6 +60,13 @@ pub(super) fn find(
     {
         let created = broker.admin().create_missing_topic(name, &CREATED_CONFIGS);
         created.map_err(|error| TargetError::NotCreated(name.to_owned(), error))?;
+        audit::log_change(&Change {
+            action: "created a dead-letter topic",
+            principal: &Principal::of_broker(),
+            host: Ipv4Addr::LOCALHOST.into(),
+            resource: &name,
+            details: &"",
+        });
     }
     let image = broker.metadata.image();
     let topic = image.topic(name).ok_or_else(|| TargetError::Missing(name.to_owned()))?;

@@ -5,9 +5,10 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use highwater_coordinator::groups::{GroupCommand, GroupReply};
+use highwater_security::Principal;
 use highwater_security::audit::{self, Change};
 
-use super::Session;
+use super::{ListenerId, Session};
 use crate::{BoxFuture, CoordinatorError};
 
 const SET_OFFSETS: &str = "set offsets of a group from outside it";
@@ -46,9 +47,10 @@ impl Session {
     #[doc(hidden)]
     pub fn audit_with(&self, action: &'static str, resource: impl Display, details: impl Display) {
         let caller = self.caller();
+        let broker = (caller.listener == ListenerId::Internal).then(Principal::of_broker);
         audit::log_change(&Change {
             action,
-            principal: &caller.principal,
+            principal: broker.as_ref().unwrap_or(&caller.principal),
             host: caller.address.ip(),
             resource: &resource,
             details: &details,
