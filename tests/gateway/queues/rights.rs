@@ -137,3 +137,22 @@ fn a_schedule_needs_write_on_its_target() {
     assert_eq!(pat.get("schedules").ok()["topics"][0]["target"], Value::Null);
     assert_eq!(pat.delete("schedules/s/ids/a").error(), DENIED);
 }
+
+#[test]
+fn a_long_poll_returns_no_record_after_its_right_is_revoked() {
+    let (_broker, admin, pat) = start_secured();
+    admin.acknowledge("accept", &admin.receive(json!({}))).ok();
+    allow(&admin, "READ", "GROUP", "g");
+    allow(&admin, "READ", "TOPIC", "t");
+    std::thread::scope(|scope| {
+        let request = json!({ "topics": ["t"], "timeout": 60_000 });
+        let waiting = scope.spawn(move || pat.post("~/receive", request).status);
+        admin.0.wait_for_long_polls(1);
+        let cluster = admin.0.get("/v3/clusters").ok()["data"][0]["cluster_id"].take();
+        let filter = "resource_type=TOPIC&pattern_type=ANY&operation=ANY&permission=ANY";
+        let path = format!("/v3/clusters/{}/acls?{filter}", cluster.as_str().unwrap());
+        assert_eq!(admin.0.send("DELETE", &path, Vec::new().into()).unwrap().status, 200);
+        admin.produce("t", &["secret"]);
+        assert_eq!(waiting.join().unwrap(), 403);
+    });
+}

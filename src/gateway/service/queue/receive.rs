@@ -174,6 +174,8 @@ async fn deliver(
         // The batches and the copies of their records.
         _ => reserve(session, Pool::DecodedRequests, pool.limit_bytes().min(2 * bytes)).await,
     };
+    // A right may have been revoked during the wait.
+    let memory = authorize(session, &receiver.key).and(memory);
     let decoder = Decoder {
         member: receiver.id,
         topics: layout.iter().map(|(id, _)| *id).zip(names).collect(),
