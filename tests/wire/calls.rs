@@ -21,7 +21,7 @@ pub(crate) const LIST_OFFSETS: i16 = 2;
 pub(crate) const DELETE_RECORDS: i16 = 21;
 pub(crate) const INIT_PRODUCER_ID: i16 = 22;
 pub(crate) const OFFSET_FOR_LEADER_EPOCH: i16 = 23;
-const CREATE_TOPICS: i16 = 19;
+pub(crate) const CREATE_TOPICS: i16 = 19;
 
 /// A broker and a connection to it.
 pub(crate) struct Session {

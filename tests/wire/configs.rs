@@ -1,6 +1,7 @@
 //! Dynamic config changes take effect, and DescribeConfigs responses are bounded. `admin.rs`
 //! compares the responses with Kafka's.
 
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::incremental_alter_configs_request::{
@@ -8,12 +9,12 @@ use kafka_protocol::messages::incremental_alter_configs_request::{
 };
 use kafka_protocol::messages::list_config_resources_response::ConfigResource;
 use kafka_protocol::messages::{
-    DescribeConfigsRequest, DescribeConfigsResponse, FetchRequest, FetchResponse,
-    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, ListConfigResourcesRequest,
-    ListConfigResourcesResponse,
+    CreateTopicsRequest, CreateTopicsResponse, DescribeConfigsRequest, DescribeConfigsResponse,
+    FetchRequest, FetchResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+    ListConfigResourcesRequest, ListConfigResourcesResponse,
 };
 
-use crate::calls::{FETCH, Session};
+use crate::calls::{CREATE_TOPICS, FETCH, Session};
 use crate::connections::ping;
 use crate::group_offsets::commit_one;
 use crate::member::text;
@@ -127,6 +128,24 @@ async fn a_cluster_default_is_described_with_its_spaces() {
     let config = &described.results[0].configs[0];
     assert_eq!(config.value.as_deref(), Some(" 1 "));
     assert_eq!(config.synonyms[0].value.as_deref(), Some(" 1 "));
+    session.broker.stop().await;
+}
+
+/// As seen on Kafka 4.4.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_created_topic_is_described_with_the_text_that_was_given() {
+    const GIVEN: &str = "60480000\x19";
+    let mut session = Session::start().await;
+    let config = CreatableTopicConfig::default()
+        .with_name(text("retention.ms"))
+        .with_value(Some(text(GIVEN)));
+    let topic = CreatableTopic::default().with_name(topic_name("t")).with_configs(vec![config]);
+    let topic = topic.with_num_partitions(1).with_replication_factor(1);
+    let request = CreateTopicsRequest::default().with_topics(vec![topic]);
+    let mut response: CreateTopicsResponse = session.call(CREATE_TOPICS, 7, &request).await;
+    let configs = response.topics.remove(0).configs.unwrap();
+    let described = configs.iter().find(|config| config.name.as_str() == "retention.ms");
+    assert_eq!(described.unwrap().value.as_deref(), Some(GIVEN));
     session.broker.stop().await;
 }
 

@@ -58,6 +58,20 @@ impl BrokerConfigs {
         describe_topic(self.layers(), overrides)
     }
 
+    /// As [`Self::of_topic`], but Kafka's configs have the text that was given, as in its response.
+    pub(crate) fn of_created_topic(
+        &self,
+        overrides: &BTreeMap<String, String>,
+    ) -> Vec<DescribedConfig> {
+        let mut configs = self.of_topic(overrides);
+        for config in configs.iter_mut().filter(|config| !config.name.starts_with("highwater.")) {
+            if let Some(given) = overrides.get(&*config.name) {
+                config.value = Some(given.clone());
+            }
+        }
+        configs
+    }
+
     /// Describes all configs of a group with these overrides, ordered by name.
     pub fn of_group(&self, overrides: &BTreeMap<String, String>) -> Vec<DescribedConfig> {
         describe_group(self.layers(), overrides)

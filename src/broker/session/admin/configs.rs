@@ -33,7 +33,7 @@ impl Session {
         let defaults = BrokerConfigs::at(&self.broker().settings, &self.metadata().image);
         move |name, topic| {
             let is_visible = self.allows(Operation::DescribeConfigs, Resource::topic(name));
-            is_visible.then(|| defaults.of_topic(&topic.overrides))
+            is_visible.then(|| defaults.of_created_topic(&topic.overrides))
         }
     }
 
