@@ -82,6 +82,7 @@ impl Persistence {
     #[inline]
     pub(crate) fn is_outdated(&self) -> bool {
         self.wal().is_some_and(|wal| wal.incarnation.is_outdated())
+            && !Mistake::ServeUnderOutdatedMetadata.is_planted()
     }
 
     /// See [`crate::Broker::prepare_handover`].

@@ -4,6 +4,7 @@ use std::io::Write;
 use std::sync::Arc;
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
+use highwater_app::cluster::Network;
 use highwater_env::{Disk, FileSystem};
 
 use super::acl::{self, AclCommand};
@@ -200,6 +201,19 @@ impl AnyCommand {
         self.run_with_repair_disk(Arc::new(Disk), out)
     }
 
+    /// Like [`AnyCommand::run`], but `cluster` reaches its services through a simulated `network`.
+    #[doc(hidden)]
+    pub fn run_in_network(
+        self,
+        network: &Network,
+        out: &mut dyn Write,
+    ) -> Result<(), CommandError> {
+        match &*self.0 {
+            Action::Cluster(command) => cluster::run(command, network, out),
+            _ => self.run(out),
+        }
+    }
+
     /// Like [`AnyCommand::run`], but `repair` operates on `disk`. Used by crash tests.
     pub fn run_with_repair_disk(
         self,
@@ -230,7 +244,7 @@ impl AnyCommand {
             Action::Schema(command) => schema::run(&command, out),
             Action::Store(command) => store::run(&command, out),
             Action::Tier(command) => tier::run(&command, out),
-            Action::Cluster(command) => cluster::run(&command, out),
+            Action::Cluster(command) => cluster::run(&command, &Network::default(), out),
             Action::Trace(arguments) => trace::run(&arguments, out),
             Action::Repair(arguments) => repair::run(&arguments, &disk, out),
             Action::Bench(command) => bench::run(&command, out),

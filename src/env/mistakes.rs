@@ -9,18 +9,64 @@ static PLANTED: AtomicU8 = AtomicU8::new(0);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the place where each is planted shows what it omits")]
 pub enum Mistake {
+    // Writing and reading.
     AcknowledgeWithoutConfirmation = 1,
     AcknowledgeBeforePutEnds,
+    AcknowledgeOutOfOrder,
+    ShowUnconfirmedRecords,
     ReadWithoutConfirmation,
     DeleteRecordsWithoutWaiting,
+
+    // Summaries.
+    SnapshotOneBatch,
+    CommitSummaryWhenClosed,
+    DeleteBeforeCommit,
+    DeleteBesideCommit,
+    DeleteBeyondSummary,
+    DeleteObjectsBeforeSummary,
+    DeleteOnSummaryThread,
+
+    // Metadata, joining and fencing.
+    TrustTheLock,
+    ServeUnderOutdatedMetadata,
     FenceWithoutClosing,
+    RegisterWithoutFencing,
+    ExitWhenJoiningAgain,
+    TakeStoreWithoutMarker,
+
+    // Release.
+    ReleaseWithoutRefusing,
     ReleaseWithoutSummary,
     DropReleasedLogEarly,
+    KeepReleasedLog,
+    ChangeReleasedLog,
+
+    // Adoption.
     AdoptWithoutSummary,
     AdoptWithoutEpochCheck,
+    OpenLostLog,
     CreateLogInTransit,
-    SweepSourceWals,
     TakeAny404ForTheEnd,
+    ExpireProducersAtAdoption,
+    KeepFailedDelayLookup,
+
+    // Transaction markers.
+    MarkerWithoutCoordinatorEpoch,
+    MarkerWithoutLeaderEpoch,
+    KeepReplacedLink,
+
+    // Compaction and sweeps.
+    CompactNewestFirst,
+    SweepUploads,
+    SweepTopicsWithOldImage,
+    SweepSourceWals,
+    SweepWalsWithOldImage,
+    SweepWalsWithoutEntry,
+    LeaveUnregisteredWalsOpen,
+
+    // Commands.
+    RecoverByName,
+    ExportWithoutSecondRead,
 }
 
 impl Mistake {

@@ -38,7 +38,8 @@ pub(crate) fn fence(image: &Image, closed: &[WalId]) -> Vec<MetadataRecord> {
 /// is new to the cluster gets its share of the partitions.
 pub(super) fn register(image: &Image, node: &Node, wal: WalId) -> Vec<MetadataRecord> {
     let predecessor = image.broker(node.id).map(|broker| broker.wal());
-    let mut records = fence(image, predecessor.as_slice());
+    let to_fence = predecessor.filter(|_| !Mistake::RegisterWithoutFencing.is_planted());
+    let mut records = fence(image, to_fence.as_slice());
     let broker_id = node.id;
     let broker_epoch = image.end_offset.get();
     records.push(node.registration(image, wal.into(), broker_epoch));

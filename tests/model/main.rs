@@ -13,7 +13,8 @@
 //! | `MODEL_SEED=7` | runs one seed, or a comma-separated list |
 //! | `MODEL_SECONDS=3600` | runs new seeds for that long and lists those that failed; with `MODEL_SEED`, repeats those |
 //! | `MODEL_ONLY=Gateway` | skips the cases whose name does not contain this text |
-//! | `MODEL_MISTAKE=Adopt` | only searches for the planted mistakes whose name contains this text |
+//! | `MODEL_RACE=two_adopters` | runs one race of a cluster, or a comma-separated list |
+//! | `MODEL_MISTAKE=Adopt` | only searches for the planted mistakes whose name contains this text, or one of a list |
 //!
 //! A seed fixes the operations, the faults and the broker's random numbers, but not the
 //! interleaving of its threads, so a failure may need several runs to recur.
@@ -56,6 +57,7 @@ use std::time::{Duration, Instant};
 
 use highwater::env::{Random, SystemRandom};
 
+use self::cluster::races::Race;
 use self::runner::Case;
 
 const FIXED_SEEDS: u64 = 20;
@@ -85,6 +87,10 @@ const REGRESSION_SEEDS_WITH_FEATURES: [u64; 2] = [1_591_224_681, 1_591_224_724];
 fn the_broker_keeps_everything_it_acknowledged() {
     if let Ok(name) = std::env::var("MODEL_MISTAKE") {
         return runner::run_all(std::iter::empty(), Some(&name));
+    }
+    if let Ok(names) = std::env::var("MODEL_RACE") {
+        let case = |name| Case::of_races(SystemRandom.next_u64() % 100, &[Race::named(name)]);
+        return runner::run_all(names.split(',').map(case), None);
     }
     let chosen: Option<Vec<u64>> = std::env::var("MODEL_SEED")
         .ok()

@@ -113,8 +113,10 @@ impl Node {
         }
     }
 
-    pub fn into_cluster(self, seed: u64) -> Self {
-        let brokers = Brokers::new(seed, self.flags.clone(), Arc::clone(&self.clock));
+    /// `more` overrides the drawn settings.
+    pub fn into_cluster(self, seed: u64, more: &[(&str, &str)]) -> Self {
+        let flags = [self.flags.clone(), settings::owned(more.iter().copied())].concat();
+        let brokers = Brokers::new(seed, flags, Arc::clone(&self.clock));
         Self { cluster: Some(Cluster::new(brokers)), ..self }
     }
 

@@ -3,6 +3,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Instant;
 
+use crate::cluster::races::{self, Race};
 use crate::generator::{self, Choices};
 use crate::mixed_durability::{self, Modes};
 use crate::node::Node;
@@ -23,7 +24,8 @@ pub struct Case {
     seed: u64,
     profile: Profile,
     operations: Vec<Operation>,
-    is_in_cluster: bool,
+    /// For a cluster, the settings that are not drawn.
+    cluster_settings: Option<&'static [(&'static str, &'static str)]>,
 }
 
 /// What a case adds to the generated operations.
@@ -63,8 +65,11 @@ impl Case {
             main.operations = streams::interleave(seed, access::interleave(seed, main.operations));
         }
         main.name += " (Main)";
-        let features = Feature::of_seed(seed).into_iter();
-        std::iter::once(main).chain(features.map(move |feature| Self::of_feature(seed, feature)))
+        let features = Feature::of_seed(seed);
+        let has_cluster = features.iter().any(|feature| matches!(feature, Feature::Cluster));
+        let races = has_cluster.then(|| Self::of_races(seed, &Race::of_seed(seed)));
+        let features = features.into_iter().map(move |feature| Self::of_feature(seed, feature));
+        std::iter::once(main).chain(features).chain(races)
     }
 
     fn of_feature(seed: u64, feature: Feature) -> Self {
@@ -74,6 +79,16 @@ impl Case {
 
     pub fn of_cluster(seed: u64) -> Self {
         Self::of_feature(seed, Feature::Cluster)
+    }
+
+    pub fn of_races(seed: u64, races: &[Race]) -> Self {
+        Self {
+            name: format!("MODEL_SEED={seed} (Races {races:?})"),
+            seed,
+            profile: Profile::DEFAULT,
+            operations: races::operations(seed, races),
+            cluster_settings: Some(&races::SETTINGS),
+        }
     }
 
     /// Runs the case, whose trace then remains.
@@ -90,7 +105,7 @@ impl Case {
             seed: 0,
             profile,
             operations,
-            is_in_cluster: false,
+            cluster_settings: None,
         }
     }
 
@@ -102,7 +117,7 @@ impl Case {
             seed,
             profile: if is_pinned { Profile::DEFAULT } else { Profile::draw(seed) },
             operations: generator::generate(seed, count, choices),
-            is_in_cluster: false,
+            cluster_settings: None,
         }
     }
 
@@ -122,8 +137,8 @@ impl Case {
                 mixed_durability::interleave(seed, profile.modes, operations)
             }
         };
-        let is_in_cluster = matches!(feature, Feature::Cluster);
-        Self { name: format!("{name} ({feature:?})"), seed, profile, operations, is_in_cluster }
+        let cluster_settings = matches!(feature, Feature::Cluster).then_some(&[][..]);
+        Self { name: format!("{name} ({feature:?})"), seed, profile, operations, cluster_settings }
     }
 
     fn run(&self) {
@@ -135,7 +150,10 @@ impl Case {
         let has_store =
             self.operations.iter().any(|operation| matches!(operation, Operation::AwaitTiering));
         let node = Node::new(self.seed, profile, has_store.then(tiering::empty_store));
-        let node = if self.is_in_cluster { node.into_cluster(self.seed) } else { node };
+        let node = match self.cluster_settings {
+            Some(more) => node.into_cluster(self.seed, more),
+            None => node,
+        };
         let mut world = World::new(self.seed, node);
         for (index, &operation) in self.operations.iter().enumerate() {
             trace::line(format!("{index}: {operation:?}"));

@@ -67,6 +67,11 @@ impl FakeS3 {
         }
     }
 
+    /// Gives access to all objects, by `BUCKET/KEY`.
+    pub fn with_objects<T>(&self, change: impl FnOnce(&mut BTreeMap<String, Vec<u8>>) -> T) -> T {
+        change(&mut self.0.lock().objects)
+    }
+
     /// The keys that start with `BUCKET/PREFIX`, with their bucket.
     pub fn keys(&self, start: &str) -> Vec<String> {
         self.0.lock().objects.keys().filter(|key| key.starts_with(start)).cloned().collect()

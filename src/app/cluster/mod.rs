@@ -14,7 +14,7 @@ use std::time::Duration;
 use highwater_broker::peers::PeerListener;
 use highwater_broker::{Broker, Joining, OpenBroker, off_thread};
 use highwater_config::{BrokerSettings, Durability};
-use highwater_env::{Env, Unsynced};
+use highwater_env::{Env, Mistake, Unsynced};
 use highwater_kafka::faults::Faults;
 use highwater_metadata::Image;
 use highwater_metadata::etcd::{Candidacy, Incarnation, Member, NodeChoice};
@@ -104,7 +104,11 @@ pub(super) async fn start(
         let error = match starting.try_to_join(&mut probes, faults.clone()).await {
             Ok(running) => return Ok(running),
             Err(Failure::Final(error)) => return Err(error),
-            Err(Failure::Refused(error)) if join == Join::First => return Err(error),
+            Err(Failure::Refused(error))
+                if join == Join::First || Mistake::ExitWhenJoiningAgain.is_planted() =>
+            {
+                return Err(error);
+            }
             Err(Failure::Refused(error)) => error.to_string(),
             Err(Failure::Transient(error)) => error,
             Err(Failure::Overtaken) => continue,

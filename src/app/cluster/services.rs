@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use highwater_broker::peers::Detour;
 use highwater_config::{BrokerSettings, ETCD, STORE};
-use highwater_env::{Clock, Random, SystemClock};
+use highwater_env::{Clock, Mistake, Random, SystemClock};
 use highwater_metadata::etcd::{ClusterState, Etcd, EtcdError, MetadataRoot, Stored, View};
 use highwater_storage::remote::wal::Entry;
 use highwater_storage::remote::{Marker, Store, StoreError, check, find_other_owner, wal};
@@ -92,6 +92,7 @@ impl Services {
         let marker = marker.or_else(|| view.marker_proven_by(&entries));
         let etcd = self.etcd.location();
         let reason = match (state, &marker) {
+            (None, None) if Mistake::TakeStoreWithoutMarker.is_planted() => return Ok(view),
             (None, None) if !has_logs => match other_owner {
                 Some(reason) => reason,
                 None => return Ok(view),

@@ -14,7 +14,7 @@ use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use highwater_env::{self as env, BytePermit, ClockReading};
+use highwater_env::{self as env, BytePermit, ClockReading, Mistake};
 use highwater_log::{Isolation, LogView, TimeQuery};
 use highwater_observe::warn;
 use highwater_storage::remote::is_store_error;
@@ -82,7 +82,7 @@ impl Partition {
         let hidden = find_hidden(&view, view.log_end, started, queue.now_micros(), state.delay_ms);
         state.entries = hidden.unwrap_or_else(|error| {
             warn!(partition = %self.name(), %error, "cannot read the append times of a delay topic; its records stay hidden until they can be read, or until one delay after startup");
-            if is_store_error(&error) {
+            if is_store_error(&error) && !Mistake::KeepFailedDelayLookup.is_planted() {
                 let retry = Arc::clone(queue).retry_restore(self.downgrade(), view.log_end, started);
                 drop(env::spawn(retry));
             }

@@ -12,6 +12,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use highwater_env::Mistake;
 use highwater_log::{Isolation, LogView};
 use highwater_types::Offset;
 
@@ -57,7 +58,10 @@ impl Partition {
         let view = self.view();
         debug_assert!(last_stable_offset <= high_watermark && high_watermark <= view.log_end);
         // The log start offset may have advanced past the offsets since they were loaded.
-        let high_watermark = high_watermark.max(view.log_start);
+        let high_watermark = match Mistake::ShowUnconfirmedRecords.is_planted() {
+            true => view.log_end,
+            false => high_watermark.max(view.log_start),
+        };
         OffsetSnapshot {
             high_watermark,
             last_stable_offset: last_stable_offset.max(view.log_start),

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use highwater_config::Tiering;
-use highwater_env::is_resource_exhausted;
+use highwater_env::{Mistake, is_resource_exhausted};
 use highwater_log::tiering::{LogOwner, ManifestLock, Tier, TierError};
 use highwater_log::{Isolation, Log};
 use highwater_types::Offset;
@@ -81,7 +81,9 @@ impl Partition {
 impl LogOwner for Partition {
     fn with_log<T>(&self, change: impl FnOnce(&mut Log) -> T) -> Option<T> {
         let mut appender = self.lock();
-        self.check_open().ok()?;
+        if !(Mistake::ChangeReleasedLog.is_planted() && self.is_released()) {
+            self.check_open().ok()?;
+        }
         let log_start_offset = appender.log.view().log_start;
         let result = change(&mut appender.log);
         if appender.log.view().log_start > log_start_offset {

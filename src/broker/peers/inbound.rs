@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_env::{self as env, ListeningSocket, Shutdown};
+use highwater_env::{self as env, ListeningSocket, Mistake, Shutdown};
 use highwater_metadata::etcd::Deposed;
 use highwater_observe::debug;
 use tokio::io::AsyncRead;
@@ -191,7 +191,8 @@ async fn start_requests(
     mut received: mpsc::Receiver<Received>,
     closed: &Shutdown,
 ) -> Option<()> {
-    let _turn = unless(closed, peer.turn.lock()).await?;
+    let turn = unless(closed, peer.turn.lock()).await?;
+    let _turn = (!Mistake::KeepReplacedLink.is_planted()).then_some(turn);
     let (broker, routes) = network.service.get()?;
     loop {
         let Received { request, confirmation, responder } =

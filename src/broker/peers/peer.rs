@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use highwater_env::{ByteBudget, BytePermit, Shutdown};
+use highwater_env::{ByteBudget, BytePermit, Mistake, Shutdown};
 use highwater_metadata::etcd::Member;
 use highwater_types::BrokerId;
 use parking_lot::Mutex;
@@ -113,7 +113,9 @@ impl Peer {
     pub(super) fn replace_link(&self, sequence: u64) -> Option<Shutdown> {
         let mut newest = self.newest_link.lock();
         (sequence > newest.0).then(|| {
-            newest.1.request();
+            if !Mistake::KeepReplacedLink.is_planted() {
+                newest.1.request();
+            }
             *newest = (sequence, Shutdown::default());
             newest.1.clone()
         })

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use highwater_env::{is_out_of_descriptors, is_path_error, is_resource_exhausted};
+use highwater_env::{Mistake, is_out_of_descriptors, is_path_error, is_resource_exhausted};
 use highwater_log::tiering::LogImport;
 use highwater_log::{
     ACCEPT_LOST_START, Evidence, Log, LogStartCheckpoint, OpenError, OpenLog, StartMode,
@@ -147,7 +147,10 @@ impl ClosedPartition {
             cleaned_to: import.cleaned_to,
             // The previous leader may have just acknowledged a batch with an old timestamp. As on a
             // follower in Kafka, only the periodic check expires its producer.
-            producer_id_expiration_ms: i64::MAX,
+            producer_id_expiration_ms: match Mistake::ExpireProducersAtAdoption.is_planted() {
+                true => self.registry.dynamic_config.get().producer_id_expiration_ms,
+                false => i64::MAX,
+            },
         };
         let log = log_dir.open_logs().retry(|| {
             self.open_log(log_dir, &params).map_err(|error| match error {

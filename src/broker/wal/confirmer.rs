@@ -40,7 +40,8 @@ pub(super) fn run(wal: &Arc<Wal>, uploads: &Receiver<InFlight>) {
         while next.is_none()
             && let Ok(upload) = uploads.try_recv()
         {
-            match is_stored(wal, &upload, Duration::ZERO) {
+            let is_unchecked = Mistake::AcknowledgeOutOfOrder.is_planted();
+            match is_unchecked || is_stored(wal, &upload, Duration::ZERO) {
                 true => stored.push(upload),
                 false => next = Some(upload),
             }

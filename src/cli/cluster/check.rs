@@ -29,8 +29,12 @@ pub(super) struct Survey {
     pub(super) unlisted: BTreeMap<LogId, String>,
 }
 
-pub(super) fn run(settings: &BrokerSettings, out: &mut dyn Write) -> Result<(), CommandError> {
-    let services = Services::connect(settings, &Network::default()).map_err(failed)?;
+pub(super) fn run(
+    settings: &BrokerSettings,
+    network: &Network,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let services = Services::connect(settings, network).map_err(failed)?;
     let survey = Survey::take(&services, settings.memory_bytes)?;
     for wal in survey.wals.iter().filter(|wal| wal.is_damaged()) {
         survey.write_losses(wal, out)?;

@@ -10,7 +10,7 @@ use highwater_app::cluster::{Network, Services};
 use highwater_app::{self as app, Preflight};
 use highwater_broker::{Broker, Recall};
 use highwater_config::BrokerSettings;
-use highwater_env::{EntryKind, Env, FileSystem, OpenMode, write_atomically};
+use highwater_env::{EntryKind, Env, FileSystem, Mistake, OpenMode, write_atomically};
 use highwater_log::tiering::LogImports;
 use highwater_metadata::etcd::View;
 use highwater_metadata::journal::{self, SnapshotId};
@@ -38,6 +38,7 @@ struct Restored {
 pub(super) fn run(
     env: &Env,
     settings: BrokerSettings,
+    network: &Network,
     arguments: &ExportArguments,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
@@ -53,7 +54,7 @@ pub(super) fn run(
             "{partial} is left from an interrupted export; remove it"
         )));
     }
-    let services = Services::connect(&settings, &Network::default()).map_err(failed)?;
+    let services = Services::connect(&settings, network).map_err(failed)?;
     let settings = BrokerSettings {
         node_id_given: false,
         log_dirs: vec![partial.clone()],
@@ -122,7 +123,7 @@ fn restore_latest(
                 .all(|read| wal::has_summary(&services.store, read.source.0).unwrap_or(false)),
             Ok(_) | Err(_) => after.has_same_wals_as(&view),
         };
-        if is_valid && after.state == view.state {
+        if is_valid && after.state == view.state || Mistake::ExportWithoutSecondRead.is_planted() {
             return restored.map_err(|error| failed(services.restore_error(error)));
         }
         env.files.remove_dir_all(&settings.metadata_log_dir).or_else(|error| {

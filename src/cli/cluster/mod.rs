@@ -16,6 +16,7 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use highwater_app::cluster::Network;
 use highwater_config::BrokerSettings;
 use highwater_env::Env;
 
@@ -139,7 +140,11 @@ pub(super) struct RecoverArguments {
     cluster: ClusterArguments,
 }
 
-pub(super) fn run(command: &ClusterCommand, out: &mut dyn Write) -> Result<(), CommandError> {
+pub(super) fn run(
+    command: &ClusterCommand,
+    network: &Network,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
     let env = Env::system();
     match command {
         ClusterCommand::Dev(arguments) => dev::run(&env, arguments),
@@ -148,13 +153,15 @@ pub(super) fn run(command: &ClusterCommand, out: &mut dyn Write) -> Result<(), C
         ClusterCommand::Unregister(arguments) => connect::run(unregister::run(arguments, out)),
         ClusterCommand::Migrate(node) => migrate::run(&env, node, out),
         ClusterCommand::Export(arguments) => {
-            export::run(&env, arguments.cluster.load(&env)?, arguments, out)
+            export::run(&env, arguments.cluster.load(&env)?, network, arguments, out)
         }
-        ClusterCommand::Check(cluster) => check::run(&cluster.load(&env)?, out),
+        ClusterCommand::Check(cluster) => check::run(&cluster.load(&env)?, network, out),
         ClusterCommand::Repair(arguments) => {
-            repair::run(arguments, &arguments.cluster.load(&env)?, out)
+            repair::run(arguments, &arguments.cluster.load(&env)?, network, out)
         }
-        ClusterCommand::Recover(arguments) => recover::run(&arguments.cluster.load(&env)?, out),
+        ClusterCommand::Recover(arguments) => {
+            recover::run(&arguments.cluster.load(&env)?, network, out)
+        }
     }
 }
 

@@ -5,14 +5,19 @@ use std::io::Write;
 
 use highwater_app::cluster::{Network, Services};
 use highwater_config::BrokerSettings;
+use highwater_env::Mistake;
 use highwater_metadata::etcd::{ClusterState, MetadataRoot};
 use highwater_storage::remote::wal::{Entry, EntryId};
 
 use super::{failed, source_wals};
 use crate::CommandError;
 
-pub(super) fn run(settings: &BrokerSettings, out: &mut dyn Write) -> Result<(), CommandError> {
-    let services = Services::connect(settings, &Network::default()).map_err(failed)?;
+pub(super) fn run(
+    settings: &BrokerSettings,
+    network: &Network,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let services = Services::connect(settings, network).map_err(failed)?;
     // etcd is read first: if a broker changes the metadata from now on, the change below fails.
     let view = services.read_view().map_err(failed)?;
     let entries = Entry::list(&services.store).map_err(failed)?;
@@ -57,6 +62,7 @@ fn newest_entry(
 ) -> Result<Option<EntryId>, CommandError> {
     entries.retain(|entry| entry.sequence > 1);
     match entries[..] {
+        [.., _] if Mistake::RecoverByName.is_planted() => Ok(entries.pop()),
         [.., other, newest] if other.sequence == newest.sequence => Err(failed(services.refusal(format!(
             "only one of {other} and {newest} was committed; usually the later one, because the other's \
              writer crashed. Move the other out of the prefix, and repeat the command"

@@ -35,9 +35,10 @@ pub(crate) struct RepairArguments {
 pub(super) fn run(
     arguments: &RepairArguments,
     settings: &BrokerSettings,
+    network: &Network,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let services = Services::connect(settings, &Network::default()).map_err(failed)?;
+    let services = Services::connect(settings, network).map_err(failed)?;
     if arguments.execute {
         close_abandoned(&services)?;
     }

@@ -8,7 +8,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use highwater_env::{ByteBudget, BytePermit};
+use highwater_env::{ByteBudget, BytePermit, Mistake};
 use highwater_types::{Offset, Timestamp};
 
 use super::filter::{CleanerStats, Filter, Rules};
@@ -74,6 +74,9 @@ impl Round {
 
     /// Cleans the next group; `None` after the last. Blocks while it reads and writes the group.
     pub fn next(&mut self, throttler: &dyn Throttler) -> Result<Option<Replacement>, CleanError> {
+        if Mistake::CompactNewestFirst.is_planted() && !self.groups.is_empty() {
+            self.groups.rotate_right(1);
+        }
         let Some(group) = self.groups.pop_front() else { return Ok(None) };
         let base = group.first().map_or(Offset::ZERO, |(first, _)| first.base_offset);
         let mut output = Output::begin(&self.source, base, self.limits.buffer_bytes)?;

@@ -6,6 +6,7 @@
 //! being open or verified, its sequence number, and not being a non-transactional write within an
 //! open transaction. A marker is checked for its producer epoch, then its coordinator epoch.
 
+use highwater_env::Mistake;
 use highwater_records::batch::BatchHeader;
 use highwater_records::marker::{EndMarker, read_marker};
 use highwater_types::{Offset, ProducerEpoch, TransactionVersion};
@@ -116,6 +117,7 @@ impl ProducerState {
     ) -> Result<(), AppendError> {
         let current = self.get_or_unknown(header.producer_id);
         current.check_marker_epoch(header, version, at)?;
+        let marker = marker.filter(|_| !Mistake::MarkerWithoutCoordinatorEpoch.is_planted());
         let Some(marker) = marker.filter(|new| new.coordinator_epoch < current.coordinator_epoch)
         else {
             return Ok(());

@@ -6,6 +6,7 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
+use highwater_env::Mistake;
 use highwater_observe::warn;
 use highwater_records::format::tier_manifest::{LOG_FOLDER, TierManifest};
 use highwater_storage::remote::{RemoteStorage, Store};
@@ -91,6 +92,7 @@ impl Tier {
         let mut lock = self.lock();
         let mut needed = self.uploads.lock().in_progress.clone();
         let is_uploading = !needed.is_empty();
+        needed.retain(|_| !Mistake::SweepUploads.is_planted());
         // This saves a manifest whose last write has failed.
         lock.remove_expired(owner)?;
         let manifest = TieredLog::of(owner)?.remote.manifest;

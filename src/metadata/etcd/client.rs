@@ -10,7 +10,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use highwater_config::EtcdSettings;
-use highwater_env::{Clock, IoRuntime};
+use highwater_env::{Clock, IoRuntime, Mistake};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
@@ -135,6 +135,7 @@ impl Etcd {
         new: Option<&[u8]>,
         lease: i64,
     ) -> Result<Option<Vec<u8>>, EtcdError> {
+        let is_blind = Mistake::TrustTheLock.is_planted() && key == super::state::KEY;
         let key = self.key(key);
         let compare = match old {
             Some(old) => json!({ "key": key, "target": "VALUE", "value": STANDARD.encode(old) }),
@@ -147,7 +148,7 @@ impl Etcd {
             None => json!({ "request_delete_range": { "key": key } }),
         };
         let request = json!({
-            "compare": [compare],
+            "compare": if is_blind && old.is_some() { json!([]) } else { json!([compare]) },
             "success": [change],
             "failure": [{ "request_range": { "key": key } }],
         });

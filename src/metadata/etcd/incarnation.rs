@@ -110,6 +110,7 @@ impl Incarnation {
     pub fn commit(&self, summary: SummaryId) -> Result<(), Deposed> {
         let change = |state| WalState { summary: Some(summary), ..state };
         let is_open = self.call(|etcd| etcd.change_if_open(self.wal(), change))?;
+        let is_open = is_open || Mistake::CommitSummaryWhenClosed.is_planted();
         if is_open { Ok(()) } else { Err(self.0.end(&FENCED)) }
     }
 

@@ -4,6 +4,7 @@
 use std::io;
 use std::sync::OnceLock;
 
+use highwater_env::Mistake;
 use highwater_storage::remote::wal::Entry;
 use parking_lot::{Mutex, MutexGuard};
 
@@ -75,6 +76,9 @@ impl MetadataStore {
         let view = incarnation.view().map_err(io::Error::other)?;
         let mut closed: Vec<_> =
             view.abandoned_wals().filter(|wal| *wal != incarnation.wal()).collect();
+        if Mistake::LeaveUnregisteredWalsOpen.is_planted() {
+            closed.retain(|wal| image.brokers.values().any(|broker| broker.wal() == *wal));
+        }
         closed.iter().try_for_each(|wal| incarnation.close_wal(*wal)).map_err(io::Error::other)?;
         let registered =
             image.brokers.values().filter(|broker| !broker.fenced).map(|broker| broker.wal());

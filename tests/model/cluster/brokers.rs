@@ -15,6 +15,7 @@ use kafka_protocol::messages::{ApiKey, DescribeGroupsRequest};
 use parking_lot::Mutex;
 
 use super::HANG_TIMEOUT;
+use super::audit::Audit;
 use super::gates::{Gates, LEASE_MS};
 use super::links::Outside;
 use super::process::{Ending, Incarnation, Process, Status};
@@ -28,7 +29,7 @@ use crate::support::raw::Connection;
 use crate::support::simulated_disk::{SimulatedDisk, below};
 use crate::trace;
 
-const STORE_URL: &str = "s3://bucket/cluster";
+pub const STORE_URL: &str = "s3://bucket/cluster";
 /// The APIs from this one on are those of streams groups and of the offsets of share groups.
 const FIRST_STREAMS_KEY: i16 = 88;
 
@@ -69,6 +70,8 @@ pub struct Brokers {
     /// The node ids are 1 to this.
     pub count: i32,
     pub processes: BTreeMap<i32, Process>,
+    /// Who gets the requests that any broker can serve.
+    pub default_recipient: Recipient,
     ended: Vec<Process>,
     flags: Flags,
     clock: Arc<ManualClock>,
@@ -80,22 +83,24 @@ pub struct Brokers {
 
 impl Brokers {
     /// Starts none of them. `clock` is the brokers' own, not that of the network.
-    pub fn new(seed: u64, mut flags: Flags, clock: Arc<ManualClock>) -> Self {
+    pub fn new(seed: u64, flags: Flags, clock: Arc<ManualClock>) -> Self {
         let random = SeededRandom::new(seed.rotate_left(9));
         let replay_bytes = ["4096", "4096", "512MiB"][below(&random, 3)];
         let count = 3 + below(&random, 3) as i32;
         trace::line(format!("{count} brokers, highwater.wal.replay.bytes={replay_bytes}"));
-        flags.extend(settings::owned([
-            ("highwater.store", STORE_URL),
-            ("highwater.etcd.lease.ms", &LEASE_MS.to_string()),
+        let own = settings::owned([
+            ("highwater.etcd.lease.ms", &*LEASE_MS.to_string()),
             ("highwater.wal.interval.ms", "1"),
             ("highwater.wal.replay.bytes", replay_bytes),
-            ("log.dirs", "/cache"),
-        ]));
+        ]);
+        let flags =
+            [own, flags, settings::owned([("highwater.store", STORE_URL), ("log.dirs", "/cache")])]
+                .concat();
         let outside = Arc::new(Outside {
             gates: Gates::new(seed),
             etcd: FakeEtcd::start(),
             store: FakeS3::default(),
+            audit: Audit::default(),
         });
         let driven = Arc::clone(&outside);
         Self {
@@ -104,6 +109,7 @@ impl Brokers {
             writers: None,
             count,
             processes: BTreeMap::new(),
+            default_recipient: Recipient::Any,
             ended: Vec::new(),
             flags,
             clock,
@@ -196,7 +202,8 @@ impl Brokers {
 
     /// `None` if no broker serves.
     pub fn choose(&self, recipient: Recipient) -> Option<Arc<Incarnation>> {
-        self.directory.choose(recipient, &self.random)
+        let is_any = matches!(recipient, Recipient::Any);
+        self.directory.choose(if is_any { self.default_recipient } else { recipient }, &self.random)
     }
 
     fn departures(&self) -> usize {
@@ -254,6 +261,7 @@ impl Drop for Brokers {
             self.end(id, Ending::Kill);
         }
         self.writers = None;
+        self.outside.audit.finish();
         self.outside.gates.end_trouble();
         let deadline = Instant::now() + HANG_TIMEOUT;
         while !self.ended.iter().all(Process::has_ended) && Instant::now() < deadline {
@@ -287,6 +295,10 @@ impl Directory {
 impl Incarnation {
     pub fn connect(&self, listener: usize, wait: Duration) -> std::io::Result<Connection> {
         Connection::open(&self.addresses[listener].to_string(), wait)
+    }
+
+    pub fn leads(&self, at: TopicPartition) -> bool {
+        self.claim(Recipient::Leader(at)).is_some()
     }
 
     /// The epoch in which this broker takes itself for the recipient, or 0 if that has none.

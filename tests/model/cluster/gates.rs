@@ -13,6 +13,8 @@ use highwater::env::{ManualClock, SeededRandom};
 use highwater::types::Timestamp;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
+use super::calls::{Call, Object};
+use super::traps::{Gate, TrapId, Traps};
 use crate::support::fake_etcd::FakeEtcd;
 use crate::support::simulated_disk::below;
 use crate::trace;
@@ -24,6 +26,7 @@ const QUIET_TICKS_MIN: u32 = 2;
 /// What a quiet tick adds during trouble, and afterwards until the cluster has settled.
 const TROUBLED_STEP_MS: i64 = 50;
 const RECOVERING_STEP_MS: i64 = 10;
+const TICKS_PER_SLOW_MS: u64 = 10;
 const DELAYS_MS: [i64; 8] = [5, 20, 100, 300, 1_000, 2_500, 8_000, 20_000];
 
 /// Counts the processes of a case. A broker that joins again keeps it.
@@ -51,14 +54,6 @@ pub enum Trouble {
     Freeze,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Object {
-    OfWal,
-    Summary,
-    MetadataEntry,
-    Segment,
-}
-
 /// A response that does not come from the service's normal operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
@@ -67,10 +62,12 @@ pub enum Refusal {
     BadGateway,
     Throttled,
     InternalError,
+    /// From a store whose credentials have expired.
+    Forbidden,
 }
 
 impl Refusal {
-    pub const ALL: [Self; 4] =
+    pub const OF_OUTAGES: [Self; 4] =
         [Self::NotFound, Self::BadGateway, Self::Throttled, Self::InternalError];
 }
 
@@ -91,12 +88,30 @@ pub struct Scope {
     pub service: Option<Service>,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Passage {
     pub sender: ProcessId,
     pub service: Service,
-    /// What it downloads.
-    pub object: Option<Object>,
+    pub call: Call,
+    /// Tells its repetitions from other requests: a hash of its URL, or the port of its connection.
+    pub target: u64,
+}
+
+impl Passage {
+    /// Of a request that cannot be told from others.
+    pub fn opaque(sender: ProcessId, service: Service) -> Self {
+        Self { sender, service, call: Call::Other, target: 0 }
+    }
+}
+
+/// How fast the clock runs while the cluster is disturbed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Pace {
+    #[default]
+    SkipIdleTime,
+    Real,
+    /// So slow that a busy machine takes up little of it.
+    Slow,
 }
 
 pub struct Gates {
@@ -112,7 +127,10 @@ struct State {
     troubles: Vec<(Scope, Trouble, i64)>,
     /// Raised when all trouble is ended, which ends the delays too.
     calms: u64,
+    traps: Traps,
     is_disturbed: bool,
+    pace: Pace,
+    ticks: u64,
     quiet_ticks: u32,
     requests: HashMap<(ProcessId, Service), u64>,
     /// By process id.
@@ -149,8 +167,29 @@ impl Gates {
     pub fn end_trouble(&self) {
         let mut state = self.state.lock();
         state.troubles.clear();
+        state.traps.open_all();
+        state.pace = Pace::default();
         state.calms += 1;
         self.changed.notify_all();
+    }
+
+    pub fn with_traps<T>(&self, change: impl FnOnce(&mut Traps) -> T) -> T {
+        let result = change(&mut self.state.lock().traps);
+        self.changed.notify_all();
+        result
+    }
+
+    /// Lasts until [`Self::end_trouble`].
+    pub fn set_pace(&self, pace: Pace) {
+        self.state.lock().pace = pace;
+    }
+
+    pub fn now_ms(&self) -> i64 {
+        self.state.lock().now_ms
+    }
+
+    pub fn next_process(&self) -> ProcessId {
+        self.state.lock().clocks.len()
     }
 
     pub fn set_disturbed(&self, is_disturbed: bool) {
@@ -197,7 +236,8 @@ impl Gates {
             ));
         }
         let delay_ms = if let Fate::DelayRequest(delay_ms) = fate { delay_ms } else { 0 };
-        self.hold(&mut state, passage, delay_ms, is_held);
+        let trap = state.traps.catch(passage, Gate::Request);
+        self.hold(&mut state, passage, delay_ms, trap, is_held);
         if state.dead.contains(&passage.sender) && fate != Fate::LoseRequest {
             trace::cover("requests that arrived after their sender's death");
         }
@@ -209,7 +249,8 @@ impl Gates {
         let delay_ms = if let Fate::DelayResponse(delay_ms) = fate { delay_ms } else { 0 };
         let is_held = |trouble| matches!(trouble, Trouble::HoldResponses | Trouble::Freeze);
         let mut state = self.state.lock();
-        self.hold(&mut state, passage, delay_ms, is_held);
+        let trap = state.traps.catch(passage, Gate::Response);
+        self.hold(&mut state, passage, delay_ms, trap, is_held);
         fate != Fate::LoseResponse && !state.dead.contains(&passage.sender)
     }
 
@@ -249,13 +290,16 @@ impl Gates {
         state: &mut MutexGuard<'_, State>,
         passage: Passage,
         delay_ms: i64,
+        trap: Option<TrapId>,
         is_held: impl Fn(Trouble) -> bool,
     ) {
         let end_ms = state.now_ms + delay_ms;
         let calms = state.calms;
         self.changed.wait_while(state, |state| {
             state.calms == calms
-                && (state.now_ms < end_ms || state.troubles_of(passage).any(&is_held))
+                && (state.now_ms < end_ms
+                    || trap.is_some_and(|trap| !state.traps.is_open(trap))
+                    || state.troubles_of(passage).any(&is_held))
         });
         state.quiet_ticks = 0;
     }
@@ -278,16 +322,21 @@ impl State {
     fn tick(&mut self) -> Vec<(String, (ProcessId, i64))> {
         self.quiet_ticks += 1;
         let has_trouble = !self.troubles.is_empty();
-        let step_ms = match self.is_disturbed && self.quiet_ticks > QUIET_TICKS_MIN {
-            true if has_trouble || self.is_lease_abandoned() => TROUBLED_STEP_MS,
-            true => RECOVERING_STEP_MS,
-            false => 1,
+        self.ticks += 1;
+        let is_idle = self.is_disturbed && self.quiet_ticks > QUIET_TICKS_MIN;
+        let step_ms = match self.pace {
+            Pace::SkipIdleTime if is_idle && (has_trouble || self.is_lease_abandoned()) => {
+                TROUBLED_STEP_MS
+            }
+            Pace::SkipIdleTime if is_idle => RECOVERING_STEP_MS,
+            Pace::SkipIdleTime | Pace::Real => 1,
+            Pace::Slow => i64::from(self.ticks.is_multiple_of(TICKS_PER_SLOW_MS)),
         };
         self.now_ms += step_ms;
         let now_ms = self.now_ms;
         self.troubles.retain(|(.., end_ms)| *end_ms > now_ms);
         for (sender, clock) in self.clocks.iter().enumerate() {
-            let passage = Passage { sender, service: Service::Etcd, object: None };
+            let passage = Passage::opaque(sender, Service::Etcd);
             if self.troubles_of(passage).all(|trouble| trouble != Trouble::Freeze) {
                 clock.advance_ms(step_ms);
             }
@@ -310,7 +359,7 @@ impl Trouble {
         match self {
             Self::Refuse(refusal) => Some(Fate::Refuse(refusal)),
             Self::RefuseReads(object, refusal) => {
-                (passage.object == Some(object)).then_some(Fate::Refuse(refusal))
+                (passage.call == Call::Read(object)).then_some(Fate::Refuse(refusal))
             }
             Self::HoldRequests | Self::HoldResponses | Self::Freeze => None,
             Self::Storm => match below(random, 30) {
@@ -318,7 +367,9 @@ impl Trouble {
                 3..5 => Some(Fate::DelayResponse(delay_ms())),
                 5 => Some(Fate::LoseRequest),
                 6 | 7 => Some(Fate::LoseResponse),
-                8 | 9 => Some(Fate::Refuse(Refusal::ALL[below(random, Refusal::ALL.len())])),
+                8 | 9 => Some(Fate::Refuse(
+                    Refusal::OF_OUTAGES[below(random, Refusal::OF_OUTAGES.len())],
+                )),
                 _ => None,
             },
         }

@@ -1,41 +1,99 @@
 //! Plants each [`Mistake`] in the brokers, and requires that some case fails.
 
 use highwater_env::Mistake;
+#[allow(clippy::enum_glob_use, reason = "the tables name every variant")]
+use highwater_env::Mistake::*;
 
+use super::races::Race;
 use crate::runner::Case;
 
 /// Threads race, so no one seed is certain to find a mistake.
 const SEEDS_MAX: u64 = 50;
+const SEEDS_OF_A_RACE_MAX: u64 = 8;
 
-const ALL: [Mistake; 12] = [
-    Mistake::AcknowledgeWithoutConfirmation,
-    Mistake::AcknowledgeBeforePutEnds,
-    Mistake::ReadWithoutConfirmation,
-    Mistake::DeleteRecordsWithoutWaiting,
-    Mistake::FenceWithoutClosing,
-    Mistake::ReleaseWithoutSummary,
-    Mistake::DropReleasedLogEarly,
-    Mistake::AdoptWithoutSummary,
-    Mistake::AdoptWithoutEpochCheck,
-    Mistake::CreateLogInTransit,
-    Mistake::SweepSourceWals,
-    Mistake::TakeAny404ForTheEnd,
+/// Random faults find these.
+const COMMON: &[Mistake] = &[
+    AcknowledgeWithoutConfirmation,
+    ReadWithoutConfirmation,
+    FenceWithoutClosing,
+    DropReleasedLogEarly,
+    CreateLogInTransit,
+    SweepSourceWals,
+    TakeAny404ForTheEnd,
+];
+
+/// Each race with the mistakes that it finds.
+const RARE: &[(&str, &[Mistake])] = &[
+    (
+        "slow_summaries",
+        &[DeleteBeforeCommit, DeleteBesideCommit, DeleteBeyondSummary, DeleteObjectsBeforeSummary],
+    ),
+    (
+        "overtaken_object",
+        &[
+            AcknowledgeBeforePutEnds,
+            AcknowledgeOutOfOrder,
+            ShowUnconfirmedRecords,
+            DeleteRecordsWithoutWaiting,
+        ],
+    ),
+    ("summary_of_a_fenced_broker", &[CommitSummaryWhenClosed]),
+    (
+        "slow_release",
+        &[
+            ReleaseWithoutRefusing,
+            ReleaseWithoutSummary,
+            KeepReleasedLog,
+            AdoptWithoutSummary,
+            SnapshotOneBatch,
+        ],
+    ),
+    ("two_adopters", &[AdoptWithoutEpochCheck, OpenLostLog]),
+    ("restart_before_fencing", &[RegisterWithoutFencing]),
+    ("retry_of_a_backfill", &[ExpireProducersAtAdoption]),
+    ("late_registration", &[TrustTheLock, SweepWalsWithoutEntry, LeaveUnregisteredWalsOpen]),
+    ("registration_during_a_sweep", &[SweepWalsWithOldImage]),
+    ("sweep_of_a_released_log", &[ChangeReleasedLog]),
+    ("sweep_during_compaction", &[SweepUploads]),
+    ("sweep_of_an_unknown_topic", &[SweepTopicsWithOldImage]),
+    ("unreadable_metadata", &[ServeUnderOutdatedMetadata]),
+    ("unanswered_deletions", &[DeleteOnSummaryThread]),
+    ("expired_credentials", &[ExitWhenJoiningAgain]),
+    ("unreadable_delay_topic", &[KeepFailedDelayLookup]),
+    ("marker_on_a_replaced_link", &[KeepReplacedLink]),
+    ("marker_for_an_earlier_leader_epoch", &[MarkerWithoutLeaderEpoch]),
+    ("marker_of_a_dead_coordinator", &[MarkerWithoutCoordinatorEpoch]),
+    ("release_during_compaction", &[CompactNewestFirst]),
+    ("lost_etcd", &[RecoverByName]),
+    ("export_during_a_summary", &[ExportWithoutSecondRead]),
+    ("newcomer_without_the_marker", &[TakeStoreWithoutMarker]),
 ];
 
 /// Returns the names of those that no case has found. `only` is a part of the names to try.
 pub fn undetected(only: &str) -> Vec<String> {
+    let common = COMMON.iter().map(|mistake| (*mistake, None));
+    let rare = RARE.iter().flat_map(|(race, mistakes)| {
+        mistakes.iter().map(|mistake| (*mistake, Some(Race::named(race))))
+    });
     let mut undetected = Vec::new();
-    for mistake in ALL {
+    for (mistake, race) in rare.chain(common) {
         let name = format!("{mistake:?}");
-        if !name.contains(only) {
+        if !only.split(',').any(|part| name.contains(part)) {
             continue;
         }
         Mistake::plant(Some(mistake));
-        match (0..SEEDS_MAX).find_map(|seed| Some((seed, Case::of_cluster(seed).violation()?))) {
+        match search(race) {
             Some((seed, violation)) => println!("seed {seed} finds {name}: {violation:.300}"),
             None => undetected.push(name),
         }
         Mistake::plant(None);
     }
     undetected
+}
+
+fn search(race: Option<Race>) -> Option<(u64, String)> {
+    let seeds = if race.is_some() { SEEDS_OF_A_RACE_MAX } else { SEEDS_MAX };
+    let case =
+        |seed| race.map_or_else(|| Case::of_cluster(seed), |race| Case::of_races(seed, &[race]));
+    (0..seeds).find_map(|seed| Some((seed, case(seed).violation()?)))
 }

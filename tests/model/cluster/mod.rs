@@ -6,14 +6,19 @@
 //! - `links` leads their requests to etcd, the store and each other through the `gates`, where the
 //!   seed delays, loses, refuses and reorders them.
 //! - `writers` produce beside the operations.
+//! - `races` pause a broker at one of its `calls` with `traps`, and `audit` checks the store meanwhile.
 //! - `mistakes` shows that the cases can fail.
 
+mod audit;
 mod brokers;
+mod calls;
 mod gates;
 mod links;
 pub mod mistakes;
 mod process;
+pub mod races;
 mod restarts;
+mod traps;
 mod writers;
 
 use std::time::Duration;
@@ -21,10 +26,11 @@ use std::time::Duration;
 use highwater::env::SeededRandom;
 
 pub use self::brokers::{Brokers, Recipient};
-use self::gates::{Object, Refusal, Scope, Service, Trouble};
+use self::calls::Object;
+use self::gates::{Refusal, Scope, Service, Trouble};
 use self::process::Ending;
 pub use self::restarts::Cluster;
-use crate::client::{TopicPartition, admin};
+use crate::client::admin;
 use crate::node::Shutdown;
 use crate::operations::Operation;
 use crate::support::simulated_disk::{SimulatedDisk, below};
@@ -56,6 +62,7 @@ pub enum Step {
     Settle,
     /// An operator starts a further broker with a wrong setting, which must be refused.
     StartMisconfigured(&'static str, &'static str),
+    Race(races::Race),
 }
 
 /// Adds deliveries, the gateway, or credentials and a streams group, and then the faults of a
@@ -121,7 +128,7 @@ fn draw_fault(random: &SeededRandom) -> Vec<Step> {
     let draw = |bound| below(random, bound);
     let rank = draw(5).saturating_sub(1);
     let duration_ms = [1_000, 4_000, 9_000, 15_000, 40_000][draw(5)];
-    let refusal = Refusal::ALL[draw(Refusal::ALL.len())];
+    let refusal = Refusal::OF_OUTAGES[draw(Refusal::OF_OUTAGES.len())];
     let cut = [Trouble::HoldRequests, Trouble::HoldResponses][draw(2)];
     let service = [None, Some(Etcd), Some(Etcd), Some(Store), Some(Store), Some(Peers)][draw(6)];
     let sender = (draw(4) > 0).then_some(rank);
@@ -193,6 +200,7 @@ pub fn apply(world: &mut World, step: Step) -> Option<()> {
         }
         Step::Settle => settle(world)?,
         Step::StartMisconfigured(key, value) => start_misconfigured(world, key, value)?,
+        Step::Race(race) => races::run(world, race)?,
     }
     Some(())
 }
@@ -205,10 +213,8 @@ fn ranked(brokers: &Brokers, rank: Rank) -> Option<i32> {
 }
 
 fn reassign(world: &mut World) -> Option<()> {
-    let of_writers = (0..writers::PARTITIONS as i32)
-        .map(|index| TopicPartition { topic: writers::TOPIC, index });
     let partitions =
-        Vec::from_iter(world.ledger.settled_partitions().into_iter().chain(of_writers));
+        Vec::from_iter(world.ledger.settled_partitions().into_iter().chain(writers::PARTITIONS));
     let at = world.pick(&partitions)?;
     let count = world.node.brokers().count;
     let leader = 1 + world.below(count as usize) as i32;

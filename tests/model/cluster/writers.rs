@@ -1,9 +1,10 @@
 //! Idempotent producers that run while the cluster is disturbed, with several batches in flight,
-//! so that every step of a handover or a summary meets a write. They have a topic and oracles of
+//! so that every step of a handover or a summary meets a write. They have topics and oracles of
 //! their own: each record is there once, in order, and at the offset that was acknowledged, and no
-//! broker reports a log start or end offset below an acknowledged one.
+//! broker reports a log start or end offset below one that was reported before.
 
 use std::io;
+use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -27,13 +28,18 @@ use crate::support::simulated_disk::below;
 use crate::trace;
 use crate::world::World;
 
-pub const TOPIC: &str = "background";
-/// Each has one producer.
-pub const PARTITIONS: usize = 3;
-
+const TOPIC: &str = "background";
 /// Its producer also deletes records.
-const TRIMMED_PARTITION: i32 = 0;
+const TRIMMED: TopicPartition = TopicPartition { topic: TOPIC, index: 0 };
+pub const PLAIN: TopicPartition = TopicPartition { topic: TOPIC, index: 1 };
+/// The records at even offsets have the same key.
+pub const COMPACTED: TopicPartition = TopicPartition { topic: "background-compacted", index: 0 };
+/// Each has one producer.
+pub const PARTITIONS: [TopicPartition; 3] = [TRIMMED, PLAIN, COMPACTED];
+
 const IN_FLIGHT_MAX: usize = 4;
+/// A broker recognizes the retries of this many batches.
+const RECENT_BATCHES: i64 = 5;
 /// A round follows after this time of the network, or after `PAUSE_MAX` of real time.
 const PAUSE_MS: i64 = 2_000;
 const PAUSE_MAX: Duration = Duration::from_millis(80);
@@ -41,6 +47,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(80);
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(300);
 
 pub struct Writers {
+    pub is_paused: Arc<AtomicBool>,
     is_stopped: Arc<AtomicBool>,
     /// Each returns the offsets that its partition must have.
     threads: Vec<JoinHandle<Range<i64>>>,
@@ -49,45 +56,75 @@ pub struct Writers {
 struct Writer {
     at: TopicPartition,
     random: SeededRandom,
-    /// The acknowledged bounds. A record's offset is also its sequence number and its value.
-    log_start: i64,
+    outside: Arc<Outside>,
+    /// The end of the acknowledged records. A record's offset is also its sequence number and its
+    /// value.
     log_end: i64,
+    sent_end: i64,
+    /// The broker that has acknowledged the last record.
+    last_leader: Option<SocketAddr>,
     /// The highest offset in a DeleteRecords request.
     deleted_below: i64,
 }
 
 pub fn start(world: &mut World, seed: u64) {
-    let configs = admin::configs(&[("internal.segment.bytes", "600"), ("retention.ms", "-1")]);
-    admin::create_topic(&mut world.node, TOPIC, PARTITIONS, &configs).unwrap();
+    for (topic, count, policy) in [(TOPIC, 2, "delete"), (COMPACTED.topic, 1, "compact")] {
+        let configs = admin::configs(&[
+            ("internal.segment.bytes", "600"),
+            ("retention.ms", "-1"),
+            ("cleanup.policy", policy),
+        ]);
+        admin::create_topic(&mut world.node, topic, count, &configs).unwrap();
+    }
     let brokers = world.node.brokers();
+    let is_paused = Arc::new(AtomicBool::new(false));
     let is_stopped = Arc::new(AtomicBool::new(false));
-    let spawn = |index: i32| {
-        let at = TopicPartition { topic: TOPIC, index };
-        let random = SeededRandom::new(seed + index as u64);
-        let writer = Writer { at, random, log_start: 0, log_end: 0, deleted_below: 0 };
+    let spawn = |(at, number): (TopicPartition, u64)| {
+        brokers.outside.audit.promise(at, 0..0);
+        let writer = Writer {
+            at,
+            random: SeededRandom::new(seed + number),
+            outside: Arc::clone(&brokers.outside),
+            log_end: 0,
+            sent_end: 0,
+            last_leader: None,
+            deleted_below: 0,
+        };
         let directory = brokers.directory.clone();
-        let outside = Arc::clone(&brokers.outside);
+        let is_paused = Arc::clone(&is_paused);
         let is_stopped = Arc::clone(&is_stopped);
-        thread::spawn(move || writer.run(&directory, &outside, &is_stopped))
+        thread::spawn(move || writer.run(&directory, &is_paused, &is_stopped))
     };
-    let threads = (0..PARTITIONS as i32).map(spawn).collect();
-    brokers.writers = Some(Writers { is_stopped, threads });
+    let threads = PARTITIONS.into_iter().zip(0..).map(spawn).collect();
+    brokers.writers = Some(Writers { is_paused, is_stopped, threads });
+}
+
+/// Checks and deletes their topics. Needs a cluster without faults.
+pub fn remove(world: &mut World) {
+    stop_and_check(world);
+    world.node.brokers().outside.audit.promises.lock().clear();
+    for topic in [TOPIC, COMPACTED.topic] {
+        admin::delete_topic(&mut world.node, topic).unwrap();
+    }
 }
 
 /// Needs a cluster without faults.
 pub fn stop_and_check(world: &mut World) {
     let acknowledged = world.node.brokers().writers.take().unwrap().stop();
-    for (index, offsets) in (0..).zip(acknowledged) {
-        let at = TopicPartition { topic: TOPIC, index };
+    for (at, offsets) in PARTITIONS.into_iter().zip(acknowledged) {
         let read =
             |world: &mut World| messages::read(&mut world.node, at, 0, Isolation::ReadCommitted);
         let Some(stored) = world.request(("Fetch", at), read) else { continue };
         for message in &stored {
             assert_eq!(message.value, Some(message.offset.to_string()), "a record of {at:?}");
         }
-        let kept =
-            stored.iter().map(|message| message.offset).filter(|offset| offsets.contains(offset));
-        assert!(kept.eq(offsets.clone()), "{at:?} has lost some of the records {offsets:?}");
+        let must_stay =
+            |offset: &i64| offsets.contains(offset) && (at != COMPACTED || offset % 2 == 1);
+        let kept = stored.iter().map(|message| message.offset).filter(must_stay);
+        assert!(
+            kept.eq(offsets.clone().filter(must_stay)),
+            "{at:?} has lost some of the records {offsets:?}"
+        );
     }
 }
 
@@ -108,15 +145,15 @@ impl Writer {
     fn run(
         mut self,
         directory: &Directory,
-        outside: &Outside,
+        is_paused: &AtomicBool,
         is_stopped: &AtomicBool,
     ) -> Range<i64> {
         while !is_stopped.load(Ordering::Acquire) {
-            if outside.gates.is_disturbed() {
+            if self.outside.gates.is_disturbed() && !is_paused.load(Ordering::Acquire) {
                 // The next round sends again whatever was not acknowledged.
                 drop(self.send_round(directory));
             }
-            outside.gates.wait(PAUSE_MS, PAUSE_MAX);
+            self.outside.gates.wait(PAUSE_MS, PAUSE_MAX);
         }
         self.deleted_below..self.log_end
     }
@@ -125,20 +162,30 @@ impl Writer {
         let Some(leader) = directory.choose(Recipient::Leader(self.at), &self.random) else {
             return Ok(());
         };
+        let address = leader.addresses[0];
         let mut connection = leader.connect(0, REQUEST_TIMEOUT)?;
         drop(leader);
+        let promised = self.outside.audit.promises.lock()[&self.at].clone();
         match below(&self.random, 6) {
-            0 => self.check_bound(&mut connection, LATEST, self.log_end),
-            1 | 2 if self.at.index == TRIMMED_PARTITION => {
-                self.check_bound(&mut connection, EARLIEST, self.log_start)?;
+            0 => {
+                let end = self.list_offset(&mut connection, LATEST, promised.end)?;
+                self.outside.audit.promise(self.at, 0..end);
+                Ok(())
+            }
+            1 | 2 if self.at == TRIMMED => {
+                self.list_offset(&mut connection, EARLIEST, promised.start)?;
                 self.delete_records(&mut connection)
             }
-            _ => self.produce(&mut connection),
+            _ => self.produce(&mut connection, address),
         }
     }
 
-    fn produce(&mut self, connection: &mut Connection) -> io::Result<()> {
-        let numbers = self.log_end..=self.log_end + below(&self.random, IN_FLIGHT_MAX) as i64;
+    /// A new leader first gets the recent batches again, as if their responses had been lost.
+    fn produce(&mut self, connection: &mut Connection, leader: SocketAddr) -> io::Result<()> {
+        let oldest_retry = (self.sent_end - RECENT_BATCHES).max(self.deleted_below);
+        let first = if self.last_leader == Some(leader) { self.log_end } else { oldest_retry };
+        let numbers = first..=self.log_end + below(&self.random, IN_FLIGHT_MAX) as i64;
+        self.sent_end = self.sent_end.max(numbers.end() + 1);
         numbers.clone().try_for_each(|number| connection.send(9, &self.request(number)))?;
         for number in numbers {
             let mut response = connection.receive::<ProduceRequest>(9)?;
@@ -146,24 +193,31 @@ impl Writer {
             self.expect_success(result.error_code)?;
             assert_eq!(result.base_offset, number, "{:?}: the offset of a record", self.at);
             trace::cover("batches acknowledged beside the operations");
-            self.log_end += 1;
+            self.log_end = self.log_end.max(number + 1);
+            self.outside.audit.promise(self.at, 0..self.log_end);
         }
+        self.last_leader = Some(leader);
         Ok(())
     }
 
-    fn check_bound(&self, connection: &mut Connection, timestamp: i64, min: i64) -> io::Result<()> {
-        let request = data::list_offsets_request(TOPIC, self.at.index, timestamp);
+    fn list_offset(
+        &self,
+        connection: &mut Connection,
+        timestamp: i64,
+        min: i64,
+    ) -> io::Result<i64> {
+        let request = data::list_offsets_request(self.at.topic, self.at.index, timestamp);
         let listed = connection.call(7, &request)?.topics.remove(0).partitions.remove(0);
         self.expect_success(listed.error_code)?;
-        assert!(listed.offset >= min, "{:?}: {listed:?} after {min} was acknowledged", self.at);
-        Ok(())
+        assert!(listed.offset >= min, "{:?}: {listed:?} after a broker reported {min}", self.at);
+        Ok(listed.offset)
     }
 
     fn delete_records(&mut self, connection: &mut Connection) -> io::Result<()> {
         self.deleted_below = self.log_end.min(self.deleted_below + 2);
         let request = data::delete_records_request(self.at, self.deleted_below);
         self.expect_success(connection.call(2, &request)?.topics[0].partitions[0].error_code)?;
-        self.log_start = self.deleted_below;
+        self.outside.audit.promise(self.at, self.deleted_below..self.deleted_below);
         Ok(())
     }
 
@@ -183,8 +237,9 @@ impl Writer {
             ..BatchTemplate::default()
         };
         // A broker expires a producer by the timestamp of its last record.
-        let message = Message { timestamp: START_TIME.get(), ..Message::new(number) };
-        let batch = encode(&[message], template);
-        produce_batch(TOPIC, self.at.index, batch)
+        let timestamp = START_TIME.get();
+        let key = Some((number % 2 * number).to_string().into_bytes());
+        let batch = encode(&[Message { timestamp, key, ..Message::new(number) }], template);
+        produce_batch(self.at.topic, self.at.index, batch)
     }
 }

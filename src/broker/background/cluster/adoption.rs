@@ -162,7 +162,7 @@ impl Worker {
             let won = image
                 .topic_by_id(topic)
                 .and_then(|topic| topic.partition(index))
-                .filter(|state| state.leader == node);
+                .filter(|state| state.leader == node || Mistake::OpenLostLog.is_planted());
             if let (Some(state), Some(import)) = (won, imports.get(&(topic, index))) {
                 assert!(
                     state.leader_epoch > partition.leader_epoch(),

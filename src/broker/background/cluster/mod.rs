@@ -22,7 +22,7 @@ use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use highwater_env::{Env, is_resource_exhausted, spawn_thread};
+use highwater_env::{Env, Mistake, is_resource_exhausted, spawn_thread};
 use highwater_metadata::MetadataStore;
 use highwater_metadata::etcd::Members;
 use highwater_observe::{LogInterval, info, warn};
@@ -152,7 +152,9 @@ impl Worker {
         // With this, a source WAL without a summary has lost it, and is never taken for an empty
         // one.
         self.retry_transient(|this| this.summarize(|_, _| Ok(())))?;
-        self.metadata.fence_abandoned()?;
+        if !Mistake::RegisterWithoutFencing.is_planted() {
+            self.metadata.fence_abandoned()?;
+        }
         self.metadata.register()?;
         self.retry_transient(Self::adopt_all)?;
         self.wal.start()?;

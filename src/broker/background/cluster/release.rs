@@ -21,7 +21,10 @@ impl Worker {
             .iter()
             .filter_map(|(topic, index)| self.registry.withhold(topic, *index))
             .collect();
-        if self.close_logs(&withheld)? && !Mistake::ReleaseWithoutSummary.is_planted() {
+        if Mistake::ReleaseWithoutRefusing.is_planted() {
+            self.summarize(|_, _| Ok(()))?;
+            self.close_logs(&withheld)?;
+        } else if self.close_logs(&withheld)? && !Mistake::ReleaseWithoutSummary.is_planted() {
             self.retry_transient(|this| this.summarize(|_, _| Ok(())))?;
         }
         let wal = self.wal.incarnation.wal();
@@ -50,6 +53,9 @@ impl Worker {
 
     /// Drops the released logs of which this is no longer the source WAL.
     pub(super) fn forget_adopted(&mut self) {
+        if Mistake::KeepReleasedLog.is_planted() {
+            return;
+        }
         let image = self.metadata.image();
         let wal = self.wal.incarnation.wal();
         let is_adopted = |log: &mut ReleasedLog| {

@@ -12,10 +12,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_env::is_resource_exhausted;
+use highwater_env::{Mistake, is_resource_exhausted};
 use highwater_log::tiering::{LogOwner, TierError};
 use highwater_observe::warn;
-use highwater_storage::remote::wal::{SummaryId, SummaryWriter};
+use highwater_storage::remote::wal::{SummaryId, SummaryWriter, delete_replaced};
 
 use super::cleanup::{Replaced, Unused};
 use super::{WorkError, Worker};
@@ -104,8 +104,11 @@ impl Worker {
         &mut self,
         extend: impl FnOnce(&Self, &mut SummaryWriter) -> Result<T, WorkError>,
     ) -> Result<T, WorkError> {
-        let segments = self.storage.take_deferred_deletions();
+        let mut segments = self.storage.take_deferred_deletions();
         let position = self.wal.queue.position();
+        if Mistake::DeleteBeforeCommit.is_planted() {
+            self.storage.delete_now(&segments).map_err(io::Error::from)?;
+        }
         self.sequence += 1;
         let summary = SummaryId { wal: self.wal.incarnation.wal(), sequence: self.sequence };
         let write = || {
@@ -127,7 +130,15 @@ impl Worker {
         }
         self.storage.store.metrics.wal.summaries.increment();
         let committed_at = self.env.clock.monotonic();
-        let replaced = Replaced { summary, next_object: position.objects, segments, committed_at };
+        let mut next_object = position.objects;
+        if Mistake::DeleteBesideCommit.is_planted() {
+            segments.extend(self.storage.take_deferred_deletions());
+        } else if Mistake::DeleteBeyondSummary.is_planted() {
+            next_object = self.wal.queue.position().objects;
+        } else if Mistake::DeleteOnSummaryThread.is_planted() {
+            drop(delete_replaced(&self.storage.store, summary, next_object));
+        }
+        let replaced = Replaced { summary, next_object, segments, committed_at };
         self.report_unused(Unused::Replaced(replaced));
         written
     }

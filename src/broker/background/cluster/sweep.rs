@@ -28,8 +28,12 @@ pub(super) fn delete_unused_wals(
         return Ok(());
     }
     // A registration that is still in flight can no longer be committed after this entry.
-    metadata.append(vec![MetadataRecord::NoOp]).map_err(io::Error::other)?;
-    remove_needed(&mut unused, &metadata.image());
+    if !Mistake::SweepWalsWithoutEntry.is_planted() {
+        metadata.append(vec![MetadataRecord::NoOp]).map_err(io::Error::other)?;
+    }
+    if !Mistake::SweepWalsWithOldImage.is_planted() {
+        remove_needed(&mut unused, &metadata.image());
+    }
     for id in unused {
         // The key goes first, which tells a broker that is still reading the log to start over.
         if let Some(key) = view.wals.get(&id) {

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 
 use highwater_config::Tiering;
-use highwater_env::{Env, spawn_thread};
+use highwater_env::{Env, Mistake, spawn_thread};
 use highwater_log::tiering::{TierError, delete_unknown_topics};
 use highwater_metadata::MetadataStore;
 use highwater_observe::{Health, LogInterval, error, warn};
@@ -226,7 +226,9 @@ impl Worker {
 
     fn sweep(&self) {
         // Another broker of a cluster may have created a topic that the image still lacks.
-        let is_current = LazyCell::new(|| self.metadata.refresh().is_ok());
+        let is_current = LazyCell::new(|| {
+            Mistake::SweepTopicsWithOldImage.is_planted() || self.metadata.refresh().is_ok()
+        });
         let swept = self.registry.stray_topics().and_then(|strays| {
             delete_unknown_topics(&self.storage, |topic| {
                 if !*is_current {

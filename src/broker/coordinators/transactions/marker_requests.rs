@@ -15,7 +15,7 @@
 use std::time::Duration;
 
 use highwater_coordinator::transactions::WriteMarkers;
-use highwater_env::Backoff;
+use highwater_env::{Backoff, Mistake};
 use highwater_metadata::Image;
 use highwater_observe::warn;
 use highwater_types::wire::wire_structs;
@@ -180,7 +180,10 @@ impl Coordinators {
         let image = self.metadata.image();
         let target = |&MarkedPartition { topic, index, leader_epoch }: &MarkedPartition| {
             let topic = image.topic_by_id(topic)?;
-            (topic.partition(index)?.leader_epoch == leader_epoch).then(|| {
+            let own_epoch = topic.partition(index)?.leader_epoch;
+            let is_unchecked = Mistake::MarkerWithoutLeaderEpoch.is_planted();
+            let leader_epoch = if is_unchecked { own_epoch } else { leader_epoch };
+            (own_epoch == leader_epoch).then(|| {
                 let lookup = self.partitions.find(topic, index);
                 MarkerTarget::new(lookup, topic.name.as_str(), index, Some(leader_epoch))
             })

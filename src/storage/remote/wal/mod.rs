@@ -16,6 +16,8 @@ mod replay;
 mod source;
 mod write;
 
+use highwater_env::Mistake;
+
 pub use self::entry::Entry;
 pub use self::format::{Damage, LogId, LogState, Section};
 pub use self::names::{EntryId, SummaryId, WalId};
@@ -62,8 +64,9 @@ fn delete_if(store: &Store, wal: WalId, is_due: impl Fn(&str) -> bool) -> Result
     let (summaries, others): (Vec<_>, Vec<_>) =
         due.partition(|name| SummaryId::parse(name).is_some());
     // A summary goes first: without its objects it would look like a shorter log.
-    [summaries, others]
-        .iter()
-        .filter(|names| !names.is_empty())
-        .try_for_each(|names| store.delete(names))
+    let mut steps = [summaries, others];
+    if Mistake::DeleteObjectsBeforeSummary.is_planted() {
+        steps.reverse();
+    }
+    steps.iter().filter(|names| !names.is_empty()).try_for_each(|names| store.delete(names))
 }

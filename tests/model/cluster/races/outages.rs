@@ -1,0 +1,80 @@
+//! Outages of one kind of request, which must affect only what depends on it.
+
+use highwater::log::builder::BatchTemplate;
+
+use super::stage::Stage;
+use crate::client::data::{self, Isolation, LATEST};
+use crate::client::{TopicPartition, admin, messages};
+use crate::cluster::calls::{Call, Object};
+use crate::cluster::gates::{Pace, Refusal, Scope, Service, Trouble};
+use crate::cluster::traps::Catch;
+use crate::support::scheduling::Message;
+
+const HOUR_MS: i64 = 3_600_000;
+
+/// A broker that knows of a change of the metadata and cannot read it stops acknowledging.
+pub fn unreadable_metadata(stage: &mut Stage<'_>) -> Option<()> {
+    stage.gather(stage.first)?;
+    let entries = stage.trap_all(stage.first, Call::Read(Object::MetadataEntry));
+    admin::create_topic(&mut stage.world.node, "unseen", 1, &admin::configs(&[])).ok()?;
+    stage.until_caught(entries)?;
+    let has_stopped = stage.until(|stage| {
+        let before = stage.promises();
+        stage.pass(1_500);
+        stage.promises() == before
+    });
+    assert!(has_stopped.is_some(), "a broker acknowledges records under outdated metadata");
+    Some(())
+}
+
+/// A failover takes less time than the timeout of a deletion.
+pub fn unanswered_deletions(stage: &mut Stage<'_>) -> Option<()> {
+    stage.gather(stage.first)?;
+    let deletions = stage.trap(None, Call::Delete, Catch::AllRequests);
+    stage.until_caught(deletions)?;
+    stage.outside.gates.set_pace(Pace::Slow);
+    stage.crash(stage.first);
+    assert!(stage.until_written(2).is_some(), "a failover waits for a deletion");
+    Some(())
+}
+
+/// A broker whose credentials have worked keeps trying to join.
+pub fn expired_credentials(stage: &mut Stage<'_>) -> Option<()> {
+    let sender = Some(stage.process(stage.first));
+    let scope = Scope { sender, service: Some(Service::Store) };
+    stage.outside.gates.trouble(scope, Trouble::Refuse(Refusal::Forbidden), 20_000);
+    stage.outside.etcd.expire_lease_of(stage.first);
+    stage.skip(20_000);
+    Some(())
+}
+
+/// A due record is served soon after an adoption during which its segment could not be read.
+pub fn unreadable_delay_topic(stage: &mut Stage<'_>) -> Option<()> {
+    let at = TopicPartition { topic: "overdue", index: 0 };
+    let configs = admin::configs(&[("highwater.delivery.delay.ms", &HOUR_MS.to_string())]);
+    admin::create_topic(&mut stage.world.node, at.topic, 1, &configs).unwrap();
+    stage.assign(at, stage.first)?;
+    stage.settle();
+    // Too large to be carried in a summary.
+    let timestamp = stage.world.node.now_ms();
+    let batch = [Message { timestamp, ..Message::new("x".repeat(1_000)) }];
+    for _ in 0..2 {
+        messages::produce(&mut stage.world.node, at, &batch, BatchTemplate::default()).ok()?;
+        stage.world.advance_clock(HOUR_MS * 2 / 3);
+    }
+    let scope = Scope { sender: None, service: Some(Service::Store) };
+    let trouble = Trouble::RefuseReads(Object::Segment, Refusal::Throttled);
+    stage.outside.gates.trouble(scope, trouble, HOUR_MS);
+    stage.move_to(at, stage.second)?;
+    stage.skip(15_000);
+    let isolation = Isolation::ReadUncommitted;
+    stage.retry(|node| data::list_offset(node, at, LATEST, isolation))?;
+    stage.settle();
+    let is_served = stage.until(|stage| {
+        stage.world.advance_clock(100);
+        let read = messages::read(&mut stage.world.node, at, 0, isolation);
+        read.is_ok_and(|messages| messages.len() == 1)
+    });
+    assert!(is_served.is_some(), "a due record stays hidden");
+    Some(())
+}
