@@ -17,7 +17,7 @@ use super::etcd::{Deposed, EtcdError, Incarnation};
 use super::image::Image;
 use super::journal::{BatchWriter, encode_snapshot, replay_snapshot};
 
-/// Every entry whose sequence number is a multiple of this has a snapshot.
+/// At least every entry whose sequence number is a multiple of this has a snapshot.
 const SNAPSHOT_INTERVAL: u64 = 64;
 /// A broker that falls behind by more entries than this joins again.
 const ENTRIES_KEPT: u64 = 1_024;
@@ -168,7 +168,8 @@ impl SharedLog {
     ) -> Result<EntryId, Deposed> {
         let previous = self.incarnation.applied();
         let id = EntryId { sequence: previous.sequence + 1, random: self.env.random.next_u64() };
-        let has_snapshot = id.sequence.is_multiple_of(SNAPSHOT_INTERVAL);
+        // A joining broker then needs no earlier entry, of which one may be damaged.
+        let has_snapshot = id.sequence.is_multiple_of(SNAPSHOT_INTERVAL) || self.is_entry_awaited();
         let entry = Entry {
             previous,
             changes: Some((old.end_offset..new.end_offset, batches.bytes().into())),

@@ -146,9 +146,13 @@ fn restore(
     let staging = directory.join(STAGING_DIRECTORY);
     files.create_dir_all(&staging)?;
     let mut imports = LogImports::new(files, staging.clone());
-    let wals = source_wals::read_all(&services.store, image, view, settings.memory_bytes, |log| {
-        imports.add(log)
-    })?;
+    let wals = source_wals::read_all(&services.store, image, view, settings.memory_bytes)?;
+    for wal in &wals {
+        let copied = wal.copy(&services.store, &mut |section| imports.add(section))?;
+        if copied.losses != wal.salvaged.losses {
+            return Err(io::Error::other(format!("{} has changed since it was listed", wal.id())));
+        }
+    }
     let mut log_starts = OffsetCheckpoint::new();
     let mut cleaned = OffsetCheckpoint::new();
     let mut log_ends = HashMap::new();

@@ -97,10 +97,10 @@ Changes nothing, so brokers may be running. The exit code is 1 if anything is da
 Example:
   highwater cluster check --config cluster.properties")]
     Check(ClusterArguments),
-    /// Give up the damaged records of write-ahead logs, so that their partitions are served again
+    /// Give up the records of lost or damaged objects, so that their partitions are served again
     #[command(after_help = "\
-Without --execute nothing is changed. All other records keep their offsets, and brokers may be \
-running. The damaged objects are deleted once their partitions have leaders, so copy them first if \
+Without --execute nothing is changed. All other records keep their offsets. Brokers may be \
+running, unless a segment is lost. The damaged objects are deleted once their partitions have leaders, so copy them first if \
 you want them. With --execute the exit code is 1 if damage remains.
 
 Example:
@@ -124,7 +124,7 @@ pub(super) struct ExportArguments {
     /// The log directory to create
     #[arg(value_name = "DIR")]
     directory: PathBuf,
-    /// Leave out the records that damaged write-ahead logs have lost, and list them
+    /// Leave out the records of lost or damaged objects, and list them
     #[arg(long)]
     skip_damaged: bool,
     #[command(flatten)]

@@ -37,7 +37,7 @@ pub(super) fn run(
     }
     // Everything is read, so that a store that cannot be used changes nothing.
     let read = services.read_image(&state, settings.memory_bytes).and_then(|image| {
-        source_wals::read_all(&services.store, &image, &view, settings.memory_bytes, |_| Ok(()))
+        source_wals::read_all(&services.store, &image, &view, settings.memory_bytes)
     });
     let read = read.map_err(|error| failed(services.restore_error(error)))?;
     for wal in view.wals.keys() {
@@ -45,7 +45,7 @@ pub(super) fn run(
     }
     let state = services.replace_state(view.state.as_ref(), state).map_err(failed)?.value;
     let cluster_id = state.cluster_id.escape_debug();
-    if let damaged @ 1.. = read.iter().map(|wal| wal.salvaged.losses.len()).sum::<usize>() {
+    if let damaged @ 1.. = read.iter().map(|wal| wal.damaged_logs().len()).sum::<usize>() {
         writeln!(
             out,
             "Damaged partitions: {damaged}. Run `highwater cluster check` to list them."

@@ -8,7 +8,6 @@ use clap::Args;
 use highwater_app::cluster::{Network, Services};
 use highwater_config::BrokerSettings;
 use highwater_env::ByteBudget;
-use highwater_log::tiering::salvage;
 use highwater_storage::remote::wal::{SummaryId, SummaryWriter};
 
 use super::check::Survey;
@@ -43,7 +42,7 @@ pub(super) fn run(
         close_abandoned(&services)?;
     }
     let survey = Survey::take(&services, settings.memory_bytes)?;
-    let mut is_complete = !survey.lacks_segments();
+    let mut is_complete = true;
     for wal in survey.wals.iter().filter(|wal| wal.is_damaged()) {
         survey.write_losses(wal, out)?;
         out.flush()?;
@@ -56,7 +55,6 @@ pub(super) fn run(
             writeln!(out, "  repaired")?;
         }
     }
-    survey.write_missing_segments(out)?;
     let result = match survey.damaged_partitions() {
         0 => "No damage was found. Nothing was changed.".to_owned(),
         count if !arguments.execute => format!(
@@ -80,27 +78,20 @@ fn close_abandoned(services: &Services) -> Result<(), CommandError> {
 
 fn obstacle(arguments: &RepairArguments, survey: &Survey, wal: &ReadWal) -> Option<String> {
     let owner = survey.view.members.iter().find(|(_, member)| member.wal == wal.id());
-    if let Some((node, _)) = owner {
+    if let Some((node, _)) = owner.filter(|_| !wal.salvaged.losses.is_empty()) {
         return Some(format!(
             "broker {node} still has these records, and they are lost if it is killed before its \
              next summary. Restart it cleanly now, which makes it write one"
         ));
     }
+    if !survey.view.members.is_empty() && (owner.is_some() || wal.has_adoptable_damage()) {
+        let remedy = "restore the objects, or stop all brokers and repeat the command";
+        return Some(remedy.to_owned());
+    }
     if arguments.execute && survey.view.wal(wal.id()).is_open {
         return Some("its broker has just stopped; repeat the command".to_owned());
     }
-    let unlisted = survey.unlisted.iter().filter(|(log, _)| wal.logs.contains(*log));
-    let folders = Vec::from_iter(unlisted.map(|(_, folder)| format!("{folder}/")));
-    if !folders.is_empty() {
-        return Some(format!(
-            "the segments below {} still hold records, and a broker would delete them after a \
-             repair. Restore the damaged object, or move these segments out of the store",
-            folders.join(", ")
-        ));
-    }
-    let is_undecided =
-        wal.salvaged.losses.values().flatten().any(|loss| !loss.undecided.is_empty());
-    (is_undecided && !arguments.leave_undecided).then(|| {
+    (wal.may_lose_markers() && !arguments.leave_undecided).then(|| {
         "the outcome of a transaction may be lost; add --leave-undecided to accept that".to_owned()
     })
 }
@@ -111,8 +102,7 @@ fn write_summary(services: &Services, wal: &ReadWal, memory_bytes: usize) -> io:
         SummaryId { wal: wal.id(), sequence: wal.source.0.sequence.saturating_add(SEQUENCE_STEP) };
     let memory = ByteBudget::new(memory_bytes);
     let mut writer = SummaryWriter::in_store(store, &memory, id, wal.salvaged.next_object);
-    let salvaged =
-        salvage(store, wal.source, wal.extent, &wal.logs, &mut |section| Ok(writer.add(section)?))?;
+    let salvaged = wal.copy(store, &mut |section| Ok(writer.add(section)?))?;
     if salvaged != wal.salvaged {
         return Err(io::Error::other(format!("{} has changed since it was listed", wal.id())));
     }

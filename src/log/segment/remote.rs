@@ -39,11 +39,16 @@ impl RemoteFolder {
 
     /// The id in the name of an object; `None` unless it was written for this manifest.
     pub(crate) fn id_in(&self, name: &str) -> Option<u64> {
+        let (manifest_id, id) = Self::ids_in(name)?;
+        (manifest_id == self.manifest_id).then_some(id)
+    }
+
+    /// The ids of the manifest and of the segment in the name of an object.
+    pub(crate) fn ids_in(name: &str) -> Option<(u64, u64)> {
         let mut fields = name.strip_suffix(".seg")?.rsplit('-');
         let mut next = || u64::from_str_radix(fields.next()?, 16).ok();
         let id = next()?;
-        let manifest_id = next()?;
-        (manifest_id == self.manifest_id).then_some(id)
+        Some((next()?, id))
     }
 
     /// The object of a segment, without its trailer.

@@ -8,6 +8,7 @@
 //! - `recall` makes remote segments local again.
 //! - `export` and `import` carry a log from one leader of a cluster to the next. `salvage`
 //!   verifies it in between.
+//! - `lost` finds and gives up lost segments, and rebuilds a lost manifest.
 //!
 //! No lock is held during a request to the store. The manifest lock is taken after the cleaning
 //! lock and before the appender's lock.
@@ -15,6 +16,7 @@
 mod commit;
 mod export;
 mod import;
+mod lost;
 mod plan;
 mod recall;
 mod salvage;
@@ -34,8 +36,11 @@ use parking_lot::Mutex;
 
 pub use self::commit::ManifestLock;
 pub use self::import::{LogImport, LogImports};
-pub use self::salvage::{Loss, Salvaged, salvage};
-pub use self::sweep::{delete_unknown_topics, missing_segments};
+pub use self::lost::{
+    MissingSegment, RebuiltManifest, give_up, missing_segments, rebuild_manifest,
+};
+pub use self::salvage::{Loss, Salvaged, salvage, salvage_from};
+pub use self::sweep::delete_unknown_topics;
 pub use self::upload::{Uploaded, Uploader};
 use super::read::view::LogView;
 use super::write::log::Log;

@@ -3,17 +3,15 @@
 
 use std::collections::HashSet;
 use std::io;
-use std::ops::Range;
 use std::sync::Arc;
 
 use highwater_env::Mistake;
 use highwater_observe::warn;
-use highwater_records::format::tier_manifest::{LOG_FOLDER, TierManifest};
-use highwater_storage::remote::{RemoteStorage, Store};
-use highwater_types::{Offset, Timestamp, TopicId};
+use highwater_records::format::tier_manifest::LOG_FOLDER;
+use highwater_storage::remote::RemoteStorage;
+use highwater_types::{Timestamp, TopicId};
 
 use super::{LogOwner, Replaced, Tier, TierError, TieredLog};
-use crate::segment::remote::RemoteFolder;
 
 /// A request of a killed process can still create an object after the sweep at startup.
 const SWEEP_INTERVAL_MS: i64 = 24 * 60 * 60 * 1_000;
@@ -141,18 +139,4 @@ pub fn delete_unknown_topics(
         }
     }
     Ok(true)
-}
-
-/// Returns the offsets and the name of each segment of a manifest that the store lacks. Blocks.
-pub fn missing_segments(
-    store: &Store,
-    manifest: &[u8],
-) -> io::Result<Vec<(Range<Offset>, String)>> {
-    let manifest = TierManifest::decode(manifest).map_err(io::Error::other)?;
-    let folder = RemoteFolder::of(&manifest, None);
-    let listed: HashSet<String> = store.list(folder.path())?.objects.into_iter().collect();
-    let segments = manifest.segments.iter();
-    let named =
-        segments.map(|segment| (segment.base_offset..segment.end_offset, folder.name_of(segment)));
-    Ok(named.filter(|(_, name)| !listed.contains(name)).collect())
 }

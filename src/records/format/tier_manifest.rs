@@ -30,6 +30,7 @@ pub const LOG_FOLDER: &str = "log";
 
 const FORMAT: i32 = 1;
 const ENTRY_LEN: usize = 92;
+pub const TRAILER_LEN: usize = ENTRY_LEN + 8;
 
 /// The remote segments of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -172,6 +173,12 @@ impl RemoteSegment {
         out
     }
 
+    /// Returns `None` if the trailer is damaged, or of another format.
+    pub fn from_trailer(bytes: &[u8]) -> Option<Self> {
+        let segment = Self::decode(&mut Cursor::new(bytes)).ok()?;
+        (segment.is_consistent() && segment.trailer() == bytes).then_some(segment)
+    }
+
     fn encode(&self, out: &mut Vec<u8>) {
         out.extend(self.id.to_be_bytes());
         out.extend(self.leader_epoch.get().to_be_bytes());
@@ -233,6 +240,19 @@ mod tests {
         (0..digits.len() / 2)
             .map(|at| u8::from_str_radix(&digits[2 * at..][..2], 16).unwrap())
             .collect()
+    }
+
+    #[test]
+    fn a_trailer_is_read_unless_any_bit_has_changed() {
+        let segment = *TierManifest::decode(&example()).unwrap().segments[0];
+        let trailer = segment.trailer();
+        assert_eq!(RemoteSegment::from_trailer(&trailer), Some(segment));
+        for bit in 0..8 * TRAILER_LEN {
+            let mut changed = trailer.clone();
+            changed[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(RemoteSegment::from_trailer(&changed), None, "bit {bit}");
+            assert_eq!(RemoteSegment::from_trailer(&trailer[..bit / 8]), None, "bit {bit}");
+        }
     }
 
     #[test]

@@ -253,6 +253,7 @@ impl Objects for Client {
         Box::pin(async move {
             let found = store.list_with_delimiter(Some(&path)).await?;
             Ok(Listing {
+                sizes: found.objects.iter().map(|object| object.size).collect(),
                 objects: found.objects.into_iter().map(|object| object.location.into()).collect(),
                 folders: found.common_prefixes.into_iter().map(String::from).collect(),
             })

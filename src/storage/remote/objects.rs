@@ -72,6 +72,8 @@ impl Patience {
 #[derive(Debug, Default)]
 pub struct Listing {
     pub objects: Vec<String>,
+    /// The size of each of `objects`.
+    pub(super) sizes: Vec<u64>,
     pub folders: Vec<String>,
 }
 

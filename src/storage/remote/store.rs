@@ -140,6 +140,26 @@ impl Store {
         self.start(StoreOperation::List, self.objects.list(folder)).wait()
     }
 
+    /// Returns the name and the last `len` bytes of each object in a folder that has that many.
+    pub fn read_tails(&self, folder: &str, len: u64) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
+        const IN_FLIGHT_MAX: usize = 32;
+        let Listing { objects, sizes, .. } = self.list(folder)?;
+        let sized = Vec::from_iter(objects.into_iter().zip(sizes).filter(|(_, size)| *size >= len));
+        let mut tails = Vec::with_capacity(sized.len());
+        for chunk in sized.chunks(IN_FLIGHT_MAX) {
+            let start = |(name, size): &(String, u64)| {
+                self.start(StoreOperation::Get, self.objects.get(name, size - len..*size))
+            };
+            for (request, (name, _)) in
+                Vec::from_iter(chunk.iter().map(start)).into_iter().zip(chunk)
+            {
+                // A copy, because a response may keep a much larger buffer.
+                tails.push((name.clone(), request.wait()?.to_vec()));
+            }
+        }
+        Ok(tails)
+    }
+
     pub(super) fn delete(&self, names: &[String]) -> Result<(), StoreError> {
         self.start(StoreOperation::Delete, self.objects.delete(names)).wait()
     }

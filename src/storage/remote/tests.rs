@@ -158,7 +158,7 @@ impl Objects for Bucket {
             let mut folders: Vec<_> = names.clone().filter_map(folder_of).collect();
             folders.dedup();
             let objects = contents.stale_listing.clone().unwrap_or_else(|| names.collect());
-            Ok(Listing { objects, folders })
+            Ok(Listing { objects, folders, sizes: Vec::new() })
         })
     }
 

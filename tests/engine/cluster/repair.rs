@@ -1,4 +1,4 @@
-//! Damage in a write-ahead log stays with its partitions, and a command gives up only that.
+//! Damage in the store stays with its partitions, and a command gives up only that.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,8 +11,8 @@ use super::{Cluster, SHORT_LOG, empty_node};
 use crate::support::contents::snapshot_directory;
 use crate::support::group_requests::text;
 use crate::support::scheduling::{Message, encode};
-use crate::tiering::commands::word;
-use crate::tiering::node::Node;
+use crate::tiering::commands::{run, word};
+use crate::tiering::node::{DELETE_DELAY_MS, Node};
 
 const LARGE_SEGMENTS: [(&str, &str); 1] = [("internal.segment.bytes", "100000")];
 
@@ -153,37 +153,125 @@ fn the_log_of_a_running_broker_is_repaired_only_by_its_clean_stop() {
     cluster.replace(&leader).assert_whole_from(0);
 }
 
-#[test]
-fn a_lost_segment_is_named() {
+/// Has 18 records, of which each segment in the store has four.
+fn tiered_cluster() -> Cluster {
     let cluster = Cluster::new(&[SHORT_LOG]);
     let mut leader = cluster.start();
     leader.create(&[]);
     leader.produce(18);
     cluster.replace_after_uploads(leader).stop();
     cluster.run(&["check"]).unwrap();
-    let first = cluster.objects("log/").into_iter().find(|path| {
-        fs::read(path).is_ok_and(|bytes| String::from_utf8_lossy(&bytes).contains(&"0".repeat(100)))
-    });
-    fs::remove_file(first.unwrap()).unwrap();
-    cluster.run(&["check"]).unwrap_err();
-    assert!(cluster.run(&["repair"]).unwrap().contains("t-0: offsets 0 to 3 are missing"));
+    cluster
 }
 
-#[test]
-fn a_repair_never_leaves_intact_segments_to_be_deleted() {
-    let cluster = Cluster::new(&[SHORT_LOG]);
-    let mut leader = cluster.start();
-    leader.create(&[]);
-    leader.produce(18);
-    cluster.replace_after_uploads(leader).stop();
+fn remove_segment(cluster: &Cluster, base_offset: i64) {
+    let part = format!("-{base_offset:020}-");
+    let has_first_record = |path: &&PathBuf| {
+        String::from_utf8_lossy(&fs::read(path).unwrap()).contains(&"0".repeat(100))
+    };
+    let segments = cluster.objects("log/");
+    let folder = segments.iter().find(has_first_record).unwrap().parent();
+    let is_wanted =
+        |path: &&PathBuf| path.parent() == folder && path.to_string_lossy().contains(&part);
+    fs::remove_file(segments.iter().find(is_wanted).unwrap()).unwrap();
+}
+
+fn damage_summaries(cluster: &Cluster) {
     let is_summary = |path: &&PathBuf| path.to_string_lossy().contains("summary-");
     for summary in cluster.objects("wal/").iter().filter(is_summary) {
         flip_bit(summary, fs::read(summary).unwrap().len());
     }
-    assert!(cluster.run(&["repair"]).unwrap().contains("move these segments"));
-    let before = cluster.objects("");
+}
+
+/// Exports the cluster to a node, which must find no damage.
+fn exported_offsets(cluster: &Cluster, flags: &[&str]) -> Vec<i64> {
+    let mut exported = empty_node();
+    let data = exported.data();
+    cluster.run(&[&["export", word(&data)], flags].concat()).unwrap();
+    run(&["check", word(&data)]).unwrap();
+    exported.start_with(&[]).unwrap();
+    offsets(&exported)
+}
+
+#[test]
+fn a_lost_segment_takes_only_its_own_records() {
+    for base_offset in [0, 4, 12] {
+        let cluster = tiered_cluster();
+        remove_segment(&cluster, base_offset);
+        let lost = base_offset..base_offset + 4;
+        let kept = Vec::from_iter((0..18).filter(|offset| !lost.contains(offset)));
+        cluster.run(&["check"]).unwrap_err();
+        let loss = format!("t-0: offsets {base_offset} to {} are missing", lost.end - 1);
+        let report = cluster.run(&["repair"]).unwrap();
+        assert!(report.contains(&loss), "{report}");
+        let refusal = cluster.run(&["export", word(&empty_node().data())]).unwrap_err();
+        assert!(refusal.contains(&loss), "{refusal}");
+        assert_eq!(exported_offsets(&cluster, &["--skip-damaged"]), kept);
+
+        let mut running = cluster.start();
+        assert!(cluster.run(&["repair"]).unwrap().contains("stop all brokers"));
+        cluster.run(&["repair", "--execute"]).unwrap_err();
+        running.stop();
+        cluster.run(&["repair", "--execute"]).unwrap();
+        cluster.run(&["check"]).unwrap();
+        let mut repaired = cluster.start();
+        assert_eq!(offsets(&repaired), kept);
+        assert_eq!(repaired.list_offset(0), kept[0], "the first record by time");
+        repaired.stop();
+        assert_eq!(exported_offsets(&cluster, &[]), kept);
+    }
+}
+
+#[test]
+fn a_lost_segment_with_an_abort_marker_needs_the_consent_of_the_operator() {
+    let cluster = Cluster::new(&[SHORT_LOG]);
+    let mut leader = cluster.start();
+    leader.create(&[]);
+    leader.produce_in_transaction(7, 0..6);
+    leader.end_transaction(7, false);
+    leader.produce(11);
+    cluster.replace_after_uploads(leader).stop();
+    remove_segment(&cluster, 4);
+    assert!(cluster.run(&["repair"]).unwrap().contains("with markers of aborted transactions"));
     cluster.run(&["repair", "--execute"]).unwrap_err();
-    assert_eq!(cluster.objects(""), before);
-    cluster.objects("log/").iter().for_each(|segment| fs::remove_file(segment).unwrap());
-    cluster.run(&["repair", "--execute"]).unwrap();
+    cluster.run(&["repair", "--execute", "--leave-undecided"]).unwrap();
+}
+
+#[test]
+fn a_lost_list_of_segments_is_rebuilt_from_the_store() {
+    for lost in [0..0, 4..8] {
+        let cluster = tiered_cluster();
+        damage_summaries(&cluster);
+        lost.clone().step_by(4).for_each(|base_offset| remove_segment(&cluster, base_offset));
+        let report = cluster.run(&["repair"]).unwrap();
+        assert!(report.contains("the store has segments for offsets 0 to "), "{report}");
+        assert_eq!(report.contains("offsets 4 to 7 are missing"), !lost.is_empty(), "{report}");
+        let before = cluster.objects("");
+        cluster.run(&["repair", "--execute"]).unwrap_err();
+        assert_eq!(cluster.objects(""), before);
+
+        // The last two records may have been in the summary.
+        let kept = Vec::from_iter((0..16).filter(|offset| !lost.contains(offset)));
+        assert!(exported_offsets(&cluster, &["--skip-damaged"]).starts_with(&kept));
+        cluster.run(&["repair", "--execute", "--leave-undecided"]).unwrap();
+        cluster.run(&["check"]).unwrap();
+        let repaired = cluster.start();
+        repaired.settle_after(DELETE_DELAY_MS);
+        assert!(offsets(&cluster.replace(&repaired)).starts_with(&kept));
+    }
+}
+
+#[test]
+fn a_running_broker_replaces_the_damaged_metadata_when_another_joins() {
+    let cluster = Cluster::new(&[]);
+    let mut first = cluster.start();
+    first.create(&LARGE_SEGMENTS);
+    first.produce(2);
+    cluster.objects("meta/").iter().for_each(|entry| flip_bit(entry, 20));
+    cluster.run(&["check"]).unwrap_err();
+    let mut second = cluster.start();
+    cluster.run(&["check"]).unwrap();
+    first.stop();
+    second.stop();
+    assert_eq!(offsets(&cluster.start()), [0, 1]);
 }

@@ -192,7 +192,7 @@ impl Auditor {
         let salvaged = salvage(store, newest, extent, logs, &mut visit).expect(occasion);
         assert!(salvaged.losses.is_empty(), "{occasion}: {wal} has lost {:?}", salvaged.losses);
         for (log, segments) in missing {
-            let needed = segments.iter().find(|(offsets, _)| offsets.end > bounds[&log].start);
+            let needed = segments.iter().find(|segment| segment.offsets.end > bounds[&log].start);
             assert!(needed.is_none(), "{occasion}: {wal} needs the deleted segment {needed:?}");
         }
         if oldest != newest {
