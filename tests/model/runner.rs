@@ -83,7 +83,7 @@ impl Case {
 
     pub fn of_races(seed: u64, races: &[Race]) -> Self {
         Self {
-            name: format!("MODEL_SEED={seed} (Races {races:?})"),
+            name: format!("MODEL_SEED={seed} (Cluster races {races:?})"),
             seed,
             profile: Profile::DEFAULT,
             operations: races::operations(seed, races),
