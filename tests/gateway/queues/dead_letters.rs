@@ -368,6 +368,32 @@ fn a_waiting_dead_letter_holds_its_record_from_the_first_request_after_a_restart
 }
 
 #[test]
+#[cfg(feature = "store")]
+fn a_waiting_dead_letter_keeps_its_remote_record_through_restarts_after_tiering_is_turned_off() {
+    let store = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", store.path().display());
+    let (broker, api) = start(crate::builder(&[("highwater.store", &url)]));
+    let tiered = "--set remote.storage.enable=true --set local.retention.bytes=1";
+    cli(&broker, &format!("topic alter t {tiered} --set internal.segment.bytes=100")).unwrap();
+    api.configure(json!({
+        "share.auto.offset.reset": "earliest",
+        "errors.deadletterqueue.topic.name": "dlq.t",
+    }));
+    for value in ["a", "b"] {
+        api.produce("t", &[value]);
+    }
+    api.acknowledge("reject", &api.receive(json!({ "max_records": 1 }))).ok();
+    let first_segment = broker.data_dir().join(format!("t-0/{:020}.log", 0));
+    api.wait_for("queues", |_| !first_segment.exists());
+    let untiered = "--set remote.storage.enable=false --set remote.log.delete.on.disable=true";
+    cli(&broker, &format!("topic alter t {untiered}")).unwrap();
+    for _ in 0..3 {
+        broker.restart().unwrap();
+        assert_eq!(cli(&broker, "consume t").unwrap().lines().count(), 2);
+    }
+}
+
+#[test]
 fn the_reason_of_a_worker_is_in_the_dead_letter_and_the_trace() {
     let (broker, api) = start_with_dead_letters(POINTERS);
     api.produce("t", &["a", "b"]);

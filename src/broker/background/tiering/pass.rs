@@ -70,10 +70,12 @@ impl Pass<'_> {
         Ok(if has_more { Next::Now } else { next.map_or(Next::WhenRequested, Next::At) })
     }
 
-    /// True if retention would have to keep some record that is only in the store.
+    /// True if retention would have to keep some record that is only in the store, or if the holds
+    /// are not yet known.
     fn needs_remote_records(&self) -> bool {
         let view = self.partition.offsets().view;
-        self.partition.deletable_end().max(view.log_start) < view.local_start()
+        self.registry.delivery_context.is_recovering()
+            || self.partition.deletable_end().max(view.log_start) < view.local_start()
     }
 
     /// Returns true if more segments are due.
