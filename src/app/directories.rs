@@ -12,7 +12,6 @@
 use highwater_env::{FileSystem, LockError};
 use highwater_log::topic_id_in;
 use highwater_metadata::Image;
-use highwater_storage::manifest::Manifest;
 use highwater_storage::{FoundDirectory, LastShutdown, OpenDirectoryError};
 use highwater_types::{BrokerId, DirectoryId, TopicPartition};
 
@@ -71,23 +70,23 @@ pub(super) fn reject_moves_without_journal(
         directories.iter().any(|directory| directory.directory_id() == Some(*id))
     };
     let unavailable = Vec::from_iter(broker.log_dirs.iter().filter(|id| !is_available(id)));
-    let has_crashed = |found: &&FoundDirectory| found.last_shutdown() == LastShutdown::Unclean;
+    // A directory whose id is new may be the unavailable one, with a rewritten `meta.properties`.
+    let has_crashed = |found: &&FoundDirectory| {
+        found.last_shutdown() == LastShutdown::Unclean
+            && found.directory_id().is_some_and(|id| broker.log_dirs.contains(&id))
+    };
     for directory in directories.iter().filter(|_| !unavailable.is_empty()).filter(has_crashed) {
-        // The directory fails later if this cannot be read.
-        let Ok(recorded) = Manifest::read_entries(files, directory.path()) else { continue };
         let is_moved = |name: &&TopicPartition| {
             let path = directory.path().join(name.to_string());
             assignment(image, node, name).is_some_and(|(topic, home)| {
                 unavailable.contains(&&home)
-                    && recorded.get(name) != Some(&topic)
                     && topic_id_in(files, &path).ok().flatten() == Some(topic)
             })
         };
         if let Some(name) = directory.partitions().find(is_moved) {
             let reason = "it was moved here after a crash, and its previous log directory is \
                           unavailable, whose journal may hold acknowledged records. Mount that \
-                          directory. If it is lost, move the partition out of the log directories, \
-                          start and stop the broker, and move it back";
+                          directory. If it is lost, see docs/operations/directories.md";
             let path = directory.path().join(name.to_string());
             return Err(OpenDirectoryError::CannotServe { path, reason: reason.to_owned() });
         }

@@ -164,10 +164,19 @@ async fn after_a_crash_a_moved_log_waits_for_its_previous_directory() {
     create_in_second(&run);
     run.send_value("first", "x").await;
     run.send_value("t", "a").await;
+    run.stop().await;
+    // Both directories then have a record of the partition.
+    for _ in 0..2 {
+        move_partition(&node);
+        let run = node.start();
+        assert_eq!(run.values("t", 0, 0).await.len(), 1);
+        run.stop().await;
+    }
+    let run = node.start();
+    run.send_value("t", "b").await;
     run.crash().await;
     let moved = move_partition(&node);
     assert!(moved.starts_with(&node.paths()[0]));
-    fs::write(moved.join(format!("{:020}.log", 0)), []).unwrap();
 
     let previous = &node.paths()[1];
     let away = tempfile::tempdir_in(previous.parent().unwrap()).unwrap();
@@ -176,7 +185,7 @@ async fn after_a_crash_a_moved_log_waits_for_its_previous_directory() {
     assert!(refusal.contains("t-0: it was moved here after a crash"), "{refusal}");
     fs::rename(away.path(), previous).unwrap();
     let run = node.start();
-    assert_eq!(run.values("t", 0, 0).await, [(0, "a".to_owned())]);
+    assert_eq!(run.values("t", 0, 0).await, [(0, "a".to_owned()), (1, "b".to_owned())]);
     run.stop().await;
 }
 
