@@ -67,7 +67,9 @@ impl Case {
         main.name += " (Main)";
         let features = Feature::of_seed(seed);
         let has_cluster = features.iter().any(|feature| matches!(feature, Feature::Cluster));
-        let races = has_cluster.then(|| Self::of_races(seed, &Race::of_seed(seed)));
+        // Only every fourth of the larger seeds has a cluster.
+        let turn = if seed < 100 { seed } else { seed / 4 };
+        let races = has_cluster.then(|| Self::of_races(seed, &Race::of_turn(turn)));
         let features = features.into_iter().map(move |feature| Self::of_feature(seed, feature));
         std::iter::once(main).chain(features).chain(races)
     }

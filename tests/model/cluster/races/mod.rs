@@ -73,9 +73,9 @@ impl Race {
         *ALL.iter().find(|race| race.name == name).unwrap_or_else(|| panic!("no race {name}"))
     }
 
-    /// Consecutive seeds take turns.
-    pub fn of_seed(seed: u64) -> Vec<Self> {
-        let first = seed as usize * PER_SEED % ALL.len();
+    /// Consecutive turns have all races between them.
+    pub fn of_turn(turn: u64) -> Vec<Self> {
+        let first = turn as usize * PER_SEED % ALL.len();
         ALL.iter().copied().cycle().skip(first).take(PER_SEED).collect()
     }
 }
