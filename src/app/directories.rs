@@ -9,11 +9,15 @@
 //! 1. Startup fails if it is the metadata directory.
 //! 2. Startup fails if it is the metadata directory and another directory is already formatted.
 
+use std::cell::LazyCell;
+
+use highwater_config::BrokerSettings;
 use highwater_env::{FileSystem, LockError};
 use highwater_log::topic_id_in;
 use highwater_metadata::Image;
+use highwater_storage::manifest::Manifest;
 use highwater_storage::{FoundDirectory, LastShutdown, OpenDirectoryError};
-use highwater_types::{BrokerId, DirectoryId, TopicPartition};
+use highwater_types::DirectoryId;
 
 use super::journal::assignment;
 
@@ -55,40 +59,46 @@ pub(super) fn reject_lost_metadata(
     Err(OpenDirectoryError::CannotServe { path: directories[0].path().to_owned(), reason })
 }
 
-/// Rejects a log that was moved by hand after a crash, while its previous directory is unavailable.
-/// Appends would take the offsets of the records in that directory's journal. Blocks.
+/// Rejects a log that was moved by hand while its previous directory is unavailable, unless that
+/// directory was shut down cleanly. Appends would take the offsets of the records in its journal.
+/// Blocks.
 pub(super) fn reject_moves_without_journal(
     files: &dyn FileSystem,
     directories: &[FoundDirectory],
     image: &Image,
-    node: BrokerId,
+    settings: &BrokerSettings,
 ) -> Result<(), OpenDirectoryError> {
+    let node = settings.node_id;
     let Some(broker) = image.broker(node).filter(|broker| broker.is_by_highwater()) else {
         return Ok(());
     };
-    let is_available = |id: &DirectoryId| {
-        directories.iter().any(|directory| directory.directory_id() == Some(*id))
+    let was_clean = directories[0].last_shutdown() != LastShutdown::Unclean;
+    let given_up = settings.lost_directory_ids();
+    let may_have_journal = |id: DirectoryId| {
+        !(directories.iter().any(|directory| directory.directory_id() == Some(id))
+            || (was_clean && broker.log_dirs.contains(&id))
+            || given_up.contains(&id.to_string()))
     };
-    let unavailable = Vec::from_iter(broker.log_dirs.iter().filter(|id| !is_available(id)));
-    // A directory whose id is new may be the unavailable one, with a rewritten `meta.properties`.
-    let has_crashed = |found: &&FoundDirectory| {
-        found.last_shutdown() == LastShutdown::Unclean
-            && found.directory_id().is_some_and(|id| broker.log_dirs.contains(&id))
-    };
-    for directory in directories.iter().filter(|_| !unavailable.is_empty()).filter(has_crashed) {
-        let is_moved = |name: &&TopicPartition| {
+    for directory in directories {
+        let is_new = directory.directory_id().is_none_or(|id| !broker.log_dirs.contains(&id));
+        let recorded = LazyCell::new(|| Manifest::read_entries(files, directory.path()));
+        for name in directory.partitions() {
+            let assigned = assignment(image, node, name).filter(|(_, id)| may_have_journal(*id));
+            let Some((topic, previous)) = assigned else { continue };
+            // Such a directory is the previous one, with a rewritten `meta.properties`.
+            if is_new && recorded.as_ref().is_ok_and(|recorded| recorded.get(name) == Some(&topic))
+            {
+                continue;
+            }
             let path = directory.path().join(name.to_string());
-            assignment(image, node, name).is_some_and(|(topic, home)| {
-                unavailable.contains(&&home)
-                    && topic_id_in(files, &path).ok().flatten() == Some(topic)
-            })
-        };
-        if let Some(name) = directory.partitions().find(is_moved) {
-            let reason = "it was moved here after a crash, and its previous log directory is \
-                          unavailable, whose journal may hold acknowledged records. Mount that \
-                          directory. If it is lost, see docs/operations/directories.md";
-            let path = directory.path().join(name.to_string());
-            return Err(OpenDirectoryError::CannotServe { path, reason: reason.to_owned() });
+            if topic_id_in(files, &path).ok().flatten() == Some(topic) {
+                let reason = format!(
+                    "it belongs to the log directory with the id {previous}, which is unavailable \
+                     and whose journal may hold acknowledged records. Mount that directory. If it \
+                     is lost for good, set highwater.lost.directory.ids={previous}"
+                );
+                return Err(OpenDirectoryError::CannotServe { path, reason });
+            }
         }
     }
     Ok(())

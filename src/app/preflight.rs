@@ -87,7 +87,7 @@ impl Preflight {
             env.files.as_ref(),
             &directories,
             metadata.image(),
-            settings.node_id,
+            &settings,
         )?;
         super::unenforced::reject_acls(&settings, metadata.image())?;
         let places = log_directories.iter().map(|found| (found.path(), found.directory_id()));

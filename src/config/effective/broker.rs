@@ -214,6 +214,12 @@ impl BrokerSettings {
         Layers::from_statics(&self.statics).text("highwater.backup.dir").map(PathBuf::from)
     }
 
+    /// The ids of the log directories that the operator has given up.
+    #[doc(hidden)]
+    pub fn lost_directory_ids(&self) -> Vec<String> {
+        Layers::from_statics(&self.statics).list("highwater.lost.directory.ids")
+    }
+
     /// The size of the largest batch that is journaled.
     #[doc(hidden)]
     pub fn journal_batch_bytes_max(&self) -> usize {

@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use highwater::broker::DeleteRecords;
 use highwater::cli::CommandLine;
+use highwater::config::{Sources, load};
 use highwater::env::{Disk, FileSystem};
 use highwater::types::Offset;
+use tempfile::TempDir;
 
 use crate::support::broker::{BrokerRun, Node, only};
 
@@ -157,9 +159,8 @@ fn create_in_second(run: &BrokerRun) {
     run.create("t", 1, &[]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn after_a_crash_a_moved_log_waits_for_its_previous_directory() {
-    let node = Node::with_directories(2);
+/// Crashes with two records in `t`, and takes its directory away. Returns where that is now.
+async fn crash_and_unmount(node: &Node) -> TempDir {
     let run = node.start();
     create_in_second(&run);
     run.send_value("first", "x").await;
@@ -167,7 +168,7 @@ async fn after_a_crash_a_moved_log_waits_for_its_previous_directory() {
     run.stop().await;
     // Both directories then have a record of the partition.
     for _ in 0..2 {
-        move_partition(&node);
+        move_partition(node);
         let run = node.start();
         assert_eq!(run.values("t", 0, 0).await.len(), 1);
         run.stop().await;
@@ -175,18 +176,35 @@ async fn after_a_crash_a_moved_log_waits_for_its_previous_directory() {
     let run = node.start();
     run.send_value("t", "b").await;
     run.crash().await;
-    let moved = move_partition(&node);
-    assert!(moved.starts_with(&node.paths()[0]));
-
     let previous = &node.paths()[1];
     let away = tempfile::tempdir_in(previous.parent().unwrap()).unwrap();
     fs::rename(previous, away.path()).unwrap();
-    let refusal = node.try_start().err().expect("a refusal").to_string();
-    assert!(refusal.contains("t-0: it was moved here after a crash"), "{refusal}");
-    fs::rename(away.path(), previous).unwrap();
-    let run = node.start();
-    assert_eq!(run.values("t", 0, 0).await, [(0, "a".to_owned()), (1, "b".to_owned())]);
-    run.stop().await;
+    away
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_moved_log_waits_for_the_journal_of_its_previous_directory_or_for_consent() {
+    for (runs_without_it, is_lost) in [(0, false), (2, false), (1, true)] {
+        let mut node = Node::with_directories(2);
+        let away = crash_and_unmount(&node).await;
+        for _ in 0..runs_without_it {
+            node.start().stop().await;
+        }
+        let [first, previous] = node.paths().try_into().unwrap();
+        fs::rename(away.path().join("t-0"), first.join("t-0")).unwrap();
+        let refusal = node.try_start().err().expect("a refusal").to_string();
+        let (_, id) = refusal.split_once("highwater.lost.directory.ids=").expect(&refusal);
+        if is_lost {
+            let flags = vec![("highwater.lost.directory.ids".to_owned(), id.to_owned())];
+            node.settings = load(Sources { flags, ..Sources::default() }).unwrap().settings;
+        } else {
+            drop(fs::remove_dir_all(&previous));
+            fs::rename(away.path(), previous).unwrap();
+        }
+        let run = node.start();
+        assert_eq!(run.values("t", 0, 0).await, [(0, "a".to_owned()), (1, "b".to_owned())]);
+        run.stop().await;
+    }
 }
 
 /// The directory of the deleted topic's log was away, and still has that log and its checkpoints.
