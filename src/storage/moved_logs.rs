@@ -131,7 +131,7 @@ impl MovedLogs {
 impl Move {
     fn transfer(&self, files: &dyn FileSystem, epoch: Option<i64>) -> io::Result<()> {
         self.discard_predecessors(files)?;
-        // This precedes the others, because the existence of the other files changes what the mark proves.
+        // These come first, because the existence of the other files changes what the mark proves.
         self.transfer_log_starts(files, epoch)?;
         for kind in OTHER_CHECKPOINTS {
             let mut offsets = kind.read_in(files, &self.to)?;

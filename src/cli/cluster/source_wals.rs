@@ -168,7 +168,8 @@ impl ReadWal {
             }));
         }
         for MissingSegment { offsets, object, has_aborts } in self.lost_segments(log) {
-            let (first, last) = (offsets.start, offsets.end.plus(-1));
+            let first = offsets.start;
+            let last = offsets.end.plus(-1);
             let markers = if *has_aborts { ", with markers of aborted transactions" } else { "" };
             lines.push(format!(
                 "offsets {first} to {last} are missing{markers} (the object {object} does not exist)"

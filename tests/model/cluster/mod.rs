@@ -6,7 +6,7 @@
 //! - `links` leads their requests to etcd, the store and each other through the `gates`, where the
 //!   seed delays, loses, refuses and reorders them.
 //! - `writers` produce beside the operations.
-//! - `races` pause a broker at one of its `calls` with `traps`, and `audit` checks the store meanwhile.
+//! - `races` pause a broker at one of its `calls` with `traps`, while `audit` checks the store.
 //! - `mistakes` shows that the cases can fail.
 
 mod audit;
