@@ -16,7 +16,7 @@ use highwater_env::{FileSystem, LockError};
 use highwater_log::topic_id_in;
 use highwater_metadata::Image;
 use highwater_storage::manifest::Manifest;
-use highwater_storage::{FoundDirectory, LastShutdown, OpenDirectoryError};
+use highwater_storage::{FoundDirectory, OpenDirectoryError};
 use highwater_types::DirectoryId;
 
 use super::journal::assignment;
@@ -59,10 +59,10 @@ pub(super) fn reject_lost_metadata(
     Err(OpenDirectoryError::CannotServe { path: directories[0].path().to_owned(), reason })
 }
 
-/// Rejects a log that was moved by hand while its previous directory is unavailable, unless that
-/// directory was shut down cleanly. Appends would take the offsets of the records in its journal.
+/// Rejects a log whose assigned directory is unavailable, unless the operator has given that up.
+/// Appends would take the offsets of the records in its journal, or in a newer copy of the log.
 /// Blocks.
-pub(super) fn reject_moves_without_journal(
+pub(super) fn reject_logs_of_unavailable_directories(
     files: &dyn FileSystem,
     directories: &[FoundDirectory],
     image: &Image,
@@ -72,21 +72,22 @@ pub(super) fn reject_moves_without_journal(
     let Some(broker) = image.broker(node).filter(|broker| broker.is_by_highwater()) else {
         return Ok(());
     };
-    let was_clean = directories[0].last_shutdown() != LastShutdown::Unclean;
-    let given_up = settings.lost_directory_ids();
-    let may_have_journal = |id: DirectoryId| {
-        !(directories.iter().any(|directory| directory.directory_id() == Some(id))
-            || (was_clean && broker.log_dirs.contains(&id))
-            || given_up.contains(&id.to_string()))
+    let is_unavailable = |id: &DirectoryId| {
+        directories.iter().all(|directory| directory.directory_id() != Some(*id))
     };
+    let vanished = Vec::from_iter(broker.log_dirs.iter().copied().filter(is_unavailable));
+    let given_up = settings.lost_directory_ids();
+    let is_awaited = |id: &DirectoryId| is_unavailable(id) && !given_up.contains(&id.to_string());
     for directory in directories {
         let is_new = directory.directory_id().is_none_or(|id| !broker.log_dirs.contains(&id));
         let recorded = LazyCell::new(|| Manifest::read_entries(files, directory.path()));
         for name in directory.partitions() {
-            let assigned = assignment(image, node, name).filter(|(_, id)| may_have_journal(*id));
+            let assigned = assignment(image, node, name).filter(|(_, id)| is_awaited(id));
             let Some((topic, previous)) = assigned else { continue };
             // Such a directory is the previous one, with a rewritten `meta.properties`.
-            if is_new && recorded.as_ref().is_ok_and(|recorded| recorded.get(name) == Some(&topic))
+            if is_new
+                && vanished == [previous]
+                && recorded.as_ref().is_ok_and(|recorded| recorded.get(name) == Some(&topic))
             {
                 continue;
             }
@@ -94,7 +95,7 @@ pub(super) fn reject_moves_without_journal(
             if topic_id_in(files, &path).ok().flatten() == Some(topic) {
                 let reason = format!(
                     "it belongs to the log directory with the id {previous}, which is unavailable \
-                     and whose journal may hold acknowledged records. Mount that directory. If it \
+                     and may hold newer acknowledged records. Mount that directory. If it \
                      is lost for good, set highwater.lost.directory.ids={previous}"
                 );
                 return Err(OpenDirectoryError::CannotServe { path, reason });

@@ -24,8 +24,8 @@ use highwater_types::{BrokerId, DirectoryId};
 use super::StartError;
 use super::cache_directory::CacheDirectory;
 use super::directories::{
-    is_disk_failure, is_disk_full, reject_duplicates, reject_lost_metadata,
-    reject_moves_without_journal,
+    is_disk_failure, is_disk_full, reject_duplicates, reject_logs_of_unavailable_directories,
+    reject_lost_metadata,
 };
 use super::journal::{RegisteredDirectory, find_moved_logs};
 
@@ -83,7 +83,7 @@ impl Preflight {
         };
         let metadata = ValidatedLog::read(env.files.as_ref(), &found)?;
         reject_lost_metadata(&directories)?;
-        reject_moves_without_journal(
+        reject_logs_of_unavailable_directories(
             env.files.as_ref(),
             &directories,
             metadata.image(),

@@ -49,7 +49,7 @@ pub(super) const ROWS: &[Setting] = settings! {
     "highwater.log.level": String = "info", ANY, Low, read_only, supported
         => "The log level (error, warn, info, debug or trace) or a filter such as info,highwater::log=debug. RUST_LOG takes precedence. IncrementalAlterConfigs on the broker loggers changes levels until the next restart.";
     "highwater.lost.directory.ids": List = "", ANY, Low, read_only, supported
-        => "The ids of log directories that are lost for good. A partition that was moved or restored from one of them is then served without the records that were only in its journal.";
+        => "The ids of log directories that are lost for good. A partition that was moved or restored from one of them is then served without the records that were only there.";
     "highwater.memory.bytes": Bytes = "256MiB", at_least(1048576), High, read_only, supported
         => "The memory budget for everything that grows with client load: request frames, decompression, tail caches, in-flight responses and coordinator state. Under a cgroup memory limit it is capped at three eighths of the limit, because code, stacks and heap fragmentation are not counted.";
     "highwater.metrics.client.series.max": Int = "50000", at_least(0), Low, read_only, supported

@@ -159,8 +159,8 @@ fn create_in_second(run: &BrokerRun) {
     run.create("t", 1, &[]);
 }
 
-/// Crashes with two records in `t`, and takes its directory away. Returns where that is now.
-async fn crash_and_unmount(node: &Node) -> TempDir {
+/// Ends a run with two records in `t`, and takes its directory away. Returns where that is now.
+async fn end_and_unmount(node: &Node, is_clean: bool) -> TempDir {
     let run = node.start();
     create_in_second(&run);
     run.send_value("first", "x").await;
@@ -175,7 +175,11 @@ async fn crash_and_unmount(node: &Node) -> TempDir {
     }
     let run = node.start();
     run.send_value("t", "b").await;
-    run.crash().await;
+    if is_clean {
+        run.stop().await
+    } else {
+        run.crash().await
+    }
     let previous = &node.paths()[1];
     let away = tempfile::tempdir_in(previous.parent().unwrap()).unwrap();
     fs::rename(previous, away.path()).unwrap();
@@ -183,10 +187,11 @@ async fn crash_and_unmount(node: &Node) -> TempDir {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_moved_log_waits_for_the_journal_of_its_previous_directory_or_for_consent() {
-    for (runs_without_it, is_lost) in [(0, false), (2, false), (1, true)] {
+async fn a_moved_log_waits_for_its_previous_directory_or_for_consent() {
+    let cases = [(false, 0, false), (true, 0, false), (false, 2, false), (false, 1, true)];
+    for (is_clean, runs_without_it, is_lost) in cases {
         let mut node = Node::with_directories(2);
-        let away = crash_and_unmount(&node).await;
+        let away = end_and_unmount(&node, is_clean).await;
         for _ in 0..runs_without_it {
             node.start().stop().await;
         }
