@@ -13,7 +13,7 @@ use std::cell::LazyCell;
 
 use highwater_config::BrokerSettings;
 use highwater_env::{FileSystem, LockError};
-use highwater_log::topic_id_in;
+use highwater_log::is_log_of;
 use highwater_metadata::Image;
 use highwater_storage::manifest::Manifest;
 use highwater_storage::{FoundDirectory, OpenDirectoryError};
@@ -92,7 +92,7 @@ pub(super) fn reject_logs_of_unavailable_directories(
                 continue;
             }
             let path = directory.path().join(name.to_string());
-            if topic_id_in(files, &path).ok().flatten() == Some(topic) {
+            if is_log_of(files, &path, topic) {
                 let reason = format!(
                     "it belongs to the log directory with the id {previous}, which is unavailable \
                      and may hold newer acknowledged records. Mount that directory. If it \

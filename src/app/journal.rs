@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
 use highwater_env::FileSystem;
-use highwater_log::{DirectoryHistory, topic_id_in};
+use highwater_log::{DirectoryHistory, is_log_of};
 use highwater_metadata::Image;
 use highwater_storage::moved_logs::MovedLogs;
 use highwater_types::{BrokerId, DirectoryId, TopicId, TopicPartition};
@@ -27,8 +27,8 @@ pub fn find_moved_logs(
     image: &Image,
     node: BrokerId,
 ) -> MovedLogs {
-    let topic_in = |path: &Path| topic_id_in(files, path).ok().flatten();
-    MovedLogs::find(files, directories, |name| assignment(image, node, name), topic_in)
+    let is_of_topic = |path: &Path, topic| is_log_of(files, path, topic);
+    MovedLogs::find(files, directories, |name| assignment(image, node, name), is_of_topic)
 }
 
 /// Returns the topic id and the log directory of a partition.

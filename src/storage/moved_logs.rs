@@ -50,13 +50,13 @@ struct Listing {
 
 impl MovedLogs {
     /// `assignment` returns the topic id and the directory that the metadata has for a partition,
-    /// and `topic_in` the topic id in a partition directory.
+    /// and `is_of_topic` whether a partition directory belongs to a topic.
     /// Leaves out a directory that cannot be listed, whose own checks report that. Blocks.
     pub fn find(
         files: &dyn FileSystem,
         directories: &[(&Path, Option<DirectoryId>)],
         assignment: impl Fn(&TopicPartition) -> Option<(TopicId, DirectoryId)>,
-        topic_in: impl Fn(&Path) -> Option<TopicId>,
+        is_of_topic: impl Fn(&Path, TopicId) -> bool,
     ) -> Self {
         if directories.len() < 2 {
             return Self::default();
@@ -67,8 +67,7 @@ impl MovedLogs {
         let listed = Vec::from_iter(listed);
         // A directory that was offline during a deletion still has the logs of that topic.
         let has_log = |root: &Path, listing: &Listing, name: &TopicPartition, topic: TopicId| {
-            listing.partitions.contains(name)
-                && topic_in(&root.join(name.to_string())).is_none_or(|found| found == topic)
+            listing.partitions.contains(name) && is_of_topic(&root.join(name.to_string()), topic)
         };
         let mut moves = Vec::new();
         for (to, _, target) in &listed {

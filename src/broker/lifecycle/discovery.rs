@@ -10,12 +10,12 @@
 use std::sync::Arc;
 
 use highwater_env::{Env, Pool};
-use highwater_log::topic_id_in;
+use highwater_log::is_log_of;
 use highwater_metadata::{DirectoryAssignment, Image};
 use highwater_observe::{error, info, warn};
 use highwater_storage::journal::JournalSettings;
 use highwater_storage::{LastShutdown, LogDirectory, OpenDirectoryError};
-use highwater_types::{BrokerId, TopicPartition};
+use highwater_types::{BrokerId, TopicId, TopicPartition};
 
 use super::checkpoint_entries::{add_absent, discard_inherited, discard_orphans};
 use super::future_logs::{DiscoveredFutureLog, recover_future_logs};
@@ -149,8 +149,9 @@ fn add_partitions(
         let assigned = topic.and_then(|topic| topic.partition(name.partition)?.directory_of(node));
         let claim = |holder: &LogDir| {
             let path = holder.path().join(name.to_string());
-            let id = topic_id_in(holder.env().files.as_ref(), &path).ok().flatten();
-            let is_of_topic = id.is_none() || id == topic.map(|topic| topic.id);
+            let files = holder.env().files.as_ref();
+            let is_of_topic =
+                is_log_of(files, &path, topic.map_or(TopicId::ZERO, |topic| topic.id));
             (is_of_topic, assigned == Some(holder.id()))
         };
         let (kept, duplicate) = match claim(directory) > claim(other) {

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use highwater_log::{DamageRules, topic_id_in};
+use highwater_log::{DamageRules, is_log_of};
 use highwater_storage::Checkpoint;
 use highwater_types::{Offset, TopicPartition};
 
@@ -26,9 +26,8 @@ impl PartitionRegistry {
         let stored = |(name, directory): (TopicPartition, Arc<LogDir>)| {
             let topic = image.topic(name.topic.as_str())?;
             let path = directory.path().join(name.to_string());
-            let owner = topic_id_in(directory.env().files.as_ref(), &path).ok().flatten();
             let is_missing = matches!(self.find_missing(&directory, &name, topic.id), Ok(Some(_)));
-            if is_missing || owner.is_some_and(|id| id != topic.id) {
+            if is_missing || !is_log_of(directory.env().files.as_ref(), &path, topic.id) {
                 return None;
             }
             let entry = |kind| directory.checkpoint_entry(kind, &name).unwrap_or(Offset::ZERO);

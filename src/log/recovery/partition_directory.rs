@@ -30,6 +30,12 @@ pub fn topic_id_in(files: &dyn FileSystem, directory: &Path) -> io::Result<Optio
     Ok(bytes.and_then(|bytes| partition_metadata::decode(&bytes).ok()))
 }
 
+/// True unless the directory's `partition.metadata` names another topic. Opening a log rewrites a
+/// missing or invalid one.
+pub fn is_log_of(files: &dyn FileSystem, directory: &Path, topic: TopicId) -> bool {
+    topic_id_in(files, directory).ok().flatten().is_none_or(|found| found == topic)
+}
+
 /// A partition directory that was found or created.
 pub(crate) struct PartitionDirectory {
     /// Names of the files in it.

@@ -197,6 +197,13 @@ async fn a_moved_log_waits_for_its_previous_directory_or_for_consent() {
         }
         let [first, previous] = node.paths().try_into().unwrap();
         fs::rename(away.path().join("t-0"), first.join("t-0")).unwrap();
+        let metadata = first.join("t-0/partition.metadata");
+        let intact = fs::read(&metadata).unwrap();
+        fs::remove_file(&metadata).unwrap();
+        assert!(node.try_start().is_err(), "without partition.metadata");
+        fs::write(&metadata, "damaged").unwrap();
+        assert!(node.try_start().is_err(), "with a damaged partition.metadata");
+        fs::write(&metadata, intact).unwrap();
         let refusal = node.try_start().err().expect("a refusal").to_string();
         let (_, id) = refusal.split_once("highwater.lost.directory.ids=").expect(&refusal);
         if is_lost {
