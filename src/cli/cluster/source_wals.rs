@@ -91,8 +91,8 @@ impl ReadWal {
 
     /// Visits the sections of the logs, without what is lost. Blocks.
     pub(super) fn copy(&self, store: &Store, visit: Visit<'_>) -> io::Result<Salvaged> {
-        let manifests = Vec::from_iter(self.rebuilt.values().map(|rebuilt| &rebuilt.manifest));
-        salvage_from(store, self.source, self.extent, &self.logs, &manifests, &mut |section| {
+        let rebuilt = Vec::from_iter(self.rebuilt.values());
+        salvage_from(store, self.source, self.extent, &self.logs, &rebuilt, &mut |section| {
             let Section::LogState(state) = section else { return visit(section) };
             let missing = self.missing.get(&state.log).filter(|missing| !missing.is_empty());
             let Some(missing) = missing else { return visit(section) };
@@ -156,10 +156,10 @@ impl ReadWal {
 
     fn losses_of(&self, log: LogId) -> Vec<String> {
         let mut lines = Vec::new();
-        if let Some(RebuiltManifest { manifest, gaps }) = self.rebuilt.get(&log) {
+        if let Some(RebuiltManifest { manifest, gaps, .. }) = self.rebuilt.get(&log) {
             lines.push(format!(
-                "its list of segments and its producer state are lost; the store has segments for \
-                 offsets {} to {}",
+                "its list of segments is lost; the store has segments for offsets {} to {}, which \
+                 may include deleted records",
                 manifest.segments[0].base_offset,
                 manifest.tiered_end().plus(-1)
             ));

@@ -54,7 +54,8 @@ pub(crate) fn write(
         while chunk.len() < CHUNK_BYTES
             && let Some((id, producer)) = rest.next()
         {
-            push_entries(chunk, id, &producer, batches);
+            entries(id, &producer, batches)
+                .for_each(|entry| producer_snapshot::push(chunk, &entry));
         }
     };
     fill(&mut first_chunk);
@@ -72,17 +73,25 @@ pub(crate) fn write(
     file.write_all_at(&first_chunk, 0)
 }
 
-fn push_entries(
-    bytes: &mut Vec<u8>,
+/// Returns a snapshot with all recent batches, for a summary of a write-ahead log.
+pub(crate) fn encode(producers: &ProducerState) -> Vec<u8> {
+    let mut all = Vec::new();
+    for (id, producer) in producers.sorted() {
+        all.extend(entries(id, &producer, SnapshotBatches::AllRecent));
+    }
+    producer_snapshot::encode(all.into_iter())
+}
+
+fn entries(
     id: ProducerId,
     producer: &ProducerStateEntry,
     batches: SnapshotBatches,
-) {
-    for batch in batches.older_batches(producer) {
-        let entry = to_entry(id, producer, Some(batch));
-        producer_snapshot::push(bytes, &ProducerEntry { timestamp: batch.timestamp, ..entry });
-    }
-    producer_snapshot::push(bytes, &to_entry(id, producer, producer.recent_batches.last()));
+) -> impl Iterator<Item = ProducerEntry> {
+    let older = batches.older_batches(producer).iter().map(move |batch| ProducerEntry {
+        timestamp: batch.timestamp,
+        ..to_entry(id, producer, Some(batch))
+    });
+    older.chain([to_entry(id, producer, producer.recent_batches.last())])
 }
 
 fn to_entry(

@@ -3,6 +3,8 @@
 //! A segment that is given up keeps its entry in the manifest, with no bytes. Its offsets then read
 //! as if they had been compacted away, and its object is never requested.
 
+mod producers;
+
 use std::cmp::Reverse;
 use std::collections::HashSet;
 use std::io;
@@ -16,6 +18,7 @@ use highwater_storage::remote::Store;
 use highwater_storage::remote::wal::LogId;
 use highwater_types::{Offset, Timestamp};
 
+use self::producers::rebuild_producer_snapshot;
 use crate::repair::{MISSING_OFFSETS_MAX, SEGMENT_OFFSETS_MAX};
 use crate::segment::remote::RemoteFolder;
 
@@ -30,6 +33,8 @@ pub struct MissingSegment {
 #[derive(Clone, Debug)]
 pub struct RebuiltManifest {
     pub manifest: TierManifest,
+    /// The producer snapshot at the end of its last segment.
+    pub(super) producers: Vec<u8>,
     /// The offsets between its segments that no object has.
     pub gaps: Vec<Range<Offset>>,
 }
@@ -96,7 +101,11 @@ pub fn rebuild_manifest(
         manifest.segments.push(Arc::new(segment));
     }
     manifest.local_start = manifest.tiered_end();
-    Ok((!manifest.segments.is_empty()).then_some(RebuiltManifest { manifest, gaps }))
+    if manifest.segments.is_empty() {
+        return Ok(None);
+    }
+    let producers = rebuild_producer_snapshot(store, &manifest)?;
+    Ok(Some(RebuiltManifest { manifest, producers, gaps }))
 }
 
 /// Segments overlap where compaction has replaced some, or an upload was not committed. This

@@ -18,13 +18,13 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::Range;
 use std::{fmt, io};
 
-use highwater_records::format::tier_manifest::TierManifest;
 use highwater_records::scan::{StoredBatch, scan};
 use highwater_storage::remote::Store;
 use highwater_storage::remote::wal::{Damage, Extent, LogId, LogState, Section, SourceWal};
 use highwater_types::{Offset, ProducerId};
 
 use self::joined_log::JoinedLog;
+use super::RebuiltManifest;
 
 type Emit<'a> = &'a mut dyn FnMut(&Section<'_>) -> io::Result<()>;
 
@@ -73,22 +73,23 @@ pub fn salvage(
     salvage_from(store, source, extent, wanted, &[], emit)
 }
 
-/// As [`salvage`]. The logs whose state is lost begin with the segments of these `manifests`.
+/// As [`salvage`]. The logs whose state is lost begin with what was `rebuilt` for them.
 pub fn salvage_from(
     store: &Store,
     source: SourceWal,
     extent: Extent,
     wanted: &HashSet<LogId>,
-    manifests: &[&TierManifest],
+    rebuilt: &[&RebuiltManifest],
     emit: Emit<'_>,
 ) -> io::Result<Salvaged> {
     let logs = wanted.iter().map(|log| (*log, JoinedLog::new(*log))).collect();
     let mut salvage = Salvage { logs, doubt: Doubt::default() };
-    for manifest in manifests {
+    for RebuiltManifest { manifest, producers, .. } in rebuilt {
         let state = LogState {
             untiered_start: manifest.tiered_end(),
             log_start: manifest.segments.first().map_or(Offset::ZERO, |first| first.base_offset),
             tier_manifest: &manifest.encode(),
+            producers,
             ..LogState::empty((manifest.topic_id, manifest.partition))
         };
         salvage.add(&Section::LogState(state), emit)?;

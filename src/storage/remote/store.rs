@@ -123,7 +123,7 @@ impl Store {
         self.start(StoreOperation::Put, self.objects.put(name, bytes)).wait()
     }
 
-    pub(super) fn get(&self, name: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
+    pub fn get(&self, name: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
         self.start(StoreOperation::Get, self.objects.get(name, range)).wait()
     }
 

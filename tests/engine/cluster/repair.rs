@@ -262,6 +262,23 @@ fn a_lost_list_of_segments_is_rebuilt_from_the_store() {
 }
 
 #[test]
+fn a_rebuilt_list_of_segments_keeps_their_open_transaction_hidden() {
+    let cluster = Cluster::new(&[SHORT_LOG]);
+    let mut leader = cluster.start();
+    leader.create(&[]);
+    leader.produce(14);
+    leader.produce_in_transaction(7, 0..3);
+    leader.end_transaction(7, false);
+    cluster.replace_after_uploads(leader).stop();
+    damage_summaries(&cluster);
+    remove_segment(&cluster, 16);
+    let report = cluster.run(&["repair"]).unwrap();
+    assert!(report.contains("a transaction marker of producer 7"), "{report}");
+    cluster.run(&["repair", "--execute", "--leave-undecided"]).unwrap();
+    assert_eq!(cluster.start().fetch(0).last_stable_offset, 14);
+}
+
+#[test]
 fn a_running_broker_replaces_the_damaged_metadata_when_another_joins() {
     let cluster = Cluster::new(&[]);
     let mut first = cluster.start();
