@@ -173,7 +173,10 @@ fn remove_segment(cluster: &Cluster, base_offset: i64) {
     let folder = segments.iter().find(has_first_record).unwrap().parent();
     let is_wanted =
         |path: &&PathBuf| path.parent() == folder && path.to_string_lossy().contains(&part);
-    fs::remove_file(segments.iter().find(is_wanted).unwrap()).unwrap();
+    // Two leaders may have uploaded it.
+    let copies = Vec::from_iter(segments.iter().filter(is_wanted));
+    assert!(!copies.is_empty());
+    copies.iter().for_each(|copy| fs::remove_file(copy).unwrap());
 }
 
 fn damage_summaries(cluster: &Cluster) {
