@@ -6,6 +6,7 @@ use highwater_env::Mistake::*;
 
 use super::races::Race;
 use crate::runner::Case;
+use crate::trace;
 
 /// Threads race, so no one seed is certain to find a mistake.
 const SEEDS_MAX: u64 = 50;
@@ -83,7 +84,13 @@ pub fn undetected(only: &str) -> Vec<String> {
         }
         Mistake::plant(Some(mistake));
         match search(race) {
-            Some((seed, violation)) => println!("seed {seed} finds {name}: {violation:.300}"),
+            Some((seed, violation)) => {
+                // A timeout does not show its cause, which may be another fault.
+                if violation.contains("timed out") {
+                    println!("==== {name}\n{}\n====", trace::text());
+                }
+                println!("seed {seed} finds {name}: {violation:.300}");
+            }
             None => undetected.push(name),
         }
         Mistake::plant(None);
