@@ -19,7 +19,6 @@ const COMMON: &[Mistake] = &[
     FenceWithoutClosing,
     DropReleasedLogEarly,
     CreateLogInTransit,
-    SweepSourceWals,
     TakeAny404ForTheEnd,
 ];
 
@@ -54,6 +53,7 @@ const RARE: &[(&str, &[Mistake])] = &[
     ("retry_of_a_backfill", &[ExpireProducersAtAdoption]),
     ("late_registration", &[TrustTheLock, SweepWalsWithoutEntry, LeaveUnregisteredWalsOpen]),
     ("registration_during_a_sweep", &[SweepWalsWithOldImage]),
+    ("sweep_during_an_adoption", &[SweepSourceWals]),
     ("sweep_of_a_released_log", &[ChangeReleasedLog]),
     ("sweep_during_compaction", &[SweepUploads]),
     ("sweep_of_an_unknown_topic", &[SweepTopicsWithOldImage]),

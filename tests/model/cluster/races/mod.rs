@@ -66,6 +66,7 @@ const ALL: &[Race] = races! {
     outages::unreadable_delay_topic,
     markers::marker_for_an_earlier_leader_epoch,
     handover::release_during_compaction,
+    sweeps::sweep_during_an_adoption,
 };
 
 impl Race {

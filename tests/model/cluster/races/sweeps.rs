@@ -45,6 +45,23 @@ pub fn registration_during_a_sweep(stage: &mut Stage<'_>) -> Option<()> {
     Some(())
 }
 
+/// The controller sweeps while another broker still has to read a dead broker's log.
+pub fn sweep_during_an_adoption(stage: &mut Stage<'_>) -> Option<()> {
+    stage.gather(stage.first)?;
+    let read = stage.trap_all(stage.second, Call::Read(Object::Summary));
+    stage.assign(PLAIN, stage.second)?;
+    stage.until_caught(read)?;
+    let listing = stage.trap_next(stage.controller, Call::List(Folder::Wals));
+    stage.crash(stage.first);
+    stage.until_caught(listing)?;
+    stage.pass(300);
+    stage.open(listing);
+    stage.pass(500);
+    stage.audit();
+    stage.open(read);
+    stage.until_written(1)
+}
+
 /// A listing of a partition's segments returns after the next leader has uploaded some.
 pub fn sweep_of_a_released_log(stage: &mut Stage<'_>) -> Option<()> {
     stage.gather(stage.controller)?;
