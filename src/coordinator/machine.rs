@@ -46,6 +46,12 @@ pub trait Machine: Debug + Send + Sized + 'static {
         let _ = producers;
     }
 
+    /// Called where a replayed log has lost entries, which may have superseded any earlier one.
+    #[doc(hidden)]
+    fn apply_loss(hard: &mut Self::Hard) {
+        let _ = hard;
+    }
+
     /// Called after the log was replayed: rebuilds the soft state and sets its timers.
     fn loaded(&mut self, turn: &mut Turn<'_, Self>);
 

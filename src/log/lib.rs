@@ -53,7 +53,7 @@ pub use partitioner::partition_of;
 pub use producer_state::ProducerMemory;
 pub use producer_state::verification::StaleEpoch;
 pub use read::batches::{BatchQuery, BatchRead, BatchSpan};
-pub use read::entries::{LogEntry, LogEntryKind};
+pub use read::entries::{LogEntry, LogEntryKind, Scanned};
 pub use read::records::StoredRecord;
 pub use read::records::visit_batch;
 pub use read::view::{

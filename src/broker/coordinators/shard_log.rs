@@ -6,12 +6,12 @@ use std::sync::Arc;
 use highwater_config::{BrokerSettings, TargetCodec, TopicSettings};
 use highwater_coordinator::machine::{KeyValue, LogProducer, TransactionResult};
 use highwater_coordinator::runtime::{
-    Append, LogBatch, LogFuture, Logged, LoggedEntry, ShardLog, ShardLogError, Written,
+    Append, LogBatch, LogFuture, Logged, LoggedEntry, Replayed, ShardLog, ShardLogError, Written,
 };
 use highwater_coordinator::share_state;
 use highwater_coordinator::transactions::{self, TransactionRecord};
 use highwater_env::Env;
-use highwater_log::{Appended, LogEntry, LogEntryKind, Origin, build_marker};
+use highwater_log::{Appended, LogEntry, LogEntryKind, Origin, Scanned, build_marker};
 use highwater_metadata::{ConfigResource, MetadataStore};
 use highwater_observe::Health;
 use highwater_records::builder::{BatchBuilder, BatchTemplate};
@@ -25,8 +25,7 @@ use crate::registry::{Lookup, PartitionRegistry};
 use crate::step::off_thread;
 
 /// The remedy that `/readyz` suggests for a log that cannot be loaded.
-const REMEDY: &str =
-    "if the log is damaged, stop the broker and run `highwater repair --data-dir DIR`";
+const REMEDY: &str = "if the log is damaged, stop the broker and run `highwater repair --data-dir DIR`, or in a cluster see `highwater cluster check`";
 
 /// A partition of an internal topic. It is looked up for each use, because the topic may be deleted
 /// and recreated.
@@ -58,6 +57,13 @@ impl ShardLog for CoordinatorLog {
     }
 
     fn read(&self, visit: &mut dyn FnMut(LoggedEntry<'_>)) -> Result<(), ShardLogError> {
+        self.replay(&mut |replayed| match replayed {
+            Replayed::Entry(entry) => visit(entry),
+            Replayed::Loss => {}
+        })
+    }
+
+    fn replay(&self, visit: &mut dyn FnMut(Replayed<'_>)) -> Result<(), ShardLogError> {
         let read = self.read_entries(visit);
         self.report_health(read.as_ref().err());
         read
@@ -206,12 +212,13 @@ impl CoordinatorLog {
         }
     }
 
-    fn read_entries(&self, visit: &mut dyn FnMut(LoggedEntry<'_>)) -> Result<(), ShardLogError> {
+    fn read_entries(&self, visit: &mut dyn FnMut(Replayed<'_>)) -> Result<(), ShardLogError> {
         let partition = self.open()?;
-        let read = partition.offsets().view.read_entries(&mut |entry| {
-            if let Some(entry) = to_logged_entry(&entry) {
-                visit(entry);
+        let read = partition.offsets().view.scan_entries(&mut |scanned| match scanned {
+            Scanned::Entry(entry) => {
+                to_logged_entry(&entry).into_iter().for_each(|entry| visit(Replayed::Entry(entry)));
             }
+            Scanned::Loss => visit(Replayed::Loss),
         });
         partition.count_read_descriptors();
         read.map_err(|error| {

@@ -8,7 +8,7 @@ use highwater_observe::{error, info};
 use highwater_types::Offset;
 
 use super::NewCoordinator;
-use super::log::{Logged, LoggedEntry, ShardLogError};
+use super::log::{Logged, LoggedEntry, Replayed, ShardLogError};
 use super::shard::{Shard, State};
 use crate::machine::{Entry, LogProducer, Machine, Timers};
 
@@ -25,7 +25,10 @@ impl<M: Machine> Shard<M> {
         let started = env.clock.monotonic();
         let read = spawn_blocking(move || {
             let mut replay = Replay::<M>::default();
-            log.read(&mut |entry| replay.apply(coordinator, shard, entry))?;
+            log.replay(&mut |replayed| match replayed {
+                Replayed::Entry(entry) => replay.apply(coordinator, shard, entry),
+                Replayed::Loss => M::apply_loss(&mut replay.hard),
+            })?;
             if replay.invalid > 0 {
                 log.report_invalid(replay.invalid);
             }
@@ -46,7 +49,7 @@ impl<M: Machine> Shard<M> {
                     coordinator,
                     shard,
                     error,
-                    "failed to load coordinator shard; its groups or transactions are unavailable; will retry; if the log is corrupt, stop the broker and run `highwater repair --data-dir DIR`"
+                    "failed to load coordinator shard; its groups or transactions are unavailable; will retry; if the log is corrupt, stop the broker and run `highwater repair --data-dir DIR`, or in a cluster see `highwater cluster check`"
                 );
                 None
             }

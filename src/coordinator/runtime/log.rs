@@ -24,6 +24,12 @@ pub trait ShardLog: Debug + Send + Sync + 'static {
     /// Passes every record and transaction marker to `each`, in log order. Blocks.
     fn read(&self, each: &mut dyn FnMut(LoggedEntry<'_>)) -> Result<(), ShardLogError>;
 
+    /// As [`ShardLog::read`], with the losses between the entries.
+    #[doc(hidden)]
+    fn replay(&self, each: &mut dyn FnMut(Replayed<'_>)) -> Result<(), ShardLogError> {
+        self.read(&mut |entry| each(Replayed::Entry(entry)))
+    }
+
     /// Reports the records that a load has skipped because they are invalid.
     fn report_invalid(&self, _count: u64) {}
 
@@ -74,6 +80,14 @@ pub struct Written {
     pub end: Offset,
     /// True if responses must wait for an fsync.
     pub must_sync: bool,
+}
+
+/// What a load finds in the log.
+#[derive(Clone, Copy, Debug)]
+pub enum Replayed<'a> {
+    Entry(LoggedEntry<'a>),
+    /// A repair has given up entries here.
+    Loss,
 }
 
 /// A replayed entry with its offset.

@@ -48,7 +48,7 @@ use tokio::task::JoinHandle;
 
 pub use self::inspect::{Inspected, ShardView};
 pub use self::log::{
-    Append, LogBatch, LogFuture, Logged, LoggedEntry, ShardLog, ShardLogError, Written,
+    Append, LogBatch, LogFuture, Logged, LoggedEntry, Replayed, ShardLog, ShardLogError, Written,
 };
 pub use self::memory::StateMemory;
 use self::scheduler::Scheduler;

@@ -2,7 +2,7 @@
 //!
 //! An id without an open transaction is stored packed, in about 30 bytes plus the id itself.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::OnceLock;
 
 use highwater_types::{
@@ -28,6 +28,8 @@ pub struct TransactionsHard {
     active: HashMap<TransactionalId, Transaction>,
     active_bytes: usize,
     idle: PackedMap,
+    /// Ids that have not been idle since a loss in the log; see `losses`.
+    doubtful: HashSet<TransactionalId>,
     /// `idle`, unpacked for the accessors that return references. The broker itself never calls
     /// them.
     unpacked: OnceLock<HashMap<TransactionalId, Transaction>>,
@@ -88,11 +90,24 @@ impl TransactionsHard {
         self.active_bytes + self.idle.footprint_bytes()
     }
 
+    pub(super) fn doubtful(&self) -> &HashSet<TransactionalId> {
+        &self.doubtful
+    }
+
+    pub(super) fn apply_loss(&mut self) {
+        let idle = self.idle.iter().map(|(id, _)| TransactionalId::from(id));
+        self.doubtful = self.active.keys().cloned().chain(idle).collect();
+    }
+
     /// Applies a log entry.
     pub(super) fn apply(&mut self, entry: &Entry<TransactionRecord>) {
         // Neither Kafka nor this broker writes to this topic transactionally.
         let Entry::Record(TransactionRecord { id, value }) = entry else { return };
         self.unpacked.take();
+        let is_idle = value.as_ref().is_none_or(|(transaction, _)| transaction.state.is_idle());
+        if is_idle && self.doubtful.remove(id) && self.doubtful.is_empty() {
+            self.doubtful.shrink_to_fit();
+        }
         let before = self.active.remove(id);
         self.active_bytes -= before.as_ref().map_or(0, |before| bytes_of(id, before));
         match value {

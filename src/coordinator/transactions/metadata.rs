@@ -126,6 +126,21 @@ impl Transaction {
         Self { producer: with_epoch_zero(id), last_epoch, ..self.to_empty(now) }
     }
 
+    /// Transitions to `Empty` with no epochs left, so that the next producer gets a new id.
+    pub(super) fn exhausted(&self, now: Timestamp) -> Self {
+        let epoch = self.producer.epoch.max(ProducerEpoch::new(EPOCH_MAX.get() - 1));
+        let producer = ProducerIdAndEpoch { id: self.producer.id, epoch };
+        Self { producer, last_epoch: ProducerEpoch::NONE, ..self.to_empty(now) }
+    }
+
+    /// True if this is what [`Self::exhausted`] has made of `before`.
+    pub(super) fn retires(&self, before: &Self) -> bool {
+        self.state == TransactionState::Empty
+            && self.producer.id == before.producer.id
+            && self.is_exhausted()
+            && !is_exhausted_epoch(bumped(before.producer).epoch)
+    }
+
     /// Transitions to `Empty`, keeping the producer id and epoch.
     pub(super) fn to_empty(&self, now: Timestamp) -> Self {
         Self {

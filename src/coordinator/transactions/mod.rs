@@ -10,7 +10,7 @@
 //! `add_partitions` and `end_txn` choose the transition for a request; `markers` completes prepared
 //! transactions; `delayed` holds requests until then; `expiry` handles timeouts and unused ids;
 //! `two_phase` hands an ongoing transaction to a new producer; `outcome` searches the log for a
-//! transaction that a partition still has open.
+//! transaction that a partition still has open; `losses` acts on a repair of the log.
 
 mod add_partitions;
 mod commands;
@@ -21,6 +21,7 @@ mod error;
 mod expiry;
 mod hard_state;
 mod init_producer_id;
+mod losses;
 mod markers;
 mod metadata;
 mod outcome;
@@ -221,7 +222,11 @@ fn write(turn: &mut TransactionTurn<'_>, id: &TransactionalId, transaction: Tran
         ProducerEpoch::NONE => ValueFormat::of(turn.image, transaction.version),
         _ => ValueFormat::V1,
     };
+    let is_doubtful = turn.hard().doubtful().contains(id) && !transaction.is_exhausted();
     turn.write(TransactionRecord { id: id.clone(), value: Some((transaction, format)) });
+    if is_doubtful {
+        losses::retire_if_idle(turn, id);
+    }
 }
 
 /// The transaction version for aborts that the coordinator initiates: the cluster's, as in Kafka.
@@ -258,6 +263,7 @@ impl Machine for Transactions {
     }
 
     fn loaded(&mut self, turn: &mut TransactionTurn<'_>) {
+        losses::loaded(turn);
         markers::loaded(self, turn);
         expiry::loaded(self, turn);
     }
@@ -267,6 +273,10 @@ impl Machine for Transactions {
 
     fn apply(hard: &mut TransactionsHard, entry: &Entry<TransactionRecord>) {
         hard.apply(entry);
+    }
+
+    fn apply_loss(hard: &mut TransactionsHard) {
+        hard.apply_loss();
     }
 
     fn encode(record: &TransactionRecord) -> KeyValue {

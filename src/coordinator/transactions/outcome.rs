@@ -75,7 +75,9 @@ impl OutcomeSearch {
         if self.result.is_some() {
             return;
         }
-        self.is_anchored &= !follows_gap;
+        // The coordinator wrote this after reverting to the previous record, as at the log's end.
+        let is_reverted = self.last.as_ref().is_some_and(|last| record.retires(last));
+        self.is_anchored &= !follows_gap || is_reverted;
         self.result = match self.prepared {
             Some(outcome) => Some(RecordedOutcome::Ended(outcome)),
             None => self.examine(record, follows_gap),

@@ -52,6 +52,10 @@ impl Machine for TransactionShard {
         Transactions::apply(hard, entry);
     }
 
+    fn apply_loss(hard: &mut TransactionsHard) {
+        Transactions::apply_loss(hard);
+    }
+
     fn encode(record: &TransactionRecord) -> KeyValue {
         Transactions::encode(record)
     }

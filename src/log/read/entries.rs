@@ -10,6 +10,7 @@ use highwater_records::scan::StoredBatch;
 use highwater_types::{Offset, ProducerId, TransactionResult};
 
 use super::view::LogView;
+use crate::repair::covers_loss;
 use crate::segment::FileKind;
 use crate::segment::batch_reader::BatchReader;
 
@@ -34,10 +35,27 @@ pub enum LogEntryKind<'a> {
     Abort(ProducerId),
 }
 
+/// What a scan of a log finds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scanned<'a> {
+    Entry(LogEntry<'a>),
+    /// A repair has given up records here.
+    Loss,
+}
+
 impl LogView {
     /// Calls `each` for every entry from the log start offset to the log end offset, including
     /// those above the high watermark. Blocks. Corruption is an error of kind `InvalidData`.
     pub fn read_entries(&self, each: &mut dyn FnMut(LogEntry<'_>)) -> io::Result<()> {
+        self.scan_entries(&mut |scanned| match scanned {
+            Scanned::Entry(entry) => each(entry),
+            Scanned::Loss => {}
+        })
+    }
+
+    /// As [`Self::read_entries`], with the losses between them.
+    #[doc(hidden)]
+    pub fn scan_entries(&self, each: &mut dyn FnMut(Scanned<'_>)) -> io::Result<()> {
         let mut number = self.segments.number_of(self.log_start);
         while let Some(segment) = self.segments.get(number) {
             number += 1;
@@ -56,7 +74,10 @@ impl LogView {
                 }
                 remaining.start = batch.last_offset().plus(1);
                 if batch.last_offset() >= self.log_start {
-                    read_batch(&batch, self.log_start, each)?;
+                    read_batch(&batch, self.log_start, &mut |entry| each(Scanned::Entry(entry)))?;
+                    if batch.header().is_some_and(|header| covers_loss(&header)) {
+                        each(Scanned::Loss);
+                    }
                 }
             }
             if batches.position() < len && !remaining.is_empty() {

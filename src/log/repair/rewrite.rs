@@ -219,6 +219,14 @@ pub(crate) fn empty_batch(offsets: Range<Offset>, epoch: LeaderEpoch) -> io::Res
     Ok(encode(&BatchHeader { crc: compute_crc(&encode(&header)), ..header }).to_vec())
 }
 
+/// True for a batch of [`empty_batch`]. One that compaction has emptied is kept for its producer,
+/// or has its timestamp.
+pub(crate) fn covers_loss(header: &BatchHeader) -> bool {
+    header.records_count == 0
+        && !header.has_producer_id()
+        && header.max_timestamp == Timestamp::NONE
+}
+
 fn encode(header: &BatchHeader) -> [u8; HEADER_LEN] {
     let mut bytes = [0; HEADER_LEN];
     header.write(&mut bytes);

@@ -103,3 +103,31 @@ async fn a_choice_does_not_override_a_recorded_outcome() {
     stopped.repair(&["-p", "t-0", "--drop-damaged", "--execute", "--commit", &producer_id]);
     assert_eq!(stopped.restart_and_read().await.0, [0; 0]);
 }
+
+/// The partition knows epochs that the repaired coordinator does not.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_after_a_repair_of_the_coordinators_log_is_not_taken_for_a_retry() {
+    // Each of the two sessions has four batches: Empty, Ongoing, PrepareCommit and CompleteCommit.
+    const BATCHES: usize = 8;
+    for (version, kept) in [V1, V2].into_iter().flat_map(|v| (1..BATCHES).map(move |n| (v, n))) {
+        let stopped = StoppedNode::new();
+        let broker_run = stopped.node.start();
+        broker_run.create("t", 1, &[]);
+        for _ in 0..2 {
+            let mut producer = Producer::init(&broker_run, "x", version).await;
+            producer.transact(&broker_run, &stopped.clock, Commit).await;
+        }
+        let shard = broker_run.broker.transaction_shard("x").unwrap();
+        broker_run.stop().await;
+        let coordinator_log = stopped.segment(&format!("__transaction_state-{shard}"), 0);
+        (kept..BATCHES).for_each(|batch| stopped.flip_bit(&coordinator_log, batch, 70));
+        stopped.repair(&["--drop-damaged", "--execute"]);
+
+        let broker_run = stopped.node.start();
+        let mut producer = Producer::init(&broker_run, "x", version).await;
+        producer.transact(&broker_run, &stopped.clock, Commit).await;
+        broker_run.stop().await;
+        let (committed, _) = stopped.restart_and_read().await;
+        assert!(matches!(committed[..], [0, 2, _]), "{version:?} {kept}: {committed:?}");
+    }
+}
