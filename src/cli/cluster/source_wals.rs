@@ -6,8 +6,8 @@ use std::io;
 use std::ops::Range;
 
 use highwater_log::tiering::{
-    MissingSegment, RebuiltManifest, Salvaged, give_up, missing_segments, rebuild_manifest,
-    salvage_from,
+    Findings, MissingSegment, RebuiltManifest, Salvaged, give_up, missing_segments,
+    rebuild_manifest, salvage_from,
 };
 use highwater_metadata::Image;
 use highwater_metadata::etcd::View;
@@ -64,20 +64,23 @@ impl ReadWal {
     ) -> io::Result<Self> {
         let mut missing = BTreeMap::new();
         let mut log_starts = HashMap::new();
-        let salvaged = salvage_from(store, source, extent, &logs, &[], &mut |section| {
-            match section {
-                Section::LogState(state) if state.tier_manifest.is_empty() => {
-                    missing.insert(state.log, Vec::new());
+        let salvaged =
+            salvage_from(store, source, extent, &logs, &Findings::default(), &mut |section| {
+                match section {
+                    Section::LogState(state) if state.tier_manifest.is_empty() => {
+                        missing.insert(state.log, Vec::new());
+                    }
+                    Section::LogState(state) => {
+                        missing.insert(state.log, missing_segments(store, state.tier_manifest)?);
+                        log_starts.insert(state.log, state.log_start);
+                    }
+                    Section::Batches { log, log_start, .. } => {
+                        _ = log_starts.insert(*log, *log_start)
+                    }
+                    _ => {}
                 }
-                Section::LogState(state) => {
-                    missing.insert(state.log, missing_segments(store, state.tier_manifest)?);
-                    log_starts.insert(state.log, state.log_start);
-                }
-                Section::Batches { log, log_start, .. } => _ = log_starts.insert(*log, *log_start),
-                _ => {}
-            }
-            Ok(())
-        })?;
+                Ok(())
+            })?;
         let mut rebuilt = BTreeMap::new();
         for log in salvaged.losses.keys().filter(|log| !missing.contains_key(*log)) {
             rebuilt.extend(rebuild_manifest(store, *log)?.map(|manifest| (*log, manifest)));
@@ -91,8 +94,13 @@ impl ReadWal {
 
     /// Visits the sections of the logs, without what is lost. Blocks.
     pub(super) fn copy(&self, store: &Store, visit: Visit<'_>) -> io::Result<Salvaged> {
-        let rebuilt = Vec::from_iter(self.rebuilt.values());
-        salvage_from(store, self.source, self.extent, &self.logs, &rebuilt, &mut |section| {
+        let with_gaps = self.rebuilt.iter().filter(|(_, rebuilt)| !rebuilt.gaps.is_empty());
+        let incomplete = self.logs_with_lost_segments().chain(with_gaps.map(|(log, _)| log));
+        let findings = Findings {
+            rebuilt: self.rebuilt.values().collect(),
+            with_lost_segments: incomplete.copied().collect(),
+        };
+        salvage_from(store, self.source, self.extent, &self.logs, &findings, &mut |section| {
             let Section::LogState(state) = section else { return visit(section) };
             let missing = self.missing.get(&state.log).filter(|missing| !missing.is_empty());
             let Some(missing) = missing else { return visit(section) };
@@ -139,7 +147,7 @@ impl ReadWal {
                 .missing
                 .keys()
                 .flat_map(|log| self.lost_segments(*log))
-                .any(|segment| segment.has_aborts)
+                .any(|segment| segment.has_aborts || !segment.undecided.is_empty())
             || self.salvaged.losses.values().flatten().any(|loss| !loss.undecided.is_empty())
     }
 
@@ -167,12 +175,19 @@ impl ReadWal {
                 format!("offsets {start} to {} are missing (no object has them)", end.plus(-1))
             }));
         }
-        for MissingSegment { offsets, object, has_aborts } in self.lost_segments(log) {
+        for MissingSegment { offsets, object, has_aborts, undecided } in self.lost_segments(log) {
             let first = offsets.start;
             let last = offsets.end.plus(-1);
-            let markers = if *has_aborts { ", with markers of aborted transactions" } else { "" };
+            let producers = Vec::from_iter(undecided.iter().map(ToString::to_string)).join(", ");
+            let markers = match (has_aborts, producers.as_str()) {
+                (true, _) => ", with markers of aborted transactions".to_owned(),
+                (false, "") => String::new(),
+                (false, _) => {
+                    format!(", perhaps with a transaction marker of producer {producers}")
+                }
+            };
             lines.push(format!(
-                "offsets {first} to {last} are missing{markers} (the object {object} does not exist)"
+                "offsets {first} to {last} are missing{markers} (the object {object} does not exist, or has the wrong size)"
             ));
         }
         lines.extend(self.salvaged.losses.get(&log).into_iter().flatten().map(ToString::to_string));

@@ -6,7 +6,7 @@
 mod producers;
 
 use std::cmp::Reverse;
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -16,9 +16,9 @@ use highwater_records::format::tier_manifest::{
 };
 use highwater_storage::remote::Store;
 use highwater_storage::remote::wal::LogId;
-use highwater_types::{Offset, Timestamp};
+use highwater_types::{Offset, ProducerId, Timestamp};
 
-use self::producers::rebuild_producer_snapshot;
+use self::producers::ProducerReplay;
 use crate::repair::{MISSING_OFFSETS_MAX, SEGMENT_OFFSETS_MAX};
 use crate::segment::remote::RemoteFolder;
 
@@ -28,6 +28,8 @@ pub struct MissingSegment {
     pub object: String,
     /// Without its markers, aborted records of earlier segments would be taken for committed ones.
     pub has_aborts: bool,
+    /// The producers whose transaction was open before it.
+    pub undecided: Vec<ProducerId>,
 }
 
 #[derive(Clone, Debug)]
@@ -39,18 +41,34 @@ pub struct RebuiltManifest {
     pub gaps: Vec<Range<Offset>>,
 }
 
-/// Returns the segments of an encoded manifest that the store lacks. Blocks.
+/// Returns the segments of an encoded manifest that the store lacks, or has with another size.
+/// Blocks.
 pub fn missing_segments(store: &Store, manifest: &[u8]) -> io::Result<Vec<MissingSegment>> {
     let manifest = TierManifest::decode(manifest).map_err(io::Error::other)?;
     let folder = RemoteFolder::of(&manifest, None);
-    let listed: HashSet<String> = store.list(folder.path())?.objects.into_iter().collect();
-    let stored = manifest.segments.iter().filter(|segment| segment.len(ObjectPart::Log) > 0);
-    let described = stored.map(|segment| MissingSegment {
-        offsets: segment.base_offset..segment.end_offset,
-        object: folder.name_of(segment),
-        has_aborts: segment.last_abort_marker > Offset::NONE,
-    });
-    Ok(described.filter(|segment| !listed.contains(&segment.object)).collect())
+    let listing = store.list(folder.path())?;
+    let sizes: HashMap<String, u64> = listing.objects.into_iter().zip(listing.sizes).collect();
+    let is_missing = |segment: &RemoteSegment| {
+        let size = segment.range(ObjectPart::TransactionIndex).end + TRAILER_LEN as u64;
+        segment.len(ObjectPart::Log) > 0 && sizes.get(&folder.name_of(segment)) != Some(&size)
+    };
+    let mut missing = Vec::new();
+    let mut replay = ProducerReplay::new(store, &folder);
+    let mut replayed_to = 0;
+    for (at, segment) in manifest.segments.iter().enumerate() {
+        if !is_missing(segment) {
+            continue;
+        }
+        replay.add_newest(&manifest.segments[replayed_to..at])?;
+        replayed_to = at + 1;
+        missing.push(MissingSegment {
+            offsets: segment.base_offset..segment.end_offset,
+            object: folder.name_of(segment),
+            has_aborts: segment.last_abort_marker > Offset::NONE,
+            undecided: replay.open_transactions(),
+        });
+    }
+    Ok(missing)
 }
 
 /// Returns an encoded manifest in which the `missing` segments are empty.
@@ -104,8 +122,9 @@ pub fn rebuild_manifest(
     if manifest.segments.is_empty() {
         return Ok(None);
     }
-    let producers = rebuild_producer_snapshot(store, &manifest)?;
-    Ok(Some(RebuiltManifest { manifest, producers, gaps }))
+    let mut replay = ProducerReplay::new(store, &folder);
+    replay.add_newest(&manifest.segments)?;
+    Ok(Some(RebuiltManifest { producers: replay.snapshot(), manifest, gaps }))
 }
 
 /// Segments overlap where compaction has replaced some, or an upload was not committed. This

@@ -39,7 +39,7 @@ pub use self::import::{LogImport, LogImports};
 pub use self::lost::{
     MissingSegment, RebuiltManifest, give_up, missing_segments, rebuild_manifest,
 };
-pub use self::salvage::{Loss, Salvaged, salvage, salvage_from};
+pub use self::salvage::{Findings, Loss, Salvaged, salvage, salvage_from};
 pub use self::sweep::delete_unknown_topics;
 pub use self::upload::{Uploaded, Uploader};
 use super::read::view::LogView;

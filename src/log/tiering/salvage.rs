@@ -26,6 +26,10 @@ use highwater_types::{Offset, ProducerId};
 use self::joined_log::JoinedLog;
 use super::RebuiltManifest;
 
+/// The offsets that are left out after the end of a log that may have been longer. A group whose
+/// position is among the lost offsets would skip new records that got them again.
+const SKIPPED_OFFSETS: i64 = 100_000_000;
+
 type Emit<'a> = &'a mut dyn FnMut(&Section<'_>) -> io::Result<()>;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -34,6 +38,16 @@ pub struct Salvaged {
     pub losses: BTreeMap<LogId, Vec<Loss>>,
     /// The position for a summary that replaces the whole write-ahead log.
     pub next_object: u64,
+}
+
+/// What an operator's command has found outside the write-ahead log.
+#[derive(Debug, Default)]
+pub struct Findings<'a> {
+    /// The logs whose state is lost begin with these.
+    pub rebuilt: Vec<&'a RebuiltManifest>,
+    /// Each of these ends with an empty batch, which shows the loss to a coordinator, and takes a
+    /// consumer past a lost last segment.
+    pub with_lost_segments: HashSet<LogId>,
 }
 
 /// Records that a log lacks, or may lack.
@@ -52,7 +66,11 @@ impl fmt::Display for Loss {
         let Self { start, end, cause, undecided } = self;
         match end {
             Some(end) => write!(f, "offsets {start} to {} are lost", end.plus(-1)),
-            None => write!(f, "any records from offset {start} on are lost"),
+            None => write!(
+                f,
+                "any records from offset {start} on are lost, and the log continues at {}",
+                start.plus(SKIPPED_OFFSETS)
+            ),
         }?;
         if !undecided.is_empty() {
             let producers: Vec<_> = undecided.iter().map(ToString::to_string).collect();
@@ -70,21 +88,21 @@ pub fn salvage(
     wanted: &HashSet<LogId>,
     emit: Emit<'_>,
 ) -> io::Result<Salvaged> {
-    salvage_from(store, source, extent, wanted, &[], emit)
+    salvage_from(store, source, extent, wanted, &Findings::default(), emit)
 }
 
-/// As [`salvage`]. The logs whose state is lost begin with what was `rebuilt` for them.
+/// As [`salvage`], with earlier `findings`.
 pub fn salvage_from(
     store: &Store,
     source: SourceWal,
     extent: Extent,
     wanted: &HashSet<LogId>,
-    rebuilt: &[&RebuiltManifest],
+    findings: &Findings<'_>,
     emit: Emit<'_>,
 ) -> io::Result<Salvaged> {
     let logs = wanted.iter().map(|log| (*log, JoinedLog::new(*log))).collect();
     let mut salvage = Salvage { logs, doubt: Doubt::default() };
-    for RebuiltManifest { manifest, producers, .. } in rebuilt {
+    for RebuiltManifest { manifest, producers, .. } in &findings.rebuilt {
         let state = LogState {
             untiered_start: manifest.tiered_end(),
             log_start: manifest.segments.first().map_or(Offset::ZERO, |first| first.base_offset),
@@ -99,8 +117,15 @@ pub fn salvage_from(
         Err(damage) => salvage.add_damage(&damage, emit),
     })?;
     let Salvage { logs, doubt } = salvage;
-    let losses = logs.into_iter().map(|(id, log)| (id, log.finish(&doubt)));
-    Ok(Salvaged { losses: losses.filter(|(_, losses)| !losses.is_empty()).collect(), next_object })
+    let mut losses = BTreeMap::new();
+    for (id, mut log) in logs {
+        if findings.with_lost_segments.contains(&id) && !log.may_be_longer(&doubt) {
+            log.leave_out(1, emit)?;
+        }
+        losses.insert(id, log.finish(&doubt, emit)?);
+    }
+    losses.retain(|_, losses| !losses.is_empty());
+    Ok(Salvaged { losses, next_object })
 }
 
 struct Salvage {

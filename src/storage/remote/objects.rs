@@ -73,7 +73,7 @@ impl Patience {
 pub struct Listing {
     pub objects: Vec<String>,
     /// The size of each of `objects`.
-    pub(super) sizes: Vec<u64>,
+    pub sizes: Vec<u64>,
     pub folders: Vec<String>,
 }
 

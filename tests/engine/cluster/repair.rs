@@ -66,7 +66,7 @@ fn only_what_may_be_damaged_has_no_leader_and_a_repair_gives_up_only_what_is() {
         (2, in_a_record, &["t"], [0, 2, 3], 4),
         (4, in_a_record, &["t"], [0, 1, 2], 4),
         (2, lost, &["early", "t"], [0, 2, 3], 4),
-        (4, lost, &["early", "t"], [0, 1, 2], 3),
+        (4, lost, &["early", "t"], [0, 1, 2], 100_000_003),
     ];
     for (number, damage, offline, kept, next) in cases {
         let cluster = stopped_cluster();
@@ -86,7 +86,7 @@ fn only_what_may_be_damaged_has_no_leader_and_a_repair_gives_up_only_what_is() {
         running.stop();
         let before = snapshot_directory(&cluster.store());
         let report = cluster.run(&["repair"]).unwrap();
-        assert!(report.contains(&format!("t-0: offsets {0} to {0}", number - 1)) || next == 3);
+        assert!(report.contains(&format!("t-0: offsets {0} to {0}", number - 1)) || next > 4);
         assert!(snapshot_directory(&cluster.store()) == before, "a dry run changes nothing");
         cluster.run(&["repair", "--execute"]).unwrap();
         cluster.run(&["check"]).unwrap();
@@ -238,6 +238,27 @@ fn a_lost_segment_with_an_abort_marker_needs_the_consent_of_the_operator() {
     assert!(cluster.run(&["repair"]).unwrap().contains("with markers of aborted transactions"));
     cluster.run(&["repair", "--execute"]).unwrap_err();
     cluster.run(&["repair", "--execute", "--leave-undecided"]).unwrap();
+}
+
+#[test]
+fn a_lost_segment_inside_a_transaction_needs_the_consent_of_the_operator() {
+    let cluster = Cluster::new(&[SHORT_LOG]);
+    let mut leader = cluster.start();
+    leader.create(&[]);
+    leader.produce_in_transaction(7, 0..6);
+    leader.end_transaction(7, true);
+    leader.produce(11);
+    cluster.replace_after_uploads(leader).stop();
+    remove_segment(&cluster, 4);
+    assert!(cluster.run(&["repair"]).unwrap().contains("a transaction marker of producer 7"));
+    cluster.run(&["repair", "--execute"]).unwrap_err();
+}
+
+#[test]
+fn a_truncated_segment_counts_as_lost() {
+    let cluster = tiered_cluster();
+    cluster.objects("log/").iter().for_each(|segment| fs::write(segment, []).unwrap());
+    assert!(cluster.run(&["repair"]).unwrap().contains("t-0: offsets 4 to 7 are missing"));
 }
 
 #[test]

@@ -1,11 +1,13 @@
-//! Rebuilds a lost producer snapshot from the newest segments in the store.
+//! Rebuilds producer state from the segments in the store.
 
 use std::io;
+use std::sync::Arc;
 
-use highwater_records::format::tier_manifest::{ObjectPart, TierManifest};
+use highwater_records::format::tier_manifest::{ObjectPart, RemoteSegment};
 use highwater_records::marker::read_marker;
 use highwater_records::scan::{Framing, frame, scan};
-use highwater_storage::remote::{BLOCK_BYTES, Store};
+use highwater_storage::remote::{BLOCK_BYTES, Store, StoreError};
+use highwater_types::ProducerId;
 
 use crate::producer_state::{ProducerState, snapshots};
 use crate::segment::remote::RemoteFolder;
@@ -14,23 +16,50 @@ use crate::segment::remote::RemoteFolder;
 /// keep a large partition without a leader for hours.
 const REPLAYED_MS: i64 = 60 * 60 * 1_000;
 
-/// Blocks.
-pub(super) fn rebuild_producer_snapshot(
-    store: &Store,
-    manifest: &TierManifest,
-) -> io::Result<Vec<u8>> {
-    let folder = RemoteFolder::of(manifest, None);
-    let end_ms = manifest.segments.last().map_or(0, |last| last.modified.get());
-    let start_ms = end_ms.saturating_sub(REPLAYED_MS);
-    let mut producers = ProducerState::default();
-    for segment in manifest.segments.iter().skip_while(|old| old.modified.get() < start_ms) {
-        replay(store, &folder.name_of(segment), segment.len(ObjectPart::Log), &mut producers)?;
+pub(super) struct ProducerReplay<'a> {
+    store: &'a Store,
+    folder: &'a RemoteFolder,
+    producers: ProducerState,
+}
+
+impl<'a> ProducerReplay<'a> {
+    pub(super) fn new(store: &'a Store, folder: &'a RemoteFolder) -> Self {
+        Self { store, folder, producers: ProducerState::default() }
     }
-    Ok(snapshots::encode(&producers))
+
+    /// Applies those of the `segments` that were written shortly before the last one. Blocks.
+    pub(super) fn add_newest(&mut self, segments: &[Arc<RemoteSegment>]) -> io::Result<()> {
+        let end_ms = segments.last().map_or(0, |last| last.modified.get());
+        let start_ms = end_ms.saturating_sub(REPLAYED_MS);
+        for segment in segments.iter().skip_while(|old| old.modified.get() < start_ms) {
+            let object = self.folder.name_of(segment);
+            match replay(self.store, &object, segment.len(ObjectPart::Log), &mut self.producers) {
+                // A running broker has deleted it since the listing.
+                Err(StoreError::NotFound(_)) => {}
+                replayed => replayed?,
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn open_transactions(&self) -> Vec<ProducerId> {
+        let all = self.producers.sorted();
+        let open = all.filter(|(_, producer)| producer.transaction_first_offset.is_some());
+        open.map(|(id, _)| id).collect()
+    }
+
+    pub(super) fn snapshot(&self) -> Vec<u8> {
+        snapshots::encode(&self.producers)
+    }
 }
 
 /// Applies the valid batches among the first `len` bytes of an object.
-fn replay(store: &Store, object: &str, len: u64, producers: &mut ProducerState) -> io::Result<()> {
+fn replay(
+    store: &Store,
+    object: &str,
+    len: u64,
+    producers: &mut ProducerState,
+) -> Result<(), StoreError> {
     let mut position = 0;
     let mut read_bytes = BLOCK_BYTES;
     while position < len {

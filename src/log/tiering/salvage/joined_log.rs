@@ -10,7 +10,7 @@ use highwater_records::scan::{StoredBatch, scan};
 use highwater_storage::remote::wal::{LogId, LogState, Section};
 use highwater_types::{LeaderEpoch, Offset, ProducerId};
 
-use super::{Doubt, Emit, Loss};
+use super::{Doubt, Emit, Loss, SKIPPED_OFFSETS};
 use crate::repair::{MARKER_BYTES, MISSING_OFFSETS_MAX, SEGMENT_OFFSETS_MAX, empty_batch};
 
 #[derive(Debug)]
@@ -125,13 +125,28 @@ impl JoinedLog {
     }
 
     /// Returns the losses of records that have not been deleted since.
-    pub(super) fn finish(mut self, doubt: &Doubt) -> Vec<Loss> {
-        if let Some(cause) = doubt.last_cause.as_ref().filter(|_| self.doubts_cleared < doubt.count)
-        {
+    pub(super) fn finish(mut self, doubt: &Doubt, emit: Emit<'_>) -> io::Result<Vec<Loss>> {
+        if let Some(cause) = doubt.last_cause.as_ref().filter(|_| self.may_be_longer(doubt)) {
             self.add_loss(None, cause, Markers::Possible);
+            self.leave_out(SKIPPED_OFFSETS, emit)?;
         }
         self.losses.retain(|loss| loss.end.is_none_or(|end| end > self.log_start));
-        self.losses
+        Ok(self.losses)
+    }
+
+    /// True if there was damage after the last section of this log.
+    pub(super) fn may_be_longer(&self, doubt: &Doubt) -> bool {
+        self.doubts_cleared < doubt.count
+    }
+
+    /// Covers the next offsets with empty batches.
+    pub(super) fn leave_out(&mut self, offsets: i64, emit: Emit<'_>) -> io::Result<()> {
+        let end = self.end.plus(offsets);
+        while self.end < end {
+            let next = end.min(self.end.plus(SEGMENT_OFFSETS_MAX));
+            self.emit_batches(next, &empty_batch(self.end..next, self.epoch)?, emit)?;
+        }
+        Ok(())
     }
 
     /// Tracks the valid batches at the start of `bytes`, and returns their size and end offset.
@@ -156,7 +171,7 @@ impl JoinedLog {
         (len, next)
     }
 
-    /// Covers the offsets up to `end` with empty batches.
+    /// Gives up the offsets below `end`.
     fn lose(
         &mut self,
         end: Offset,
@@ -172,11 +187,7 @@ impl JoinedLog {
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
         self.add_loss(Some(end), cause, markers);
-        while self.end < end {
-            let next = end.min(self.end.plus(SEGMENT_OFFSETS_MAX));
-            self.emit_batches(next, &empty_batch(self.end..next, self.epoch)?, emit)?;
-        }
-        Ok(())
+        self.leave_out(end.get() - self.end.get(), emit)
     }
 
     fn add_loss(&mut self, end: Option<Offset>, cause: &str, markers: Markers) {
