@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{produce, read, value_of};
+use crate::client::data::{self, Isolation};
 use crate::client::{Reply, admin, messages};
 use crate::support::scheduling::Message;
 use crate::trace;
@@ -61,9 +62,10 @@ pub fn send(world: &mut World) -> Reply<()> {
 pub fn change(world: &mut World, delay_ms: i64) -> Option<()> {
     let configs = admin::configs(&[(DELAY_KEY, &delay_ms.to_string())]);
     let reply = admin::alter_configs(&mut world.node, TOPIC, &configs);
+    let is_applied = reply.is_ok() && reaches_leaders(world).is_ok();
     let now_ms = world.node.now_ms();
     let delays = &mut world.ledger.deliveries.delays;
-    if reply.is_ok() {
+    if is_applied {
         delays.possible_ms.clear();
     }
     delays.possible_ms.insert(delay_ms);
@@ -75,6 +77,17 @@ pub fn change(world: &mut World, delay_ms: i64) -> Option<()> {
         record.release_ms = now_ms.max(record.sent_ms + shortest_ms);
     }
     world.expect(("IncrementalAlterConfigs", TOPIC), reply)
+}
+
+/// As in Kafka, the leaders in a cluster learn of a change after its response. They have done so
+/// when they answer ListOffsets.
+fn reaches_leaders(world: &mut World) -> Reply<()> {
+    if world.node.is_cluster() {
+        for at in messages::partitions(&mut world.node, TOPIC)? {
+            data::list_offset(&mut world.node, at, data::LATEST, Isolation::ReadUncommitted)?;
+        }
+    }
+    Ok(())
 }
 
 pub fn audit(world: &mut World) -> Option<()> {
