@@ -9,17 +9,14 @@
 //! 1. Startup fails if it is the metadata directory.
 //! 2. Startup fails if it is the metadata directory and another directory is already formatted.
 
-use std::cell::LazyCell;
+use std::collections::HashSet;
 
-use highwater_config::BrokerSettings;
+use highwater_broker::displaced_logs::assignment;
 use highwater_env::{FileSystem, LockError};
-use highwater_log::is_log_of;
 use highwater_metadata::Image;
 use highwater_storage::manifest::Manifest;
 use highwater_storage::{FoundDirectory, OpenDirectoryError};
-use highwater_types::DirectoryId;
-
-use super::journal::assignment;
+use highwater_types::BrokerId;
 
 pub(super) fn is_disk_full(error: &OpenDirectoryError) -> bool {
     matches!(error, OpenDirectoryError::Io { source, .. } if highwater_env::is_resource_exhausted(source))
@@ -59,50 +56,31 @@ pub(super) fn reject_lost_metadata(
     Err(OpenDirectoryError::CannotServe { path: directories[0].path().to_owned(), reason })
 }
 
-/// Rejects a log whose assigned directory is unavailable, unless the operator has given that up.
-/// Appends would take the offsets of the records in its journal, or in a newer copy of the log.
-/// Blocks.
-pub(super) fn reject_logs_of_unavailable_directories(
+/// Gives a directory whose `meta.properties` has lost its id the one that the metadata has for its
+/// logs. Its manifest shows that they were not copied there. Blocks.
+pub(super) fn recover_ids(
     files: &dyn FileSystem,
-    directories: &[FoundDirectory],
+    directories: &mut [FoundDirectory],
     image: &Image,
-    settings: &BrokerSettings,
-) -> Result<(), OpenDirectoryError> {
-    let node = settings.node_id;
-    let Some(broker) = image.broker(node).filter(|broker| broker.is_by_highwater()) else {
-        return Ok(());
-    };
-    let is_unavailable = |id: &DirectoryId| {
-        directories.iter().all(|directory| directory.directory_id() != Some(*id))
-    };
-    let vanished = Vec::from_iter(broker.log_dirs.iter().copied().filter(is_unavailable));
-    let given_up = settings.lost_directory_ids();
-    let is_awaited = |id: &DirectoryId| is_unavailable(id) && !given_up.contains(&id.to_string());
+    node: BrokerId,
+) {
+    let mut taken: HashSet<_> =
+        directories.iter().filter_map(FoundDirectory::directory_id).collect();
     for directory in directories {
-        let is_new = directory.directory_id().is_none_or(|id| !broker.log_dirs.contains(&id));
-        let recorded = LazyCell::new(|| Manifest::read_entries(files, directory.path()));
-        for name in directory.partitions() {
-            let assigned = assignment(image, node, name).filter(|(_, id)| is_awaited(id));
-            let Some((topic, previous)) = assigned else { continue };
-            // Such a directory is the previous one, with a rewritten `meta.properties`.
-            if is_new
-                && vanished == [previous]
-                && recorded.as_ref().is_ok_and(|recorded| recorded.get(name) == Some(&topic))
-            {
-                continue;
-            }
-            let path = directory.path().join(name.to_string());
-            if is_log_of(files, &path, topic) {
-                let reason = format!(
-                    "it belongs to the log directory with the id {previous}, which is unavailable \
-                     and may hold newer acknowledged records. Mount that directory. If it \
-                     is lost for good, set highwater.lost.directory.ids={previous}"
-                );
-                return Err(OpenDirectoryError::CannotServe { path, reason });
-            }
+        if directory.cluster_id().is_none() || directory.directory_id().is_some() {
+            continue;
+        }
+        let recorded = Manifest::read_entries(files, directory.path()).unwrap_or_default();
+        let previous_id = |name| {
+            let (topic, id) = assignment(image, node, name)?;
+            (recorded.get(name) == Some(&topic) && !taken.contains(&id)).then_some(id)
+        };
+        let ids: HashSet<_> = directory.partitions().filter_map(previous_id).collect();
+        if let [id] = Vec::from_iter(ids)[..] {
+            directory.assume_id(id);
+            taken.insert(id);
         }
     }
-    Ok(())
 }
 
 /// Rejects two paths to the same directory. A process may lock a file twice, so this compares

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
+use highwater_broker::displaced_logs::assignment;
 use highwater_env::FileSystem;
 use highwater_log::{DirectoryHistory, is_log_of};
 use highwater_metadata::Image;
@@ -29,16 +30,6 @@ pub fn find_moved_logs(
 ) -> MovedLogs {
     let is_of_topic = |path: &Path, topic| is_log_of(files, path, topic);
     MovedLogs::find(files, directories, |name| assignment(image, node, name), is_of_topic)
-}
-
-/// Returns the topic id and the log directory of a partition.
-pub(super) fn assignment(
-    image: &Image,
-    node: BrokerId,
-    name: &TopicPartition,
-) -> Option<(TopicId, DirectoryId)> {
-    let topic = image.topic(name.topic.as_str())?;
-    Some((topic.id, topic.partition(name.partition)?.directory_of(node)?))
 }
 
 impl DirectoryHistory for RegisteredDirectory<'_> {

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use highwater_broker::FailedDirectory;
+use highwater_broker::displaced_logs::{UsableDirectory, reject_displaced_logs};
 use highwater_config::BrokerSettings;
 use highwater_env::{Env, FileSystem};
 use highwater_log::StoredJournal;
@@ -24,8 +25,7 @@ use highwater_types::{BrokerId, DirectoryId};
 use super::StartError;
 use super::cache_directory::CacheDirectory;
 use super::directories::{
-    is_disk_failure, is_disk_full, reject_duplicates, reject_logs_of_unavailable_directories,
-    reject_lost_metadata,
+    is_disk_failure, is_disk_full, recover_ids, reject_duplicates, reject_lost_metadata,
 };
 use super::journal::{RegisteredDirectory, find_moved_logs};
 
@@ -64,7 +64,7 @@ impl Preflight {
     pub fn read(env: &Env, mut settings: BrokerSettings) -> Result<Self, StartError> {
         CacheDirectory::reject(env, &settings.metadata_log_dir)?;
         adopt_node_id(env, &mut settings)?;
-        let (directories, failed) = inspect_all(env, &settings)?;
+        let (mut directories, failed) = inspect_all(env, &settings)?;
         reject_duplicates(&directories)?;
         let known = settings.cluster_id.as_deref();
         let cluster = known.or_else(|| directories.iter().find_map(FoundDirectory::cluster_id));
@@ -83,13 +83,10 @@ impl Preflight {
         };
         let metadata = ValidatedLog::read(env.files.as_ref(), &found)?;
         reject_lost_metadata(&directories)?;
-        reject_logs_of_unavailable_directories(
-            env.files.as_ref(),
-            &directories,
-            metadata.image(),
-            &settings,
-        )?;
+        recover_ids(env.files.as_ref(), &mut directories, metadata.image(), settings.node_id);
+        reject_displaced(env, directories.iter().map(usable), &metadata, &settings)?;
         super::unenforced::reject_acls(&settings, metadata.image())?;
+        let log_directories = &directories[usize::from(has_dedicated_metadata_dir)..];
         let places = log_directories.iter().map(|found| (found.path(), found.directory_id()));
         let places = Vec::from_iter(places);
         let moved =
@@ -193,6 +190,8 @@ impl Preflight {
                 Err(error) if at > 0 && is_disk_failure(&error) && !is_disk_full(&error) => {
                     self.directories.remove(at);
                     self.failed.push(FailedDirectory::of(path, &error));
+                    let rest = self.directories.iter().map(usable);
+                    reject_displaced(env, rest, &self.metadata, &self.settings)?;
                 }
                 Err(error) => return Err(error),
             }
@@ -221,7 +220,7 @@ impl Preflight {
         let mut cluster = known.or_else(found);
         let mut lost_id = metadata.directory_id();
         let mut claimed: Vec<LogDirectory> = Vec::with_capacity(directories.len());
-        let is_only_directory = directories.len() == 1;
+        let inspected = directories.len();
         for directory in directories {
             // The quorum records only the id of the metadata directory, which comes first.
             let path = directory.path().to_owned();
@@ -229,7 +228,7 @@ impl Preflight {
             let directory = match directory.and_then(|directory| {
                 // Opening the metadata log syncs this directory too, but that must happen before
                 // any other is formatted.
-                if is_only_directory { Ok(directory) } else { sync_dir(directory) }
+                if inspected == 1 { Ok(directory) } else { sync_dir(directory) }
             }) {
                 Ok(directory) => directory,
                 Err(error) if !claimed.is_empty() && is_disk_failure(&error) => {
@@ -240,6 +239,9 @@ impl Preflight {
             };
             cluster.get_or_insert_with(|| directory.cluster_id().to_owned());
             claimed.push(directory);
+        }
+        if claimed.len() < inspected {
+            reject_displaced(env, claimed.iter().map(still_usable), &metadata, &settings)?;
         }
         let mut open = OpenMetadata::new(env.clone(), &claimed[0], settings.node_id);
         open.holds_partitions = !has_dedicated_metadata_dir;
@@ -283,6 +285,28 @@ fn inspect_all(
         }
     }
     Ok((directories, failed))
+}
+
+fn reject_displaced<'a>(
+    env: &Env,
+    directories: impl Iterator<Item = UsableDirectory<'a>>,
+    metadata: &ValidatedLog,
+    settings: &BrokerSettings,
+) -> Result<(), OpenDirectoryError> {
+    let files = env.files.as_ref();
+    let directories = Vec::from_iter(directories);
+    let given_up = settings.lost_directory_ids();
+    reject_displaced_logs(files, &directories, metadata.image(), settings.node_id, &given_up)
+}
+
+fn usable(found: &FoundDirectory) -> UsableDirectory<'_> {
+    let partitions = found.partitions().collect();
+    UsableDirectory { path: found.path(), id: found.directory_id(), partitions }
+}
+
+fn still_usable(claimed: &LogDirectory) -> UsableDirectory<'_> {
+    let partitions = claimed.partitions().iter().collect();
+    UsableDirectory { path: claimed.path(), id: Some(claimed.directory_id()), partitions }
 }
 
 /// Fails if every log directory has failed.

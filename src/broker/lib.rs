@@ -110,6 +110,8 @@ pub use self::dynamic_config::DynamicConfig;
 pub use self::internal_topics::GATEWAY_TRANSACTIONS;
 pub use self::internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 pub use self::lifecycle::Joining;
+#[doc(hidden)]
+pub use self::lifecycle::displaced_logs;
 pub use self::lifecycle::{CloseError, OpenBroker};
 pub use self::log_dir::{FailedDirectory, LogStartCorrection};
 pub use self::partition::{OffsetSnapshot, Partition, PartitionAppendError};

@@ -163,7 +163,7 @@ fn missing_directories(image: &Image, node_identity: &NodeIdentity) -> Option<St
         .collect();
     (!affected.is_empty()).then(|| {
         format!(
-            "log directories of this node are missing ({}); they store {}: list all of them in log.dirs. Replace a permanently lost directory with an empty one; its partitions stay offline until their topics are deleted",
+            "log directories of this node are missing ({}); they store {}: list all of them in log.dirs. Replace a permanently lost directory with an empty one; its partitions stay offline until `highwater repair --recreate` runs with its id in highwater.lost.directory.ids",
             join(&ids),
             abbreviate(&affected)
         )

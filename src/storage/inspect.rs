@@ -28,6 +28,7 @@ pub struct FoundDirectory {
     names: Vec<(String, DirectoryName)>,
     meta: Option<MetaProperties>,
     marker: Option<CleanShutdown>,
+    assumed_id: Option<DirectoryId>,
 }
 
 impl LogDirectory {
@@ -56,6 +57,7 @@ impl FoundDirectory {
             names: Vec::new(),
             meta: None,
             marker: None,
+            assumed_id: None,
         };
         if files.stat(path).map_err(|source| found.io_error(source))?.is_none() {
             return Ok(found);
@@ -91,8 +93,18 @@ impl FoundDirectory {
         self.meta.as_ref().map(|meta| meta.cluster_id.as_str())
     }
 
-    /// `directory.id`, if `meta.properties` has one.
+    /// `directory.id`, if it is known.
     pub fn directory_id(&self) -> Option<DirectoryId> {
+        self.stored_id().or(self.assumed_id)
+    }
+
+    /// Sets the id that [`Self::claim`] writes if `meta.properties` has none.
+    #[doc(hidden)]
+    pub fn assume_id(&mut self, id: DirectoryId) {
+        self.assumed_id = Some(id);
+    }
+
+    fn stored_id(&self) -> Option<DirectoryId> {
         self.meta.as_ref().and_then(|meta| meta.directory_id)
     }
 
@@ -151,10 +163,10 @@ impl FoundDirectory {
             (None, Some(given)) => given.to_owned(),
             (None, None) => random.uuid().to_string(),
         };
-        if let Some(directory_id) = self.directory_id() {
+        if let Some(directory_id) = self.stored_id() {
             return Ok(Identity { cluster_id, directory_id, origin });
         }
-        let directory_id = directory_id.unwrap_or_else(|| random.uuid());
+        let directory_id = directory_id.or(self.assumed_id).unwrap_or_else(|| random.uuid());
         let meta = MetaProperties {
             cluster_id: cluster_id.clone(),
             node_id: self.node_id,

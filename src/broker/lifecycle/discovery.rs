@@ -18,6 +18,7 @@ use highwater_storage::{LastShutdown, LogDirectory, OpenDirectoryError};
 use highwater_types::{BrokerId, TopicId, TopicPartition};
 
 use super::checkpoint_entries::{add_absent, discard_inherited, discard_orphans};
+use super::displaced_logs::{UsableDirectory, reject_displaced_logs, report_given_up};
 use super::future_logs::{DiscoveredFutureLog, recover_future_logs};
 use super::{OpenBroker, PartitionLocations};
 use crate::background::moves::Move;
@@ -58,6 +59,7 @@ pub(super) fn start_directories(
     let mut sync_threads = SyncThreads::default();
     let node = args.settings.node_id;
     let mut failed = std::mem::take(&mut args.failed_directories);
+    let failed_before = failed.len();
     for failed in &failed {
         args.health.directory_failed(failed.path.clone(), failed.reason.clone());
     }
@@ -94,6 +96,11 @@ pub(super) fn start_directories(
             Err(error) => return Err(error),
         }
     }
+    if failed.len() > failed_before {
+        reject_displaced(args, image, &directories, &found)?;
+    }
+    let usable = Vec::from_iter(directories.iter().map(|directory| directory.id()));
+    report_given_up(&args.settings, image, &usable);
     let moves =
         recover_future_logs(args, image, scheduler, &mut found, future_logs, !failed.is_empty());
     update_directory_assignments(args, image, &directories, &found);
@@ -101,6 +108,22 @@ pub(super) fn start_directories(
     directories.iter().for_each(|directory| discard_orphans(directory, &found));
     let placement = Placement::new(directories, failed, found);
     Ok(Discovered { placement, sync_threads, moves, absent })
+}
+
+fn reject_displaced(
+    args: &OpenBroker,
+    image: &Image,
+    directories: &[Arc<LogDir>],
+    found: &PartitionLocations,
+) -> Result<(), OpenDirectoryError> {
+    let usable = directories.iter().map(|directory| {
+        let held = found.iter().filter(|(_, holder)| Arc::ptr_eq(holder, directory));
+        let partitions = held.map(|(name, _)| name).collect();
+        UsableDirectory { path: directory.path(), id: Some(directory.id()), partitions }
+    });
+    let usable = Vec::from_iter(usable);
+    let given_up = args.settings.lost_directory_ids();
+    reject_displaced_logs(args.env.files.as_ref(), &usable, image, args.settings.node_id, &given_up)
 }
 
 fn journal_settings(args: &OpenBroker) -> JournalSettings {

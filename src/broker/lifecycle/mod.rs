@@ -9,6 +9,7 @@
 
 mod checkpoint_entries;
 mod discovery;
+pub mod displaced_logs;
 mod future_logs;
 mod joining;
 mod migration;

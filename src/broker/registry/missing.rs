@@ -13,6 +13,7 @@ use std::sync::Arc;
 use highwater_env::{FileSystem, write_atomically};
 use highwater_log::moving::PARTITION_METADATA;
 use highwater_log::{create_empty_segment, remove_log_files, segment_bases, topic_id_in};
+use highwater_metadata::Image;
 use highwater_observe::info;
 use highwater_records::format::partition_metadata;
 use highwater_storage::journal::held;
@@ -109,8 +110,35 @@ impl PartitionRegistry {
         };
         let mut all: Vec<_> =
             self.placement.stored_partitions().into_iter().filter_map(missing).collect();
+        all.extend(self.logs_of_lost_directories(&image));
         all.sort_by(|a, b| a.name.cmp(&b.name));
         all
+    }
+
+    /// The partitions of the directories in `highwater.lost.directory.ids` that have no copy.
+    fn logs_of_lost_directories(&self, image: &Image) -> Vec<MissingLog> {
+        let given_up = self.settings.lost_directory_ids();
+        let Ok(target) = self.placement.place_new_log(None) else { return Vec::new() };
+        let is_lost =
+            |id| !self.placement.is_available(Some(id)) && given_up.contains(&id.to_string());
+        let mut lost = Vec::new();
+        for topic in image.topics.values() {
+            for (partition, state) in (0..).map(PartitionIndex::new).zip(&topic.partitions) {
+                if state.directory_of(self.settings.node_id).is_some_and(is_lost)
+                    && self.placement.found(&topic.name, partition).is_none()
+                {
+                    let name = TopicPartition { topic: topic.name.clone(), partition };
+                    lost.push(MissingLog {
+                        path: target.path().join(name.to_string()),
+                        name,
+                        topic_id: topic.id,
+                        cause: MissingCause::Directory,
+                        known_end: Offset::ZERO,
+                    });
+                }
+            }
+        }
+        lost
     }
 
     /// Reports the partitions that cannot be served, as far as that is known without opening their

@@ -39,7 +39,7 @@ pub enum OpenPartitionError {
     Offline,
     /// The metadata assigns the partition to a log directory that this node does not have.
     #[error(
-        "the partition is assigned to the log directory with directory.id={0}, which is not in log.dirs or is unusable; restore that directory or delete the topic"
+        "the partition is assigned to the log directory with directory.id={0}, which is not in log.dirs or is unusable; restore that directory, or add the id to highwater.lost.directory.ids and run `highwater repair --recreate`"
     )]
     NoSuchDirectory(DirectoryId),
     /// The broker is shutting down, and another process may already own its directories.

@@ -10,6 +10,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use highwater_broker::displaced_logs::{UsableDirectory, reject_displaced_logs};
 use highwater_config::{Layers, StaticValues, TopicSettings};
 use highwater_env::{FileSystem, Overlay};
 use highwater_log::{DamageRules, Evidence, StartMode, topic_id_in};
@@ -42,7 +43,7 @@ pub(super) fn find(
     };
     let transferred = moved.transfer_records(files.as_ref(), broker_epoch);
     transferred.map_err(|(path, error)| BackupError::at(path)(error))?;
-    let mut losses = Vec::new();
+    let mut losses = Vec::from_iter(refusal_of_startup(files.as_ref(), log_dirs, image, logs));
     for (index, root) in log_dirs.paths.iter().enumerate() {
         let directory = Directory { files, root, image, node_id, broker_epoch };
         let mut suspects: Vec<&PinnedLog> = logs.iter().filter(|log| log.root == index).collect();
@@ -54,6 +55,28 @@ pub(super) fn find(
         }
     }
     Ok(losses)
+}
+
+/// Why a restored node would not start, if that is because of where its logs are.
+fn refusal_of_startup(
+    files: &dyn FileSystem,
+    log_dirs: &LogDirs,
+    image: &Image,
+    logs: &[PinnedLog],
+) -> Option<String> {
+    let named = |log: &PinnedLog| Some((log.root, DirectoryName::parse(&log.name).partition()?));
+    let names = Vec::from_iter(logs.iter().filter_map(named));
+    let mut directories = Vec::new();
+    for (path, identity) in log_dirs.paths.iter().zip(&log_dirs.identities) {
+        // Startup recovers a lost id.
+        let id = Some(identity.directory_id?);
+        let held = names.iter().filter(|(root, _)| *root == directories.len());
+        let partitions = held.map(|(_, name)| name).collect();
+        directories.push(UsableDirectory { path, id, partitions });
+    }
+    let node = log_dirs.identity().node_id;
+    let refusal = reject_displaced_logs(files, &directories, image, node, &[]).err()?;
+    Some(format!("startup would fail: {refusal}"))
 }
 
 struct Directory<'a> {

@@ -11,14 +11,16 @@ use std::path::{Path, PathBuf};
 
 use highwater_env::{FileSystem, OpenMode};
 use highwater_records::scan::{StoredBatch, scan};
-use highwater_types::{BrokerId, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
+use highwater_types::{
+    BrokerId, DirectoryId, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId,
+};
 
 use super::BatchWriter;
 use super::batches;
 use super::file_names::{FileKind, SnapshotId, segment};
 use super::load::{LoadError, LoadedLog, load};
 use super::walk::{Verdict, WalkError, walk};
-use crate::image::Image;
+use crate::image::{Image, PartitionState};
 use crate::records::{ControlRecord, MetadataRecord, PartitionRecord, ProducerIds, Versioned};
 
 /// Why the log cannot be rewound.
@@ -59,8 +61,9 @@ pub struct Rewound {
 /// A smaller backward step is treated as an ordinary clock adjustment.
 pub const CLOCK_TOLERANCE_MS: i64 = 1_000;
 
-/// Removes what was appended after `at`. Producer ids and leader epochs are not used again. Syncs
-/// everything except `directory` itself. Blocks.
+/// Removes what was appended after `at`. Producer ids and leader epochs are not used again, and
+/// partitions stay in their latest log directories. Syncs everything except `directory` itself.
+/// Blocks.
 pub fn rewind(
     files: &dyn FileSystem,
     directory: &Path,
@@ -83,7 +86,7 @@ pub fn rewind(
     let loaded = load(files, directory, cluster_id)?;
     let image = loaded.image.clone();
     let end = latest.image;
-    let preserved = preserved_counters(&image, &end);
+    let preserved = preserved_records(&image, &end);
     if !preserved.is_empty() {
         let epoch = loaded.last_epoch.max(latest.last_epoch);
         append(files, directory, loaded, epoch, preserved, at).map_err(io_error(directory))?;
@@ -244,8 +247,9 @@ impl Truncation {
 }
 
 /// Returns the records that restore the next producer id and the leader epochs of `latest`. Clients
-/// remember them, and so do the batches that a restore keeps from after its point in time.
-fn preserved_counters(image: &Image, latest: &Image) -> Vec<MetadataRecord> {
+/// remember them, and so do the batches that a restore keeps from after its point in time. The log
+/// directories are those of `latest` too, because the files are where they were then.
+fn preserved_records(image: &Image, latest: &Image) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
     if image.next_producer_id < latest.next_producer_id {
         records.push(MetadataRecord::ProducerIds(ProducerIds {
@@ -258,19 +262,34 @@ fn preserved_counters(image: &Image, latest: &Image) -> Vec<MetadataRecord> {
     // A restore is deterministic.
     topics.sort_unstable_by_key(|topic| &topic.name);
     for topic in topics {
-        let Some(later) = latest.topic_by_id(topic.id) else { continue };
-        let states = topic.partitions.iter().zip(later.partitions.iter());
-        for ((state, later), index) in states.zip((0..).map(PartitionIndex::new)) {
-            if state.leader_epoch < later.leader_epoch {
+        let later_topic = latest.topic_by_id(topic.id);
+        for (state, index) in topic.partitions.iter().zip((0..).map(PartitionIndex::new)) {
+            let later = later_topic.and_then(|topic| topic.partition(index)).unwrap_or(state);
+            let directories = match later_topic {
+                Some(_) if later.replicas == state.replicas => later.directories.clone(),
+                Some(_) | None => surviving_directories(state, latest),
+            };
+            if state.leader_epoch < later.leader_epoch || state.directories != directories {
                 records.push(MetadataRecord::Partition(PartitionRecord {
                     leader_epoch: later.leader_epoch,
                     partition_epoch: later.partition_epoch,
+                    directories,
                     ..state.to_record(topic, index)
                 }));
             }
         }
     }
     records
+}
+
+/// Replaces each directory of a partition that its broker no longer has by one that it has.
+fn surviving_directories(state: &PartitionState, latest: &Image) -> Vec<DirectoryId> {
+    let surviving = |(replica, id): (&BrokerId, &DirectoryId)| {
+        let registered = latest.broker(*replica).map_or(&[][..], |broker| &broker.log_dirs);
+        let is_gone = state.directory_of(*replica).is_some() && !registered.contains(id);
+        *registered.first().filter(|_| is_gone).unwrap_or(id)
+    };
+    state.replicas.iter().zip(&state.directories).map(surviving).collect()
 }
 
 fn append(

@@ -1,7 +1,7 @@
 //! A partition directory that an operator has moved to another log directory.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use highwater::broker::DeleteRecords;
@@ -205,10 +205,8 @@ async fn a_moved_log_waits_for_its_previous_directory_or_for_consent() {
         assert!(node.try_start().is_err(), "with a damaged partition.metadata");
         fs::write(&metadata, intact).unwrap();
         let refusal = node.try_start().err().expect("a refusal").to_string();
-        let (_, id) = refusal.split_once("highwater.lost.directory.ids=").expect(&refusal);
         if is_lost {
-            let flags = vec![("highwater.lost.directory.ids".to_owned(), id.to_owned())];
-            node.settings = load(Sources { flags, ..Sources::default() }).unwrap().settings;
+            give_up(&mut node, &refusal);
         } else {
             drop(fs::remove_dir_all(&previous));
             fs::rename(away.path(), previous).unwrap();
@@ -217,6 +215,136 @@ async fn a_moved_log_waits_for_its_previous_directory_or_for_consent() {
         assert_eq!(run.values("t", 0, 0).await, [(0, "a".to_owned()), (1, "b".to_owned())]);
         run.stop().await;
     }
+}
+
+fn copy_directory(from: &Path, to: &Path) {
+    fs::create_dir_all(to).unwrap();
+    for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
+        let target = to.join(entry.file_name());
+        match entry.file_type().unwrap().is_dir() {
+            true => copy_directory(&entry.path(), &target),
+            false => _ = fs::copy(entry.path(), target).unwrap(),
+        }
+    }
+}
+
+/// Leaves two records in `t`, and returns a copy of its log directory that has only the first.
+async fn with_outdated_copy(node: &Node) -> TempDir {
+    node.directories.skip_verification();
+    let run = node.start();
+    create_in_second(&run);
+    run.send_value("first", "x").await;
+    run.send_value("t", "a").await;
+    run.stop().await;
+    let copy = tempfile::tempdir().unwrap();
+    copy_directory(&node.paths()[1], copy.path());
+    let run = node.start();
+    run.send_value("t", "b").await;
+    run.crash().await;
+    copy
+}
+
+fn give_up(node: &mut Node, refusal: &str) -> String {
+    let (_, ids) = refusal.split_once("highwater.lost.directory.ids=").expect(refusal);
+    let flags = vec![("highwater.lost.directory.ids".to_owned(), ids.to_owned())];
+    node.settings = load(Sources { flags, ..Sources::default() }).unwrap().settings;
+    format!("highwater.lost.directory.ids={ids}")
+}
+
+/// Which file cannot be used decides in which phase of the startup the directory fails.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_outdated_copy_is_not_served_whenever_the_assigned_directory_fails() {
+    let mut refusals = 0;
+    for number in 0.. {
+        let node = Node::with_directories(2);
+        let copy = with_outdated_copy(&node).await;
+        let [first, second] = node.paths().try_into().unwrap();
+        copy_directory(&copy.path().join("t-0"), &first.join("t-0"));
+        let entries = fs::read_dir(&second).unwrap().map(|entry| entry.unwrap().path());
+        let mut files = Vec::from_iter(entries.filter(|path| path.is_file()));
+        files.sort();
+        let Some(file) = files.get(number) else { break };
+        fs::remove_file(file).unwrap();
+        fs::create_dir(file).unwrap();
+        let Ok(run) = node.try_start() else {
+            refusals += 1;
+            continue;
+        };
+        let served = run.broker.partitions.stored_logs();
+        assert!(served.iter().all(|log| log.path != first.join("t-0")), "{}", file.display());
+        run.crash().await;
+    }
+    assert!(refusals > 2, "{refusals}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn neither_of_two_displaced_copies_is_chosen() {
+    let node = Node::with_directories(3);
+    let copy = with_outdated_copy(&node).await;
+    let [first, second, third] = node.paths().try_into().unwrap();
+    copy_directory(&copy.path().join("t-0"), &first.join("t-0"));
+    fs::rename(second.join("t-0"), third.join("t-0")).unwrap();
+    let refusal = node.try_start().err().expect("a refusal").to_string();
+    assert!(refusal.contains("a copy of the same partition"), "{refusal}");
+    fs::remove_dir_all(first.join("t-0")).unwrap();
+    let run = node.start();
+    assert_eq!(run.values("t", 0, 0).await.len(), 2);
+    run.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_directory_that_has_lost_its_id_gets_it_back() {
+    let node = Node::with_directories(2);
+    with_outdated_copy(&node).await;
+    let path = node.paths()[1].join("meta.properties");
+    let intact = fs::read_to_string(&path).unwrap();
+    let (id, rest): (Vec<_>, Vec<_>) =
+        intact.lines().partition(|line| line.starts_with("directory.id"));
+    fs::write(&path, "damaged").unwrap();
+    node.start().stop().await;
+    fs::write(&path, rest.join("\n")).unwrap();
+    let run = node.start();
+    assert_eq!(run.values("t", 0, 0).await.len(), 2);
+    run.stop().await;
+    assert!(fs::read_to_string(&path).unwrap().contains(id[0]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replaced_disk_is_given_up_for_good() {
+    let mut node = Node::with_directories(2);
+    let copy = with_outdated_copy(&node).await;
+    let run = node.start();
+    run.create("unwritten", 4, &[]);
+    run.stop().await;
+    let before = jiff::Timestamp::from_millisecond(node.clock.wall().get()).unwrap().to_string();
+    let old_disk = node.directories.replace_last(tempfile::tempdir().unwrap());
+    node.start().stop().await;
+    copy_directory(&copy.path().join("t-0"), &node.paths()[1].join("t-0"));
+    let work = tempfile::tempdir().unwrap();
+    let archive = work.path().join("backup.tar.zst");
+    let backup = ["backup", archive.to_str().unwrap(), "--strict"];
+    run_on(&backup, &node.paths()).await.unwrap_err();
+    fs::remove_file(&archive).unwrap();
+
+    let refusal = node.try_start().err().expect("a refusal").to_string();
+    let setting = give_up(&mut node, &refusal);
+    run_on(&["repair", "--recreate", "--execute", "--set", &setting], &node.paths()).await.unwrap();
+    node.start().stop().await;
+    node.settings = Node::new().settings.clone();
+    let run = node.start();
+    assert_eq!(run.send_value("t", "c").await, Offset::new(1));
+    assert_eq!(run.broker.health.problems(), []);
+    run.stop().await;
+
+    run_on(&backup, &node.paths()).await.unwrap();
+    let restored = Node::with_directories(2);
+    run_on(&["restore", backup[1], "--at", &before], &restored.paths()).await.unwrap();
+    let run = restored.start();
+    assert_eq!(run.values("t", 0, 0).await[0], (0, "a".to_owned()));
+    run.stop().await;
+
+    let _replacement = node.directories.replace_last(old_disk);
+    assert!(node.try_start().is_err(), "the old disk has an outdated log");
 }
 
 /// The directory of the deleted topic's log was away, and still has that log and its checkpoints.
