@@ -7,10 +7,9 @@ use highwater_records::legacy::LegacyMessages;
 use highwater_records::marker::read_marker;
 use highwater_records::reader::{RecordReader, STORED_BYTES_MAX};
 use highwater_records::scan::StoredBatch;
-use highwater_types::{Offset, ProducerId, TransactionResult};
+use highwater_types::{Offset, ProducerId, Timestamp, TransactionResult};
 
 use super::view::LogView;
-use crate::repair::covers_loss;
 use crate::segment::FileKind;
 use crate::segment::batch_reader::BatchReader;
 
@@ -89,6 +88,14 @@ impl LogView {
         }
         Ok(())
     }
+}
+
+/// True for the batch with which a repair covers lost offsets. One that compaction has emptied is
+/// kept for its producer, or has its timestamp.
+fn covers_loss(header: &BatchHeader) -> bool {
+    header.records_count == 0
+        && !header.has_producer_id()
+        && header.max_timestamp == Timestamp::NONE
 }
 
 fn read_batch(

@@ -196,7 +196,7 @@ impl Placeholders {
     }
 }
 
-/// Returns no bytes for an empty range.
+/// Returns no bytes for an empty range. `read::entries` recognizes the batch as a loss.
 pub(crate) fn empty_batch(offsets: Range<Offset>, epoch: LeaderEpoch) -> io::Result<Vec<u8>> {
     if offsets.is_empty() {
         return Ok(Vec::new());
@@ -217,14 +217,6 @@ pub(crate) fn empty_batch(offsets: Range<Offset>, epoch: LeaderEpoch) -> io::Res
         records_count: 0,
     };
     Ok(encode(&BatchHeader { crc: compute_crc(&encode(&header)), ..header }).to_vec())
-}
-
-/// True for a batch of [`empty_batch`]. One that compaction has emptied is kept for its producer,
-/// or has its timestamp.
-pub(crate) fn covers_loss(header: &BatchHeader) -> bool {
-    header.records_count == 0
-        && !header.has_producer_id()
-        && header.max_timestamp == Timestamp::NONE
 }
 
 fn encode(header: &BatchHeader) -> [u8; HEADER_LEN] {
