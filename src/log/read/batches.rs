@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use highwater_types::{Offset, ProducerId};
 
+use super::entries::covers_loss;
 use super::view::{Isolation, LogView, ReadError, ReadLimit};
 use crate::segment::access::Access;
 use crate::segment::header_scan::{HeaderScan, LocatedBatch};
@@ -27,7 +28,8 @@ pub struct BatchQuery {
 pub struct BatchSpan {
     pub offsets: Range<Offset>,
     pub bytes: usize,
-    /// It has nothing for an application: it is a control batch or, for `read_committed`, aborted.
+    /// It has nothing for an application: it is a control batch, covers lost offsets or, for
+    /// `read_committed`, is aborted.
     pub is_skipped: bool,
 }
 
@@ -201,7 +203,8 @@ impl Collector {
         self.offsets += offsets.end.get() - self.end.get();
         self.end = offsets.end;
         self.bytes += bytes;
-        let is_skipped = batch.header.is_some_and(|header| header.is_control());
+        let is_skipped =
+            batch.header.is_some_and(|header| header.is_control() || covers_loss(&header));
         self.batches.push(BatchSpan { offsets, bytes, is_skipped });
         self.offsets < offsets_max && self.end < limit.end
     }

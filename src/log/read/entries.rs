@@ -92,7 +92,7 @@ impl LogView {
 
 /// True for the batch with which a repair covers lost offsets. One that compaction has emptied is
 /// kept for its producer, or has its timestamp.
-fn covers_loss(header: &BatchHeader) -> bool {
+pub(crate) fn covers_loss(header: &BatchHeader) -> bool {
     header.records_count == 0
         && !header.has_producer_id()
         && header.max_timestamp == Timestamp::NONE

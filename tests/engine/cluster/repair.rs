@@ -6,11 +6,13 @@ use std::path::{Path, PathBuf};
 use highwater::log::builder::BatchTemplate;
 use kafka_protocol::messages::MetadataRequest;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use uuid::Uuid;
 
 use super::{Cluster, SHORT_LOG, empty_node};
 use crate::support::contents::snapshot_directory;
 use crate::support::group_requests::text;
 use crate::support::scheduling::{Message, encode};
+use crate::support::share::{ShareMember, acquired, start_at};
 use crate::tiering::commands::{run, word};
 use crate::tiering::node::{DELETE_DELAY_MS, Node};
 
@@ -96,6 +98,21 @@ fn only_what_may_be_damaged_has_no_leader_and_a_repair_gives_up_only_what_is() {
         let batch = encode(&[Message::new("next")], BatchTemplate::default());
         assert_eq!(repaired.connect().produce("t", batch).unwrap().base_offset, next);
     }
+}
+
+#[test]
+fn a_share_group_continues_after_the_offsets_that_a_repair_leaves_out() {
+    let cluster = stopped_cluster();
+    fs::remove_file(&cluster.log_objects()[4]).unwrap();
+    cluster.run(&["repair", "--execute"]).unwrap();
+    let repaired = cluster.start();
+    // The group has consumed the lost record.
+    assert_eq!(repaired.call(0, &start_at("g", "t", 0, 4)).error_code, 0);
+    produce_to(&repaired, "t");
+    let topic_id = repaired.broker().metadata.image().topic("t").unwrap().id;
+    let mut member = ShareMember::new("g", "m", Uuid::from_bytes(topic_id.to_bytes()), 0);
+    let fetched = repaired.call(1, &member.fetch(100, &[]).with_max_wait_ms(30_000));
+    assert_eq!(acquired(&fetched.responses[0].partitions[0]), [(100_000_003..=100_000_003, 1)]);
 }
 
 #[test]
