@@ -7,6 +7,7 @@
 //! - If the metadata names a different log directory than the one that holds the partition, the
 //!   metadata is updated (Kafka's `ReplicaManager.maybeUpdateTopicAssignment`).
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use highwater_env::{Env, Pool};
@@ -18,7 +19,7 @@ use highwater_storage::{LastShutdown, LogDirectory, OpenDirectoryError};
 use highwater_types::{BrokerId, TopicId, TopicPartition};
 
 use super::checkpoint_entries::{add_absent, discard_inherited, discard_orphans};
-use super::displaced_logs::{UsableDirectory, reject_displaced_logs, report_given_up};
+use super::displaced_logs::{UsableDirectory, assignment, reject_displaced_logs, report_given_up};
 use super::future_logs::{DiscoveredFutureLog, recover_future_logs};
 use super::{OpenBroker, PartitionLocations};
 use crate::background::moves::Move;
@@ -99,14 +100,13 @@ pub(super) fn start_directories(
     if failed.len() > failed_before {
         reject_displaced(args, image, &directories, &found)?;
     }
-    let usable = Vec::from_iter(directories.iter().map(|directory| directory.id()));
-    report_given_up(&args.settings, image, &usable);
+    let restored = find_restored(args, image, &directories, &found);
     let moves =
         recover_future_logs(args, image, scheduler, &mut found, future_logs, !failed.is_empty());
     update_directory_assignments(args, image, &directories, &found);
     let absent = add_absent(&directories, &mut found, image, node);
     directories.iter().for_each(|directory| discard_orphans(directory, &found));
-    let placement = Placement::new(directories, failed, found);
+    let placement = Placement::new(directories, failed, found).with_restored(restored);
     Ok(Discovered { placement, sync_threads, moves, absent })
 }
 
@@ -124,6 +124,24 @@ fn reject_displaced(
     let usable = Vec::from_iter(usable);
     let given_up = args.settings.lost_directory_ids();
     reject_displaced_logs(args.env.files.as_ref(), &usable, image, args.settings.node_id, &given_up)
+}
+
+/// Returns the partitions whose directory is given up, and that have a copy.
+fn find_restored(
+    args: &OpenBroker,
+    image: &Image,
+    directories: &[Arc<LogDir>],
+    found: &PartitionLocations,
+) -> HashSet<TopicPartition> {
+    if args.settings.lost_directory_ids().is_empty() {
+        return HashSet::new();
+    }
+    let usable = Vec::from_iter(directories.iter().map(|directory| directory.id()));
+    report_given_up(&args.settings, image, &usable);
+    let is_restored = |name: &&TopicPartition| {
+        assignment(image, args.settings.node_id, name).is_some_and(|(_, id)| !usable.contains(&id))
+    };
+    found.keys().filter(is_restored).cloned().collect()
 }
 
 fn journal_settings(args: &OpenBroker) -> JournalSettings {

@@ -54,7 +54,9 @@ pub fn reject_displaced_logs(
     if let Some(first) = awaited.next() {
         let others = awaited.map(|log| log.assigned.to_string());
         let previous = first.assigned.to_string();
-        let ids: BTreeSet<_> = given_up.iter().cloned().chain(others).chain([previous]).collect();
+        let in_use = displaced.iter().map(|log| log.assigned.to_string());
+        let kept = in_use.filter(|id| given_up.contains(id));
+        let ids: BTreeSet<_> = kept.chain(others).chain([previous]).collect();
         let reason = format!(
             "it belongs to the log directory with the id {}, which is unavailable and may hold \
              newer acknowledged records. Mount or repair that directory. If it is lost for good, \

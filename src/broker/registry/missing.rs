@@ -115,6 +115,11 @@ impl PartitionRegistry {
         all
     }
 
+    /// True if the partition is served from a copy since this startup.
+    pub(crate) fn is_restored(&self, name: &TopicPartition) -> bool {
+        self.placement.is_restored(name)
+    }
+
     /// The partitions of the directories in `highwater.lost.directory.ids` that have no copy.
     fn logs_of_lost_directories(&self, image: &Image) -> Vec<MissingLog> {
         let given_up = self.settings.lost_directory_ids();

@@ -4,7 +4,7 @@
 //! takes precedence and the metadata is updated to match. A partition whose directory has failed or
 //! is absent is offline. It is never recreated elsewhere, because its records may come back.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use dashmap::DashMap;
@@ -20,6 +20,8 @@ pub struct Placement {
     failed: Vec<FailedDirectory>,
     /// No operation needs a consistent view of several partitions. Guards never leave this type.
     found: DashMap<TopicPartition, Arc<LogDir>>,
+    /// The partitions that are served from a copy since this startup.
+    restored: HashSet<TopicPartition>,
 }
 
 impl Placement {
@@ -30,7 +32,16 @@ impl Placement {
         failed: Vec<FailedDirectory>,
         found: HashMap<TopicPartition, Arc<LogDir>>,
     ) -> Self {
-        Self { directories, failed, found: found.into_iter().collect() }
+        Self { directories, failed, found: found.into_iter().collect(), restored: HashSet::new() }
+    }
+
+    pub(crate) fn with_restored(self, restored: HashSet<TopicPartition>) -> Self {
+        Self { restored, ..self }
+    }
+
+    /// True if the partition's directory was given up, so its log may lack its newest records.
+    pub(crate) fn is_restored(&self, name: &TopicPartition) -> bool {
+        self.restored.contains(name)
     }
 
     /// Returns the directories that were usable at startup.

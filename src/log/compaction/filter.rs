@@ -28,6 +28,7 @@ use super::rewrite::{self, rewrite_batch, rewrite_messages};
 use super::spill::NumberedRecords;
 use super::superseded::Superseded;
 use super::transactions::{CleanedTransactions, MarkerRetention};
+use crate::read::entries::covers_loss;
 
 /// The parameters of one round.
 #[derive(Clone, Copy, Debug)]
@@ -165,7 +166,7 @@ impl<'r> Filter<'r> {
     ) -> Result<(), FilterError> {
         let first_number = self.advance(header.records_count.unsigned_abs().into());
         let is_aborted = self.transactions.on_data_batch(header);
-        if !is_aborted && self.rules.is_fully_superseded(header) {
+        if !is_aborted && self.rules.is_fully_superseded(header) && !covers_loss(header) {
             // The checksum was verified when the keys were mapped, and no record of the batch is
             // rewritten.
             self.count(header.records_count, 0);
@@ -177,7 +178,8 @@ impl<'r> Filter<'r> {
             self.finish_empty(header, out);
             return Ok(());
         }
-        if header.base_offset >= self.rules.clean_end {
+        // A coordinator needs to know of a loss for as long as an earlier record remains.
+        if header.base_offset >= self.rules.clean_end || covers_loss(header) {
             self.count(header.records_count, header.records_count);
             out.extend_from_slice(batch.bytes());
             return Ok(());

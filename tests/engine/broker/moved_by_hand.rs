@@ -8,10 +8,11 @@ use highwater::broker::DeleteRecords;
 use highwater::cli::CommandLine;
 use highwater::config::{Sources, load};
 use highwater::env::{Disk, FileSystem};
-use highwater::types::Offset;
+use highwater::types::{Offset, TransactionVersion};
 use tempfile::TempDir;
 
 use crate::support::broker::{BrokerRun, Node, only};
+use crate::support::transactions::Producer;
 
 const LOG_STARTS: &str = "log-start-offset-checkpoint";
 
@@ -345,6 +346,31 @@ async fn a_replaced_disk_is_given_up_for_good() {
 
     let _replacement = node.directories.replace_last(old_disk);
     assert!(node.try_start().is_err(), "the old disk has an outdated log");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_outdated_copy_of_the_coordinators_log_gives_out_no_epoch_again() {
+    let mut node = Node::with_directories(2);
+    node.directories.skip_verification();
+    node.set(&[("transaction.state.log.num.partitions", "1")]);
+    let run = node.start();
+    run.create("first", 1, &[]);
+    Producer::init(&run, "x", TransactionVersion::V1).await;
+    run.stop().await;
+    let [first, second] = node.paths().try_into().unwrap();
+    let copy = tempfile::tempdir().unwrap();
+    copy_directory(&second.join("__transaction_state-0"), copy.path());
+    let run = node.start();
+    let lost = Producer::init(&run, "x", TransactionVersion::V1).await.identity;
+    run.stop().await;
+
+    node.directories.replace_last(tempfile::tempdir().unwrap());
+    copy_directory(copy.path(), &first.join("__transaction_state-0"));
+    let refusal = node.try_start().err().expect("a refusal").to_string();
+    give_up(&mut node, &refusal);
+    let run = node.start();
+    assert_ne!(Producer::init(&run, "x", TransactionVersion::V1).await.identity.id, lost.id);
+    run.stop().await;
 }
 
 /// The directory of the deleted topic's log was away, and still has that log and its checkpoints.
