@@ -75,12 +75,7 @@ pub(super) fn loaded(shard: &mut Transactions, turn: &mut TransactionTurn<'_>) {
         );
     }
     for id in of(TransactionState::is_ending, turn) {
-        // If its completion was lost, a second marker would end the producer's next transaction.
-        if shard.has_reconciliation && turn.hard().doubtful().contains(&id) {
-            complete(shard, turn, &id);
-        } else {
-            request_markers(shard, turn, &id);
-        }
+        request_markers(shard, turn, &id);
     }
 }
 

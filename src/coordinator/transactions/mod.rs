@@ -95,8 +95,6 @@ pub struct Transactions {
     expiry: ExpiryRound,
     /// The ids of the topics that open transactions wrote to.
     topic_ids: TopicIds,
-    /// The broker reopens every log after a repair, and ends what the coordinator has completed.
-    has_reconciliation: bool,
 }
 
 /// Identifies a timer of the transaction coordinator.
@@ -125,7 +123,6 @@ impl Transactions {
             delayed: DelayedCommands::default(),
             expiry: ExpiryRound::default(),
             topic_ids: TopicIds::default(),
-            has_reconciliation: false,
         }
     }
 
@@ -134,12 +131,6 @@ impl Transactions {
     pub fn with_verification(mut self, is_on: Arc<dyn Fn() -> bool + Send + Sync>) -> Self {
         self.topic_ids.writes_are_verified = is_on;
         self
-    }
-
-    /// Says whether every log is reconciled with the coordinator's after a repair of that.
-    #[doc(hidden)]
-    pub fn with_reconciliation(self, has_reconciliation: bool) -> Self {
-        Self { has_reconciliation, ..self }
     }
 
     fn new_producer_id(&self) -> Result<ProducerId, TransactionError> {

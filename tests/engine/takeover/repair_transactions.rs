@@ -131,23 +131,3 @@ async fn a_transaction_after_a_repair_of_the_coordinators_log_is_not_taken_for_a
         assert!(matches!(committed[..], [0, 2, _]), "{version:?} {kept}: {committed:?}");
     }
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_commit_whose_completion_is_lost_does_not_end_the_next_transaction() {
-    let stopped = StoppedNode::new();
-    let broker_run = stopped.node.start();
-    broker_run.create("t", 1, &[]);
-    let mut producer = Producer::init(&broker_run, "x", V1).await;
-    producer.transact(&broker_run, &stopped.clock, Commit).await;
-    producer.begin(&broker_run, &stopped.clock).await;
-    let shard = broker_run.broker.transaction_shard("x").unwrap();
-    broker_run.stop().await;
-    let coordinator_log = stopped.segment(&format!("__transaction_state-{shard}"), 0);
-    (3..5).for_each(|batch| stopped.flip_bit(&coordinator_log, batch, 70));
-    stopped.repair(&["--drop-damaged", "--execute"]);
-
-    let broker_run = stopped.node.start();
-    Producer::init(&broker_run, "x", V1).await;
-    broker_run.stop().await;
-    assert_eq!(stopped.restart_and_read().await.0, [0]);
-}

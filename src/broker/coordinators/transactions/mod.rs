@@ -63,13 +63,11 @@ pub(crate) fn start(
     let config = Arc::clone(&parts.context.dynamic_config);
     let verifies: Arc<dyn Fn() -> bool + Send + Sync> =
         Arc::new(move || config.get().transaction_partition_verification_enable);
-    let has_reconciliation = !parts.context.partitions.deployment.disk_is_cache();
     parts.start(
         CoordinatorOf::Transactions,
         move || {
             let ids = Arc::clone(&producer_ids) as Arc<dyn ProducerIdSource>;
             let machine = Transactions::new(Arc::clone(&settings), ids, Arc::clone(&metrics));
-            let machine = machine.with_reconciliation(has_reconciliation);
             TransactionShard(machine.with_verification(Arc::clone(&verifies)))
         },
         Coordinators::run_transaction_effect,
