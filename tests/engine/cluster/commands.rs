@@ -126,7 +126,10 @@ fn an_export_that_cannot_read_a_segment_leaves_no_directory() {
     let mut leader = leader.filled(&[]);
     leader.stop();
     cluster.run(&["migrate", word(&leader.data())]).unwrap();
-    fs::write(&cluster.objects("log/")[0], "damaged").unwrap();
+    let segment = &cluster.objects("log/")[0];
+    let mut bytes = fs::read(segment).unwrap();
+    bytes[70] ^= 1;
+    fs::write(segment, bytes).unwrap();
     let target = empty_node();
     let before = snapshot_directory(target.root.path()).len();
     let error = cluster.run(&["export", word(&target.data())]).unwrap_err();
