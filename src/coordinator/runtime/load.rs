@@ -27,7 +27,7 @@ impl<M: Machine> Shard<M> {
             let mut replay = Replay::<M>::default();
             log.replay(&mut |replayed| match replayed {
                 Replayed::Entry(entry) => replay.apply(coordinator, shard, entry),
-                Replayed::Loss => M::apply_loss(&mut replay.hard),
+                Replayed::Loss => replay.apply_loss(),
             })?;
             if replay.invalid > 0 {
                 log.report_invalid(replay.invalid);
@@ -84,11 +84,14 @@ struct Replay<M: Machine> {
     producers: Vec<LogProducer>,
     entries: u64,
     invalid: u64,
+    /// Nothing has been applied since the last loss.
+    is_after_loss: bool,
 }
 
 impl<M: Machine> Default for Replay<M> {
     fn default() -> Self {
-        Self { hard: M::Hard::default(), producers: Vec::new(), entries: 0, invalid: 0 }
+        let hard = M::Hard::default();
+        Self { hard, producers: Vec::new(), entries: 0, invalid: 0, is_after_loss: false }
     }
 }
 
@@ -108,10 +111,18 @@ impl<M: Machine> Replay<M> {
                 Err(error) => {
                     error!(coordinator, shard, offset = logged.offset.get(), %error, "skipping invalid record while loading coordinator shard");
                     self.invalid += 1;
-                    return;
+                    return self.apply_loss();
                 }
             },
         };
         M::apply(&mut self.hard, &entry);
+        self.is_after_loss = false;
+    }
+
+    /// A loss may visit the whole state, so a run of them counts as one.
+    fn apply_loss(&mut self) {
+        if !std::mem::replace(&mut self.is_after_loss, true) {
+            M::apply_loss(&mut self.hard);
+        }
     }
 }

@@ -93,6 +93,10 @@ impl Machine for Words {
         matches!(command, Command::Write(_))
     }
 
+    fn apply_loss(hard: &mut Vec<String>) {
+        hard.push("loss".to_owned());
+    }
+
     fn encode(word: &String) -> KeyValue {
         KeyValue { key: word.clone().into_bytes(), value: None }
     }
@@ -323,9 +327,10 @@ async fn shard_is_reloaded_after_a_failed_append_without_a_new_command() {
 }
 
 #[tokio::test]
-async fn load_replays_the_log_and_skips_unknown_or_invalid_records() {
-    let log = MemoryLog::with_keys(&[b"a", b"unknown", b"\xff", b"b"]);
-    assert_eq!(coordinator(&log).call(SHARD, Command::All).await.unwrap(), ["a", "b"]);
+async fn load_skips_unknown_records_and_takes_invalid_ones_for_a_loss() {
+    let log = MemoryLog::with_keys(&[b"a", b"unknown", b"\xff", b"\xff", b"b", b"\xff"]);
+    let words = coordinator(&log).call(SHARD, Command::All).await.unwrap();
+    assert_eq!(words, ["a", "loss", "b", "loss"]);
 }
 
 #[tokio::test]

@@ -30,6 +30,7 @@ pub struct TransactionsHard {
     idle: PackedMap,
     /// Ids that have not been idle since a loss in the log; see `losses`.
     doubtful: HashSet<TransactionalId>,
+    doubtful_bytes: usize,
     /// `idle`, unpacked for the accessors that return references. The broker itself never calls
     /// them.
     unpacked: OnceLock<HashMap<TransactionalId, Transaction>>,
@@ -87,7 +88,7 @@ impl TransactionsHard {
 
     /// The estimated memory used.
     pub(super) fn bytes(&self) -> usize {
-        self.active_bytes + self.idle.footprint_bytes()
+        self.active_bytes + self.doubtful_bytes + self.idle.footprint_bytes()
     }
 
     pub(super) fn doubtful(&self) -> &HashSet<TransactionalId> {
@@ -97,6 +98,8 @@ impl TransactionsHard {
     pub(super) fn apply_loss(&mut self) {
         let idle = self.idle.iter().map(|(id, _)| TransactionalId::from(id));
         self.doubtful = self.active.keys().cloned().chain(idle).collect();
+        let ids: usize = self.doubtful.iter().map(|id| id.as_str().len()).sum();
+        self.doubtful_bytes = ids + self.doubtful.capacity() * size_of::<TransactionalId>();
     }
 
     /// Applies a log entry.
@@ -107,6 +110,7 @@ impl TransactionsHard {
         let is_idle = value.as_ref().is_none_or(|(transaction, _)| transaction.state.is_idle());
         if is_idle && self.doubtful.remove(id) && self.doubtful.is_empty() {
             self.doubtful.shrink_to_fit();
+            self.doubtful_bytes = 0;
         }
         let before = self.active.remove(id);
         self.active_bytes -= before.as_ref().map_or(0, |before| bytes_of(id, before));
