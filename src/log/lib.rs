@@ -7,7 +7,7 @@
 //!
 //! | modules | content |
 //! |---|---|
-//! | `error`, `slice` | error and result types |
+//! | `error`, `slice`, `loss` | error and result types; the batch that covers lost offsets |
 //! | `validation` | stateless checks of a produced batch |
 //! | `segment`, `leader_epochs` | one segment with its indexes; the leader epoch cache |
 //! | `producer_state` | sequences, transactions, verification and snapshots |
@@ -25,6 +25,7 @@ pub mod compaction;
 pub mod compat;
 mod error;
 mod leader_epochs;
+mod loss;
 pub mod moving;
 mod partitioner;
 mod producer_state;
@@ -49,6 +50,7 @@ pub use highwater_records::{
     builder::{BatchBuilder, BatchTemplate, HeaderField},
     scan::{ScanEnd, StoredBatch, scan as scan_batches},
 };
+pub use loss::SKIPPED_OFFSETS;
 pub use partitioner::partition_of;
 pub use producer_state::ProducerMemory;
 pub use producer_state::verification::StaleEpoch;

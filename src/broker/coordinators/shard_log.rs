@@ -220,9 +220,6 @@ impl CoordinatorLog {
             }
             Scanned::Loss => visit(Replayed::Loss),
         });
-        if self.partitions.is_restored(&partition.name()) {
-            visit(Replayed::Loss);
-        }
         partition.count_read_descriptors();
         read.map_err(|error| {
             if error.kind() != io::ErrorKind::InvalidData && !is_store_error(&error) {

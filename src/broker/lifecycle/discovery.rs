@@ -7,7 +7,6 @@
 //! - If the metadata names a different log directory than the one that holds the partition, the
 //!   metadata is updated (Kafka's `ReplicaManager.maybeUpdateTopicAssignment`).
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
 use highwater_env::{Env, Pool};
@@ -19,13 +18,14 @@ use highwater_storage::{LastShutdown, LogDirectory, OpenDirectoryError};
 use highwater_types::{BrokerId, TopicId, TopicPartition};
 
 use super::checkpoint_entries::{add_absent, discard_inherited, discard_orphans};
-use super::displaced_logs::{UsableDirectory, assignment, reject_displaced_logs, report_given_up};
+use super::displaced_logs::{UsableDirectory, reject_displaced_logs, report_given_up};
 use super::future_logs::{DiscoveredFutureLog, recover_future_logs};
 use super::{OpenBroker, PartitionLocations};
 use crate::background::moves::Move;
 use crate::listeners::DirectoryEventHandler;
 use crate::log_dir::{DirectoryFailures, FailedDirectory, LogDir};
 use crate::registry::Placement;
+use crate::registry::lost_directories::is_lost;
 use crate::registry::stray::{StrayOrigin, UnknownDirectory, rename_to_stray};
 use crate::scheduler::{Job, Scheduler};
 use crate::sync::{SyncQueues, SyncThreads};
@@ -100,13 +100,13 @@ pub(super) fn start_directories(
     if failed.len() > failed_before {
         reject_displaced(args, image, &directories, &found)?;
     }
-    let restored = find_restored(args, image, &directories, &found);
+    report_given_up(&args.settings, image, &directories);
     let moves =
         recover_future_logs(args, image, scheduler, &mut found, future_logs, !failed.is_empty());
     update_directory_assignments(args, image, &directories, &found);
     let absent = add_absent(&directories, &mut found, image, node);
     directories.iter().for_each(|directory| discard_orphans(directory, &found));
-    let placement = Placement::new(directories, failed, found).with_restored(restored);
+    let placement = Placement::new(directories, failed, found);
     Ok(Discovered { placement, sync_threads, moves, absent })
 }
 
@@ -124,24 +124,6 @@ fn reject_displaced(
     let usable = Vec::from_iter(usable);
     let given_up = args.settings.lost_directory_ids();
     reject_displaced_logs(args.env.files.as_ref(), &usable, image, args.settings.node_id, &given_up)
-}
-
-/// Returns the partitions whose directory is given up, and that have a copy.
-fn find_restored(
-    args: &OpenBroker,
-    image: &Image,
-    directories: &[Arc<LogDir>],
-    found: &PartitionLocations,
-) -> HashSet<TopicPartition> {
-    if args.settings.lost_directory_ids().is_empty() {
-        return HashSet::new();
-    }
-    let usable = Vec::from_iter(directories.iter().map(|directory| directory.id()));
-    report_given_up(&args.settings, image, &usable);
-    let is_restored = |name: &&TopicPartition| {
-        assignment(image, args.settings.node_id, name).is_some_and(|(_, id)| !usable.contains(&id))
-    };
-    found.keys().filter(is_restored).cloned().collect()
 }
 
 fn journal_settings(args: &OpenBroker) -> JournalSettings {
@@ -213,7 +195,8 @@ fn add_partitions(
 }
 
 /// Updates the directory assignments in the metadata to match the disks. A log with held batches
-/// keeps its assignment, by which the next replay finds it.
+/// keeps its assignment, by which the next replay finds it. One that replaces a lost log keeps it
+/// until it is opened.
 fn update_directory_assignments(
     args: &OpenBroker,
     image: &Image,
@@ -225,7 +208,8 @@ fn update_directory_assignments(
         let topic = image.topic(name.topic.as_str())?;
         let assigned = topic.partition(name.partition)?.directory_of(node);
         let is_held = directories.iter().any(|any| any.has_held_batches(topic.id, name.partition));
-        (assigned != Some(directory.id()) && !is_held).then(|| DirectoryAssignment {
+        let was_lost = assigned.is_some_and(|id| is_lost(&args.settings, directories, id));
+        (assigned != Some(directory.id()) && !is_held && !was_lost).then(|| DirectoryAssignment {
             topic: topic.id,
             partition: name.partition,
             directory: directory.id(),

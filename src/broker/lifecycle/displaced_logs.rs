@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use highwater_config::BrokerSettings;
 use highwater_env::FileSystem;
@@ -14,6 +15,8 @@ use highwater_metadata::Image;
 use highwater_observe::warn;
 use highwater_storage::OpenDirectoryError;
 use highwater_types::{BrokerId, DirectoryId, TopicId, TopicPartition};
+
+use crate::log_dir::LogDir;
 
 /// A log directory that has not failed, with the partitions that have a directory in it.
 #[derive(Debug)]
@@ -47,16 +50,9 @@ pub fn reject_displaced_logs(
     }
     let is_usable = |id| directories.iter().any(|directory| directory.id == Some(id));
     let displaced = find_displaced(files, directories, image, node);
-    let mut awaited = displaced
-        .iter()
-        .filter(|log| !is_usable(log.assigned))
-        .filter(|log| !given_up.contains(&log.assigned.to_string()));
-    if let Some(first) = awaited.next() {
-        let others = awaited.map(|log| log.assigned.to_string());
-        let previous = first.assigned.to_string();
-        let in_use = displaced.iter().map(|log| log.assigned.to_string());
-        let kept = in_use.filter(|id| given_up.contains(id));
-        let ids: BTreeSet<_> = kept.chain(others).chain([previous]).collect();
+    let unavailable = || displaced.iter().filter(|log| !is_usable(log.assigned));
+    if let Some(first) = unavailable().find(|log| !given_up.contains(&log.assigned.to_string())) {
+        let ids = BTreeSet::from_iter(unavailable().map(|log| log.assigned.to_string()));
         let reason = format!(
             "it belongs to the log directory with the id {}, which is unavailable and may hold \
              newer acknowledged records. Mount or repair that directory. If it is lost for good, \
@@ -69,12 +65,14 @@ pub fn reject_displaced_logs(
     reject_rival_copies(&displaced)
 }
 
-/// Says what each id in `highwater.lost.directory.ids` does. Must precede any reassignment.
-pub(super) fn report_given_up(settings: &BrokerSettings, image: &Image, usable: &[DirectoryId]) {
+/// Says what each id in `highwater.lost.directory.ids` does.
+pub(super) fn report_given_up(settings: &BrokerSettings, image: &Image, usable: &[Arc<LogDir>]) {
     for id in settings.lost_directory_ids() {
         let states = image.topics.values().flat_map(|topic| &topic.partitions);
         let assigned = states.filter_map(|state| state.directory_of(settings.node_id));
-        let is_lost = |found: &DirectoryId| !usable.contains(found) && found.to_string() == id;
+        let is_lost = |found: &DirectoryId| {
+            usable.iter().all(|directory| directory.id() != *found) && found.to_string() == id
+        };
         match assigned.filter(is_lost).count() {
             0 => warn!(
                 id,
@@ -113,6 +111,9 @@ fn find_displaced<'a>(
                 displaced.push((topic, DisplacedLog { name, path, assigned }));
             }
         }
+    }
+    if displaced.is_empty() {
+        return Vec::new();
     }
     let names: HashSet<_> = displaced.iter().map(|(_, log)| log.name).collect();
     let mut roots = HashMap::new();

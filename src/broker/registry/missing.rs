@@ -13,7 +13,6 @@ use std::sync::Arc;
 use highwater_env::{FileSystem, write_atomically};
 use highwater_log::moving::PARTITION_METADATA;
 use highwater_log::{create_empty_segment, remove_log_files, segment_bases, topic_id_in};
-use highwater_metadata::Image;
 use highwater_observe::info;
 use highwater_records::format::partition_metadata;
 use highwater_storage::journal::held;
@@ -115,37 +114,6 @@ impl PartitionRegistry {
         all
     }
 
-    /// True if the partition is served from a copy since this startup.
-    pub(crate) fn is_restored(&self, name: &TopicPartition) -> bool {
-        self.placement.is_restored(name)
-    }
-
-    /// The partitions of the directories in `highwater.lost.directory.ids` that have no copy.
-    fn logs_of_lost_directories(&self, image: &Image) -> Vec<MissingLog> {
-        let given_up = self.settings.lost_directory_ids();
-        let Ok(target) = self.placement.place_new_log(None) else { return Vec::new() };
-        let is_lost =
-            |id| !self.placement.is_available(Some(id)) && given_up.contains(&id.to_string());
-        let mut lost = Vec::new();
-        for topic in image.topics.values() {
-            for (partition, state) in (0..).map(PartitionIndex::new).zip(&topic.partitions) {
-                if state.directory_of(self.settings.node_id).is_some_and(is_lost)
-                    && self.placement.found(&topic.name, partition).is_none()
-                {
-                    let name = TopicPartition { topic: topic.name.clone(), partition };
-                    lost.push(MissingLog {
-                        path: target.path().join(name.to_string()),
-                        name,
-                        topic_id: topic.id,
-                        cause: MissingCause::Directory,
-                        known_end: Offset::ZERO,
-                    });
-                }
-            }
-        }
-        lost
-    }
-
     /// Reports the partitions that cannot be served, as far as that is known without opening their
     /// logs. `absent` lists those without a directory. Blocks.
     pub(crate) fn check_at_startup(self: &Arc<Self>, absent: &[TopicPartition]) {
@@ -162,14 +130,16 @@ impl PartitionRegistry {
         }
     }
 
-    /// Reports an unopened partition if its directory is a symbolic link or its log is missing.
-    /// Blocks.
+    /// Reports an unopened partition if its directory is a symbolic link or its log is missing, and
+    /// opens it if it replaces a lost log. Blocks.
     pub(crate) fn check_directory_of(self: &Arc<Self>, name: &TopicPartition) {
         let image = self.metadata.image();
         let Some(topic) = image.topic(name.topic.as_str()) else { return };
         let Some(directory) = self.placement.found(&name.topic, name.partition) else { return };
         let path = directory.path().join(name.to_string());
-        if !matches!(self.find_missing(&directory, name, topic.id), Ok(None)) {
+        if self.is_of_lost_directory(name)
+            || !matches!(self.find_missing(&directory, name, topic.id), Ok(None))
+        {
             if let Lookup::Closed(closed) = self.find_replica(topic, name.partition) {
                 // `open` checks again under the slot's lock, and reports the failure.
                 let _ = closed.ensure_open();

@@ -23,6 +23,7 @@ mod cluster;
 mod delivery;
 mod downloads;
 mod handover;
+pub(crate) mod lost_directories;
 mod missing;
 mod no_log;
 mod open;

@@ -317,6 +317,10 @@ impl ClosedPartition {
         };
         let opened = self.open_log(log_dir, &params);
         let mut log = opened.inspect_err(|_| log_dir.note_failed_open(&name))?;
+        if self.registry.is_of_lost_directory(&name) {
+            self.replace_lost_log(log_dir, &mut log)
+                .inspect_err(|_| log_dir.note_failed_open(&name))?;
+        }
         // If recovery has raised the log start offset, the mark must wait for a checkpoint.
         log_dir.require_log_start(&name, log.view().log_start);
         if log.lost_start().is_some() {
@@ -388,7 +392,7 @@ impl ClosedPartition {
         })
     }
 
-    fn path_in(&self, log_dir: &LogDir) -> PathBuf {
+    pub(super) fn path_in(&self, log_dir: &LogDir) -> PathBuf {
         log_dir.path().join(self.name().to_string())
     }
 
@@ -435,12 +439,7 @@ impl ClosedPartition {
         let cache = self.registry.remote_storage().map(|storage| Arc::clone(&storage.cache));
         let opened = Log::open_checked(args, params.evidence, cache, &progress)
             .and_then(|mut log| log.sync_after_open().map(|()| log));
-        if let Err(error @ OpenError::Sync { source, .. }) = &opened
-            && !is_out_of_descriptors(source)
-        {
-            directory.fail(&error.to_string());
-        }
-        let mut log = opened?;
+        let mut log = opened.inspect_err(|error| fail_if_unsynced(directory, error))?;
         if self.registry.deployment.disk_is_cache() {
             let prepared = log.prepare_for_export();
             prepared.map_err(|source| OpenError::Io { directory: path.clone(), source })?;
@@ -476,6 +475,13 @@ struct OpenParams {
     log_start_checkpoint: LogStartCheckpoint,
     cleaned_to: Option<Offset>,
     producer_id_expiration_ms: i64,
+}
+
+/// A failed sync cannot be repeated, so it fails the directory.
+pub(super) fn fail_if_unsynced(directory: &LogDir, error: &OpenError) {
+    if matches!(error, OpenError::Sync { source, .. } if !is_out_of_descriptors(source)) {
+        directory.fail(&error.to_string());
+    }
 }
 
 fn io_error(directory: PathBuf, source: io::Error) -> OpenPartitionError {

@@ -2,9 +2,10 @@
 //!
 //! The metadata assigns each partition to a directory, but the location found on disk at startup
 //! takes precedence and the metadata is updated to match. A partition whose directory has failed or
-//! is absent is offline. It is never recreated elsewhere, because its records may come back.
+//! is absent is offline, because its records may come back, until an operator gives that directory
+//! up (see `lost_directories`).
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use dashmap::DashMap;
@@ -20,8 +21,6 @@ pub struct Placement {
     failed: Vec<FailedDirectory>,
     /// No operation needs a consistent view of several partitions. Guards never leave this type.
     found: DashMap<TopicPartition, Arc<LogDir>>,
-    /// The partitions that are served from a copy since this startup.
-    restored: HashSet<TopicPartition>,
 }
 
 impl Placement {
@@ -32,16 +31,7 @@ impl Placement {
         failed: Vec<FailedDirectory>,
         found: HashMap<TopicPartition, Arc<LogDir>>,
     ) -> Self {
-        Self { directories, failed, found: found.into_iter().collect(), restored: HashSet::new() }
-    }
-
-    pub(crate) fn with_restored(self, restored: HashSet<TopicPartition>) -> Self {
-        Self { restored, ..self }
-    }
-
-    /// True if the partition's directory was given up, so its log may lack its newest records.
-    pub(crate) fn is_restored(&self, name: &TopicPartition) -> bool {
-        self.restored.contains(name)
+        Self { directories, failed, found: found.into_iter().collect() }
     }
 
     /// Returns the directories that were usable at startup.
@@ -92,11 +82,17 @@ impl Placement {
 
     /// Returns the online directory with the fewest partitions (Kafka's `LogManager.nextLogDirs`).
     fn least_loaded(&self) -> Option<Arc<LogDir>> {
+        let (directory, _) = self.loads().min_by_key(|(_, held)| *held)?;
+        Some(Arc::clone(directory))
+    }
+
+    /// Returns the online directories, each with the number of its partitions.
+    pub(super) fn loads(&self) -> impl Iterator<Item = (&Arc<LogDir>, usize)> {
         let held = |directory: &Arc<LogDir>| {
             self.found.iter().filter(|entry| Arc::ptr_eq(entry.value(), directory)).count()
         };
         let online = self.directories.iter().filter(|directory| !directory.is_offline());
-        online.min_by_key(|directory| held(directory)).cloned()
+        online.map(move |directory| (directory, held(directory)))
     }
 
     /// Records that a partition is now stored in `to`.

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use highwater_app::{self as app, Preflight, StartError};
 use highwater_broker::{Broker, MissingLog, StoredLog, TRANSACTION_STATE};
 use highwater_env::{Env, Overlay};
-use highwater_log::accept_lost_start;
 use highwater_log::repair::{Survey, survey};
+use highwater_log::{SKIPPED_OFFSETS, accept_lost_start};
 use highwater_storage::journal::JournalDamage;
 use highwater_storage::{
     Checkpoint, CleanShutdown, DirectoryName, FoundDirectory, METADATA_DIRECTORY,
@@ -62,7 +62,7 @@ impl Repair<'_> {
             log.rules = log.rules.reaching(Offset::new(self.arguments.next_offset.unwrap_or(0)));
             self.repair_stored_log(log, &broker)?;
         }
-        missing.iter().try_for_each(|log| self.repair_missing_log(log))?;
+        missing.iter().try_for_each(|log| self.repair_missing_log(log, &broker))?;
         unavailable.iter().try_for_each(|(name, cause)| {
             self.begin_log(Path::new(name))?;
             self.print_line(&format!("  cannot be repaired: {cause}"))
@@ -259,7 +259,11 @@ impl Repair<'_> {
         Checkpoint::RecoveryPoint.write_in(files, directory, &points)
     }
 
-    fn repair_missing_log(&mut self, log: &MissingLog) -> Result<(), CommandError> {
+    fn repair_missing_log(
+        &mut self,
+        log: &MissingLog,
+        broker: &Broker,
+    ) -> Result<(), CommandError> {
         self.begin_log(&log.path)?;
         let known = log.known_end;
         let next = self.arguments.next_offset.map_or(known, Offset::new);
@@ -268,14 +272,22 @@ impl Repair<'_> {
                 format!("--next-offset {next} is too low: {} had reached offset {known}", log.name);
             return Err(CommandError::Usage(text));
         }
-        self.print_line(&format!("  {}", log.cause))?;
-        self.print_line(&format!(
-            "  --recreate loses all offsets below {next}; the next record gets offset {next}"
-        ))?;
-        self.print_line(&format!(
-            "    {known} is the last checkpointed offset; after a crash the log may have ended \
-             above it (--next-offset)"
-        ))?;
+        if broker.partitions.is_of_lost_directory(&log.name) {
+            let first = next.plus(SKIPPED_OFFSETS);
+            self.print_line("  its log directory is lost, and there is no copy")?;
+            self.print_line(&format!(
+                "  --recreate loses all its records; the next record gets offset {first}"
+            ))?;
+        } else {
+            self.print_line(&format!("  {}", log.cause))?;
+            self.print_line(&format!(
+                "  --recreate loses all offsets below {next}; the next record gets offset {next}"
+            ))?;
+            self.print_line(&format!(
+                "    {known} is the last checkpointed offset; after a crash the log may have ended \
+                 above it (--next-offset)"
+            ))?;
+        }
         match (self.arguments.execute, self.arguments.recreate) {
             (false, _) => Ok(()),
             (true, true) => {

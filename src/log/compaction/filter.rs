@@ -28,7 +28,7 @@ use super::rewrite::{self, rewrite_batch, rewrite_messages};
 use super::spill::NumberedRecords;
 use super::superseded::Superseded;
 use super::transactions::{CleanedTransactions, MarkerRetention};
-use crate::read::entries::covers_loss;
+use crate::loss::covers_loss;
 
 /// The parameters of one round.
 #[derive(Clone, Copy, Debug)]
@@ -166,7 +166,9 @@ impl<'r> Filter<'r> {
     ) -> Result<(), FilterError> {
         let first_number = self.advance(header.records_count.unsigned_abs().into());
         let is_aborted = self.transactions.on_data_batch(header);
-        if !is_aborted && self.rules.is_fully_superseded(header) && !covers_loss(header) {
+        // A coordinator needs to know of a loss for as long as an earlier record remains.
+        let is_loss = covers_loss(header);
+        if !is_aborted && !is_loss && self.rules.is_fully_superseded(header) {
             // The checksum was verified when the keys were mapped, and no record of the batch is
             // rewritten.
             self.count(header.records_count, 0);
@@ -178,8 +180,7 @@ impl<'r> Filter<'r> {
             self.finish_empty(header, out);
             return Ok(());
         }
-        // A coordinator needs to know of a loss for as long as an earlier record remains.
-        if header.base_offset >= self.rules.clean_end || covers_loss(header) {
+        if header.base_offset >= self.rules.clean_end || is_loss {
             self.count(header.records_count, header.records_count);
             out.extend_from_slice(batch.bytes());
             return Ok(());

@@ -6,8 +6,8 @@ use std::ops::Range;
 
 use highwater_types::{Offset, ProducerId};
 
-use super::entries::covers_loss;
 use super::view::{Isolation, LogView, ReadError, ReadLimit};
+use crate::loss::covers_loss;
 use crate::segment::access::Access;
 use crate::segment::header_scan::{HeaderScan, LocatedBatch};
 use crate::slice::{Part, Slice};

@@ -7,9 +7,10 @@ use highwater_records::legacy::LegacyMessages;
 use highwater_records::marker::read_marker;
 use highwater_records::reader::{RecordReader, STORED_BYTES_MAX};
 use highwater_records::scan::StoredBatch;
-use highwater_types::{Offset, ProducerId, Timestamp, TransactionResult};
+use highwater_types::{Offset, ProducerId, TransactionResult};
 
 use super::view::LogView;
+use crate::loss::covers_loss;
 use crate::segment::FileKind;
 use crate::segment::batch_reader::BatchReader;
 
@@ -88,14 +89,6 @@ impl LogView {
         }
         Ok(())
     }
-}
-
-/// True for the batch with which a repair covers lost offsets. One that compaction has emptied is
-/// kept for its producer, or has its timestamp.
-pub(crate) fn covers_loss(header: &BatchHeader) -> bool {
-    header.records_count == 0
-        && !header.has_producer_id()
-        && header.max_timestamp == Timestamp::NONE
 }
 
 fn read_batch(

@@ -19,7 +19,6 @@ use highwater_types::{
 };
 
 use super::segment::{FileKind, file_name};
-pub(crate) use rewrite::empty_batch;
 pub use survey::survey;
 
 /// The offsets that one segment can cover.

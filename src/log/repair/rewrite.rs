@@ -10,16 +10,15 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use highwater_env::{File, FileSystem, OpenMode};
-use highwater_records::batch::{
-    BatchHeader, HEADER_LEN, LENGTH_PREFIX, MAGIC_V2, compute_crc, set_offset_and_epoch,
-};
+use highwater_records::batch::{HEADER_LEN, set_offset_and_epoch};
 use highwater_records::format::leader_epochs;
 use highwater_records::marker::build_marker;
 use highwater_storage::quarantine;
-use highwater_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
+use highwater_types::{Offset, Timestamp};
 
 use super::{Finding, Kind, MISSING_OFFSETS_MAX, SEGMENT_OFFSETS_MAX, Survey};
 use crate::leader_epochs::LeaderEpochCache;
+use crate::loss::{empty_batch, encode};
 use crate::segment::{FileKind, Suffix, file_name};
 use crate::write::append::LEADER_EPOCH_CHECKPOINT;
 
@@ -194,35 +193,6 @@ impl Placeholders {
         batches.extend(empty_batch(next..offsets.end, epoch_before(offsets.end))?);
         Ok(batches)
     }
-}
-
-/// Returns no bytes for an empty range. `read::entries` recognizes the batch as a loss.
-pub(crate) fn empty_batch(offsets: Range<Offset>, epoch: LeaderEpoch) -> io::Result<Vec<u8>> {
-    if offsets.is_empty() {
-        return Ok(Vec::new());
-    }
-    let header = BatchHeader {
-        base_offset: offsets.start,
-        batch_length: (HEADER_LEN - LENGTH_PREFIX) as i32,
-        partition_leader_epoch: epoch,
-        magic: MAGIC_V2,
-        crc: 0,
-        attributes: 0,
-        last_offset_delta: i32::try_from(span(&offsets) - 1).map_err(io::Error::other)?,
-        base_timestamp: Timestamp::NONE,
-        max_timestamp: Timestamp::NONE,
-        producer_id: ProducerId::NONE,
-        producer_epoch: ProducerEpoch::NONE,
-        base_sequence: -1,
-        records_count: 0,
-    };
-    Ok(encode(&BatchHeader { crc: compute_crc(&encode(&header)), ..header }).to_vec())
-}
-
-fn encode(header: &BatchHeader) -> [u8; HEADER_LEN] {
-    let mut bytes = [0; HEADER_LEN];
-    header.write(&mut bytes);
-    bytes
 }
 
 fn span(offsets: &Range<Offset>) -> i64 {

@@ -13,7 +13,7 @@ use highwater_types::{LeaderEpoch, Offset};
 
 use super::plan::BATCH_SEGMENTS_MAX;
 use super::{LogOwner, Tier, TierError, TieredLog};
-use crate::repair::empty_batch;
+use crate::loss::empty_batch;
 use crate::segment::{FileKind, Segment, SegmentFiles, SegmentList};
 
 const COPY_BYTES: usize = 1 << 20;

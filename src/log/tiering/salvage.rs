@@ -25,10 +25,7 @@ use highwater_types::{Offset, ProducerId};
 
 use self::joined_log::JoinedLog;
 use super::RebuiltManifest;
-
-/// The offsets that are left out after the end of a log that may have been longer. A group whose
-/// position is among the lost offsets would skip new records that got them again.
-const SKIPPED_OFFSETS: i64 = 100_000_000;
+use crate::loss::SKIPPED_OFFSETS;
 
 type Emit<'a> = &'a mut dyn FnMut(&Section<'_>) -> io::Result<()>;
 

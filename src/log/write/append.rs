@@ -14,11 +14,12 @@ use highwater_types::{LeaderEpoch, Offset, Timestamp};
 
 use super::log::Log;
 use crate::error::AppendError;
+use crate::loss::{SKIPPED_OFFSETS, empty_batch};
 use crate::producer_state::checks::AppendCheck;
 use crate::segment::active::{ActiveSegment, ActiveState, IncomingBatch};
 use crate::segment::index::{EntryCounts, SegmentIndex};
 use crate::segment::{FileKind, Segment, SegmentFiles, SegmentList};
-use crate::validation::ValidatedBatch;
+use crate::validation::{Origin, ValidatedBatch};
 
 /// Name of the file that ties a partition's directory to its topic.
 pub const PARTITION_METADATA: &str = "partition.metadata";
@@ -161,6 +162,22 @@ impl Log {
             log_start: self.log_start_offset,
             duplicate: false,
         })
+    }
+
+    /// Covers the offsets that a longer version of this log may have assigned with a repair's empty
+    /// batch. Does not sync.
+    #[doc(hidden)]
+    pub fn skip_lost_offsets(
+        &mut self,
+        epoch: LeaderEpoch,
+        now: Timestamp,
+    ) -> Result<(), AppendError> {
+        let lost = self.log_end_offset..self.log_end_offset.plus(SKIPPED_OFFSETS);
+        let bytes = empty_batch(lost, epoch).map_err(AppendError::Io)?;
+        let header = BatchHeader::parse(&bytes).expect("a batch that was just built has a header");
+        let origin = Origin::Coordinator;
+        let batch = ValidatedBatch { header, bytes: bytes.into(), log_append_time: None, origin };
+        self.append(&batch, epoch, now).map(drop)
     }
 
     /// The position in the active segment of `batch`, which was the last append.

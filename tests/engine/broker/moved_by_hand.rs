@@ -333,7 +333,11 @@ async fn a_replaced_disk_is_given_up_for_good() {
     node.start().stop().await;
     node.settings = Node::new().settings.clone();
     let run = node.start();
-    assert_eq!(run.send_value("t", "c").await, Offset::new(1));
+    assert_eq!(run.send_value("t", "c").await, Offset::new(100_000_001));
+    assert_eq!(run.values("t", 0, 2).await, [(100_000_001, "c".to_owned())], "after the lost b");
+    for partition in 0..4 {
+        assert_eq!(run.values("unwritten", partition, 0).await, []);
+    }
     assert_eq!(run.broker.health.problems(), []);
     run.stop().await;
 
@@ -368,6 +372,9 @@ async fn an_outdated_copy_of_the_coordinators_log_gives_out_no_epoch_again() {
     copy_directory(copy.path(), &first.join("__transaction_state-0"));
     let refusal = node.try_start().err().expect("a refusal").to_string();
     give_up(&mut node, &refusal);
+    node.start().crash().await;
+    node.settings = Node::new().settings.clone();
+    node.set(&[("transaction.state.log.num.partitions", "1")]);
     let run = node.start();
     assert_ne!(Producer::init(&run, "x", TransactionVersion::V1).await.identity.id, lost.id);
     run.stop().await;

@@ -11,6 +11,7 @@ use highwater_types::{LeaderEpoch, ProducerEpoch, ProducerId};
 use super::*;
 use crate::compaction::key_map::KeyMapLimits;
 use crate::compaction::last_records::LastRecord;
+use crate::loss::empty_batch;
 
 const NOW: Timestamp = Timestamp::new(2_000);
 const RETENTION_MS: i64 = 500;
@@ -311,6 +312,16 @@ fn the_last_batch_of_a_producer_is_retained_empty() {
     assert_eq!(fixture.pass(&out), out, "and again");
     fixture.producers = LastRecords::default();
     assert!(fixture.pass(&out).is_empty(), "until its producer expires");
+}
+
+#[test]
+fn the_batch_that_covers_a_loss_is_retained() {
+    let loss = empty_batch(Offset::new(10)..Offset::new(20), LeaderEpoch::new(3)).unwrap();
+    for mapped_from in [0, i64::MAX] {
+        let mut fixture = Fixture::new(&[("a", 50)]);
+        fixture.superseded = bits_from(mapped_from);
+        assert_eq!(fixture.pass(&loss), loss, "{mapped_from}");
+    }
 }
 
 #[test]

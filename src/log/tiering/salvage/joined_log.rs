@@ -10,8 +10,9 @@ use highwater_records::scan::{StoredBatch, scan};
 use highwater_storage::remote::wal::{LogId, LogState, Section};
 use highwater_types::{LeaderEpoch, Offset, ProducerId};
 
-use super::{Doubt, Emit, Loss, SKIPPED_OFFSETS};
-use crate::repair::{MARKER_BYTES, MISSING_OFFSETS_MAX, SEGMENT_OFFSETS_MAX, empty_batch};
+use super::{Doubt, Emit, Loss};
+use crate::loss::{SKIPPED_OFFSETS, empty_batch};
+use crate::repair::{MARKER_BYTES, MISSING_OFFSETS_MAX, SEGMENT_OFFSETS_MAX};
 
 #[derive(Debug)]
 pub(super) struct JoinedLog {
