@@ -7,6 +7,7 @@
 mod metadata;
 mod services;
 
+use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -33,6 +34,9 @@ use super::{Running, ServiceRefusal, StartArgs, StartError};
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 /// The multiple of `highwater.wal.replay.bytes` that the logs take while uploads lag.
 const DISK_FACTOR: u64 = 5;
+/// A joining broker makes a running one write a snapshot, but may first get an entry that was begun
+/// before it appeared.
+const METADATA_RETRIES_MAX: usize = 2;
 const PEER_SETTING: &str = "highwater.cluster.listen";
 
 /// Whether the settings have worked in this process.
@@ -96,6 +100,7 @@ pub(super) async fn start(
     let mut starting = Starting { env, settings, network, attempt, cache: None };
     let failure_log = LogInterval::<10>::new();
     let mut probes = None;
+    let mut metadata_retries = 0..METADATA_RETRIES_MAX;
     loop {
         if probes.is_none() {
             let bound = super::bind_http(starting.settings.http_listen.clone()).await?;
@@ -104,12 +109,13 @@ pub(super) async fn start(
         let error = match starting.try_to_join(&mut probes, faults.clone()).await {
             Ok(running) => return Ok(running),
             Err(Failure::Final(error)) => return Err(error),
-            Err(Failure::Refused(error))
+            Err(Failure::DamagedMetadata(_)) if metadata_retries.next().is_some() => continue,
+            Err(Failure::Refused(error) | Failure::DamagedMetadata(error))
                 if join == Join::First || Mistake::ExitWhenJoiningAgain.is_planted() =>
             {
                 return Err(error);
             }
-            Err(Failure::Refused(error)) => error.to_string(),
+            Err(Failure::Refused(error) | Failure::DamagedMetadata(error)) => error.to_string(),
             Err(Failure::Transient(error)) => error,
             Err(Failure::Overtaken) => continue,
         };
@@ -124,6 +130,8 @@ enum Failure {
     Final(StartError),
     /// By etcd or the store.
     Refused(StartError),
+    /// An entry of the metadata log is lost or invalid.
+    DamagedMetadata(StartError),
     Transient(String),
     /// Another broker has created or converted the cluster.
     Overtaken,
@@ -201,9 +209,9 @@ impl Starting {
                 self.attempt.replace(None);
                 return Ok(Running { _cache: self.cache.clone(), ..running });
             }
-            Err(Failure::Final(error) | Failure::Refused(error)) if incarnation.was_lost() => {
-                Failure::Transient(error.to_string())
-            }
+            Err(
+                Failure::Final(error) | Failure::Refused(error) | Failure::DamagedMetadata(error),
+            ) if incarnation.was_lost() => Failure::Transient(error.to_string()),
             Err(failure) => failure,
         };
         self.attempt.abandon().await;
@@ -285,7 +293,13 @@ impl Starting {
         self.cache.iter().try_for_each(|cache| cache.set_node_id(node_id))?;
         let metadata =
             SharedLog::open(&self.env, Arc::clone(&incarnation), Arc::clone(&store), &cluster_id);
-        let metadata = metadata.map_err(|error| services.restore_error(error))?;
+        let metadata = metadata.map_err(|error| {
+            let is_damage = error.kind() == io::ErrorKind::InvalidData;
+            match services.restore_error(error).into() {
+                Failure::Refused(error) if is_damage => Failure::DamagedMetadata(error),
+                failure => failure,
+            }
+        })?;
         let settings = BrokerSettings {
             cluster_id: Some(cluster_id),
             node_id,
