@@ -227,7 +227,22 @@ impl Objects for Client {
     fn get(&self, name: &str, range: Range<u64>) -> Request<Bytes> {
         let (store, path) = self.locate(name);
         let convert = self.read_error_converter();
-        Box::pin(async move { store.get_range(&path, range).await.map_err(convert) })
+        let is_directory = self.directory.is_some();
+        Box::pin(async move {
+            let is_from_start = range.start == 0;
+            let error = match store.get_range(&path, range).await {
+                Ok(bytes) => return Ok(bytes),
+                Err(error) => error,
+            };
+            // An empty object has no valid range.
+            let may_be_empty = is_from_start
+                && !matches!(error, object_store::Error::NotFound { .. })
+                && (is_directory || has_code(&error, ["InvalidRange"]));
+            match may_be_empty && store.head(&path).await.is_ok_and(|found| found.size == 0) {
+                true => Ok(Bytes::new()),
+                false => Err(convert(error)),
+            }
+        })
     }
 
     fn get_into(&self, name: &str, range: Range<u64>, mut buffer: BytesMut) -> Request<Bytes> {
@@ -339,8 +354,8 @@ fn read_error_of_bucket(error: object_store::Error) -> StoreError {
     }
 }
 
-/// `codes` has the code of S3 and Google Cloud Storage, and that of Azure.
-fn has_code(error: &object_store::Error, codes: [&str; 2]) -> bool {
+/// `codes` has the code of S3 and Google Cloud Storage, and that of Azure if it differs.
+fn has_code<const N: usize>(error: &object_store::Error, codes: [&str; N]) -> bool {
     let text = error.to_string();
     codes.iter().any(|code| text.contains(&format!("<Code>{code}</Code>")))
 }

@@ -27,8 +27,9 @@ impl Marker {
                 is_of_cluster: object["etcd"] == true,
             })
         });
-        let unknown =
-            || format!("the object `{MARKER}` is from another program or a newer release");
+        let unknown = || {
+            format!("the object `{MARKER}` is damaged, or from another program or a newer release")
+        };
         marker.map(Some).ok_or_else(|| StoreError::Rejected(unknown()))
     }
 
