@@ -3,14 +3,25 @@
 
 use std::io::{self, Write};
 
+use clap::Args;
 use highwater_app::cluster::{Network, Services};
 use highwater_config::BrokerSettings;
+use highwater_log::tiering::SegmentCheck;
 use highwater_metadata::Image;
 use highwater_metadata::etcd::View;
 
 use super::source_wals::{self, ReadWal};
-use super::{READ_ATTEMPTS_MAX, changes_too_fast, failed};
+use super::{ClusterArguments, READ_ATTEMPTS_MAX, changes_too_fast, failed};
 use crate::CommandError;
+
+#[derive(Debug, Args)]
+pub(crate) struct CheckArguments {
+    /// Download every segment and verify its checksum, instead of comparing its size
+    #[arg(long)]
+    read_segments: bool,
+    #[command(flatten)]
+    pub(super) cluster: ClusterArguments,
+}
 
 /// The damage in a cluster's store.
 pub(super) struct Survey {
@@ -20,12 +31,13 @@ pub(super) struct Survey {
 }
 
 pub(super) fn run(
+    arguments: &CheckArguments,
     settings: &BrokerSettings,
     network: &Network,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
     let services = Services::connect(settings, network).map_err(failed)?;
-    let survey = Survey::take(&services, settings.memory_bytes)?;
+    let survey = Survey::take(arguments, &services, settings.memory_bytes)?;
     for wal in survey.wals.iter().filter(|wal| wal.is_damaged()) {
         survey.write_losses(wal, out)?;
     }
@@ -43,7 +55,13 @@ pub(super) fn run(
 
 impl Survey {
     /// Blocks.
-    pub(super) fn take(services: &Services, memory_bytes: usize) -> Result<Self, CommandError> {
+    pub(super) fn take(
+        arguments: &CheckArguments,
+        services: &Services,
+        memory_bytes: usize,
+    ) -> Result<Self, CommandError> {
+        let check =
+            if arguments.read_segments { SegmentCheck::Checksum } else { SegmentCheck::Size };
         for attempts_left in (0..READ_ATTEMPTS_MAX).rev() {
             let view = services.inspect().map_err(failed)?;
             let Some(state) = &view.state else {
@@ -51,7 +69,8 @@ impl Survey {
             };
             let image = services.read_image(&state.value, memory_bytes);
             let survey = image.and_then(|image| {
-                let wals = source_wals::read_all(&services.store, &image, &view, memory_bytes)?;
+                let wals =
+                    source_wals::read_all(&services.store, &image, &view, memory_bytes, check)?;
                 Ok(Self { view: view.clone(), image, wals })
             });
             let later = services.read_view().map_err(failed)?;

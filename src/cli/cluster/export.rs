@@ -11,7 +11,7 @@ use highwater_app::{self as app, Preflight};
 use highwater_broker::{Broker, Recall};
 use highwater_config::BrokerSettings;
 use highwater_env::{EntryKind, Env, FileSystem, Mistake, OpenMode, write_atomically};
-use highwater_log::tiering::LogImports;
+use highwater_log::tiering::{LogImports, SegmentCheck};
 use highwater_metadata::etcd::View;
 use highwater_metadata::journal::{self, SnapshotId};
 use highwater_metadata::{Image, shared_log, transitions};
@@ -61,14 +61,16 @@ pub(super) fn run(
         metadata_log_dir: partial.clone(),
         ..without_deletions(settings)
     };
-    let downloaded = restore_latest(env, &settings, &services).and_then(|restored| {
+    // Otherwise the download finds a changed segment, and fails.
+    let check = if arguments.skip_damaged { SegmentCheck::Checksum } else { SegmentCheck::Size };
+    let downloaded = restore_latest(env, &settings, &services, check).and_then(|restored| {
         if let Some(first) = restored.losses.first().filter(|_| !arguments.skip_damaged) {
             return Err(failed(format_args!(
                 "{first}. Run `highwater cluster check` for all damage; --skip-damaged exports the rest"
             )));
         }
         restored.losses.iter().try_for_each(|loss| writeln!(out, "{loss}"))?;
-        download(env, settings, &services, &restored.log_ends)
+        download(env, settings, &services, &restored)
     });
     if let Err(error) = downloaded {
         // The cause matters more than a failure to clean up.
@@ -85,15 +87,18 @@ fn download(
     env: &Env,
     settings: BrokerSettings,
     services: &Services,
-    log_ends: &HashMap<LogId, Offset>,
+    restored: &Restored,
 ) -> Result<(), CommandError> {
+    let replacements = restored.wals.iter().flat_map(ReadWal::replacements);
+    let added = replacements.map(|segment| (segment.name.clone(), segment.object.clone().into()));
+    let store = services.store.with_objects(added.collect()).map_err(failed)?;
     let preflight = Preflight::read(env, settings).map_err(failed)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let opened = app::cluster::open_detached(env.clone(), preflight, Arc::clone(&services.store));
+    let opened = app::cluster::open_detached(env.clone(), preflight, store);
     let broker = runtime.block_on(opened).map_err(failed)?;
     let _context = runtime.enter();
     let recalled =
-        broker.open_exported(log_ends).map_err(failed).and_then(|()| recall_all(&broker));
+        broker.open_exported(&restored.log_ends).map_err(failed).and_then(|()| recall_all(&broker));
     recalled.and(broker.close().map_err(failed))
 }
 
@@ -101,6 +106,7 @@ fn restore_latest(
     env: &Env,
     settings: &BrokerSettings,
     services: &Services,
+    check: SegmentCheck,
 ) -> Result<Restored, CommandError> {
     let inspect = || services.inspect().map_err(failed);
     for _ in 0..READ_ATTEMPTS_MAX {
@@ -115,7 +121,8 @@ fn restore_latest(
             return Err(failed(services.refusal("it holds no cluster".to_owned())));
         };
         let image = services.read_image(&state.value, settings.memory_bytes);
-        let restored = image.and_then(|image| restore(env, settings, services, &image, &view));
+        let restored =
+            image.and_then(|image| restore(env, settings, services, &image, &view, check));
         let after = inspect()?;
         let is_valid = match &restored {
             // A summary is deleted before its log, so this proves that the log was whole.
@@ -140,13 +147,14 @@ fn restore(
     services: &Services,
     image: &Image,
     view: &View,
+    check: SegmentCheck,
 ) -> io::Result<Restored> {
     let files = env.files.as_ref();
     let directory = settings.metadata_log_dir.as_path();
     let staging = directory.join(STAGING_DIRECTORY);
     files.create_dir_all(&staging)?;
     let mut imports = LogImports::new(files, staging.clone());
-    let wals = source_wals::read_all(&services.store, image, view, settings.memory_bytes)?;
+    let wals = source_wals::read_all(&services.store, image, view, settings.memory_bytes, check)?;
     for wal in &wals {
         let copied = wal.copy(&services.store, &mut |section| imports.add(section))?;
         if copied.losses != wal.salvaged.losses {

@@ -91,12 +91,12 @@ Example:
     Recover(RecoverArguments),
     /// List the records that lost or damaged objects have taken
     #[command(after_help = "\
-Reads the metadata and the write-ahead logs, and looks for every segment without downloading it. \
+Reads the metadata and the write-ahead logs, and looks for every segment. \
 Changes nothing, so brokers may be running. The exit code is 1 if anything is damaged.
 
 Example:
   highwater cluster check --config cluster.properties")]
-    Check(ClusterArguments),
+    Check(check::CheckArguments),
     /// Give up the records of lost or damaged objects, so that their partitions are served again
     #[command(after_help = "\
 Without --execute nothing is changed. All other records keep their offsets. Brokers may be \
@@ -155,9 +155,11 @@ pub(super) fn run(
         ClusterCommand::Export(arguments) => {
             export::run(&env, arguments.cluster.load(&env)?, network, arguments, out)
         }
-        ClusterCommand::Check(cluster) => check::run(&cluster.load(&env)?, network, out),
+        ClusterCommand::Check(arguments) => {
+            check::run(arguments, &arguments.cluster.load(&env)?, network, out)
+        }
         ClusterCommand::Repair(arguments) => {
-            repair::run(arguments, &arguments.cluster.load(&env)?, network, out)
+            repair::run(arguments, &arguments.check.cluster.load(&env)?, network, out)
         }
         ClusterCommand::Recover(arguments) => {
             recover::run(&arguments.cluster.load(&env)?, network, out)

@@ -6,6 +6,7 @@ use std::io::Write;
 use highwater_app::cluster::{Network, Services};
 use highwater_config::BrokerSettings;
 use highwater_env::Mistake;
+use highwater_log::tiering::SegmentCheck;
 use highwater_metadata::etcd::{ClusterState, MetadataRoot};
 use highwater_storage::remote::wal::{Entry, EntryId};
 
@@ -37,7 +38,13 @@ pub(super) fn run(
     }
     // Everything is read, so that a store that cannot be used changes nothing.
     let read = services.read_image(&state, settings.memory_bytes).and_then(|image| {
-        source_wals::read_all(&services.store, &image, &view, settings.memory_bytes)
+        source_wals::read_all(
+            &services.store,
+            &image,
+            &view,
+            settings.memory_bytes,
+            SegmentCheck::Size,
+        )
     });
     let read = read.map_err(|error| failed(services.restore_error(error)))?;
     for wal in view.wals.keys() {

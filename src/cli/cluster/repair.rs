@@ -10,9 +10,9 @@ use highwater_config::BrokerSettings;
 use highwater_env::ByteBudget;
 use highwater_storage::remote::wal::{SummaryId, SummaryWriter};
 
-use super::check::Survey;
+use super::check::{CheckArguments, Survey};
+use super::failed;
 use super::source_wals::ReadWal;
-use super::{ClusterArguments, failed};
 use crate::CommandError;
 
 /// A summary that the log's broker began before it was fenced may still arrive.
@@ -20,15 +20,14 @@ const SEQUENCE_STEP: u64 = 1 << 32;
 
 #[derive(Debug, Args)]
 pub(crate) struct RepairArguments {
-    /// Let a transaction whose marker may be lost end with the next marker of its producer,
-    /// whatever its outcome
+    /// Accept that a transaction whose marker may be lost can get the wrong outcome
     #[arg(long)]
     leave_undecided: bool,
     /// Apply the repair; without this flag the command is a dry run
     #[arg(long)]
     execute: bool,
     #[command(flatten)]
-    pub(super) cluster: ClusterArguments,
+    pub(super) check: CheckArguments,
 }
 
 pub(super) fn run(
@@ -41,7 +40,7 @@ pub(super) fn run(
     if arguments.execute {
         close_abandoned(&services)?;
     }
-    let survey = Survey::take(&services, settings.memory_bytes)?;
+    let survey = Survey::take(&arguments.check, &services, settings.memory_bytes)?;
     let mut is_complete = true;
     for wal in survey.wals.iter().filter(|wal| wal.is_damaged()) {
         survey.write_losses(wal, out)?;
@@ -78,7 +77,7 @@ fn close_abandoned(services: &Services) -> Result<(), CommandError> {
 
 fn obstacle(arguments: &RepairArguments, survey: &Survey, wal: &ReadWal) -> Option<String> {
     let owner = survey.view.members.iter().find(|(_, member)| member.wal == wal.id());
-    if let Some((node, _)) = owner.filter(|_| !wal.salvaged.losses.is_empty()) {
+    if let Some((node, _)) = owner.filter(|_| !wal.unadoptable_logs().is_empty()) {
         return Some(format!(
             "broker {node} still has these records, and they are lost if it is killed before its \
              next summary. Restart it cleanly now, which makes it write one"
@@ -100,6 +99,9 @@ fn write_summary(services: &Services, wal: &ReadWal, memory_bytes: usize) -> io:
     let store = &services.store;
     let id =
         SummaryId { wal: wal.id(), sequence: wal.source.0.sequence.saturating_add(SEQUENCE_STEP) };
+    for segment in wal.replacements() {
+        store.put(&segment.name, segment.object.clone().into())?;
+    }
     let memory = ByteBudget::new(memory_bytes);
     let mut writer = SummaryWriter::in_store(store, &memory, id, wal.salvaged.next_object);
     let salvaged = wal.copy(store, &mut |section| Ok(writer.add(section)?))?;

@@ -3,11 +3,10 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io;
-use std::ops::Range;
 
 use highwater_log::tiering::{
-    Findings, MissingSegment, RebuiltManifest, Salvaged, give_up, missing_segments,
-    rebuild_manifest, salvage_from,
+    Findings, Loss, MissingSegment, RebuiltManifest, ReplacementSegment, Salvaged, SegmentCheck,
+    give_up, missing_segments, rebuild_manifest, salvage_from,
 };
 use highwater_metadata::Image;
 use highwater_metadata::etcd::View;
@@ -24,12 +23,21 @@ pub(super) struct ReadWal {
     extent: Extent,
     logs: HashSet<LogId>,
     pub(super) salvaged: Salvaged,
-    /// For each log whose state was found.
-    missing: BTreeMap<LogId, Vec<MissingSegment>>,
-    log_starts: HashMap<LogId, Offset>,
+    states: HashMap<LogId, FoundState>,
     /// For the damaged logs whose state is lost.
     rebuilt: BTreeMap<LogId, RebuiltManifest>,
+    /// An earlier summary, and the damaged logs of which it keeps more.
+    earlier: Option<(SourceWal, HashSet<LogId>)>,
 }
+
+#[derive(Debug)]
+struct FoundState {
+    log_start: Offset,
+    missing: Vec<MissingSegment>,
+}
+
+/// What one read has found out about some logs.
+type Reading = (Salvaged, HashMap<LogId, FoundState>);
 
 /// Blocks.
 pub(super) fn read_all(
@@ -37,6 +45,7 @@ pub(super) fn read_all(
     image: &Image,
     view: &View,
     memory_bytes: usize,
+    check: SegmentCheck,
 ) -> io::Result<Vec<ReadWal>> {
     let mut logs: BTreeMap<WalId, HashSet<LogId>> = BTreeMap::new();
     for topic in image.topics.values() {
@@ -50,7 +59,7 @@ pub(super) fn read_all(
         let key = view.wal(wal);
         let source = SourceWal::find(store, wal, key.summary)?;
         let extent = Extent::WholeLog { confirmed_end: key.confirmed_end, memory_bytes };
-        ReadWal::read(store, source, extent, logs)
+        ReadWal::read(store, source, extent, logs, check)
     };
     logs.into_iter().map(read).collect()
 }
@@ -61,62 +70,98 @@ impl ReadWal {
         source: SourceWal,
         extent: Extent,
         logs: HashSet<LogId>,
+        check: SegmentCheck,
     ) -> io::Result<Self> {
-        let mut missing = BTreeMap::new();
-        let mut log_starts = HashMap::new();
-        let salvaged =
-            salvage_from(store, source, extent, &logs, &Findings::default(), &mut |section| {
-                match section {
-                    Section::LogState(state) if state.tier_manifest.is_empty() => {
-                        missing.insert(state.log, Vec::new());
-                    }
-                    Section::LogState(state) => {
-                        missing.insert(state.log, missing_segments(store, state.tier_manifest)?);
-                        log_starts.insert(state.log, state.log_start);
-                    }
-                    Section::Batches { log, log_start, .. } => {
-                        _ = log_starts.insert(*log, *log_start)
-                    }
-                    _ => {}
-                }
-                Ok(())
-            })?;
+        let read = |logs: &HashSet<LogId>, findings: &Findings<'_>| {
+            read_states(store, check, |visit| {
+                salvage_from(store, source, extent, logs, findings, visit)
+            })
+        };
+        let (salvaged, states) = read(&logs, &Findings::default())?;
+        let damaged: HashSet<LogId> = salvaged.losses.keys().copied().collect();
         let mut rebuilt = BTreeMap::new();
-        for log in salvaged.losses.keys().filter(|log| !missing.contains_key(*log)) {
+        for log in damaged.iter().filter(|log| !states.contains_key(*log)) {
             rebuilt.extend(rebuild_manifest(store, *log)?.map(|manifest| (*log, manifest)));
         }
-        let mut wal = Self { source, extent, logs, salvaged, missing, log_starts, rebuilt };
+        let mut wal = Self { source, extent, logs, salvaged, states, rebuilt, earlier: None };
         if !wal.rebuilt.is_empty() {
-            wal.salvaged = wal.copy(store, &mut |_| Ok(()))?;
+            let logs = wal.rebuilt.keys().copied().collect();
+            wal.replace(&logs, read(&logs, &wal.findings())?);
+        }
+        if !damaged.is_empty()
+            && let Some(earlier) = source.earlier(store)?
+        {
+            let findings = Findings { earlier: Some((earlier, &damaged)), ..Findings::default() };
+            let other = read(&damaged, &findings)?;
+            let better = damaged.into_iter().filter(|log| wal.is_improved_by(*log, &other));
+            let better: HashSet<_> = better.collect();
+            wal.rebuilt.retain(|log, _| !better.contains(log));
+            wal.replace(&better, other);
+            wal.earlier = (!better.is_empty()).then_some((earlier, better));
         }
         Ok(wal)
     }
 
-    /// Visits the sections of the logs, without what is lost. Blocks.
-    pub(super) fn copy(&self, store: &Store, visit: Visit<'_>) -> io::Result<Salvaged> {
-        let with_gaps = self.rebuilt.iter().filter(|(_, rebuilt)| !rebuilt.gaps.is_empty());
-        let incomplete = self.logs_with_lost_segments().chain(with_gaps.map(|(log, _)| log));
-        let findings = Findings {
-            rebuilt: self.rebuilt.values().collect(),
-            with_lost_segments: incomplete.copied().collect(),
+    fn findings(&self) -> Findings<'_> {
+        let earlier = self.earlier.as_ref().map(|(source, logs)| (*source, logs));
+        Findings { rebuilt: self.rebuilt.values().collect(), earlier }
+    }
+
+    fn replace(&mut self, logs: &HashSet<LogId>, (mut salvaged, mut states): Reading) {
+        for log in logs {
+            self.salvaged.losses.remove(log);
+            self.salvaged.losses.extend(salvaged.losses.remove_entry(log));
+            self.states.remove(log);
+            self.states.extend(states.remove_entry(log));
+        }
+    }
+
+    /// True if the `other` reading of a log has no hole, reaches as far, and lacks less. It may be
+    /// shorter if the log has been with another broker between the two summaries.
+    fn is_improved_by(&self, log: LogId, (other, states): &Reading) -> bool {
+        let end_of = |losses: &[Loss]| {
+            let doubt = losses.last().filter(|loss| loss.is_at_end());
+            doubt.map_or(Offset::new(i64::MAX), Loss::start)
         };
+        let own = self.salvaged.losses.get(&log).map_or(&[][..], Vec::as_slice);
+        let others = other.losses.get(&log).map_or(&[][..], Vec::as_slice);
+        let is_whole = others.iter().all(Loss::is_at_end)
+            && states.get(&log).is_none_or(|state| state.lost_segments().next().is_none());
+        let lacks_more =
+            self.rebuilt.contains_key(&log) || own.iter().any(|loss| loss.start() < end_of(others));
+        is_whole && end_of(others) >= end_of(own) && lacks_more
+    }
+
+    /// Visits the sections of the logs, without what is lost. They name the `replacements`. Blocks.
+    pub(super) fn copy(&self, store: &Store, visit: Visit<'_>) -> io::Result<Salvaged> {
+        let findings = self.findings();
         salvage_from(store, self.source, self.extent, &self.logs, &findings, &mut |section| {
             let Section::LogState(state) = section else { return visit(section) };
-            let missing = self.missing.get(&state.log).filter(|missing| !missing.is_empty());
-            let Some(missing) = missing else { return visit(section) };
-            let tier_manifest = &give_up(state.tier_manifest, missing)?;
+            let found = self.states.get(&state.log).filter(|found| !found.missing.is_empty());
+            let Some(found) = found else { return visit(section) };
+            let tier_manifest = &give_up(state.tier_manifest, &found.missing)?;
             visit(&Section::LogState(LogState { tier_manifest, ..state.clone() }))
         })
     }
 
-    /// The missing segments, except those whose records have been deleted.
+    pub(super) fn replacements(&self) -> impl Iterator<Item = &ReplacementSegment> {
+        let missing = self.states.values().flat_map(|state| &state.missing);
+        missing.map(|segment| &segment.replacement)
+    }
+
     fn lost_segments(&self, log: LogId) -> impl Iterator<Item = &MissingSegment> {
-        let missing = self.missing.get(&log).into_iter().flatten();
-        missing.filter(move |segment| segment.offsets.end > self.log_starts[&log])
+        self.states.get(&log).into_iter().flat_map(FoundState::lost_segments)
     }
 
     fn logs_with_lost_segments(&self) -> impl Iterator<Item = &LogId> {
-        self.missing.keys().filter(|log| self.lost_segments(**log).next().is_some())
+        self.states.keys().filter(|log| self.lost_segments(**log).next().is_some())
+    }
+
+    /// The logs that no broker adopts.
+    pub(super) fn unadoptable_logs(&self) -> HashSet<LogId> {
+        let from_earlier = self.earlier.iter().flat_map(|(_, logs)| logs);
+        let with_losses = self.salvaged.losses.keys();
+        with_losses.chain(self.rebuilt.keys()).chain(from_earlier).copied().collect()
     }
 
     pub(super) fn id(&self) -> WalId {
@@ -128,25 +173,17 @@ impl ReadWal {
     }
 
     pub(super) fn damaged_logs(&self) -> HashSet<LogId> {
-        let with_losses = self.salvaged.losses.keys();
-        with_losses
-            .chain(self.logs_with_lost_segments())
-            .chain(self.rebuilt.keys())
-            .copied()
-            .collect()
+        self.unadoptable_logs().into_iter().chain(self.logs_with_lost_segments().copied()).collect()
     }
 
     /// True if any running broker would adopt a log although it has lost a segment.
     pub(super) fn has_adoptable_damage(&self) -> bool {
-        self.logs_with_lost_segments().any(|log| !self.salvaged.losses.contains_key(log))
+        self.damaged_logs().len() > self.unadoptable_logs().len()
     }
 
     pub(super) fn may_lose_markers(&self) -> bool {
         !self.rebuilt.is_empty()
-            || self
-                .missing
-                .keys()
-                .flat_map(|log| self.lost_segments(*log))
+            || (self.states.values().flat_map(FoundState::lost_segments))
                 .any(|segment| segment.has_aborts || !segment.undecided.is_empty())
             || self.salvaged.losses.values().flatten().any(|loss| !loss.undecided.is_empty())
     }
@@ -164,18 +201,19 @@ impl ReadWal {
 
     fn losses_of(&self, log: LogId) -> Vec<String> {
         let mut lines = Vec::new();
-        if let Some(RebuiltManifest { manifest, gaps, .. }) = self.rebuilt.get(&log) {
+        if let Some(RebuiltManifest { manifest, .. }) = self.rebuilt.get(&log) {
             lines.push(format!(
                 "its list of segments is lost; the store has segments for offsets {} to {}, which \
                  may include deleted records",
                 manifest.segments[0].base_offset,
                 manifest.tiered_end().plus(-1)
             ));
-            lines.extend(gaps.iter().map(|Range { start, end }| {
-                format!("offsets {start} to {} are missing (no object has them)", end.plus(-1))
-            }));
         }
-        for MissingSegment { offsets, object, has_aborts, undecided } in self.lost_segments(log) {
+        if self.earlier.as_ref().is_some_and(|(_, logs)| logs.contains(&log)) {
+            lines.push("the newest summary is damaged, so it is read from the one before".into());
+        }
+        for MissingSegment { offsets, cause, has_aborts, undecided, .. } in self.lost_segments(log)
+        {
             let first = offsets.start;
             let last = offsets.end.plus(-1);
             let producers = Vec::from_iter(undecided.iter().map(ToString::to_string)).join(", ");
@@ -186,11 +224,39 @@ impl ReadWal {
                     format!(", perhaps with a transaction marker of producer {producers}")
                 }
             };
-            lines.push(format!(
-                "offsets {first} to {last} are missing{markers} (the object {object} does not exist, or has the wrong size)"
-            ));
+            lines.push(format!("offsets {first} to {last} are missing{markers} ({cause})"));
         }
         lines.extend(self.salvaged.losses.get(&log).into_iter().flatten().map(ToString::to_string));
         lines
     }
+}
+
+impl FoundState {
+    /// The missing segments, except those whose records have been deleted.
+    fn lost_segments(&self) -> impl Iterator<Item = &MissingSegment> {
+        self.missing.iter().filter(|segment| segment.offsets.end > self.log_start)
+    }
+}
+
+/// Checks the segments of each log whose state `salvage` visits.
+fn read_states(
+    store: &Store,
+    check: SegmentCheck,
+    salvage: impl FnOnce(Visit<'_>) -> io::Result<Salvaged>,
+) -> io::Result<Reading> {
+    let mut states = HashMap::new();
+    let salvaged = salvage(&mut |section| {
+        match section {
+            Section::LogState(state) => {
+                let missing = missing_segments(store, state, check)?;
+                states.insert(state.log, FoundState { log_start: state.log_start, missing });
+            }
+            Section::Batches { log, log_start, .. } => {
+                states.entry(*log).and_modify(|state| state.log_start = *log_start);
+            }
+            _ => {}
+        }
+        Ok(())
+    })?;
+    Ok((salvaged, states))
 }

@@ -19,6 +19,8 @@ use highwater_types::{
 };
 
 use super::segment::{FileKind, file_name};
+pub(crate) use rewrite::Placeholders;
+pub(crate) use survey::marker;
 pub use survey::survey;
 
 /// The offsets that one segment can cover.

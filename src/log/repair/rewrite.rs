@@ -14,7 +14,7 @@ use highwater_records::batch::{HEADER_LEN, set_offset_and_epoch};
 use highwater_records::format::leader_epochs;
 use highwater_records::marker::build_marker;
 use highwater_storage::quarantine;
-use highwater_types::{Offset, Timestamp};
+use highwater_types::{LeaderEpoch, Offset, Timestamp, TransactionMarker};
 
 use super::{Finding, Kind, MISSING_OFFSETS_MAX, SEGMENT_OFFSETS_MAX, Survey};
 use crate::leader_epochs::LeaderEpochCache;
@@ -167,23 +167,33 @@ impl Output {
     }
 }
 
-struct Placeholders {
-    epochs: LeaderEpochCache,
-    now: Timestamp,
+pub(crate) struct Placeholders {
+    pub(crate) epochs: LeaderEpochCache,
+    /// The timestamp of markers.
+    pub(crate) now: Timestamp,
 }
 
 impl Placeholders {
-    /// Builds the batches that cover lost `offsets`: the known markers, and empty batches around
-    /// them.
     fn batches(&self, finding: &Finding, offsets: Range<Offset>) -> io::Result<Vec<u8>> {
+        self.cover(offsets, &finding.markers, finding.leader_epoch)
+    }
+
+    /// Builds the batches that cover lost `offsets`: the `markers` among them, and empty batches
+    /// around those.
+    pub(crate) fn cover(
+        &self,
+        offsets: Range<Offset>,
+        markers: &[(Offset, TransactionMarker)],
+        epoch_min: LeaderEpoch,
+    ) -> io::Result<Vec<u8>> {
         // A consumer validates its position with the epoch of the batch before it.
         let epoch_before = |end: Offset| {
             let known = self.epochs.epoch_at(end.plus(-1));
-            known.map_or(finding.leader_epoch, |known| known.max(finding.leader_epoch))
+            known.map_or(epoch_min, |known| known.max(epoch_min))
         };
         let mut batches = Vec::new();
         let mut next = offsets.start;
-        for (offset, marker) in finding.markers.iter().filter(|(at, _)| offsets.contains(at)) {
+        for (offset, marker) in markers.iter().filter(|(at, _)| offsets.contains(at)) {
             batches.extend(empty_batch(next..*offset, epoch_before(*offset))?);
             next = offset.plus(1);
             let mut batch = build_marker(marker, self.now)?;

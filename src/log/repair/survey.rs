@@ -404,7 +404,7 @@ impl Surveyor<'_> {
 }
 
 /// Uses coordinator epoch 0, so that the marker fences no coordinator.
-pub(super) fn marker(
+pub(crate) fn marker(
     id: ProducerId,
     epoch: ProducerEpoch,
     outcome: TransactionResult,

@@ -1,12 +1,14 @@
 //! What an operator's command does about lost segments and a lost manifest.
 //!
-//! A segment that is given up keeps its entry in the manifest, with no bytes. Its offsets then read
-//! as if they had been compacted away, and its object is never requested.
+//! A segment that is given up is replaced by one without records. That has a commit marker for each
+//! transaction which must have ended in it, because readers that replay the batches would otherwise
+//! give such a transaction the outcome of its producer's next one.
 
+mod manifest;
 mod producers;
+mod replacement;
 
-use std::cmp::Reverse;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,214 +16,163 @@ use std::sync::Arc;
 use highwater_records::format::tier_manifest::{
     ObjectPart, RemoteSegment, TRAILER_LEN, TierManifest,
 };
-use highwater_storage::remote::Store;
-use highwater_storage::remote::wal::LogId;
-use highwater_types::{Offset, ProducerId, Timestamp};
+use highwater_records::format::{aborted_index, producer_snapshot};
+use highwater_storage::checksum::crc32c_append;
+use highwater_storage::remote::wal::LogState;
+use highwater_storage::remote::{Store, StoreError};
+use highwater_types::{Offset, ProducerId, ProducerIdAndEpoch};
 
+use self::manifest::UNKNOWN_SEGMENT;
+pub use self::manifest::{RebuiltManifest, rebuild_manifest};
 use self::producers::ProducerReplay;
-use crate::repair::{MISSING_OFFSETS_MAX, SEGMENT_OFFSETS_MAX};
+pub use self::replacement::ReplacementSegment;
 use crate::segment::remote::RemoteFolder;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MissingSegment {
-    pub offsets: Range<Offset>,
-    pub object: String,
-    /// Without its markers, aborted records of earlier segments would be taken for committed ones.
-    pub has_aborts: bool,
-    /// The producers whose transaction was open before it.
-    pub undecided: Vec<ProducerId>,
+const READ_BYTES: u64 = 8 << 20;
+
+/// What is compared with the manifest to tell that a segment is intact.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SegmentCheck {
+    Size,
+    /// Downloads the segment.
+    Checksum,
 }
 
 #[derive(Clone, Debug)]
-pub struct RebuiltManifest {
-    pub manifest: TierManifest,
-    /// The producer snapshot at the end of its last segment.
-    pub(super) producers: Vec<u8>,
-    /// The offsets between its segments that no object has.
-    pub gaps: Vec<Range<Offset>>,
+pub struct MissingSegment {
+    pub offsets: Range<Offset>,
+    pub cause: String,
+    /// Without its markers, aborted records of earlier segments are taken for committed ones.
+    pub has_aborts: bool,
+    /// The producers whose transaction was open before it, if there are more of them than it has
+    /// offsets for their markers.
+    pub undecided: Vec<ProducerId>,
+    pub replacement: ReplacementSegment,
 }
 
-/// Returns the segments of an encoded manifest that the store lacks, or has with another size.
-/// Blocks.
-pub fn missing_segments(store: &Store, manifest: &[u8]) -> io::Result<Vec<MissingSegment>> {
-    let manifest = TierManifest::decode(manifest).map_err(io::Error::other)?;
+/// Returns the segments of a log that the store lacks, or has with other contents. Blocks.
+pub fn missing_segments(
+    store: &Store,
+    state: &LogState<'_>,
+    check: SegmentCheck,
+) -> io::Result<Vec<MissingSegment>> {
+    if state.tier_manifest.is_empty() {
+        return Ok(Vec::new());
+    }
+    let manifest = TierManifest::decode(state.tier_manifest).map_err(io::Error::other)?;
     let folder = RemoteFolder::of(&manifest, None);
     let listing = store.list(folder.path())?;
     let sizes: HashMap<String, u64> = listing.objects.into_iter().zip(listing.sizes).collect();
-    let is_missing = |segment: &RemoteSegment| {
-        let size = segment.range(ObjectPart::TransactionIndex).end + TRAILER_LEN as u64;
-        segment.len(ObjectPart::Log) > 0 && sizes.get(&folder.name_of(segment)) != Some(&size)
-    };
+    let mut intact = Vec::new();
+    // Each with the number of intact segments before it.
+    let mut lost = Vec::new();
+    for segment in &manifest.segments {
+        let object = folder.name_of(segment);
+        match defect(store, &object, segment, sizes.get(&object).copied(), check)? {
+            Some(cause) => lost.push((intact.len(), segment, cause)),
+            None => intact.push(Arc::clone(segment)),
+        }
+    }
     let mut missing = Vec::new();
     let mut replay = ProducerReplay::new(store, &folder);
     let mut replayed_to = 0;
-    for (at, segment) in manifest.segments.iter().enumerate() {
-        if !is_missing(segment) {
-            continue;
-        }
-        replay.add_newest(&manifest.segments[replayed_to..at])?;
-        replayed_to = at + 1;
+    for (at, segment, cause) in lost {
+        replay.add_newest(&intact[std::mem::replace(&mut replayed_to, at)..at])?;
+        let later = Later { store, folder: &folder, segments: &intact[at..], state };
+        let ended = later.without_continued(replay.open_transactions(), segment.base_offset)?;
+        let replacement = ReplacementSegment::of(segment, &folder, state, &ended)?;
+        replay.add_batches(replacement.batches());
+        let undecided = ended.iter().filter(|_| replacement.marker_count < ended.len());
         missing.push(MissingSegment {
             offsets: segment.base_offset..segment.end_offset,
-            object: folder.name_of(segment),
+            cause,
             has_aborts: segment.last_abort_marker > Offset::NONE,
-            undecided: replay.open_transactions(),
+            undecided: undecided.map(|producer| producer.id).collect(),
+            replacement,
         });
     }
     Ok(missing)
 }
 
-/// Returns an encoded manifest in which the `missing` segments are empty.
+/// Returns an encoded manifest that has the replacements of the `missing` segments.
 pub fn give_up(manifest: &[u8], missing: &[MissingSegment]) -> io::Result<Vec<u8>> {
     let mut manifest = TierManifest::decode(manifest).map_err(io::Error::other)?;
-    let folder = RemoteFolder::of(&manifest, None);
-    let missing: HashSet<&str> = missing.iter().map(|segment| segment.object.as_str()).collect();
+    let entries = missing.iter().map(|segment| (segment.offsets.start, segment.replacement.entry));
+    let entries: HashMap<_, _> = entries.collect();
     for segment in &mut manifest.segments {
-        if missing.contains(folder.name_of(segment).as_str()) {
-            *segment = emptied(segment, segment.base_offset..segment.end_offset);
+        if let Some(entry) = entries.get(&segment.base_offset) {
+            *segment = Arc::new(*entry);
         }
     }
     Ok(manifest.encode())
 }
 
-/// Lists the segments of a log from the trailers of its objects. Returns `None` if no object has a
-/// valid one. Blocks.
-pub fn rebuild_manifest(
+/// Says what is wrong with the object of a segment, which is listed with `size`.
+fn defect(
     store: &Store,
-    (topic_id, partition): LogId,
-) -> io::Result<Option<RebuiltManifest>> {
-    let mut manifest = TierManifest {
-        id: 0,
-        topic_id,
-        partition,
-        local_start: Offset::ZERO,
-        segments: Vec::new(),
+    object: &str,
+    segment: &RemoteSegment,
+    size: Option<u64>,
+    check: SegmentCheck,
+) -> Result<Option<String>, StoreError> {
+    let len = segment.range(ObjectPart::TransactionIndex).end;
+    let problem = match size {
+        _ if segment.len(ObjectPart::Log) == 0 => return Ok(None),
+        None if segment.id == UNKNOWN_SEGMENT => return Ok(Some("no object has them".to_owned())),
+        None => "does not exist",
+        Some(size) if size != len + TRAILER_LEN as u64 => "has the wrong size",
+        Some(_) if check == SegmentCheck::Size => return Ok(None),
+        Some(_) if checksum_of(store, object, len)? == segment.checksum => return Ok(None),
+        Some(_) => "has a wrong checksum",
     };
-    let tails = store.read_tails(RemoteFolder::of(&manifest, None).path(), TRAILER_LEN as u64)?;
-    let decode = |(name, tail): (String, Vec<u8>)| {
-        let (manifest_id, _) = RemoteFolder::ids_in(&name)?;
-        Some((manifest_id, name, RemoteSegment::from_trailer(&tail)?))
-    };
-    let found = Vec::from_iter(tails.into_iter().filter_map(decode));
-    let Some((id, ..)) = found.iter().max_by_key(|(.., segment)| segment.end_offset) else {
-        return Ok(None);
-    };
-    manifest.id = *id;
-    let folder = RemoteFolder::of(&manifest, None);
-    let own = found.into_iter().filter(|(_, name, segment)| folder.name_of(segment) == *name);
-    let mut gaps = Vec::new();
-    for segment in best_cover(own.map(|(.., segment)| segment).collect()) {
-        let gap = manifest.tiered_end()..segment.base_offset;
-        if !manifest.segments.is_empty() && !gap.is_empty() {
-            manifest.segments.extend(fill(&gap, &segment)?);
-            gaps.push(gap);
-        }
-        manifest.segments.push(Arc::new(segment));
-    }
-    manifest.local_start = manifest.tiered_end();
-    if manifest.segments.is_empty() {
-        return Ok(None);
-    }
-    let mut replay = ProducerReplay::new(store, &folder);
-    replay.add_newest(&manifest.segments)?;
-    Ok(Some(RebuiltManifest { producers: replay.snapshot(), manifest, gaps }))
+    Ok(Some(format!("the object {object} {problem}")))
 }
 
-/// Segments overlap where compaction has replaced some, or an upload was not committed. This
-/// selects those that cover the most offsets without overlapping, and of these the most compacted
-/// (weighted interval scheduling).
-fn best_cover(mut segments: Vec<RemoteSegment>) -> Vec<RemoteSegment> {
-    segments.sort_unstable_by_key(|segment| segment.end_offset);
-    let count_before = |segment: &RemoteSegment| {
-        segments.partition_point(|earlier| earlier.end_offset <= segment.base_offset)
-    };
-    // The offsets and the bytes of the best cover by the first so many segments.
-    let mut best = vec![(0_i128, Reverse(0_u64))];
-    for (count, segment) in segments.iter().enumerate() {
-        let (offsets, Reverse(bytes)) = best[count_before(segment)];
-        let span = i128::from(segment.end_offset.get()) - i128::from(segment.base_offset.get());
-        best.push(best[count].max((offsets + span, Reverse(bytes + segment.len(ObjectPart::Log)))));
-    }
-    let mut chosen = Vec::new();
-    let mut count = segments.len();
-    while count > 0 {
-        if best[count] == best[count - 1] {
-            count -= 1;
-        } else {
-            chosen.push(segments[count - 1]);
-            count = count_before(&segments[count - 1]);
-        }
-    }
-    chosen.reverse();
-    chosen
-}
-
-/// Returns empty segments for the `gap` before `next`.
-fn fill(gap: &Range<Offset>, next: &RemoteSegment) -> io::Result<Vec<Arc<RemoteSegment>>> {
-    let Range { start, end } = *gap;
-    if end.get().saturating_sub(start.get()) > MISSING_OFFSETS_MAX {
-        let text = format!("a segment that ends at offset {start} is followed by one at {end}");
-        return Err(io::Error::new(io::ErrorKind::InvalidData, text));
-    }
-    let bases = (start.get()..end.get()).step_by(SEGMENT_OFFSETS_MAX as usize).map(Offset::new);
-    let unnamed = RemoteSegment { id: 0, ..*next };
-    Ok(bases.map(|base| emptied(&unnamed, base..end.min(base.plus(SEGMENT_OFFSETS_MAX)))).collect())
-}
-
-/// Retention deletes the result when it would delete `like`.
-fn emptied(like: &RemoteSegment, offsets: Range<Offset>) -> Arc<RemoteSegment> {
-    Arc::new(RemoteSegment {
-        base_offset: offsets.start,
-        end_offset: offsets.end,
-        lens: [0; 4],
-        checksum: 0,
-        txn_index_checksum: 0,
-        first_timestamp: Timestamp::NONE,
-        largest_timestamp: Timestamp::NONE,
-        modified: like.newest(),
-        offset_of_largest: offsets.start,
-        last_abort_marker: Offset::NONE,
-        ..*like
+fn checksum_of(store: &Store, object: &str, len: u64) -> Result<u32, StoreError> {
+    (0..len).step_by(READ_BYTES as usize).try_fold(0, |checksum, position| {
+        Ok(crc32c_append(checksum, &store.get(object, position..len.min(position + READ_BYTES))?))
     })
 }
 
-#[cfg(test)]
-mod tests {
-    use highwater_types::LeaderEpoch;
+/// What follows a lost segment.
+struct Later<'a> {
+    store: &'a Store,
+    folder: &'a RemoteFolder,
+    segments: &'a [Arc<RemoteSegment>],
+    state: &'a LogState<'a>,
+}
 
-    use super::*;
-
-    /// Each segment is its base offset, its end offset and its size.
-    fn cover(segments: &[(i64, i64, u32)]) -> Vec<(i64, i64, u32)> {
-        let segment = |&(base, end, bytes): &(i64, i64, u32)| RemoteSegment {
-            id: 0,
-            leader_epoch: LeaderEpoch::new(0),
-            base_offset: Offset::new(base),
-            end_offset: Offset::new(end),
-            lens: [bytes, 0, 0, 0],
-            checksum: 0,
-            txn_index_checksum: 0,
-            first_timestamp: Timestamp::NONE,
-            largest_timestamp: Timestamp::NONE,
-            modified: Timestamp::NONE,
-            offset_of_largest: Offset::NONE,
-            last_abort_marker: Offset::NONE,
-        };
-        let described = |segment: RemoteSegment| {
-            (segment.base_offset.get(), segment.end_offset.get(), segment.lens[0])
-        };
-        best_cover(segments.iter().map(segment).collect()).into_iter().map(described).collect()
-    }
-
-    #[test]
-    fn the_output_of_a_compaction_is_preferred_to_its_input() {
-        let segments = [(0, 4, 40), (4, 8, 40), (8, 12, 40), (0, 8, 30)];
-        assert_eq!(cover(&segments), [(0, 8, 30), (8, 12, 40)]);
-    }
-
-    #[test]
-    fn the_upload_of_an_earlier_leader_displaces_no_later_segment() {
-        let segments = [(0, 8, 10), (0, 6, 60), (6, 12, 60), (20, 24, 40)];
-        assert_eq!(cover(&segments), [(0, 6, 60), (6, 12, 60), (20, 24, 40)]);
+impl Later<'_> {
+    /// Removes those of the transactions that are `open` at `offset` which are aborted in a later
+    /// segment, or still open after the last one. A commit marker is right for the others, wherever
+    /// their own is.
+    fn without_continued(
+        &self,
+        mut open: Vec<ProducerIdAndEpoch>,
+        offset: Offset,
+    ) -> io::Result<Vec<ProducerIdAndEpoch>> {
+        for producer in producer_snapshot::decode(self.state.producers).unwrap_or_default() {
+            if producer.transaction_first_offset.is_some_and(|first| first < offset) {
+                open.retain(|open| open.id != producer.producer_id);
+            }
+        }
+        for segment in self.segments {
+            let index = segment.range(ObjectPart::TransactionIndex);
+            if open.is_empty() || index.is_empty() {
+                continue;
+            }
+            let object = self.folder.name_of(segment);
+            let bytes = self.store.get(&object, index)?;
+            let aborted = aborted_index::decode(&bytes, segment.base_offset).map_err(|damage| {
+                io::Error::new(io::ErrorKind::InvalidData, format!("{object}: {damage}"))
+            })?;
+            for entry in aborted.iter().filter(|entry| entry.first_offset < offset) {
+                open.retain(|open| open.id != entry.producer_id);
+            }
+            if aborted.last().is_some_and(|last| last.last_stable_offset >= offset) {
+                break;
+            }
+        }
+        Ok(open)
     }
 }

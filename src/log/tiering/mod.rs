@@ -37,7 +37,8 @@ use parking_lot::Mutex;
 pub use self::commit::ManifestLock;
 pub use self::import::{LogImport, LogImports};
 pub use self::lost::{
-    MissingSegment, RebuiltManifest, give_up, missing_segments, rebuild_manifest,
+    MissingSegment, RebuiltManifest, ReplacementSegment, SegmentCheck, give_up, missing_segments,
+    rebuild_manifest,
 };
 pub use self::salvage::{Findings, Loss, Salvaged, salvage, salvage_from};
 pub use self::sweep::delete_unknown_topics;

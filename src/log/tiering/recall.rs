@@ -9,11 +9,10 @@ use std::sync::Arc;
 use highwater_records::format::tier_manifest::{ObjectPart, RemoteSegment, TierManifest};
 use highwater_storage::checksum::crc32c_append;
 use highwater_storage::remote::{RemoteStorage, StoreError};
-use highwater_types::{LeaderEpoch, Offset};
+use highwater_types::Offset;
 
 use super::plan::BATCH_SEGMENTS_MAX;
 use super::{LogOwner, Tier, TierError, TieredLog};
-use crate::loss::empty_batch;
 use crate::segment::{FileKind, Segment, SegmentFiles, SegmentList};
 
 const COPY_BYTES: usize = 1 << 20;
@@ -92,7 +91,6 @@ impl TieredLog {
             Arc::clone(&self.directory),
             entry.base_offset,
         );
-        let filler = self.filler(entry)?;
         let mut checksum = 0;
         let mut buffer = vec![0; COPY_BYTES];
         for (part, kind) in
@@ -105,9 +103,6 @@ impl TieredLog {
                 checksum = crc32c_append(checksum, &buffer[..len]);
                 target.write_all_at(&buffer[..len], position)?;
             }
-            if part == Log && !filler.is_empty() {
-                target.write_all_at(&filler, 0)?;
-            }
             target.set_modified(entry.modified)?;
             target.sync().map_err(TierError::Disk)?;
         }
@@ -116,19 +111,8 @@ impl TieredLog {
             let text = format!("{} has a wrong checksum", self.remote.folder.name_of(entry));
             return Err(io::Error::from(StoreError::Rejected(text)).into());
         }
-        let mut local = *entry;
-        local.lens[Log as usize] += filler.len() as u32;
-        let segment = Segment::described_by(&local, files);
+        let segment = Segment::described_by(entry, files);
         segment.set_txn_index_missing(entry.end_offset);
         Ok(segment)
-    }
-
-    /// Returns an empty batch for a segment that was given up. Among local segments, its offsets
-    /// would otherwise count as damage.
-    fn filler(&self, entry: &RemoteSegment) -> io::Result<Vec<u8>> {
-        if entry.len(ObjectPart::Log) > 0 || self.settings.cleanup_policy.compact {
-            return Ok(Vec::new());
-        }
-        empty_batch(entry.base_offset..entry.end_offset, LeaderEpoch::new(-1))
     }
 }

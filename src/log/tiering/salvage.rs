@@ -42,9 +42,8 @@ pub struct Salvaged {
 pub struct Findings<'a> {
     /// The logs whose state is lost begin with these.
     pub rebuilt: Vec<&'a RebuiltManifest>,
-    /// Each of these ends with an empty batch, which shows the loss to a coordinator, and takes a
-    /// consumer past a lost last segment.
-    pub with_lost_segments: HashSet<LogId>,
+    /// These logs are read from an earlier summary first.
+    pub earlier: Option<(SourceWal, &'a HashSet<LogId>)>,
 }
 
 /// Records that a log lacks, or may lack.
@@ -56,6 +55,18 @@ pub struct Loss {
     cause: String,
     /// The producers whose transaction was open before it, if it may have had a marker.
     pub undecided: Vec<ProducerId>,
+}
+
+impl Loss {
+    /// The first offset that may be lost.
+    pub fn start(&self) -> Offset {
+        self.start
+    }
+
+    /// True if no record is known to follow it.
+    pub fn is_at_end(&self) -> bool {
+        self.end.is_none()
+    }
 }
 
 impl fmt::Display for Loss {
@@ -109,16 +120,22 @@ pub fn salvage_from(
         };
         salvage.add(&Section::LogState(state), emit)?;
     }
+    if let Some((earlier, logs)) = findings.earlier {
+        // Damage shows as a gap here, or in the second read.
+        earlier.read(store, extent, &mut |found| match found {
+            Ok(section) if section.log().is_some_and(|log| logs.contains(&log)) => {
+                salvage.add(&section, emit)
+            }
+            Ok(_) | Err(_) => Ok(()),
+        })?;
+    }
     let next_object = source.read(store, extent, &mut |found| match found {
         Ok(section) => salvage.add(&section, emit),
         Err(damage) => salvage.add_damage(&damage, emit),
     })?;
     let Salvage { logs, doubt } = salvage;
     let mut losses = BTreeMap::new();
-    for (id, mut log) in logs {
-        if findings.with_lost_segments.contains(&id) && !log.may_be_longer(&doubt) {
-            log.leave_out(1, emit)?;
-        }
+    for (id, log) in logs {
         losses.insert(id, log.finish(&doubt, emit)?);
     }
     losses.retain(|_, losses| !losses.is_empty());

@@ -2,7 +2,7 @@
 //!
 //! - `objects` is the interface to a store, and `client` implements it with `object_store`.
 //!   `connector`, `retry` and `credentials` adapt that crate. `mounted` guards a store that is a
-//!   directory.
+//!   directory, and `overlay` adds objects in memory.
 //! - `store` runs its requests on a separate runtime, and `writer` uploads an object in parts.
 //! - `cache` keeps downloaded blocks on disk, and `object` reads an object through it.
 //! - `marker` and `binding` tie a store to one node, and `check` tests its behaviour.
@@ -25,6 +25,7 @@ mod marker;
 mod mounted;
 mod object;
 mod objects;
+mod overlay;
 #[cfg(feature = "store")]
 mod retry;
 mod store;

@@ -26,7 +26,7 @@ pub struct Store {
     pub(super) runtime: IoRuntime,
     /// The network's, which runs on real time whichever clock the broker has.
     pub(super) clock: Arc<dyn Clock>,
-    patience: Patience,
+    pub(super) patience: Patience,
     closed: Shutdown,
     pub metrics: Arc<StoreMetrics>,
 }
@@ -86,7 +86,6 @@ impl Store {
         Err(StoreError::Rejected(highwater_config::NO_CLIENT.to_owned()))
     }
 
-    #[cfg_attr(not(feature = "store"), expect(dead_code, reason = "there is no client"))]
     pub(super) fn new(
         url: &StoreUrl,
         objects: Box<dyn Objects>,
@@ -119,7 +118,7 @@ impl Store {
         self.closed.request();
     }
 
-    pub(super) fn put(&self, name: &str, bytes: Bytes) -> Result<(), StoreError> {
+    pub fn put(&self, name: &str, bytes: Bytes) -> Result<(), StoreError> {
         self.start(StoreOperation::Put, self.objects.put(name, bytes)).wait()
     }
 

@@ -8,7 +8,7 @@ use kafka_protocol::messages::MetadataRequest;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use uuid::Uuid;
 
-use super::{Cluster, SHORT_LOG, empty_node};
+use super::{Cluster, SHORT_LOG, empty_node, is_summary};
 use crate::support::contents::snapshot_directory;
 use crate::support::group_requests::text;
 use crate::support::scheduling::{Message, encode};
@@ -181,7 +181,7 @@ fn tiered_cluster() -> Cluster {
     cluster
 }
 
-fn remove_segment(cluster: &Cluster, base_offset: i64) {
+fn copies_of_segment(cluster: &Cluster, base_offset: i64) -> Vec<PathBuf> {
     let part = format!("-{base_offset:020}-");
     let has_first_record = |path: &&PathBuf| {
         String::from_utf8_lossy(&fs::read(path).unwrap()).contains(&"0".repeat(100))
@@ -191,26 +191,33 @@ fn remove_segment(cluster: &Cluster, base_offset: i64) {
     let is_wanted =
         |path: &&PathBuf| path.parent() == folder && path.to_string_lossy().contains(&part);
     // Two leaders may have uploaded it.
-    let copies = Vec::from_iter(segments.iter().filter(is_wanted));
+    let copies = Vec::from_iter(segments.iter().filter(is_wanted).cloned());
     assert!(!copies.is_empty());
-    copies.iter().for_each(|copy| fs::remove_file(copy).unwrap());
+    copies
+}
+
+fn remove_segment(cluster: &Cluster, base_offset: i64) {
+    copies_of_segment(cluster, base_offset).iter().for_each(|copy| fs::remove_file(copy).unwrap());
 }
 
 fn damage_summaries(cluster: &Cluster) {
-    let is_summary = |path: &&PathBuf| path.to_string_lossy().contains("summary-");
-    for summary in cluster.objects("wal/").iter().filter(is_summary) {
+    for summary in cluster.objects("wal/").iter().filter(|path| is_summary(path)) {
         flip_bit(summary, fs::read(summary).unwrap().len());
     }
 }
 
 /// Exports the cluster to a node, which must find no damage.
-fn exported_offsets(cluster: &Cluster, flags: &[&str]) -> Vec<i64> {
+fn exported(cluster: &Cluster, flags: &[&str]) -> Node {
     let mut exported = empty_node();
     let data = exported.data();
     cluster.run(&[&["export", word(&data)], flags].concat()).unwrap();
     run(&["check", word(&data)]).unwrap();
     exported.start_with(&[]).unwrap();
-    offsets(&exported)
+    exported
+}
+
+fn exported_offsets(cluster: &Cluster, flags: &[&str]) -> Vec<i64> {
+    offsets(&exported(cluster, flags))
 }
 
 #[test]
@@ -257,18 +264,84 @@ fn a_lost_segment_with_an_abort_marker_needs_the_consent_of_the_operator() {
     cluster.run(&["repair", "--execute", "--leave-undecided"]).unwrap();
 }
 
+/// The first offset of each transaction that a `read_committed` consumer is told to skip.
+fn aborted(node: &Node) -> Vec<i64> {
+    let mut all = Vec::new();
+    for message in node.messages() {
+        let listed = node.fetch(message.offset).aborted_transactions.unwrap_or_default();
+        all.extend(listed.iter().map(|transaction| transaction.first_offset));
+    }
+    all.sort_unstable();
+    all.dedup();
+    all
+}
+
+/// The lost segment has the offsets 4 to 7. An export derives the outcomes from the markers.
 #[test]
-fn a_lost_segment_inside_a_transaction_needs_the_consent_of_the_operator() {
-    let cluster = Cluster::new(&[SHORT_LOG]);
-    let mut leader = cluster.start();
-    leader.create(&[]);
-    leader.produce_in_transaction(7, 0..6);
-    leader.end_transaction(7, true);
-    leader.produce(11);
-    cluster.replace_after_uploads(leader).stop();
-    remove_segment(&cluster, 4);
-    assert!(cluster.run(&["repair"]).unwrap().contains("a transaction marker of producer 7"));
-    cluster.run(&["repair", "--execute"]).unwrap_err();
+fn a_transaction_before_a_lost_segment_keeps_its_outcome() {
+    // The records of the first transaction, its outcome, and the start of each aborted one.
+    let cases: [(i32, bool, &[i64]); 3] =
+        [(6, true, &[9]), (10, true, &[13]), (10, false, &[0, 13])];
+    for (records, commits, expected) in cases {
+        let cluster = Cluster::new(&[SHORT_LOG]);
+        let mut leader = cluster.start();
+        leader.create(&[]);
+        leader.produce_in_transaction(7, 0..records);
+        leader.end_transaction(7, commits);
+        leader.produce(2);
+        leader.produce_in_transaction(7, records..records + 1);
+        leader.end_transaction(7, false);
+        leader.produce(7);
+        cluster.replace_after_uploads(leader).stop();
+        remove_segment(&cluster, 4);
+        assert_eq!(aborted(&exported(&cluster, &["--skip-damaged"])), expected, "{records}");
+        cluster.run(&["repair", "--execute"]).unwrap();
+        assert_eq!(aborted(&exported(&cluster, &[])), expected, "{records}");
+        let repaired = cluster.start();
+        assert_eq!(aborted(&repaired), expected, "{records}");
+        assert_eq!(repaired.broker().health.notes(), []);
+    }
+}
+
+#[test]
+fn a_changed_segment_is_found_by_reading_it() {
+    let cluster = tiered_cluster();
+    for copy in copies_of_segment(&cluster, 4) {
+        flip_bit(&copy, 300);
+    }
+    let kept = Vec::from_iter((0..4).chain(8..18));
+    cluster.run(&["check", "--read-segments"]).unwrap_err();
+    assert_eq!(exported_offsets(&cluster, &["--skip-damaged"]), kept);
+    let report = cluster.run(&["repair", "--read-segments", "--execute"]).unwrap();
+    assert!(report.contains("has a wrong checksum"), "{report}");
+    cluster.run(&["check", "--read-segments"]).unwrap();
+    assert_eq!(offsets(&cluster.start()), kept);
+}
+
+#[test]
+fn a_damaged_summary_loses_nothing_that_the_objects_before_it_have() {
+    type Damage = fn(&Path);
+    let damages: [Damage; 3] = [
+        |summary| flip_bit(summary, fs::read(summary).unwrap().len()),
+        |summary| flip_bit(summary, 60),
+        |summary| fs::write(summary, []).unwrap(),
+    ];
+    for damage in damages {
+        let cluster = Cluster::new(&[("log.segment.delete.delay.ms", "60000")]);
+        let mut leader = cluster.start();
+        produce_to(&leader, "early");
+        leader.create(&LARGE_SEGMENTS);
+        leader.produce(4);
+        leader.stop();
+        let mut summaries = cluster.objects("wal/");
+        summaries.retain(|path| is_summary(path));
+        damage(summaries.last().unwrap());
+        cluster.run(&["check"]).unwrap_err();
+        cluster.run(&["repair", "--execute"]).unwrap();
+        let repaired = cluster.start();
+        assert_eq!(offsets(&repaired), [0, 1, 2, 3]);
+        assert_eq!(repaired.connect().read_all("early", 0).unwrap().len(), 1);
+    }
 }
 
 #[test]

@@ -12,7 +12,7 @@ use std::thread::{self, JoinHandle};
 use highwater::metadata::Image;
 use highwater::types::{Offset, PartitionIndex};
 use highwater_app::cluster::{Network, Services};
-use highwater_log::tiering::{missing_segments, salvage};
+use highwater_log::tiering::{SegmentCheck, missing_segments, salvage};
 use highwater_metadata::etcd::View;
 use highwater_storage::remote::wal::{
     EntryId, Extent, LogId, Section, SourceWal, SummaryId, WalId,
@@ -177,9 +177,7 @@ impl Auditor {
             match section {
                 Section::LogState(state) => {
                     bounds.insert(state.log, state.log_start..state.untiered_start);
-                    if !state.tier_manifest.is_empty() {
-                        missing.insert(state.log, missing_segments(store, state.tier_manifest)?);
-                    }
+                    missing.insert(state.log, missing_segments(store, state, SegmentCheck::Size)?);
                 }
                 Section::Batches { log, offsets, log_start, .. } => {
                     let known = bounds.entry(*log).or_insert(Offset::ZERO..Offset::ZERO);

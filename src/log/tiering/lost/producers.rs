@@ -7,7 +7,7 @@ use highwater_records::format::tier_manifest::{ObjectPart, RemoteSegment};
 use highwater_records::marker::read_marker;
 use highwater_records::scan::{Framing, frame, scan};
 use highwater_storage::remote::{BLOCK_BYTES, Store, StoreError};
-use highwater_types::ProducerId;
+use highwater_types::ProducerIdAndEpoch;
 
 use crate::producer_state::{ProducerState, snapshots};
 use crate::segment::remote::RemoteFolder;
@@ -34,7 +34,7 @@ impl<'a> ProducerReplay<'a> {
         for segment in segments.iter().skip_while(|old| old.modified.get() < start_ms) {
             let object = self.folder.name_of(segment);
             match replay(self.store, &object, segment.len(ObjectPart::Log), &mut self.producers) {
-                // A running broker has deleted it since the listing.
+                // It stands for a gap, or a running broker has deleted it since the listing.
                 Err(StoreError::NotFound(_)) => {}
                 replayed => replayed?,
             }
@@ -42,10 +42,14 @@ impl<'a> ProducerReplay<'a> {
         Ok(())
     }
 
-    pub(super) fn open_transactions(&self) -> Vec<ProducerId> {
+    pub(super) fn add_batches(&mut self, bytes: &[u8]) {
+        apply(bytes, &mut self.producers);
+    }
+
+    pub(super) fn open_transactions(&self) -> Vec<ProducerIdAndEpoch> {
         let all = self.producers.sorted();
         let open = all.filter(|(_, producer)| producer.transaction_first_offset.is_some());
-        open.map(|(id, _)| id).collect()
+        open.map(|(id, producer)| ProducerIdAndEpoch { id, epoch: producer.epoch }).collect()
     }
 
     pub(super) fn snapshot(&self) -> Vec<u8> {
@@ -64,13 +68,7 @@ fn replay(
     let mut read_bytes = BLOCK_BYTES;
     while position < len {
         let bytes = store.get(object, position..len.min(position + read_bytes))?;
-        let mut consumed = 0;
-        for (_, batch) in scan(&bytes) {
-            consumed += batch.bytes().len();
-            if let Some(header) = batch.header().filter(|_| batch.verify().is_ok()) {
-                producers.apply(&header, read_marker(&header, batch.bytes()));
-            }
-        }
+        let consumed = apply(&bytes, producers);
         position += consumed as u64;
         match frame(&bytes[consumed..]) {
             Framing::Partial(needed) if consumed > 0 || needed as u64 > read_bytes => {
@@ -83,4 +81,16 @@ fn replay(
         }
     }
     Ok(())
+}
+
+/// Applies the valid ones of the whole batches in `bytes`, and returns the size of all of those.
+fn apply(bytes: &[u8], producers: &mut ProducerState) -> usize {
+    let mut consumed = 0;
+    for (_, batch) in scan(bytes) {
+        consumed += batch.bytes().len();
+        if let Some(header) = batch.header().filter(|_| batch.verify().is_ok()) {
+            producers.apply(&header, read_marker(&header, batch.bytes()));
+        }
+    }
+    consumed
 }

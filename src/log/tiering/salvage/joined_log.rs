@@ -136,12 +136,12 @@ impl JoinedLog {
     }
 
     /// True if there was damage after the last section of this log.
-    pub(super) fn may_be_longer(&self, doubt: &Doubt) -> bool {
+    fn may_be_longer(&self, doubt: &Doubt) -> bool {
         self.doubts_cleared < doubt.count
     }
 
     /// Covers the next offsets with empty batches.
-    pub(super) fn leave_out(&mut self, offsets: i64, emit: Emit<'_>) -> io::Result<()> {
+    fn leave_out(&mut self, offsets: i64, emit: Emit<'_>) -> io::Result<()> {
         let end = self.end.plus(offsets);
         while self.end < end {
             let next = end.min(self.end.plus(SEGMENT_OFFSETS_MAX));

@@ -33,6 +33,13 @@ impl SourceWal {
         Ok(Self(newest.unwrap_or(SummaryId { wal, sequence: 1 })))
     }
 
+    /// Returns the same log from the summary before this one, if that still exists. Blocks.
+    pub fn earlier(self, store: &Store) -> io::Result<Option<Self>> {
+        let objects = store.list(&self.0.wal.to_string())?.objects;
+        let summaries = objects.iter().filter_map(|name| SummaryId::parse(name));
+        Ok(summaries.filter(|summary| *summary < self.0).max().map(Self))
+    }
+
     /// Returns what [`replay`] does, or 0 for the summary alone. Blocks.
     pub fn read(self, store: &Store, extent: Extent, visit: Visit<'_>) -> io::Result<u64> {
         let Self(summary) = self;

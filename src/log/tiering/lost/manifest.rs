@@ -1,0 +1,157 @@
+//! Rebuilds a lost manifest from the objects of its segments.
+
+use std::cmp::Reverse;
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+use highwater_records::format::tier_manifest::{
+    ObjectPart, RemoteSegment, TRAILER_LEN, TierManifest,
+};
+use highwater_storage::remote::Store;
+use highwater_storage::remote::wal::LogId;
+use highwater_types::Offset;
+
+use super::producers::ProducerReplay;
+use crate::repair::{MISSING_OFFSETS_MAX, SEGMENT_OFFSETS_MAX};
+use crate::segment::remote::RemoteFolder;
+
+/// The id of an entry for offsets that no object has. It is then given up like a lost segment.
+pub(super) const UNKNOWN_SEGMENT: u64 = 0;
+
+#[derive(Clone, Debug)]
+pub struct RebuiltManifest {
+    pub manifest: TierManifest,
+    /// The producer snapshot at the end of its last segment.
+    pub(crate) producers: Vec<u8>,
+}
+
+/// Lists the segments of a log from the trailers of its objects. Returns `None` if no object has a
+/// valid one. Blocks.
+pub fn rebuild_manifest(
+    store: &Store,
+    (topic_id, partition): LogId,
+) -> io::Result<Option<RebuiltManifest>> {
+    let mut manifest = TierManifest {
+        id: 0,
+        topic_id,
+        partition,
+        local_start: Offset::ZERO,
+        segments: Vec::new(),
+    };
+    let tails = store.read_tails(RemoteFolder::of(&manifest, None).path(), TRAILER_LEN as u64)?;
+    let decode = |(name, tail): (String, Vec<u8>)| {
+        let (manifest_id, _) = RemoteFolder::ids_in(&name)?;
+        Some((manifest_id, name, RemoteSegment::from_trailer(&tail)?))
+    };
+    let found = Vec::from_iter(tails.into_iter().filter_map(decode));
+    let Some((id, ..)) = found.iter().max_by_key(|(.., segment)| segment.end_offset) else {
+        return Ok(None);
+    };
+    manifest.id = *id;
+    let folder = RemoteFolder::of(&manifest, None);
+    let own = found.into_iter().filter(|(_, name, segment)| folder.name_of(segment) == *name);
+    for segment in best_cover(own.map(|(.., segment)| segment).collect()) {
+        let gap = manifest.tiered_end()..segment.base_offset;
+        if !manifest.segments.is_empty() && !gap.is_empty() {
+            manifest.segments.extend(fill(&gap, &segment)?);
+        }
+        manifest.segments.push(Arc::new(segment));
+    }
+    manifest.local_start = manifest.tiered_end();
+    if manifest.segments.is_empty() {
+        return Ok(None);
+    }
+    let mut replay = ProducerReplay::new(store, &folder);
+    replay.add_newest(&manifest.segments)?;
+    Ok(Some(RebuiltManifest { producers: replay.snapshot(), manifest }))
+}
+
+/// Segments overlap where compaction has replaced some, or an upload was not committed. This
+/// selects those that cover the most offsets without overlapping, and of these the most compacted
+/// (weighted interval scheduling).
+fn best_cover(mut segments: Vec<RemoteSegment>) -> Vec<RemoteSegment> {
+    segments.sort_unstable_by_key(|segment| segment.end_offset);
+    let count_before = |segment: &RemoteSegment| {
+        segments.partition_point(|earlier| earlier.end_offset <= segment.base_offset)
+    };
+    // The offsets and the bytes of the best cover by the first so many segments.
+    let mut best = vec![(0_i128, Reverse(0_u64))];
+    for (count, segment) in segments.iter().enumerate() {
+        let (offsets, Reverse(bytes)) = best[count_before(segment)];
+        let span = i128::from(segment.end_offset.get()) - i128::from(segment.base_offset.get());
+        best.push(best[count].max((offsets + span, Reverse(bytes + segment.len(ObjectPart::Log)))));
+    }
+    let mut chosen = Vec::new();
+    let mut count = segments.len();
+    while count > 0 {
+        if best[count] == best[count - 1] {
+            count -= 1;
+        } else {
+            chosen.push(segments[count - 1]);
+            count = count_before(&segments[count - 1]);
+        }
+    }
+    chosen.reverse();
+    chosen
+}
+
+/// Returns entries for the `gap` before `next`.
+fn fill(gap: &Range<Offset>, next: &RemoteSegment) -> io::Result<Vec<Arc<RemoteSegment>>> {
+    let Range { start, end } = *gap;
+    if end.get().saturating_sub(start.get()) > MISSING_OFFSETS_MAX {
+        let text = format!("a segment that ends at offset {start} is followed by one at {end}");
+        return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+    }
+    let bases = (start.get()..end.get()).step_by(SEGMENT_OFFSETS_MAX as usize).map(Offset::new);
+    let unknown = |base_offset: Offset| RemoteSegment {
+        id: UNKNOWN_SEGMENT,
+        base_offset,
+        end_offset: end.min(base_offset.plus(SEGMENT_OFFSETS_MAX)),
+        lens: [1, 0, 0, 0],
+        last_abort_marker: Offset::NONE,
+        ..*next
+    };
+    Ok(bases.map(unknown).map(Arc::new).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_types::{LeaderEpoch, Timestamp};
+
+    use super::*;
+
+    /// Each segment is its base offset, its end offset and its size.
+    fn cover(segments: &[(i64, i64, u32)]) -> Vec<(i64, i64, u32)> {
+        let segment = |&(base, end, bytes): &(i64, i64, u32)| RemoteSegment {
+            id: 0,
+            leader_epoch: LeaderEpoch::new(0),
+            base_offset: Offset::new(base),
+            end_offset: Offset::new(end),
+            lens: [bytes, 0, 0, 0],
+            checksum: 0,
+            txn_index_checksum: 0,
+            first_timestamp: Timestamp::NONE,
+            largest_timestamp: Timestamp::NONE,
+            modified: Timestamp::NONE,
+            offset_of_largest: Offset::NONE,
+            last_abort_marker: Offset::NONE,
+        };
+        let described = |segment: RemoteSegment| {
+            (segment.base_offset.get(), segment.end_offset.get(), segment.lens[0])
+        };
+        best_cover(segments.iter().map(segment).collect()).into_iter().map(described).collect()
+    }
+
+    #[test]
+    fn the_output_of_a_compaction_is_preferred_to_its_input() {
+        let segments = [(0, 4, 40), (4, 8, 40), (8, 12, 40), (0, 8, 30)];
+        assert_eq!(cover(&segments), [(0, 8, 30), (8, 12, 40)]);
+    }
+
+    #[test]
+    fn the_upload_of_an_earlier_leader_displaces_no_later_segment() {
+        let segments = [(0, 8, 10), (0, 6, 60), (6, 12, 60), (20, 24, 40)];
+        assert_eq!(cover(&segments), [(0, 6, 60), (6, 12, 60), (20, 24, 40)]);
+    }
+}
