@@ -25,7 +25,7 @@ use crate::registry::{Lookup, PartitionRegistry};
 use crate::step::off_thread;
 
 /// The remedy that `/readyz` suggests for a log that cannot be loaded.
-const REMEDY: &str = "if the log is damaged, stop the broker and run `highwater repair --data-dir DIR`, or in a cluster see `highwater cluster check`";
+const REMEDY: &str = "if the log is damaged, stop the broker and run `highwater repair --data-dir DIR`, or in a cluster see `highwater cluster check --read-segments`";
 
 /// A partition of an internal topic. It is looked up for each use, because the topic may be deleted
 /// and recreated.

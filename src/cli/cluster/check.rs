@@ -88,7 +88,7 @@ impl Survey {
     /// A broker deletes objects only after it has committed a later summary, or after their
     /// write-ahead log has been closed.
     fn is_confirmed_by(&self, later: &View) -> bool {
-        let mut suspects = self.wals.iter().filter(|wal| wal.is_damaged());
+        let mut suspects = self.wals.iter().filter(|wal| wal.may_be_outdated());
         suspects.all(|wal| later.wal(wal.id()).is_read_like(self.view.wal(wal.id())))
     }
 

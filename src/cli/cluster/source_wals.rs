@@ -176,6 +176,12 @@ impl ReadWal {
         self.unadoptable_logs().into_iter().chain(self.logs_with_lost_segments().copied()).collect()
     }
 
+    /// True if a running broker that has deleted objects may explain some of the damage.
+    pub(super) fn may_be_outdated(&self) -> bool {
+        let mut lost = self.states.values().flat_map(FoundState::lost_segments);
+        !self.unadoptable_logs().is_empty() || lost.any(|segment| !segment.exists)
+    }
+
     /// True if any running broker would adopt a log although it has lost a segment.
     pub(super) fn has_adoptable_damage(&self) -> bool {
         self.damaged_logs().len() > self.unadoptable_logs().len()
@@ -210,7 +216,8 @@ impl ReadWal {
             ));
         }
         if self.earlier.as_ref().is_some_and(|(_, logs)| logs.contains(&log)) {
-            lines.push("the newest summary is damaged, so it is read from the one before".into());
+            let text = "it is read from before the newest summary, and may include deleted records";
+            lines.push(text.to_owned());
         }
         for MissingSegment { offsets, cause, has_aborts, undecided, .. } in self.lost_segments(log)
         {

@@ -49,7 +49,7 @@ impl<M: Machine> Shard<M> {
                     coordinator,
                     shard,
                     error,
-                    "failed to load coordinator shard; its groups or transactions are unavailable; will retry; if the log is corrupt, stop the broker and run `highwater repair --data-dir DIR`, or in a cluster see `highwater cluster check`"
+                    "failed to load coordinator shard; its groups or transactions are unavailable; will retry; if the log is corrupt, stop the broker and run `highwater repair --data-dir DIR`, or in a cluster see `highwater cluster check --read-segments`"
                 );
                 None
             }

@@ -4,6 +4,7 @@
 //! transaction which must have ended in it, because readers that replay the batches would otherwise
 //! give such a transaction the outcome of its producer's next one.
 
+mod later;
 mod manifest;
 mod producers;
 mod replacement;
@@ -16,12 +17,12 @@ use std::sync::Arc;
 use highwater_records::format::tier_manifest::{
     ObjectPart, RemoteSegment, TRAILER_LEN, TierManifest,
 };
-use highwater_records::format::{aborted_index, producer_snapshot};
 use highwater_storage::checksum::crc32c_append;
 use highwater_storage::remote::wal::LogState;
 use highwater_storage::remote::{Store, StoreError};
-use highwater_types::{Offset, ProducerId, ProducerIdAndEpoch};
+use highwater_types::{Offset, ProducerId};
 
+use self::later::Later;
 use self::manifest::UNKNOWN_SEGMENT;
 pub use self::manifest::{RebuiltManifest, rebuild_manifest};
 use self::producers::ProducerReplay;
@@ -42,6 +43,8 @@ pub enum SegmentCheck {
 pub struct MissingSegment {
     pub offsets: Range<Offset>,
     pub cause: String,
+    /// Its object is damaged, so no deletion explains the loss.
+    pub exists: bool,
     /// Without its markers, aborted records of earlier segments are taken for committed ones.
     pub has_aborts: bool,
     /// The producers whose transaction was open before it, if there are more of them than it has
@@ -68,24 +71,26 @@ pub fn missing_segments(
     let mut lost = Vec::new();
     for segment in &manifest.segments {
         let object = folder.name_of(segment);
-        match defect(store, &object, segment, sizes.get(&object).copied(), check)? {
-            Some(cause) => lost.push((intact.len(), segment, cause)),
+        let size = sizes.get(&object).copied();
+        match defect(store, &object, segment, size, check, !lost.is_empty())? {
+            Some(cause) => lost.push((intact.len(), segment, cause, size.is_some())),
             None => intact.push(Arc::clone(segment)),
         }
     }
     let mut missing = Vec::new();
     let mut replay = ProducerReplay::new(store, &folder);
     let mut replayed_to = 0;
-    for (at, segment, cause) in lost {
+    for (at, segment, cause, exists) in lost {
         replay.add_newest(&intact[std::mem::replace(&mut replayed_to, at)..at])?;
         let later = Later { store, folder: &folder, segments: &intact[at..], state };
-        let ended = later.without_continued(replay.open_transactions(), segment.base_offset)?;
+        let ended = later.committed_in(segment, replay.open_transactions())?;
         let replacement = ReplacementSegment::of(segment, &folder, state, &ended)?;
         replay.add_batches(replacement.batches());
         let undecided = ended.iter().filter(|_| replacement.marker_count < ended.len());
         missing.push(MissingSegment {
             offsets: segment.base_offset..segment.end_offset,
             cause,
+            exists,
             has_aborts: segment.last_abort_marker > Offset::NONE,
             undecided: undecided.map(|producer| producer.id).collect(),
             replacement,
@@ -107,72 +112,37 @@ pub fn give_up(manifest: &[u8], missing: &[MissingSegment]) -> io::Result<Vec<u8
     Ok(manifest.encode())
 }
 
-/// Says what is wrong with the object of a segment, which is listed with `size`.
+/// Says what is wrong with the object of a segment, which is listed with `size`. The
+/// transaction index of one that `follows_loss` decides outcomes, so it is always verified.
 fn defect(
     store: &Store,
     object: &str,
     segment: &RemoteSegment,
     size: Option<u64>,
     check: SegmentCheck,
+    follows_loss: bool,
 ) -> Result<Option<String>, StoreError> {
-    let len = segment.range(ObjectPart::TransactionIndex).end;
+    let index = segment.range(ObjectPart::TransactionIndex);
+    let len = index.end;
+    let (verified, expected) = match check {
+        SegmentCheck::Checksum => (0..len, segment.checksum),
+        SegmentCheck::Size if follows_loss => (index, segment.txn_index_checksum),
+        SegmentCheck::Size => (0..0, 0),
+    };
     let problem = match size {
         _ if segment.len(ObjectPart::Log) == 0 => return Ok(None),
         None if segment.id == UNKNOWN_SEGMENT => return Ok(Some("no object has them".to_owned())),
         None => "does not exist",
         Some(size) if size != len + TRAILER_LEN as u64 => "has the wrong size",
-        Some(_) if check == SegmentCheck::Size => return Ok(None),
-        Some(_) if checksum_of(store, object, len)? == segment.checksum => return Ok(None),
+        Some(_) if checksum_of(store, object, verified)? == expected => return Ok(None),
         Some(_) => "has a wrong checksum",
     };
     Ok(Some(format!("the object {object} {problem}")))
 }
 
-fn checksum_of(store: &Store, object: &str, len: u64) -> Result<u32, StoreError> {
-    (0..len).step_by(READ_BYTES as usize).try_fold(0, |checksum, position| {
-        Ok(crc32c_append(checksum, &store.get(object, position..len.min(position + READ_BYTES))?))
+fn checksum_of(store: &Store, object: &str, bytes: Range<u64>) -> Result<u32, StoreError> {
+    let end = bytes.end;
+    bytes.step_by(READ_BYTES as usize).try_fold(0, |checksum, position| {
+        Ok(crc32c_append(checksum, &store.get(object, position..end.min(position + READ_BYTES))?))
     })
-}
-
-/// What follows a lost segment.
-struct Later<'a> {
-    store: &'a Store,
-    folder: &'a RemoteFolder,
-    segments: &'a [Arc<RemoteSegment>],
-    state: &'a LogState<'a>,
-}
-
-impl Later<'_> {
-    /// Removes those of the transactions that are `open` at `offset` which are aborted in a later
-    /// segment, or still open after the last one. A commit marker is right for the others, wherever
-    /// their own is.
-    fn without_continued(
-        &self,
-        mut open: Vec<ProducerIdAndEpoch>,
-        offset: Offset,
-    ) -> io::Result<Vec<ProducerIdAndEpoch>> {
-        for producer in producer_snapshot::decode(self.state.producers).unwrap_or_default() {
-            if producer.transaction_first_offset.is_some_and(|first| first < offset) {
-                open.retain(|open| open.id != producer.producer_id);
-            }
-        }
-        for segment in self.segments {
-            let index = segment.range(ObjectPart::TransactionIndex);
-            if open.is_empty() || index.is_empty() {
-                continue;
-            }
-            let object = self.folder.name_of(segment);
-            let bytes = self.store.get(&object, index)?;
-            let aborted = aborted_index::decode(&bytes, segment.base_offset).map_err(|damage| {
-                io::Error::new(io::ErrorKind::InvalidData, format!("{object}: {damage}"))
-            })?;
-            for entry in aborted.iter().filter(|entry| entry.first_offset < offset) {
-                open.retain(|open| open.id != entry.producer_id);
-            }
-            if aborted.last().is_some_and(|last| last.last_stable_offset >= offset) {
-                break;
-            }
-        }
-        Ok(open)
-    }
 }

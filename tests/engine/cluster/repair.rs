@@ -303,6 +303,44 @@ fn a_transaction_before_a_lost_segment_keeps_its_outcome() {
     }
 }
 
+/// Five producers have a transaction open before a lost segment with four offsets.
+#[test]
+fn only_the_transactions_that_need_a_marker_take_the_offsets_of_a_lost_segment() {
+    let cluster = Cluster::new(&[SHORT_LOG]);
+    let mut leader = cluster.start();
+    leader.create(&[]);
+    leader.produce(3);
+    (1..=5).for_each(|producer| leader.produce_in_transaction(producer, 0..1));
+    leader.end_transaction(5, true);
+    // The other transactions hide this marker from the reader that records it.
+    leader.produced.push(Vec::new());
+    leader.produce(3);
+    (1..=4).for_each(|producer| leader.end_transaction(producer, true));
+    leader.produce_in_transaction(5, 1..2);
+    leader.end_transaction(5, false);
+    leader.produce(10);
+    cluster.replace_after_uploads(leader).stop();
+    remove_segment(&cluster, 8);
+    cluster.run(&["repair", "--execute"]).unwrap();
+    assert_eq!(aborted(&exported(&cluster, &[])), [16]);
+}
+
+#[test]
+fn a_damaged_transaction_index_decides_no_outcome() {
+    let cluster = Cluster::new(&[SHORT_LOG]);
+    let mut leader = cluster.start();
+    leader.create(&[]);
+    leader.produce_in_transaction(7, 0..10);
+    leader.end_transaction(7, false);
+    leader.produce(11);
+    cluster.replace_after_uploads(leader).stop();
+    remove_segment(&cluster, 4);
+    // The last byte of the producer id, 25 bytes before the trailer.
+    copies_of_segment(&cluster, 8).iter().for_each(|copy| flip_bit(copy, 125));
+    assert!(cluster.run(&["repair"]).unwrap().contains("has a wrong checksum"));
+    cluster.run(&["repair", "--execute"]).unwrap_err();
+}
+
 #[test]
 fn a_changed_segment_is_found_by_reading_it() {
     let cluster = tiered_cluster();

@@ -3,8 +3,9 @@
 use std::io;
 use std::sync::Arc;
 
+use highwater_records::batch::BatchHeader;
 use highwater_records::format::tier_manifest::{ObjectPart, RemoteSegment};
-use highwater_records::marker::read_marker;
+use highwater_records::marker::{EndMarker, read_marker};
 use highwater_records::scan::{Framing, frame, scan};
 use highwater_storage::remote::{BLOCK_BYTES, Store, StoreError};
 use highwater_types::ProducerIdAndEpoch;
@@ -15,6 +16,8 @@ use crate::segment::remote::RemoteFolder;
 /// Longer than the default limits for a retry and for a transaction. Replaying all segments would
 /// keep a large partition without a leader for hours.
 const REPLAYED_MS: i64 = 60 * 60 * 1_000;
+
+type Visit<'a> = &'a mut dyn FnMut(&BatchHeader, Option<EndMarker>);
 
 pub(super) struct ProducerReplay<'a> {
     store: &'a Store,
@@ -33,7 +36,8 @@ impl<'a> ProducerReplay<'a> {
         let start_ms = end_ms.saturating_sub(REPLAYED_MS);
         for segment in segments.iter().skip_while(|old| old.modified.get() < start_ms) {
             let object = self.folder.name_of(segment);
-            match replay(self.store, &object, segment.len(ObjectPart::Log), &mut self.producers) {
+            let apply = &mut |header: &_, marker| _ = self.producers.apply(header, marker);
+            match replay(self.store, &object, segment.len(ObjectPart::Log), apply) {
                 // It stands for a gap, or a running broker has deleted it since the listing.
                 Err(StoreError::NotFound(_)) => {}
                 replayed => replayed?,
@@ -43,7 +47,7 @@ impl<'a> ProducerReplay<'a> {
     }
 
     pub(super) fn add_batches(&mut self, bytes: &[u8]) {
-        apply(bytes, &mut self.producers);
+        visit_valid(bytes, &mut |header, marker| _ = self.producers.apply(header, marker));
     }
 
     pub(super) fn open_transactions(&self) -> Vec<ProducerIdAndEpoch> {
@@ -57,18 +61,18 @@ impl<'a> ProducerReplay<'a> {
     }
 }
 
-/// Applies the valid batches among the first `len` bytes of an object.
-fn replay(
+/// Visits the valid batches among the first `len` bytes of an object.
+pub(super) fn replay(
     store: &Store,
     object: &str,
     len: u64,
-    producers: &mut ProducerState,
+    visit: Visit<'_>,
 ) -> Result<(), StoreError> {
     let mut position = 0;
     let mut read_bytes = BLOCK_BYTES;
     while position < len {
         let bytes = store.get(object, position..len.min(position + read_bytes))?;
-        let consumed = apply(&bytes, producers);
+        let consumed = visit_valid(&bytes, visit);
         position += consumed as u64;
         match frame(&bytes[consumed..]) {
             Framing::Partial(needed) if consumed > 0 || needed as u64 > read_bytes => {
@@ -83,13 +87,13 @@ fn replay(
     Ok(())
 }
 
-/// Applies the valid ones of the whole batches in `bytes`, and returns the size of all of those.
-fn apply(bytes: &[u8], producers: &mut ProducerState) -> usize {
+/// Visits the valid ones of the whole batches in `bytes`, and returns the size of all of those.
+fn visit_valid(bytes: &[u8], visit: Visit<'_>) -> usize {
     let mut consumed = 0;
     for (_, batch) in scan(bytes) {
         consumed += batch.bytes().len();
         if let Some(header) = batch.header().filter(|_| batch.verify().is_ok()) {
-            producers.apply(&header, read_marker(&header, batch.bytes()));
+            visit(&header, read_marker(&header, batch.bytes()));
         }
     }
     consumed

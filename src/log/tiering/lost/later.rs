@@ -1,0 +1,87 @@
+//! Tells from the rest of a log which transactions have ended in a lost segment.
+
+use std::collections::HashMap;
+use std::io;
+use std::sync::Arc;
+
+use highwater_records::format::tier_manifest::{ObjectPart, RemoteSegment};
+use highwater_records::format::{aborted_index, producer_snapshot};
+use highwater_storage::remote::Store;
+use highwater_storage::remote::wal::LogState;
+use highwater_types::{Offset, ProducerIdAndEpoch, TransactionResult};
+
+use super::producers::replay;
+use crate::segment::remote::RemoteFolder;
+
+/// What follows a lost segment.
+pub(super) struct Later<'a> {
+    pub(super) store: &'a Store,
+    pub(super) folder: &'a RemoteFolder,
+    /// Their transaction indexes have been verified.
+    pub(super) segments: &'a [Arc<RemoteSegment>],
+    pub(super) state: &'a LogState<'a>,
+}
+
+impl Later<'_> {
+    /// Returns those of the transactions that are `open` before `lost` which get a commit marker in
+    /// its place. Blocks.
+    pub(super) fn committed_in(
+        &self,
+        lost: &RemoteSegment,
+        open: Vec<ProducerIdAndEpoch>,
+    ) -> io::Result<Vec<ProducerIdAndEpoch>> {
+        let mut committed = self.without_continued(open, lost.base_offset)?;
+        let offsets = lost.end_offset.get().saturating_sub(lost.base_offset.get());
+        // If there is no room for all markers, leave out those that the next marker makes needless.
+        let mut next_outcomes = HashMap::new();
+        for segment in self.segments {
+            if committed.len() as i64 <= offsets {
+                break;
+            }
+            let object = self.folder.name_of(segment);
+            replay(self.store, &object, segment.len(ObjectPart::Log), &mut |header, marker| {
+                if let Some(marker) = marker
+                    && committed.iter().any(|producer| producer.id == header.producer_id)
+                {
+                    next_outcomes.entry(header.producer_id).or_insert(marker.outcome);
+                }
+            })?;
+            committed
+                .retain(|open| next_outcomes.get(&open.id) != Some(&TransactionResult::Commit));
+        }
+        Ok(committed)
+    }
+
+    /// Removes those of the transactions that are `open` at `offset` which are aborted in a later
+    /// segment, or still open after the last one. A commit marker is right for the others, wherever
+    /// their own is.
+    fn without_continued(
+        &self,
+        mut open: Vec<ProducerIdAndEpoch>,
+        offset: Offset,
+    ) -> io::Result<Vec<ProducerIdAndEpoch>> {
+        for producer in producer_snapshot::decode(self.state.producers).unwrap_or_default() {
+            if producer.transaction_first_offset.is_some_and(|first| first < offset) {
+                open.retain(|open| open.id != producer.producer_id);
+            }
+        }
+        for segment in self.segments {
+            let index = segment.range(ObjectPart::TransactionIndex);
+            if open.is_empty() || index.is_empty() {
+                continue;
+            }
+            let object = self.folder.name_of(segment);
+            let bytes = self.store.get(&object, index)?;
+            let aborted = aborted_index::decode(&bytes, segment.base_offset).map_err(|damage| {
+                io::Error::new(io::ErrorKind::InvalidData, format!("{object}: {damage}"))
+            })?;
+            for entry in aborted.iter().filter(|entry| entry.first_offset < offset) {
+                open.retain(|open| open.id != entry.producer_id);
+            }
+            if aborted.last().is_some_and(|last| last.last_stable_offset >= offset) {
+                break;
+            }
+        }
+        Ok(open)
+    }
+}
