@@ -8,6 +8,7 @@ use highwater_storage::OpenDirectoryError;
 use highwater_storage::remote::RemoteStorage;
 
 use super::OpenBroker;
+use super::startup::Purpose;
 use crate::Broker;
 use crate::peer_routes::routes;
 use crate::peers::{PeerListener, Peers};
@@ -37,6 +38,7 @@ impl Broker {
             args,
             Some(storage),
             Some((Arc::clone(&wal), peers)),
+            Purpose::Serve,
         )?;
         broker.stop_when_deposed(wal);
         let coordinators = Arc::downgrade(&broker.coordinators);

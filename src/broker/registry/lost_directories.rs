@@ -15,8 +15,9 @@ use highwater_types::{DirectoryId, Offset, PartitionIndex, TopicPartition};
 
 use super::missing::{MissingCause, MissingLog};
 use super::open::fail_if_unsynced;
-use super::{ClosedPartition, PartitionRegistry};
+use super::{ClosedPartition, Lookup, PartitionRegistry};
 use crate::log_dir::LogDir;
+use crate::partition::Partition;
 
 /// True if the directory with this id is given up, and is not one of the `usable` ones.
 pub(crate) fn is_lost(settings: &BrokerSettings, usable: &[Arc<LogDir>], id: DirectoryId) -> bool {
@@ -33,6 +34,20 @@ impl PartitionRegistry {
         let state = topic.and_then(|topic| topic.partition(name.partition));
         let assigned = state.and_then(|state| state.directory_of(self.settings.node_id));
         assigned.is_some_and(|id| is_lost(&self.settings, self.directories(), id))
+    }
+
+    /// Opens the logs that replace lost ones. Each failure is reported as for a request. Blocks.
+    pub(crate) fn open_replacements(self: &Arc<Self>) -> Vec<Arc<Partition>> {
+        if self.settings.lost_directory_ids().is_empty() {
+            return Vec::new();
+        }
+        let open =
+            |name: TopicPartition| match self.find_by_name(name.topic.as_str(), name.partition) {
+                Lookup::Closed(closed) => closed.ensure_open().ok(),
+                Lookup::Open(_) | Lookup::Unknown => None,
+            };
+        let names = self.placement.stored_partitions().into_iter().map(|(name, _)| name);
+        names.filter(|name| self.is_of_lost_directory(name)).filter_map(open).collect()
     }
 
     /// Returns the partitions of lost directories that have no copy, spread like new ones.

@@ -130,16 +130,14 @@ impl PartitionRegistry {
         }
     }
 
-    /// Reports an unopened partition if its directory is a symbolic link or its log is missing, and
-    /// opens it if it replaces a lost log. Blocks.
+    /// Reports an unopened partition if its directory is a symbolic link or its log is missing.
+    /// Blocks.
     pub(crate) fn check_directory_of(self: &Arc<Self>, name: &TopicPartition) {
         let image = self.metadata.image();
         let Some(topic) = image.topic(name.topic.as_str()) else { return };
         let Some(directory) = self.placement.found(&name.topic, name.partition) else { return };
         let path = directory.path().join(name.to_string());
-        if self.is_of_lost_directory(name)
-            || !matches!(self.find_missing(&directory, name, topic.id), Ok(None))
-        {
+        if !matches!(self.find_missing(&directory, name, topic.id), Ok(None)) {
             if let Lookup::Closed(closed) = self.find_replica(topic, name.partition) {
                 // `open` checks again under the slot's lock, and reports the failure.
                 let _ = closed.ensure_open();

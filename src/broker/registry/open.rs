@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use highwater_env::{Mistake, is_out_of_descriptors, is_path_error, is_resource_exhausted};
-use highwater_log::tiering::LogImport;
+use highwater_log::tiering::{LogImport, update_outdated_copy};
 use highwater_log::{
     ACCEPT_LOST_START, Evidence, Log, LogStartCheckpoint, OpenError, OpenLog, StartMode,
 };
@@ -305,6 +305,12 @@ impl ClosedPartition {
             return Err(OpenError::Damaged { file: path, reason }.into());
         }
         self.check_no_held_batches(log_dir)?;
+        let replaces_lost_log = self.registry.is_of_lost_directory(&name);
+        if replaces_lost_log {
+            let store = self.registry.remote_storage().map(|storage| storage.store.as_ref());
+            update_outdated_copy(log_dir.env().files.as_ref(), &path, store)
+                .map_err(|source| io_error(path.clone(), source))?;
+        }
         let params = OpenParams {
             start: log_dir.start_mode(&name),
             evidence: log_dir.evidence(&name),
@@ -317,7 +323,7 @@ impl ClosedPartition {
         };
         let opened = self.open_log(log_dir, &params);
         let mut log = opened.inspect_err(|_| log_dir.note_failed_open(&name))?;
-        if self.registry.is_of_lost_directory(&name) {
+        if replaces_lost_log {
             self.replace_lost_log(log_dir, &mut log)
                 .inspect_err(|_| log_dir.note_failed_open(&name))?;
         }

@@ -165,10 +165,12 @@ impl Repair<'_> {
         lost_start: Option<Range<Offset>>,
     ) -> Result<(), CommandError> {
         found.findings.iter().try_for_each(|finding| self.print_line(&format!("  {finding}")))?;
+        let gap =
+            if broker.partitions.is_of_lost_directory(&log.name) { SKIPPED_OFFSETS } else { 0 };
         for strategy in self.arguments.strategies_to_show() {
             let plan = strategy.plan(found.clone());
             let decisions = Decisions::of(&plan, &log.name, broker, self.arguments);
-            self.print_plan(strategy, &plan, &decisions)?;
+            self.print_plan(strategy, &plan, gap, &decisions)?;
             if !self.arguments.execute || self.arguments.strategy().is_none() {
                 continue;
             }
@@ -198,11 +200,12 @@ impl Repair<'_> {
         &mut self,
         strategy: Strategy,
         plan: &Survey,
+        gap: i64,
         decisions: &Decisions,
     ) -> Result<(), CommandError> {
         let flag = strategy.flag();
         let lost = format_offsets(&plan.lost_offsets());
-        let end = plan.end;
+        let end = plan.end.plus(gap);
         self.print_line(&format!("  {flag} loses {lost}; the next record gets offset {end}"))?;
         decisions.lines().iter().try_for_each(|line| self.print_line(&format!("    {line}")))
     }

@@ -6,6 +6,7 @@
 
 mod later;
 mod manifest;
+mod outdated_copy;
 mod producers;
 mod replacement;
 
@@ -25,6 +26,7 @@ use highwater_types::{Offset, ProducerId};
 use self::later::Later;
 use self::manifest::UNKNOWN_SEGMENT;
 pub use self::manifest::{RebuiltManifest, rebuild_manifest};
+pub use self::outdated_copy::update_outdated_copy;
 use self::producers::ProducerReplay;
 pub use self::replacement::ReplacementSegment;
 use crate::segment::remote::RemoteFolder;

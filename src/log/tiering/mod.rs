@@ -8,7 +8,7 @@
 //! - `recall` makes remote segments local again.
 //! - `export` and `import` carry a log from one leader of a cluster to the next. `salvage`
 //!   verifies it in between.
-//! - `lost` finds and gives up lost segments, and rebuilds a lost manifest.
+//! - `lost` finds and gives up lost segments, and rebuilds a lost or outdated manifest.
 //!
 //! No lock is held during a request to the store. The manifest lock is taken after the cleaning
 //! lock and before the appender's lock.
@@ -38,7 +38,7 @@ pub use self::commit::ManifestLock;
 pub use self::import::{LogImport, LogImports};
 pub use self::lost::{
     MissingSegment, RebuiltManifest, ReplacementSegment, SegmentCheck, give_up, missing_segments,
-    rebuild_manifest,
+    rebuild_manifest, update_outdated_copy,
 };
 pub use self::salvage::{Findings, Loss, Salvaged, salvage, salvage_from};
 pub use self::sweep::delete_unknown_topics;

@@ -14,7 +14,7 @@ mod group_transactions;
 mod letter_case;
 mod log_dirs;
 mod missing_logs;
-mod moved_by_hand;
+pub mod moved_by_hand;
 mod produce_fetch;
 mod producer_memory;
 mod reconciliation;

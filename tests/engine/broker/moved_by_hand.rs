@@ -2,17 +2,19 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use highwater::broker::DeleteRecords;
 use highwater::cli::CommandLine;
 use highwater::config::{Sources, load};
-use highwater::env::{Disk, FileSystem};
-use highwater::types::{Offset, TransactionVersion};
+use highwater::env::{Disk, FileSystem, ManualClock};
+use highwater::types::{Offset, Timestamp, TransactionResult, TransactionVersion};
 use tempfile::TempDir;
 
-use crate::support::broker::{BrokerRun, Node, only};
-use crate::support::transactions::Producer;
+use super::reconciliation::{committed, wait_until};
+use crate::support::broker::{BrokerRun, Node, now, only};
+use crate::support::transactions::{Producer, describe};
 
 const LOG_STARTS: &str = "log-start-offset-checkpoint";
 
@@ -218,7 +220,7 @@ async fn a_moved_log_waits_for_its_previous_directory_or_for_consent() {
     }
 }
 
-fn copy_directory(from: &Path, to: &Path) {
+pub fn copy_directory(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
         let target = to.join(entry.file_name());
@@ -378,6 +380,39 @@ async fn an_outdated_copy_of_the_coordinators_log_gives_out_no_epoch_again() {
     let run = node.start();
     assert_ne!(Producer::init(&run, "x", TransactionVersion::V1).await.identity.id, lost.id);
     run.stop().await;
+}
+
+/// In version 1 both transactions have the same epoch. The later one times out during the outage.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_at_the_end_of_a_copy_does_not_get_the_outcome_of_the_next() {
+    for version in [TransactionVersion::V1, TransactionVersion::V2] {
+        let clock = Arc::new(ManualClock::with_timers(Timestamp::new(now())));
+        let mut node =
+            Node { clock: Arc::<ManualClock>::clone(&clock), ..Node::with_directories(2) };
+        node.directories.skip_verification();
+        node.set(&[("transaction.state.log.num.partitions", "1")]);
+        let run = node.start();
+        let mut producer = Producer::init(&run, "x", version).await;
+        run.create("t", 1, &[]);
+        producer.begin(&run, &clock).await;
+        let [first, second] = node.paths().try_into().unwrap();
+        let copy = tempfile::tempdir().unwrap();
+        copy_directory(&second.join("t-0"), copy.path());
+        clock.advance_ms(1_000);
+        producer.end(&run, TransactionResult::Commit).await;
+        wait_until(async || !describe(&run, "x").await.state.is_ending()).await;
+        producer.begin(&run, &clock).await;
+        run.stop().await;
+
+        clock.advance_ms(3_600_000);
+        node.directories.replace_last(tempfile::tempdir().unwrap());
+        copy_directory(copy.path(), &first.join("t-0"));
+        let refusal = node.try_start().err().expect("a refusal").to_string();
+        give_up(&mut node, &refusal);
+        let run = node.start();
+        assert_eq!(committed(&run).await, [0], "{version:?}");
+        run.stop().await;
+    }
 }
 
 /// The directory of the deleted topic's log was away, and still has that log and its checkpoints.

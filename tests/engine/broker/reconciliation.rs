@@ -96,7 +96,7 @@ async fn advance_until(clock: &ManualClock, holds: impl Fn() -> bool) {
 }
 
 /// Waits until no transaction is open, and returns the offsets that a consumer gets.
-async fn committed(run: &BrokerRun) -> Vec<i64> {
+pub(super) async fn committed(run: &BrokerRun) -> Vec<i64> {
     wait_until(async || first_open(run).is_none()).await;
     consume(&view(run), Isolation::ReadCommitted).offsets
 }

@@ -5,6 +5,7 @@ pub mod commands;
 mod deletion;
 mod faults;
 mod format;
+mod lost_disk;
 pub mod node;
 pub mod reads;
 mod uploads;
