@@ -75,14 +75,14 @@ pub fn missing_segments(
         let object = folder.name_of(segment);
         let size = sizes.get(&object).copied();
         match defect(store, &object, segment, size, check, !lost.is_empty())? {
-            Some(cause) => lost.push((intact.len(), segment, cause, size.is_some())),
+            Some(defect) => lost.push((intact.len(), segment, defect)),
             None => intact.push(Arc::clone(segment)),
         }
     }
     let mut missing = Vec::new();
     let mut replay = ProducerReplay::new(store, &folder);
     let mut replayed_to = 0;
-    for (at, segment, cause, exists) in lost {
+    for (at, segment, defect) in lost {
         replay.add_newest(&intact[std::mem::replace(&mut replayed_to, at)..at])?;
         let later = Later { store, folder: &folder, segments: &intact[at..], state };
         let ended = later.committed_in(segment, replay.open_transactions())?;
@@ -91,8 +91,8 @@ pub fn missing_segments(
         let undecided = ended.iter().filter(|_| replacement.marker_count < ended.len());
         missing.push(MissingSegment {
             offsets: segment.base_offset..segment.end_offset,
-            cause,
-            exists,
+            cause: defect.describe(&folder.name_of(segment)),
+            exists: matches!(defect, Defect::Size | Defect::Checksum),
             has_aborts: segment.last_abort_marker > Offset::NONE,
             undecided: undecided.map(|producer| producer.id).collect(),
             replacement,
@@ -114,6 +114,26 @@ pub fn give_up(manifest: &[u8], missing: &[MissingSegment]) -> io::Result<Vec<u8
     Ok(manifest.encode())
 }
 
+#[derive(Clone, Copy, Debug)]
+enum Defect {
+    /// In a rebuilt manifest.
+    Gap,
+    Absent,
+    Size,
+    Checksum,
+}
+
+impl Defect {
+    fn describe(self, object: &str) -> String {
+        match self {
+            Self::Gap => "no object has them".to_owned(),
+            Self::Absent => format!("the object {object} does not exist"),
+            Self::Size => format!("the object {object} has the wrong size"),
+            Self::Checksum => format!("the object {object} has a wrong checksum"),
+        }
+    }
+}
+
 /// Says what is wrong with the object of a segment, which is listed with `size`. The
 /// transaction index of one that `follows_loss` decides outcomes, so it is always verified.
 fn defect(
@@ -123,7 +143,7 @@ fn defect(
     size: Option<u64>,
     check: SegmentCheck,
     follows_loss: bool,
-) -> Result<Option<String>, StoreError> {
+) -> Result<Option<Defect>, StoreError> {
     let index = segment.range(ObjectPart::TransactionIndex);
     let len = index.end;
     let (verified, expected) = match check {
@@ -131,15 +151,16 @@ fn defect(
         SegmentCheck::Size if follows_loss => (index, segment.txn_index_checksum),
         SegmentCheck::Size => (0..0, 0),
     };
-    let problem = match size {
-        _ if segment.len(ObjectPart::Log) == 0 => return Ok(None),
-        None if segment.id == UNKNOWN_SEGMENT => return Ok(Some("no object has them".to_owned())),
-        None => "does not exist",
-        Some(size) if size != len + TRAILER_LEN as u64 => "has the wrong size",
-        Some(_) if checksum_of(store, object, verified)? == expected => return Ok(None),
-        Some(_) => "has a wrong checksum",
-    };
-    Ok(Some(format!("the object {object} {problem}")))
+    Ok(match size {
+        _ if segment.len(ObjectPart::Log) == 0 => None,
+        None if segment.id == UNKNOWN_SEGMENT => Some(Defect::Gap),
+        None => Some(Defect::Absent),
+        Some(size) if size != len + TRAILER_LEN as u64 => Some(Defect::Size),
+        Some(_) => match checksum_of(store, object, verified) {
+            Err(StoreError::NotFound(_)) => Some(Defect::Absent),
+            checksum => (checksum? != expected).then_some(Defect::Checksum),
+        },
+    })
 }
 
 fn checksum_of(store: &Store, object: &str, bytes: Range<u64>) -> Result<u32, StoreError> {
