@@ -64,7 +64,7 @@ impl Broker {
         &self,
         queries: &[OutcomeQuery],
     ) -> Vec<Option<RecordedOutcome>> {
-        self.coordinators.read_outcomes(queries)
+        self.partitions.read_outcomes(queries)
     }
 
     /// Stops the transaction coordinator. Pending and future requests fail with NOT_COORDINATOR.

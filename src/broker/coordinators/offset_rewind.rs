@@ -17,7 +17,6 @@ use highwater_metadata::Topic;
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex};
 
 use super::Coordinators;
-use super::shards::shards_on_disk;
 use crate::internal_topics::CONSUMER_OFFSETS;
 use crate::partition::Partition;
 use crate::registry::Lookup;
@@ -75,7 +74,7 @@ impl Coordinators {
     async fn rewind_offsets(&self, ends: &Arc<RecoveredEnds>) {
         let mut missing = match ends.is_empty() {
             true => Vec::new(),
-            false => shards_on_disk(&self.metadata.image(), &self.partitions, CONSUMER_OFFSETS),
+            false => self.partitions.shards_on_disk(&self.metadata.image(), CONSUMER_OFFSETS),
         };
         let mut backoff = RETRY_BACKOFF;
         loop {

@@ -8,7 +8,6 @@ use highwater_coordinator::machine::Machine;
 use highwater_coordinator::runtime::{
     CallError, Coordinator, Inspected, NewCoordinator, ShardLog, ShardView, StateMemory,
 };
-use highwater_metadata::Image;
 use highwater_observe::CoordinatorOf;
 use highwater_types::PartitionIndex;
 use parking_lot::Mutex;
@@ -17,7 +16,6 @@ use super::Coordinators;
 use super::shard_log::CoordinatorLog;
 use crate::admin::topics::CreateTopicError;
 use crate::context::Context;
-use crate::registry::PartitionRegistry;
 use crate::step::{BoxFuture, Step, off_thread};
 
 /// What is needed to start a coordinator.
@@ -134,7 +132,7 @@ impl Coordinators {
         command: impl Fn() -> M::Command,
     ) -> BoxFuture<Vec<Result<M::Reply, CoordinatorError>>> {
         let coordinator = M::coordinator(self);
-        let shards = shards_on_disk(&self.metadata.image(), &self.partitions, M::TOPIC);
+        let shards = self.partitions.shards_on_disk(&self.metadata.image(), M::TOPIC);
         let pending: Vec<_> =
             shards.into_iter().map(|shard| coordinator.call(shard, command())).collect();
         Box::pin(async move {
@@ -160,7 +158,7 @@ impl Coordinators {
         }
         let shared = Arc::new((Mutex::new(initial), visit));
         let mut visited = Vec::new();
-        for shard in shards_on_disk(&image, &self.partitions, M::TOPIC) {
+        for shard in self.partitions.shards_on_disk(&image, M::TOPIC) {
             let shared = Arc::clone(&shared);
             let read = move |view: &ShardView<'_, M>| (shared.1)(&mut shared.0.lock(), view);
             visited.push(M::coordinator(self).inspect(shard, read).await);
@@ -177,7 +175,7 @@ impl Coordinators {
     /// Loads the shards that have a log in the background, so that timeouts and expiry resume after
     /// a restart, and prepared transactions complete.
     pub(super) fn load_shards_of<M: Coordinated>(&self) {
-        for shard in shards_on_disk(&self.metadata.image(), &self.partitions, M::TOPIC) {
+        for shard in self.partitions.shards_on_disk(&self.metadata.image(), M::TOPIC) {
             M::coordinator(self).load(shard);
         }
     }
@@ -187,18 +185,6 @@ impl Coordinators {
     pub(super) fn shard_of<M: Coordinated>(&self, name: &str) -> Option<PartitionIndex> {
         Some(partition_for(name, self.metadata.image().topic(M::TOPIC)?.partitions.len()))
     }
-}
-
-/// Returns the partitions of an internal topic that have a log.
-pub(super) fn shards_on_disk(
-    image: &Image,
-    partitions: &PartitionRegistry,
-    topic: &str,
-) -> Vec<PartitionIndex> {
-    let topic = image.topic(topic).filter(|_| partitions.is_coordinator());
-    let Some(topic) = topic else { return Vec::new() };
-    let all = (0..topic.partitions.len()).filter_map(|index| i32::try_from(index).ok());
-    all.map(PartitionIndex::new).filter(|index| partitions.holds(topic, *index)).collect()
 }
 
 /// Maps a key to a shard as Kafka does: the absolute value of Java's string hash, modulo the number

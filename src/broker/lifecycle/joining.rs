@@ -8,7 +8,6 @@ use highwater_storage::OpenDirectoryError;
 use highwater_storage::remote::RemoteStorage;
 
 use super::OpenBroker;
-use super::startup::Purpose;
 use crate::Broker;
 use crate::peer_routes::routes;
 use crate::peers::{PeerListener, Peers};
@@ -38,7 +37,6 @@ impl Broker {
             args,
             Some(storage),
             Some((Arc::clone(&wal), peers)),
-            Purpose::Serve,
         )?;
         broker.stop_when_deposed(wal);
         let coordinators = Arc::downgrade(&broker.coordinators);

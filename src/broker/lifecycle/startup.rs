@@ -46,12 +46,6 @@ use crate::{ADMIN_REQUESTS_MAX, Broker};
 /// A broker, the services of its components, and the moves that the previous run left unfinished.
 type Opened = (Arc<Broker>, Context, Vec<Arc<Move>>);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Purpose {
-    Serve,
-    Inspect,
-}
-
 impl Broker {
     /// Discovers the partitions in the log directories and starts the background work. Logs are
     /// opened on first use; after an unclean shutdown they are also recovered in the background.
@@ -65,8 +59,8 @@ impl Broker {
         args: OpenBroker,
         store: Option<Arc<RemoteStorage>>,
     ) -> Result<Arc<Self>, OpenDirectoryError> {
-        let (broker, context, moves) =
-            Self::open_with_interrupted_moves(args, store, None, Purpose::Serve)?;
+        let (broker, context, moves) = Self::open_with_interrupted_moves(args, store, None)?;
+        broker.partitions.open_replacements()?;
         broker.coordinators.start_reconciliation(&context);
         broker.coordinators.start_offset_rewind();
         broker.resume_moves(moves);
@@ -83,14 +77,13 @@ impl Broker {
         args: OpenBroker,
         store: Option<Arc<RemoteStorage>>,
     ) -> Result<Arc<Self>, OpenDirectoryError> {
-        Ok(Self::open_with_interrupted_moves(args, store, None, Purpose::Inspect)?.0)
+        Ok(Self::open_with_interrupted_moves(args, store, None)?.0)
     }
 
     pub(super) fn open_with_interrupted_moves(
         mut args: OpenBroker,
         store: Option<Arc<RemoteStorage>>,
         cluster: Option<(Arc<Wal>, Arc<Peers>)>,
-        purpose: Purpose,
     ) -> Result<Opened, OpenDirectoryError> {
         check_letter_case(args.env.files.as_ref(), &args.directories, &args.metadata)?;
         args.metadata.limit_size(args.settings.memory_bytes, is_internal);
@@ -116,9 +109,6 @@ impl Broker {
         let background = Background::new(&context, &sync_threads).map_err(failed)?;
         let broker =
             Arc::new_cyclic(|this| Self::assemble(this, context.clone(), background, sync_threads));
-        if purpose == Purpose::Serve {
-            broker.coordinators.restore_lost_markers(&context.partitions.open_replacements());
-        }
         if !must_join {
             broker.router.start(&broker, routes()).map_err(failed)?;
         }

@@ -17,7 +17,7 @@ use highwater_types::{
 };
 use parking_lot::MutexGuard;
 
-use super::{Appender, Partition, PartitionEvent};
+use super::{Appender, Partition, PartitionEvent, TopicPartitions};
 use crate::log_dir::open_logs::WRITER_DESCRIPTORS;
 
 /// Larger batches are appended on the blocking pool, because writing them takes a large part of a
@@ -53,6 +53,23 @@ pub enum SyncNeed {
     /// Sync now, and every response waits for it. Kafka does the same when `flush.messages` is
     /// reached.
     EveryReply,
+}
+
+impl TopicPartitions {
+    /// Applies the topic's timestamp type to a batch that the broker has built.
+    pub(crate) fn internal_batch(
+        &self,
+        bytes: Vec<u8>,
+        origin: Origin,
+        now: Timestamp,
+    ) -> ValidatedBatch<'static> {
+        let header = BatchHeader::parse(&bytes).expect("a batch that was just built has a header");
+        let batch = ValidatedBatch { header, bytes: bytes.into(), log_append_time: None, origin };
+        match self.policy().rules.timestamp_type {
+            TimestampType::CreateTime => batch,
+            TimestampType::LogAppendTime => batch.with_log_append_time(now),
+        }
+    }
 }
 
 impl Partition {
@@ -127,21 +144,7 @@ impl Partition {
         origin: Origin,
         now: Timestamp,
     ) -> Result<(Appended, SyncNeed), PartitionAppendError> {
-        self.append_batch(&self.internal_batch(bytes, origin, now), now)
-    }
-
-    fn internal_batch(
-        &self,
-        bytes: Vec<u8>,
-        origin: Origin,
-        now: Timestamp,
-    ) -> ValidatedBatch<'static> {
-        let header = BatchHeader::parse(&bytes).expect("a batch that was just built has a header");
-        let batch = ValidatedBatch { header, bytes: bytes.into(), log_append_time: None, origin };
-        match self.topic().policy().rules.timestamp_type {
-            TimestampType::CreateTime => batch,
-            TimestampType::LogAppendTime => batch.with_log_append_time(now),
-        }
+        self.append_batch(&self.topic().internal_batch(bytes, origin, now), now)
     }
 
     /// Ends a producer's transaction in this partition by appending a transaction marker (Kafka's
@@ -165,7 +168,7 @@ impl Partition {
         now: Timestamp,
     ) -> Result<bool, PartitionAppendError> {
         let bytes = build_marker(marker, now).map_err(AppendError::Io)?;
-        let batch = self.internal_batch(bytes, Origin::Marker(marker.version), now);
+        let batch = self.topic().internal_batch(bytes, Origin::Marker(marker.version), now);
         let appender = self.appender.lock();
         if appender.log.producer_in_transaction(expected.id) != Some(*expected) {
             return Ok(false);

@@ -1,23 +1,27 @@
 //! The partitions of the log directories in `highwater.lost.directory.ids`.
 //!
 //! A log that replaces one of them, whether a copy or an empty one, may end below the lost log. So
-//! it first gets a gap, and only then does the metadata assign it to its new directory. After a
-//! crash between the two steps, it gets another gap.
+//! it first gets its lost transaction markers and a gap, and only then does the metadata assign it
+//! to its new directory. After a crash between the two steps, it gets another gap.
 
 use std::io;
 use std::sync::Arc;
 
 use highwater_config::BrokerSettings;
-use highwater_log::{AppendError, Log, OpenError};
+use highwater_coordinator::transactions::{OutcomeQuery, RecordedOutcome};
+use highwater_log::{ActiveProducer, AppendError, Log, OpenError, Origin, build_marker};
 use highwater_metadata::{DirectoryAssignment, Image};
-use highwater_observe::warn;
-use highwater_types::{DirectoryId, Offset, PartitionIndex, TopicPartition};
+use highwater_observe::{error, warn};
+use highwater_storage::OpenDirectoryError;
+use highwater_storage::remote::is_store_error;
+use highwater_types::{DirectoryId, Offset, PartitionIndex, Timestamp, TopicPartition};
 
 use super::missing::{MissingCause, MissingLog};
 use super::open::fail_if_unsynced;
-use super::{ClosedPartition, Lookup, PartitionRegistry};
+use super::recovered_transactions::{marker_for, query_for};
+use super::{ClosedPartition, Lookup, OpenPartitionError, PartitionRegistry};
+use crate::internal_topics::TRANSACTION_STATE;
 use crate::log_dir::LogDir;
-use crate::partition::Partition;
 
 /// True if the directory with this id is given up, and is not one of the `usable` ones.
 pub(crate) fn is_lost(settings: &BrokerSettings, usable: &[Arc<LogDir>], id: DirectoryId) -> bool {
@@ -36,18 +40,26 @@ impl PartitionRegistry {
         assigned.is_some_and(|id| is_lost(&self.settings, self.directories(), id))
     }
 
-    /// Opens the logs that replace lost ones. Each failure is reported as for a request. Blocks.
-    pub(crate) fn open_replacements(self: &Arc<Self>) -> Vec<Arc<Partition>> {
+    /// Opens the logs that replace lost ones. One that fails is reported as offline, but an error
+    /// of the object store is returned, because each further log might wait for it. Blocks.
+    pub(crate) fn open_replacements(self: &Arc<Self>) -> Result<(), OpenDirectoryError> {
         if self.settings.lost_directory_ids().is_empty() {
-            return Vec::new();
+            return Ok(());
         }
-        let open =
-            |name: TopicPartition| match self.find_by_name(name.topic.as_str(), name.partition) {
-                Lookup::Closed(closed) => closed.ensure_open().ok(),
-                Lookup::Open(_) | Lookup::Unknown => None,
-            };
-        let names = self.placement.stored_partitions().into_iter().map(|(name, _)| name);
-        names.filter(|name| self.is_of_lost_directory(name)).filter_map(open).collect()
+        for (name, _) in self.placement.stored_partitions() {
+            if self.is_of_lost_directory(&name)
+                && let Lookup::Closed(closed) =
+                    self.find_by_name(name.topic.as_str(), name.partition)
+                && let Err(OpenPartitionError::Log(OpenError::Io { directory, source })) =
+                    closed.ensure_open()
+                && is_store_error(&source)
+            {
+                let reason =
+                    format!("this copy of a tiered partition needs the object store: {source}");
+                return Err(OpenDirectoryError::CannotServe { path: directory, reason });
+            }
+        }
+        Ok(())
     }
 
     /// Returns the partitions of lost directories that have no copy, spread like new ones.
@@ -85,11 +97,9 @@ impl ClosedPartition {
     ) -> Result<(), OpenError> {
         let failed = |source| OpenError::Io { directory: self.path_in(log_dir), source };
         let end = log.view().log_end;
-        let skipped = log.skip_lost_offsets(self.leader_epoch, log_dir.env().clock.wall());
-        skipped.map_err(|error| match error {
-            AppendError::NoRoom(source) | AppendError::Io(source) => failed(source),
-            error => failed(io::Error::other(error)),
-        })?;
+        let now = log_dir.env().clock.wall();
+        self.restore_markers(log, now).map_err(failed)?;
+        log.skip_lost_offsets(self.leader_epoch, now).map_err(into_io_error).map_err(failed)?;
         log.sync_after_open().inspect_err(|error| fail_if_unsynced(log_dir, error))?;
         let assignment = DirectoryAssignment {
             topic: self.topic.id,
@@ -105,5 +115,52 @@ impl ClosedPartition {
             "replacing the log of a lost directory; leaving out the offsets that it may have assigned"
         );
         Ok(())
+    }
+
+    /// Ends the transactions that a copy has open, and that have ended since. The reconciliation
+    /// would be too late: the coordinator may be about to end the producer's next transaction.
+    fn restore_markers(&self, log: &mut Log, now: Timestamp) -> io::Result<()> {
+        let mut open = log.active_producers();
+        open.retain(|producer| producer.transaction_start.is_some());
+        if open.is_empty() || self.topic.name.as_str() == TRANSACTION_STATE {
+            return Ok(());
+        }
+        let view = log.view();
+        let query = |producer: &ActiveProducer| {
+            let start = producer.transaction_start.unwrap_or(view.log_end);
+            let previous_marker = view.search_previous_marker(producer.id, start)?;
+            Ok(OutcomeQuery { previous_marker, ..query_for(self.name(), producer) })
+        };
+        let queries = open.iter().map(query).collect::<io::Result<Vec<_>>>()?;
+        for (producer, recorded) in open.iter().zip(self.registry.read_outcomes(&queries)) {
+            match recorded {
+                Some(RecordedOutcome::Ended(outcome)) => {
+                    let marker = marker_for(producer, outcome);
+                    let bytes = build_marker(&marker, now)?;
+                    let batch =
+                        self.topic.internal_batch(bytes, Origin::Marker(marker.version), now);
+                    log.append(&batch, self.leader_epoch, now).map_err(into_io_error)?;
+                }
+                Some(RecordedOutcome::InDoubt) => error!(
+                    partition = %self.name(),
+                    producer_id = %producer.id,
+                    "the outcome of a transaction at the end of a copy is unknown; the next marker of its producer ends it"
+                ),
+                Some(_) => {}
+                None => {
+                    let text =
+                        "the copy ends in a transaction, and __transaction_state cannot be read";
+                    return Err(io::Error::other(text));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn into_io_error(error: AppendError) -> io::Error {
+    match error {
+        AppendError::NoRoom(source) | AppendError::Io(source) => source,
+        error => io::Error::other(error),
     }
 }

@@ -30,7 +30,8 @@ mod open;
 mod orphaned_transactions;
 mod parallel;
 mod placement;
-mod recovered_transactions;
+pub(crate) mod recorded_outcomes;
+pub(crate) mod recovered_transactions;
 mod recovery_progress;
 mod remove;
 mod stored;
@@ -343,6 +344,14 @@ impl PartitionRegistry {
         open.is_some()
             || self.placement.found(&topic.name, index).is_some()
             || !self.deployment.disk_is_cache() && !self.placement.is_available(assigned())
+    }
+
+    /// Returns the partitions of an internal topic that have a log.
+    pub(crate) fn shards_on_disk(&self, image: &Image, topic: &str) -> Vec<PartitionIndex> {
+        let topic = image.topic(topic).filter(|_| self.is_coordinator());
+        let Some(topic) = topic else { return Vec::new() };
+        let all = (0..topic.partitions.len()).filter_map(|index| i32::try_from(index).ok());
+        all.map(PartitionIndex::new).filter(|index| self.holds(topic, *index)).collect()
     }
 
     /// Returns the partitions that are stored in `directory`, whether or not they are open.

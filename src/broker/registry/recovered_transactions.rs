@@ -3,7 +3,12 @@
 
 use std::sync::{Arc, Weak};
 
-use highwater_types::{Offset, ProducerId};
+use highwater_coordinator::transactions::OutcomeQuery;
+use highwater_log::ActiveProducer;
+use highwater_types::{
+    Offset, ProducerId, ProducerIdAndEpoch, TopicPartition, TransactionMarker, TransactionResult,
+    TransactionVersion,
+};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
@@ -60,5 +65,28 @@ impl RecoveredTransactions {
     pub(crate) async fn take(&self) -> Vec<RecoveredTransaction> {
         self.added.notified().await;
         std::mem::take(&mut *self.queued.lock())
+    }
+}
+
+/// Asks about the open transaction of `producer`, without its previous marker.
+pub(crate) fn query_for(partition: TopicPartition, producer: &ActiveProducer) -> OutcomeQuery {
+    OutcomeQuery {
+        producer: ProducerIdAndEpoch { id: producer.id, epoch: producer.epoch },
+        partition,
+        last_timestamp: producer.last_timestamp,
+        previous_marker: None,
+    }
+}
+
+/// With the epochs that the partition already has, the marker fences nobody.
+pub(crate) fn marker_for(
+    producer: &ActiveProducer,
+    outcome: TransactionResult,
+) -> TransactionMarker {
+    TransactionMarker {
+        producer: ProducerIdAndEpoch { id: producer.id, epoch: producer.epoch },
+        outcome,
+        coordinator_epoch: producer.coordinator_epoch.max(0),
+        version: TransactionVersion::V1,
     }
 }

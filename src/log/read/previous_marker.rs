@@ -3,11 +3,15 @@
 
 use std::collections::HashMap;
 use std::io;
+use std::ops::RangeInclusive;
 
 use highwater_records::batch::BatchHeader;
 use highwater_types::{Offset, ProducerId, Timestamp};
 
 use super::view::LogView;
+
+/// How far the steps of a search go back. Without a limit, it could download a whole tiered log.
+const EARLIER_SEGMENTS: [usize; 4] = [0, 2, 8, 32];
 
 /// The time of each producer's last marker, as far as consecutive batches show it.
 #[derive(Debug)]
@@ -51,12 +55,42 @@ impl LogView {
         offset: Offset,
     ) -> io::Result<Option<Timestamp>> {
         let last = self.segments.number_of(offset);
+        let first = last.saturating_sub(1).max(self.segments.remote_count);
+        self.marker_time_in(first..=last, producer, offset)
+    }
+
+    /// As [`Self::previous_marker_time`], but goes back further while the result is unknown, also
+    /// into remote segments. Blocks.
+    #[doc(hidden)]
+    pub fn search_previous_marker(
+        &self,
+        producer: ProducerId,
+        offset: Offset,
+    ) -> io::Result<Option<Timestamp>> {
+        let last = self.segments.number_of(offset);
+        for earlier in EARLIER_SEGMENTS {
+            let time =
+                self.marker_time_in(last.saturating_sub(earlier)..=last, producer, offset)?;
+            if time.is_some() || earlier >= last {
+                return Ok(time);
+            }
+        }
+        Ok(None)
+    }
+
+    fn marker_time_in(
+        &self,
+        segments: RangeInclusive<usize>,
+        producer: ProducerId,
+        offset: Offset,
+    ) -> io::Result<Option<Timestamp>> {
         let mut markers = LastMarkers::new();
-        for (number, segment) in self.segments.iter_local() {
+        for number in segments {
             let len = self.segment_len(number);
-            if len == 0 || !(last.saturating_sub(1)..=last).contains(&number) {
+            if len == 0 {
                 continue;
             }
+            let segment = &self.segments[number];
             let mut scan = segment.scan_once(segment.base_offset, len)?;
             while let Some(batch) = scan.next()? {
                 batch.header.iter().for_each(|header| markers.visit(header));

@@ -393,7 +393,12 @@ async fn a_transaction_at_the_end_of_a_copy_does_not_get_the_outcome_of_the_next
         node.set(&[("transaction.state.log.num.partitions", "1")]);
         let run = node.start();
         let mut producer = Producer::init(&run, "x", version).await;
-        run.create("t", 1, &[]);
+        run.create("t", 1, &[("internal.segment.bytes", "100")]);
+        producer.transact(&run, &clock, TransactionResult::Abort).await;
+        // Each record has a segment of its own.
+        for value in ["a", "b", "c"] {
+            run.send_value("t", value).await;
+        }
         producer.begin(&run, &clock).await;
         let [first, second] = node.paths().try_into().unwrap();
         let copy = tempfile::tempdir().unwrap();
@@ -410,7 +415,7 @@ async fn a_transaction_at_the_end_of_a_copy_does_not_get_the_outcome_of_the_next
         let refusal = node.try_start().err().expect("a refusal").to_string();
         give_up(&mut node, &refusal);
         let run = node.start();
-        assert_eq!(committed(&run).await, [0], "{version:?}");
+        assert_eq!(committed(&run).await, [2, 3, 4, 5], "{version:?}");
         run.stop().await;
     }
 }

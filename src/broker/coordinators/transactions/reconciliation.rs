@@ -13,9 +13,7 @@ use highwater_coordinator::transactions::{OutcomeQuery, RecordedOutcome};
 use highwater_env as env;
 use highwater_log::ActiveProducer;
 use highwater_observe::{Health, error, warn};
-use highwater_types::{
-    ProducerIdAndEpoch, Timestamp, TransactionMarker, TransactionResult, TransactionVersion,
-};
+use highwater_types::TransactionResult;
 
 use super::gate::Gate;
 use super::outcomes::CoordinatorView;
@@ -25,6 +23,7 @@ use crate::dynamic_config::DynamicConfig;
 use crate::internal_topics::CONSUMER_OFFSETS;
 use crate::partition::Partition;
 use crate::registry::RecoveredTransaction;
+use crate::registry::recovered_transactions::{marker_for, query_for};
 use crate::step::off_thread;
 
 /// As often as a shard that cannot be loaded is tried again.
@@ -81,35 +80,6 @@ impl Coordinators {
                 () = reconciler.run() => {}
             }
         }));
-    }
-
-    /// Ends the transactions that the `copies` of lost logs have open, and that have ended since.
-    /// Must precede the loading of the shards, which may be about to end a later transaction of the
-    /// same producer with another outcome. Blocks.
-    pub(crate) fn restore_lost_markers(&self, copies: &[Arc<Partition>]) {
-        let open_in = |partition: &Arc<Partition>| {
-            let producers = partition.lock().log.active_producers().into_iter();
-            let open = producers.filter(|producer| producer.transaction_start.is_some());
-            Vec::from_iter(
-                open.map(|producer| StillOpen { partition: Arc::clone(partition), producer }),
-            )
-        };
-        let open = Vec::from_iter(copies.iter().flat_map(open_in));
-        if open.is_empty() {
-            return;
-        }
-        let query = |open: &StillOpen| OutcomeQuery {
-            previous_marker: open.previous_marker(),
-            ..open.query()
-        };
-        let recorded = self.read_outcomes(&Vec::from_iter(open.iter().map(query)));
-        for (open, recorded) in open.into_iter().zip(recorded) {
-            let Some(RecordedOutcome::Ended(outcome)) = recorded else { continue };
-            let marker = open.marker(outcome);
-            let StillOpen { partition, producer } = open;
-            // The partition reports a failure, and the reconciliation tries again.
-            let _ = partition.append_marker_if_unchanged(&marker, &producer, self.env.clock.wall());
-        }
     }
 }
 
@@ -178,7 +148,14 @@ impl Reconciler {
 
     async fn ask(&self, open: Vec<StillOpen>) -> Vec<CoordinatorView> {
         let queries = open.iter().map(StillOpen::query).collect();
-        let previous_marker = move |index: usize| open[index].previous_marker();
+        let previous_marker = move |index: usize| {
+            let StillOpen { partition, producer } = &open[index];
+            let view = partition.offsets().view;
+            let time = view.previous_marker_time(producer.id, producer.transaction_start?);
+            partition.count_read_descriptors();
+            // Without it, the outcome is in doubt.
+            time.ok().flatten()
+        };
         self.coordinators.find_outcomes(queries, previous_marker).await
     }
 
@@ -262,8 +239,8 @@ impl Reconciler {
     /// Returns false if the producer has written since, or the append fails. The partition reports
     /// the cause of a failure.
     async fn end(&self, open: StillOpen, outcome: TransactionResult) -> bool {
-        let marker = open.marker(outcome);
         let StillOpen { partition, producer } = open;
+        let marker = marker_for(&producer, outcome);
         let name = partition.name();
         if name.topic.as_str() == CONSUMER_OFFSETS {
             // Only the group coordinator appends to its log.
@@ -301,31 +278,7 @@ impl Unresolved {
 }
 
 impl StillOpen {
-    /// Blocks.
-    fn previous_marker(&self) -> Option<Timestamp> {
-        let view = self.partition.offsets().view;
-        let time = view.previous_marker_time(self.producer.id, self.producer.transaction_start?);
-        self.partition.count_read_descriptors();
-        // Without it, the outcome is in doubt.
-        time.ok().flatten()
-    }
-
-    /// With the epochs that the partition already has, the marker fences nobody.
-    fn marker(&self, outcome: TransactionResult) -> TransactionMarker {
-        TransactionMarker {
-            producer: ProducerIdAndEpoch { id: self.producer.id, epoch: self.producer.epoch },
-            outcome,
-            coordinator_epoch: self.producer.coordinator_epoch.max(0),
-            version: TransactionVersion::V1,
-        }
-    }
-
     fn query(&self) -> OutcomeQuery {
-        OutcomeQuery {
-            producer: ProducerIdAndEpoch { id: self.producer.id, epoch: self.producer.epoch },
-            partition: self.partition.name(),
-            last_timestamp: self.producer.last_timestamp,
-            previous_marker: None,
-        }
+        query_for(self.partition.name(), &self.producer)
     }
 }
