@@ -64,19 +64,20 @@ pub(super) fn loaded(shard: &mut Transactions, turn: &mut TransactionTurn<'_>) {
     for id in of(|state| state == TransactionState::Ongoing, turn) {
         let Some(open) = turn.hard().lookup(id.as_str()) else { continue };
         shard.topic_ids.bind(turn.image, &id, &[], open.partitions.iter());
-        let is_half_message = open
-            .partitions
-            .iter()
-            .any(|partition| partition.topic.as_str() == GATEWAY_TRANSACTIONS);
         start_timeout_after(
             turn,
             &id,
-            if is_half_message { CHECK_BACK_GRACE_MS } else { i64::MIN },
+            if is_half_message(&open) { CHECK_BACK_GRACE_MS } else { i64::MIN },
         );
     }
     for id in of(TransactionState::is_ending, turn) {
         request_markers(shard, turn, &id);
     }
+}
+
+/// True for a transaction of the gateway, which asks its sender for the outcome.
+pub(super) fn is_half_message(transaction: &Transaction) -> bool {
+    transaction.partitions.iter().any(|partition| partition.topic.as_str() == GATEWAY_TRANSACTIONS)
 }
 
 /// Starts the timeout of an ongoing transaction.

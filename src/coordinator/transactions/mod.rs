@@ -263,8 +263,8 @@ impl Machine for Transactions {
     }
 
     fn loaded(&mut self, turn: &mut TransactionTurn<'_>) {
-        losses::loaded(turn);
         markers::loaded(self, turn);
+        losses::loaded(self, turn);
         expiry::loaded(self, turn);
     }
 

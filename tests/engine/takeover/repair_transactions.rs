@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use highwater::coordinator::transactions::TransactionError;
 use highwater::env::{FileSystem, OpenMode};
 use highwater::log::scan::scan;
 use highwater::types::{TransactionResult, TransactionVersion};
@@ -102,6 +103,28 @@ async fn a_choice_does_not_override_a_recorded_outcome() {
     let LostMarker { stopped, producer_id, .. } = LostMarker::new(V2, [Abort; 3]).await;
     stopped.repair(&["-p", "t-0", "--drop-damaged", "--execute", "--commit", &producer_id]);
     assert_eq!(stopped.restart_and_read().await.0, [0; 0]);
+}
+
+/// The coordinator reverts to the first transaction, and does not know the second one's partitions.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_that_is_ongoing_before_a_loss_is_not_committed() {
+    let stopped = StoppedNode::new();
+    let broker_run = stopped.node.start();
+    broker_run.create("t", 1, &[]);
+    let mut producer = Producer::init(&broker_run, "x", V1).await;
+    producer.transact(&broker_run, &stopped.clock, Commit).await;
+    producer.begin(&broker_run, &stopped.clock).await;
+    let shard = broker_run.broker.transaction_shard("x").unwrap();
+    broker_run.stop().await;
+    let coordinator_log = stopped.segment(&format!("__transaction_state-{shard}"), 0);
+    (2..5).for_each(|batch| stopped.flip_bit(&coordinator_log, batch, 70));
+    stopped.repair(&["--drop-damaged", "--execute"]);
+
+    let broker_run = stopped.node.start();
+    let ended = producer.try_end(&broker_run, Commit).await;
+    assert_eq!(ended, Err(TransactionError::ProducerFenced));
+    broker_run.stop().await;
+    assert_eq!(stopped.restart_and_read().await.0, [0]);
 }
 
 /// The partition knows epochs that the repaired coordinator does not.
