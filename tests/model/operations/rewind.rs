@@ -26,8 +26,7 @@ pub fn restore(world: &mut World) -> Option<()> {
             assert!(deleted.is_empty(), "the restore succeeds without the topics {deleted:?}");
             trace::cover("restores to a point in time");
             carry_over(&mut ledger, &world.ledger);
-            let delays = &mut ledger.deliveries.delays;
-            delays.carry_over(&world.ledger.deliveries.delays, world.node.now_ms());
+            ledger.deliveries.carry_over(&world.ledger.deliveries, world.node.now_ms());
             backup::replace_disk(world, disk, ledger);
         }
         Err(error) => check_refusal(world, &error, &deleted),

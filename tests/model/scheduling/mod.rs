@@ -30,6 +30,7 @@ use crate::world::World;
 const TIMERS: TopicPartition = TopicPartition { topic: "timers", index: 0 };
 const FIRED: &str = "fired";
 const TOPICS: [&str; 3] = [TIMERS.topic, FIRED, delays::TOPIC];
+const RETENTION_MS: i64 = 10_000;
 const PRODUCER: TransactionalId = TransactionalId { name: "scheduling", uses_version_2: false };
 
 #[derive(Clone, Copy, Debug)]
@@ -61,6 +62,7 @@ pub struct Deliveries {
 
 #[derive(Clone, Copy, Debug)]
 struct Scheduled {
+    sent_ms: i64,
     due_ms: i64,
     id: Option<usize>,
     fires: Fires,
@@ -171,7 +173,11 @@ pub fn audit(world: &mut World) -> Option<()> {
         };
         // This error makes the client try again, also under a fault.
         let not_yet = Failure::Error(ResponseError::CoordinatorLoadInProgress);
-        if ledger.scheduled.iter().any(is_missing) { Err(not_yet) } else { Ok(()) }
+        let missing = ledger.scheduled.iter().find(|entry| is_missing(*entry));
+        missing.map_or(Ok(()), |missing| {
+            trace::detail(format_args!("not fired yet: {missing:?}"));
+            Err(not_yet)
+        })
     })
 }
 
@@ -179,6 +185,18 @@ impl Deliveries {
     /// Whether a record has come due, so that retention may have deleted it.
     pub fn may_have_fired(&self, now_ms: i64) -> bool {
         self.scheduled.values().any(|record| record.due_ms <= now_ms)
+    }
+
+    /// For the ledger of a restore point. A record that was cancelled or replaced since may have
+    /// been deleted, and then no archive has a trace of it (`docs/operations/backup.md`).
+    pub fn carry_over(&mut self, now: &Self, now_ms: i64) {
+        self.delays.carry_over(&now.delays, now_ms);
+        for (value, record) in &mut self.scheduled {
+            let was_cancelled = now.scheduled[value].fires < record.fires;
+            if was_cancelled && now_ms - record.sent_ms >= RETENTION_MS {
+                record.fires = record.fires.min(Fires::Maybe);
+            }
+        }
     }
 
     /// `served` has the records of each target partition.
@@ -211,10 +229,11 @@ impl Deliveries {
 }
 
 fn create_topics(world: &mut World) -> Option<()> {
+    let retention_ms = RETENTION_MS.to_string();
     let timers = [
         ("highwater.delivery.mode", "schedule"),
         ("highwater.delivery.target.topic", FIRED),
-        ("retention.ms", "10000"),
+        ("retention.ms", &retention_ms),
     ];
     for (topic, own) in [(FIRED, &[("retention.ms", "-1")][..]), (TIMERS.topic, &timers)] {
         let configs = admin::configs(&[own, &[("internal.segment.bytes", "600")]].concat());
@@ -246,7 +265,13 @@ fn send(world: &mut World, delay_ms: Option<i64>, id: Option<usize>) -> Reply<()
         let fires = if sent.is_ok() { Fires::Surely } else { Fires::Maybe };
         scheduled.insert(
             value,
-            Scheduled { due_ms: now_ms + delay_ms, id, fires, is_transactional: false },
+            Scheduled {
+                sent_ms: now_ms,
+                due_ms: now_ms + delay_ms,
+                id,
+                fires,
+                is_transactional: false,
+            },
         );
     }
     sent
@@ -261,9 +286,10 @@ fn send_in_transaction(world: &mut World, delay_ms: i64, outcome: Outcome) -> Op
     world.request("AddPartitionsToTxn", |world| {
         coordinators::add_partition(&mut world.node, session, TIMERS)
     })?;
-    let due_ms = world.node.now_ms() + delay_ms;
+    let sent_ms = world.node.now_ms();
+    let due_ms = sent_ms + delay_ms;
     let expect = |world: &mut World, fires| {
-        let record = Scheduled { due_ms, id: None, fires, is_transactional: true };
+        let record = Scheduled { sent_ms, due_ms, id: None, fires, is_transactional: true };
         world.ledger.deliveries.scheduled.insert(value, record);
     };
     expect(world, Fires::Never);
