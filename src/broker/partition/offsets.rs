@@ -7,7 +7,8 @@
 //! offset until its marker is below the high watermark.
 //!
 //! All offsets are read without the partition's lock. Writers store the log view, then the high
-//! watermark, then the last stable offset; a reader that needs several loads them in reverse order.
+//! watermark, then the last stable offset, then the synced offset; a reader that needs several
+//! loads them in reverse order.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -99,14 +100,16 @@ impl Partition {
         self.advance(visible, self.visible_bytes.load(Ordering::Acquire));
     }
 
+    /// A producer is acknowledged as soon as it sees the synced offset, and its next fetch must
+    /// find the records. So they are published first, also to the fetch sessions.
     pub(super) fn advance_synced_offset(
         &self,
         end: Offset,
         visible: VisibleOffsets,
         appended_bytes: u64,
     ) {
-        let before = self.synced_offset.fetch_max(end.get(), Ordering::AcqRel);
         self.advance(visible, appended_bytes);
+        let before = self.synced_offset.fetch_max(end.get(), Ordering::AcqRel);
         self.release_sync_waiters(|waited| waited <= end);
         if before < end.get() {
             self.emit(PartitionEvent::Synced);

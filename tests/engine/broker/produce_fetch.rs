@@ -1,11 +1,12 @@
 //! The data path without sockets: acknowledgements and syncs, long polls, faults and restarts.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
 use highwater::broker::{
-    Acks, DeleteRecords, FetchError, Lookup, OffsetQuery, PartitionAppendError, Produce,
+    Acks, DeleteRecords, FetchError, Lookup, OffsetQuery, Partition, PartitionAppendError, Produce,
     ProduceBatch, ProduceError, Step,
 };
 use highwater::env::ManualClock;
@@ -55,6 +56,35 @@ async fn an_acks_all_reply_waits_for_the_sync_and_consumers_see_nothing_before()
     assert_eq!(only(reply.finish().await).unwrap().base_offset, Offset::new(1));
     assert_eq!(only(latest.finish().await).unwrap().offset, Offset::new(2));
     assert_eq!(run.values("t", 0, 0).await, [(0, "first".into()), (1, "second".into())]);
+    run.stop().await;
+}
+
+/// Records the synced offset at the moment when a fetch is woken, on the thread that wakes it.
+struct SyncedAtWake {
+    partition: Arc<Partition>,
+    seen: OnceLock<Offset>,
+}
+
+impl Wake for SyncedAtWake {
+    fn wake(self: Arc<Self>) {
+        self.seen.get_or_init(|| self.partition.synced_offset());
+    }
+}
+
+/// A producer that has not begun to wait is acknowledged by the synced offset alone.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_record_is_visible_before_it_can_be_acknowledged() {
+    let node = Node::new();
+    let run = start_with_topic(&node, 1, &[]).await;
+    let Lookup::Open(partition) = run.find("t", 0) else { panic!("it has a record") };
+    let observer = Arc::new(SyncedAtWake { partition, seen: OnceLock::new() });
+    let mut fetch = Box::pin(run.fetch(run.fetch_of("t", 0, 1), Some(1)).finish());
+    let waker = Waker::from(Arc::clone(&observer));
+    assert!(fetch.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+    run.send_value("t", "second").await;
+    assert_eq!(observer.seen.get(), Some(&Offset::new(1)));
+    assert_eq!(only(fetch.await).unwrap().high_watermark, Offset::new(2));
+    drop((waker, observer));
     run.stop().await;
 }
 
