@@ -17,6 +17,7 @@ use highwater_storage::OpenDirectoryError;
 use highwater_types::{BrokerId, DirectoryId, TopicId, TopicPartition};
 
 use crate::log_dir::LogDir;
+use crate::registry::lost_directories::is_lost;
 
 /// A log directory that has not failed, with the partitions that have a directory in it.
 #[derive(Debug)]
@@ -70,10 +71,8 @@ pub(super) fn report_given_up(settings: &BrokerSettings, image: &Image, usable: 
     for id in settings.lost_directory_ids() {
         let states = image.topics.values().flat_map(|topic| &topic.partitions);
         let assigned = states.filter_map(|state| state.directory_of(settings.node_id));
-        let is_lost = |found: &DirectoryId| {
-            usable.iter().all(|directory| directory.id() != *found) && found.to_string() == id
-        };
-        match assigned.filter(is_lost).count() {
+        let named = assigned.filter(|found| found.to_string() == id);
+        match named.filter(|found| is_lost(settings, usable, *found)).count() {
             0 => warn!(
                 id,
                 "an id in highwater.lost.directory.ids names no unavailable log directory with partitions; remove it"

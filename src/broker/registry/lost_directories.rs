@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use highwater_config::BrokerSettings;
 use highwater_coordinator::transactions::{OutcomeQuery, RecordedOutcome};
+use highwater_log::tiering::update_outdated_copy;
 use highwater_log::{ActiveProducer, AppendError, Log, OpenError, Origin, build_marker};
 use highwater_metadata::{DirectoryAssignment, Image};
 use highwater_observe::{error, warn};
@@ -89,16 +90,20 @@ impl PartitionRegistry {
 }
 
 impl ClosedPartition {
-    /// Makes `log`, which was just opened in `log_dir`, the successor of a lost one. Blocks.
-    pub(super) fn replace_lost_log(
+    /// Opens the log in `log_dir` with `open`, and makes it the successor of a lost one. Blocks.
+    pub(super) fn open_replacement(
         &self,
         log_dir: &LogDir,
-        log: &mut Log,
-    ) -> Result<(), OpenError> {
-        let failed = |source| OpenError::Io { directory: self.path_in(log_dir), source };
+        open: impl FnOnce() -> Result<Log, OpenError>,
+    ) -> Result<Log, OpenError> {
+        let path = self.path_in(log_dir);
+        let failed = |source| OpenError::Io { directory: path.clone(), source };
+        let store = self.registry.remote_storage().map(|storage| storage.store.as_ref());
+        update_outdated_copy(log_dir.env().files.as_ref(), &path, store).map_err(failed)?;
+        let mut log = open()?;
         let end = log.view().log_end;
         let now = log_dir.env().clock.wall();
-        self.restore_markers(log, now).map_err(failed)?;
+        self.restore_markers(&mut log, now).map_err(failed)?;
         log.skip_lost_offsets(self.leader_epoch, now).map_err(into_io_error).map_err(failed)?;
         log.sync_after_open().inspect_err(|error| fail_if_unsynced(log_dir, error))?;
         let assignment = DirectoryAssignment {
@@ -114,7 +119,7 @@ impl ClosedPartition {
             next_offset = %log.view().log_end,
             "replacing the log of a lost directory; leaving out the offsets that it may have assigned"
         );
-        Ok(())
+        Ok(log)
     }
 
     /// Ends the transactions that a copy has open, and that have ended since. The reconciliation

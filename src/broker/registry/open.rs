@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use highwater_env::{Mistake, is_out_of_descriptors, is_path_error, is_resource_exhausted};
-use highwater_log::tiering::{LogImport, update_outdated_copy};
+use highwater_log::tiering::LogImport;
 use highwater_log::{
     ACCEPT_LOST_START, Evidence, Log, LogStartCheckpoint, OpenError, OpenLog, StartMode,
 };
@@ -305,12 +305,6 @@ impl ClosedPartition {
             return Err(OpenError::Damaged { file: path, reason }.into());
         }
         self.check_no_held_batches(log_dir)?;
-        let replaces_lost_log = self.registry.is_of_lost_directory(&name);
-        if replaces_lost_log {
-            let store = self.registry.remote_storage().map(|storage| storage.store.as_ref());
-            update_outdated_copy(log_dir.env().files.as_ref(), &path, store)
-                .map_err(|source| io_error(path.clone(), source))?;
-        }
         let params = OpenParams {
             start: log_dir.start_mode(&name),
             evidence: log_dir.evidence(&name),
@@ -321,12 +315,11 @@ impl ClosedPartition {
             cleaned_to: log_dir.checkpoint_entry(Checkpoint::Cleaner, &name),
             producer_id_expiration_ms: self.registry.dynamic_config.get().producer_id_expiration_ms,
         };
-        let opened = self.open_log(log_dir, &params);
+        let opened = match self.registry.is_of_lost_directory(&name) {
+            true => self.open_replacement(log_dir, || self.open_log(log_dir, &params)),
+            false => self.open_log(log_dir, &params),
+        };
         let mut log = opened.inspect_err(|_| log_dir.note_failed_open(&name))?;
-        if replaces_lost_log {
-            self.replace_lost_log(log_dir, &mut log)
-                .inspect_err(|_| log_dir.note_failed_open(&name))?;
-        }
         // If recovery has raised the log start offset, the mark must wait for a checkpoint.
         log_dir.require_log_start(&name, log.view().log_start);
         if log.lost_start().is_some() {
