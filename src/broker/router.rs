@@ -180,11 +180,6 @@ impl Router {
         }
     }
 
-    /// For the code that exists only in a cluster.
-    pub(crate) fn peers(&self) -> Option<&Arc<Peers>> {
-        self.peers.as_ref()
-    }
-
     fn call_own_handler<R: PeerRequest>(
         &self,
         request: R,

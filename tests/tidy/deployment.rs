@@ -17,7 +17,6 @@ const CLUSTER_CODE: &[&str] = &[
     "src/broker/peers/",
     "src/broker/persistence.rs",
     "src/broker/router.rs",
-    "src/broker/share/routed/",
     "src/broker/wal/",
 ];
 

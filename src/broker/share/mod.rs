@@ -64,6 +64,7 @@ use super::dead_letters::DeadLetters;
 use super::delivery_context::Recovering;
 use super::persistence::Persistence;
 use super::registry::PartitionRegistry;
+use super::router::Router;
 
 /// The least time between two searches of all share-partitions for unused ones.
 const ROOM_SEARCH_INTERVAL: Duration = Duration::from_millis(100);
@@ -100,8 +101,9 @@ pub(super) struct ShareDelivery {
     /// that a share-partition that was unloaded as idle does not repeat them.
     leading_since: Mutex<Duration>,
     persistence: Persistence,
-    /// Set in a cluster.
-    router: Option<Arc<routed::Router>>,
+    router: Arc<Router>,
+    /// Set if other brokers can lead partitions.
+    relay: Option<Arc<routed::Relay>>,
     /// In a cluster, asks for a search for unwritten dead letters.
     dead_letters_missed: Arc<Notify>,
     /// Taken when a partition is gained, and handed to the next search.
@@ -134,11 +136,9 @@ impl ShareDelivery {
             groups: Mutex::default(),
             session_slots: Arc::default(),
             persistence: context.persistence.clone(),
-            router: context
-                .router
-                .peers()
-                .cloned()
-                .map(|peers| routed::Router::new(peers, &budget)),
+            router: Arc::clone(&context.router),
+            relay: (context.partitions.deployment.leaders_can_move())
+                .then(|| routed::Relay::new(&context.router, &budget)),
             dead_letters_missed: Arc::default(),
             adopted: Mutex::default(),
         });

@@ -189,10 +189,10 @@ impl ShareSession {
             return;
         }
         self.group.release_member(&self.member);
-        if let Some(router) = &self.group.delivery.router
+        if let Some(relay) = &self.group.delivery.relay
             && self.is_routed.load(Ordering::Acquire)
         {
-            router.release(self);
+            relay.release(self);
         }
     }
 

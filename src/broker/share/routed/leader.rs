@@ -54,10 +54,10 @@ impl ShareDelivery {
         let ids: Vec<_> = request.partitions.iter().map(|partition| partition.id).collect();
         let holder = self.holder(sender, &request.member).ok_or(SharePartitionError::NotLeader);
         let session = holder.and_then(|holder| self.session_for(&request.group, &holder, &ids));
-        let (session, router) = match (session, self.router.clone()) {
-            (Ok(session), Some(router)) => (session, router),
+        let (session, relay) = match (session, self.relay.clone()) {
+            (Ok(session), Some(relay)) => (session, relay),
             (Err(error), _) => return Step::Now(ServedMember::failed(&ids, error)),
-            (_, None) => unreachable!("only a broker of a cluster has peers"),
+            (_, None) => unreachable!("only a relay sends this request"),
         };
         let bytes_max = request.bytes_max.try_into().unwrap_or(0);
         let limits = ShareFetchLimits { bytes_max, records_max: request.records_max, ..ANY_RECORD };
@@ -84,7 +84,7 @@ impl ShareDelivery {
         let step = self.serve_in(session, &request, Arc::new(|_| true));
         Step::later(async move {
             match step.finish().await {
-                Ok(response) => copy_records(response, &router.memory).await,
+                Ok(response) => copy_records(response, &relay.memory).await,
                 Err(_) => ServedMember::failed(&ids, SharePartitionError::StateUnavailable),
             }
         })
@@ -115,7 +115,8 @@ impl ShareDelivery {
 
     pub(crate) fn serve_count(&self, request: CountRecords) -> Step<Vec<CountedRecords>> {
         let count = |id: &TopicIdPartition| {
-            Some(CountedRecords::new(*id, self.local_record_states(&request.group, *id)?))
+            let states = self.find_group(&request.group)?.find(*id)?.record_states()?;
+            Some(CountedRecords::new(*id, states))
         };
         Step::Now(request.partitions.iter().filter_map(count).collect())
     }

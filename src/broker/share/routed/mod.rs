@@ -37,23 +37,24 @@ use super::{
     Acknowledgement, RecordStates, ShareDelivery, SharePartitionError, ShareRequest,
     ShareRequestError, TopicIdPartition,
 };
-use crate::peers::{PeerError, Peers};
+use crate::peers::PeerError;
+use crate::router::Router;
 use crate::step::{BoxFuture, Step};
 
 /// What a broker of a cluster needs for routed members, its own and those of others.
 #[derive(Debug)]
-pub(super) struct Router {
-    peers: Arc<Peers>,
+pub(super) struct Relay {
+    router: Arc<Router>,
     /// The pool for records on their way between brokers.
     memory: Arc<ByteBudget>,
     topics_changed: Notify,
     watches: Watches,
 }
 
-impl Router {
-    pub(super) fn new(peers: Arc<Peers>, budget: &ByteBudget) -> Arc<Self> {
+impl Relay {
+    pub(super) fn new(router: &Arc<Router>, budget: &ByteBudget) -> Arc<Self> {
         Arc::new(Self {
-            peers,
+            router: Arc::clone(router),
             memory: budget.pool(Pool::Requests),
             topics_changed: Notify::new(),
             watches: Watches::default(),
@@ -68,7 +69,7 @@ impl Router {
             member: session.member.to_string(),
         };
         for broker in LiveBrokers::of(&session.group.delivery.metadata.image()).iter() {
-            drop(self.peers.call(broker.broker_id, request.clone()));
+            drop(self.router.call(broker.broker_id, request.clone()));
         }
     }
 
@@ -87,10 +88,10 @@ impl Router {
         };
         let all = partitions.iter().flat_map(|(_, list)| *list);
         if all.clone().all(|acknowledgement| acknowledgement.failure.is_none()) {
-            return Box::pin(self.peers.call(leader, request));
+            return self.router.call(leader, request);
         }
         let failures = all.map(WorkerFailure::of).collect();
-        Box::pin(self.peers.call(leader, ServeFailures { request, failures }))
+        self.router.call(leader, ServeFailures { request, failures })
     }
 
     /// Sends each leader its acknowledgements, before this returns.
@@ -150,7 +151,7 @@ impl ShareDelivery {
         owner: &OwnedSessions,
         may_read: MayRead,
     ) -> Step<Result<ShareResponse, ShareRequestError>> {
-        let Some(router) = &self.router else { return self.serve(request, owner, may_read) };
+        let Some(relay) = &self.relay else { return self.serve(request, owner, may_read) };
         let session = match self.enter_session(request, owner) {
             Ok(session) => session,
             Err(error) => return self.refuse(request, error),
@@ -158,12 +159,12 @@ impl ShareDelivery {
         session.set_routed();
         let resolver = Resolver::new(self, &*may_read);
         let response = Reply::new(&session.group.settings()).response;
-        let acknowledged = router.acknowledge(request, &resolver, response);
+        let acknowledged = relay.acknowledge(request, &resolver, response);
         if request.session_epoch == FINAL_EPOCH {
             session.close();
         }
         let limits = request.fetch_limits().filter(|_| !session.has_ended());
-        let receive = limits.map(|limits| Receive::new(router, session, limits, &resolver));
+        let receive = limits.map(|limits| Receive::new(relay, session, limits, &resolver));
         Step::later(async move {
             let mut response = acknowledged.await;
             if let Some(receive) = receive {
@@ -180,7 +181,7 @@ impl ShareDelivery {
         may_read: MayRead,
     ) -> Step<Result<ShareResponse, ShareRequestError>> {
         let group = self.find_or_add_group(request.group);
-        let Some(router) = &self.router else {
+        let Some(relay) = &self.relay else {
             return self.serve_in(
                 ShareSession::detached(&group, request.member),
                 request,
@@ -189,7 +190,7 @@ impl ShareDelivery {
         };
         let resolver = Resolver::new(self, &*may_read);
         let response = Reply::new(&group.settings()).response;
-        let acknowledged = router.acknowledge(request, &resolver, response);
+        let acknowledged = relay.acknowledge(request, &resolver, response);
         Step::later(async move { Ok(acknowledged.await) })
     }
 
@@ -200,16 +201,13 @@ impl ShareDelivery {
         group: &str,
         ids: &[TopicIdPartition],
     ) -> Vec<Option<RecordStates>> {
-        let Some(router) = &self.router else {
-            return ids.iter().map(|id| self.local_record_states(group, *id)).collect();
-        };
         let image = self.metadata.image();
         let mut requests = BTreeMap::<_, Vec<_>>::new();
         for (id, state) in ids.iter().filter_map(|id| Some((*id, id.state(&image)?))) {
             requests.entry(state.leader).or_default().push(id);
         }
         let calls = requests.into_iter().map(|(leader, partitions)| {
-            router.peers.call(leader, CountRecords { group: group.to_owned(), partitions })
+            self.router.call(leader, CountRecords { group: group.to_owned(), partitions })
         });
         let calls: Vec<_> = calls.collect();
         let counts = join_all(calls).await.into_iter().flatten().flatten();
@@ -217,15 +215,11 @@ impl ShareDelivery {
         ids.iter().map(|id| states.get(id).copied()).collect()
     }
 
-    fn local_record_states(&self, group: &str, id: TopicIdPartition) -> Option<RecordStates> {
-        self.find_group(group)?.find(id)?.record_states()
-    }
-
     pub(super) fn reroute(&self, before: &Image, after: &Image) {
-        if let Some(router) = &self.router
+        if let Some(relay) = &self.relay
             && !Arc::ptr_eq(&before.topics, &after.topics)
         {
-            router.topics_changed.notify_waiters();
+            relay.topics_changed.notify_waiters();
         }
         if !Arc::ptr_eq(&before.brokers, &after.brokers) {
             self.revoke_locks_of_fenced_brokers(after);

@@ -13,7 +13,7 @@ use highwater_env::Sleep;
 use highwater_metadata::leaders::NO_LEADER;
 use highwater_types::BrokerId;
 
-use super::Router;
+use super::Relay;
 use super::messages::{PartitionRequest, ServeMember, ServedMember, WatchRecords};
 use crate::share::resolver::Resolver;
 use crate::share::sessions::ShareSession;
@@ -30,7 +30,7 @@ const MISS_BACKOFF: Duration = Duration::from_millis(10);
 type Routes = BTreeMap<BrokerId, Vec<TopicIdPartition>>;
 
 pub(super) struct Receive {
-    router: Arc<Router>,
+    relay: Arc<Relay>,
     session: Arc<ShareSession>,
     limits: ShareFetchLimits,
     deadline: std::pin::Pin<Box<Sleep>>,
@@ -50,7 +50,7 @@ enum Wakeup {
 impl Receive {
     /// The wait counts from this call.
     pub(super) fn new(
-        router: &Arc<Router>,
+        relay: &Arc<Relay>,
         session: Arc<ShareSession>,
         limits: ShareFetchLimits,
         resolver: &Resolver<'_>,
@@ -59,7 +59,7 @@ impl Receive {
         let errors = partitions.iter().filter_map(|id| Some((*id, resolver.leader(*id).err()?)));
         let errors = errors.collect();
         let deadline = Box::pin(session.group.delivery.env.clock.sleep(limits.wait));
-        Self { router: Arc::clone(router), session, limits, deadline, partitions, errors }
+        Self { relay: Arc::clone(relay), session, limits, deadline, partitions, errors }
     }
 
     /// Adds the records and the errors to `response`.
@@ -67,7 +67,7 @@ impl Receive {
         let served = self.fetch().await;
         // The records may have been acquired after the session had released its others.
         if served.is_some() && self.session.has_ended() {
-            return self.router.release(&self.session);
+            return self.relay.release(&self.session);
         }
         for (id, error) in self.errors {
             response.partitions.entry(id).or_default().fetch_error = Some(error);
@@ -76,15 +76,15 @@ impl Receive {
         response.lock_duration_ms = served.lock_duration_ms;
         for partition in served.partitions {
             let entry = response.partitions.entry(partition.id).or_default();
-            (entry.records, entry.acquired) = partition.into_records(&self.router.memory);
+            (entry.records, entry.acquired) = partition.into_records(&self.relay.memory);
         }
     }
 
     async fn fetch(&mut self) -> Option<ServedMember> {
-        let router = Arc::clone(&self.router);
+        let relay = Arc::clone(&self.relay);
         let mut woken_by = None;
         loop {
-            let topics_changed = router.topics_changed.notified();
+            let topics_changed = relay.topics_changed.notified();
             self.errors.retain(|_, error| !is_transient(*error));
             if let Some(served) = self.round(woken_by).await {
                 return Some(served);
@@ -93,7 +93,7 @@ impl Receive {
                 return None;
             }
             if woken_by.is_some() {
-                self.router.peers.clock().sleep(MISS_BACKOFF).await;
+                self.relay.router.clock().sleep(MISS_BACKOFF).await;
             }
             woken_by = match self.wait(topics_changed).await {
                 Wakeup::Watch(leader) => Some(leader),
@@ -118,7 +118,7 @@ impl Receive {
         for (leader, partitions) in routes {
             let group = self.session.group.name.to_string();
             let request = WatchRecords { group, partitions: partitions.clone(), wait_ms: 0 };
-            let call = self.router.peers.call(leader, request);
+            let call = self.relay.router.call(leader, request);
             probes.push(async move { (leader, partitions, call.await) });
         }
         while let Some((leader, partitions, probed)) = probes.next().await {
@@ -156,7 +156,7 @@ impl Receive {
             records_max: self.limits.records_max,
             bytes_max: self.limits.bytes_max.try_into().unwrap_or(i32::MAX),
         };
-        let Ok(served) = self.router.peers.call(leader, request).await else {
+        let Ok(served) = self.relay.router.call(leader, request).await else {
             self.set_unavailable(partitions);
             return None;
         };
@@ -177,13 +177,13 @@ impl Receive {
         }
         let mut watches = FuturesUnordered::new();
         for (leader, partitions) in routes {
-            let ended = self.router.watch(leader, &self.session.group.name, partitions);
+            let ended = self.relay.watch(leader, &self.session.group.name, partitions);
             watches.push(async move {
                 ended.requested().await;
                 leader
             });
         }
-        let backoff = self.router.peers.clock().sleep(RETRY_BACKOFF);
+        let backoff = self.relay.router.clock().sleep(RETRY_BACKOFF);
         tokio::select! {
             biased;
             () = self.session.ended() => Wakeup::End,

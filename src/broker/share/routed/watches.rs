@@ -11,7 +11,7 @@ use highwater_env::{self as env, Shutdown};
 use highwater_types::BrokerId;
 use parking_lot::Mutex;
 
-use super::Router;
+use super::Relay;
 use super::messages::WatchRecords;
 use crate::share::TopicIdPartition;
 
@@ -29,7 +29,7 @@ type Key = (BrokerId, Arc<str>, Vec<TopicIdPartition>);
 #[derive(Debug, Default)]
 pub(super) struct Watches(Mutex<HashMap<Key, Shutdown>>);
 
-impl Router {
+impl Relay {
     /// Returns a signal that is requested at the latest when one of the partitions has a record to
     /// acquire, or fails.
     pub(super) fn watch(
@@ -55,7 +55,7 @@ impl Router {
             if is_admitted {
                 this.run_watch(key).await;
             } else {
-                this.peers.clock().sleep(POLL_INTERVAL).await;
+                this.router.clock().sleep(POLL_INTERVAL).await;
             }
             signal.request();
         }));
@@ -64,18 +64,9 @@ impl Router {
 
     /// The result does not matter: the fetches try all their partitions again.
     async fn run_watch(&self, key: Key) {
-        drop(
-            self.peers
-                .call(
-                    key.0,
-                    WatchRecords {
-                        group: key.1.to_string(),
-                        partitions: key.2.clone(),
-                        wait_ms: WAIT_MS,
-                    },
-                )
-                .await,
-        );
+        let (leader, group, partitions) = key.clone();
+        let request = WatchRecords { group: group.to_string(), partitions, wait_ms: WAIT_MS };
+        drop(self.router.call(leader, request).await);
         self.watches.0.lock().remove(&key);
     }
 }
