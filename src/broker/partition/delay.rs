@@ -17,7 +17,7 @@ use std::time::Duration;
 use highwater_env::{self as env, BytePermit, ClockReading, Mistake};
 use highwater_log::{Isolation, LogView, TimeQuery};
 use highwater_observe::warn;
-use highwater_storage::remote::is_store_error;
+use highwater_storage::remote::{is_cache_miss, is_store_error};
 use highwater_types::{Offset, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -73,7 +73,8 @@ impl Partition {
     }
 
     /// Hides the records that are not due. They were all appended before `started`. Called before
-    /// the partition is published. Blocks.
+    /// the partition is published. Blocks. If it runs `without_waiting` and needs a download, all
+    /// records are hidden until that has ended.
     pub(crate) fn restore_delay(&self, started: ClockReading) {
         self.update_delay();
         let Some(queue) = self.delay.get() else { return };
@@ -81,8 +82,11 @@ impl Partition {
         let mut state = queue.state.lock();
         let hidden = find_hidden(&view, view.log_end, started, queue.now_micros(), state.delay_ms);
         state.entries = hidden.unwrap_or_else(|error| {
-            warn!(partition = %self.name(), %error, "cannot read the append times of a delay topic; its records stay hidden until they can be read, or until one delay after startup");
-            if is_store_error(&error) && !Mistake::KeepFailedDelayLookup.is_planted() {
+            if !is_cache_miss(&error) {
+                warn!(partition = %self.name(), %error, "cannot read the append times of a delay topic; its records stay hidden until they can be read, or until one delay after startup");
+            }
+            let is_transient = is_cache_miss(&error) || is_store_error(&error);
+            if is_transient && !Mistake::KeepFailedDelayLookup.is_planted() {
                 let retry = Arc::clone(queue).retry_restore(self.downgrade(), view.log_end, started);
                 drop(env::spawn(retry));
             }
@@ -179,7 +183,6 @@ impl DelayQueue {
         let hides_all =
             |state: &State| state.entries.front().is_some_and(|entry| entry.first < end);
         loop {
-            self.context.clock.sleep(RESTORE_RETRY_INTERVAL).await;
             let Some(partition) = partition.upgrade().filter(|open| !open.is_retired()) else {
                 return;
             };
@@ -191,7 +194,10 @@ impl DelayQueue {
                 (state.delay_ms, self.now_micros())
             };
             let find = move || find_hidden(&partition.view(), end, started, now_micros, delay_ms);
-            let Ok(hidden) = off_thread(find).await else { continue };
+            let Ok(hidden) = off_thread(find).await else {
+                self.context.clock.sleep(RESTORE_RETRY_INTERVAL).await;
+                continue;
+            };
             let mut state = self.state.lock();
             if hides_all(&state) && state.delay_ms == delay_ms {
                 state.entries.pop_front();

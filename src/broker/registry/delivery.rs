@@ -1,5 +1,7 @@
 //! Rebuilds what delayed and scheduled delivery keep in memory about a log that is being opened.
 
+use highwater_storage::remote::without_waiting;
+
 use super::PartitionRegistry;
 use crate::internal_topics::is_internal;
 use crate::partition::Partition;
@@ -11,8 +13,9 @@ impl PartitionRegistry {
         if !self.deployment.leaders_can_move() {
             return partition.restore_delay(context.started);
         }
-        // Another broker may have appended since this one started.
-        partition.restore_delay(context.read_clocks());
+        // Another broker may have appended since this one started. A download would delay the
+        // takeover of other partitions.
+        without_waiting(|| partition.restore_delay(context.read_clocks()));
         let topic = partition.topic();
         let view = partition.offsets().view;
         let may_be_target =

@@ -48,7 +48,8 @@ pub fn expired_credentials(stage: &mut Stage<'_>) -> Option<()> {
     Some(())
 }
 
-/// A due record is served soon after an adoption during which its segment could not be read.
+/// An adoption does not wait for a segment that cannot be read, and its due record is served soon
+/// after it can be.
 pub fn unreadable_delay_topic(stage: &mut Stage<'_>) -> Option<()> {
     let at = TopicPartition { topic: "overdue", index: 0 };
     let configs = admin::configs(&[("highwater.delivery.delay.ms", &HOUR_MS.to_string())]);
@@ -66,9 +67,11 @@ pub fn unreadable_delay_topic(stage: &mut Stage<'_>) -> Option<()> {
     let trouble = Trouble::RefuseReads(Object::Segment, Refusal::Throttled);
     stage.outside.gates.trouble(scope, trouble, HOUR_MS);
     stage.move_to(at, stage.second)?;
-    stage.skip(15_000);
+    let moved_ms = stage.outside.gates.now_ms();
     let isolation = Isolation::ReadUncommitted;
     stage.retry(|node| data::list_offset(node, at, LATEST, isolation))?;
+    assert!(stage.outside.gates.now_ms() < moved_ms + 8_000, "the adoption has waited");
+    stage.skip(15_000);
     stage.settle();
     let is_served = stage.until(|stage| {
         stage.world.advance_clock(100);
