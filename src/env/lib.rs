@@ -21,6 +21,7 @@ mod io_runtime;
 mod listening_socket;
 mod mapped;
 mod memory;
+mod memory_file;
 mod mistakes;
 mod overlay;
 mod pinned;
@@ -59,6 +60,8 @@ pub use mapped::MappedFile;
 pub use memory::memory_limit;
 #[doc(hidden)]
 pub use memory::{trim_heap, tune_allocator};
+#[doc(hidden)]
+pub use memory_file::MemoryFile;
 #[doc(hidden)]
 pub use mistakes::Mistake;
 #[doc(hidden)]

@@ -37,7 +37,7 @@ pub(super) fn run(
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
     let services = Services::connect(settings, network).map_err(failed)?;
-    let survey = Survey::take(arguments, &services, settings.memory_bytes)?;
+    let survey = Survey::take(arguments, &services, settings)?;
     for wal in survey.wals.iter().filter(|wal| wal.is_damaged()) {
         survey.write_losses(wal, out)?;
     }
@@ -58,7 +58,7 @@ impl Survey {
     pub(super) fn take(
         arguments: &CheckArguments,
         services: &Services,
-        memory_bytes: usize,
+        settings: &BrokerSettings,
     ) -> Result<Self, CommandError> {
         let check =
             if arguments.read_segments { SegmentCheck::Checksum } else { SegmentCheck::Size };
@@ -67,10 +67,9 @@ impl Survey {
             let Some(state) = &view.state else {
                 return Err(failed(services.refusal("it holds no cluster".to_owned())));
             };
-            let image = services.read_image(&state.value, memory_bytes);
+            let image = services.read_image(&state.value, settings.memory_bytes);
             let survey = image.and_then(|image| {
-                let wals =
-                    source_wals::read_all(&services.store, &image, &view, memory_bytes, check)?;
+                let wals = source_wals::read_all(&services.store, &image, &view, settings, check)?;
                 Ok(Self { view: view.clone(), image, wals })
             });
             let later = services.read_view().map_err(failed)?;

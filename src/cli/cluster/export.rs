@@ -11,7 +11,7 @@ use highwater_app::{self as app, Preflight};
 use highwater_broker::{Broker, Recall};
 use highwater_config::BrokerSettings;
 use highwater_env::{EntryKind, Env, FileSystem, Mistake, OpenMode, write_atomically};
-use highwater_log::tiering::{LogImports, SegmentCheck};
+use highwater_log::tiering::{LogImports, SegmentCheck, with_replacements};
 use highwater_metadata::etcd::View;
 use highwater_metadata::journal::{self, SnapshotId};
 use highwater_metadata::{Image, shared_log, transitions};
@@ -90,8 +90,7 @@ fn download(
     restored: &Restored,
 ) -> Result<(), CommandError> {
     let replacements = restored.wals.iter().flat_map(ReadWal::replacements);
-    let added = replacements.map(|segment| (segment.name.clone(), segment.object.clone().into()));
-    let store = services.store.with_objects(added.collect()).map_err(failed)?;
+    let store = with_replacements(&services.store, replacements).map_err(failed)?;
     let preflight = Preflight::read(env, settings).map_err(failed)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let opened = app::cluster::open_detached(env.clone(), preflight, store);
@@ -154,7 +153,7 @@ fn restore(
     let staging = directory.join(STAGING_DIRECTORY);
     files.create_dir_all(&staging)?;
     let mut imports = LogImports::new(files, staging.clone());
-    let wals = source_wals::read_all(&services.store, image, view, settings.memory_bytes, check)?;
+    let wals = source_wals::read_all(&services.store, image, view, settings, check)?;
     for wal in &wals {
         let copied = wal.copy(&services.store, &mut |section| imports.add(section))?;
         if copied.losses != wal.salvaged.losses {

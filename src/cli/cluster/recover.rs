@@ -38,13 +38,7 @@ pub(super) fn run(
     }
     // Everything is read, so that a store that cannot be used changes nothing.
     let read = services.read_image(&state, settings.memory_bytes).and_then(|image| {
-        source_wals::read_all(
-            &services.store,
-            &image,
-            &view,
-            settings.memory_bytes,
-            SegmentCheck::Size,
-        )
+        source_wals::read_all(&services.store, &image, &view, settings, SegmentCheck::Size)
     });
     let read = read.map_err(|error| failed(services.restore_error(error)))?;
     for wal in view.wals.keys() {

@@ -8,6 +8,7 @@ use clap::Args;
 use highwater_app::cluster::{Network, Services};
 use highwater_config::BrokerSettings;
 use highwater_env::ByteBudget;
+use highwater_log::tiering::with_replacements;
 use highwater_storage::remote::wal::{SummaryId, SummaryWriter};
 
 use super::check::{CheckArguments, Survey};
@@ -40,7 +41,7 @@ pub(super) fn run(
     if arguments.execute {
         close_abandoned(&services)?;
     }
-    let survey = Survey::take(&arguments.check, &services, settings.memory_bytes)?;
+    let survey = Survey::take(&arguments.check, &services, settings)?;
     let mut is_complete = true;
     for wal in survey.wals.iter().filter(|wal| wal.is_damaged()) {
         survey.write_losses(wal, out)?;
@@ -99,10 +100,9 @@ fn write_summary(services: &Services, wal: &ReadWal, memory_bytes: usize) -> io:
     let store = &services.store;
     let id =
         SummaryId { wal: wal.id(), sequence: wal.source.0.sequence.saturating_add(SEQUENCE_STEP) };
-    for segment in wal.replacements() {
-        store.put(&segment.name, segment.object.clone().into())?;
-    }
     let memory = ByteBudget::new(memory_bytes);
+    let overlay = with_replacements(store, wal.replacements())?;
+    wal.replacements().try_for_each(|segment| segment.upload(&overlay, &memory))?;
     let mut writer = SummaryWriter::in_store(store, &memory, id, wal.salvaged.next_object);
     let salvaged = wal.copy(store, &mut |section| Ok(writer.add(section)?))?;
     if salvaged != wal.salvaged {

@@ -3,10 +3,13 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io;
+use std::ops::Range;
+use std::sync::Arc;
 
+use highwater_config::BrokerSettings;
 use highwater_log::tiering::{
-    Findings, Loss, MissingSegment, RebuiltManifest, ReplacementSegment, Salvaged, SegmentCheck,
-    give_up, missing_segments, rebuild_manifest, salvage_from,
+    DamagedSegment, Findings, Inspection, Loss, RebuiltManifest, ReplacementSegment, Salvaged,
+    SegmentCheck, damaged_segments, give_up, rebuild_manifest, salvage_from,
 };
 use highwater_metadata::Image;
 use highwater_metadata::etcd::View;
@@ -33,7 +36,7 @@ pub(super) struct ReadWal {
 #[derive(Debug)]
 struct FoundState {
     log_start: Offset,
-    missing: Vec<MissingSegment>,
+    damaged: Vec<DamagedSegment>,
 }
 
 /// What one read has found out about some logs.
@@ -41,12 +44,14 @@ type Reading = (Salvaged, HashMap<LogId, FoundState>);
 
 /// Blocks.
 pub(super) fn read_all(
-    store: &Store,
+    store: &Arc<Store>,
     image: &Image,
     view: &View,
-    memory_bytes: usize,
+    settings: &BrokerSettings,
     check: SegmentCheck,
 ) -> io::Result<Vec<ReadWal>> {
+    let memory_bytes = settings.memory_bytes;
+    let inspection = Inspection { check, transaction_ms_max: settings.transaction_ms_max() };
     let mut logs: BTreeMap<WalId, HashSet<LogId>> = BTreeMap::new();
     for topic in image.topics.values() {
         for (index, state) in (0..).map(PartitionIndex::new).zip(&topic.partitions) {
@@ -59,21 +64,21 @@ pub(super) fn read_all(
         let key = view.wal(wal);
         let source = SourceWal::find(store, wal, key.summary)?;
         let extent = Extent::WholeLog { confirmed_end: key.confirmed_end, memory_bytes };
-        ReadWal::read(store, source, extent, logs, check)
+        ReadWal::read(store, source, extent, logs, inspection)
     };
     logs.into_iter().map(read).collect()
 }
 
 impl ReadWal {
     fn read(
-        store: &Store,
+        store: &Arc<Store>,
         source: SourceWal,
         extent: Extent,
         logs: HashSet<LogId>,
-        check: SegmentCheck,
+        inspection: Inspection,
     ) -> io::Result<Self> {
         let read = |logs: &HashSet<LogId>, findings: &Findings<'_>| {
-            read_states(store, check, |visit| {
+            read_states(store, inspection, |visit| {
                 salvage_from(store, source, extent, logs, findings, visit)
             })
         };
@@ -137,19 +142,19 @@ impl ReadWal {
         let findings = self.findings();
         salvage_from(store, self.source, self.extent, &self.logs, &findings, &mut |section| {
             let Section::LogState(state) = section else { return visit(section) };
-            let found = self.states.get(&state.log).filter(|found| !found.missing.is_empty());
+            let found = self.states.get(&state.log).filter(|found| !found.damaged.is_empty());
             let Some(found) = found else { return visit(section) };
-            let tier_manifest = &give_up(state.tier_manifest, &found.missing)?;
+            let tier_manifest = &give_up(state.tier_manifest, &found.damaged)?;
             visit(&Section::LogState(LogState { tier_manifest, ..state.clone() }))
         })
     }
 
     pub(super) fn replacements(&self) -> impl Iterator<Item = &ReplacementSegment> {
-        let missing = self.states.values().flat_map(|state| &state.missing);
-        missing.map(|segment| &segment.replacement)
+        let damaged = self.states.values().flat_map(|state| &state.damaged);
+        damaged.flat_map(|segment| &segment.replacements)
     }
 
-    fn lost_segments(&self, log: LogId) -> impl Iterator<Item = &MissingSegment> {
+    fn lost_segments(&self, log: LogId) -> impl Iterator<Item = &DamagedSegment> {
         self.states.get(&log).into_iter().flat_map(FoundState::lost_segments)
     }
 
@@ -190,7 +195,7 @@ impl ReadWal {
     pub(super) fn may_lose_markers(&self) -> bool {
         !self.rebuilt.is_empty()
             || (self.states.values().flat_map(FoundState::lost_segments))
-                .any(|segment| segment.has_aborts || !segment.undecided.is_empty())
+                .any(|segment| segment.has_lost_aborts || !segment.undecided.is_empty())
             || self.salvaged.losses.values().flatten().any(|loss| !loss.undecided.is_empty())
     }
 
@@ -219,44 +224,49 @@ impl ReadWal {
             let text = "it is read from before the newest summary, and may include deleted records";
             lines.push(text.to_owned());
         }
-        for MissingSegment { offsets, cause, has_aborts, undecided, .. } in self.lost_segments(log)
-        {
-            let first = offsets.start;
-            let last = offsets.end.plus(-1);
-            let producers = Vec::from_iter(undecided.iter().map(ToString::to_string)).join(", ");
-            let markers = match (has_aborts, producers.as_str()) {
-                (true, _) => ", with markers of aborted transactions".to_owned(),
-                (false, "") => String::new(),
-                (false, _) => {
-                    format!(", perhaps with a transaction marker of producer {producers}")
-                }
-            };
-            lines.push(format!("offsets {first} to {last} are missing{markers} ({cause})"));
-        }
+        lines.extend(self.lost_segments(log).flat_map(describe));
         lines.extend(self.salvaged.losses.get(&log).into_iter().flatten().map(ToString::to_string));
         lines
     }
 }
 
 impl FoundState {
-    /// The missing segments, except those whose records have been deleted.
-    fn lost_segments(&self) -> impl Iterator<Item = &MissingSegment> {
-        self.missing.iter().filter(|segment| segment.offsets.end > self.log_start)
+    /// The damaged segments, except those whose records have been deleted.
+    fn lost_segments(&self) -> impl Iterator<Item = &DamagedSegment> {
+        self.damaged.iter().filter(|segment| segment.offsets.end > self.log_start)
+    }
+}
+
+/// One line for each range that a segment has lost, or else one for the segment.
+fn describe(segment: &DamagedSegment) -> Vec<String> {
+    let DamagedSegment { offsets, lost, cause, undecided, .. } = segment;
+    let producers = Vec::from_iter(undecided.iter().map(ToString::to_string)).join(", ");
+    let markers = match (segment.has_lost_aborts, producers.as_str()) {
+        (true, _) => ", perhaps with markers of aborted transactions".to_owned(),
+        (false, "") => String::new(),
+        (false, _) => format!(", perhaps with a transaction marker of producer {producers}"),
+    };
+    let line = |offsets: &Range<Offset>, state: &str| {
+        format!("offsets {} to {} are {state} ({cause})", offsets.start, offsets.end.plus(-1))
+    };
+    match lost.is_empty() {
+        true => vec![line(offsets, "intact, but their indexes must be rebuilt")],
+        false => lost.iter().map(|lost| line(lost, &format!("missing{markers}"))).collect(),
     }
 }
 
 /// Checks the segments of each log whose state `salvage` visits.
 fn read_states(
-    store: &Store,
-    check: SegmentCheck,
+    store: &Arc<Store>,
+    inspection: Inspection,
     salvage: impl FnOnce(Visit<'_>) -> io::Result<Salvaged>,
 ) -> io::Result<Reading> {
     let mut states = HashMap::new();
     let salvaged = salvage(&mut |section| {
         match section {
             Section::LogState(state) => {
-                let missing = missing_segments(store, state, check)?;
-                states.insert(state.log, FoundState { log_start: state.log_start, missing });
+                let damaged = damaged_segments(store, state, inspection)?;
+                states.insert(state.log, FoundState { log_start: state.log_start, damaged });
             }
             Section::Batches { log, log_start, .. } => {
                 states.entry(*log).and_modify(|state| state.log_start = *log_start);

@@ -187,6 +187,15 @@ impl BrokerSettings {
         Layers::from_statics(&self.statics).flag(table::TWO_PHASE_COMMIT)
     }
 
+    /// The longest that a transaction can stay open while its coordinator runs.
+    #[doc(hidden)]
+    pub fn transaction_ms_max(&self) -> i64 {
+        match self.allows_two_phase_commit() {
+            true => i64::MAX,
+            false => Layers::from_statics(&self.statics).number("transaction.max.timeout.ms"),
+        }
+    }
+
     /// The size of the largest payload that a client may push.
     #[doc(hidden)]
     pub fn telemetry_bytes_max(&self) -> usize {

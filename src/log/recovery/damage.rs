@@ -77,6 +77,16 @@ pub struct DamageRules {
 }
 
 impl DamageRules {
+    /// For a segment whose end offset is known, and which may have been compacted.
+    pub(crate) const SEALED: Self = Self {
+        start_mode: StartMode::Clean,
+        synced_offset: Offset::ZERO,
+        log_start_offset: Offset::ZERO,
+        gaps_below: Offset::new(i64::MAX),
+        holes_expected: false,
+        cache_survived: false,
+    };
+
     pub fn new(
         settings: &TopicSettings,
         start: StartMode,

@@ -29,31 +29,44 @@ pub(crate) struct ScannedIndex {
 impl ScannedIndex {
     /// Scans `len` bytes, adding entries as Kafka does with `index.interval.bytes`. Blocks.
     pub(crate) fn of(segment: &Segment, len: u64, interval_bytes: u64) -> io::Result<Self> {
-        let largest = LargestTimestamp::none(segment.base_offset);
-        let mut index =
-            Self { offsets: Vec::new(), times: Vec::new(), largest, len, is_complete: true };
+        let mut index = Self::new(segment.base_offset, len);
         let mut scan = segment.scan_all(len)?;
-        let mut last_entry_position = 0;
         while let Some(batch) = scan.next()? {
-            let Some((batch, position)) = batch.ok().and_then(with_index_position) else {
-                index.is_complete = false;
-                continue;
-            };
-            if batch.max_timestamp > index.largest.timestamp {
-                index.largest =
-                    LargestTimestamp { timestamp: batch.max_timestamp, offset: batch.last_offset };
-            }
-            if batch.position - last_entry_position > interval_bytes {
-                index.offsets.push(OffsetEntry { offset: batch.last_offset, position });
-                index.push_time();
-                last_entry_position = batch.position;
+            match batch.ok().and_then(with_index_position) {
+                Some((batch, position)) => {
+                    index.add(position, batch.last_offset, batch.max_timestamp, interval_bytes)
+                }
+                None => index.is_complete = false,
             }
         }
         index.push_time();
         Ok(index)
     }
 
-    fn push_time(&mut self) {
+    pub(crate) fn new(base_offset: Offset, len: u64) -> Self {
+        let largest = LargestTimestamp::none(base_offset);
+        Self { offsets: Vec::new(), times: Vec::new(), largest, len, is_complete: true }
+    }
+
+    /// Adds the batch at `position`. [`Self::push_time`] must follow the last one.
+    pub(crate) fn add(
+        &mut self,
+        position: u32,
+        last_offset: Offset,
+        timestamp: Timestamp,
+        interval_bytes: u64,
+    ) {
+        if timestamp > self.largest.timestamp {
+            self.largest = LargestTimestamp { timestamp, offset: last_offset };
+        }
+        let last_position = self.offsets.last().map_or(0, |entry| entry.position);
+        if u64::from(position - last_position) > interval_bytes {
+            self.offsets.push(OffsetEntry { offset: last_offset, position });
+            self.push_time();
+        }
+    }
+
+    pub(crate) fn push_time(&mut self) {
         let LargestTimestamp { timestamp, offset } = self.largest;
         if timestamp > self.times.last().map_or(Timestamp::NONE, |last| last.timestamp) {
             self.times.push(TimeEntry { timestamp, offset });

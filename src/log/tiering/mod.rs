@@ -37,8 +37,8 @@ use parking_lot::Mutex;
 pub use self::commit::ManifestLock;
 pub use self::import::{LogImport, LogImports};
 pub use self::lost::{
-    MissingSegment, RebuiltManifest, ReplacementSegment, SegmentCheck, give_up, missing_segments,
-    rebuild_manifest, update_outdated_copy,
+    DamagedSegment, Inspection, RebuiltManifest, ReplacementSegment, SegmentCheck,
+    damaged_segments, give_up, rebuild_manifest, update_outdated_copy, with_replacements,
 };
 pub use self::salvage::{Findings, Loss, Salvaged, salvage, salvage_from};
 pub use self::sweep::delete_unknown_topics;

@@ -20,7 +20,7 @@ use crate::segment::{FileKind, Segment};
 
 /// A reader has a whole block on its disk before it uses an index entry, so a denser index would
 /// only take longer to download.
-const INDEX_INTERVAL_BYTES: u64 = 32 << 10;
+pub(super) const INDEX_INTERVAL_BYTES: u64 = 32 << 10;
 
 /// An object that is complete but not in the manifest. Dropping it leaves it to the next sweep.
 #[derive(Debug)]
@@ -92,11 +92,7 @@ impl Uploader<'_> {
                 reason: "a batch header is corrupt".to_owned(),
             });
         }
-        let indexes: [Vec<u8>; 3] = [
-            index.offsets.iter().flat_map(|entry| entry.encode(base)).collect(),
-            index.times.iter().flat_map(|entry| entry.encode(base)).collect(),
-            aborted.iter().flat_map(AbortedEntry::encode).collect(),
-        ];
+        let indexes = encode_indexes(base, &index, aborted);
         let len = |len: u64| u32::try_from(len).map_err(io::Error::other);
         let [offsets, times, transactions] =
             indexes.each_ref().map(|index| len(index.len() as u64));
@@ -162,6 +158,19 @@ impl Uploader<'_> {
         }
         Ok(checksum)
     }
+}
+
+/// Returns the parts of an object that follow its batches.
+pub(super) fn encode_indexes(
+    base: Offset,
+    index: &ScannedIndex,
+    aborted: &[AbortedEntry],
+) -> [Vec<u8>; 3] {
+    [
+        index.offsets.iter().flat_map(|entry| entry.encode(base)).collect(),
+        index.times.iter().flat_map(|entry| entry.encode(base)).collect(),
+        aborted.iter().flat_map(AbortedEntry::encode).collect(),
+    ]
 }
 
 fn aborted_in(segment: &Segment) -> io::Result<Vec<AbortedEntry>> {

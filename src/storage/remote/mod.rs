@@ -50,6 +50,7 @@ pub use self::cache::{BLOCK_BYTES, BlockCache, is_cache_miss, without_waiting};
 pub use self::marker::Marker;
 pub use self::object::RemoteObject;
 pub use self::objects::{StoreError, is_store_error};
+pub use self::overlay::AddedObject;
 pub use self::store::Store;
 pub use self::writer::ObjectWriter;
 

@@ -1,4 +1,4 @@
-//! A store with further objects that exist only in memory.
+//! A store with further objects that have not been written to it.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -9,17 +9,25 @@ use bytes::{Bytes, BytesMut};
 use super::objects::{Listing, Objects, Request, StoreError, Upload};
 use super::store::Store;
 
+/// An object that is not in the store.
+#[derive(Clone, Debug)]
+pub struct AddedObject {
+    /// It begins with this range of an object that is.
+    pub head: Option<(String, Range<u64>)>,
+    pub rest: Bytes,
+}
+
 #[derive(Debug)]
 struct Overlay {
     below: Arc<Store>,
-    added: HashMap<String, Bytes>,
+    added: HashMap<String, AddedObject>,
 }
 
 impl Store {
     /// Returns a store in which the `added` objects can be read too. They are not listed.
     pub fn with_objects(
         self: &Arc<Self>,
-        added: HashMap<String, Bytes>,
+        added: HashMap<String, AddedObject>,
     ) -> Result<Arc<Self>, StoreError> {
         let overlay = Overlay { below: Arc::clone(self), added };
         Self::new(self.url(), Box::new(overlay), self.patience.clone())
@@ -28,10 +36,16 @@ impl Store {
 
 impl Overlay {
     fn get_added(&self, name: &str, range: &Range<u64>) -> Option<Request<Bytes>> {
-        let bytes = self.added.get(name)?;
-        let within = |position: u64| position.min(bytes.len() as u64) as usize;
-        let part = bytes.slice(within(range.start)..within(range.end));
-        Some(Box::pin(async { Ok(part) }))
+        let AddedObject { head, rest } = self.added.get(name)?;
+        let head_len = head.as_ref().map_or(0, |(_, head)| head.end - head.start);
+        let in_rest = |position: u64| position.saturating_sub(head_len).min(rest.len() as u64);
+        let rest = rest.slice(in_rest(range.start) as usize..in_rest(range.end) as usize);
+        let Some((source, head)) = head.as_ref().filter(|_| range.start < head_len) else {
+            return Some(Box::pin(async { Ok(rest) }));
+        };
+        let in_source = head.start + range.start..head.start + range.end.min(head_len);
+        let head = self.below.objects.get(source, in_source);
+        Some(Box::pin(async { Ok([head.await?, rest].concat().into()) }))
     }
 }
 

@@ -27,7 +27,7 @@ pub struct ObjectWriter {
 }
 
 impl ObjectWriter {
-    pub(super) fn new(store: Arc<Store>, name: String, memory: BytePermit) -> Self {
+    pub fn new(store: Arc<Store>, name: String, memory: BytePermit) -> Self {
         Self { store, name, buffer: Vec::new(), len: 0, upload: None, in_flight: None, memory }
     }
 

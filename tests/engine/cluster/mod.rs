@@ -3,6 +3,7 @@
 mod commands;
 mod contracts;
 mod damage;
+mod damaged_segments;
 mod delivery;
 #[cfg(feature = "gateway")]
 mod delivery_gateway;

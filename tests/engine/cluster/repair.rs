@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
 use highwater::log::builder::BatchTemplate;
 use kafka_protocol::messages::MetadataRequest;
@@ -53,7 +54,7 @@ fn leaderless(node: &Node) -> Vec<String> {
     names
 }
 
-fn offsets(node: &Node) -> Vec<i64> {
+pub(super) fn offsets(node: &Node) -> Vec<i64> {
     node.messages().iter().map(|message| message.offset).collect()
 }
 
@@ -171,7 +172,7 @@ fn the_log_of_a_running_broker_is_repaired_only_by_its_clean_stop() {
 }
 
 /// Has 18 records, of which each segment in the store has four.
-fn tiered_cluster() -> Cluster {
+pub(super) fn tiered_cluster() -> Cluster {
     let cluster = Cluster::new(&[SHORT_LOG]);
     let mut leader = cluster.start();
     leader.create(&[]);
@@ -181,7 +182,7 @@ fn tiered_cluster() -> Cluster {
     cluster
 }
 
-fn copies_of_segment(cluster: &Cluster, base_offset: i64) -> Vec<PathBuf> {
+pub(super) fn copies_of_segment(cluster: &Cluster, base_offset: i64) -> Vec<PathBuf> {
     let part = format!("-{base_offset:020}-");
     let has_first_record = |path: &&PathBuf| {
         String::from_utf8_lossy(&fs::read(path).unwrap()).contains(&"0".repeat(100))
@@ -207,7 +208,7 @@ fn damage_summaries(cluster: &Cluster) {
 }
 
 /// Exports the cluster to a node, which must find no damage.
-fn exported(cluster: &Cluster, flags: &[&str]) -> Node {
+pub(super) fn exported(cluster: &Cluster, flags: &[&str]) -> Node {
     let mut exported = empty_node();
     let data = exported.data();
     cluster.run(&[&["export", word(&data)], flags].concat()).unwrap();
@@ -216,7 +217,7 @@ fn exported(cluster: &Cluster, flags: &[&str]) -> Node {
     exported
 }
 
-fn exported_offsets(cluster: &Cluster, flags: &[&str]) -> Vec<i64> {
+pub(super) fn exported_offsets(cluster: &Cluster, flags: &[&str]) -> Vec<i64> {
     offsets(&exported(cluster, flags))
 }
 
@@ -265,7 +266,7 @@ fn a_lost_segment_with_an_abort_marker_needs_the_consent_of_the_operator() {
 }
 
 /// The first offset of each transaction that a `read_committed` consumer is told to skip.
-fn aborted(node: &Node) -> Vec<i64> {
+pub(super) fn aborted(node: &Node) -> Vec<i64> {
     let mut all = Vec::new();
     for message in node.messages() {
         let listed = node.fetch(message.offset).aborted_transactions.unwrap_or_default();
@@ -325,6 +326,28 @@ fn only_the_transactions_that_need_a_marker_take_the_offsets_of_a_lost_segment()
     assert_eq!(aborted(&exported(&cluster, &[])), [16]);
 }
 
+/// The first segment is two hours older than the second.
+#[test]
+fn a_transaction_keeps_its_outcome_for_as_long_as_it_may_be_open() {
+    let cluster = Cluster::new(&[SHORT_LOG, ("transaction.max.timeout.ms", "36000000")]);
+    let mut leader = cluster.start();
+    leader.create(&[]);
+    leader.produce_in_transaction(7, 0..1);
+    leader.produce(3);
+    let first = fs::File::open(&leader.files(".log")[0]).unwrap();
+    first.set_modified(SystemTime::now() - Duration::from_secs(2 * 60 * 60)).unwrap();
+    leader.produce(5);
+    leader.end_transaction(7, true);
+    leader.produce(3);
+    leader.produce_in_transaction(7, 1..2);
+    leader.end_transaction(7, false);
+    leader.produce(7);
+    cluster.replace_after_uploads(leader).stop();
+    remove_segment(&cluster, 8);
+    cluster.run(&["repair", "--execute"]).unwrap();
+    assert_eq!(aborted(&exported(&cluster, &[])), [13]);
+}
+
 #[test]
 fn a_damaged_transaction_index_decides_no_outcome() {
     let cluster = Cluster::new(&[SHORT_LOG]);
@@ -339,21 +362,6 @@ fn a_damaged_transaction_index_decides_no_outcome() {
     copies_of_segment(&cluster, 8).iter().for_each(|copy| flip_bit(copy, 125));
     assert!(cluster.run(&["repair"]).unwrap().contains("has a wrong checksum"));
     cluster.run(&["repair", "--execute"]).unwrap_err();
-}
-
-#[test]
-fn a_changed_segment_is_found_by_reading_it() {
-    let cluster = tiered_cluster();
-    for copy in copies_of_segment(&cluster, 4) {
-        flip_bit(&copy, 300);
-    }
-    let kept = Vec::from_iter((0..4).chain(8..18));
-    cluster.run(&["check", "--read-segments"]).unwrap_err();
-    assert_eq!(exported_offsets(&cluster, &["--skip-damaged"]), kept);
-    let report = cluster.run(&["repair", "--read-segments", "--execute"]).unwrap();
-    assert!(report.contains("has a wrong checksum"), "{report}");
-    cluster.run(&["check", "--read-segments"]).unwrap();
-    assert_eq!(offsets(&cluster.start()), kept);
 }
 
 #[test]
@@ -383,7 +391,7 @@ fn a_damaged_summary_loses_nothing_that_the_objects_before_it_have() {
 }
 
 #[test]
-fn a_truncated_segment_counts_as_lost() {
+fn an_empty_object_counts_as_a_lost_segment() {
     let cluster = tiered_cluster();
     cluster.objects("log/").iter().for_each(|segment| fs::write(segment, []).unwrap());
     assert!(cluster.run(&["repair"]).unwrap().contains("t-0: offsets 4 to 7 are missing"));

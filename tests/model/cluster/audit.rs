@@ -12,7 +12,7 @@ use std::thread::{self, JoinHandle};
 use highwater::metadata::Image;
 use highwater::types::{Offset, PartitionIndex};
 use highwater_app::cluster::{Network, Services};
-use highwater_log::tiering::{SegmentCheck, missing_segments, salvage};
+use highwater_log::tiering::{Inspection, SegmentCheck, damaged_segments, salvage};
 use highwater_metadata::etcd::View;
 use highwater_storage::remote::wal::{
     EntryId, Extent, LogId, Section, SourceWal, SummaryId, WalId,
@@ -173,11 +173,12 @@ impl Auditor {
 
         let mut bounds = HashMap::new();
         let mut missing = HashMap::new();
+        let inspection = Inspection { check: SegmentCheck::Size, transaction_ms_max: 0 };
         let mut visit = |section: &Section<'_>| {
             match section {
                 Section::LogState(state) => {
                     bounds.insert(state.log, state.log_start..state.untiered_start);
-                    missing.insert(state.log, missing_segments(store, state, SegmentCheck::Size)?);
+                    missing.insert(state.log, damaged_segments(store, state, inspection)?);
                 }
                 Section::Batches { log, offsets, log_start, .. } => {
                     let known = bounds.entry(*log).or_insert(Offset::ZERO..Offset::ZERO);

@@ -1,39 +1,46 @@
-//! Tells from the rest of a log which transactions have ended in a lost segment.
+//! Tells from the rest of a log which transactions have ended in a hole.
 
 use std::collections::HashMap;
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
+use highwater_records::format::aborted_index::{self, AbortedEntry};
+use highwater_records::format::producer_snapshot;
 use highwater_records::format::tier_manifest::{ObjectPart, RemoteSegment};
-use highwater_records::format::{aborted_index, producer_snapshot};
 use highwater_storage::remote::Store;
 use highwater_storage::remote::wal::LogState;
 use highwater_types::{Offset, ProducerIdAndEpoch, TransactionResult};
 
+use super::holes::Hole;
 use super::producers::replay;
 use crate::segment::remote::RemoteFolder;
 
-/// What follows a lost segment.
+/// What follows the start of a hole.
 pub(super) struct Later<'a> {
     pub(super) store: &'a Store,
     pub(super) folder: &'a RemoteFolder,
     /// Their transaction indexes have been verified.
     pub(super) segments: &'a [Arc<RemoteSegment>],
+    pub(super) holes: &'a [Hole],
     pub(super) state: &'a LogState<'a>,
 }
 
 impl Later<'_> {
-    /// Returns those of the transactions that are `open` before `lost` which get a commit marker in
-    /// its place. Blocks.
+    /// Returns those of the transactions that are `open` before `hole` which get a commit marker in
+    /// it. Other markers have `taken` some of its offsets. Blocks.
     pub(super) fn committed_in(
         &self,
-        lost: &RemoteSegment,
+        hole: &Hole,
         open: Vec<ProducerIdAndEpoch>,
+        taken: usize,
     ) -> io::Result<Vec<ProducerIdAndEpoch>> {
-        let mut committed = self.without_continued(open, lost.base_offset)?;
-        let offsets = lost.end_offset.get().saturating_sub(lost.base_offset.get());
+        let Range { start, end } = hole.offsets;
+        let mut committed = self.without_continued(open, start)?;
+        let offsets = end.get().saturating_sub(start.get()) - taken as i64;
         // If there is no room for all markers, leave out those that the next marker makes needless.
-        let mut next_outcomes = HashMap::new();
+        let abort = |entry: &AbortedEntry| (entry.producer_id, TransactionResult::Abort);
+        let mut next_outcomes: HashMap<_, _> = self.aborted_in_holes().map(abort).collect();
         for segment in self.segments {
             if committed.len() as i64 <= offsets {
                 break;
@@ -52,9 +59,13 @@ impl Later<'_> {
         Ok(committed)
     }
 
-    /// Removes those of the transactions that are `open` at `offset` which are aborted in a later
-    /// segment, or still open after the last one. A commit marker is right for the others, wherever
-    /// their own is.
+    fn aborted_in_holes(&self) -> impl Iterator<Item = &AbortedEntry> {
+        self.holes.iter().flat_map(|hole| &hole.aborted)
+    }
+
+    /// Removes those of the transactions that are `open` at `offset` which are aborted later, or
+    /// still open after the last segment. A commit marker is right for the others, wherever their
+    /// own is.
     fn without_continued(
         &self,
         mut open: Vec<ProducerIdAndEpoch>,
@@ -64,6 +75,9 @@ impl Later<'_> {
             if producer.transaction_first_offset.is_some_and(|first| first < offset) {
                 open.retain(|open| open.id != producer.producer_id);
             }
+        }
+        for entry in self.aborted_in_holes().filter(|entry| entry.first_offset < offset) {
+            open.retain(|open| open.id != entry.producer_id);
         }
         for segment in self.segments {
             let index = segment.range(ObjectPart::TransactionIndex);

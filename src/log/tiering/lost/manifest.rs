@@ -63,7 +63,7 @@ pub fn rebuild_manifest(
         return Ok(None);
     }
     let mut replay = ProducerReplay::new(store, &folder);
-    replay.add_newest(&manifest.segments)?;
+    replay.add_newest(&manifest.segments, 0)?;
     Ok(Some(RebuiltManifest { producers: replay.snapshot(), manifest }))
 }
 

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use highwater_records::batch::BatchHeader;
+use highwater_records::format::aborted_index::AbortedEntry;
 use highwater_records::format::tier_manifest::{ObjectPart, RemoteSegment};
 use highwater_records::marker::{EndMarker, read_marker};
 use highwater_records::scan::{Framing, frame, scan};
@@ -30,10 +31,15 @@ impl<'a> ProducerReplay<'a> {
         Self { store, folder, producers: ProducerState::default() }
     }
 
-    /// Applies those of the `segments` that were written shortly before the last one. Blocks.
-    pub(super) fn add_newest(&mut self, segments: &[Arc<RemoteSegment>]) -> io::Result<()> {
+    /// Applies those of the `segments` that were written shortly before the last one, and at least
+    /// within `ms_min` of it. Blocks.
+    pub(super) fn add_newest(
+        &mut self,
+        segments: &[Arc<RemoteSegment>],
+        ms_min: i64,
+    ) -> io::Result<()> {
         let end_ms = segments.last().map_or(0, |last| last.modified.get());
-        let start_ms = end_ms.saturating_sub(REPLAYED_MS);
+        let start_ms = end_ms.saturating_sub(REPLAYED_MS.max(ms_min));
         for segment in segments.iter().skip_while(|old| old.modified.get() < start_ms) {
             let object = self.folder.name_of(segment);
             let apply = &mut |header: &_, marker| _ = self.producers.apply(header, marker);
@@ -46,8 +52,13 @@ impl<'a> ProducerReplay<'a> {
         Ok(())
     }
 
-    pub(super) fn add_batches(&mut self, bytes: &[u8]) {
-        visit_valid(bytes, &mut |header, marker| _ = self.producers.apply(header, marker));
+    /// Returns the transactions that are aborted in them.
+    pub(super) fn add_batches(&mut self, bytes: &[u8]) -> Vec<AbortedEntry> {
+        let mut aborted = Vec::new();
+        visit_valid(bytes, &mut |header, marker| {
+            aborted.extend(self.producers.apply(header, marker).and_then(|ended| ended.aborted()));
+        });
+        aborted
     }
 
     pub(super) fn open_transactions(&self) -> Vec<ProducerIdAndEpoch> {

@@ -1,75 +1,133 @@
-//! Builds the object that takes the place of a lost segment.
+//! Builds the objects that take the place of a damaged segment.
 
+use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
+use std::ops::Range;
+use std::sync::Arc;
 
-use highwater_records::format::leader_epochs;
+use highwater_env::ByteBudget;
+use highwater_records::format::aborted_index::AbortedEntry;
 use highwater_records::format::tier_manifest::{ObjectPart, RemoteSegment};
-use highwater_records::format::time_index::TimeEntry;
-use highwater_storage::checksum::crc32c;
-use highwater_storage::remote::wal::LogState;
-use highwater_types::{LeaderEpoch, Offset, ProducerIdAndEpoch, Timestamp, TransactionResult};
+use highwater_records::scan::{StoredBatch, scan};
+use highwater_storage::checksum::{crc32c, crc32c_append};
+use highwater_storage::remote::{AddedObject, ObjectWriter, Store};
+use highwater_types::{Offset, Timestamp};
 
-use crate::leader_epochs::LeaderEpochCache;
-use crate::repair::{Placeholders, SEGMENT_OFFSETS_MAX, marker};
+use super::defect::blocks;
+use super::holes::Hole;
+use super::runs::Run;
+use crate::segment::index_rebuild::ScannedIndex;
 use crate::segment::remote::RemoteFolder;
+use crate::tiering::upload::{INDEX_INTERVAL_BYTES, encode_indexes};
 
 /// It must be in the store before a manifest names it.
 #[derive(Clone, Debug)]
 pub struct ReplacementSegment {
-    pub name: String,
-    pub object: Vec<u8>,
+    name: String,
+    object: AddedObject,
     pub(super) entry: RemoteSegment,
-    pub(super) marker_count: usize,
+}
+
+/// Returns a store in which the `replacements` can be read.
+pub fn with_replacements<'a>(
+    store: &Arc<Store>,
+    replacements: impl Iterator<Item = &'a ReplacementSegment>,
+) -> io::Result<Arc<Store>> {
+    let added = replacements.map(|segment| (segment.name.clone(), segment.object.clone()));
+    let added: HashMap<_, _> = added.collect();
+    Ok(if added.is_empty() { Arc::clone(store) } else { store.with_objects(added)? })
 }
 
 impl ReplacementSegment {
-    /// Has a marker for as many of the `committed` transactions as `lost` has offsets. Retention
-    /// deletes it when it would delete `lost`.
-    pub(super) fn of(
-        lost: &RemoteSegment,
-        folder: &RemoteFolder,
-        state: &LogState<'_>,
-        committed: &[ProducerIdAndEpoch],
-    ) -> io::Result<Self> {
-        let base = lost.base_offset;
-        let end = lost.end_offset.min(base.plus(SEGMENT_OFFSETS_MAX));
-        let commit = |producer: &ProducerIdAndEpoch| {
-            marker(producer.id, producer.epoch, TransactionResult::Commit)
-        };
-        let offsets = (base.get()..end.get()).map(Offset::new);
-        let markers = Vec::from_iter(offsets.zip(committed.iter().map(commit)));
-        let epochs = leader_epochs::decode(state.leader_epochs).unwrap_or_default();
-        let placeholders =
-            Placeholders { epochs: LeaderEpochCache::new(epochs), now: lost.newest() };
-        let mut object = placeholders.cover(base..end, &markers, LeaderEpoch::new(-1))?;
-        let log_len = object.len();
-        let mut timestamp = Timestamp::NONE;
-        if !markers.is_empty() {
-            timestamp = lost.newest();
-            object.extend(TimeEntry { timestamp, offset: base }.encode(base));
+    /// Writes it to a `store` [`with_replacements`]. Blocks.
+    pub fn upload(&self, store: &Arc<Store>, memory: &Arc<ByteBudget>) -> io::Result<()> {
+        let mut writer =
+            ObjectWriter::new(Arc::clone(store), self.name.clone(), memory.empty_permit());
+        let mut checksum = 0;
+        for block in blocks(0..self.entry.range(ObjectPart::TransactionIndex).end) {
+            let bytes = store.get(&self.name, block)?;
+            checksum = crc32c_append(checksum, &bytes);
+            writer.write(&bytes)?;
         }
-        let len = |len: usize| u32::try_from(len).map_err(io::Error::other);
-        // A name has one content, also if the command is repeated.
-        let mut id = DefaultHasher::new();
-        (folder.name_of(lost), &object).hash(&mut id);
-        let entry = RemoteSegment {
-            id: id.finish(),
-            lens: [len(log_len)?, 0, len(object.len() - log_len)?, 0],
-            checksum: crc32c(&object),
-            txn_index_checksum: crc32c(&[]),
-            first_timestamp: timestamp,
-            largest_timestamp: timestamp,
-            modified: lost.newest(),
-            offset_of_largest: base,
-            last_abort_marker: Offset::NONE,
-            ..*lost
-        };
-        object.extend(entry.trailer());
-        Ok(Self { name: folder.name_of(&entry), object, entry, marker_count: markers.len() })
+        if checksum != self.entry.checksum {
+            let text = format!("the batches for {} have changed since they were read", self.name);
+            return Err(io::Error::other(text));
+        }
+        writer.write(&self.entry.trailer())?;
+        Ok(writer.finish()?)
     }
 
-    pub(super) fn batches(&self) -> &[u8] {
-        &self.object[..self.entry.len(ObjectPart::Log) as usize]
+    /// Its batches stay in the object of `damaged` until it is uploaded.
+    pub(super) fn of_run(
+        damaged: &RemoteSegment,
+        folder: &RemoteFolder,
+        run: &Run,
+        aborted: &[AbortedEntry],
+    ) -> io::Result<Self> {
+        let aborted = ended_in(&run.offsets, aborted);
+        let (entry, indexes) = describe(damaged, &run.offsets, &run.batches, &aborted)?;
+        let batches = run.position..run.position + run.batches.len() as u64;
+        let rest = [indexes, entry.trailer()].concat().into();
+        let object = AddedObject { head: Some((folder.name_of(damaged), batches)), rest };
+        Ok(Self { name: folder.name_of(&entry), object, entry })
     }
+
+    /// Retention deletes it when it would delete the damaged segment.
+    pub(super) fn of_hole(
+        hole: &Hole,
+        folder: &RemoteFolder,
+        batches: &[u8],
+        aborted: &[AbortedEntry],
+    ) -> io::Result<Self> {
+        let (entry, indexes) = describe(&hole.segment, &hole.offsets, batches, aborted)?;
+        let entry = RemoteSegment { modified: hole.segment.newest(), ..entry };
+        let rest = [batches, &indexes, &entry.trailer()].concat().into();
+        Ok(Self { name: folder.name_of(&entry), object: AddedObject { head: None, rest }, entry })
+    }
+}
+
+/// Those of the `aborted` transactions whose marker is among `offsets`.
+pub(super) fn ended_in(offsets: &Range<Offset>, aborted: &[AbortedEntry]) -> Vec<AbortedEntry> {
+    aborted.iter().filter(|entry| offsets.contains(&entry.last_offset)).copied().collect()
+}
+
+/// Returns the entry and the indexes of a segment that has `offsets` of the `damaged` one.
+fn describe(
+    damaged: &RemoteSegment,
+    offsets: &Range<Offset>,
+    batches: &[u8],
+    aborted: &[AbortedEntry],
+) -> io::Result<(RemoteSegment, Vec<u8>)> {
+    let len = |len: usize| u32::try_from(len).map_err(io::Error::other);
+    let mut index = ScannedIndex::new(offsets.start, batches.len() as u64);
+    for (position, batch) in scan(batches) {
+        index.add(len(position)?, batch.last_offset(), batch.max_timestamp(), INDEX_INTERVAL_BYTES);
+    }
+    index.push_time();
+    let parts = encode_indexes(offsets.start, &index, aborted);
+    let indexes = parts.concat();
+    // A name has one content, also if the command is repeated.
+    let mut id = DefaultHasher::new();
+    (damaged.id, batches, &indexes).hash(&mut id);
+    let first = StoredBatch::first(batches);
+    let entry = RemoteSegment {
+        id: id.finish(),
+        base_offset: offsets.start,
+        end_offset: offsets.end,
+        lens: [
+            len(batches.len())?,
+            len(parts[0].len())?,
+            len(parts[1].len())?,
+            len(parts[2].len())?,
+        ],
+        checksum: crc32c_append(crc32c(batches), &indexes),
+        txn_index_checksum: crc32c(&parts[2]),
+        first_timestamp: first.map_or(Timestamp::NONE, |first| first.max_timestamp()),
+        largest_timestamp: index.largest.timestamp,
+        offset_of_largest: index.largest.offset,
+        last_abort_marker: aborted.last().map_or(Offset::NONE, |last| last.last_offset),
+        ..*damaged
+    };
+    Ok((entry, indexes))
 }

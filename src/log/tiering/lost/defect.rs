@@ -1,0 +1,88 @@
+//! Compares the object of a segment with its entry in the manifest.
+
+use std::ops::Range;
+
+use highwater_records::format::tier_manifest::{ObjectPart, RemoteSegment, TRAILER_LEN};
+use highwater_storage::checksum::crc32c_append;
+use highwater_storage::remote::{Store, StoreError};
+
+use super::manifest::UNKNOWN_SEGMENT;
+
+const READ_BYTES: u64 = 8 << 20;
+
+/// What is compared with the manifest to tell that a segment is intact.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SegmentCheck {
+    Size,
+    /// Downloads the segment.
+    Checksum,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Defect {
+    /// In a rebuilt manifest.
+    Gap,
+    Absent,
+    /// Each has the size of the object.
+    Size(u64),
+    Checksum(u64),
+}
+
+impl Defect {
+    /// Returns `None` if there is no object.
+    pub(super) fn size(self) -> Option<u64> {
+        match self {
+            Self::Gap | Self::Absent => None,
+            Self::Size(size) | Self::Checksum(size) => Some(size),
+        }
+    }
+
+    pub(super) fn describe(self, object: &str) -> String {
+        match self {
+            Self::Gap => "no object has them".to_owned(),
+            Self::Absent => format!("the object {object} does not exist"),
+            Self::Size(_) => format!("the object {object} has the wrong size"),
+            Self::Checksum(_) => format!("the object {object} has a wrong checksum"),
+        }
+    }
+}
+
+/// Says what is wrong with the object of a segment, which is listed with `size`. The
+/// transaction index of one that `follows_loss` decides outcomes, so it is always verified.
+pub(super) fn defect(
+    store: &Store,
+    object: &str,
+    segment: &RemoteSegment,
+    size: Option<u64>,
+    check: SegmentCheck,
+    follows_loss: bool,
+) -> Result<Option<Defect>, StoreError> {
+    let index = segment.range(ObjectPart::TransactionIndex);
+    let len = index.end;
+    let (verified, expected) = match check {
+        SegmentCheck::Checksum => (0..len, segment.checksum),
+        SegmentCheck::Size if follows_loss => (index, segment.txn_index_checksum),
+        SegmentCheck::Size => (0..0, 0),
+    };
+    Ok(match size {
+        _ if segment.len(ObjectPart::Log) == 0 => None,
+        None if segment.id == UNKNOWN_SEGMENT => Some(Defect::Gap),
+        None => Some(Defect::Absent),
+        Some(size) if size != len + TRAILER_LEN as u64 => Some(Defect::Size(size)),
+        Some(size) => match checksum_of(store, object, verified) {
+            Err(StoreError::NotFound(_)) => Some(Defect::Absent),
+            checksum => (checksum? != expected).then_some(Defect::Checksum(size)),
+        },
+    })
+}
+
+fn checksum_of(store: &Store, object: &str, bytes: Range<u64>) -> Result<u32, StoreError> {
+    blocks(bytes)
+        .try_fold(0, |checksum, block| Ok(crc32c_append(checksum, &store.get(object, block)?)))
+}
+
+/// Divides a range of an object into requests.
+pub(super) fn blocks(bytes: Range<u64>) -> impl Iterator<Item = Range<u64>> {
+    let end = bytes.end;
+    bytes.step_by(READ_BYTES as usize).map(move |start| start..end.min(start + READ_BYTES))
+}

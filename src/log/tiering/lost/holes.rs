@@ -1,0 +1,106 @@
+//! Covers the offsets whose batches are lost, and ends the transactions that have ended there.
+
+use std::io;
+use std::ops::Range;
+
+use highwater_records::format::aborted_index::AbortedEntry;
+use highwater_records::format::tier_manifest::RemoteSegment;
+use highwater_types::{
+    LeaderEpoch, Offset, ProducerIdAndEpoch, Timestamp, TransactionMarker, TransactionResult,
+};
+
+use super::Survey;
+use super::later::Later;
+use super::producers::ProducerReplay;
+use super::replacement::ReplacementSegment;
+use crate::repair::{Placeholders, SEGMENT_OFFSETS_MAX, marker};
+
+pub(super) struct Hole {
+    /// The number of `segment` among the damaged ones.
+    pub(super) damaged: usize,
+    pub(super) segment: RemoteSegment,
+    pub(super) offsets: Range<Offset>,
+    /// The transactions whose abort marker is known to have been in it.
+    pub(super) aborted: Vec<AbortedEntry>,
+    /// For its markers.
+    pub(super) time: Timestamp,
+}
+
+impl Survey<'_> {
+    /// Adds a replacement for each hole. Blocks.
+    pub(super) fn cover_holes(&mut self) -> io::Result<()> {
+        let store = self.store_with_runs()?;
+        let mut replay = ProducerReplay::new(&store, &self.folder);
+        let mut replayed_to = 0;
+        for (number, hole) in self.holes.iter().enumerate() {
+            let at = self.intact.partition_point(|found| found.base_offset < hole.offsets.start);
+            let before = &self.intact[std::mem::replace(&mut replayed_to, at)..at];
+            replay.add_newest(before, self.inspection.transaction_ms_max)?;
+            let open = replay.open_transactions();
+            let (aborted, mut markers): (Vec<_>, Vec<_>) = hole.aborts(&open).unzip();
+            let later = Later {
+                store: &store,
+                folder: &self.folder,
+                segments: &self.intact[at..],
+                holes: &self.holes[number..],
+                state: self.state,
+            };
+            let committed = later.committed_in(hole, open, markers.len())?;
+            let marker_count = markers.len() + committed.len();
+            hole.add_commits(&mut markers, &committed);
+            let damaged = &mut self.damaged[hole.damaged];
+            if markers.len() < marker_count {
+                damaged.undecided.extend(committed.iter().map(|producer| producer.id));
+            }
+            let placeholders = Placeholders { epochs: self.epochs.clone(), now: hole.time };
+            let batches = placeholders.cover(hole.covered(), &markers, LeaderEpoch::NONE)?;
+            replay.add_batches(&batches);
+            damaged.replacements.push(ReplacementSegment::of_hole(
+                hole,
+                &self.folder,
+                &batches,
+                &aborted,
+            )?);
+        }
+        Ok(())
+    }
+}
+
+impl Hole {
+    /// As many of its offsets as one segment can have batches for.
+    fn covered(&self) -> Range<Offset> {
+        self.offsets.start..self.offsets.end.min(self.offsets.start.plus(SEGMENT_OFFSETS_MAX))
+    }
+
+    /// Returns the aborts of the transactions that are `open` before it, each with its marker. No
+    /// record of the other aborted ones is left.
+    fn aborts(
+        &self,
+        open: &[ProducerIdAndEpoch],
+    ) -> impl Iterator<Item = (AbortedEntry, (Offset, TransactionMarker))> {
+        let began_before =
+            self.aborted.iter().filter(|entry| entry.first_offset < self.offsets.start);
+        began_before.filter_map(|entry| {
+            let producer = open.iter().find(|producer| producer.id == entry.producer_id)?;
+            let abort = marker(producer.id, producer.epoch, TransactionResult::Abort);
+            Some((*entry, (entry.last_offset, abort)))
+        })
+    }
+
+    /// Adds a commit marker at each offset without a marker, as far as those suffice.
+    fn add_commits(
+        &self,
+        markers: &mut Vec<(Offset, TransactionMarker)>,
+        committed: &[ProducerIdAndEpoch],
+    ) {
+        let commit = |producer: &ProducerIdAndEpoch| {
+            marker(producer.id, producer.epoch, TransactionResult::Commit)
+        };
+        let Range { start, end } = self.covered();
+        let offsets = (start.get()..end.get()).map(Offset::new);
+        let free = offsets.filter(|offset| markers.iter().all(|(taken, _)| taken != offset));
+        let commits = Vec::from_iter(free.zip(committed.iter().map(commit)));
+        markers.extend(commits);
+        markers.sort_by_key(|(offset, _)| *offset);
+    }
+}

@@ -1,0 +1,209 @@
+//! Finds the valid batches in the damaged object of a segment.
+
+use std::io;
+use std::ops::Range;
+
+use bytes::Bytes;
+use highwater_env::MemoryFile;
+use highwater_records::format::aborted_index::{self, AbortedEntry};
+use highwater_records::format::tier_manifest::{ObjectPart, RemoteSegment, TRAILER_LEN};
+use highwater_records::scan::resync::examine;
+use highwater_records::scan::{StoredBatch, scan};
+use highwater_storage::checksum::crc32c;
+use highwater_storage::remote::{Store, StoreError};
+use highwater_types::{LeaderEpoch, Offset};
+
+use super::defect::blocks;
+use crate::leader_epochs::LeaderEpochCache;
+use crate::recovery::damage::DamageRules;
+
+/// What is left of a segment.
+pub(super) struct Remains {
+    pub(super) runs: Vec<Run>,
+    /// The transaction index, unless it is lost.
+    pub(super) aborted: Option<Vec<AbortedEntry>>,
+}
+
+/// Consecutive valid batches.
+pub(super) struct Run {
+    pub(super) offsets: Range<Offset>,
+    /// Where they are in the object.
+    pub(super) position: u64,
+    pub(super) batches: Bytes,
+}
+
+impl Remains {
+    pub(super) fn none(segment: &RemoteSegment) -> Self {
+        Self {
+            runs: Vec::new(),
+            aborted: (segment.last_abort_marker == Offset::NONE).then(Vec::new),
+        }
+    }
+
+    /// Downloads the object, which has `size` bytes. Blocks.
+    pub(super) fn read(
+        store: &Store,
+        object: &str,
+        size: u64,
+        segment: &RemoteSegment,
+        epochs: &LeaderEpochCache,
+    ) -> io::Result<Self> {
+        // The batches of another segment could pass for its own.
+        if trailer_of(store, object, size)?.is_some_and(|found| found != *segment) {
+            return Ok(Self::none(segment));
+        }
+        let index = segment.range(ObjectPart::TransactionIndex);
+        let bytes = download(store, object, index.end.min(size))?;
+        let part = |range: Range<u64>| {
+            let within = |position: u64| bytes.len().min(position as usize);
+            bytes.slice(within(range.start)..within(range.end))
+        };
+        let index = Some(part(index)).filter(|index| crc32c(index) == segment.txn_index_checksum);
+        Ok(Self {
+            runs: find_runs(&part(segment.range(ObjectPart::Log)), segment, epochs)?,
+            aborted: index
+                .and_then(|index| aborted_index::decode(&index, segment.base_offset).ok()),
+        })
+    }
+
+    /// The offsets of `segment` that no run has.
+    pub(super) fn holes(&self, segment: &RemoteSegment) -> Vec<Range<Offset>> {
+        let starts = self.runs.iter().map(|run| run.offsets.end);
+        let ends = self.runs.iter().map(|run| run.offsets.start);
+        let holes =
+            [segment.base_offset].into_iter().chain(starts).zip(ends.chain([segment.end_offset]));
+        holes.map(|(start, end)| start..end).filter(|hole| !hole.is_empty()).collect()
+    }
+}
+
+fn trailer_of(store: &Store, object: &str, size: u64) -> io::Result<Option<RemoteSegment>> {
+    let Some(start) = size.checked_sub(TRAILER_LEN as u64) else { return Ok(None) };
+    Ok(RemoteSegment::from_trailer(&store.get(object, start..size)?))
+}
+
+fn download(store: &Store, object: &str, len: u64) -> Result<Bytes, StoreError> {
+    let mut bytes = Vec::new();
+    for block in blocks(0..len) {
+        bytes.extend_from_slice(&store.get(object, block)?);
+    }
+    Ok(bytes.into())
+}
+
+fn find_runs(
+    log: &Bytes,
+    segment: &RemoteSegment,
+    epochs: &LeaderEpochCache,
+) -> io::Result<Vec<Run>> {
+    let file = MemoryFile(log.clone());
+    let is_valid = |position: usize, batch: &StoredBatch<'_>, next: Offset| {
+        let end = Some(segment.end_offset);
+        let defect = DamageRules::SEALED.defect(&file, position as u64, batch, next, end)?;
+        let fits = batch.last_offset() < segment.end_offset && has_own_epoch(batch, epochs);
+        io::Result::Ok(defect.is_none() && fits)
+    };
+    let mut runs = Vec::new();
+    let mut position = 0;
+    let mut next = segment.base_offset;
+    while position < log.len() {
+        let start = position;
+        let mut first = next;
+        for (_, batch) in scan(&log[start..]) {
+            if !is_valid(position, &batch, next)? {
+                break;
+            }
+            // Only after damage can offsets before the first batch be lost.
+            if position == start && start > 0 {
+                first = batch.offset_field();
+            }
+            position += batch.bytes().len();
+            next = batch.last_offset().plus(1);
+        }
+        if position > start {
+            let is_last = position as u64 == segment.len(ObjectPart::Log);
+            let offsets = first..if is_last { segment.end_offset } else { next };
+            runs.push(Run { offsets, position: start as u64, batches: log.slice(start..position) });
+        }
+        if position < log.len() {
+            position = examine(&file, position as u64..log.len() as u64, next)?.bytes.end as usize;
+        }
+    }
+    Ok(runs)
+}
+
+/// No checksum covers the leader epoch, and consumers validate their position with it.
+fn has_own_epoch(batch: &StoredBatch<'_>, epochs: &LeaderEpochCache) -> bool {
+    let stored = batch.leader_epoch();
+    let known = epochs.epoch_at(batch.last_offset());
+    stored == LeaderEpoch::NONE || known.is_none_or(|known| known == stored)
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_records::batch::set_offset_and_epoch;
+    use highwater_records::builder::{BatchBuilder, BatchTemplate};
+    use highwater_records::format::leader_epochs::EpochStart;
+    use highwater_types::Timestamp;
+
+    use super::*;
+
+    const EPOCH: LeaderEpoch = LeaderEpoch::new(3);
+
+    /// Four batches of equal size, with two offsets each from 100 on.
+    fn batches() -> Vec<Vec<u8>> {
+        let batch = |base_offset| {
+            let mut builder = BatchBuilder::new(BatchTemplate::default());
+            (0..2).for_each(|_| builder.append(Timestamp::new(1), None, Some(b"value")));
+            let mut bytes = builder.build().unwrap();
+            set_offset_and_epoch(&mut bytes, Offset::new(base_offset), EPOCH);
+            bytes
+        };
+        [100, 102, 104, 106].map(batch).into()
+    }
+
+    /// Returns the batches that are kept of `log`, and the offsets that are lost.
+    fn salvage(log: Vec<u8>) -> (Vec<u8>, Vec<(i64, i64)>) {
+        let segment = RemoteSegment {
+            id: 1,
+            leader_epoch: EPOCH,
+            base_offset: Offset::new(100),
+            end_offset: Offset::new(108),
+            lens: [batches().concat().len() as u32, 0, 0, 0],
+            checksum: 0,
+            txn_index_checksum: 0,
+            first_timestamp: Timestamp::NONE,
+            largest_timestamp: Timestamp::NONE,
+            modified: Timestamp::NONE,
+            offset_of_largest: Offset::NONE,
+            last_abort_marker: Offset::NONE,
+        };
+        let epochs = LeaderEpochCache::new(vec![EpochStart { epoch: EPOCH, start: Offset::ZERO }]);
+        let runs = find_runs(&log.into(), &segment, &epochs).unwrap();
+        let kept = runs.iter().flat_map(|run| run.batches.to_vec()).collect();
+        let holes = Remains { runs, aborted: None }.holes(&segment);
+        (kept, holes.iter().map(|hole| (hole.start.get(), hole.end.get())).collect())
+    }
+
+    #[test]
+    fn any_flipped_bit_takes_exactly_its_batch() {
+        let batch_len = batches()[0].len();
+        for bit in 0..4 * batch_len * 8 {
+            let mut log = batches().concat();
+            log[bit / 8] ^= 1 << (bit % 8);
+            let damaged = bit / 8 / batch_len;
+            let mut others = batches();
+            others.remove(damaged);
+            let first = 100 + 2 * damaged as i64;
+            assert_eq!(salvage(log), (others.concat(), vec![(first, first + 2)]), "bit {bit}");
+        }
+    }
+
+    #[test]
+    fn any_truncation_keeps_the_whole_batches() {
+        let batch_len = batches()[0].len();
+        for len in 0..4 * batch_len {
+            let whole = len / batch_len;
+            let expected = (batches()[..whole].concat(), vec![(100 + 2 * whole as i64, 108)]);
+            assert_eq!(salvage(batches().concat()[..len].to_vec()), expected, "{len} bytes");
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! A segment whose object is damaged loses only the batches that are.
+
+use std::fs;
+use std::ops::Range;
+
+use super::repair::{
+    aborted, copies_of_segment, exported, exported_offsets, offsets, tiered_cluster,
+};
+use super::{Cluster, SHORT_LOG};
+
+/// Changes the segment with the offsets 4 to 7, given the bytes of its batch at `offset`.
+fn damage(cluster: &Cluster, offset: i64, change: impl Fn(&mut Vec<u8>, Range<usize>)) {
+    for copy in copies_of_segment(cluster, 4) {
+        let mut bytes = fs::read(&copy).unwrap();
+        let mut batch = 0..0;
+        for _ in 4..=offset {
+            let length = u32::from_be_bytes(bytes[batch.end + 8..][..4].try_into().unwrap());
+            batch = batch.end..batch.end + 12 + length as usize;
+        }
+        change(&mut bytes, batch);
+        fs::write(copy, bytes).unwrap();
+    }
+}
+
+#[test]
+fn a_changed_batch_is_found_by_reading_it_and_takes_no_other() {
+    for lost in [4, 5, 7] {
+        let cluster = tiered_cluster();
+        damage(&cluster, lost, |bytes, batch| bytes[batch.end - 9] ^= 1);
+        let kept = Vec::from_iter((0..18).filter(|offset| *offset != lost));
+        cluster.run(&["check", "--read-segments"]).unwrap_err();
+        assert_eq!(exported_offsets(&cluster, &["--skip-damaged"]), kept);
+        let report = cluster.run(&["repair", "--read-segments", "--execute"]).unwrap();
+        assert!(report.contains(&format!("t-0: offsets {lost} to {lost} are missing")), "{report}");
+        cluster.run(&["check", "--read-segments"]).unwrap();
+        assert_eq!(exported_offsets(&cluster, &[]), kept);
+        assert_eq!(offsets(&cluster.start()), kept);
+    }
+}
+
+#[test]
+fn a_changed_index_loses_no_record() {
+    let cluster = tiered_cluster();
+    damage(&cluster, 7, |bytes, batch| bytes[batch.end] ^= 1);
+    let report = cluster.run(&["repair", "--read-segments", "--execute"]).unwrap();
+    assert!(report.contains("t-0: offsets 4 to 7 are intact"), "{report}");
+    cluster.run(&["check", "--read-segments"]).unwrap();
+    assert_eq!(offsets(&cluster.start()), Vec::from_iter(0..18));
+}
+
+#[test]
+fn nothing_is_kept_of_another_segment_in_its_place() {
+    let cluster = tiered_cluster();
+    let mut other = fs::read(&copies_of_segment(&cluster, 8)[0]).unwrap();
+    other[..8].copy_from_slice(&4_i64.to_be_bytes());
+    damage(&cluster, 4, |bytes, _| bytes.clone_from(&other));
+    let report = cluster.run(&["repair", "--read-segments"]).unwrap();
+    assert!(report.contains("t-0: offsets 4 to 7 are missing"), "{report}");
+}
+
+/// One producer has a transaction at the offsets 0 to 6, and aborts another at 9 and 10.
+fn with_transactions(commits: bool) -> Cluster {
+    let cluster = Cluster::new(&[SHORT_LOG]);
+    let mut leader = cluster.start();
+    leader.create(&[]);
+    leader.produce_in_transaction(7, 0..6);
+    leader.end_transaction(7, commits);
+    leader.produce(2);
+    leader.produce_in_transaction(7, 6..7);
+    leader.end_transaction(7, false);
+    leader.produce(7);
+    cluster.replace_after_uploads(leader).stop();
+    cluster
+}
+
+#[test]
+fn a_transaction_keeps_its_outcome_if_a_record_or_its_marker_is_changed() {
+    for (commits, expected) in [(true, &[9][..]), (false, &[0, 9])] {
+        for lost in [5, 6] {
+            let cluster = with_transactions(commits);
+            damage(&cluster, lost, |bytes, batch| bytes[batch.end - 9] ^= 1);
+            cluster.run(&["repair", "--read-segments", "--execute"]).unwrap();
+            assert_eq!(aborted(&exported(&cluster, &[])), expected, "{lost}");
+            assert_eq!(aborted(&cluster.start()), expected, "{lost}");
+        }
+    }
+}
+
+#[test]
+fn a_truncated_segment_keeps_its_first_batches_and_their_aborts() {
+    let cluster = with_transactions(false);
+    damage(&cluster, 7, |bytes, batch| bytes.truncate(batch.end - 1));
+    let report = cluster.run(&["repair"]).unwrap();
+    assert!(report.contains("t-0: offsets 7 to 7 are missing, perhaps with markers"), "{report}");
+    cluster.run(&["repair", "--execute"]).unwrap_err();
+    cluster.run(&["repair", "--execute", "--leave-undecided"]).unwrap();
+    assert_eq!(aborted(&exported(&cluster, &[])), [0, 9]);
+    assert_eq!(aborted(&cluster.start()), [0, 9]);
+}
