@@ -329,12 +329,13 @@ fn only_the_transactions_that_need_a_marker_take_the_offsets_of_a_lost_segment()
 /// The first segment is two hours older than the second.
 #[test]
 fn a_transaction_keeps_its_outcome_for_as_long_as_it_may_be_open() {
-    let cluster = Cluster::new(&[SHORT_LOG, ("transaction.max.timeout.ms", "36000000")]);
+    let cluster = Cluster::new(&[SHORT_LOG]);
     let mut leader = cluster.start();
     leader.create(&[]);
     leader.produce_in_transaction(7, 0..1);
     leader.produce(3);
-    let first = fs::File::open(&leader.files(".log")[0]).unwrap();
+    let directory = leader.broker().partitions.directories()[0].path().join("t-0");
+    let first = fs::File::open(directory.join(format!("{:020}.log", 0))).unwrap();
     first.set_modified(SystemTime::now() - Duration::from_secs(2 * 60 * 60)).unwrap();
     leader.produce(5);
     leader.end_transaction(7, true);
@@ -344,7 +345,7 @@ fn a_transaction_keeps_its_outcome_for_as_long_as_it_may_be_open() {
     leader.produce(7);
     cluster.replace_after_uploads(leader).stop();
     remove_segment(&cluster, 8);
-    cluster.run(&["repair", "--execute"]).unwrap();
+    cluster.run(&["repair", "--execute", "--set=transaction.max.timeout.ms=36000000"]).unwrap();
     assert_eq!(aborted(&exported(&cluster, &[])), [13]);
 }
 
