@@ -9,6 +9,7 @@ use highwater_types::Offset;
 use smallvec::{SmallVec, smallvec};
 
 use super::view::{LogView, ReadError, ReadLimit};
+use crate::loss::covers_loss;
 use crate::segment::FileKind;
 use crate::segment::access::Access;
 use crate::segment::checked_scan::{CheckedScan, CorruptBatch, Gaps, has_valid_checksum};
@@ -51,6 +52,14 @@ impl LogView {
             Err(ReadError::Io(error)) if error.kind() == io::ErrorKind::WouldBlock => Ok(None),
             read => read.map(Some),
         }
+    }
+
+    /// If a read from `from` begins with a batch that covers lost offsets, returns the offset after
+    /// it. Blocks.
+    #[doc(hidden)]
+    pub fn end_of_loss(&self, from: Offset) -> io::Result<Option<Offset>> {
+        let header = self.first_batch(from, Access::Blocking)?.and_then(|(_, first)| first.header);
+        Ok(header.filter(covers_loss).map(|header| header.last_offset().plus(1)))
     }
 
     /// Closes the descriptors and memory maps that readers have opened; they are reopened on

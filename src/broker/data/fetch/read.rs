@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use highwater_log::{AbortedTransaction, Isolation, ReadError, ReadLimit, Slice, is_corrupt_batch};
+use highwater_records::batch::HEADER_LEN;
 use highwater_storage::remote::is_cache_miss;
 use highwater_types::{LeaderEpoch, Offset};
 
@@ -273,12 +274,22 @@ type Records = (Slice, Option<Vec<AbortedTransaction>>);
 /// Returns `None` if `source` does not suffice.
 fn read_with_aborted(
     offsets: &OffsetSnapshot,
-    from: Offset,
+    mut from: Offset,
     limit: ReadLimit,
     lists_aborted: bool,
     source: ReadSource,
 ) -> Result<Option<Records>, ReadError> {
-    let Some(records) = read_records(offsets, from, limit, source)? else { return Ok(None) };
+    let Some(mut records) = read_records(offsets, from, limit, source)? else { return Ok(None) };
+    // librdkafka doubles its fetch size for each response with only an empty batch, and reports an
+    // error from the eleventh on. So the response continues after lost offsets if it can.
+    while records.len == HEADER_LEN {
+        let ReadSource::Files = source else { return Ok(None) };
+        let Some(next) = offsets.view.end_of_loss(from)? else { break };
+        let later = read_records(offsets, next, limit, source)?;
+        let Some(later) = later.filter(|later| later.len > 0) else { break };
+        from = next;
+        records = later;
+    }
     if !lists_aborted || records.len == 0 {
         return Ok(Some((records, lists_aborted.then(Vec::new))));
     }
