@@ -250,7 +250,10 @@ fn describe(segment: &DamagedSegment) -> Vec<String> {
         format!("offsets {} to {} are {state} ({cause})", offsets.start, offsets.end.plus(-1))
     };
     match lost.is_empty() {
-        true => vec![line(offsets, "intact, but their indexes must be rebuilt")],
+        true if segment.has_lost_aborts => {
+            vec![line(offsets, "in valid batches, but their index of aborted transactions is lost")]
+        }
+        true => vec![line(offsets, "in valid batches, and need a new object")],
         false => lost.iter().map(|lost| line(lost, &format!("missing{markers}"))).collect(),
     }
 }

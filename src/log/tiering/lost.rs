@@ -23,16 +23,16 @@ use highwater_records::format::leader_epochs;
 use highwater_records::format::tier_manifest::{RemoteSegment, TierManifest};
 use highwater_storage::remote::Store;
 use highwater_storage::remote::wal::LogState;
-use highwater_types::{Offset, ProducerId};
+use highwater_types::{Offset, ProducerId, Timestamp};
 
 pub use self::defect::SegmentCheck;
 use self::defect::{Defect, defect};
 use self::holes::Hole;
 pub use self::manifest::{RebuiltManifest, rebuild_manifest};
 pub use self::outdated_copy::update_outdated_copy;
-use self::producers::ProducerReplay;
+use self::producers::{ProducerReplay, replay_start};
 pub use self::replacement::{ReplacementSegment, with_replacements};
-use self::runs::Remains;
+use self::runs::{Expected, Remains};
 use crate::leader_epochs::LeaderEpochCache;
 use crate::segment::remote::RemoteFolder;
 
@@ -79,21 +79,22 @@ pub fn damaged_segments(
         epochs: LeaderEpochCache::new(
             leader_epochs::decode(state.leader_epochs).unwrap_or_default(),
         ),
-        inspection,
         intact: Vec::new(),
         holes: Vec::new(),
         damaged: Vec::new(),
     };
     let listing = store.list(survey.folder.path())?;
     let sizes: HashMap<String, u64> = listing.objects.into_iter().zip(listing.sizes).collect();
+    let mut since = Timestamp::NONE;
     for segment in &manifest.segments {
         let object = survey.folder.name_of(segment);
         let size = sizes.get(&object).copied();
         let follows_loss = !survey.damaged.is_empty();
         match defect(store, &object, segment, size, inspection.check, follows_loss)? {
-            Some(defect) => survey.add_damaged(segment, defect)?,
+            Some(defect) => survey.add_damaged(segment, defect, since)?,
             None => survey.intact.push(Arc::clone(segment)),
         }
+        since = replay_start(segment, inspection.transaction_ms_max);
     }
     survey.cover_holes()?;
     Ok(survey.damaged)
@@ -118,7 +119,6 @@ struct Survey<'a> {
     folder: RemoteFolder,
     state: &'a LogState<'a>,
     epochs: LeaderEpochCache,
-    inspection: Inspection,
     /// With the runs of the damaged ones.
     intact: Vec<Arc<RemoteSegment>>,
     holes: Vec<Hole>,
@@ -126,10 +126,16 @@ struct Survey<'a> {
 }
 
 impl Survey<'_> {
-    fn add_damaged(&mut self, segment: &RemoteSegment, defect: Defect) -> io::Result<()> {
+    /// No transaction that is open at the start of `segment` has begun before `since`.
+    fn add_damaged(
+        &mut self,
+        segment: &RemoteSegment,
+        defect: Defect,
+        since: Timestamp,
+    ) -> io::Result<()> {
         let object = self.folder.name_of(segment);
         let remains = match defect.size() {
-            Some(size) => Remains::read(&self.store, &object, size, segment, &self.epochs)?,
+            Some(size) => Remains::read(&self.store, &object, size, segment, self.expected())?,
             None => Remains::none(segment),
         };
         let aborted = match &remains.aborted {
@@ -138,7 +144,7 @@ impl Survey<'_> {
             None => {
                 let store = self.store_with_runs()?;
                 let mut replay = ProducerReplay::new(&store, &self.folder);
-                replay.add_newest(&self.intact, self.inspection.transaction_ms_max)?;
+                replay.add_intact_since(&self.intact, since)?;
                 remains.runs.iter().flat_map(|run| replay.add_batches(&run.batches)).collect()
             }
         };
@@ -154,6 +160,7 @@ impl Survey<'_> {
             offsets: offsets.clone(),
             aborted: replacement::ended_in(offsets, &aborted),
             time,
+            since,
         }));
         self.damaged.push(DamagedSegment {
             offsets: segment.base_offset..segment.end_offset,
@@ -165,6 +172,10 @@ impl Survey<'_> {
             replacements,
         });
         Ok(())
+    }
+
+    fn expected(&self) -> Expected<'_> {
+        Expected { epochs: &self.epochs, gaps_below: self.state.cleaned_to.unwrap_or(Offset::ZERO) }
     }
 
     /// Returns a store in which all `intact` segments can be read.

@@ -4,7 +4,8 @@ use std::fs;
 use std::ops::Range;
 
 use super::repair::{
-    aborted, copies_of_segment, exported, exported_offsets, offsets, tiered_cluster,
+    aborted, age_first_segment, copies_of_segment, exported, exported_offsets, offsets,
+    remove_segment, tiered_cluster,
 };
 use super::{Cluster, SHORT_LOG};
 
@@ -38,12 +39,33 @@ fn a_changed_batch_is_found_by_reading_it_and_takes_no_other() {
     }
 }
 
+/// librdkafka takes a response with only an empty batch for a record that is too large.
+#[test]
+fn a_fetch_continues_after_lost_offsets() {
+    let cluster = tiered_cluster();
+    damage(&cluster, 7, |bytes, batch| bytes[batch.end - 9] ^= 1);
+    remove_segment(&cluster, 8);
+    cluster.run(&["repair", "--read-segments", "--execute"]).unwrap();
+    for node in [exported(&cluster, &[]), cluster.start()] {
+        assert_eq!(node.fetch(7).records.unwrap()[..8], 12_i64.to_be_bytes());
+    }
+}
+
+#[test]
+fn a_repair_does_not_decide_outcomes_from_a_changed_segment() {
+    let cluster = with_transactions(true);
+    damage(&cluster, 5, |bytes, batch| bytes[batch.end - 9] ^= 1);
+    remove_segment(&cluster, 12);
+    let refusal = cluster.run(&["repair", "--execute"]).unwrap_err();
+    assert!(refusal.contains("repeat the command with --read-segments"), "{refusal}");
+}
+
 #[test]
 fn a_changed_index_loses_no_record() {
     let cluster = tiered_cluster();
     damage(&cluster, 7, |bytes, batch| bytes[batch.end] ^= 1);
     let report = cluster.run(&["repair", "--read-segments", "--execute"]).unwrap();
-    assert!(report.contains("t-0: offsets 4 to 7 are intact"), "{report}");
+    assert!(report.contains("t-0: offsets 4 to 7 are in valid batches"), "{report}");
     cluster.run(&["check", "--read-segments"]).unwrap();
     assert_eq!(offsets(&cluster.start()), Vec::from_iter(0..18));
 }
@@ -63,7 +85,10 @@ fn with_transactions(commits: bool) -> Cluster {
     let cluster = Cluster::new(&[SHORT_LOG]);
     let mut leader = cluster.start();
     leader.create(&[]);
-    leader.produce_in_transaction(7, 0..6);
+    leader.produce_in_transaction(7, 0..4);
+    // A segment is written for longer than a transaction lasts.
+    age_first_segment(&leader);
+    leader.produce_in_transaction(7, 4..6);
     leader.end_transaction(7, commits);
     leader.produce(2);
     leader.produce_in_transaction(7, 6..7);
@@ -76,7 +101,7 @@ fn with_transactions(commits: bool) -> Cluster {
 #[test]
 fn a_transaction_keeps_its_outcome_if_a_record_or_its_marker_is_changed() {
     for (commits, expected) in [(true, &[9][..]), (false, &[0, 9])] {
-        for lost in [5, 6] {
+        for lost in [4, 5, 6] {
             let cluster = with_transactions(commits);
             damage(&cluster, lost, |bytes, batch| bytes[batch.end - 9] ^= 1);
             cluster.run(&["repair", "--read-segments", "--execute"]).unwrap();

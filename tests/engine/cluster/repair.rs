@@ -197,8 +197,15 @@ pub(super) fn copies_of_segment(cluster: &Cluster, base_offset: i64) -> Vec<Path
     copies
 }
 
-fn remove_segment(cluster: &Cluster, base_offset: i64) {
+pub(super) fn remove_segment(cluster: &Cluster, base_offset: i64) {
     copies_of_segment(cluster, base_offset).iter().for_each(|copy| fs::remove_file(copy).unwrap());
+}
+
+/// Makes it two hours older. It must be full, and still active.
+pub(super) fn age_first_segment(leader: &Node) {
+    let directory = leader.broker().partitions.directories()[0].path().join("t-0");
+    let first = fs::File::open(directory.join(format!("{:020}.log", 0))).unwrap();
+    first.set_modified(SystemTime::now() - Duration::from_secs(2 * 60 * 60)).unwrap();
 }
 
 fn damage_summaries(cluster: &Cluster) {
@@ -326,7 +333,6 @@ fn only_the_transactions_that_need_a_marker_take_the_offsets_of_a_lost_segment()
     assert_eq!(aborted(&exported(&cluster, &[])), [16]);
 }
 
-/// The first segment is two hours older than the second.
 #[test]
 fn a_transaction_keeps_its_outcome_for_as_long_as_it_may_be_open() {
     let cluster = Cluster::new(&[SHORT_LOG]);
@@ -334,9 +340,7 @@ fn a_transaction_keeps_its_outcome_for_as_long_as_it_may_be_open() {
     leader.create(&[]);
     leader.produce_in_transaction(7, 0..1);
     leader.produce(3);
-    let directory = leader.broker().partitions.directories()[0].path().join("t-0");
-    let first = fs::File::open(directory.join(format!("{:020}.log", 0))).unwrap();
-    first.set_modified(SystemTime::now() - Duration::from_secs(2 * 60 * 60)).unwrap();
+    age_first_segment(&leader);
     leader.produce(5);
     leader.end_transaction(7, true);
     leader.produce(3);

@@ -6,7 +6,8 @@ use std::ops::Range;
 use highwater_records::format::aborted_index::AbortedEntry;
 use highwater_records::format::tier_manifest::RemoteSegment;
 use highwater_types::{
-    LeaderEpoch, Offset, ProducerIdAndEpoch, Timestamp, TransactionMarker, TransactionResult,
+    LeaderEpoch, Offset, ProducerEpoch, ProducerIdAndEpoch, Timestamp, TransactionMarker,
+    TransactionResult,
 };
 
 use super::Survey;
@@ -24,6 +25,8 @@ pub(super) struct Hole {
     pub(super) aborted: Vec<AbortedEntry>,
     /// For its markers.
     pub(super) time: Timestamp,
+    /// No transaction that is open at the start of `segment` has begun before this.
+    pub(super) since: Timestamp,
 }
 
 impl Survey<'_> {
@@ -35,7 +38,7 @@ impl Survey<'_> {
         for (number, hole) in self.holes.iter().enumerate() {
             let at = self.intact.partition_point(|found| found.base_offset < hole.offsets.start);
             let before = &self.intact[std::mem::replace(&mut replayed_to, at)..at];
-            replay.add_newest(before, self.inspection.transaction_ms_max)?;
+            replay.add_intact_since(before, hole.since)?;
             let open = replay.open_transactions();
             let (aborted, mut markers): (Vec<_>, Vec<_>) = hole.aborts(&open).unzip();
             let later = Later {
@@ -72,18 +75,21 @@ impl Hole {
         self.offsets.start..self.offsets.end.min(self.offsets.start.plus(SEGMENT_OFFSETS_MAX))
     }
 
-    /// Returns the aborts of the transactions that are `open` before it, each with its marker. No
-    /// record of the other aborted ones is left.
+    /// Returns the aborts of the transactions that began before it, each with its marker. No record
+    /// of the other aborted ones is left.
     fn aborts(
         &self,
         open: &[ProducerIdAndEpoch],
     ) -> impl Iterator<Item = (AbortedEntry, (Offset, TransactionMarker))> {
         let began_before =
             self.aborted.iter().filter(|entry| entry.first_offset < self.offsets.start);
-        began_before.filter_map(|entry| {
-            let producer = open.iter().find(|producer| producer.id == entry.producer_id)?;
-            let abort = marker(producer.id, producer.epoch, TransactionResult::Abort);
-            Some((*entry, (entry.last_offset, abort)))
+        began_before.map(|entry| {
+            let producer = open.iter().find(|producer| producer.id == entry.producer_id);
+            let epoch = producer.map_or(ProducerEpoch::new(0), |producer| producer.epoch);
+            (
+                *entry,
+                (entry.last_offset, marker(entry.producer_id, epoch, TransactionResult::Abort)),
+            )
         })
     }
 

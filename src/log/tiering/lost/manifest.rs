@@ -12,7 +12,7 @@ use highwater_storage::remote::Store;
 use highwater_storage::remote::wal::LogId;
 use highwater_types::Offset;
 
-use super::producers::ProducerReplay;
+use super::producers::{ProducerReplay, replay_start};
 use crate::repair::{MISSING_OFFSETS_MAX, SEGMENT_OFFSETS_MAX};
 use crate::segment::remote::RemoteFolder;
 
@@ -59,11 +59,9 @@ pub fn rebuild_manifest(
         manifest.segments.push(Arc::new(segment));
     }
     manifest.local_start = manifest.tiered_end();
-    if manifest.segments.is_empty() {
-        return Ok(None);
-    }
+    let Some(last) = manifest.segments.last() else { return Ok(None) };
     let mut replay = ProducerReplay::new(store, &folder);
-    replay.add_newest(&manifest.segments, 0)?;
+    replay.add_since(&manifest.segments, replay_start(last, 0))?;
     Ok(Some(RebuiltManifest { producers: replay.snapshot(), manifest }))
 }
 

@@ -9,7 +9,7 @@ use highwater_records::format::tier_manifest::{ObjectPart, RemoteSegment};
 use highwater_records::marker::{EndMarker, read_marker};
 use highwater_records::scan::{Framing, frame, scan};
 use highwater_storage::remote::{BLOCK_BYTES, Store, StoreError};
-use highwater_types::ProducerIdAndEpoch;
+use highwater_types::{ProducerIdAndEpoch, Timestamp};
 
 use crate::producer_state::{ProducerState, snapshots};
 use crate::segment::remote::RemoteFolder;
@@ -17,6 +17,12 @@ use crate::segment::remote::RemoteFolder;
 /// Longer than the default limits for a retry and for a transaction. Replaying all segments would
 /// keep a large partition without a leader for hours.
 const REPLAYED_MS: i64 = 60 * 60 * 1_000;
+
+/// The time from which a replay reads, to find the transactions that are open after `segment`, if
+/// they can be open for `ms_min`.
+pub(super) fn replay_start(segment: &RemoteSegment, ms_min: i64) -> Timestamp {
+    Timestamp::new(segment.modified.get().saturating_sub(REPLAYED_MS.max(ms_min)))
+}
 
 type Visit<'a> = &'a mut dyn FnMut(&BatchHeader, Option<EndMarker>);
 
@@ -31,25 +37,40 @@ impl<'a> ProducerReplay<'a> {
         Self { store, folder, producers: ProducerState::default() }
     }
 
-    /// Applies those of the `segments` that were written shortly before the last one, and at least
-    /// within `ms_min` of it. Blocks.
-    pub(super) fn add_newest(
+    /// Applies the `segments` from the first that was written at or after `since`. Returns the
+    /// object of one that has invalid batches, if there is any. Blocks.
+    pub(super) fn add_since(
         &mut self,
         segments: &[Arc<RemoteSegment>],
-        ms_min: i64,
-    ) -> io::Result<()> {
-        let end_ms = segments.last().map_or(0, |last| last.modified.get());
-        let start_ms = end_ms.saturating_sub(REPLAYED_MS.max(ms_min));
-        for segment in segments.iter().skip_while(|old| old.modified.get() < start_ms) {
+        since: Timestamp,
+    ) -> io::Result<Option<String>> {
+        let mut damaged = None;
+        for segment in segments.iter().skip_while(|old| old.modified < since) {
             let object = self.folder.name_of(segment);
             let apply = &mut |header: &_, marker| _ = self.producers.apply(header, marker);
             match replay(self.store, &object, segment.len(ObjectPart::Log), apply) {
+                Ok(valid_bytes) if valid_bytes < segment.len(ObjectPart::Log) => {
+                    damaged = Some(object)
+                }
                 // It stands for a gap, or a running broker has deleted it since the listing.
-                Err(StoreError::NotFound(_)) => {}
-                replayed => replayed?,
+                Ok(_) | Err(StoreError::NotFound(_)) => {}
+                Err(error) => return Err(error.into()),
             }
         }
-        Ok(())
+        Ok(damaged)
+    }
+
+    /// As [`Self::add_since`], but fails if a batch is invalid, because it may decide an outcome.
+    pub(super) fn add_intact_since(
+        &mut self,
+        segments: &[Arc<RemoteSegment>],
+        since: Timestamp,
+    ) -> io::Result<()> {
+        let Some(object) = self.add_since(segments, since)? else { return Ok(()) };
+        let text = format!(
+            "the object {object} has an invalid batch; repeat the command with --read-segments"
+        );
+        Err(io::Error::other(text))
     }
 
     /// Returns the transactions that are aborted in them.
@@ -72,18 +93,20 @@ impl<'a> ProducerReplay<'a> {
     }
 }
 
-/// Visits the valid batches among the first `len` bytes of an object.
+/// Visits the valid batches among the first `len` bytes of an object, and returns their size.
 pub(super) fn replay(
     store: &Store,
     object: &str,
     len: u64,
     visit: Visit<'_>,
-) -> Result<(), StoreError> {
+) -> Result<u64, StoreError> {
     let mut position = 0;
+    let mut valid_bytes = 0;
     let mut read_bytes = BLOCK_BYTES;
     while position < len {
         let bytes = store.get(object, position..len.min(position + read_bytes))?;
-        let consumed = visit_valid(&bytes, visit);
+        valid_bytes += visit_valid(&bytes, visit);
+        let consumed: usize = scan(&bytes).map(|(_, batch)| batch.bytes().len()).sum();
         position += consumed as u64;
         match frame(&bytes[consumed..]) {
             Framing::Partial(needed) if consumed > 0 || needed as u64 > read_bytes => {
@@ -95,17 +118,17 @@ pub(super) fn replay(
             Framing::Partial(_) | Framing::Whole(_) | Framing::Corrupt(_) => break,
         }
     }
-    Ok(())
+    Ok(valid_bytes)
 }
 
-/// Visits the valid ones of the whole batches in `bytes`, and returns the size of all of those.
-fn visit_valid(bytes: &[u8], visit: Visit<'_>) -> usize {
-    let mut consumed = 0;
-    for (_, batch) in scan(bytes) {
-        consumed += batch.bytes().len();
-        if let Some(header) = batch.header().filter(|_| batch.verify().is_ok()) {
+/// Visits the valid ones of the whole batches in `bytes`, and returns their size.
+fn visit_valid(bytes: &[u8], visit: Visit<'_>) -> u64 {
+    let mut valid_bytes = 0;
+    for (_, batch) in scan(bytes).filter(|(_, batch)| batch.verify().is_ok()) {
+        valid_bytes += batch.bytes().len() as u64;
+        if let Some(header) = batch.header() {
             visit(&header, read_marker(&header, batch.bytes()));
         }
     }
-    consumed
+    valid_bytes
 }

@@ -73,7 +73,7 @@ impl ReplacementSegment {
         Ok(Self { name: folder.name_of(&entry), object, entry })
     }
 
-    /// Retention deletes it when it would delete the damaged segment.
+    /// Retention deletes it no later than it would delete the damaged segment.
     pub(super) fn of_hole(
         hole: &Hole,
         folder: &RemoteFolder,
@@ -81,7 +81,7 @@ impl ReplacementSegment {
         aborted: &[AbortedEntry],
     ) -> io::Result<Self> {
         let (entry, indexes) = describe(&hole.segment, &hole.offsets, batches, aborted)?;
-        let entry = RemoteSegment { modified: hole.segment.newest(), ..entry };
+        let entry = RemoteSegment { modified: entry.modified.min(hole.segment.newest()), ..entry };
         let rest = [batches, &indexes, &entry.trailer()].concat().into();
         Ok(Self { name: folder.name_of(&entry), object: AddedObject { head: None, rest }, entry })
     }

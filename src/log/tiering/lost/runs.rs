@@ -32,6 +32,14 @@ pub(super) struct Run {
     pub(super) batches: Bytes,
 }
 
+/// What the rest of the log says about the fields that no checksum covers.
+#[derive(Clone, Copy)]
+pub(super) struct Expected<'a> {
+    pub(super) epochs: &'a LeaderEpochCache,
+    /// Compaction may have removed offsets below this one.
+    pub(super) gaps_below: Offset,
+}
+
 impl Remains {
     pub(super) fn none(segment: &RemoteSegment) -> Self {
         Self {
@@ -46,7 +54,7 @@ impl Remains {
         object: &str,
         size: u64,
         segment: &RemoteSegment,
-        epochs: &LeaderEpochCache,
+        expected: Expected<'_>,
     ) -> io::Result<Self> {
         // The batches of another segment could pass for its own.
         if trailer_of(store, object, size)?.is_some_and(|found| found != *segment) {
@@ -60,7 +68,7 @@ impl Remains {
         };
         let index = Some(part(index)).filter(|index| crc32c(index) == segment.txn_index_checksum);
         Ok(Self {
-            runs: find_runs(&part(segment.range(ObjectPart::Log)), segment, epochs)?,
+            runs: find_runs(&part(segment.range(ObjectPart::Log)), segment, expected)?,
             aborted: index
                 .and_then(|index| aborted_index::decode(&index, segment.base_offset).ok()),
         })
@@ -89,17 +97,20 @@ fn download(store: &Store, object: &str, len: u64) -> Result<Bytes, StoreError> 
     Ok(bytes.into())
 }
 
-fn find_runs(
-    log: &Bytes,
-    segment: &RemoteSegment,
-    epochs: &LeaderEpochCache,
-) -> io::Result<Vec<Run>> {
+fn find_runs(log: &Bytes, segment: &RemoteSegment, expected: Expected<'_>) -> io::Result<Vec<Run>> {
     let file = MemoryFile(log.clone());
-    let is_valid = |position: usize, batch: &StoredBatch<'_>, next: Offset| {
+    let is_valid = |position: usize, batch: &StoredBatch<'_>, next: Offset, follows_hole: bool| {
         let end = Some(segment.end_offset);
         let defect = DamageRules::SEALED.defect(&file, position as u64, batch, next, end)?;
-        let fits = batch.last_offset() < segment.end_offset && has_own_epoch(batch, epochs);
-        io::Result::Ok(defect.is_none() && fits)
+        let fits =
+            batch.last_offset() < segment.end_offset && has_own_epoch(batch, expected.epochs);
+        // After a hole, only what follows a batch can confirm its base offset.
+        let is_confirmed = || {
+            let following = valid_offset_at(log, position + batch.bytes().len(), segment);
+            following.is_none_or(|following| following == batch.last_offset().plus(1))
+        };
+        let needs_proof = follows_hole && batch.offset_field() >= expected.gaps_below;
+        io::Result::Ok(defect.is_none() && fits && (!needs_proof || is_confirmed()))
     };
     let mut runs = Vec::new();
     let mut position = 0;
@@ -108,11 +119,11 @@ fn find_runs(
         let start = position;
         let mut first = next;
         for (_, batch) in scan(&log[start..]) {
-            if !is_valid(position, &batch, next)? {
+            let follows_hole = position == start && start > 0;
+            if !is_valid(position, &batch, next, follows_hole)? {
                 break;
             }
-            // Only after damage can offsets before the first batch be lost.
-            if position == start && start > 0 {
+            if follows_hole {
                 first = batch.offset_field();
             }
             position += batch.bytes().len();
@@ -128,6 +139,15 @@ fn find_runs(
         }
     }
     Ok(runs)
+}
+
+/// The base offset of the batch at `position`, if its checksum is valid, or of the next segment.
+fn valid_offset_at(log: &[u8], position: usize, segment: &RemoteSegment) -> Option<Offset> {
+    if position as u64 == segment.len(ObjectPart::Log) {
+        return Some(segment.end_offset);
+    }
+    let batch = StoredBatch::first(&log[position..]).filter(|batch| batch.verify().is_ok());
+    batch.map(|batch| batch.offset_field())
 }
 
 /// No checksum covers the leader epoch, and consumers validate their position with it.
@@ -177,7 +197,12 @@ mod tests {
             last_abort_marker: Offset::NONE,
         };
         let epochs = LeaderEpochCache::new(vec![EpochStart { epoch: EPOCH, start: Offset::ZERO }]);
-        let runs = find_runs(&log.into(), &segment, &epochs).unwrap();
+        let runs = find_runs(
+            &log.into(),
+            &segment,
+            Expected { epochs: &epochs, gaps_below: Offset::ZERO },
+        )
+        .unwrap();
         let kept = runs.iter().flat_map(|run| run.batches.to_vec()).collect();
         let holes = Remains { runs, aborted: None }.holes(&segment);
         (kept, holes.iter().map(|hole| (hole.start.get(), hole.end.get())).collect())
@@ -195,6 +220,15 @@ mod tests {
             let first = 100 + 2 * damaged as i64;
             assert_eq!(salvage(log), (others.concat(), vec![(first, first + 2)]), "bit {bit}");
         }
+    }
+
+    #[test]
+    fn a_batch_does_not_move_into_the_hole_before_it() {
+        let mut damaged = batches();
+        *damaged[1].last_mut().unwrap() ^= 1;
+        set_offset_and_epoch(&mut damaged[2], Offset::new(102), EPOCH);
+        let kept = [&damaged[0][..], &damaged[3]].concat();
+        assert_eq!(salvage(damaged.concat()), (kept, vec![(102, 106)]));
     }
 
     #[test]
