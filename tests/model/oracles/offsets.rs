@@ -6,7 +6,7 @@ use kafka_protocol::ResponseError;
 
 use crate::client::{Failure, TopicPartition, coordinators};
 use crate::generator::TOPICS;
-use crate::ledger::{Commit, GROUPS, Ledger, Outcome};
+use crate::ledger::{Commit, GROUPS, Ledger, Outcome, Partition};
 use crate::world::World;
 
 const NO_OFFSET: i64 = -1;
@@ -41,7 +41,7 @@ fn check_offset(ledger: &mut Ledger, group: usize, at: TopicPartition, offset: i
     if may_be_lowered(&commits, offset) {
         return;
     }
-    if offset != NO_OFFSET {
+    if offset != NO_OFFSET && !is_first_start_offset(ledger, group, at, offset) {
         let Some(index) = commits.iter().position(|commit| commit.offset == offset) else {
             panic!("{evidence} was never committed for this topic: {commits:?}");
         };
@@ -66,4 +66,15 @@ fn may_be_lowered(commits: &[Commit], offset: i64) -> bool {
     let mut possible = commits[last_certain.unwrap_or(0)..].iter();
     possible
         .any(|commit| commit.lowered_min.is_some_and(|min| (min..commit.offset).contains(&offset)))
+}
+
+/// An interrupted reset leaves the state that the first member would get. As in Kafka, a further
+/// partition of a topic that a share group knows starts at 0.
+fn is_first_start_offset(ledger: &Ledger, group: usize, at: TopicPartition, offset: i64) -> bool {
+    let Some(topic) = ledger.settled_topic(at.topic) else { return false };
+    let was_reset = |partition: &&Partition| !partition.commits[group].is_empty();
+    GROUPS[group] == coordinators::SHARE_GROUP
+        && offset == 0
+        && was_reset(&&topic.partitions[at.index as usize])
+        && topic.partitions.iter().filter(was_reset).count() > 1
 }
