@@ -15,6 +15,8 @@ enum Decision {
     Recorded(TransactionResult),
     /// The coordinator has not completed it, and will write its marker.
     Pending,
+    /// The transaction index has no abort for it.
+    InferredCommit,
     Chosen(TransactionResult),
     LeftUndecided,
     NeedsChoice,
@@ -29,12 +31,10 @@ struct Key {
     producer: ProducerId,
     first_offset: Offset,
     epoch: i16,
-    /// Records after a loss may belong to another transaction than those before it.
-    has_previous_marker: bool,
 }
 
 impl Decisions {
-    /// The coordinator's log takes precedence over the operator's choice. Blocks.
+    /// The coordinator's log takes precedence over the index, and both over the operator's choice. Blocks.
     pub(super) fn of(
         plan: &Survey,
         partition: &TopicPartition,
@@ -55,6 +55,7 @@ impl Decisions {
         let decide = |(transaction, recorded): (&TransactionInDoubt, _)| {
             let decision = match recorded {
                 Some(RecordedOutcome::Ended(outcome)) => Decision::Recorded(outcome),
+                _ if transaction.is_inferred_commit => Decision::InferredCommit,
                 Some(RecordedOutcome::Pending) => Decision::Pending,
                 _ => arguments.choice_for(transaction.producer.id),
             };
@@ -71,7 +72,10 @@ impl Decisions {
     pub(super) fn apply_to(&self, plan: &mut Survey) {
         plan.decide(|transaction| match self.0.get(&Key::of(transaction))? {
             Decision::Recorded(outcome) | Decision::Chosen(outcome) => Some(*outcome),
-            Decision::Pending | Decision::LeftUndecided | Decision::NeedsChoice => None,
+            Decision::Pending
+            | Decision::InferredCommit
+            | Decision::LeftUndecided
+            | Decision::NeedsChoice => None,
         });
     }
 
@@ -87,6 +91,9 @@ impl Decisions {
                     format!("is {}, as __transaction_state shows", ended(outcome))
                 }
                 Decision::Pending => "is left to its coordinator".to_owned(),
+                Decision::InferredCommit => {
+                    "is committed, as the transaction index shows".to_owned()
+                }
                 Decision::Chosen(outcome) => format!("is {}, as requested", ended(outcome)),
                 Decision::LeftUndecided => "ends with that producer's next marker".to_owned(),
                 Decision::NeedsChoice => format!(
@@ -106,7 +113,6 @@ impl Key {
             producer: transaction.producer.id,
             first_offset: transaction.first_offset,
             epoch: transaction.producer.epoch.get(),
-            has_previous_marker: transaction.previous_marker.is_some(),
         }
     }
 }

@@ -62,6 +62,10 @@ pub struct Finding {
     markers: Vec<(Offset, TransactionMarker)>,
     /// The later markers that ended the transactions in doubt.
     later_markers: Vec<(Offset, TransactionMarker)>,
+    /// An abort marker in it would be in the transaction index, as far as anything shows.
+    has_intact_index: bool,
+    /// The producers whose marker is a commit only because the index has no abort for them.
+    inferred_commits: BTreeSet<ProducerId>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -69,6 +73,9 @@ struct OpenTransaction {
     epoch: ProducerEpoch,
     /// Its first offset that still exists.
     first_offset: Offset,
+    /// The same after the newest loss. If the transaction has ended there, the next one begins here.
+    resumed_at: Offset,
+    last_offset: Offset,
     last_timestamp: Timestamp,
     previous_marker: Option<Timestamp>,
 }
@@ -78,12 +85,16 @@ struct OpenTransaction {
 #[derive(Clone, Copy, Debug)]
 pub struct TransactionInDoubt {
     pub producer: ProducerIdAndEpoch,
+    /// Its first offset that no earlier loss separates from this one.
     pub first_offset: Offset,
     pub last_timestamp: Timestamp,
     /// As [`crate::LogView::previous_marker_time`].
     pub previous_marker: Option<Timestamp>,
     /// The outcome of the producer's next marker, which ends the transaction unless it gets one.
     pub next_outcome: Option<TransactionResult>,
+    /// The plan commits it, because the transaction index has no abort for it. No checksum covers
+    /// the index, so other evidence takes precedence.
+    pub is_inferred_commit: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,19 +112,21 @@ impl Finding {
         !matches!(self.kind, Kind::Header(_)) && !self.offsets.is_empty()
     }
 
-    /// The transactions that were open before the lost offsets, and have no marker among them.
+    /// The transactions that were open before the lost offsets, and have no certain marker there.
     fn undecided(&self) -> Vec<TransactionInDoubt> {
         let in_doubt = |(id, open): (&ProducerId, &OpenTransaction)| {
             let later = self.later_marker(*id);
             let is_own = |entry: &(Offset, TransactionMarker)| {
                 entry.1.producer.id == *id && Some(entry) != later
             };
-            (!self.markers.iter().any(is_own)).then(|| TransactionInDoubt {
+            let is_inferred_commit = self.inferred_commits.contains(id);
+            (is_inferred_commit || !self.markers.iter().any(is_own)).then(|| TransactionInDoubt {
                 producer: ProducerIdAndEpoch { id: *id, epoch: open.epoch },
-                first_offset: open.first_offset,
+                first_offset: open.resumed_at,
                 last_timestamp: open.last_timestamp,
                 previous_marker: open.previous_marker,
                 next_outcome: later.map(|(_, marker)| marker.outcome),
+                is_inferred_commit,
             })
         };
         self.transactions_in_doubt.iter().filter_map(in_doubt).collect()
@@ -153,6 +166,12 @@ impl Finding {
         self.markers.push((free, marker));
         self.markers.sort_by_key(|(offset, _)| *offset);
         Some((free, marker))
+    }
+
+    /// Changes the first marker of a producer.
+    fn set_outcome(&mut self, producer: ProducerId, outcome: TransactionResult) {
+        let first = self.markers.iter_mut().find(|(_, marker)| marker.producer.id == producer);
+        first.into_iter().for_each(|(_, marker)| marker.outcome = outcome);
     }
 }
 
@@ -232,10 +251,12 @@ impl Survey {
         // Last first, because a new marker becomes the next one of earlier transactions.
         for number in (0..self.findings.len()).rev() {
             for transaction in self.findings[number].undecided() {
-                if let Some(outcome) = outcome_of(&transaction)
-                    && transaction.next_outcome != Some(outcome)
-                    && let Some((offset, marker)) =
-                        self.findings[number].end(transaction.producer.id, outcome)
+                let Some(outcome) = outcome_of(&transaction) else { continue };
+                let finding = &mut self.findings[number];
+                if transaction.is_inferred_commit {
+                    finding.set_outcome(transaction.producer.id, outcome);
+                } else if transaction.next_outcome != Some(outcome)
+                    && let Some((offset, marker)) = finding.end(transaction.producer.id, outcome)
                 {
                     add_later_marker(&mut self.findings[..number], offset, marker);
                 }

@@ -201,24 +201,36 @@ impl Surveyor<'_> {
             }
             return;
         }
-        let open = self.open.remove(&id);
-        let (Some(open), Some(ended)) = (open, read_marker(header, batch)) else { return };
-        let first_offset = open.first_offset;
-        if ended.outcome == TransactionResult::Abort
+        match read_marker(header, batch).filter(|_| self.open.contains_key(&id)) {
+            Some(ended) => {
+                self.close(header.base_offset, marker(id, header.producer_epoch, ended.outcome))
+            }
+            None => _ = self.open.remove(&id),
+        }
+    }
+
+    /// Ends an open transaction with the marker at `offset`.
+    fn close(&mut self, offset: Offset, marker: TransactionMarker) {
+        let producer = marker.producer.id;
+        if let Some(OpenTransaction { first_offset, .. }) = self.open.remove(&producer)
+            && marker.outcome == TransactionResult::Abort
             && self.findings.last().is_some_and(|last| first_offset < last.offsets.start)
         {
-            let marker_offset = header.base_offset;
-            self.later_aborts.push(LaterAbort { producer: id, first_offset, marker_offset });
+            self.later_aborts.push(LaterAbort { producer, first_offset, marker_offset: offset });
         }
-        let marker = marker(id, header.producer_epoch, ended.outcome);
-        add_later_marker(&mut self.findings, header.base_offset, marker);
+        add_later_marker(&mut self.findings, offset, marker);
     }
 
     fn track_records(&mut self, header: &BatchHeader) {
         let open = self.open.get(&header.producer_id);
+        let loss = self.findings.iter().rfind(|finding| finding.loses_records());
+        let unbroken =
+            open.filter(|open| loss.is_none_or(|loss| loss.offsets.end <= open.resumed_at));
         let open = OpenTransaction {
             epoch: header.producer_epoch,
             first_offset: open.map_or(header.base_offset, |open| open.first_offset),
+            resumed_at: unbroken.map_or(header.base_offset, |open| open.resumed_at),
+            last_offset: header.last_offset(),
             last_timestamp: header.max_timestamp,
             // After a loss this is unknown: the records may belong to the next transaction.
             previous_marker: self.last_markers.time_of(header.producer_id),
@@ -261,11 +273,18 @@ impl Surveyor<'_> {
         let offsets = self.log_end_offset..end.max(self.log_end_offset);
         let mut finding = self.finding(segment, bad.bytes.clone(), offsets, Kind::Invalid, cause);
         finding.markers = self.aborts_in(segment, &finding.offsets)?;
+        finding.has_intact_index = self.aborted_transactions(segment)?.is_some();
         let len = bad.bytes.end - bad.bytes.start;
-        if finding.markers.is_empty() && len == MARKER_BYTES && finding.loses_records() {
-            finding
-                .markers
-                .extend(self.commit_in(&bytes).map(|marker| (self.log_end_offset, marker)));
+        if finding.markers.is_empty()
+            && len == MARKER_BYTES
+            && finding.loses_records()
+            && let Some(marker) = self.marker_in(&bytes)
+        {
+            match marker.outcome {
+                TransactionResult::Commit => finding.markers.push((self.log_end_offset, marker)),
+                // The marker and the index contradict each other.
+                TransactionResult::Abort => finding.has_intact_index = false,
+            }
         }
         self.add(finding);
         Ok(())
@@ -299,58 +318,58 @@ impl Surveyor<'_> {
         base: Offset,
         offsets: &Range<Offset>,
     ) -> io::Result<Vec<(Offset, TransactionMarker)>> {
-        let entries = self.aborted_transactions(base)?;
+        let entries = self.aborted_transactions(base)?.unwrap_or_default();
         let lost = entries.iter().filter(|entry| offsets.contains(&entry.last_offset));
         let abort = lost.filter_map(|entry| {
-            // An aborted transaction that starts later is a different one.
+            // An aborted transaction that starts after the producer's records is a different one.
             let open = self.open.get(&entry.producer_id)?;
             let marker = marker(entry.producer_id, open.epoch, TransactionResult::Abort);
-            (entry.first_offset <= open.first_offset).then_some((entry.last_offset, marker))
+            (entry.first_offset <= open.last_offset).then_some((entry.last_offset, marker))
         });
         // Only a producer's first abort ends its open transaction.
         let mut seen = BTreeSet::new();
         Ok(abort.filter(|(_, marker)| seen.insert(marker.producer.id)).collect())
     }
 
-    /// If the index says that an aborted transaction began later than the producer's open one, that
-    /// one has ended in the loss. It was committed, because the index has no abort for it.
+    /// If the index says that an aborted transaction began later than the producer's open one, the
+    /// records before it belong to transactions that have ended in losses. They were committed,
+    /// because the indexes have no abort for them.
     fn infer_commits(&mut self, bases: &[Offset]) -> io::Result<()> {
         for LaterAbort { producer, first_offset, marker_offset } in
             std::mem::take(&mut self.later_aborts)
         {
             let Some(base) = bases.iter().rfind(|base| **base <= marker_offset) else { continue };
-            let entries = self.aborted_transactions(*base)?;
-            let began_later = entries.iter().any(|entry| {
-                entry.last_offset == marker_offset && entry.first_offset > first_offset
-            });
-            let mut losses = self.findings.iter_mut().filter(|finding| {
-                (first_offset..marker_offset).contains(&finding.offsets.start)
+            let entries = self.aborted_transactions(*base)?.unwrap_or_default();
+            let Some(aborted) = entries.iter().find(|entry| entry.last_offset == marker_offset)
+            else {
+                continue;
+            };
+            let mut losses = Vec::from_iter(self.findings.iter_mut().filter(|finding| {
+                (first_offset..aborted.first_offset.min(marker_offset))
+                    .contains(&finding.offsets.start)
                     && finding.transactions_in_doubt.contains_key(&producer)
-            });
-            // The index of a missing segment may have had the abort.
-            if began_later
-                && let (Some(loss), None) = (losses.next(), losses.next())
-                && loss.kind == Kind::Invalid
-            {
-                loss.end(producer, TransactionResult::Commit);
+            }));
+            if losses.iter().all(|loss| loss.has_intact_index) {
+                for loss in &mut losses {
+                    let ended = loss.end(producer, TransactionResult::Commit);
+                    loss.inferred_commits.extend(ended.map(|_| producer));
+                }
             }
         }
         Ok(())
     }
 
-    fn aborted_transactions(&self, base: Offset) -> io::Result<Vec<AbortedEntry>> {
+    /// Returns `None` if the index of the segment is missing or invalid.
+    fn aborted_transactions(&self, base: Offset) -> io::Result<Option<Vec<AbortedEntry>>> {
         let path = self.directory.join(file_name(base, FileKind::TransactionIndex));
-        let bytes = self.files.read(&path)?.unwrap_or_default();
-        Ok(aborted_index::decode(&bytes, base).unwrap_or_default())
+        Ok(self.files.read(&path)?.and_then(|bytes| aborted_index::decode(&bytes, base).ok()))
     }
 
-    /// Recognizes a corrupt marker as a commit by its own bytes; the transaction index lists no
-    /// abort for it.
-    fn commit_in(&self, bytes: &[u8]) -> Option<TransactionMarker> {
+    /// Recognizes a corrupt marker of an open transaction by its own bytes.
+    fn marker_in(&self, bytes: &[u8]) -> Option<TransactionMarker> {
         let header = BatchHeader::parse(bytes)?;
         let epoch = self.open.get(&header.producer_id)?.epoch;
-        let is_commit = read_marker(&header, bytes)?.outcome == TransactionResult::Commit;
-        is_commit.then(|| marker(header.producer_id, epoch, TransactionResult::Commit))
+        Some(marker(header.producer_id, epoch, read_marker(&header, bytes)?.outcome))
     }
 
     fn add_missing(&mut self, up_to: Offset, cause: &str) -> io::Result<()> {
@@ -387,13 +406,14 @@ impl Surveyor<'_> {
             leader_epoch: self.leader_epoch,
             markers: Vec::new(),
             later_markers: Vec::new(),
+            has_intact_index: false,
+            inferred_commits: BTreeSet::new(),
         }
     }
 
     fn add(&mut self, mut finding: Finding) {
         for (offset, marker) in &finding.markers {
-            self.open.remove(&marker.producer.id);
-            add_later_marker(&mut self.findings, *offset, *marker);
+            self.close(*offset, *marker);
         }
         if finding.loses_records() {
             finding.transactions_in_doubt = self.open.clone();

@@ -105,6 +105,49 @@ async fn a_choice_does_not_override_a_recorded_outcome() {
     assert_eq!(stopped.restart_and_read().await.0, [0; 0]);
 }
 
+/// Transactions with the records 3n and 3n + 1, and their marker after them.
+async fn with_two_records_each(outcomes: &[TransactionResult]) -> StoppedNode {
+    let stopped = StoppedNode::new();
+    let broker_run = stopped.node.start();
+    broker_run.create("t", 1, &[]);
+    let mut producer = Producer::init(&broker_run, "x", V1).await;
+    for outcome in outcomes {
+        producer.begin(&broker_run, &stopped.clock).await;
+        producer.transact(&broker_run, &stopped.clock, *outcome).await;
+    }
+    broker_run.stop().await;
+    stopped
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn consecutive_transactions_that_lose_their_markers_keep_their_outcomes() {
+    for first_three in 0..8 {
+        let outcome = |number| if first_three >> number & 1 == 1 { Commit } else { Abort };
+        let outcomes = [outcome(0), outcome(1), outcome(2), Abort, Commit];
+        let stopped = with_two_records_each(&outcomes).await;
+        for batch in [8, 7, 5, 4, 2, 1] {
+            stopped.flip_bit(&stopped.segment("t-0", 0), batch, 65);
+        }
+        stopped.repair(&["--drop-damaged", "--execute"]);
+        let committed = (0..3).filter(|number| outcome(*number) == Commit);
+        let expected = Vec::from_iter(committed.map(|number| 3 * number).chain([12, 13]));
+        assert_eq!(stopped.restart_and_read().await.0, expected, "{outcomes:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_abort_that_the_index_has_lost_does_not_become_a_commit() {
+    let stopped = with_two_records_each(&[Abort, Abort, Commit]).await;
+    let log = stopped.segment("t-0", 0);
+    [2, 1].into_iter().for_each(|batch| stopped.flip_bit(&log, batch, 65));
+    // The producer id of the first entry.
+    let index = stopped.disk.open(&log.with_extension("txnindex"), OpenMode::Existing).unwrap();
+    index.write_all_at(&[0x40], 8).unwrap();
+    index.sync().unwrap();
+    stopped.repair(&["--drop-damaged", "--execute"]);
+    assert_eq!(stopped.restart_and_read().await.0, [6, 7]);
+}
+
 /// The coordinator reverts to the first transaction, and does not know the second one's partitions.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_that_is_ongoing_before_a_loss_is_not_committed() {
