@@ -1,17 +1,21 @@
 //! Loads a share-partition: reads its stored state, checks it against the log, and chooses a start
 //! offset if it has none.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_config::share::ShareOffsetReset;
-use highwater_coordinator::share_state::{DeliveryState, ShareState, StateBatch};
+use highwater_coordinator::share_state::{
+    DeliveryState, SharePartitionKey, ShareState, StateBatch,
+};
 use highwater_log::Isolation;
 use highwater_observe::warn;
 use highwater_types::{LeaderEpoch, Offset, Timestamp};
 
-use super::acquisition::{Acquisitions, len};
+use super::acquisition::{Acquisitions, Policy, len};
+use super::group::Group;
 use super::partition::{SharePartition, StartOffset};
-use super::{SharePartitionError, TopicIdPartition};
+use super::{RecordStates, ShareDelivery, SharePartitionError, TopicIdPartition};
 use crate::data::list_offsets::{ListOffsetsPartition, OffsetQuery};
 use crate::partition::Partition;
 use crate::registry::{Lookup, OpenPartitionError};
@@ -20,14 +24,7 @@ use crate::step::off_thread;
 pub(super) async fn load(partition: &SharePartition) -> Result<(), SharePartitionError> {
     let delivery = &partition.group.delivery;
     let read = |leader_epoch| delivery.coordinators.read_share_state(partition.key(), leader_epoch);
-    // A read stores its leader epoch, so a check against the previous one needs a read without any.
-    // The logs of a cluster lose no records, and its controller fences such a read.
-    let first_epoch = if delivery.persistence.can_be_deposed() {
-        partition.leader_epoch
-    } else {
-        LeaderEpoch::NONE
-    };
-    let mut stored = read(first_epoch).await?;
+    let mut stored = read(first_read_epoch(delivery, partition.leader_epoch)).await?;
     // The leader may have changed before this share-partition could be found and closed.
     if delivery.has_moved(partition.id) {
         return Err(SharePartitionError::NotLeader);
@@ -48,13 +45,51 @@ pub(super) async fn load(partition: &SharePartition) -> Result<(), SharePartitio
         }
         (None, reset) => (reset_offset(partition, reset).await?, StartOffset::Volatile),
     };
-    let seed = delivery.env.random.next_u64();
-    let mut records = Acquisitions::restore(start_offset, &stored.batches, &settings.policy, seed);
-    records.resume_backoffs(&settings.policy, *delivery.leading_since.lock());
-    let clock = &delivery.env.clock;
-    records.resume_delays(&stored.batches, clock.wall(), clock.monotonic());
+    let records = restore(delivery, start_offset, &stored, &settings.policy);
     partition.activate(records, stored.state_epoch, start);
     Ok(())
+}
+
+/// Returns the states that the records of a share-partition would have if it were loaded now, or
+/// `None` if it has no start offset or cannot be read.
+pub(super) async fn stored_record_states(
+    group: &Group,
+    id: TopicIdPartition,
+) -> Option<RecordStates> {
+    let delivery = &group.delivery;
+    let leader_epoch = id.state(&delivery.metadata.image())?.leader_epoch;
+    if delivery.has_moved(id) {
+        return None;
+    }
+    let TopicIdPartition { topic_id, partition } = id;
+    let key = SharePartitionKey { group: Arc::clone(&group.name), topic_id, partition };
+    let read =
+        delivery.coordinators.read_share_state(key, first_read_epoch(delivery, leader_epoch));
+    let stored = read.await.ok()?;
+    let policy = &group.settings().policy;
+    let mut records = restore(delivery, stored.start_offset?, &stored, policy);
+    records.expire(policy, delivery.env.clock.monotonic());
+    Some(records.record_states())
+}
+
+/// A read stores its leader epoch, so a check against the previous one needs a read without any.
+/// The logs of a cluster lose no records, and its controller fences such a read.
+fn first_read_epoch(delivery: &ShareDelivery, current: LeaderEpoch) -> LeaderEpoch {
+    if delivery.persistence.can_be_deposed() { current } else { LeaderEpoch::NONE }
+}
+
+fn restore(
+    delivery: &ShareDelivery,
+    start_offset: Offset,
+    stored: &ShareState,
+    policy: &Policy,
+) -> Acquisitions {
+    let seed = delivery.env.random.next_u64();
+    let mut records = Acquisitions::restore(start_offset, &stored.batches, policy, seed);
+    records.resume_backoffs(policy, *delivery.leading_since.lock());
+    let clock = &delivery.env.clock;
+    records.resume_delays(&stored.batches, clock.wall(), clock.monotonic());
+    records
 }
 
 /// Returns the end of the records that the state was written for, if the state goes beyond that. A

@@ -74,6 +74,16 @@ fn a_reset_creates_a_queue_and_later_delivers_its_records_again() {
 }
 
 #[test]
+fn records_in_back_off_are_shown_before_the_first_fetch_after_a_restart() {
+    let (broker, api) = start_queue(&["a", "b", "c"]);
+    api.configure(json!({ "highwater.share.redelivery.backoff.ms": "600000" }));
+    let records = api.receive(json!({ "max_records": 2 }));
+    api.acknowledge("release", &json!(records)).ok();
+    broker.restart().unwrap();
+    assert_eq!(column(&api.get("~").ok()["partitions"], "in_backoff"), json!([2]));
+}
+
+#[test]
 fn a_queue_is_deleted_whole_or_by_topic_also_right_after_a_restart() {
     let (broker, api) = start_queue(&["a"]);
     api.acknowledge("accept", &api.receive(json!({}))).ok();

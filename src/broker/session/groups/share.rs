@@ -263,7 +263,7 @@ impl DescribableShareGroup {
     }
 
     /// Returns the states of the records of each partition of each topic, in order. `None` means
-    /// that the partition is not in use.
+    /// that the partition has no start offset yet, or that its state cannot be read.
     pub async fn record_states(
         &self,
         topics: &[DescribablePartitions],

@@ -3,10 +3,12 @@
 //! Each request runs in a session of its own. The holder of a lock is the member together with the
 //! epoch of its broker, by which the locks of a fenced broker are found.
 
+use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::{StreamExt, stream};
 use highwater_env::ByteBudget;
 use highwater_metadata::Image;
 use highwater_metadata::leaders::LiveBrokers;
@@ -18,6 +20,7 @@ use super::messages::{
     ServeFailures, ServeMember, ServedMember, WatchRecords, WatchedRecords,
 };
 use crate::share::fetch::Fetcher;
+use crate::share::load::stored_record_states;
 use crate::share::request::MEMBER_ID_CHARS_MAX;
 use crate::share::sessions::ShareSession;
 use crate::share::{
@@ -25,6 +28,9 @@ use crate::share::{
     ShareResponse, TopicIdPartition,
 };
 use crate::step::{Step, off_thread};
+
+/// The most stored states that one request reads at a time.
+const READS_MAX: usize = 64;
 
 /// The limits of a watch, apart from its wait. One byte is the least that a fetch waits for.
 const ANY_RECORD: ShareFetchLimits = ShareFetchLimits {
@@ -113,12 +119,23 @@ impl ShareDelivery {
         Step::Now(found.map(|(group, holder)| group.release_member(&holder)).is_some())
     }
 
-    pub(crate) fn serve_count(&self, request: CountRecords) -> Step<Vec<CountedRecords>> {
-        let count = |id: &TopicIdPartition| {
-            let states = self.find_group(&request.group)?.find(*id)?.record_states()?;
-            Some(CountedRecords::new(*id, states))
+    pub(crate) fn serve_count(
+        self: &Arc<Self>,
+        request: CountRecords,
+    ) -> Step<Vec<CountedRecords>> {
+        let group = self.find_or_add_group(&request.group);
+        let count = move |id| {
+            let group = Arc::clone(&group);
+            async move {
+                let states = match group.find(id).and_then(|loaded| loaded.record_states()) {
+                    Some(states) => states,
+                    None => stored_record_states(&group, id).await?,
+                };
+                Some(CountedRecords::new(id, states))
+            }
         };
-        Step::Now(request.partitions.iter().filter_map(count).collect())
+        let counted = stream::iter(request.partitions).map(count).buffer_unordered(READS_MAX);
+        Step::later(counted.filter_map(ready).collect())
     }
 
     /// As after a restart of a single node, these deliveries do not count as attempts.

@@ -195,7 +195,7 @@ impl ShareDelivery {
     }
 
     /// Returns the states of the records of each partition, in order. `None` means that the
-    /// share-partition is not loaded, or that its leader does not respond.
+    /// share-partition has no start offset, or that its leader does not respond.
     pub(crate) async fn record_states(
         &self,
         group: &str,

@@ -50,8 +50,8 @@ pub struct QueuePartition {
     pub in_backoff: i64,
     /// The records that the group has given up on, and whose dead letter is not written yet.
     pub awaiting_dead_letter: i64,
-    /// The records from the start offset on that were given up on or skipped. Null while no worker
-    /// uses the partition.
+    /// The records from the start offset on that were given up on or skipped. Null until the first
+    /// fetch or a reset.
     pub archived: Option<i64>,
 }
 
