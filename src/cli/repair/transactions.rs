@@ -34,7 +34,8 @@ struct Key {
 }
 
 impl Decisions {
-    /// The coordinator's log takes precedence over the index, and both over the operator's choice. Blocks.
+    /// The coordinator's log takes precedence over the index, and both over the operator's choice.
+    /// Blocks.
     pub(super) fn of(
         plan: &Survey,
         partition: &TopicPartition,

@@ -73,7 +73,7 @@ struct OpenTransaction {
     epoch: ProducerEpoch,
     /// Its first offset that still exists.
     first_offset: Offset,
-    /// The same after the newest loss. If the transaction has ended there, the next one begins here.
+    /// The same after the newest loss, where another transaction may have begun.
     resumed_at: Offset,
     last_offset: Offset,
     last_timestamp: Timestamp,
