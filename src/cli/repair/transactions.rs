@@ -20,6 +20,8 @@ enum Decision {
     Chosen(TransactionResult),
     LeftUndecided,
     NeedsChoice,
+    /// Its outcome is known, but other markers have the offsets that its own could take.
+    NoOffset,
 }
 
 /// The decisions for one plan, by producer, epoch and first offset.
@@ -63,21 +65,30 @@ impl Decisions {
             (Key::of(transaction), decision)
         };
         let recorded = broker.read_transaction_outcomes(&queries);
-        Self(undecided.iter().zip(recorded).map(decide).collect())
+        let mut decisions = Self(undecided.iter().zip(recorded).map(decide).collect());
+        let instead =
+            if arguments.leave_undecided { Decision::LeftUndecided } else { Decision::NoOffset };
+        let failed = decisions.apply_to(&mut plan.clone());
+        decisions.0.extend(failed.iter().map(|transaction| (Key::of(transaction), instead)));
+        decisions
     }
 
     pub(super) fn need_choice(&self) -> bool {
-        self.0.values().any(|decision| *decision == Decision::NeedsChoice)
+        self.0
+            .values()
+            .any(|decision| matches!(decision, Decision::NeedsChoice | Decision::NoOffset))
     }
 
-    pub(super) fn apply_to(&self, plan: &mut Survey) {
+    /// Returns the transactions for which that has failed.
+    pub(super) fn apply_to(&self, plan: &mut Survey) -> Vec<TransactionInDoubt> {
         plan.decide(|transaction| match self.0.get(&Key::of(transaction))? {
             Decision::Recorded(outcome) | Decision::Chosen(outcome) => Some(*outcome),
             Decision::Pending
             | Decision::InferredCommit
             | Decision::LeftUndecided
-            | Decision::NeedsChoice => None,
-        });
+            | Decision::NeedsChoice
+            | Decision::NoOffset => None,
+        })
     }
 
     pub(super) fn lines(&self) -> BTreeSet<String> {
@@ -97,6 +108,9 @@ impl Decisions {
                 }
                 Decision::Chosen(outcome) => format!("is {}, as requested", ended(outcome)),
                 Decision::LeftUndecided => "ends with that producer's next marker".to_owned(),
+                Decision::NoOffset => "has no lost offset left for its marker, and would get the \
+                                       opposite outcome: pass --leave-undecided to accept that"
+                    .to_owned(),
                 Decision::NeedsChoice => format!(
                     "may have lost its marker, and its outcome is unknown: pass --commit \
                      {producer}, --abort {producer} or --leave-undecided"

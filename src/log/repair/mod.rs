@@ -168,6 +168,18 @@ impl Finding {
         Some((free, marker))
     }
 
+    /// Gives a transaction that the next abort would end a marker of its own. The index entry of
+    /// that abort may begin after its records, and consumers know only the index.
+    fn abort_before_aborts(&mut self) {
+        for transaction in self.undecided() {
+            if transaction.next_outcome == Some(TransactionResult::Abort)
+                && !transaction.is_inferred_commit
+            {
+                self.end(transaction.producer.id, TransactionResult::Abort);
+            }
+        }
+    }
+
     /// Changes the first marker of a producer.
     fn set_outcome(&mut self, producer: ProducerId, outcome: TransactionResult) {
         let first = self.markers.iter_mut().find(|(_, marker)| marker.producer.id == producer);
@@ -243,25 +255,35 @@ impl Survey {
     }
 
     /// Makes the plan end each undecided transaction with the outcome that `outcome_of` returns.
+    /// Returns those that get the opposite one, because other markers have all lost offsets.
     #[doc(hidden)]
     pub fn decide(
         &mut self,
         mut outcome_of: impl FnMut(&TransactionInDoubt) -> Option<TransactionResult>,
-    ) {
+    ) -> Vec<TransactionInDoubt> {
+        let mut failed: Vec<TransactionInDoubt> = Vec::new();
         // Last first, because a new marker becomes the next one of earlier transactions.
         for number in (0..self.findings.len()).rev() {
             for transaction in self.findings[number].undecided() {
                 let Some(outcome) = outcome_of(&transaction) else { continue };
-                let finding = &mut self.findings[number];
+                let TransactionInDoubt { producer, first_offset, next_outcome, .. } = transaction;
+                failed.retain(|later| {
+                    (later.producer, later.first_offset) != (producer, first_offset)
+                });
                 if transaction.is_inferred_commit {
-                    finding.set_outcome(transaction.producer.id, outcome);
-                } else if transaction.next_outcome != Some(outcome)
-                    && let Some((offset, marker)) = finding.end(transaction.producer.id, outcome)
-                {
-                    add_later_marker(&mut self.findings[..number], offset, marker);
+                    self.findings[number].set_outcome(producer.id, outcome);
+                } else if next_outcome != Some(outcome) {
+                    match self.findings[number].end(producer.id, outcome) {
+                        Some((offset, marker)) => {
+                            add_later_marker(&mut self.findings[..number], offset, marker)
+                        }
+                        None => failed.extend(next_outcome.map(|_| transaction)),
+                    }
                 }
             }
         }
+        self.findings.iter_mut().for_each(Finding::abort_before_aborts);
+        failed
     }
 
     /// The producers whose transaction the plan may leave without its marker.

@@ -272,7 +272,7 @@ impl Surveyor<'_> {
         };
         let offsets = self.log_end_offset..end.max(self.log_end_offset);
         let mut finding = self.finding(segment, bad.bytes.clone(), offsets, Kind::Invalid, cause);
-        finding.markers = self.aborts_in(segment, &finding.offsets)?;
+        finding.markers = self.aborts_in([segment].into_iter(), &finding.offsets)?;
         finding.has_intact_index = self.aborted_transactions(segment)?.is_some();
         let len = bad.bytes.end - bad.bytes.start;
         if finding.markers.is_empty()
@@ -311,14 +311,17 @@ impl Surveyor<'_> {
         }
     }
 
-    /// Returns the aborts among `offsets` from the transaction index, which is written before the
-    /// markers.
+    /// Returns the aborts among `offsets` from the transaction indexes of some segments, which are
+    /// written before the markers.
     fn aborts_in(
         &self,
-        base: Offset,
+        bases: impl Iterator<Item = Offset>,
         offsets: &Range<Offset>,
     ) -> io::Result<Vec<(Offset, TransactionMarker)>> {
-        let entries = self.aborted_transactions(base)?.unwrap_or_default();
+        let mut entries = Vec::new();
+        for base in bases {
+            entries.extend(self.aborted_transactions(base)?.unwrap_or_default());
+        }
         let lost = entries.iter().filter(|entry| offsets.contains(&entry.last_offset));
         let abort = lost.filter_map(|entry| {
             // An aborted transaction that starts after the producer's records is a different one.
@@ -331,9 +334,8 @@ impl Surveyor<'_> {
         Ok(abort.filter(|(_, marker)| seen.insert(marker.producer.id)).collect())
     }
 
-    /// If the index says that an aborted transaction began later than the producer's open one, the
-    /// records before it belong to transactions that have ended in losses. They were committed,
-    /// because the indexes have no abort for them.
+    /// If the index says that an aborted transaction began later than the producer's open one, that
+    /// one has ended in the loss. It was committed, because the index has no abort for it.
     fn infer_commits(&mut self, bases: &[Offset]) -> io::Result<()> {
         for LaterAbort { producer, first_offset, marker_offset } in
             std::mem::take(&mut self.later_aborts)
@@ -344,16 +346,17 @@ impl Surveyor<'_> {
             else {
                 continue;
             };
-            let mut losses = Vec::from_iter(self.findings.iter_mut().filter(|finding| {
-                (first_offset..aborted.first_offset.min(marker_offset))
-                    .contains(&finding.offsets.start)
+            let before_abort = first_offset..aborted.first_offset.min(marker_offset);
+            let mut losses = self.findings.iter_mut().filter(|finding| {
+                before_abort.contains(&finding.offsets.start)
                     && finding.transactions_in_doubt.contains_key(&producer)
-            }));
-            if losses.iter().all(|loss| loss.has_intact_index) {
-                for loss in &mut losses {
-                    let ended = loss.end(producer, TransactionResult::Commit);
-                    loss.inferred_commits.extend(ended.map(|_| producer));
-                }
+            });
+            // With several losses, a marker could take the offset of another producer's.
+            if let (Some(loss), None) = (losses.next(), losses.next())
+                && loss.has_intact_index
+                && loss.end(producer, TransactionResult::Commit).is_some()
+            {
+                loss.inferred_commits.insert(producer);
             }
         }
         Ok(())
@@ -377,7 +380,8 @@ impl Surveyor<'_> {
         let offsets = self.log_end_offset..up_to;
         let mut finding = self.finding(base, 0..0, offsets, Kind::Missing, cause.to_owned());
         // In a compacted log the lost segment may begin after a gap.
-        let lost = self.orphan_below(up_to).unwrap_or(base);
+        let orphans = self.orphans.range(base.plus(1)..).take_while(|orphan| **orphan < up_to);
+        let lost = [base].into_iter().chain(orphans.copied());
         finding.markers = self.aborts_in(lost, &finding.offsets)?;
         self.add(finding);
         Ok(())

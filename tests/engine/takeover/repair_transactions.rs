@@ -128,11 +128,30 @@ async fn consecutive_transactions_that_lose_their_markers_keep_their_outcomes() 
         for batch in [8, 7, 5, 4, 2, 1] {
             stopped.flip_bit(&stopped.segment("t-0", 0), batch, 65);
         }
-        stopped.repair(&["--drop-damaged", "--execute"]);
+        // The index has the aborts, so the choice concerns only commits.
+        stopped.repair(&["-p", "t-0", "--drop-damaged", "--execute", "--commit", "0"]);
         let committed = (0..3).filter(|number| outcome(*number) == Commit);
         let expected = Vec::from_iter(committed.map(|number| 3 * number).chain([12, 13]));
         assert_eq!(stopped.restart_and_read().await.0, expected, "{outcomes:?}");
     }
+}
+
+/// Each batch has a segment of its own.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_abort_in_a_lost_segment_holds_although_the_next_marker_is_an_abort_too() {
+    let stopped = StoppedNode::new();
+    let broker_run = stopped.node.start();
+    broker_run.create("t", 1, &[("internal.segment.bytes", "100")]);
+    let mut producer = Producer::init(&broker_run, "x", V1).await;
+    for outcome in [Abort, Abort, Commit] {
+        producer.transact(&broker_run, &stopped.clock, outcome).await;
+    }
+    broker_run.stop().await;
+    for extension in ["log", "index", "timeindex", "txnindex"] {
+        stopped.disk.remove_file(&stopped.segment("t-0", 1).with_extension(extension)).unwrap();
+    }
+    stopped.repair(&["--drop-damaged", "--execute"]);
+    assert_eq!(stopped.restart_and_read().await.0, [4]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
