@@ -30,7 +30,7 @@ use self::defect::{Defect, defect};
 use self::holes::Hole;
 pub use self::manifest::{RebuiltManifest, rebuild_manifest};
 pub use self::outdated_copy::update_outdated_copy;
-use self::producers::{ProducerReplay, replay_start};
+use self::producers::{InvalidSegments, ProducerReplay, replay_start};
 pub use self::replacement::{ReplacementSegment, with_replacements};
 use self::runs::{Expected, Remains};
 use crate::leader_epochs::LeaderEpochCache;
@@ -79,25 +79,19 @@ pub fn damaged_segments(
         epochs: LeaderEpochCache::new(
             leader_epochs::decode(state.leader_epochs).unwrap_or_default(),
         ),
+        invalid: InvalidSegments::new(),
         intact: Vec::new(),
         holes: Vec::new(),
         damaged: Vec::new(),
     };
-    let listing = store.list(survey.folder.path())?;
-    let sizes: HashMap<String, u64> = listing.objects.into_iter().zip(listing.sizes).collect();
-    let mut since = Timestamp::NONE;
-    for segment in &manifest.segments {
-        let object = survey.folder.name_of(segment);
-        let size = sizes.get(&object).copied();
-        let follows_loss = !survey.damaged.is_empty();
-        match defect(store, &object, segment, size, inspection.check, follows_loss)? {
-            Some(defect) => survey.add_damaged(segment, defect, since)?,
-            None => survey.intact.push(Arc::clone(segment)),
+    // The replay for a hole can reveal more damage, which may have changed its result.
+    loop {
+        let known = survey.invalid.len();
+        survey.inspect(&manifest.segments, inspection)?;
+        if survey.invalid.len() == known {
+            return Ok(survey.damaged);
         }
-        since = replay_start(segment, inspection.transaction_ms_max);
     }
-    survey.cover_holes()?;
-    Ok(survey.damaged)
 }
 
 /// Returns an encoded manifest that has the replacements of the `damaged` segments.
@@ -119,6 +113,7 @@ struct Survey<'a> {
     folder: RemoteFolder,
     state: &'a LogState<'a>,
     epochs: LeaderEpochCache,
+    invalid: InvalidSegments,
     /// With the runs of the damaged ones.
     intact: Vec<Arc<RemoteSegment>>,
     holes: Vec<Hole>,
@@ -126,6 +121,34 @@ struct Survey<'a> {
 }
 
 impl Survey<'_> {
+    /// Sorts the `segments` into intact and damaged ones, in place of an earlier result.
+    fn inspect(
+        &mut self,
+        segments: &[Arc<RemoteSegment>],
+        inspection: Inspection,
+    ) -> io::Result<()> {
+        self.intact.clear();
+        self.holes.clear();
+        self.damaged.clear();
+        let listing = self.store.list(self.folder.path())?;
+        let sizes: HashMap<String, u64> = listing.objects.into_iter().zip(listing.sizes).collect();
+        let mut since = Timestamp::NONE;
+        for segment in segments {
+            let object = self.folder.name_of(segment);
+            let size = sizes.get(&object).copied();
+            let follows_loss = !self.damaged.is_empty();
+            let is_invalid = self.invalid.contains(&segment.base_offset);
+            let found =
+                defect(&self.store, &object, segment, size, inspection.check, follows_loss)?;
+            match found.or(size.filter(|_| is_invalid).map(Defect::InvalidBatch)) {
+                Some(defect) => self.add_damaged(segment, defect, since)?,
+                None => self.intact.push(Arc::clone(segment)),
+            }
+            since = replay_start(segment, inspection.transaction_ms_max);
+        }
+        self.cover_holes()
+    }
+
     /// No transaction that is open at the start of `segment` has begun before `since`.
     fn add_damaged(
         &mut self,
@@ -144,7 +167,7 @@ impl Survey<'_> {
             None => {
                 let store = self.store_with_runs()?;
                 let mut replay = ProducerReplay::new(&store, &self.folder);
-                replay.add_intact_since(&self.intact, since)?;
+                replay.add_since(&self.intact, since, &mut self.invalid)?;
                 remains.runs.iter().flat_map(|run| replay.add_batches(&run.batches)).collect()
             }
         };

@@ -52,12 +52,21 @@ fn a_fetch_continues_after_lost_offsets() {
 }
 
 #[test]
-fn a_repair_does_not_decide_outcomes_from_a_changed_segment() {
-    let cluster = with_transactions(true);
-    damage(&cluster, 5, |bytes, batch| bytes[batch.end - 9] ^= 1);
-    remove_segment(&cluster, 12);
-    let refusal = cluster.run(&["repair", "--execute"]).unwrap_err();
-    assert!(refusal.contains("repeat the command with --read-segments"), "{refusal}");
+fn a_changed_batch_that_decides_outcomes_is_found_without_reading_all_segments() {
+    for (commits, expected) in [(true, &[9][..]), (false, &[0, 9])] {
+        for changed in [5, 6] {
+            let cluster = with_transactions(commits);
+            damage(&cluster, changed, |bytes, batch| bytes[batch.end - 9] ^= 1);
+            remove_segment(&cluster, 12);
+            let report = cluster.run(&["recover", "--brokers-are-stopped"]).unwrap();
+            assert!(report.contains("Damaged partitions: 1."), "{report}");
+            let report = cluster.run(&["repair", "--execute"]).unwrap();
+            let finding = format!("t-0: offsets {changed} to {changed} are missing");
+            assert!(report.contains(&finding), "{report}");
+            cluster.run(&["check", "--read-segments"]).unwrap();
+            assert_eq!(aborted(&cluster.start()), expected, "{changed}");
+        }
+    }
 }
 
 #[test]

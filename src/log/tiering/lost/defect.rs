@@ -26,6 +26,7 @@ pub(super) enum Defect {
     /// Each has the size of the object.
     Size(u64),
     Checksum(u64),
+    InvalidBatch(u64),
 }
 
 impl Defect {
@@ -33,7 +34,7 @@ impl Defect {
     pub(super) fn size(self) -> Option<u64> {
         match self {
             Self::Gap | Self::Absent => None,
-            Self::Size(size) | Self::Checksum(size) => Some(size),
+            Self::Size(size) | Self::Checksum(size) | Self::InvalidBatch(size) => Some(size),
         }
     }
 
@@ -43,6 +44,7 @@ impl Defect {
             Self::Absent => format!("the object {object} does not exist"),
             Self::Size(_) => format!("the object {object} has the wrong size"),
             Self::Checksum(_) => format!("the object {object} has a wrong checksum"),
+            Self::InvalidBatch(_) => format!("the object {object} has an invalid batch"),
         }
     }
 }

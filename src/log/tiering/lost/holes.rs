@@ -38,7 +38,7 @@ impl Survey<'_> {
         for (number, hole) in self.holes.iter().enumerate() {
             let at = self.intact.partition_point(|found| found.base_offset < hole.offsets.start);
             let before = &self.intact[std::mem::replace(&mut replayed_to, at)..at];
-            replay.add_intact_since(before, hole.since)?;
+            replay.add_since(before, hole.since, &mut self.invalid)?;
             let open = replay.open_transactions();
             let (aborted, mut markers): (Vec<_>, Vec<_>) = hole.aborts(&open).unzip();
             let later = Later {
@@ -48,7 +48,7 @@ impl Survey<'_> {
                 holes: &self.holes[number..],
                 state: self.state,
             };
-            let committed = later.committed_in(hole, open, markers.len())?;
+            let committed = later.committed_in(hole, open, markers.len(), &mut self.invalid)?;
             let marker_count = markers.len() + committed.len();
             hole.add_commits(&mut markers, &committed);
             let damaged = &mut self.damaged[hole.damaged];

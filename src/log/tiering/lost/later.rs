@@ -13,7 +13,7 @@ use highwater_storage::remote::wal::LogState;
 use highwater_types::{Offset, ProducerIdAndEpoch, TransactionResult};
 
 use super::holes::Hole;
-use super::producers::replay;
+use super::producers::{InvalidSegments, replay};
 use crate::segment::remote::RemoteFolder;
 
 /// What follows the start of a hole.
@@ -34,6 +34,7 @@ impl Later<'_> {
         hole: &Hole,
         open: Vec<ProducerIdAndEpoch>,
         taken: usize,
+        invalid: &mut InvalidSegments,
     ) -> io::Result<Vec<ProducerIdAndEpoch>> {
         let Range { start, end } = hole.offsets;
         let mut committed = self.without_continued(open, start)?;
@@ -45,8 +46,7 @@ impl Later<'_> {
             if committed.len() as i64 <= offsets {
                 break;
             }
-            let object = self.folder.name_of(segment);
-            replay(self.store, &object, segment.len(ObjectPart::Log), &mut |header, marker| {
+            replay(self.store, self.folder, segment, invalid, &mut |header, marker| {
                 if let Some(marker) = marker
                     && committed.iter().any(|producer| producer.id == header.producer_id)
                 {

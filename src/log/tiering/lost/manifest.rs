@@ -12,7 +12,7 @@ use highwater_storage::remote::Store;
 use highwater_storage::remote::wal::LogId;
 use highwater_types::Offset;
 
-use super::producers::{ProducerReplay, replay_start};
+use super::producers::{InvalidSegments, ProducerReplay, replay_start};
 use crate::repair::{MISSING_OFFSETS_MAX, SEGMENT_OFFSETS_MAX};
 use crate::segment::remote::RemoteFolder;
 
@@ -61,7 +61,7 @@ pub fn rebuild_manifest(
     manifest.local_start = manifest.tiered_end();
     let Some(last) = manifest.segments.last() else { return Ok(None) };
     let mut replay = ProducerReplay::new(store, &folder);
-    replay.add_since(&manifest.segments, replay_start(last, 0))?;
+    replay.add_since(&manifest.segments, replay_start(last, 0), &mut InvalidSegments::new())?;
     Ok(Some(RebuiltManifest { producers: replay.snapshot(), manifest }))
 }
 

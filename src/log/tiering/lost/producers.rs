@@ -1,5 +1,6 @@
 //! Rebuilds producer state from the segments in the store.
 
+use std::collections::HashSet;
 use std::io;
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use highwater_records::format::tier_manifest::{ObjectPart, RemoteSegment};
 use highwater_records::marker::{EndMarker, read_marker};
 use highwater_records::scan::{Framing, frame, scan};
 use highwater_storage::remote::{BLOCK_BYTES, Store, StoreError};
-use highwater_types::{ProducerIdAndEpoch, Timestamp};
+use highwater_types::{Offset, ProducerIdAndEpoch, Timestamp};
 
 use crate::producer_state::{ProducerState, snapshots};
 use crate::segment::remote::RemoteFolder;
@@ -24,6 +25,9 @@ pub(super) fn replay_start(segment: &RemoteSegment, ms_min: i64) -> Timestamp {
     Timestamp::new(segment.modified.get().saturating_sub(REPLAYED_MS.max(ms_min)))
 }
 
+/// The base offsets of the segments in which a replay has met an invalid batch.
+pub(super) type InvalidSegments = HashSet<Offset>;
+
 type Visit<'a> = &'a mut dyn FnMut(&BatchHeader, Option<EndMarker>);
 
 pub(super) struct ProducerReplay<'a> {
@@ -37,40 +41,22 @@ impl<'a> ProducerReplay<'a> {
         Self { store, folder, producers: ProducerState::default() }
     }
 
-    /// Applies the `segments` from the first that was written at or after `since`. Returns the
-    /// object of one that has invalid batches, if there is any. Blocks.
+    /// Applies the `segments` from the first that was written at or after `since`. Blocks.
     pub(super) fn add_since(
         &mut self,
         segments: &[Arc<RemoteSegment>],
         since: Timestamp,
-    ) -> io::Result<Option<String>> {
-        let mut damaged = None;
+        invalid: &mut InvalidSegments,
+    ) -> io::Result<()> {
         for segment in segments.iter().skip_while(|old| old.modified < since) {
-            let object = self.folder.name_of(segment);
             let apply = &mut |header: &_, marker| _ = self.producers.apply(header, marker);
-            match replay(self.store, &object, segment.len(ObjectPart::Log), apply) {
-                Ok(valid_bytes) if valid_bytes < segment.len(ObjectPart::Log) => {
-                    damaged = Some(object)
-                }
+            match replay(self.store, self.folder, segment, invalid, apply) {
                 // It stands for a gap, or a running broker has deleted it since the listing.
-                Ok(_) | Err(StoreError::NotFound(_)) => {}
+                Ok(()) | Err(StoreError::NotFound(_)) => {}
                 Err(error) => return Err(error.into()),
             }
         }
-        Ok(damaged)
-    }
-
-    /// As [`Self::add_since`], but fails if a batch is invalid, because it may decide an outcome.
-    pub(super) fn add_intact_since(
-        &mut self,
-        segments: &[Arc<RemoteSegment>],
-        since: Timestamp,
-    ) -> io::Result<()> {
-        let Some(object) = self.add_since(segments, since)? else { return Ok(()) };
-        let text = format!(
-            "the object {object} has an invalid batch; repeat the command with --read-segments"
-        );
-        Err(io::Error::other(text))
+        Ok(())
     }
 
     /// Returns the transactions that are aborted in them.
@@ -93,18 +79,21 @@ impl<'a> ProducerReplay<'a> {
     }
 }
 
-/// Visits the valid batches among the first `len` bytes of an object, and returns their size.
+/// Visits the valid batches of a segment, and adds it to `invalid` if it has anything else.
 pub(super) fn replay(
     store: &Store,
-    object: &str,
-    len: u64,
+    folder: &RemoteFolder,
+    segment: &RemoteSegment,
+    invalid: &mut InvalidSegments,
     visit: Visit<'_>,
-) -> Result<u64, StoreError> {
+) -> Result<(), StoreError> {
+    let object = folder.name_of(segment);
+    let len = segment.len(ObjectPart::Log);
     let mut position = 0;
     let mut valid_bytes = 0;
     let mut read_bytes = BLOCK_BYTES;
     while position < len {
-        let bytes = store.get(object, position..len.min(position + read_bytes))?;
+        let bytes = store.get(&object, position..len.min(position + read_bytes))?;
         valid_bytes += visit_valid(&bytes, visit);
         let consumed: usize = scan(&bytes).map(|(_, batch)| batch.bytes().len()).sum();
         position += consumed as u64;
@@ -118,7 +107,10 @@ pub(super) fn replay(
             Framing::Partial(_) | Framing::Whole(_) | Framing::Corrupt(_) => break,
         }
     }
-    Ok(valid_bytes)
+    if valid_bytes < len {
+        invalid.insert(segment.base_offset);
+    }
+    Ok(())
 }
 
 /// Visits the valid ones of the whole batches in `bytes`, and returns their size.
