@@ -13,6 +13,7 @@ mod support;
 
 mod broker;
 #[cfg(feature = "store")]
+mod captured_log;
 mod cluster;
 mod coordinator_memory;
 mod faults;

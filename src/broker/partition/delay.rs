@@ -82,12 +82,18 @@ impl Partition {
         let mut state = queue.state.lock();
         let hidden = find_hidden(&view, view.log_end, started, queue.now_micros(), state.delay_ms);
         state.entries = hidden.unwrap_or_else(|error| {
-            if !is_cache_miss(&error) {
-                warn!(partition = %self.name(), %error, "cannot read the append times of a delay topic; its records stay hidden until they can be read, or until one delay after startup");
+            let is_reported = !is_cache_miss(&error);
+            if is_reported {
+                self.report_unreadable_delay(&error);
             }
             let is_transient = is_cache_miss(&error) || is_store_error(&error);
             if is_transient && !Mistake::KeepFailedDelayLookup.is_planted() {
-                let retry = Arc::clone(queue).retry_restore(self.downgrade(), view.log_end, started);
+                let retry = Arc::clone(queue).retry_restore(
+                    self.downgrade(),
+                    view.log_end,
+                    started,
+                    is_reported,
+                );
                 drop(env::spawn(retry));
             }
             // Later appends join the second entry, so that a retry can replace the first.
@@ -97,6 +103,10 @@ impl Partition {
         self.watch_queue(queue, &mut state);
         drop(state);
         view.close_files();
+    }
+
+    fn report_unreadable_delay(&self, error: &io::Error) {
+        warn!(partition = %self.name(), %error, "cannot read the append times of a delay topic; its records stay hidden until they can be read, or until one delay after startup");
     }
 
     /// Applies the topic's current delay to the records that are still hidden, and to later ones.
@@ -179,6 +189,7 @@ impl DelayQueue {
         partition: Weak<Partition>,
         end: Offset,
         started: ClockReading,
+        mut is_reported: bool,
     ) {
         let hides_all =
             |state: &State| state.entries.front().is_some_and(|entry| entry.first < end);
@@ -193,8 +204,16 @@ impl DelayQueue {
                 }
                 (state.delay_ms, self.now_micros())
             };
-            let find = move || find_hidden(&partition.view(), end, started, now_micros, delay_ms);
+            let find = move || {
+                let hidden = find_hidden(&partition.view(), end, started, now_micros, delay_ms);
+                match &hidden {
+                    Err(error) if !is_reported => partition.report_unreadable_delay(error),
+                    _ => {}
+                }
+                hidden
+            };
             let Ok(hidden) = off_thread(find).await else {
+                is_reported = true;
                 self.context.clock.sleep(RESTORE_RETRY_INTERVAL).await;
                 continue;
             };

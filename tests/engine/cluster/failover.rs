@@ -10,6 +10,7 @@ use kafka_protocol::messages::delete_records_request::{
 use kafka_protocol::messages::{DeleteRecordsRequest, MetadataRequest};
 
 use super::{Cluster, SHORT_LOG};
+use crate::captured_log::CapturedLog;
 use crate::support::golden;
 use crate::support::group_requests::text;
 use crate::support::requests::produce_batch;
@@ -138,8 +139,11 @@ fn due_records_appear_once_the_store_has_their_append_times_again() {
     cluster.etcd.expire_leases();
     let mut successor = super::empty_node();
     successor.clock.advance_ms(HOUR_MS + 60_000);
+    let log = CapturedLog::from_now();
     cluster.try_start(&mut successor).unwrap();
     assert_eq!(successor.read(0).len(), 0);
+    let warning = "cannot read the append times of a delay topic";
+    successor.wait_until("the cause is logged", || !log.lines_with(&[warning]).is_empty());
     fs::rename(away, segments).unwrap();
     successor.wait_until("the due records are served", || !successor.read(0).is_empty());
     assert_eq!(successor.read(0).len(), 2);

@@ -21,9 +21,9 @@ use kafka_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
 
-use super::captured_log;
 use super::file_kinds::{DAMAGES, Damage, Source, assert_covers};
 use super::panics;
+use crate::captured_log::CapturedLog;
 use crate::support::batches::batch;
 use crate::support::broker::{BrokerRun, LONG_TIMEOUT, Node, now, only, values_in};
 use crate::support::faulty_files::Faults;
@@ -316,7 +316,7 @@ impl Case<'_> {
 
     /// Starts a broker on the damaged disk, checks it, and returns a summary of the outcome.
     async fn run_case(&mut self, node: &Node, intact: &Served) -> String {
-        captured_log::clear();
+        let log = CapturedLog::from_now();
         let run = match node.try_open() {
             Ok(run) => run,
             Err(error) => return self.refused(&error.to_string()),
@@ -324,7 +324,13 @@ impl Case<'_> {
         let served =
             tokio::time::timeout(TIMEOUT, Served::of(&run)).await.expect("the broker responds");
         self.compare(intact, &served);
-        let output = captured_log::lines_about(self.root);
+        let output = log.lines_with(&[
+            self.root.to_str().unwrap(),
+            "=t-0 ",
+            "=other-0 ",
+            "__consumer_offsets-",
+            "__transaction_state-",
+        ]);
         let is_reported = served == *intact || self.is_named(&output);
         let is_reported = is_reported || self.is_seen_by_consumers();
         self.require(is_reported, format!("the loss is not logged: {output}"));
@@ -383,7 +389,6 @@ async fn a_damaged_file_is_reported_and_affects_only_its_own_data() {
     if !is_isolated() {
         return;
     }
-    captured_log::install();
     let (mut node, clock) = Node::with_manual_clock();
     let disk = populate(&mut node, &clock).await;
     let intact = served_from(&mut node, &disk).await;
@@ -404,7 +409,6 @@ async fn a_damaged_file_of_the_journal_loses_no_record_silently() {
     if !is_isolated() {
         return;
     }
-    captured_log::install();
     let mut node = Node::new();
     let mut all_files = Vec::new();
     let mut violations = Vec::new();

@@ -2,7 +2,6 @@
 //! every step. Most tests run the same `workload`, then restart the broker and verify with the
 //! `ledger` that everything acknowledged still holds.
 
-mod captured_log;
 mod cleaning;
 mod clock_jumps;
 mod corruption;
