@@ -27,6 +27,6 @@ pub(super) struct Context {
     pub(super) metrics: Arc<Metrics>,
     pub(super) health: Arc<Health>,
     pub(super) shutdown: Shutdown,
-    pub(super) persistence: Persistence,
+    pub(super) persistence: Arc<dyn Persistence>,
     pub(super) router: Arc<Router>,
 }

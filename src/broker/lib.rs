@@ -10,8 +10,7 @@
 //!
 //! - `log_dir`: the state of a log directory.
 //! - `partition`: an open partition, its offsets, and its purgatory of delayed fetches.
-//! - `sync`, `wal`, `scheduler`: the sync threads, the write-ahead log that replaces them in a
-//!   cluster, and the queue of timed jobs.
+//! - `sync`, `scheduler`: the sync threads, and the queue of timed jobs.
 //! - `persistence`: syncs on a single node and the write-ahead log in a cluster, as one interface.
 //! - `listeners`: turns the events of partitions and log directories into syncs and jobs.
 //! - `peers`: requests and streams between the brokers of a cluster.
@@ -26,6 +25,7 @@
 //! - `recall`: makes a tiered topic local again.
 //! - `peer_routes`: the handlers of requests from other brokers.
 //! - `lifecycle`, `hosting`: startup and shutdown, and the methods for the code that runs a broker.
+//! - `clustering`: the write-ahead log and the threads of a broker in a cluster.
 //! - `session`: the boundary through which every front end calls the broker.
 
 #![deny(unsafe_code)]
@@ -33,6 +33,7 @@
 mod admin;
 mod background;
 mod bootstrap_loops;
+mod clustering;
 pub mod compat;
 mod context;
 mod coordinators;
@@ -65,7 +66,6 @@ mod sync;
 pub mod telemetry;
 #[cfg(test)]
 mod test_broker;
-mod wal;
 
 use std::sync::{Arc, OnceLock};
 
@@ -83,6 +83,7 @@ use tokio::sync::Semaphore;
 pub use self::admin::{DirectoryUsage, MoveRequestError, PartitionUsage, cluster, configs, topics};
 use self::background::Background;
 pub use self::background::moves::{Move, Moves};
+pub use self::clustering::Joining;
 use self::coordinators::Coordinators;
 pub use self::coordinators::{Coordinated, GroupScrape, ShareGroupLag, SharePartitionLag};
 pub use self::coordinators::{
@@ -109,7 +110,6 @@ use self::dead_letters::DeadLetters;
 pub use self::dynamic_config::DynamicConfig;
 pub use self::internal_topics::GATEWAY_TRANSACTIONS;
 pub use self::internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
-pub use self::lifecycle::Joining;
 #[doc(hidden)]
 pub use self::lifecycle::displaced_logs;
 pub use self::lifecycle::{CloseError, OpenBroker};
@@ -177,9 +177,9 @@ pub struct Broker {
     share_delivery: Arc<ShareDelivery>,
     background: Arc<Background>,
     sync_threads: Arc<SyncThreads>,
-    persistence: persistence::Persistence,
+    persistence: Arc<dyn persistence::Persistence>,
     /// Ends the incarnation of a broker that is dropped without being closed.
-    wal: Option<wal::StopOnDrop>,
+    wal: OnceLock<clustering::StopOnDrop>,
 }
 
 highwater_env::thread_safe! { Broker {

@@ -23,7 +23,7 @@ const PURGE_DELAY_MS: i64 = 500;
 #[derive(Debug)]
 pub(super) struct PartitionEventHandler {
     pub(super) scheduler: Arc<Scheduler>,
-    pub(super) persistence: Persistence,
+    pub(super) persistence: Arc<dyn Persistence>,
 }
 
 impl PartitionListener for PartitionEventHandler {

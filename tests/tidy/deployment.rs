@@ -10,14 +10,12 @@ const CHECKED: &[&str] = &["src/broker/", "src/kafka/", "src/monitoring/", "src/
 
 /// The seams, what wires them together, and what exists only in a cluster.
 const CLUSTER_CODE: &[&str] = &[
-    "src/broker/background/cluster/",
+    "src/broker/clustering/",
     "src/broker/compat/",
     "src/broker/deployment.rs",
-    "src/broker/lifecycle/",
+    "src/broker/lifecycle/startup.rs",
     "src/broker/peers/",
-    "src/broker/persistence.rs",
     "src/broker/router.rs",
-    "src/broker/wal/",
 ];
 
 const NAMES: &[&str] = &["is_in_cluster", "is_of_cluster", "Incarnation", "Peers", "Wal"];

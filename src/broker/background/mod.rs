@@ -9,20 +9,15 @@
 //! - `moves` moves partitions between log directories.
 //! - `schedules` fires the records of schedule topics.
 //! - `tiering` moves segments to the object store.
-//! - `cluster` has the threads of a broker in a cluster, and `summary` writes logs for them.
-//! - `migration` uploads a single node as the first summary of a cluster.
 
 mod cleaner;
-mod cluster;
 mod housekeeping;
 mod journal_checkpoints;
-mod migration;
 pub(super) mod moves;
 mod producer_eviction;
 mod retention;
 pub(super) mod schedules;
-mod summary;
-mod tiering;
+pub(super) mod tiering;
 
 use std::io;
 use std::sync::Arc;
@@ -36,7 +31,6 @@ use highwater_observe::{Metrics, error};
 use parking_lot::{Mutex, RwLock};
 
 use self::cleaner::{Cleaner, CleanerShared};
-use self::cluster::{OnCoordinator, Worker};
 use self::moves::{MoverShared, Moves};
 use self::schedules::Schedules;
 use self::tiering::{Task, TieringThreads};
@@ -62,7 +56,8 @@ pub(super) struct Background {
     schedules: Arc<Schedules>,
     /// `None` without an object store.
     tiering: Option<TieringThreads>,
-    cluster_threads: Mutex<Vec<JoinHandle<()>>>,
+    /// See [`Self::join_at_close`].
+    store_threads: Mutex<Vec<JoinHandle<()>>>,
     /// Identifies the producer expiry job that was scheduled last; earlier ones do nothing.
     expiry_generation: AtomicU64,
     /// Held while scheduled jobs run.
@@ -109,7 +104,7 @@ impl Background {
             moves,
             schedules: Schedules::new(context),
             tiering,
-            cluster_threads: Mutex::default(),
+            store_threads: Mutex::default(),
             expiry_generation: AtomicU64::new(0),
             running_jobs: Mutex::new(()),
             running_journal_checkpoints: RwLock::new(()),
@@ -132,24 +127,22 @@ impl Background {
         self.tiering.as_ref().map_or(Ok(()), TieringThreads::start)
     }
 
-    /// Makes this broker a member of its cluster, and starts tiering. Blocks.
-    pub(super) fn join_cluster(
-        self: &Arc<Self>,
-        context: &Context,
-        on_coordinator: OnCoordinator,
-    ) -> io::Result<()> {
-        let Some(tiering) = &self.tiering else { return Ok(()) };
-        let this = Arc::downgrade(self);
-        self.metadata.on_remote_change(Box::new(move |old, new| {
-            this.upgrade().inspect(|this| this.apply_change(old, new));
-        }));
-        let threads = Worker::start(context, tiering.queue(), on_coordinator)?;
-        self.cluster_threads.lock().extend(threads);
-        self.start_tiering()
+    pub(super) fn tiering(&self) -> Option<&TieringThreads> {
+        self.tiering.as_ref()
+    }
+
+    /// Takes threads that may be waiting for the object store, so they end only once it is closed.
+    pub(super) fn join_at_close(&self, threads: Vec<JoinHandle<()>>) {
+        self.store_threads.lock().extend(threads);
+    }
+
+    /// Blocks.
+    pub(super) fn stop_schedules(&self) {
+        self.schedules.close();
     }
 
     /// Applies a change of the metadata that another broker has made. Blocks.
-    fn apply_change(&self, old: &Image, new: &Image) {
+    pub(super) fn apply_change(&self, old: &Image, new: &Image) {
         let resources =
             [ConfigResource::Broker(self.settings.node_id), ConfigResource::ClusterDefault];
         if resources.iter().any(|resource| old.configs.get(resource) != new.configs.get(resource)) {
@@ -174,7 +167,7 @@ impl Background {
         // Closing the object store releases a cleaner thread that waits for it.
         self.cleaner.stop();
         self.tiering.iter().for_each(TieringThreads::close);
-        if std::mem::take(&mut *self.cluster_threads.lock())
+        if std::mem::take(&mut *self.store_threads.lock())
             .into_iter()
             .any(|thread| thread.join().is_err())
         {

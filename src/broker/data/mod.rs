@@ -48,7 +48,7 @@ pub(super) struct DataPlane {
     fetch_sessions: FetchSessions,
     stalls: StallDetector,
     pub(super) refusal_memory: Arc<produce::RefusalMemory>,
-    persistence: Persistence,
+    persistence: Arc<dyn Persistence>,
     is_evicting_caches: AtomicBool,
     /// Set when the gateway starts.
     pub(super) schema_ids: OnceLock<Arc<dyn SchemaIds>>,

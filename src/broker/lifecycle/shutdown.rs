@@ -37,7 +37,9 @@ impl Broker {
     /// this broker had the only good copy of its records.
     #[doc(hidden)]
     pub async fn prepare_handover(&self) {
-        self.persistence.prepare_handover().await;
+        if let Some(summary) = Arc::clone(&self.persistence).prepare_handover() {
+            summary.await;
+        }
     }
 
     /// Lets the dead letters in progress finish for at most `timeout`, so that the next start does
@@ -84,7 +86,7 @@ impl Broker {
         // Request these syncs first, as one group: waiting for the recovery or removal of a large
         // log may exceed the shutdown timeout.
         self.partitions.open_partitions().iter().for_each(sync_unless_idle);
-        self.wal.iter().for_each(|wal| wal.0.close());
+        self.persistence.hand_over();
         self.background.close();
         self.partitions.close();
     }

@@ -40,7 +40,6 @@ use crate::scheduler::Scheduler;
 use crate::share::ShareDelivery;
 use crate::sync::SyncThreads;
 use crate::telemetry::Telemetry;
-use crate::wal::{StopOnDrop, Wal};
 use crate::{ADMIN_REQUESTS_MAX, Broker};
 
 /// A broker, the services of its components, and the moves that the previous run left unfinished.
@@ -80,10 +79,10 @@ impl Broker {
         Ok(Self::open_with_interrupted_moves(args, store, None)?.0)
     }
 
-    pub(super) fn open_with_interrupted_moves(
+    pub(crate) fn open_with_interrupted_moves(
         mut args: OpenBroker,
         store: Option<Arc<RemoteStorage>>,
-        cluster: Option<(Arc<Wal>, Arc<Peers>)>,
+        cluster: Option<(Arc<dyn Persistence>, Arc<Peers>)>,
     ) -> Result<Opened, OpenDirectoryError> {
         check_letter_case(args.env.files.as_ref(), &args.directories, &args.metadata)?;
         args.metadata.limit_size(args.settings.memory_bytes, is_internal);
@@ -95,9 +94,8 @@ impl Broker {
         let Discovered { placement, sync_threads, moves, absent } =
             start_directories(&mut args, &image, &scheduler)?;
         let sync_threads = Arc::new(sync_threads);
-        let (wal, peers) = cluster.unzip();
-        let persistence =
-            wal.map_or_else(|| Persistence::Disk(Arc::clone(&sync_threads)), Persistence::Wal);
+        let (persistence, peers) = cluster.unzip();
+        let persistence = persistence.unwrap_or_else(|| Arc::clone(&sync_threads) as _);
         let listener = PartitionEventHandler { scheduler, persistence };
         let must_join = peers.is_some();
         let context = new_context(args, &image, placement, listener, store, peers);
@@ -163,7 +161,7 @@ impl Broker {
             background,
             sync_threads,
             router: context.router,
-            wal: context.persistence.wal().cloned().map(StopOnDrop),
+            wal: OnceLock::new(),
             persistence: context.persistence,
         }
     }
@@ -217,7 +215,7 @@ fn new_context(
     let OpenBroker { env, settings, metadata, budget, metrics, health, shutdown, .. } = args;
     let dynamic_config = Arc::new(DynamicConfig::new(Arc::clone(&settings), image));
     let scheduler = Arc::clone(&listener.scheduler);
-    let persistence = listener.persistence.clone();
+    let persistence = Arc::clone(&listener.persistence);
     let partitions = PartitionRegistry::new(NewRegistry {
         metadata: Arc::clone(&metadata),
         placement,

@@ -100,7 +100,7 @@ pub(super) struct ShareDelivery {
     /// When this broker started, or last gained a partition. Restored back-offs count from here, so
     /// that a share-partition that was unloaded as idle does not repeat them.
     leading_since: Mutex<Duration>,
-    persistence: Persistence,
+    persistence: Arc<dyn Persistence>,
     router: Arc<Router>,
     /// Set if other brokers can lead partitions.
     relay: Option<Arc<routed::Relay>>,
@@ -135,7 +135,7 @@ impl ShareDelivery {
             stopping: Shutdown::default(),
             groups: Mutex::default(),
             session_slots: Arc::default(),
-            persistence: context.persistence.clone(),
+            persistence: Arc::clone(&context.persistence),
             router: Arc::clone(&context.router),
             relay: (context.partitions.deployment.leaders_can_move())
                 .then(|| routed::Relay::new(&context.router, &budget)),

@@ -86,7 +86,7 @@ impl Reply {
 
     /// Set if records are sent. A deposed broker would deliver records that have been acknowledged
     /// to its successor.
-    fn persistence(&self) -> Option<&Persistence> {
-        Some(&self.fetched.first()?.0.group.delivery.persistence)
+    fn persistence(&self) -> Option<&dyn Persistence> {
+        Some(&*self.fetched.first()?.0.group.delivery.persistence)
     }
 }

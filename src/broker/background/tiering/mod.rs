@@ -24,7 +24,7 @@ use highwater_types::PartitionIndex;
 use parking_lot::Mutex;
 
 use self::pass::{Next, Pass};
-pub(super) use self::queue::{Task, TaskQueue};
+pub(crate) use self::queue::{Task, TaskQueue};
 use crate::context::Context;
 use crate::partition::Partition;
 use crate::registry::{Lookup, PartitionRegistry};
@@ -38,7 +38,7 @@ const SWEEP_INTERVAL_MS: i64 = 24 * 60 * 60 * 1_000;
 
 /// The tiering threads and their queue.
 #[derive(Debug)]
-pub(super) struct TieringThreads {
+pub(crate) struct TieringThreads {
     worker: Arc<Worker>,
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
@@ -85,7 +85,7 @@ impl TieringThreads {
         Ok(())
     }
 
-    pub(super) fn queue(&self) -> &Arc<TaskQueue> {
+    pub(crate) fn queue(&self) -> &Arc<TaskQueue> {
         &self.worker.queue
     }
 
@@ -105,7 +105,7 @@ impl TieringThreads {
 
     /// Uploads all sealed segments of a partition on the calling thread. The threads must not have
     /// been started. Blocks.
-    pub(super) fn upload_sealed(&self, partition: &Arc<Partition>) -> Result<(), TierError> {
+    pub(crate) fn upload_sealed(&self, partition: &Arc<Partition>) -> Result<(), TierError> {
         let Worker { storage, registry, queue, scheduler, .. } = &*self.worker;
         while matches!(Pass { partition, storage, registry, queue, scheduler }.run()?, Next::Now) {}
         Ok(())

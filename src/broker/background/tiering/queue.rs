@@ -11,7 +11,7 @@ use parking_lot::{Condvar, Mutex};
 use crate::partition::Partition;
 
 #[derive(Clone, Debug)]
-pub(in crate::background) enum Task {
+pub(crate) enum Task {
     Partition(Arc<Partition>),
     /// Opens the logs of tiered topics.
     OpenLogs,
@@ -37,7 +37,7 @@ impl Task {
 }
 
 #[derive(Debug, Default)]
-pub(in crate::background) struct TaskQueue {
+pub(crate) struct TaskQueue {
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -65,7 +65,7 @@ pub(super) struct Running<'a> {
 }
 
 impl TaskQueue {
-    pub(in crate::background) fn add(&self, task: Task) {
+    pub(crate) fn add(&self, task: Task) {
         let mut state = self.state.lock();
         match state.phases.get_mut(&task.key()) {
             Some(Phase::Waiting) => {}
@@ -88,7 +88,7 @@ impl TaskQueue {
     }
 
     /// Returns false after `timeout`.
-    pub(in crate::background) fn wait_until_idle_for(&self, timeout: Duration) -> bool {
+    pub(crate) fn wait_until_idle_for(&self, timeout: Duration) -> bool {
         !self.changed.wait_while_for(&mut self.state.lock(), is_busy, timeout).timed_out()
     }
 

@@ -16,9 +16,9 @@ use highwater_storage::remote::wal::{self, SummaryId};
 use highwater_storage::remote::{RemoteStorage, StoreError};
 
 use super::{CHECK_INTERVAL, Worker, sweep};
+use crate::clustering::wal::{StopOnDrop, Wal};
 use crate::dynamic_config::DynamicConfig;
 use crate::registry::PartitionRegistry;
-use crate::wal::{StopOnDrop, Wal};
 
 /// What the summary thread reports. Times are on the broker's monotonic clock.
 #[derive(Debug)]

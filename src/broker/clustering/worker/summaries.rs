@@ -19,8 +19,8 @@ use highwater_storage::remote::wal::{SummaryId, SummaryWriter, delete_replaced};
 
 use super::cleanup::{Replaced, Unused};
 use super::{WorkError, Worker};
-use crate::background::summary::write_logs;
 use crate::background::tiering::Task;
+use crate::clustering::summary::write_logs;
 use crate::partition::Partition;
 
 /// The disk is short of space with less than one part in this many free, unless that is more than

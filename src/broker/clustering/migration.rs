@@ -1,6 +1,7 @@
-//! Uploads everything that a single node has, as the first summary of a cluster. The broker serves
-//! no clients, and runs neither retention nor the cleaner.
+//! The steps of a single node that is being turned into a cluster, or was exported from one. It
+//! serves no clients, and runs neither retention nor the cleaner.
 
+use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
 
@@ -8,24 +9,57 @@ use highwater_env as env;
 use highwater_log::tiering::LogOwner;
 use highwater_metadata::EncodedSnapshot;
 use highwater_storage::remote::StoreError;
-use highwater_storage::remote::wal::{Section, SummaryId, SummaryWriter};
+use highwater_storage::remote::wal::{LogId, Section, SummaryId, SummaryWriter};
+use highwater_types::Offset;
 
-use super::Background;
 use super::summary::write_logs;
+use crate::Broker;
 use crate::partition::Partition;
 
 /// Coordinators and schedulers finish what they had begun, which may change logs for a moment.
 const ATTEMPTS_MAX: usize = 20;
 
-impl Background {
-    /// Every log must be open. Reports the size of each uploaded log to `progress`. Blocks.
-    pub(crate) fn upload_as_summary(
+impl Broker {
+    /// Opens all logs of a single node, and returns the bytes to upload. Blocks.
+    pub fn open_for_migration(&self) -> io::Result<u64> {
+        for directory in self.partitions.directories() {
+            for closed in self.partitions.unopened(directory) {
+                let failed = |error| io::Error::other(format!("{}: {error}", closed.name()));
+                closed.ensure_open().map_err(failed)?;
+            }
+        }
+        let partitions = self.partitions.open_partitions();
+        Ok(partitions.iter().map(|partition| partition.offsets().view.export_bytes()).sum())
+    }
+
+    /// Opens the logs of an export, and checks that recovery has kept all their records. Blocks.
+    pub fn open_exported(&self, log_ends: &HashMap<LogId, Offset>) -> io::Result<()> {
+        self.open_for_migration()?;
+        let open = self.partitions.open_partitions();
+        let ends: HashMap<_, _> = open
+            .iter()
+            .map(|partition| (partition.log_id(), partition.offsets().view.log_end))
+            .collect();
+        match log_ends.iter().find(|(log, end)| ends.get(log) < Some(end)) {
+            Some(((topic, index), end)) => Err(io::Error::other(format!(
+                "partition {index} of topic {topic} was restored to offset {end}, but ends before it"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Uploads a single node, all of whose logs are open, as the summary `id`. Reports the size of
+    /// each uploaded log to `progress`. Blocks.
+    pub fn upload_as_summary(
         &self,
         id: SummaryId,
         progress: &(dyn Fn(u64) + Sync),
     ) -> io::Result<()> {
+        self.coordinators.stop_groups();
+        self.coordinators.stop_transactions();
+        self.coordinators.stop_share_state();
         let storage = self.partitions.remote_storage().ok_or(StoreError::NotConfigured)?;
-        self.schedules.close();
+        self.background.stop_schedules();
         let upload = |partition: Arc<Partition>| {
             let bytes = partition.offsets().view.export_bytes();
             let uploaded = self.upload_all(&partition).map(|()| progress(bytes));
@@ -68,7 +102,7 @@ impl Background {
         let now = self.env.clock.wall();
         let sealed = partition.with_log(|log| log.roll_for_upload(now).and_then(|()| log.sync()));
         sealed.ok_or_else(|| io::Error::other("the partition is offline"))??;
-        let tiering = self.tiering.as_ref().ok_or(StoreError::NotConfigured)?;
+        let tiering = self.background.tiering().ok_or(StoreError::NotConfigured)?;
         tiering.upload_sealed(partition).map_err(io::Error::other)
     }
 }

@@ -1,14 +1,15 @@
-//! The write-ahead log of a cluster, which takes the place of the sync threads
-//! (`docs/internals/decisions/27-cluster.md`).
+//! The write-ahead log of a cluster, which takes the place of the sync threads.
 //!
 //! - `queue` holds the changed partitions, and tracks what is confirmed.
 //! - `writer` is the thread that packs them into objects and starts their uploads.
 //! - `confirmer` is the thread that waits for the uploads in order, asks etcd whether the log is
 //!   still open, and only then completes the syncs.
+//! - `persistence` is what the operations see of it.
 //!
 //! Whatever goes wrong ends the incarnation. The next leaders start from what is in the store.
 
 mod confirmer;
+mod persistence;
 mod queue;
 mod writer;
 
@@ -25,7 +26,7 @@ use highwater_storage::remote::Store;
 use parking_lot::Mutex;
 
 pub(super) use self::queue::WalQueue;
-use super::partition::Partition;
+use crate::partition::Partition;
 
 /// How long a shutdown waits for the appends that no response has waited for.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -87,7 +88,7 @@ impl Wal {
     }
 
     /// Writes what is queued, and lets the other brokers take over. Blocks.
-    pub(super) fn close(&self) {
+    fn close(&self) {
         let threads = std::mem::take(&mut *self.threads.lock());
         if !threads.is_empty() {
             // What is not confirmed in time was never acknowledged.
@@ -107,7 +108,7 @@ impl Wal {
 /// Stops the write-ahead log when it is dropped: by a thread that ends or panics, or by a broker
 /// that was not closed.
 #[derive(Debug)]
-pub(super) struct StopOnDrop(pub(super) Arc<Wal>);
+pub(crate) struct StopOnDrop(pub(super) Arc<Wal>);
 
 impl Drop for StopOnDrop {
     fn drop(&mut self) {

@@ -1,6 +1,5 @@
-//! The three threads of a broker in a cluster (`docs/internals/decisions/27-cluster.md`). One
-//! applies the changes that other brokers make to the metadata. One decides what is in this
-//! broker's summaries, so these steps never overlap:
+//! The three threads of a broker in a cluster. One applies the changes that other brokers make to
+//! the metadata. One decides what is in this broker's summaries, so these steps never overlap:
 //!
 //! - `summaries` bounds the write-ahead log.
 //! - `plan` compares the partitions that this broker leads with those that it should lead.
@@ -32,10 +31,10 @@ use tokio::sync::watch;
 
 use self::cleanup::{Cleanup, Unused};
 use self::plan::Plan;
-use super::tiering::TaskQueue;
+use super::wal::{StopOnDrop, Wal};
+use crate::background::tiering::TaskQueue;
 use crate::context::Context;
 use crate::registry::{PartitionRegistry, ReleasedLog};
-use crate::wal::{StopOnDrop, Wal};
 
 /// How often the partitions, the disk space and the due deletions are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -75,7 +74,7 @@ impl WorkError {
 }
 
 /// Is called once, when this broker has the partitions of the coordinators.
-pub(crate) type OnCoordinator = Box<dyn Fn() + Send + Sync>;
+pub(super) type OnCoordinator = Box<dyn Fn() + Send + Sync>;
 
 /// The state of the summary thread. Its methods block.
 pub(super) struct Worker {
@@ -102,17 +101,14 @@ pub(super) struct Worker {
 
 impl Worker {
     /// Registers the broker, adopts what waits for it, and starts its write-ahead log and the
-    /// threads. Does nothing outside a cluster.
+    /// threads.
     pub(super) fn start(
         context: &Context,
+        wal: &Arc<Wal>,
+        storage: &Arc<RemoteStorage>,
         tiering: &Arc<TaskQueue>,
         on_coordinator: OnCoordinator,
     ) -> io::Result<Vec<JoinHandle<()>>> {
-        let (Some(wal), Some(storage)) =
-            (context.persistence.wal(), context.partitions.remote_storage())
-        else {
-            return Ok(Vec::new());
-        };
         let (unused, reports) = mpsc::channel();
         let mut worker = Self {
             wal: Arc::clone(wal),

@@ -1,17 +1,20 @@
 //! Starts a broker of a cluster on an empty directory, and stops it when its incarnation ends.
 
+use std::io;
 use std::sync::Arc;
 
 use highwater_env::{self as env, Pool};
 use highwater_metadata::etcd::Incarnation;
 use highwater_storage::OpenDirectoryError;
-use highwater_storage::remote::RemoteStorage;
+use highwater_storage::remote::{RemoteStorage, StoreError};
 
-use super::OpenBroker;
+use super::wal::{StopOnDrop, Wal};
+use super::worker::Worker;
 use crate::Broker;
+use crate::context::Context;
+use crate::lifecycle::OpenBroker;
 use crate::peer_routes::routes;
 use crate::peers::{PeerListener, Peers};
-use crate::wal::Wal;
 
 /// What a broker needs to join a cluster, besides its directory and the shared metadata.
 #[derive(Debug)]
@@ -35,15 +38,13 @@ impl Broker {
         let wal = Wal::new(incarnation, store, args.settings.wal(), memory);
         let (broker, context, _) = Self::open_with_interrupted_moves(
             args,
-            Some(storage),
-            Some((Arc::clone(&wal), peers)),
+            Some(Arc::clone(&storage)),
+            Some((Arc::clone(&wal) as _, peers)),
         )?;
-        broker.stop_when_deposed(wal);
-        let coordinators = Arc::downgrade(&broker.coordinators);
-        let load_shards =
-            move || drop(coordinators.upgrade().inspect(|coordinators| coordinators.load_shards()));
+        broker.wal.get_or_init(|| StopOnDrop(Arc::clone(&wal)));
+        broker.stop_when_deposed(Arc::clone(&wal));
         // No request is served before that, because the predecessor's partitions would look empty.
-        let joined = broker.background.join_cluster(&context, Box::new(load_shards));
+        let joined = broker.join(&context, &wal, &storage);
         if let Err(source) = joined.and_then(|()| broker.router.start(&broker, routes())) {
             // The directory is a cache, and the cause is already known.
             let _ = broker.close();
@@ -51,6 +52,26 @@ impl Broker {
         }
         broker.coordinators.start_reconciliation(&context);
         Ok(broker)
+    }
+
+    /// Makes this broker a member of its cluster, and starts tiering. Blocks.
+    fn join(
+        &self,
+        context: &Context,
+        wal: &Arc<Wal>,
+        storage: &Arc<RemoteStorage>,
+    ) -> io::Result<()> {
+        let tiering = self.background.tiering().ok_or(StoreError::NotConfigured)?;
+        let background = Arc::downgrade(&self.background);
+        self.metadata.on_remote_change(Box::new(move |old, new| {
+            background.upgrade().inspect(|background| background.apply_change(old, new));
+        }));
+        let coordinators = Arc::downgrade(&self.coordinators);
+        let load_shards =
+            move || drop(coordinators.upgrade().inspect(|coordinators| coordinators.load_shards()));
+        let threads = Worker::start(context, wal, storage, tiering.queue(), Box::new(load_shards))?;
+        self.background.join_at_close(threads);
+        self.background.start_tiering()
     }
 
     /// Fails the requests that wait for the write-ahead log with a retriable error.

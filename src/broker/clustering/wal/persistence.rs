@@ -1,0 +1,60 @@
+//! The write-ahead log as the [`Persistence`] of a broker.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_env::Mistake;
+use highwater_metadata::etcd::Deposed;
+
+use super::Wal;
+use crate::partition::Partition;
+use crate::persistence::{Persistence, StoreFailure};
+use crate::registry::PartitionRegistry;
+use crate::step::{BoxFuture, off_thread};
+
+/// A broker that stops does not wait longer than this for its last summary.
+const SUMMARY_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl Persistence for Wal {
+    fn request_sync(&self, partition: &Partition) {
+        self.queue.push(partition.to_arc());
+    }
+
+    fn store_log_starts(
+        &self,
+        _: &Arc<PartitionRegistry>,
+        partitions: Vec<&Arc<Partition>>,
+    ) -> Vec<Result<(), StoreFailure>> {
+        let count = partitions.len();
+        let is_stored = Mistake::DeleteRecordsWithoutWaiting.is_planted()
+            || self.flush(partitions.into_iter().cloned().collect()).is_ok();
+        vec![is_stored.then_some(()).ok_or(StoreFailure::Other); count]
+    }
+
+    fn backpressure(&self) -> Option<BoxFuture<()>> {
+        Some(Box::pin(self.queue.backpressure()?))
+    }
+
+    fn can_be_deposed(&self) -> bool {
+        true
+    }
+
+    fn confirm_leadership(&self) -> Option<BoxFuture<Result<(), Deposed>>> {
+        if Mistake::ReadWithoutConfirmation.is_planted() {
+            return Some(Box::pin(std::future::ready(Ok(()))));
+        }
+        Some(Box::pin(self.incarnation.confirm()))
+    }
+
+    fn is_outdated(&self) -> bool {
+        self.incarnation.is_outdated() && !Mistake::ServeUnderOutdatedMetadata.is_planted()
+    }
+
+    fn prepare_handover(self: Arc<Self>) -> Option<BoxFuture<()>> {
+        Some(Box::pin(off_thread(move || self.queue.summarize_now(SUMMARY_TIMEOUT))))
+    }
+
+    fn hand_over(&self) {
+        self.close();
+    }
+}
