@@ -8,7 +8,7 @@ from harness import junit_xml
 from harness.results import Row
 from harness.secured import authorizer
 from harness.suite import Suite
-from harness.tools import BUILT, run
+from harness.tools import BUILT, CLIENTS, run
 from .profile import PROFILE
 
 VERSION = "3.0.13"
@@ -61,7 +61,8 @@ class KafkaPython(Suite):
     def run(self, lab):
         report = lab.work / "report.xml"
         environment = {**os.environ, "KAFKA_ROOT": str(self.source), "KAFKA_VERSION": "4.3.0",
-                       "KAFKA_URI": f"kafka://{lab.server.address}"}
+                       "KAFKA_URI": f"kafka://{lab.server.address}",
+                       "PYTHONPATH": str(CLIENTS / "python" / "plugins"), "PYTEST_PLUGINS": "late_subscription"}
         with open(lab.work / "pytest.log", "wb") as log:
             subprocess.run([self.python, "-m", "pytest", "test/integration", "-q", "-o", "addopts=", "--timeout=60",
                             "--timeout-method=signal", "-p", "no:cacheprovider", f"--junitxml={report}",
