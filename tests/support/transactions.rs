@@ -126,6 +126,10 @@ impl Producer {
 
     /// Sends one record with a key to `t-0`.
     pub async fn send_keyed(&mut self, life: &BrokerRun, key: &str, value: &str) {
+        self.send_keyed_at(life, key, value, Timestamp::new(now())).await;
+    }
+
+    pub async fn send_keyed_at(&mut self, life: &BrokerRun, key: &str, value: &str, at: Timestamp) {
         let mut batch = BatchBuilder::new(BatchTemplate {
             transactional: true,
             producer_id: self.identity.id,
@@ -133,7 +137,7 @@ impl Producer {
             base_sequence: self.sequence,
             ..BatchTemplate::default()
         });
-        batch.append(Timestamp::new(now()), Some(key.as_bytes()), Some(value.as_bytes()));
+        batch.append(at, Some(key.as_bytes()), Some(value.as_bytes()));
         let sent = self.produce_batch(life, &[("t", 0)], batch.build().unwrap());
         only(sent.finish().await).unwrap();
         self.sequence += 1;
@@ -179,6 +183,16 @@ impl Producer {
         outcome: TransactionResult,
     ) {
         self.begin(life, clock).await;
+        self.complete(life, clock, outcome).await;
+    }
+
+    /// Ends the transaction a second later, and waits until its markers are written.
+    pub async fn complete(
+        &mut self,
+        life: &BrokerRun,
+        clock: &ManualClock,
+        outcome: TransactionResult,
+    ) {
         clock.advance_ms(1_000);
         self.end(life, outcome).await;
         while describe(life, self.id.as_str()).await.state.is_ending() {

@@ -119,10 +119,7 @@ pub(super) fn run(
     let _locks = lock_all(&files, &settings)?;
     let env = Env::system();
     let mut repair = Repair { arguments, settings, files, env, out, damaged: 0, repaired: 0 };
-    let result = repair.repair_all();
-    // Print the report before any error.
-    repair.out.flush()?;
-    result
+    repair.repair_all()
 }
 
 impl RepairArguments {
@@ -174,7 +171,8 @@ impl Repair<'_> {
     }
 
     fn print_line(&mut self, text: &str) -> Result<(), CommandError> {
-        match writeln!(self.out, "{}", printable(text)) {
+        // Flushed, because a repair that is interrupted and repeated does not list a loss again.
+        match writeln!(self.out, "{}", printable(text)).and_then(|()| self.out.flush()) {
             // A broken pipe must not end a repair halfway, with exit code 0.
             Err(error) if self.arguments.execute && error.kind() == io::ErrorKind::BrokenPipe => {
                 Ok(())

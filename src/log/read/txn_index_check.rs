@@ -89,8 +89,10 @@ impl LogView {
         let mut next_entry = entries.next()?;
         let mut scan =
             self.checked_scan(number, segment.scan_once(from, self.segment_len(number))?)?;
+        let mut scanned_to = segment.base_offset;
         while let Some(batch) = scan.next()? {
             let Ok(batch) = batch else { return Ok(Comparison::LogIsCorrupt) };
+            scanned_to = batch.last_offset.plus(1);
             if batch.base_offset >= end {
                 break;
             }
@@ -111,8 +113,13 @@ impl LogView {
                 return Ok(Comparison::Differs);
             }
         }
-        if next_entry.is_some_and(|entry| entry.last_offset < end) {
-            return Ok(Comparison::Differs);
+        if let Some(entry) = next_entry.filter(|entry| entry.last_offset < end) {
+            if entry.last_offset < scanned_to {
+                return Ok(Comparison::Differs);
+            }
+            // The file has lost its end, and only the index still has that abort.
+            segment.files.report_gap(scanned_to);
+            return Ok(Comparison::LogIsCorrupt);
         }
         if from == segment.base_offset
             && self.segments.get(number + 1).is_some_and(|n| n.base_offset == end)

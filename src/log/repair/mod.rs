@@ -4,6 +4,7 @@
 //! Lost offsets are covered by empty batches, like those that compaction leaves. The log therefore
 //! stays contiguous, consumers skip the offsets, and no offset is assigned twice.
 
+mod evidence;
 mod rewrite;
 mod survey;
 
@@ -168,16 +169,11 @@ impl Finding {
         Some((free, marker))
     }
 
-    /// Gives a transaction that the next abort would end a marker of its own. The index entry of
-    /// that abort may begin after its records, and consumers know only the index.
-    fn abort_before_aborts(&mut self) {
-        for transaction in self.undecided() {
-            if transaction.next_outcome == Some(TransactionResult::Abort)
-                && !transaction.is_inferred_commit
-            {
-                self.end(transaction.producer.id, TransactionResult::Abort);
-            }
-        }
+    /// The offset of the last marker that ends a transaction in doubt, or `log_end` if one stays
+    /// open. Returns `None` if there is no such transaction.
+    fn last_offset_in_doubt(&self, log_end: Offset) -> Option<Offset> {
+        let end_of = |id: &ProducerId| self.later_marker(*id).map_or(log_end, |(at, _)| *at);
+        self.transactions_in_doubt.keys().map(end_of).max()
     }
 
     /// Changes the first marker of a producer.
@@ -282,7 +278,6 @@ impl Survey {
                 }
             }
         }
-        self.findings.iter_mut().for_each(Finding::abort_before_aborts);
         failed
     }
 

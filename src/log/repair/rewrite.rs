@@ -45,6 +45,7 @@ impl Survey {
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
         let placeholders = Placeholders { epochs: self.leader_epochs(files)?, now };
+        self.invalidate_transaction_state(files)?;
         let mut saved = Vec::new();
         for base in self.discarded.iter().rev() {
             for kind in &FileKind::ALL[1..] {
@@ -71,6 +72,32 @@ impl Survey {
             }
         }
         Ok(saved)
+    }
+
+    /// Makes the next startup derive the transaction indexes and producer snapshots again, from
+    /// each loss up to the markers of its transactions in doubt. They describe the markers that the
+    /// log had, and a repair may join two transactions or divide one. Consumers know only the
+    /// index.
+    fn invalidate_transaction_state(&self, files: &dyn FileSystem) -> io::Result<()> {
+        let in_doubt = |finding: &Finding| {
+            Some(finding.segment.plus(1)..=finding.last_offset_in_doubt(self.end)?)
+        };
+        let ranges: Vec<_> = self.findings.iter().filter_map(in_doubt).collect();
+        let bases = self.segments.iter().map(|(base, _)| *base);
+        for base in bases.filter(|base| ranges.iter().any(|range| range.contains(base))) {
+            // The transaction index stays, as evidence for a repair that is interrupted.
+            for kind in [FileKind::OffsetIndex, FileKind::Snapshot] {
+                files.remove_if_there(&self.path(base, kind))?;
+            }
+        }
+        // A segment that has lost its end still has index entries for it.
+        for finding in self.findings.iter().filter(|finding| finding.kind == Kind::Missing) {
+            if let Some((base, _)) = self.segments.iter().rfind(|(base, _)| *base < finding.segment)
+            {
+                files.remove_if_there(&self.path(*base, FileKind::OffsetIndex))?;
+            }
+        }
+        files.sync_dir(&self.directory)
     }
 
     /// Empty if the checkpoint is missing or damaged, since the next startup then rebuilds it.

@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use highwater_env::{File, FileSystem, OpenMode};
 use highwater_records::batch::BatchHeader;
-use highwater_records::format::aborted_index::{self, AbortedEntry};
 use highwater_records::marker::read_marker;
 use highwater_records::scan::StoredBatch;
 use highwater_records::scan::resync::{BadRange, examine};
@@ -18,6 +17,7 @@ use highwater_types::{
     TransactionResult, TransactionVersion,
 };
 
+use super::evidence::{IndexFiles, correct_one_byte};
 use super::{
     Finding, Kind, MARKER_BYTES, OpenTransaction, SEGMENT_OFFSETS_MAX, Survey, add_later_marker,
 };
@@ -51,6 +51,7 @@ pub fn survey(files: &dyn FileSystem, directory: &Path, rules: &DamageRules) -> 
         last_markers: LastMarkers::new(),
         later_aborts: Vec::new(),
         has_gaps: false,
+        segment: None,
     };
     let mut segments = Vec::new();
     for base in &bases {
@@ -97,6 +98,8 @@ struct Surveyor<'a> {
     later_aborts: Vec<LaterAbort>,
     /// Offsets were skipped inside a segment: the topic was once compacted.
     has_gaps: bool,
+    /// The base offset of the segment that was surveyed last.
+    segment: Option<Offset>,
 }
 
 /// An abort that seems to end a transaction which was open at a loss.
@@ -129,8 +132,23 @@ impl Surveyor<'_> {
                 self.add_missing(base, "a segment is gone or has lost its end")?;
             }
         }
+        if self.has_lost_indexed_batches(base)? {
+            self.add_missing(base, "a segment has lost its end, which its indexes name")?;
+        }
         self.log_end_offset = base;
+        self.segment = Some(base);
         Ok(true)
+    }
+
+    /// True if an index of the last segment names an offset in the gap up to `next_base`.
+    /// Compaction leaves gaps too, but never such an entry.
+    fn has_lost_indexed_batches(&self, next_base: Offset) -> io::Result<bool> {
+        let gap = self.log_end_offset..next_base;
+        let is_explained = gap.is_empty()
+            || self.rules.is_deleted_below(next_base)
+            || self.rules.may_be_unwritten(gap.start);
+        let Some(segment) = self.segment.filter(|_| !is_explained) else { return Ok(false) };
+        Ok(self.index_files().last_offsets(segment)?.any(|offset| gap.contains(&offset)))
     }
 
     /// False if the log ends in this segment with a torn tail.
@@ -273,12 +291,12 @@ impl Surveyor<'_> {
         let offsets = self.log_end_offset..end.max(self.log_end_offset);
         let mut finding = self.finding(segment, bad.bytes.clone(), offsets, Kind::Invalid, cause);
         finding.markers = self.aborts_in([segment].into_iter(), &finding.offsets)?;
-        finding.has_intact_index = self.aborted_transactions(segment)?.is_some();
+        finding.has_intact_index = self.index_files().aborted(segment)?.is_some();
         let len = bad.bytes.end - bad.bytes.start;
         if finding.markers.is_empty()
             && len == MARKER_BYTES
             && finding.loses_records()
-            && let Some(marker) = self.marker_in(&bytes)
+            && let Some(marker) = self.marker_in(&mut bytes)
         {
             match marker.outcome {
                 TransactionResult::Commit => finding.markers.push((self.log_end_offset, marker)),
@@ -320,7 +338,7 @@ impl Surveyor<'_> {
     ) -> io::Result<Vec<(Offset, TransactionMarker)>> {
         let mut entries = Vec::new();
         for base in bases {
-            entries.extend(self.aborted_transactions(base)?.unwrap_or_default());
+            entries.extend(self.index_files().aborted(base)?.unwrap_or_default());
         }
         let lost = entries.iter().filter(|entry| offsets.contains(&entry.last_offset));
         let abort = lost.filter_map(|entry| {
@@ -341,7 +359,7 @@ impl Surveyor<'_> {
             std::mem::take(&mut self.later_aborts)
         {
             let Some(base) = bases.iter().rfind(|base| **base <= marker_offset) else { continue };
-            let entries = self.aborted_transactions(*base)?.unwrap_or_default();
+            let entries = self.index_files().aborted(*base)?.unwrap_or_default();
             let Some(aborted) = entries.iter().find(|entry| entry.last_offset == marker_offset)
             else {
                 continue;
@@ -362,14 +380,14 @@ impl Surveyor<'_> {
         Ok(())
     }
 
-    /// Returns `None` if the index of the segment is missing or invalid.
-    fn aborted_transactions(&self, base: Offset) -> io::Result<Option<Vec<AbortedEntry>>> {
-        let path = self.directory.join(file_name(base, FileKind::TransactionIndex));
-        Ok(self.files.read(&path)?.and_then(|bytes| aborted_index::decode(&bytes, base).ok()))
+    fn index_files(&self) -> IndexFiles<'_> {
+        IndexFiles { files: self.files, directory: self.directory }
     }
 
     /// Recognizes a corrupt marker of an open transaction by its own bytes.
-    fn marker_in(&self, bytes: &[u8]) -> Option<TransactionMarker> {
+    fn marker_in(&self, bytes: &mut [u8]) -> Option<TransactionMarker> {
+        // A changed producer id may be that of another open transaction.
+        correct_one_byte(bytes);
         let header = BatchHeader::parse(bytes)?;
         let epoch = self.open.get(&header.producer_id)?.epoch;
         Some(marker(header.producer_id, epoch, read_marker(&header, bytes)?.outcome))
@@ -381,7 +399,7 @@ impl Surveyor<'_> {
         let mut finding = self.finding(base, 0..0, offsets, Kind::Missing, cause.to_owned());
         // In a compacted log the lost segment may begin after a gap.
         let orphans = self.orphans.range(base.plus(1)..).take_while(|orphan| **orphan < up_to);
-        let lost = [base].into_iter().chain(orphans.copied());
+        let lost = self.segment.into_iter().chain([base]).chain(orphans.copied());
         finding.markers = self.aborts_in(lost, &finding.offsets)?;
         self.add(finding);
         Ok(())

@@ -101,7 +101,7 @@ impl StoppedNode {
     }
 }
 
-fn view(broker_run: &BrokerRun) -> Option<Arc<LogView>> {
+pub(super) fn view(broker_run: &BrokerRun) -> Option<Arc<LogView>> {
     match broker_run.find("t", 0) {
         Lookup::Open(partition) => Some(partition.offsets().view),
         Lookup::Closed(closed) => closed.open().ok().map(|partition| partition.offsets().view),

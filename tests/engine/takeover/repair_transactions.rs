@@ -1,17 +1,20 @@
-//! `highwater repair` on a marker of which nothing is left, not even in the transaction index.
+//! `highwater repair` keeps the outcomes of transactions that have lost records or markers.
 
-use std::path::PathBuf;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use highwater::coordinator::transactions::TransactionError;
-use highwater::env::{FileSystem, OpenMode};
+use highwater::env::{Clock, FileSystem, OpenMode};
+use highwater::log::Isolation;
 use highwater::log::scan::scan;
 use highwater::types::{TransactionResult, TransactionVersion};
 
 use TransactionResult::{Abort, Commit};
 use TransactionVersion::{V1, V2};
 
-use super::repair::{StoppedNode, run};
+use super::repair::{StoppedNode, run, view};
+use crate::support::consumer::consume;
 use crate::support::transactions::Producer;
 
 /// Three transactions with records at 0, 2 and 4, of which the second has lost its marker.
@@ -152,6 +155,115 @@ async fn an_abort_in_a_lost_segment_holds_although_the_next_marker_is_an_abort_t
     }
     stopped.repair(&["--drop-damaged", "--execute"]);
     assert_eq!(stopped.restart_and_read().await.0, [4]);
+}
+
+/// Writes a record for each `r`, a commit for each `C` and an abort for each `A`, followed by the
+/// number of the producer. Returns the committed offsets.
+async fn write_history(stopped: &StoppedNode, configs: &[(&str, &str)], history: &str) -> Vec<i64> {
+    let broker_run = stopped.node.start();
+    broker_run.create("t", 1, configs);
+    let mut producers = Vec::new();
+    for id in ["x", "y"] {
+        producers.push((Producer::init(&broker_run, id, V1).await, Vec::new()));
+    }
+    let mut committed = Vec::new();
+    for (offset, step) in (0..).zip(history.split(' ')) {
+        let (action, number) = step.split_at(1);
+        let (producer, open) = &mut producers[number.parse::<usize>().unwrap()];
+        if action == "r" {
+            stopped.clock.advance_ms(1_000);
+            producer.add(&broker_run, &[("t", 0)]).await;
+            producer
+                .send_keyed_at(&broker_run, &offset.to_string(), "v", stopped.clock.wall())
+                .await;
+            open.push(offset);
+        } else {
+            let outcome = if action == "C" { Commit } else { Abort };
+            producer.complete(&broker_run, &stopped.clock, outcome).await;
+            committed.extend(std::mem::take(open).into_iter().filter(|_| outcome == Commit));
+        }
+    }
+    broker_run.stop().await;
+    committed.sort_unstable();
+    committed
+}
+
+/// Two batches fit into a segment.
+const SMALL_SEGMENTS: (&str, &str) = ("internal.segment.bytes", "170");
+const INTERLEAVED: &str = "r0 r1 r0 C1 r1 r0 C1 r1 A0 A1 r0 r1 r1 A0 r0 A1 C0 r1 r0 C1 A0";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_single_damaged_batch_changes_an_outcome() {
+    const PRODUCER_ID_END: usize = 50;
+    let mut stopped = StoppedNode::new();
+    let committed = write_history(&stopped, &[SMALL_SEGMENTS], INTERLEAVED).await;
+    let intact = stopped.disk.copy();
+    for lost in 0..INTERLEAVED.split(' ').count() {
+        for damaged in [PRODUCER_ID_END..PRODUCER_ID_END + 1, 17..70] {
+            stopped.use_disk(intact.copy());
+            let path = stopped.segment("t-0", lost as i64 / 2 * 2);
+            let mut bytes = stopped.disk.read(&path).unwrap().unwrap();
+            let position = scan(&bytes).nth(lost % 2).unwrap().0;
+            bytes[position..][damaged.clone()].iter_mut().for_each(|byte| *byte ^= 1);
+            overwrite(&stopped, &path, &bytes);
+            let report = stopped.repair(&["--drop-damaged", "--execute"]);
+            let kept = Vec::from_iter(committed.iter().copied().filter(|at| *at != lost as i64));
+            assert_eq!(stopped.restart_and_read().await.0, kept, "{damaged:?}: {report}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_compacted_segment_that_has_lost_its_end_changes_no_outcome() {
+    let mut stopped = StoppedNode::new();
+    let configs = [SMALL_SEGMENTS, ("cleanup.policy", "compact")];
+    let committed = write_history(&stopped, &configs, INTERLEAVED).await;
+    let intact = stopped.disk.copy();
+    for first_lost in 0..INTERLEAVED.split(' ').count() as i64 - 1 {
+        stopped.use_disk(intact.copy());
+        let base = first_lost / 2 * 2;
+        let path = stopped.segment("t-0", base);
+        let bytes = stopped.disk.read(&path).unwrap().unwrap();
+        let len = scan(&bytes).nth((first_lost - base) as usize).unwrap().0;
+        overwrite(&stopped, &path, &bytes[..len]);
+        let report = stopped.repair(&["--drop-damaged", "--execute"]);
+        let lost = first_lost..base + 2;
+        assert!(
+            report.contains(&format!("loses offsets {first_lost} to {}", base + 1)),
+            "{report}"
+        );
+        let kept = Vec::from_iter(committed.iter().copied().filter(|at| !lost.contains(at)));
+        assert_eq!(read_committed(&stopped).await, kept, "{report}");
+        assert!(stopped.repair(&[]).contains("No damage"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_keeps_an_abort_whose_marker_a_compacted_segment_has_lost() {
+    let stopped = StoppedNode::new();
+    write_history(&stopped, &[SMALL_SEGMENTS, ("cleanup.policy", "compact")], "r0 A0 r1 C1").await;
+    let path = stopped.segment("t-0", 0);
+    let bytes = stopped.disk.read(&path).unwrap().unwrap();
+    overwrite(&stopped, &path, &bytes[..scan(&bytes).nth(1).unwrap().0]);
+    assert_eq!(read_committed(&stopped).await, [2]);
+    assert!(stopped.repair(&[]).contains("offsets 1 to 1 are missing"));
+}
+
+async fn read_committed(stopped: &StoppedNode) -> Vec<i64> {
+    let broker_run = stopped.node.start();
+    let view = view(&broker_run).unwrap();
+    let offsets = consume(&view, Isolation::ReadCommitted).offsets;
+    let aborted = view.aborted_between(view.log_start, view.log_end).unwrap();
+    let first_offsets = BTreeSet::from_iter(aborted.iter().map(|aborted| aborted.first_offset));
+    assert_eq!(first_offsets.len(), aborted.len(), "{aborted:?}");
+    broker_run.stop().await;
+    offsets
+}
+
+fn overwrite(stopped: &StoppedNode, path: &Path, bytes: &[u8]) {
+    let file = stopped.disk.open(path, OpenMode::CreateOrTruncate).unwrap();
+    file.write_all_at(bytes, 0).unwrap();
+    file.sync().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
