@@ -226,9 +226,7 @@ impl Repair<'_> {
         // Scan again on the real disk, which also completes an interrupted compaction.
         let mut plan = strategy.plan(survey(files, &log.path, &log.rules)?);
         decisions.apply_to(&mut plan);
-        if strategy == Strategy::Truncate {
-            self.raise_recovery_point(log, &plan)?;
-        }
+        self.raise_recovery_point(log, &plan)?;
         plan.apply(files, self.env.clock.wall())
     }
 
@@ -248,8 +246,8 @@ impl Repair<'_> {
         Ok(())
     }
 
-    /// Raises the recovery point to the log end offset. A crash during the truncation then leaves
-    /// the log offline, instead of letting it reuse the truncated offsets.
+    /// Raises the recovery point to the log end offset. A crash during the repair then leaves the
+    /// log offline, instead of letting recovery take the damage for a torn tail.
     fn raise_recovery_point(&self, log: &StoredLog, plan: &Survey) -> io::Result<()> {
         let files = self.files.as_ref();
         let directory = log.path.parent().unwrap_or(&log.path);

@@ -1,7 +1,7 @@
 //! Executes the plan of a [`Survey`].
 //!
-//! Removed bytes are quarantined first. A segment is replaced by a rename, after its offset index
-//! was deleted so that the next startup rebuilds its indexes. After a crash every segment is either
+//! Removed bytes are quarantined first. A segment is replaced by a rename, after one of its
+//! indexes was deleted so that the next startup rebuilds all. After a crash every segment is either
 //! the old or the new one, and the same command completes the repair.
 
 use std::io;
@@ -154,12 +154,15 @@ impl Survey {
             let _ = files.remove_file(&temporary);
             return Err(error);
         }
-        files.remove_if_there(&self.path(base, FileKind::OffsetIndex))?;
+        // The offset index of a lost segment may be all that shows the loss, so it stays for now.
+        let exists = self.segments.iter().any(|(existing, _)| *existing == base);
+        let first = if exists { FileKind::OffsetIndex } else { FileKind::TimeIndex };
+        files.remove_if_there(&self.path(base, first))?;
         files.sync_dir(&self.directory)?;
         files.rename(&temporary, &self.path(base, FileKind::Log))?;
         files.sync_dir(&self.directory)?;
         // Last: until the rename the transaction index is the evidence for lost abort markers.
-        for kind in [FileKind::TimeIndex, FileKind::TransactionIndex] {
+        for kind in [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TransactionIndex] {
             files.remove_if_there(&self.path(base, kind))?;
         }
         files.sync_dir(&self.directory)

@@ -215,10 +215,19 @@ async fn a_power_cut_at_any_step_leaves_a_repair_that_can_be_finished() {
         stopped.disk.remove_file(&stopped.node.path().join(name)).unwrap();
     }
     stopped.disk.write_back_all();
+    let intact = stopped.disk.copy();
     // Corrupt the last offset delta, which keeps the partition offline until it is repaired.
     stopped.flip_bit(&stopped.segment("t-0", 0), 2, 26);
-    let damaged = stopped.disk.copy();
-    for (choice, lost) in [("--drop-damaged", 2..3), ("--truncate", 2..12)] {
+    let with_bad_batch = stopped.disk.copy();
+    let without_segment = intact.copy();
+    without_segment.remove_file(&stopped.segment("t-0", 4)).unwrap();
+    without_segment.write_back_all();
+    for (damaged, choice, lost) in [
+        (&with_bad_batch, "--drop-damaged", 2..3),
+        (&with_bad_batch, "--truncate", 2..12),
+        (&without_segment, "--drop-damaged", 4..8),
+        (&without_segment, "--truncate", 4..12),
+    ] {
         for changes in 0.. {
             stopped.use_disk(damaged.copy());
             stopped.disk.cut_power_at(changes);
