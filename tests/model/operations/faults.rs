@@ -28,7 +28,7 @@ pub fn inject(world: &mut World, fault: Fault) {
 }
 
 pub fn heal(world: &mut World, shutdown: Shutdown) {
-    if world.node.injected.io_error {
+    if world.node.injected.io_error || has_held_batches(world) {
         restart(world, shutdown, None);
     } else {
         world.node.end_exhaustion();
@@ -36,6 +36,12 @@ pub fn heal(world: &mut World, shutdown: Shutdown) {
         // for that.
         world.advance_clock(1_000);
     }
+}
+
+/// Only a startup restores the journaled batches for which an earlier one had no space.
+fn has_held_batches(world: &World) -> bool {
+    let files = world.node.disk.all_files();
+    files.iter().any(|path| path.to_string_lossy().contains("/highwater-journal.held."))
 }
 
 pub fn restart(world: &mut World, shutdown: Shutdown, fault: Option<Fault>) {
