@@ -47,14 +47,16 @@ impl IndexFiles<'_> {
 }
 
 /// Undoes the change of one byte in a batch as small as a marker, if its checksum identifies one.
-pub(super) fn correct_one_byte(batch: &mut [u8]) {
+/// Returns false if the batch is still invalid.
+pub(super) fn correct_one_byte(batch: &mut [u8]) -> bool {
     for position in 0..batch.len() {
         for change in 1..=u8::MAX {
             batch[position] ^= change;
             if StoredBatch::first(batch).is_some_and(|batch| batch.verify().is_ok()) {
-                return;
+                return true;
             }
             batch[position] ^= change;
         }
     }
+    false
 }

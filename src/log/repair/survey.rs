@@ -386,11 +386,13 @@ impl Surveyor<'_> {
 
     /// Recognizes a corrupt marker of an open transaction by its own bytes.
     fn marker_in(&self, bytes: &mut [u8]) -> Option<TransactionMarker> {
-        // A changed producer id may be that of another open transaction.
-        correct_one_byte(bytes);
+        let is_valid = correct_one_byte(bytes);
         let header = BatchHeader::parse(bytes)?;
         let epoch = self.open.get(&header.producer_id)?.epoch;
-        Some(marker(header.producer_id, epoch, read_marker(&header, bytes)?.outcome))
+        let outcome = read_marker(&header, bytes)?.outcome;
+        // A changed producer id may be that of another open transaction. An abort decides nothing.
+        (is_valid || outcome == TransactionResult::Abort)
+            .then(|| marker(header.producer_id, epoch, outcome))
     }
 
     fn add_missing(&mut self, up_to: Offset, cause: &str) -> io::Result<()> {

@@ -194,17 +194,18 @@ const INTERLEAVED: &str = "r0 r1 r0 C1 r1 r0 C1 r1 A0 A1 r0 r1 r1 A0 r0 A1 C0 r1
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_single_damaged_batch_changes_an_outcome() {
-    const PRODUCER_ID_END: usize = 50;
+    // The last byte of the producer id, alone and with the epoch; all that the checksum covers.
+    let ranges: [&[usize]; 3] = [&[50], &[50, 52], &Vec::from_iter(17..70)];
     let mut stopped = StoppedNode::new();
     let committed = write_history(&stopped, &[SMALL_SEGMENTS], INTERLEAVED).await;
     let intact = stopped.disk.copy();
     for lost in 0..INTERLEAVED.split(' ').count() {
-        for damaged in [PRODUCER_ID_END..PRODUCER_ID_END + 1, 17..70] {
+        for damaged in ranges {
             stopped.use_disk(intact.copy());
             let path = stopped.segment("t-0", lost as i64 / 2 * 2);
             let mut bytes = stopped.disk.read(&path).unwrap().unwrap();
             let position = scan(&bytes).nth(lost % 2).unwrap().0;
-            bytes[position..][damaged.clone()].iter_mut().for_each(|byte| *byte ^= 1);
+            damaged.iter().for_each(|at| bytes[position + at] ^= 1);
             overwrite(&stopped, &path, &bytes);
             let report = stopped.repair(&["--drop-damaged", "--execute"]);
             let kept = Vec::from_iter(committed.iter().copied().filter(|at| *at != lost as i64));
