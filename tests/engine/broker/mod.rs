@@ -20,6 +20,7 @@ mod producer_memory;
 mod reconciliation;
 mod recovery;
 mod recreated_topics;
+mod restore_point;
 mod retention;
 mod shutdown;
 mod topic_deletion;

@@ -232,7 +232,11 @@ impl<'a> Rewinder<'a> {
                         log_start,
                     });
                 } else {
-                    self.summary.topics.insert(name.topic.to_string());
+                    let is_added = image
+                        .topic(name.topic.as_str())
+                        .is_some_and(|topic| topic.partition(name.partition).is_none());
+                    let note = if is_added { " (added partitions)" } else { "" };
+                    self.summary.topics.insert(format!("{}{note}", name.topic));
                     later.push(directory);
                 }
             }
@@ -345,6 +349,13 @@ impl<'a> Rewinder<'a> {
             WalkError::Clock(step) => clock_set_back_error(step.before, step.after),
         })?;
         let end = finder.finish();
+        if end.kept_later > 0 || end.discarded_earlier > 0 {
+            self.summary.timestamp_conflicts.push(format!(
+                "{}: {} records with later timestamps were kept, and {} with earlier \
+                 timestamps were discarded",
+                kept.name, end.kept_later, end.discarded_earlier
+            ));
+        }
         if end.discarded == 0 {
             return Ok(log);
         }
@@ -363,13 +374,6 @@ impl<'a> Rewinder<'a> {
         self.summary.discarded_records += end.discarded;
         self.moved_records.discard(log, end.position, self.at)?;
         let name = &kept.name;
-        if end.kept_later > 0 || end.discarded_earlier > 0 {
-            self.summary.timestamp_conflicts.push(format!(
-                "{name}: {} records with later timestamps were kept, and {} with earlier \
-                 timestamps were discarded",
-                end.kept_later, end.discarded_earlier
-            ));
-        }
         let cleaned = self.cleaned.and_then(|cleaned| cleaned.get(&name.to_string()).copied());
         let lost = match cleaned {
             Some(cleaned) => log.count_superseded_keys(end.position, cleaned)?,
