@@ -90,6 +90,11 @@ impl Letter {
     }
 }
 
+/// True for the copy that a redrive has written. It has the headers of the original before its own.
+pub fn is_redriven(record: &OwnedRecord) -> bool {
+    record.headers.last().is_some_and(|(name, _)| name == REDRIVE_COUNT)
+}
+
 impl Location {
     /// Reads the headers `topic`, `partition` and `offset` with this prefix.
     pub fn from_headers(record: &OwnedRecord, prefix: &str) -> Option<Self> {

@@ -9,6 +9,6 @@ mod source;
 
 pub use self::chunks::{Chunk, Chunks};
 pub use self::filter::Filter;
-pub use self::letter::{Cause, Letter, Location};
+pub use self::letter::{Cause, Letter, Location, is_redriven};
 pub use self::positions::{LetterState, Positions};
 pub use self::source::{Content, SourceRange, SourceRanges};

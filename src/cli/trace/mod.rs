@@ -6,7 +6,7 @@ mod share_state;
 use std::io::{self, Write};
 
 use clap::Args;
-use highwater_broker::redrive::{Letter, Location};
+use highwater_broker::redrive::{Letter, Location, is_redriven};
 use highwater_kafka_client::{Cluster, Topics};
 use highwater_log::{ScheduleSelection, Scheduled};
 use highwater_types::{Offset, PartitionIndex};
@@ -101,7 +101,8 @@ impl Trace {
     fn origin(&self) -> Option<(&'static str, Location)> {
         let record = self.record.as_ref().ok()?;
         let dead = Letter::parse(record.clone()).map(|letter| ("dead letter", letter.source));
-        dead.or_else(|| Some(("firing", Location::from_headers(record, "x-scheduled-")?)))
+        let kind = if is_redriven(record) { "redriven copy of the firing" } else { "firing" };
+        dead.or_else(|| Some((kind, Location::from_headers(record, "x-scheduled-")?)))
     }
 
     fn write(&self, out: &mut dyn Write) -> io::Result<()> {
