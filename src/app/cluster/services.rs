@@ -94,7 +94,7 @@ impl Services {
         let reason = match (state, &marker) {
             (None, None) if Mistake::TakeStoreWithoutMarker.is_planted() => return Ok(view),
             (None, None) if !has_logs => match other_owner {
-                Some(reason) => reason,
+                Some(reason) => format!("{reason}. If `highwater cluster migrate` was interrupted, repeat it"),
                 None => return Ok(view),
             },
             (None, None) => "it holds an unfinished migration; repeat `highwater cluster migrate`, \
