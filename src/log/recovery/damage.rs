@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use highwater_config::{Durability, TopicSettings};
@@ -154,6 +155,13 @@ impl DamageRules {
     /// True if neither compaction nor deletion explains a gap that ends at `next_base`.
     pub(crate) fn is_unexplained_gap(&self, next_base: Offset) -> bool {
         next_base > self.gaps_below.max(self.log_start_offset)
+    }
+
+    /// True if the `gap` after a segment has one of the offsets that its indexes name. Compaction
+    /// leaves gaps too, but never such an entry.
+    pub(crate) fn is_indexed_loss(&self, gap: Range<Offset>, indexed: &[Offset]) -> bool {
+        let is_explained = self.is_deleted_below(gap.end) || self.may_be_unwritten(gap.start);
+        !is_explained && indexed.iter().any(|offset| gap.contains(offset))
     }
 
     /// The checkpointed log start offset, unless compaction may have removed records after it.

@@ -19,6 +19,7 @@ use highwater_types::Offset;
 use super::clean_shutdown::{TailCheck, check_tail};
 use super::damage::{Corruption, DamageRules, Evidence};
 use super::discover::{DiscoveredSegment, discover_segments};
+use super::index_files::IndexFiles;
 use super::open::{OpenLog, StartMode, empty_segment};
 use super::progress::RecoveryProgress;
 use super::rebuild_checkpoints::StoredSegments;
@@ -261,10 +262,10 @@ impl<'a> Recovery<'a> {
             let recovered = if let Some(resumed) = resumed.take_if(is_same_segment) {
                 self.recover_from_snapshot(resumed, &segment, &sealed)?
             } else if segment.must_be_rebuilt || self.may_be_unsynced(next_base) {
-                if !self.may_be_unsynced(next_base) {
-                    segment.report_unusable_indexes()?;
-                }
-                let rebuilt = self.scan_whole(&segment, &sealed)?;
+                let rebuilt = match self.may_be_unsynced(next_base) {
+                    true => self.scan_whole(&segment, &sealed)?,
+                    false => self.scan_for_unusable_indexes(&segment, &sealed)?,
+                };
                 match next_base.is_none() && self.can_defer_indexes(&segment, &rebuilt)? {
                     true => self.defer_indexes(rebuilt)?,
                     false => self.write_rebuilt_files(rebuilt, segment.len)?,
@@ -444,6 +445,25 @@ impl<'a> Recovery<'a> {
         let mut rebuilt =
             RebuiltSegment { active, log_end_offset: base, producer_state, aborted: Vec::new() };
         self.scan_rest(&mut rebuilt, found.len)?;
+        Ok(rebuilt)
+    }
+
+    /// Fails if the indexes that are left show that the segment has lost its end, because nothing
+    /// would show that once they are rebuilt.
+    fn scan_for_unusable_indexes(
+        &mut self,
+        found: &DiscoveredSegment,
+        before: &[Arc<Segment>],
+    ) -> io::Result<RebuiltSegment> {
+        found.report_unusable_indexes()?;
+        let indexes = IndexFiles { files: self.env.files.as_ref(), directory: &self.directory };
+        let indexed = indexes.last_offsets(found.segment.base_offset)?;
+        let rebuilt = self.scan_whole(found, before)?;
+        let end = rebuilt.log_end_offset;
+        if self.next_base.is_some_and(|next| self.rules.is_indexed_loss(end..next, &indexed)) {
+            let cause = format!("it ends at offset {end}, but its indexes name a later one");
+            return Err(Corruption::error(found.segment.files.path(FileKind::Log), &cause));
+        }
         Ok(rebuilt)
     }
 

@@ -12,7 +12,7 @@
 //!
 //! `deferred_indexes` and `disk_full` cover the cases in which rebuilt state stays in memory.
 //! `lost_segments` tells the loss of the oldest segments from their deletion, and `loss_mark`
-//! records it.
+//! records it. `index_files` finds the batches that only an index still names.
 //! `tier_manifest` adds the segments that are in the object store.
 
 pub(super) mod clean_shutdown;
@@ -23,6 +23,7 @@ pub(super) mod discover;
 pub(super) mod disk_full;
 pub(super) mod failed_roll;
 pub(super) mod from_snapshot;
+pub(super) mod index_files;
 pub(super) mod journal;
 pub(super) mod loader;
 pub(super) mod loss_mark;

@@ -4,7 +4,6 @@
 //! Lost offsets are covered by empty batches, like those that compaction leaves. The log therefore
 //! stays contiguous, consumers skip the offsets, and no offset is assigned twice.
 
-mod evidence;
 mod rewrite;
 mod survey;
 

@@ -17,7 +17,6 @@ use highwater_types::{
     TransactionResult, TransactionVersion,
 };
 
-use super::evidence::{IndexFiles, correct_one_byte};
 use super::{
     Finding, Kind, MARKER_BYTES, OpenTransaction, SEGMENT_OFFSETS_MAX, Survey, add_later_marker,
 };
@@ -25,6 +24,7 @@ use crate::read::previous_marker::LastMarkers;
 use crate::recovery::complete_swaps::complete_swaps;
 use crate::recovery::damage::{DamageRules, base_offsets_of};
 use crate::recovery::failed_roll::overtaken_segments;
+use crate::recovery::index_files::IndexFiles;
 use crate::segment::batch_reader::BatchReader;
 use crate::segment::{FileKind, file_name};
 
@@ -140,15 +140,10 @@ impl Surveyor<'_> {
         Ok(true)
     }
 
-    /// True if an index of the last segment names an offset in the gap up to `next_base`.
-    /// Compaction leaves gaps too, but never such an entry.
     fn has_lost_indexed_batches(&self, next_base: Offset) -> io::Result<bool> {
         let gap = self.log_end_offset..next_base;
-        let is_explained = gap.is_empty()
-            || self.rules.is_deleted_below(next_base)
-            || self.rules.may_be_unwritten(gap.start);
-        let Some(segment) = self.segment.filter(|_| !is_explained) else { return Ok(false) };
-        Ok(self.index_files().last_offsets(segment)?.any(|offset| gap.contains(&offset)))
+        let Some(segment) = self.segment.filter(|_| !gap.is_empty()) else { return Ok(false) };
+        Ok(self.rules.is_indexed_loss(gap, &self.index_files().last_offsets(segment)?))
     }
 
     /// False if the log ends in this segment with a torn tail.
@@ -460,4 +455,19 @@ pub(crate) fn marker(
         coordinator_epoch: 0,
         version: TransactionVersion::default(),
     }
+}
+
+/// Undoes the change of one byte in a batch as small as a marker, if its checksum identifies one.
+/// Returns false if the batch is still invalid.
+fn correct_one_byte(batch: &mut [u8]) -> bool {
+    for position in 0..batch.len() {
+        for change in 1..=u8::MAX {
+            batch[position] ^= change;
+            if StoredBatch::first(batch).is_some_and(|batch| batch.verify().is_ok()) {
+                return true;
+            }
+            batch[position] ^= change;
+        }
+    }
+    false
 }

@@ -250,6 +250,29 @@ async fn a_broker_keeps_an_abort_whose_marker_a_compacted_segment_has_lost() {
     assert!(stopped.repair(&[]).contains("offsets 1 to 1 are missing"));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_startup_after_an_interrupted_repair_keeps_the_evidence_of_a_lost_end() {
+    let mut stopped = StoppedNode::new();
+    let configs = [SMALL_SEGMENTS, ("cleanup.policy", "compact")];
+    let committed = write_history(&stopped, &configs, "r0 C0 r0 A0 r0 C0").await;
+    let path = stopped.segment("t-0", 0);
+    let bytes = stopped.disk.read(&path).unwrap().unwrap();
+    overwrite(&stopped, &path, &bytes[..scan(&bytes).nth(1).unwrap().0]);
+    let damaged = stopped.disk.copy();
+    for changes in 0.. {
+        stopped.use_disk(damaged.copy());
+        stopped.disk.cut_power_at(changes);
+        stopped.repair(&["--drop-damaged", "--execute"]);
+        let Some(left) = stopped.disk.after_power_cut(changes as u64) else { break };
+        stopped.use_disk(left);
+        let broker_run = stopped.node.start();
+        view(&broker_run);
+        broker_run.stop().await;
+        stopped.repair(&["--drop-damaged", "--execute"]);
+        assert_eq!(read_committed(&stopped).await, committed, "{changes}");
+    }
+}
+
 async fn read_committed(stopped: &StoppedNode) -> Vec<i64> {
     let broker_run = stopped.node.start();
     let view = view(&broker_run).unwrap();

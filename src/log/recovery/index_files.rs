@@ -1,4 +1,4 @@
-//! What the indexes of a log, and the remains of a damaged marker, tell about lost batches.
+//! What the indexes of a log tell about lost batches.
 
 use std::io;
 use std::path::Path;
@@ -7,26 +7,25 @@ use highwater_env::FileSystem;
 use highwater_records::format::aborted_index::{self, AbortedEntry};
 use highwater_records::format::offset_index::OffsetIndex;
 use highwater_records::format::time_index::TimeIndex;
-use highwater_records::scan::StoredBatch;
 use highwater_types::Offset;
 
 use crate::segment::{FileKind, file_name};
 
 /// The index files in a partition directory. Its methods block.
-pub(super) struct IndexFiles<'a> {
-    pub(super) files: &'a dyn FileSystem,
-    pub(super) directory: &'a Path,
+pub(crate) struct IndexFiles<'a> {
+    pub(crate) files: &'a dyn FileSystem,
+    pub(crate) directory: &'a Path,
 }
 
 impl IndexFiles<'_> {
     /// Returns `None` if the transaction index of the segment is missing or invalid.
-    pub(super) fn aborted(&self, base: Offset) -> io::Result<Option<Vec<AbortedEntry>>> {
+    pub(crate) fn aborted(&self, base: Offset) -> io::Result<Option<Vec<AbortedEntry>>> {
         let bytes = self.read(base, FileKind::TransactionIndex)?;
         Ok(bytes.and_then(|bytes| aborted_index::decode(&bytes, base).ok()))
     }
 
     /// The offsets that the last entry of each index of the segment names.
-    pub(super) fn last_offsets(&self, base: Offset) -> io::Result<impl Iterator<Item = Offset>> {
+    pub(crate) fn last_offsets(&self, base: Offset) -> io::Result<Vec<Offset>> {
         let offsets = self.read(base, FileKind::OffsetIndex)?.unwrap_or_default();
         let times = self.read(base, FileKind::TimeIndex)?.unwrap_or_default();
         // Kafka preallocates both with zeros.
@@ -38,25 +37,10 @@ impl IndexFiles<'_> {
             time.map(|last| last.offset),
             abort.map(|last| last.last_offset),
         ];
-        Ok(named.into_iter().flatten())
+        Ok(named.into_iter().flatten().collect())
     }
 
     fn read(&self, base: Offset, kind: FileKind) -> io::Result<Option<Vec<u8>>> {
         self.files.read(&self.directory.join(file_name(base, kind)))
     }
-}
-
-/// Undoes the change of one byte in a batch as small as a marker, if its checksum identifies one.
-/// Returns false if the batch is still invalid.
-pub(super) fn correct_one_byte(batch: &mut [u8]) -> bool {
-    for position in 0..batch.len() {
-        for change in 1..=u8::MAX {
-            batch[position] ^= change;
-            if StoredBatch::first(batch).is_some_and(|batch| batch.verify().is_ok()) {
-                return true;
-            }
-            batch[position] ^= change;
-        }
-    }
-    false
 }
