@@ -40,7 +40,8 @@ impl LogView {
         len: usize,
         end: Offset,
     ) -> io::Result<Vec<AbortedTransaction>> {
-        self.aborted_between(from, self.upper_bound_offset(from, len)?.min(end))
+        let read = self.offsets_of_read(from, len)?;
+        self.aborted_between(read.start, read.end.min(end))
     }
 
     /// False if no transaction was aborted at or after `from`; [`LogView::aborted_between`] then
@@ -102,18 +103,20 @@ impl LogView {
         Ok(Some(searched.stable_to))
     }
 
-    /// Returns an upper bound for the offsets in the `len` bytes from the batch that contains
-    /// `from`.
-    fn upper_bound_offset(&self, from: Offset, len: usize) -> io::Result<Offset> {
+    /// Returns bounds for the offsets in the `len` bytes from the batch that contains `from`. They
+    /// lie in one segment: the index of an earlier one may have an abort whose marker is lost,
+    /// which would hide its producer's next transaction.
+    fn offsets_of_read(&self, from: Offset, len: usize) -> io::Result<Range<Offset>> {
         for (number, segment) in self.segments.iter_from(from) {
             // Compaction may have left nothing at or above `from` in a segment.
             if let Some(first) = self.locate(number, from, Access::Blocking)?.transpose()? {
                 let above =
                     segment.offset_above(first.position + len as u64, self.segment_len(number))?;
-                return Ok(above.unwrap_or(self.segment_end_offset(number)));
+                let end = above.unwrap_or(self.segment_end_offset(number));
+                return Ok(from.max(segment.base_offset)..end);
             }
         }
-        Ok(self.log_end)
+        Ok(from..self.log_end)
     }
 }
 

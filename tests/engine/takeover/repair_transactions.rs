@@ -8,7 +8,7 @@ use highwater::coordinator::transactions::TransactionError;
 use highwater::env::{Clock, FileSystem, OpenMode};
 use highwater::log::Isolation;
 use highwater::log::scan::scan;
-use highwater::types::{TransactionResult, TransactionVersion};
+use highwater::types::{Offset, TransactionResult, TransactionVersion};
 
 use TransactionResult::{Abort, Commit};
 use TransactionVersion::{V1, V2};
@@ -248,6 +248,18 @@ async fn a_broker_keeps_an_abort_whose_marker_a_compacted_segment_has_lost() {
     overwrite(&stopped, &path, &bytes[..scan(&bytes).nth(1).unwrap().0]);
     assert_eq!(read_committed(&stopped).await, [2]);
     assert!(stopped.repair(&[]).contains("offsets 1 to 1 are missing"));
+}
+
+/// Kafka 4.4 returns the last transaction too.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_abort_in_an_emptied_segment_does_not_hide_the_next_transaction() {
+    let stopped = StoppedNode::new();
+    write_history(&stopped, &[SMALL_SEGMENTS], "r0 C0 r0 A0 r0 C0").await;
+    overwrite(&stopped, &stopped.segment("t-0", 2), &[]);
+    let broker_run = stopped.node.start();
+    let view = view(&broker_run).unwrap();
+    assert_eq!(view.aborted_in(Offset::new(2), 170, view.log_end).unwrap(), []);
+    broker_run.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
