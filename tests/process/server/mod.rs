@@ -262,6 +262,8 @@ fn a_second_process_on_the_same_directory_is_refused_with_the_reason() {
     assert_eq!(code, Some(1), "{text}");
     let lock = directory.path().join(".lock");
     assert!(text.contains("another process") && text.contains(lock.to_str().unwrap()), "{text}");
+    // The random name of the directory may spell anything.
+    let text = text.replace(directory.path().to_str().unwrap(), "DIR");
     assert!(text.contains(&process.id().to_string()) || !text.contains("pid"), "{text}");
     assert!(responds(process.address()), "the first broker keeps running");
 }
