@@ -5,7 +5,7 @@ flight, the response clears its need for an update, and it does not ask for its 
 `metadata_max_age_ms` has passed. Apache Kafka's Java client repeats the request, as this does.
 """
 
-from kafka.cluster import ClusterMetadata  # type: ignore[import-not-found]
+from kafka.cluster import ClusterMetadata  # type: ignore[import-untyped]
 
 refresh = ClusterMetadata._do_refresh_metadata
 
