@@ -79,6 +79,15 @@ impl Survey {
     /// log had, and a repair may join two transactions or divide one. Consumers know only the
     /// index.
     fn invalidate_transaction_state(&self, files: &dyn FileSystem) -> io::Result<()> {
+        // A segment that has lost its end still has index entries for it. This comes first, because
+        // it keeps the log offline until the repair is complete.
+        for finding in self.findings.iter().filter(|finding| finding.kind == Kind::Missing) {
+            if let Some((base, _)) = self.segments.iter().rfind(|(base, _)| *base < finding.segment)
+            {
+                files.remove_if_there(&self.path(*base, FileKind::OffsetIndex))?;
+            }
+        }
+        files.sync_dir(&self.directory)?;
         let in_doubt = |finding: &Finding| {
             Some(finding.segment.plus(1)..=finding.last_offset_in_doubt(self.end)?)
         };
@@ -88,13 +97,6 @@ impl Survey {
             // The transaction index stays, as evidence for a repair that is interrupted.
             for kind in [FileKind::OffsetIndex, FileKind::Snapshot] {
                 files.remove_if_there(&self.path(base, kind))?;
-            }
-        }
-        // A segment that has lost its end still has index entries for it.
-        for finding in self.findings.iter().filter(|finding| finding.kind == Kind::Missing) {
-            if let Some((base, _)) = self.segments.iter().rfind(|(base, _)| *base < finding.segment)
-            {
-                files.remove_if_there(&self.path(*base, FileKind::OffsetIndex))?;
             }
         }
         files.sync_dir(&self.directory)

@@ -278,7 +278,9 @@ async fn a_startup_after_an_interrupted_repair_keeps_the_evidence_of_a_lost_end(
         let Some(left) = stopped.disk.after_power_cut(changes as u64) else { break };
         stopped.use_disk(left);
         let broker_run = stopped.node.start();
-        view(&broker_run);
+        if let Some(view) = view(&broker_run) {
+            assert_eq!(consume(&view, Isolation::ReadCommitted).offsets, committed, "{changes}");
+        }
         broker_run.stop().await;
         stopped.repair(&["--drop-damaged", "--execute"]);
         assert_eq!(read_committed(&stopped).await, committed, "{changes}");
