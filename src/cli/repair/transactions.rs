@@ -15,8 +15,6 @@ enum Decision {
     Recorded(TransactionResult),
     /// The coordinator has not completed it, and will write its marker.
     Pending,
-    /// The transaction index has no abort for it.
-    InferredCommit,
     Chosen(TransactionResult),
     LeftUndecided,
     NeedsChoice,
@@ -36,8 +34,7 @@ struct Key {
 }
 
 impl Decisions {
-    /// The coordinator's log takes precedence over the index, and both over the operator's choice.
-    /// Blocks.
+    /// The coordinator's log takes precedence over the operator's choice. Blocks.
     pub(super) fn of(
         plan: &Survey,
         partition: &TopicPartition,
@@ -58,7 +55,6 @@ impl Decisions {
         let decide = |(transaction, recorded): (&TransactionInDoubt, _)| {
             let decision = match recorded {
                 Some(RecordedOutcome::Ended(outcome)) => Decision::Recorded(outcome),
-                _ if transaction.is_inferred_commit => Decision::InferredCommit,
                 Some(RecordedOutcome::Pending) => Decision::Pending,
                 _ => arguments.choice_for(transaction.producer.id),
             };
@@ -84,7 +80,6 @@ impl Decisions {
         plan.decide(|transaction| match self.0.get(&Key::of(transaction))? {
             Decision::Recorded(outcome) | Decision::Chosen(outcome) => Some(*outcome),
             Decision::Pending
-            | Decision::InferredCommit
             | Decision::LeftUndecided
             | Decision::NeedsChoice
             | Decision::NoOffset => None,
@@ -103,9 +98,6 @@ impl Decisions {
                     format!("is {}, as __transaction_state shows", ended(outcome))
                 }
                 Decision::Pending => "is left to its coordinator".to_owned(),
-                Decision::InferredCommit => {
-                    "is committed, as the transaction index shows".to_owned()
-                }
                 Decision::Chosen(outcome) => format!("is {}, as requested", ended(outcome)),
                 Decision::LeftUndecided => "ends with that producer's next marker".to_owned(),
                 Decision::NoOffset => "has no lost offset left for its marker, and would get the \

@@ -39,7 +39,12 @@ impl Recovery<'_> {
             all.split_at(all.partition_point(|found| found.segment.base_offset < recovery_point));
         let Some(found) = below.last() else { return Ok(None) };
         let is_usable = !found.must_be_rebuilt && !self.leader_epoch_cache.entries().is_empty();
-        if !is_usable || found.len < snapshot_interval_bytes(&self.args.settings) {
+        // After compaction, only the whole indexes show that a closed segment has lost its end.
+        let may_end_in_gap = above
+            .first()
+            .is_some_and(|next| !self.rules.is_unexplained_gap(next.segment.base_offset));
+        if !is_usable || may_end_in_gap || found.len < snapshot_interval_bytes(&self.args.settings)
+        {
             return Ok(None);
         }
         // Exclude the snapshot written at the next roll, which has only one batch per producer.

@@ -262,10 +262,10 @@ impl<'a> Recovery<'a> {
             let recovered = if let Some(resumed) = resumed.take_if(is_same_segment) {
                 self.recover_from_snapshot(resumed, &segment, &sealed)?
             } else if segment.must_be_rebuilt || self.may_be_unsynced(next_base) {
-                let rebuilt = match self.may_be_unsynced(next_base) {
-                    true => self.scan_whole(&segment, &sealed)?,
-                    false => self.scan_for_unusable_indexes(&segment, &sealed)?,
-                };
+                if !self.may_be_unsynced(next_base) {
+                    segment.report_unusable_indexes()?;
+                }
+                let rebuilt = self.scan_whole(&segment, &sealed)?;
                 match next_base.is_none() && self.can_defer_indexes(&segment, &rebuilt)? {
                     true => self.defer_indexes(rebuilt)?,
                     false => self.write_rebuilt_files(rebuilt, segment.len)?,
@@ -431,12 +431,16 @@ impl<'a> Recovery<'a> {
         self.write_rebuilt_files(rebuilt, found.len)
     }
 
+    /// Fails if the old indexes show that a closed segment has lost its end, because nothing would
+    /// show that once they are rebuilt.
     fn scan_whole(
         &mut self,
         found: &DiscoveredSegment,
         before: &[Arc<Segment>],
     ) -> io::Result<RebuiltSegment> {
         let base = found.segment.base_offset;
+        let indexes = IndexFiles { files: self.env.files.as_ref(), directory: &self.directory };
+        let indexed = self.next_base.map(|_| indexes.last_offsets(base)).transpose()?;
         let producer_state = self.producer_state_at_base(base, before)?;
         let segment = Arc::new(found.segment.with_entries(EntryCounts::default()));
         let state =
@@ -445,22 +449,10 @@ impl<'a> Recovery<'a> {
         let mut rebuilt =
             RebuiltSegment { active, log_end_offset: base, producer_state, aborted: Vec::new() };
         self.scan_rest(&mut rebuilt, found.len)?;
-        Ok(rebuilt)
-    }
-
-    /// Fails if the indexes that are left show that the segment has lost its end, because nothing
-    /// would show that once they are rebuilt.
-    fn scan_for_unusable_indexes(
-        &mut self,
-        found: &DiscoveredSegment,
-        before: &[Arc<Segment>],
-    ) -> io::Result<RebuiltSegment> {
-        found.report_unusable_indexes()?;
-        let indexes = IndexFiles { files: self.env.files.as_ref(), directory: &self.directory };
-        let indexed = indexes.last_offsets(found.segment.base_offset)?;
-        let rebuilt = self.scan_whole(found, before)?;
         let end = rebuilt.log_end_offset;
-        if self.next_base.is_some_and(|next| self.rules.is_indexed_loss(end..next, &indexed)) {
+        if let Some((next, indexed)) = self.next_base.zip(indexed)
+            && self.rules.is_indexed_loss(end..next, &indexed)
+        {
             let cause = format!("it ends at offset {end}, but its indexes name a later one");
             return Err(Corruption::error(found.segment.files.path(FileKind::Log), &cause));
         }

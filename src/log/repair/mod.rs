@@ -62,18 +62,12 @@ pub struct Finding {
     markers: Vec<(Offset, TransactionMarker)>,
     /// The later markers that ended the transactions in doubt.
     later_markers: Vec<(Offset, TransactionMarker)>,
-    /// An abort marker in it would be in the transaction index, as far as anything shows.
-    has_intact_index: bool,
-    /// The producers whose marker is a commit only because the index has no abort for them.
-    inferred_commits: BTreeSet<ProducerId>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct OpenTransaction {
     epoch: ProducerEpoch,
-    /// Its first offset that still exists.
-    first_offset: Offset,
-    /// The same after the newest loss, where another transaction may have begun.
+    /// Its first offset after the newest loss, where another transaction may have begun.
     resumed_at: Offset,
     last_offset: Offset,
     last_timestamp: Timestamp,
@@ -92,9 +86,6 @@ pub struct TransactionInDoubt {
     pub previous_marker: Option<Timestamp>,
     /// The outcome of the producer's next marker, which ends the transaction unless it gets one.
     pub next_outcome: Option<TransactionResult>,
-    /// The plan commits it, because the transaction index has no abort for it. No checksum covers
-    /// the index, so other evidence takes precedence.
-    pub is_inferred_commit: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,14 +110,12 @@ impl Finding {
             let is_own = |entry: &(Offset, TransactionMarker)| {
                 entry.1.producer.id == *id && Some(entry) != later
             };
-            let is_inferred_commit = self.inferred_commits.contains(id);
-            (is_inferred_commit || !self.markers.iter().any(is_own)).then(|| TransactionInDoubt {
+            (!self.markers.iter().any(is_own)).then(|| TransactionInDoubt {
                 producer: ProducerIdAndEpoch { id: *id, epoch: open.epoch },
                 first_offset: open.resumed_at,
                 last_timestamp: open.last_timestamp,
                 previous_marker: open.previous_marker,
                 next_outcome: later.map(|(_, marker)| marker.outcome),
-                is_inferred_commit,
             })
         };
         self.transactions_in_doubt.iter().filter_map(in_doubt).collect()
@@ -173,12 +162,6 @@ impl Finding {
     fn last_offset_in_doubt(&self, log_end: Offset) -> Option<Offset> {
         let end_of = |id: &ProducerId| self.later_marker(*id).map_or(log_end, |(at, _)| *at);
         self.transactions_in_doubt.keys().map(end_of).max()
-    }
-
-    /// Changes the first marker of a producer.
-    fn set_outcome(&mut self, producer: ProducerId, outcome: TransactionResult) {
-        let first = self.markers.iter_mut().find(|(_, marker)| marker.producer.id == producer);
-        first.into_iter().for_each(|(_, marker)| marker.outcome = outcome);
     }
 }
 
@@ -265,9 +248,7 @@ impl Survey {
                 failed.retain(|later| {
                     (later.producer, later.first_offset) != (producer, first_offset)
                 });
-                if transaction.is_inferred_commit {
-                    self.findings[number].set_outcome(producer.id, outcome);
-                } else if next_outcome != Some(outcome) {
+                if next_outcome != Some(outcome) {
                     match self.findings[number].end(producer.id, outcome) {
                         Some((offset, marker)) => {
                             add_later_marker(&mut self.findings[..number], offset, marker)

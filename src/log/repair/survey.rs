@@ -49,7 +49,6 @@ pub fn survey(files: &dyn FileSystem, directory: &Path, rules: &DamageRules) -> 
         leader_epoch: LeaderEpoch::new(0),
         open: BTreeMap::new(),
         last_markers: LastMarkers::new(),
-        later_aborts: Vec::new(),
         has_gaps: false,
         segment: None,
     };
@@ -77,7 +76,6 @@ pub fn survey(files: &dyn FileSystem, directory: &Path, rules: &DamageRules) -> 
         let cause = "the newest segment is gone, and it may have had more offsets";
         surveyor.add_missing(base.plus(1), cause)?;
     }
-    surveyor.infer_commits(&bases)?;
     let Surveyor { findings, log_end_offset: end, .. } = surveyor;
     Ok(Survey { directory: directory.to_owned(), findings, end, segments, discarded: Vec::new() })
 }
@@ -95,18 +93,10 @@ struct Surveyor<'a> {
     leader_epoch: LeaderEpoch,
     open: BTreeMap<ProducerId, OpenTransaction>,
     last_markers: LastMarkers,
-    later_aborts: Vec<LaterAbort>,
     /// Offsets were skipped inside a segment: the topic was once compacted.
     has_gaps: bool,
     /// The base offset of the segment that was surveyed last.
     segment: Option<Offset>,
-}
-
-/// An abort that seems to end a transaction which was open at a loss.
-struct LaterAbort {
-    producer: ProducerId,
-    first_offset: Offset,
-    marker_offset: Offset,
 }
 
 impl Surveyor<'_> {
@@ -224,13 +214,7 @@ impl Surveyor<'_> {
 
     /// Ends an open transaction with the marker at `offset`.
     fn close(&mut self, offset: Offset, marker: TransactionMarker) {
-        let producer = marker.producer.id;
-        if let Some(OpenTransaction { first_offset, .. }) = self.open.remove(&producer)
-            && marker.outcome == TransactionResult::Abort
-            && self.findings.last().is_some_and(|last| first_offset < last.offsets.start)
-        {
-            self.later_aborts.push(LaterAbort { producer, first_offset, marker_offset: offset });
-        }
+        self.open.remove(&marker.producer.id);
         add_later_marker(&mut self.findings, offset, marker);
     }
 
@@ -241,7 +225,6 @@ impl Surveyor<'_> {
             open.filter(|open| loss.is_none_or(|loss| loss.offsets.end <= open.resumed_at));
         let open = OpenTransaction {
             epoch: header.producer_epoch,
-            first_offset: open.map_or(header.base_offset, |open| open.first_offset),
             resumed_at: unbroken.map_or(header.base_offset, |open| open.resumed_at),
             last_offset: header.last_offset(),
             last_timestamp: header.max_timestamp,
@@ -286,18 +269,13 @@ impl Surveyor<'_> {
         let offsets = self.log_end_offset..end.max(self.log_end_offset);
         let mut finding = self.finding(segment, bad.bytes.clone(), offsets, Kind::Invalid, cause);
         finding.markers = self.aborts_in([segment].into_iter(), &finding.offsets)?;
-        finding.has_intact_index = self.index_files().aborted(segment)?.is_some();
         let len = bad.bytes.end - bad.bytes.start;
         if finding.markers.is_empty()
             && len == MARKER_BYTES
             && finding.loses_records()
             && let Some(marker) = self.marker_in(&mut bytes)
         {
-            match marker.outcome {
-                TransactionResult::Commit => finding.markers.push((self.log_end_offset, marker)),
-                // The marker and the index contradict each other.
-                TransactionResult::Abort => finding.has_intact_index = false,
-            }
+            finding.markers.push((self.log_end_offset, marker));
         }
         self.add(finding);
         Ok(())
@@ -347,47 +325,20 @@ impl Surveyor<'_> {
         Ok(abort.filter(|(_, marker)| seen.insert(marker.producer.id)).collect())
     }
 
-    /// If the index says that an aborted transaction began later than the producer's open one, that
-    /// one has ended in the loss. It was committed, because the index has no abort for it.
-    fn infer_commits(&mut self, bases: &[Offset]) -> io::Result<()> {
-        for LaterAbort { producer, first_offset, marker_offset } in
-            std::mem::take(&mut self.later_aborts)
-        {
-            let Some(base) = bases.iter().rfind(|base| **base <= marker_offset) else { continue };
-            let entries = self.index_files().aborted(*base)?.unwrap_or_default();
-            let Some(aborted) = entries.iter().find(|entry| entry.last_offset == marker_offset)
-            else {
-                continue;
-            };
-            let before_abort = first_offset..aborted.first_offset.min(marker_offset);
-            let mut losses = self.findings.iter_mut().filter(|finding| {
-                before_abort.contains(&finding.offsets.start)
-                    && finding.transactions_in_doubt.contains_key(&producer)
-            });
-            // With several losses, a marker could take the offset of another producer's.
-            if let (Some(loss), None) = (losses.next(), losses.next())
-                && loss.has_intact_index
-                && loss.end(producer, TransactionResult::Commit).is_some()
-            {
-                loss.inferred_commits.insert(producer);
-            }
-        }
-        Ok(())
-    }
-
     fn index_files(&self) -> IndexFiles<'_> {
         IndexFiles { files: self.files, directory: self.directory }
     }
 
-    /// Recognizes a corrupt marker of an open transaction by its own bytes.
+    /// Recognizes a corrupt marker of an open transaction, if its checksum restores it.
     fn marker_in(&self, bytes: &mut [u8]) -> Option<TransactionMarker> {
-        let is_valid = correct_one_byte(bytes);
+        // A changed producer id may be that of another open transaction.
+        if !correct_one_byte(bytes) {
+            return None;
+        }
         let header = BatchHeader::parse(bytes)?;
         let epoch = self.open.get(&header.producer_id)?.epoch;
         let outcome = read_marker(&header, bytes)?.outcome;
-        // A changed producer id may be that of another open transaction. An abort decides nothing.
-        (is_valid || outcome == TransactionResult::Abort)
-            .then(|| marker(header.producer_id, epoch, outcome))
+        Some(marker(header.producer_id, epoch, outcome))
     }
 
     fn add_missing(&mut self, up_to: Offset, cause: &str) -> io::Result<()> {
@@ -425,8 +376,6 @@ impl Surveyor<'_> {
             leader_epoch: self.leader_epoch,
             markers: Vec::new(),
             later_markers: Vec::new(),
-            has_intact_index: false,
-            inferred_commits: BTreeSet::new(),
         }
     }
 

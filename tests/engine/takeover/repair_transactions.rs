@@ -287,6 +287,30 @@ async fn a_startup_after_an_interrupted_repair_keeps_the_evidence_of_a_lost_end(
     }
 }
 
+/// Recovery rebuilds the indexes, which are the only evidence of the loss.
+#[tokio::test(flavor = "multi_thread")]
+async fn recovery_after_a_crash_keeps_the_evidence_of_a_lost_end() {
+    let mut stopped = StoppedNode::new();
+    let configs = [SMALL_SEGMENTS, ("cleanup.policy", "compact")];
+    let committed = write_history(&stopped, &configs, "r0 C0 r0 A0 r0 C0").await;
+    let path = stopped.segment("t-0", 0);
+    let bytes = stopped.disk.read(&path).unwrap().unwrap();
+    overwrite(&stopped, &path, &bytes[..scan(&bytes).nth(1).unwrap().0]);
+    let root = stopped.node.path().to_owned();
+    stopped.disk.remove_file(&root.join(".kafka_cleanshutdown")).unwrap();
+    // A segment that ends at the recovery point is scanned, although all of it was synced.
+    overwrite(&stopped, &root.join("recovery-point-offset-checkpoint"), b"0\n1\nt 0 2\n");
+    stopped.use_disk(stopped.disk.copy());
+    for _ in 0..2 {
+        let broker_run = stopped.node.start();
+        assert!(view(&broker_run).is_none());
+        broker_run.crash().await;
+    }
+    let report = stopped.repair(&["--drop-damaged", "--execute"]);
+    assert!(report.contains("offsets 1 to 1 are missing"), "{report}");
+    assert_eq!(read_committed(&stopped).await, committed);
+}
+
 async fn read_committed(stopped: &StoppedNode) -> Vec<i64> {
     let broker_run = stopped.node.start();
     let view = view(&broker_run).unwrap();
@@ -315,6 +339,26 @@ async fn an_abort_that_the_index_has_lost_does_not_become_a_commit() {
     index.sync().unwrap();
     stopped.repair(&["--drop-damaged", "--execute"]);
     assert_eq!(stopped.restart_and_read().await.0, [6, 7]);
+}
+
+/// An index that is cut at the end of an entry is valid, so a missing abort proves no commit.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_is_not_committed_because_the_index_has_no_abort_for_it() {
+    let stopped = StoppedNode::new();
+    let broker_run = stopped.node.start();
+    broker_run.create("t", 1, &[SMALL_SEGMENTS]);
+    let mut producer = Producer::init(&broker_run, "x", V2).await;
+    for outcome in [Abort, Abort, Commit] {
+        producer.transact(&broker_run, &stopped.clock, outcome).await;
+    }
+    let shard = broker_run.broker.transaction_shard("x").unwrap();
+    broker_run.stop().await;
+    let log = stopped.segment("t-0", 0);
+    [30, 65].into_iter().for_each(|at| stopped.flip_bit(&log, 1, at));
+    overwrite(&stopped, &log.with_extension("txnindex"), &[]);
+    stopped.flip_bit(&stopped.segment(&format!("__transaction_state-{shard}"), 0), 0, 70);
+    let report = stopped.repair(&["-p", "t-0", "--drop-damaged"]);
+    assert!(report.contains("its outcome is unknown"), "{report}");
 }
 
 /// The coordinator reverts to the first transaction, and does not know the second one's partitions.
