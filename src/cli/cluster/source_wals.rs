@@ -242,7 +242,10 @@ fn describe(segment: &DamagedSegment) -> Vec<String> {
     let DamagedSegment { offsets, lost, cause, undecided, .. } = segment;
     let producers = Vec::from_iter(undecided.iter().map(ToString::to_string)).join(", ");
     let markers = match (segment.has_lost_aborts, producers.as_str()) {
-        (true, _) => ", perhaps with markers of aborted transactions".to_owned(),
+        (true, "") => ", perhaps with markers of aborted transactions".to_owned(),
+        (true, _) => {
+            format!(", perhaps with markers of aborted transactions, or of producer {producers}")
+        }
         (false, "") => String::new(),
         (false, _) => format!(", perhaps with a transaction marker of producer {producers}"),
     };

@@ -14,7 +14,7 @@ mod producers;
 mod replacement;
 mod runs;
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -56,8 +56,8 @@ pub struct DamagedSegment {
     /// may then be taken for committed ones, or the reverse.
     pub has_lost_aborts: bool,
     /// The producers whose transaction was open before a hole, if there are more of them than it
-    /// has offsets for their markers.
-    pub undecided: Vec<ProducerId>,
+    /// has offsets for their markers, or if this or a later segment has lost its aborts.
+    pub undecided: BTreeSet<ProducerId>,
     pub replacements: Vec<ReplacementSegment>,
 }
 
@@ -191,7 +191,7 @@ impl Survey<'_> {
             cause: defect.describe(&object),
             exists: defect.size().is_some(),
             has_lost_aborts: remains.aborted.is_none() && !self.holes.is_empty(),
-            undecided: Vec::new(),
+            undecided: BTreeSet::new(),
             replacements,
         });
         Ok(())

@@ -9,12 +9,13 @@ use super::repair::{
 };
 use super::{Cluster, SHORT_LOG};
 
-/// Changes the segment with the offsets 4 to 7, given the bytes of its batch at `offset`.
+/// Changes a segment of four batches, given the bytes of its batch at `offset`.
 fn damage(cluster: &Cluster, offset: i64, change: impl Fn(&mut Vec<u8>, Range<usize>)) {
-    for copy in copies_of_segment(cluster, 4) {
+    let base = offset / 4 * 4;
+    for copy in copies_of_segment(cluster, base) {
         let mut bytes = fs::read(&copy).unwrap();
         let mut batch = 0..0;
-        for _ in 4..=offset {
+        for _ in base..=offset {
             let length = u32::from_be_bytes(bytes[batch.end + 8..][..4].try_into().unwrap());
             batch = batch.end..batch.end + 12 + length as usize;
         }
@@ -130,4 +131,16 @@ fn a_truncated_segment_keeps_its_first_batches_and_their_aborts() {
     cluster.run(&["repair", "--execute", "--leave-undecided"]).unwrap();
     assert_eq!(aborted(&exported(&cluster, &[])), [0, 9]);
     assert_eq!(aborted(&cluster.start()), [0, 9]);
+}
+
+#[test]
+fn a_transaction_is_named_if_only_a_lost_index_had_its_outcome() {
+    let cluster = with_transactions(true);
+    damage(&cluster, 6, |bytes, batch| bytes[batch.end - 9] ^= 1);
+    damage(&cluster, 11, |bytes, batch| bytes.truncate(batch.end));
+    let report = cluster.run(&["repair", "--read-segments"]).unwrap();
+    let finding =
+        "t-0: offsets 6 to 6 are missing, perhaps with a transaction marker of producer 7";
+    assert!(report.contains(finding), "{report}");
+    cluster.run(&["repair", "--read-segments", "--execute"]).unwrap_err();
 }

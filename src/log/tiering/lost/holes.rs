@@ -48,13 +48,20 @@ impl Survey<'_> {
                 holes: &self.holes[number..],
                 state: self.state,
             };
+            // An index that is rebuilt after this hole cannot show that a transaction ended in it.
+            let lacks_index =
+                self.damaged[hole.damaged..].iter().any(|later| later.has_lost_aborts);
+            let mut undecided = Vec::from_iter(open.iter().map(|producer| producer.id));
+            undecided
+                .retain(|id| lacks_index && aborted.iter().all(|entry| entry.producer_id != *id));
             let committed = later.committed_in(hole, open, markers.len(), &mut self.invalid)?;
             let marker_count = markers.len() + committed.len();
             hole.add_commits(&mut markers, &committed);
             let damaged = &mut self.damaged[hole.damaged];
             if markers.len() < marker_count {
-                damaged.undecided.extend(committed.iter().map(|producer| producer.id));
+                undecided.extend(committed.iter().map(|producer| producer.id));
             }
+            damaged.undecided.extend(undecided);
             let placeholders = Placeholders { epochs: self.epochs.clone(), now: hole.time };
             let batches = placeholders.cover(hole.covered(), &markers, LeaderEpoch::NONE)?;
             replay.add_batches(&batches);
