@@ -45,6 +45,9 @@ pub(super) fn run(
         services.etcd.close_blocking(*wal).map_err(|error| failed(services.etcd_error(error)))?;
     }
     let state = services.replace_state(view.state.as_ref(), state).map_err(failed)?.value;
+    for node in view.members.keys() {
+        writeln!(out, "Broker {node} was still registered. If it is running, it is fenced.")?;
+    }
     let cluster_id = state.cluster_id.escape_debug();
     if let damaged @ 1.. = read.iter().map(|wal| wal.damaged_logs().len()).sum::<usize>() {
         writeln!(

@@ -167,3 +167,11 @@ fn a_lost_or_outdated_etcd_is_recovered_without_a_loss() {
         leader.assert_whole_from(0);
     }
 }
+
+#[test]
+fn recovery_names_the_brokers_that_it_fences() {
+    let cluster = Cluster::new(&[SHORT_LOG]);
+    let _running = cluster.start();
+    let report = cluster.run(&["recover", "--brokers-are-stopped"]).unwrap();
+    assert!(report.contains("Broker 1 was still registered."), "{report}");
+}
