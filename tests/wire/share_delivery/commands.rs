@@ -175,3 +175,23 @@ async fn a_trace_follows_a_record_to_its_dead_letter_and_back() {
     assert!(operator::run(&queue.admin.broker, "trace t 0 4").await.is_err());
     queue.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_trace_tells_a_firing_from_its_redriven_copy() {
+    let mut queue = failed_jobs(&[TARGET]).await;
+    let firing = Message::new("e")
+        .with("x-scheduled-topic", "s")
+        .with("x-scheduled-partition", "0")
+        .with("x-scheduled-offset", "7");
+    let batch = encode(&[firing], Default::default());
+    assert_eq!(queue.admin.produce("t", 0, batch.into()).await.error_code, 0);
+    assert_eq!(queue.run("queue receive g --topic t --max 2 --ack reject").await, "d\ne\n");
+    let written = "highwater_share_dead_letters_total{consumergroup=\"g\"}";
+    queue.wait_for_metric(written, Some(5.0)).await;
+    assert_eq!(queue.run("dlq redrive --group g").await, "redrove 5 records to t\n");
+    for (offset, kind) in [(4, "firing"), (9, "redriven copy of the firing")] {
+        let trace = queue.run(&format!("trace t 0 {offset}")).await;
+        assert!(trace.contains(&format!("\n{kind} of s-0 offset 7\n")), "{trace}");
+    }
+    queue.stop().await;
+}
