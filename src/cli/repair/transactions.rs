@@ -55,7 +55,10 @@ impl Decisions {
         let decide = |(transaction, recorded): (&TransactionInDoubt, _)| {
             let decision = match recorded {
                 Some(RecordedOutcome::Ended(outcome)) => Decision::Recorded(outcome),
-                Some(RecordedOutcome::Pending) => Decision::Pending,
+                // A later marker would end it before the coordinator can.
+                Some(RecordedOutcome::Pending) if transaction.next_outcome.is_none() => {
+                    Decision::Pending
+                }
                 _ => arguments.choice_for(transaction.producer.id),
             };
             (Key::of(transaction), decision)

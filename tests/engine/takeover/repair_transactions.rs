@@ -108,6 +108,20 @@ async fn a_choice_does_not_override_a_recorded_outcome() {
     assert_eq!(stopped.restart_and_read().await.0, [0; 0]);
 }
 
+/// After its first record, the coordinator has three for each transaction.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_coordinator_that_has_lost_its_last_records_causes_no_wrong_outcome() {
+    const RECORDS: usize = 10;
+    for (version, kept) in [V1, V2].into_iter().flat_map(|v| (1..RECORDS).map(move |n| (v, n))) {
+        let LostMarker { stopped, producer_id, coordinator_log } =
+            LostMarker::new(version, [Abort, Commit, Abort]).await;
+        let bytes = stopped.disk.read(&coordinator_log).unwrap().unwrap();
+        overwrite(&stopped, &coordinator_log, &bytes[..scan(&bytes).nth(kept).unwrap().0]);
+        stopped.repair(&["-p", "t-0", "--drop-damaged", "--execute", "--commit", &producer_id]);
+        assert_eq!(read_committed(&stopped).await, [2], "{version:?} {kept}");
+    }
+}
+
 /// Transactions with the records 3n and 3n + 1, and their marker after them.
 async fn with_two_records_each(outcomes: &[TransactionResult]) -> StoppedNode {
     let stopped = StoppedNode::new();
