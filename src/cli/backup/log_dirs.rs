@@ -6,13 +6,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use highwater_app::journal::{RegisteredDirectory, find_moved_logs};
-use highwater_env::{FileSystem, LockError};
+use highwater_env::{EntryKind, FileSystem, LockError};
 use highwater_log::StoredJournal;
+use highwater_log::compaction::unfinished_round_end;
 use highwater_metadata::Image;
 use highwater_storage::checkpoint_file::decode_offsets;
 use highwater_storage::journal::JournalDamage;
 use highwater_storage::moved_logs::MovedLogs;
-use highwater_storage::{Checkpoint, LOCK_FILE, METADATA_DIRECTORY, MetaProperties, boot_mark};
+use highwater_storage::{
+    Checkpoint, DirectoryName, LOCK_FILE, METADATA_DIRECTORY, MetaProperties, boot_mark,
+};
 use highwater_types::Offset;
 
 use super::BackupError;
@@ -128,19 +131,25 @@ impl LogDirs {
         Ok(())
     }
 
-    /// The cleaner's checkpointed offsets by partition directory name. The offsets only increase,
-    /// so reading them after the logs gives an upper bound on what was compacted.
+    /// The offsets that the cleaner has reached or is working towards, by partition directory name.
+    /// They only increase, so reading them after the logs gives an upper bound on what was
+    /// compacted.
     pub fn cleaner_offsets(
         &self,
         files: &dyn FileSystem,
     ) -> Result<BTreeMap<String, Offset>, BackupError> {
         let mut cleaned = BTreeMap::new();
         for root in &self.paths {
+            // A round is checkpointed before its mark is removed, so the marks are read first.
+            cleaned.extend(unfinished_rounds(files, root).map_err(BackupError::at(root))?);
             let path = root.join(Checkpoint::Cleaner.file_name());
             let bytes = files.read(&path).map_err(BackupError::at(&path))?.unwrap_or_default();
             // The broker also ignores a corrupt checkpoint, and compacts from the log start offset.
             let offsets = decode_offsets(&bytes).unwrap_or_default();
-            cleaned.extend(offsets.iter().map(|(name, offset)| (name.to_string(), *offset)));
+            for (name, offset) in offsets.iter() {
+                let highest = cleaned.entry(name.to_string()).or_insert(*offset);
+                *highest = (*highest).max(*offset);
+            }
         }
         Ok(cleaned)
     }
@@ -160,4 +169,21 @@ fn identity(files: &dyn FileSystem, directory: &Path) -> Result<MetaProperties, 
     let bytes = bytes.ok_or_else(|| refuse(&missing))?;
     MetaProperties::decode(&bytes)
         .map_err(|error| BackupError::Refused(format!("{}: {error}", path.display())))
+}
+
+/// The ends of the cleaning rounds in `root` that are running or were interrupted.
+fn unfinished_rounds(files: &dyn FileSystem, root: &Path) -> io::Result<Vec<(String, Offset)>> {
+    let mut ends = Vec::new();
+    for entry in files.list(root)? {
+        let is_partition = matches!(DirectoryName::parse(&entry.name), DirectoryName::Partition(_));
+        if !is_partition || entry.kind != EntryKind::Directory {
+            continue;
+        }
+        match unfinished_round_end(files, &root.join(&entry.name)) {
+            // The partition has just been deleted or moved.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            end => ends.extend(end?.map(|end| (entry.name, end))),
+        }
+    }
+    Ok(ends)
 }

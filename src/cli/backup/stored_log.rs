@@ -1,6 +1,6 @@
 //! A restored log that no broker has opened yet: segments without indexes.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -181,38 +181,6 @@ impl<'a> RestoredLog<'a> {
             bytes.extend(batch);
         }
         self.open(*last, OpenMode::Existing)?.write_all_at(&bytes, begin)
-    }
-
-    /// Counts the keys that have a record after `end` and below the offset `cleaned`, but none
-    /// before `end`. Compaction may have removed an earlier value of these keys. Holds the keys
-    /// after `end` in memory.
-    pub fn count_superseded_keys(
-        &self,
-        end: Option<LogPosition>,
-        cleaned: Offset,
-    ) -> io::Result<u64> {
-        let mut later_keys = HashSet::new();
-        let mut is_past_end = end.is_none();
-        self.for_each_batch(|end_position, batch| {
-            if is_past_end && batch.offset_field() < cleaned {
-                for_each_record(batch, |key, _| {
-                    later_keys.insert(key.to_owned());
-                });
-            }
-            is_past_end |= Some(end_position) == end;
-            Ok::<_, io::Error>(())
-        })?;
-        let mut is_past_end = end.is_none();
-        self.for_each_batch(|end_position, batch| {
-            if !is_past_end {
-                for_each_record(batch, |key, _| {
-                    later_keys.remove(key);
-                });
-            }
-            is_past_end |= Some(end_position) == end;
-            Ok::<_, io::Error>(())
-        })?;
-        Ok(later_keys.len() as u64)
     }
 
     /// Replaces the log with an empty one that starts at `start`, which is beyond its end.

@@ -7,7 +7,8 @@
 //! 3. [`Round::next`] rewrites one group of segments (`groups`, `source`) without the superseded
 //!    records (`filter`, `transactions`, `last_records`, `rewrite`, `output`).
 //! 4. [`Log::replace`](super::Log::replace) swaps that group into the log (`swap`).
-//! 5. The caller writes [`Round::end`] to `cleaner-offset-checkpoint`.
+//! 5. The caller writes [`Round::end`] to `cleaner-offset-checkpoint`. Until then, a file names
+//!    that offset (`round_mark`).
 //!
 //! Offsets never change. No lock is held during reads and writes, and only one thread cleans a log
 //! at a time. The [`Throttler`] limits the I/O rate and can cancel a round.
@@ -22,6 +23,7 @@ mod newest;
 mod output;
 mod rewrite;
 mod round;
+mod round_mark;
 mod source;
 mod spill;
 mod superseded;
@@ -38,6 +40,7 @@ pub use self::assess::{Assessment, CleanerState, assess};
 pub use self::filter::CleanerStats;
 pub use self::key_map::KeyMapLimits;
 pub use self::round::Round;
+pub use self::round_mark::unfinished_round_end;
 pub use self::source::CleaningSource;
 pub use self::swap::{ReplaceError, Replacement};
 

@@ -6,6 +6,7 @@
 //! appender's lock, before it requests the next.
 
 use std::collections::VecDeque;
+use std::io;
 use std::sync::Arc;
 
 use highwater_env::{ByteBudget, BytePermit, Mistake};
@@ -15,6 +16,7 @@ use super::filter::{CleanerStats, Filter, Rules};
 use super::groups::{SegmentSize, group};
 use super::newest::{FirstPass, NewestRecords};
 use super::output::Output;
+use super::round_mark;
 use super::source::{CleaningSource, SegmentScan};
 use super::swap::Replacement;
 use super::transactions::CleanedTransactions;
@@ -110,6 +112,18 @@ impl Round {
     /// The first dirty offset after the round, for the cleaner checkpoint.
     pub fn end(&self) -> Offset {
         self.newest.end
+    }
+
+    /// Records the end of the round on disk, before any group is swapped in. Blocks.
+    #[doc(hidden)]
+    pub fn mark(&self) -> io::Result<()> {
+        round_mark::create(self.source.env.files.as_ref(), &self.source.directory, self.end())
+    }
+
+    /// Undoes [`Self::mark`], once the cleaner checkpoint has the end. Blocks.
+    #[doc(hidden)]
+    pub fn unmark(&self) -> io::Result<()> {
+        round_mark::remove_up_to(self.source.env.files.as_ref(), &self.source.directory, self.end())
     }
 
     /// The statistics so far.

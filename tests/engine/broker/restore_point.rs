@@ -1,31 +1,33 @@
 //! What `highwater restore --at` reports about the records and partitions after that time.
 
-use std::sync::Arc;
+use std::fs;
+use std::sync::{Arc, mpsc};
 
 use highwater::broker::Acks;
 use highwater::cli::CommandLine;
 use highwater::env::{Clock, ManualClock};
+use highwater::log::builder::{BatchBuilder, BatchTemplate};
 use highwater::types::{PartitionIndex, Timestamp};
 
 use crate::support::batches::batch;
 use crate::support::broker::{NODE, Node, now};
 
-async fn output_of(line: &[&str]) -> String {
+async fn output_of(line: &[&str]) -> Result<String, String> {
     let command = CommandLine::try_parse_from(line).unwrap().command.unwrap();
     let run = move || {
         let mut out = Vec::new();
-        command.run(&mut out).unwrap();
-        String::from_utf8(out).unwrap()
+        command.run(&mut out).map_err(|error| error.to_string())?;
+        Ok(String::from_utf8(out).unwrap())
     };
     tokio::task::spawn_blocking(run).await.unwrap()
 }
 
-async fn restore_at(node: &Node, at: Timestamp) -> String {
+async fn restore_at(node: &Node, at: Timestamp) -> Result<String, String> {
     let at = jiff::Timestamp::from_millisecond(at.get()).unwrap().to_string();
     let work = tempfile::tempdir().unwrap();
     let paths = [node.path().to_owned(), work.path().join("a.tar.zst"), work.path().join("new")];
     let [source, archive, target] = paths.each_ref().map(|path| path.to_str().unwrap());
-    output_of(&["highwater", "backup", archive, "--data-dir", source]).await;
+    output_of(&["highwater", "backup", archive, "--data-dir", source]).await.unwrap();
     output_of(&["highwater", "restore", archive, "--data-dir", target, "--at", &at]).await
 }
 
@@ -42,7 +44,7 @@ async fn later_records_that_are_kept_are_reported_whether_or_not_their_log_is_tr
     }
     let at = node.clock.wall();
     run.stop().await;
-    let report = restore_at(&node, at).await;
+    let report = restore_at(&node, at).await.unwrap();
     for topic in ["whole", "cut"] {
         let line = format!("{topic}-0: 1 records with later timestamps were kept");
         assert!(report.contains(&line), "{report}");
@@ -67,6 +69,43 @@ async fn added_partitions_are_told_apart_from_new_topics() {
         run.send(topic, partition, Acks::All, &record).await.unwrap();
     }
     run.stop().await;
-    let report = restore_at(&node, at).await;
+    let report = restore_at(&node, at).await.unwrap();
     assert!(report.contains("created later: new, old (added partitions)\n"), "{report}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn compaction_after_the_restore_point_is_reported_before_its_round_has_ended() {
+    let mut node = Node::new();
+    node.set(&[("log.cleaner.enable", "false")]);
+    let run = node.start();
+    run.create("t", 1, &[("cleanup.policy", "compact"), ("internal.segment.bytes", "100")]);
+    let at = node.clock.wall();
+    for delay in [-1, 60_000, 60_000] {
+        let mut record = BatchBuilder::new(BatchTemplate::default());
+        record.append(Timestamp::new(at.get() + delay), Some(b"k"), Some(b"v"));
+        run.send("t", 0, Acks::All, &record.build().unwrap()).await.unwrap();
+    }
+    run.stop().await;
+    restore_at(&node, at).await.unwrap();
+
+    let mark = node.path().join("t-0/highwater-cleaning.v1.2");
+    let (sender, was_marked) = mpsc::channel();
+    let marked = mark.clone();
+    node.faults.before_directory_sync("t-0", move || sender.send(marked.exists()).unwrap());
+    node.set(&[("log.cleaner.enable", "true"), ("log.cleaner.backoff.ms", "0")]);
+    let mut checkpoints = node.faults.cleaner_checkpoints.subscribe();
+    let run = node.start();
+    while run.values("t", 0, 0).await.len() == 3 {
+        checkpoints.changed().await.unwrap();
+    }
+    run.stop().await;
+    assert!(was_marked.try_recv().unwrap());
+    assert!(!mark.exists());
+    let refusal = "t-0: compaction may have removed records";
+    assert!(restore_at(&node, at).await.unwrap_err().contains(refusal));
+
+    // The files of a broker that was killed just before the checkpoint.
+    fs::remove_file(node.path().join("cleaner-offset-checkpoint")).unwrap();
+    fs::write(mark, "").unwrap();
+    assert!(restore_at(&node, at).await.unwrap_err().contains(refusal));
 }

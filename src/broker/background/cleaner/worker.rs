@@ -233,9 +233,10 @@ impl Worker {
         let budget = &self.shared.budget;
         let mut round = Round::begin(source, assessment.range, limits, budget, &throttler)?;
         self.checkpoint_recovery_point(partition)?;
+        round.mark().map_err(CleanError::from_write)?;
         self.replace_all(partition, &mut round, &throttler)?;
         partition.cleaning().set_cleaned_to(round.end());
-        self.write_checkpoint(partition);
+        self.write_checkpoint(partition, &round);
         self.log_round(partition, &assessment, &round, started_at);
         Ok(())
     }
@@ -339,9 +340,10 @@ impl Worker {
         written.map_err(CleanError::from_write)
     }
 
-    fn write_checkpoint(&self, partition: &Partition) {
+    fn write_checkpoint(&self, partition: &Partition, round: &Round) {
         let kind = Checkpoint::Cleaner;
-        if let Err(error) = self.shared.registry.write_checkpoint(&partition.directory(), kind) {
+        let written = self.shared.registry.write_checkpoint(&partition.directory(), kind);
+        if let Err(error) = written.and_then(|()| round.unmark()) {
             // The only consequence is that the next run cleans this range again.
             warn!(checkpoint = kind.file_name(), %error, "failed to write the checkpoint; the cleaned range may be cleaned again after a restart");
         }

@@ -7,7 +7,9 @@ use std::io;
 use highwater_coordinator::records::{self, GroupRecord};
 use highwater_coordinator::transactions::{self, Transaction, TransactionState};
 use highwater_metadata::Image;
-use highwater_types::{Offset, ProducerEpoch, ProducerId, ProducerIdAndEpoch, TopicPartition};
+use highwater_types::{
+    Offset, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TopicPartition,
+};
 
 use super::point::Decision;
 use crate::backup::stored_log::{OpenTransaction, RestoredLog, for_each_record};
@@ -28,6 +30,8 @@ pub(in crate::backup) struct Constraints {
     decided: BTreeMap<TopicPartition, BTreeMap<ProducerId, Decision>>,
     /// Transactions that the coordinator will abort when they time out.
     ongoing: BTreeMap<TopicPartition, BTreeMap<ProducerId, ProducerEpoch>>,
+    /// The start times of those among them that have no timeout.
+    two_phase: BTreeMap<TopicPartition, BTreeMap<ProducerId, Timestamp>>,
     /// The highest epoch of each producer id that a transactional id has.
     pub issued_epochs: BTreeMap<ProducerId, ProducerEpoch>,
 }
@@ -94,9 +98,13 @@ impl Coordinators {
             for partition in transaction.partitions.iter().cloned() {
                 if is_decided {
                     constraints.decided.entry(partition).or_default().insert(id, decision);
-                } else {
-                    constraints.ongoing.entry(partition).or_default().insert(id, epoch);
+                    continue;
                 }
+                if transaction.deadline().is_none() {
+                    let began = constraints.two_phase.entry(partition.clone()).or_default();
+                    began.insert(id, transaction.start);
+                }
+                constraints.ongoing.entry(partition).or_default().insert(id, epoch);
             }
         }
         constraints
@@ -112,6 +120,14 @@ impl Constraints {
     /// The producers whose transaction was decided, so that all of its records existed.
     pub fn decided(&self, partition: &TopicPartition) -> Option<&BTreeMap<ProducerId, Decision>> {
         self.decided.get(partition)
+    }
+
+    /// The producers and start times of the open transactions that an external system decides.
+    pub fn two_phase(
+        &self,
+        partition: &TopicPartition,
+    ) -> impl Iterator<Item = (ProducerId, Timestamp)> {
+        self.two_phase.get(partition).into_iter().flatten().map(|(id, began)| (*id, *began))
     }
 
     /// Whether the restored coordinator will correctly complete a transaction that is open in the

@@ -13,6 +13,7 @@
 //! again.
 
 mod access;
+mod compaction;
 mod coordinators;
 mod moved_records;
 mod point;
@@ -31,6 +32,7 @@ use highwater_storage::checkpoint_file::decode_offsets;
 use highwater_storage::{Checkpoint, DirectoryName, METADATA_DIRECTORY, OffsetCheckpoint};
 use highwater_types::{Offset, Timestamp, TopicPartition};
 
+use self::compaction::CompactionCheck;
 use self::coordinators::{Constraints, Coordinators};
 use self::moved_records::MovedRecords;
 use self::point::{ClockSetBack, Evidence, Truncation, TruncationFinder};
@@ -38,7 +40,7 @@ use self::share_state::ShareStatesAt;
 use self::waiting_letters::WaitingLetters;
 use super::manifest::Manifest;
 use super::snapshot::{Role, is_share_state, role};
-use super::stored_log::RestoredLog;
+use super::stored_log::{LogPosition, RestoredLog};
 use crate::datetime::format_timestamp;
 
 /// The point in time to restore to.
@@ -296,13 +298,14 @@ impl<'a> Rewinder<'a> {
         image: &Image,
         mut coordinators: Coordinators,
     ) -> Result<(), RewindError> {
-        for kept in logs.iter().filter(|kept| kept.role != Role::Records) {
+        for kept in logs.iter().filter(|kept| kept.role == Role::Transactions) {
             let log = self.truncate(kept, &Constraints::default())?;
-            let read = match kept.role {
-                Role::Transactions => coordinators.read_transactions(&log),
-                Role::Groups | Role::Records => coordinators.read_groups(&log, image),
-            };
-            read.map_err(failed(&kept.directory))?;
+            coordinators.read_transactions(&log).map_err(failed(&kept.directory))?;
+        }
+        let constraints = coordinators.constraints();
+        for kept in logs.iter().filter(|kept| kept.role == Role::Groups) {
+            let log = self.truncate(kept, &constraints)?;
+            coordinators.read_groups(&log, image).map_err(failed(&kept.directory))?;
         }
         let constraints = coordinators.constraints();
         for kept in logs {
@@ -356,33 +359,51 @@ impl<'a> Rewinder<'a> {
                 kept.name, end.kept_later, end.discarded_earlier
             ));
         }
+        self.check_compaction(kept, &log, end.position, constraints)
+            .map_err(failed(&kept.directory))?;
         if end.discarded == 0 {
             return Ok(log);
         }
-        self.record_truncation(kept, &log, end).map_err(failed(&kept.directory))?;
+        self.record_truncation(&log, end).map_err(failed(&kept.directory))?;
         log.truncate(end.position).map_err(failed(&kept.directory))?;
         self.find(kept)
     }
 
-    fn record_truncation(
+    fn record_truncation(&mut self, log: &RestoredLog<'_>, end: Truncation) -> io::Result<()> {
+        self.summary.truncated_logs += 1;
+        self.summary.discarded_records += end.discarded;
+        self.moved_records.discard(log, end.position, self.at)
+    }
+
+    /// Reports a log that may lack records before `end` because of later compaction.
+    fn check_compaction(
         &mut self,
         kept: &KeptPartition,
         log: &RestoredLog<'_>,
-        end: Truncation,
+        end: Option<LogPosition>,
+        constraints: &Constraints,
     ) -> io::Result<()> {
-        self.summary.truncated_logs += 1;
-        self.summary.discarded_records += end.discarded;
-        self.moved_records.discard(log, end.position, self.at)?;
         let name = &kept.name;
-        let cleaned = self.cleaned.and_then(|cleaned| cleaned.get(&name.to_string()).copied());
-        let lost = match cleaned {
-            Some(cleaned) => log.count_superseded_keys(end.position, cleaned)?,
-            None => 0,
+        let Some(cleaned) = self.cleaned.and_then(|cleaned| cleaned.get(&name.to_string())) else {
+            return Ok(());
         };
-        if lost > 0 {
+        let start = kept.log_start.max(log.base_offset());
+        let is_coordinator_log = kept.role != Role::Records;
+        let mut check =
+            CompactionCheck::new(self.at, is_coordinator_log, start, constraints.two_phase(name));
+        let mut is_kept = end.is_some();
+        log.for_each_batch(|position, batch| {
+            match is_kept {
+                true => check.keep(batch),
+                false => check.discard(batch),
+            }
+            is_kept &= Some(position) != end;
+            Ok::<_, io::Error>(())
+        })?;
+        if check.may_have_removed_records(*cleaned) {
             self.summary.missing.push(format!(
-                "{name}: {lost} keys were written after the restore point, and compaction may \
-                 have removed their earlier values"
+                "{name}: compaction may have removed records because of later writes or \
+                 transaction outcomes"
             ));
         }
         Ok(())

@@ -1,0 +1,39 @@
+//! An empty file whose name has the end of a round that is not in the cleaner checkpoint yet. A
+//! backup needs it to know which records may have superseded others. Kafka ignores it.
+
+use std::io;
+use std::path::Path;
+
+use highwater_env::{FileSystem, OpenMode};
+use highwater_types::Offset;
+
+const PREFIX: &str = "highwater-cleaning.v1.";
+
+/// The highest end of an unfinished round of the log in `directory`. Blocks.
+#[doc(hidden)]
+pub fn unfinished_round_end(
+    files: &dyn FileSystem,
+    directory: &Path,
+) -> io::Result<Option<Offset>> {
+    Ok(files.list(directory)?.iter().filter_map(|entry| parse(&entry.name)).max())
+}
+
+pub(super) fn create(files: &dyn FileSystem, directory: &Path, end: Offset) -> io::Result<()> {
+    files.open(&directory.join(format!("{PREFIX}{end}")), OpenMode::CreateOrTruncate)?;
+    files.sync_dir(directory)
+}
+
+/// Removes those of interrupted rounds too.
+pub(super) fn remove_up_to(
+    files: &dyn FileSystem,
+    directory: &Path,
+    end: Offset,
+) -> io::Result<()> {
+    let mut marks = files.list(directory)?;
+    marks.retain(|entry| parse(&entry.name).is_some_and(|marked| marked <= end));
+    marks.iter().try_for_each(|mark| files.remove_if_there(&directory.join(&mark.name)))
+}
+
+fn parse(name: &str) -> Option<Offset> {
+    name.strip_prefix(PREFIX)?.parse().ok().map(Offset::new)
+}
