@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use highwater_env::{EntryKind, Env, File, FileSystem, OpenMode, write_atomically};
+use highwater_log::compaction::mark_round;
 use highwater_log::{segment_bases, topic_id_in};
 use highwater_storage::checksum;
 use highwater_storage::letter_case::{find_case_collision, ignores_case};
@@ -24,6 +25,7 @@ use zstd::stream::read::Decoder;
 
 use super::manifest::{self, Manifest, Member};
 use super::rewind::{RestorePoint, RewindError, RewindSummary, rewind};
+use super::stored_log::RestoredLog;
 use super::tar_reader::next_member;
 use super::{CHUNK_BYTES, STANDARD_STREAM, summary, warn_about_problems, with_suffix};
 use crate::CommandError;
@@ -188,6 +190,7 @@ fn restore(
         None => None,
     };
     for directory in log_dirs {
+        mark_compaction(files, directory, &manifest).map_err(RestoreError::at(directory))?;
         finalize_log_dir(disk, directory).map_err(RestoreError::at(directory))?;
     }
     for (root, identity) in &found.identities {
@@ -202,6 +205,22 @@ fn restore(
         files.sync_dir(directory).map_err(RestoreError::at(directory))?;
     }
     Ok((manifest, rewound))
+}
+
+/// Lets later backups know how far the logs may be compacted. The cleaner checkpoint cannot,
+/// because it would also declare an interrupted round finished.
+fn mark_compaction(files: &dyn FileSystem, root: &Path, manifest: &Manifest) -> io::Result<()> {
+    let Some(offsets) = &manifest.cleaner_offsets else { return Ok(()) };
+    for name in directories(files, root)? {
+        let Some(mut cleaned) = offsets.get(&name).copied() else { continue };
+        let path = root.join(name);
+        // Only a rewind can have cut the log below that offset.
+        if segment_bases(files, &path)?.last().is_none_or(|(base, _)| *base < cleaned) {
+            cleaned = cleaned.min(RestoredLog::find(files, &path)?.read_end()?.log_end_offset);
+        }
+        mark_round(files, &path, cleaned)?;
+    }
+    Ok(())
 }
 
 /// Makes a restored log directory durable, and writes the files that recovery relies on:

@@ -40,7 +40,7 @@ pub use self::assess::{Assessment, CleanerState, assess};
 pub use self::filter::CleanerStats;
 pub use self::key_map::KeyMapLimits;
 pub use self::round::Round;
-pub use self::round_mark::unfinished_round_end;
+pub use self::round_mark::{mark_round, unfinished_round_end};
 pub use self::source::CleaningSource;
 pub use self::swap::{ReplaceError, Replacement};
 

@@ -18,7 +18,9 @@ pub fn unfinished_round_end(
     Ok(files.list(directory)?.iter().filter_map(|entry| parse(&entry.name)).max())
 }
 
-pub(super) fn create(files: &dyn FileSystem, directory: &Path, end: Offset) -> io::Result<()> {
+/// Records that compaction may have reached `end`. Blocks.
+#[doc(hidden)]
+pub fn mark_round(files: &dyn FileSystem, directory: &Path, end: Offset) -> io::Result<()> {
     files.open(&directory.join(format!("{PREFIX}{end}")), OpenMode::CreateOrTruncate)?;
     files.sync_dir(directory)
 }

@@ -1,6 +1,7 @@
 //! What `highwater restore --at` reports about the records and partitions after that time.
 
 use std::fs;
+use std::path::Path;
 use std::sync::{Arc, mpsc};
 
 use highwater::broker::Acks;
@@ -22,13 +23,17 @@ async fn output_of(line: &[&str]) -> Result<String, String> {
     tokio::task::spawn_blocking(run).await.unwrap()
 }
 
-async fn restore_at(node: &Node, at: Timestamp) -> Result<String, String> {
+async fn restore_at(source: &Path, at: Timestamp) -> Result<String, String> {
     let at = jiff::Timestamp::from_millisecond(at.get()).unwrap().to_string();
+    copy(source, tempfile::tempdir().unwrap().path(), &["--at", &at]).await
+}
+
+async fn copy(from: &Path, to: &Path, options: &[&str]) -> Result<String, String> {
     let work = tempfile::tempdir().unwrap();
-    let paths = [node.path().to_owned(), work.path().join("a.tar.zst"), work.path().join("new")];
+    let paths = [from.to_owned(), work.path().join("a.tar.zst"), to.to_owned()];
     let [source, archive, target] = paths.each_ref().map(|path| path.to_str().unwrap());
     output_of(&["highwater", "backup", archive, "--data-dir", source]).await.unwrap();
-    output_of(&["highwater", "restore", archive, "--data-dir", target, "--at", &at]).await
+    output_of(&[&["highwater", "restore", archive, "--data-dir", target], options].concat()).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -44,7 +49,7 @@ async fn later_records_that_are_kept_are_reported_whether_or_not_their_log_is_tr
     }
     let at = node.clock.wall();
     run.stop().await;
-    let report = restore_at(&node, at).await.unwrap();
+    let report = restore_at(node.path(), at).await.unwrap();
     for topic in ["whole", "cut"] {
         let line = format!("{topic}-0: 1 records with later timestamps were kept");
         assert!(report.contains(&line), "{report}");
@@ -69,12 +74,12 @@ async fn added_partitions_are_told_apart_from_new_topics() {
         run.send(topic, partition, Acks::All, &record).await.unwrap();
     }
     run.stop().await;
-    let report = restore_at(&node, at).await.unwrap();
+    let report = restore_at(node.path(), at).await.unwrap();
     assert!(report.contains("created later: new, old (added partitions)\n"), "{report}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn compaction_after_the_restore_point_is_reported_before_its_round_has_ended() {
+async fn compaction_after_the_restore_point_is_reported_with_or_without_a_checkpoint() {
     let mut node = Node::new();
     node.set(&[("log.cleaner.enable", "false")]);
     let run = node.start();
@@ -86,7 +91,7 @@ async fn compaction_after_the_restore_point_is_reported_before_its_round_has_end
         run.send("t", 0, Acks::All, &record.build().unwrap()).await.unwrap();
     }
     run.stop().await;
-    restore_at(&node, at).await.unwrap();
+    restore_at(node.path(), at).await.unwrap();
 
     let mark = node.path().join("t-0/highwater-cleaning.v1.2");
     let (sender, was_marked) = mpsc::channel();
@@ -102,10 +107,13 @@ async fn compaction_after_the_restore_point_is_reported_before_its_round_has_end
     assert!(was_marked.try_recv().unwrap());
     assert!(!mark.exists());
     let refusal = "t-0: compaction may have removed records";
-    assert!(restore_at(&node, at).await.unwrap_err().contains(refusal));
+    assert!(restore_at(node.path(), at).await.unwrap_err().contains(refusal));
+    let restored = tempfile::tempdir().unwrap();
+    copy(node.path(), restored.path(), &[]).await.unwrap();
+    assert!(restore_at(restored.path(), at).await.unwrap_err().contains(refusal));
 
     // The files of a broker that was killed just before the checkpoint.
     fs::remove_file(node.path().join("cleaner-offset-checkpoint")).unwrap();
     fs::write(mark, "").unwrap();
-    assert!(restore_at(&node, at).await.unwrap_err().contains(refusal));
+    assert!(restore_at(node.path(), at).await.unwrap_err().contains(refusal));
 }
