@@ -154,10 +154,17 @@ def of_heartbeat(chapter: Any, value: dict[str, Any]) -> list[str]:
     name = (value["GroupId"] or "").encode(errors="surrogateescape").decode(errors="replace")
     group = list_groups(chapter)[KAFKA].get(name)
     tags = [CLASSIC_GROUP] if group and group["GroupType"].lower() == "classic" else []
-    names = value["SubscribedTopicNames"] or ()
-    if not all(map(is_legal_topic, names)):
+    names = value["SubscribedTopicNames"]
+    # Kafka also bumps the epoch when such a name is dropped from a subscription.
+    if names is not None and not all(map(is_legal_topic, [*names, *subscribed(chapter, value)])):
         tags.append(ILLEGAL_TOPIC)
     return tags
+
+
+def subscribed(chapter: Any, heartbeat: dict[str, Any]) -> list[str]:
+    group = chapter.world.group(heartbeat["GroupId"])
+    members = group.members if group else []
+    return [name for one in members if one.id == heartbeat["MemberId"] for name in one.topics]
 
 
 def is_legal_topic(name: str | None) -> bool:

@@ -142,6 +142,8 @@ def beaten(world, request, kafka, highwater):
         group.members.append(member := Member(member_id, instance=request.value["InstanceId"]))
     member.generation = kafka["MemberEpoch"]
     member.assignor = request.value["ServerAssignor"] or member.assignor
+    if request.value["SubscribedTopicNames"] is not None:
+        member.topics = request.value["SubscribedTopicNames"]
     group.had_tie |= group.has_tie()
     if kafka["Assignment"]:
         member.assignment = kafka["Assignment"]["TopicPartitions"]

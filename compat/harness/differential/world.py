@@ -93,6 +93,7 @@ class Member:
     instance: object = None
     assignor: object = None
     assignment: list = field(default_factory=list)
+    topics: list[str] = field(default_factory=list)
 
 
 @dataclass
