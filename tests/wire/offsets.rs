@@ -158,6 +158,10 @@ fn delete_request(topic: &str, partitions: &[(i32, i64)]) -> DeleteRecordsReques
 async fn delete_records_only_raises_the_log_start_offset() {
     let mut session = four_records().await;
     session.create("keyed", 1, &[("cleanup.policy", "compact")]).await;
+    session.create("kept", 1, &[("cleanup.policy", "")]).await;
+    let response: DeleteRecordsResponse =
+        session.call(DELETE_RECORDS, 2, &delete_request("kept", &[(0, 0)])).await;
+    assert_eq!(response.topics[0].partitions[0].error_code, NONE);
     for (version, before, low_watermark) in [(0, 2, 2), (1, 1, 2), (2, -1, 4)] {
         let response: DeleteRecordsResponse =
             session.call(DELETE_RECORDS, version, &delete_request("t", &[(0, before)])).await;

@@ -36,7 +36,7 @@ pub enum DeleteRecordsError {
     /// The topic is internal.
     #[error("records of internal topics cannot be deleted")]
     InternalTopic,
-    /// The topic's `cleanup.policy` does not include `delete`.
+    /// The topic's `cleanup.policy` includes `compact` but not `delete`.
     #[error("the topic's cleanup policy does not allow deletion")]
     Policy,
     #[error("one of the records is scheduled and has not fired; cancel it first")]
@@ -221,7 +221,7 @@ fn check(partition: &Partition) -> Result<(), DeleteRecordsError> {
     if is_internal(topic.name.as_str()) {
         return Err(DeleteRecordsError::InternalTopic);
     }
-    if !topic.policy().settings.cleanup_policy.delete {
+    if !topic.policy().settings.cleanup_policy.permits_delete_records() {
         return Err(DeleteRecordsError::Policy);
     }
     Ok(())

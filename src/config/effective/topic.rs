@@ -15,6 +15,14 @@ pub struct CleanupPolicy {
     pub compact: bool,
 }
 
+impl CleanupPolicy {
+    /// An empty policy removes nothing by itself, but permits DeleteRecords.
+    #[doc(hidden)]
+    pub fn permits_delete_records(self) -> bool {
+        self.delete || !self.compact
+    }
+}
+
 /// When an acks=all append is acknowledged (`highwater.durability`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {

@@ -86,7 +86,7 @@ impl Recovery<'_> {
             LogStartCheckpoint::Read => known.max(self.args.cleaned_to),
             LogStartCheckpoint::Lost => known,
         };
-        let may_be_truncated = self.args.settings.cleanup_policy.delete
+        let may_be_truncated = self.args.settings.cleanup_policy.permits_delete_records()
             && first.start > ambiguous_to
             && first.start <= log_end_offset;
         if !may_be_truncated || stored.epoch_before(first.start)? != Some(first.epoch) {
