@@ -54,7 +54,7 @@ pub(super) struct ReplayState {
     pub(super) commit: Option<(ProducerId, Offset)>,
     /// The first offset of each open transaction.
     pub(super) open: BTreeMap<ProducerId, Offset>,
-    /// The intents without an outcome; at most one for each target partition.
+    /// The intents without an outcome, oldest first. A target has several only after a repair.
     pub(super) intents: Vec<Intent>,
     pub(super) pending: OffsetSet,
 }

@@ -107,7 +107,10 @@ impl ScheduleIndex {
         match event {
             Event::Intent(intent) => state.intents.push(intent),
             Event::Outcome { target, fired } => {
-                state.intents.retain(|intent| intent.target != target);
+                // An earlier intent has lost its outcome in a repair, and stays in doubt.
+                if let Some(at) = state.intents.iter().rposition(|intent| intent.target == target) {
+                    state.intents.remove(at);
+                }
                 fired.into_iter().for_each(|(offset, _)| state.pending.remove(offset));
             }
             Event::Expired(offsets) => {

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use highwater::env::SeededRandom;
+use highwater::log::scan::scan;
 
 use super::{Fixture, HOUR_MS, MINUTE_MS, run};
 use crate::support::scheduling::Message;
@@ -63,6 +64,32 @@ fn an_index_file_that_is_lost_or_damaged_is_rebuilt_from_the_log() {
         damage(&index_files(fixture.broker.data_dir())[file]);
         fixture.broker.restart().unwrap();
         assert_fires_the_rest(&fixture);
+    }
+}
+
+#[test]
+fn no_record_fires_again_after_the_repair_of_an_intent_or_an_outcome() {
+    // Each round has a record, an intent and an outcome.
+    for damaged in (0..9).filter(|batch| batch % 3 != 0) {
+        let fixture = Fixture::with_timers();
+        for value in ["a", "b", "c"] {
+            fixture.send("timers", &[Message::after(1, value)]);
+            fixture.advance(1);
+        }
+        fixture.broker.stop().unwrap();
+        let data = fixture.broker.data_dir();
+        let path = data.join("timers-0/00000000000000000000.log");
+        let mut bytes = fs::read(&path).unwrap();
+        let (position, batch) = scan(&bytes).nth(damaged).unwrap();
+        assert!(batch.header().unwrap().is_control());
+        bytes[position + 70] ^= 1;
+        fs::write(path, bytes).unwrap();
+        index_files(data).iter().for_each(|path| fs::remove_file(path).unwrap());
+        run(&format!("repair {} --drop-damaged --execute", data.display())).unwrap();
+        fixture.broker.restart().unwrap();
+        fixture.send("timers", &[Message::after(1, "d")]);
+        fixture.advance(1);
+        assert_eq!(fixture.values("orders"), ["a", "b", "c", "d"], "batch {damaged}");
     }
 }
 

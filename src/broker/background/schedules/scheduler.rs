@@ -5,7 +5,7 @@
 //! It fires nothing until it has replayed the log as of the moment whose due records it takes. So a
 //! record that was cancelled or replaced before its due time never fires.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -307,7 +307,11 @@ impl Scheduler {
         let clock = *self.clock.get_or_insert_with(resume);
         self.retry_blocked(&mut term.index, goal.clocks.monotonic, clock.now_ms());
         let is_due = |intent: &&Intent| !self.blocked.contains(intent.target.topic.as_str());
-        let intents: Vec<_> = term.index.intents().iter().filter(is_due).cloned().collect();
+        // An outcome ends the newest intent of its target.
+        let mut targets = HashSet::new();
+        let is_newest = |intent: &&Intent| targets.insert(PartitionRef::from(&intent.target));
+        let newest_first = term.index.intents().iter().rev();
+        let intents: Vec<_> = newest_first.filter(is_due).filter(is_newest).cloned().collect();
         if !intents.is_empty() {
             // With a later goal, slow failures could take turns, and starve the other targets.
             term.goal = Some(goal);
