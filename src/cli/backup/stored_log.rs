@@ -9,6 +9,7 @@ use highwater_env::{File, FileSystem, OpenMode, write_atomically};
 use highwater_log::build_marker;
 use highwater_records::batch::{HEADER_LEN, set_offset_and_epoch};
 use highwater_records::format::leader_epochs;
+use highwater_records::format::producer_snapshot::{self, ProducerEntry};
 use highwater_records::reader::RecordReader;
 use highwater_records::scan::StoredBatch;
 use highwater_types::{
@@ -205,6 +206,23 @@ impl<'a> RestoredLog<'a> {
         let Ok(mut epochs) = leader_epochs::decode(&bytes) else { return Ok(()) };
         epochs.retain(|epoch| epoch.start < next);
         write_atomically(self.files, &path, &leader_epochs::encode(&epochs))
+    }
+
+    /// Removes the producers that `is_wanted` rejects from all producer snapshots.
+    pub fn retain_producers(&self, is_wanted: impl Fn(&ProducerEntry) -> bool) -> io::Result<()> {
+        let entries = self.files.list(&self.directory)?;
+        for entry in entries.iter().filter(|entry| entry.name.ends_with(".snapshot")) {
+            let path = self.directory.join(&entry.name);
+            let bytes = self.files.read(&path)?.unwrap_or_default();
+            // The broker deletes a corrupt snapshot.
+            let Ok(mut producers) = producer_snapshot::decode(&bytes) else { continue };
+            if !producers.iter().all(&is_wanted) {
+                producers.retain(&is_wanted);
+                let bytes = producer_snapshot::encode(producers.into_iter());
+                write_atomically(self.files, &path, &bytes)?;
+            }
+        }
+        Ok(())
     }
 
     fn path(&self, base: Offset) -> PathBuf {

@@ -15,7 +15,7 @@ use highwater_storage::{
     Checkpoint, CleanShutdown, DirectoryName, FoundDirectory, METADATA_DIRECTORY,
     OpenDirectoryError, log_start_mark,
 };
-use highwater_types::{Offset, TopicPartition};
+use highwater_types::{Offset, Timestamp, TopicPartition};
 
 use super::transactions::Decisions;
 use super::{Repair, Strategy, format_offsets};
@@ -227,7 +227,8 @@ impl Repair<'_> {
         let mut plan = strategy.plan(survey(files, &log.path, &log.rules)?);
         decisions.apply_to(&mut plan);
         self.raise_recovery_point(log, &plan)?;
-        plan.apply(files, self.env.clock.wall())
+        // A guessed time for markers would mislead searches by time and `restore --at`.
+        plan.apply(files, Timestamp::NONE)
     }
 
     /// A repair of the transaction coordinator's log makes it forget transactions. Without the

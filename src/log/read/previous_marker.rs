@@ -29,7 +29,9 @@ impl LastMarkers {
 
     pub(crate) fn visit(&mut self, header: &BatchHeader) {
         // Compaction and repair leave gaps and empty batches, where a marker may have been.
-        if header.base_offset != self.next_offset || header.records_count == 0 {
+        // A marker that a repair has written has no time.
+        let is_undated = header.is_control() && header.max_timestamp == Timestamp::NONE;
+        if header.base_offset != self.next_offset || header.records_count == 0 || is_undated {
             self.times.clear();
             self.is_complete = false;
         } else if header.is_control() {

@@ -8,10 +8,12 @@ use highwater::broker::Acks;
 use highwater::cli::CommandLine;
 use highwater::env::{Clock, ManualClock};
 use highwater::log::builder::{BatchBuilder, BatchTemplate};
-use highwater::types::{PartitionIndex, Timestamp};
+use highwater::log::scan::scan;
+use highwater::types::{PartitionIndex, Timestamp, TransactionResult, TransactionVersion};
 
 use crate::support::batches::batch;
 use crate::support::broker::{NODE, Node, now};
+use crate::support::transactions::Producer;
 
 async fn output_of(line: &[&str]) -> Result<String, String> {
     let command = CommandLine::try_parse_from(line).unwrap().command.unwrap();
@@ -116,4 +118,38 @@ async fn compaction_after_the_restore_point_is_reported_with_or_without_a_checkp
     fs::remove_file(node.path().join("cleaner-offset-checkpoint")).unwrap();
     fs::write(mark, "").unwrap();
     assert!(restore_at(node.path(), at).await.unwrap_err().contains(refusal));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_a_later_repair_has_written_does_not_move_the_restore_point() {
+    let mut node = Node::new();
+    node.set(&[("transaction.state.log.num.partitions", "1")]);
+    let clock = Arc::new(ManualClock::new(Timestamp::new(now() - 600_000)));
+    node.clock = Arc::<ManualClock>::clone(&clock);
+    let run = node.start();
+    run.create("t", 1, &[]);
+    let mut producer = Producer::init(&run, "x", TransactionVersion::V1).await;
+    for _ in 0..3 {
+        producer.transact(&run, &clock, TransactionResult::Commit).await;
+    }
+    let at = clock.wall();
+    clock.advance_ms(60_000);
+    producer.transact(&run, &clock, TransactionResult::Commit).await;
+    run.stop().await;
+    // The first marker, and the coordinator's second record after the restore point.
+    for (partition, batch) in [("t-0", 1), ("__transaction_state-0", 11)] {
+        let path = node.path().join(partition).join("00000000000000000000.log");
+        let mut bytes = fs::read(&path).unwrap();
+        let position = scan(&bytes).nth(batch).unwrap().0;
+        bytes[position + 70] ^= 1;
+        fs::write(path, bytes).unwrap();
+    }
+    let root = node.path().to_str().unwrap();
+    output_of(&["highwater", "repair", root, "--drop-damaged", "--execute"]).await.unwrap();
+    node.start().stop().await;
+    let restored = tempfile::tempdir().unwrap();
+    let at = jiff::Timestamp::from_millisecond(at.get()).unwrap().to_string();
+    copy(node.path(), restored.path(), &["--at", &at]).await.unwrap();
+    let log = fs::read(restored.path().join("t-0/00000000000000000000.log")).unwrap();
+    assert_eq!(scan(&log).count(), 6, "three records, each with its marker");
 }

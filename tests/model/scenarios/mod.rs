@@ -8,7 +8,7 @@ mod jobs;
 use crate::access::AccessChange::{Delete, Put};
 use crate::access::Entry::{Acl, Token, User};
 use crate::client::quotas::QUOTAS;
-use crate::ledger::{CleanupPolicy, TopicConfig};
+use crate::ledger::{CleanupPolicy, Outcome, TopicConfig};
 use crate::node::Fault;
 use crate::node::Shutdown::{Clean, Kill, PowerCut};
 use crate::operations::Operation::{
@@ -65,6 +65,23 @@ const ON_DEFAULTS: &[(&str, &[Operation])] = &[
             RestoreToPoint,
             Audit,
             CHECKPOINT,
+        ],
+    ),
+    (
+        "a restore forgets the later producer epochs of deleted batches",
+        &[
+            CreateTopic("a", 1, TopicConfig { retention_ms: 1_000, ..CONFIG }),
+            Operation::RestartProducer(0),
+            MarkRestorePoint,
+            Operation::RestartProducer(0),
+            Operation::RestartProducer(0),
+            ProduceTransactional(0, PARTITION, Payload { records: 3, seed: 2 }),
+            Operation::EndTransaction(0, Outcome::Commit),
+            Operation::AdvanceClock(301_000),
+            Operation::AdvanceClock(301_000),
+            Audit,
+            RestoreToPoint,
+            ProduceTransactional(0, PARTITION, Payload { records: 3, seed: 3 }),
         ],
     ),
     (

@@ -420,6 +420,12 @@ impl<'a> Rewinder<'a> {
         let mut log_end = log.read_end()?;
         // The markers take offsets that the side files may describe as they were before.
         log.truncate_side_files(log_end.log_end_offset)?;
+        // A snapshot can describe later batches that retention has deleted. Their epochs would
+        // fence the producers to which the restored coordinator issues them again.
+        log.retain_producers(|producer| {
+            let issued = constraints.issued_epochs.get(&producer.producer_id);
+            issued.is_none_or(|issued| producer.producer_epoch <= *issued)
+        })?;
         let open = std::mem::take(&mut log_end.open).into_values();
         let orphans = open.filter(|open| !constraints.is_known_to_coordinator(&kept.name, open));
         let orphans: Vec<_> = orphans.map(|open| open.producer).collect();

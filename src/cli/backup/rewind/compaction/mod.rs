@@ -109,7 +109,8 @@ impl CompactionCheck {
             || header.is_control()
             || header.timestamp_type() == TimestampType::LogAppendTime;
         for prepared in self.prepared.values_mut() {
-            if has_broker_timestamp && header.max_timestamp < prepared.began {
+            let is_earlier = (0..prepared.began.get()).contains(&header.max_timestamp.get());
+            if has_broker_timestamp && is_earlier {
                 prepared.lower_bound = header.last_offset().plus(1);
             }
         }

@@ -127,13 +127,15 @@ impl<'a> TruncationFinder<'a> {
         let at = self.evidence.at;
         let records = batch.header().map_or(1, |header| header.records_count.max(0).unsigned_abs());
         self.all += u64::from(records);
+        // What a repair has written has no time.
+        let is_stamped = time != Timestamp::NONE && self.has_broker_timestamp(batch);
         if let Some(before) = self.first_late_timestamp {
-            let step = before.get() - time.get();
-            let is_back =
-                self.evidence.is_coordinator_log && time <= at && step > CLOCK_TOLERANCE_MS;
+            let is_back = self.evidence.is_coordinator_log
+                && is_stamped
+                && time <= at
+                && before.get() - time.get() > CLOCK_TOLERANCE_MS;
             return if is_back { Err(ClockSetBack { before, after: time }) } else { Ok(()) };
         }
-        let is_stamped = self.has_broker_timestamp(batch);
         if is_stamped && time > at {
             self.first_late_timestamp = Some(time);
             return Ok(());
@@ -197,7 +199,8 @@ impl<'a> TruncationFinder<'a> {
         let Some(decision) = self.evidence.decided.and_then(|decided| decided.get(&id)) else {
             return false;
         };
-        if header.is_control() && header.max_timestamp >= decision.at {
+        let is_earlier = (0..decision.at.get()).contains(&header.max_timestamp.get());
+        if header.is_control() && !is_earlier {
             self.marked.insert(id);
         }
         header.producer_epoch <= decision.epoch && !self.marked.contains(&id)
