@@ -21,6 +21,7 @@ TOPIC_DELETED = "a topic was deleted in this chapter"
 KAFKA_FAILED = "Kafka failed with UNKNOWN_SERVER_ERROR"
 BOTH_DENIED = "both brokers denied it"
 KAFKA_DENIED = "Kafka denied it"
+THREAD_COUNT = "Kafka refused a thread count"
 STABLE_BELOW_START = "only Kafka's last stable offsets are below the log start offsets"
 ENDS_BEFORE_ABORT = "Highwater's records end before an abort marker"
 SAME_TIME = "the records at both offsets have the same timestamp"
@@ -51,6 +52,8 @@ def after(chapter: Any, exchange: Any) -> list[str]:
     holds = {
         KAFKA_FAILED: failed,
         KAFKA_DENIED: KAFKA in denying,
+        THREAD_COUNT: exchange.request.api.name.endswith("AlterConfigs")
+        and "Dynamic thread count update" in str(exchange.answers[KAFKA]),
         BOTH_DENIED: denying == {KAFKA, HIGHWATER},
         NO_PARTITIONS: lacks_partitions(exchange.request.value),
         ONLY_ILLEGAL_TOPICS: lacks_only_illegal_topics(exchange),
