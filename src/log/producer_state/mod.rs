@@ -286,7 +286,10 @@ impl ProducerState {
         let start = self.update(header.producer_id, header.max_timestamp, |producer| {
             producer.enter_epoch(header.producer_epoch);
             producer.coordinator_epoch = coordinator_epoch.unwrap_or(producer.coordinator_epoch);
-            producer.last_timestamp = header.max_timestamp;
+            // A marker that a repair has written has no time.
+            if header.max_timestamp != Timestamp::NONE {
+                producer.last_timestamp = header.max_timestamp;
+            }
             producer.transaction_first_offset.take()
         });
         if let Some(start) = start {

@@ -70,7 +70,7 @@ fn an_index_file_that_is_lost_or_damaged_is_rebuilt_from_the_log() {
 #[test]
 fn no_record_fires_again_after_the_repair_of_an_intent_or_an_outcome() {
     // Each round has a record, an intent and an outcome.
-    for damaged in (0..9).filter(|batch| batch % 3 != 0) {
+    for damaged in [&[1][..], &[2], &[4], &[5], &[8], &[2, 4], &[2, 5]] {
         let fixture = Fixture::with_timers();
         for value in ["a", "b", "c"] {
             fixture.send("timers", &[Message::after(1, value)]);
@@ -80,16 +80,18 @@ fn no_record_fires_again_after_the_repair_of_an_intent_or_an_outcome() {
         let data = fixture.broker.data_dir();
         let path = data.join("timers-0/00000000000000000000.log");
         let mut bytes = fs::read(&path).unwrap();
-        let (position, batch) = scan(&bytes).nth(damaged).unwrap();
-        assert!(batch.header().unwrap().is_control());
-        bytes[position + 70] ^= 1;
+        for number in damaged.iter().rev() {
+            let (position, batch) = scan(&bytes).nth(*number).unwrap();
+            assert!(batch.header().unwrap().is_control());
+            bytes[position + 70] ^= 1;
+        }
         fs::write(path, bytes).unwrap();
         index_files(data).iter().for_each(|path| fs::remove_file(path).unwrap());
         run(&format!("repair {} --drop-damaged --execute", data.display())).unwrap();
         fixture.broker.restart().unwrap();
         fixture.send("timers", &[Message::after(1, "d")]);
         fixture.advance(1);
-        assert_eq!(fixture.values("orders"), ["a", "b", "c", "d"], "batch {damaged}");
+        assert_eq!(fixture.values("orders"), ["a", "b", "c", "d"], "batches {damaged:?}");
     }
 }
 

@@ -122,6 +122,14 @@ impl Constraints {
         self.decided.get(partition)
     }
 
+    /// The producers whose transaction was not decided, with their epochs.
+    pub fn ongoing(
+        &self,
+        partition: &TopicPartition,
+    ) -> Option<&BTreeMap<ProducerId, ProducerEpoch>> {
+        self.ongoing.get(partition)
+    }
+
     /// The producers and start times of the open transactions that an external system decides.
     pub fn two_phase(
         &self,

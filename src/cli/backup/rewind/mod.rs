@@ -344,6 +344,7 @@ impl<'a> Rewinder<'a> {
             is_coordinator_log: kept.role != Role::Records,
             committed: constraints.committed(&kept.name),
             decided: constraints.decided(&kept.name),
+            ongoing: constraints.ongoing(&kept.name),
             issued_epochs: &constraints.issued_epochs,
         });
         log.for_each_batch(|place, batch| finder.observe(place, batch).map_err(WalkError::Clock))

@@ -38,6 +38,8 @@ pub(in crate::backup) struct Evidence<'a> {
     pub committed: Offset,
     /// Producers whose transaction was decided but not yet complete at the restore point.
     pub decided: Option<&'a BTreeMap<ProducerId, Decision>>,
+    /// Producers whose transaction was ongoing at the restore point, with their epochs.
+    pub ongoing: Option<&'a BTreeMap<ProducerId, ProducerEpoch>>,
     /// The highest epoch that the coordinator had issued for each producer id that it knew.
     pub issued_epochs: &'a BTreeMap<ProducerId, ProducerEpoch>,
 }
@@ -88,6 +90,8 @@ pub(in crate::backup) struct TruncationFinder<'a> {
     best: Candidate,
     /// A batch has had an epoch from after the restore point, and nothing has refuted that.
     follows_later_epoch: bool,
+    /// No batch with a time has followed a marker without one that may end an ongoing transaction.
+    follows_doubtful_marker: bool,
     /// The first broker timestamp after the restore point.
     first_late_timestamp: Option<Timestamp>,
 }
@@ -113,6 +117,7 @@ impl<'a> TruncationFinder<'a> {
             later_proven: 0,
             best: Candidate::default(),
             follows_later_epoch: false,
+            follows_doubtful_marker: false,
             first_late_timestamp: None,
         }
     }
@@ -157,8 +162,12 @@ impl<'a> TruncationFinder<'a> {
         if is_proven {
             self.later_proven = self.later;
         }
+        self.follows_doubtful_marker = time == Timestamp::NONE
+            && (self.follows_doubtful_marker || self.may_end_ongoing_transaction(batch));
         // A batch without records or without a timestamp is kept if the batch before it is.
-        let follows = self.score == self.best.score && self.later == self.best.later;
+        let follows = self.score == self.best.score
+            && self.later == self.best.later
+            && !self.follows_doubtful_marker;
         if is_proven || follows || self.score > self.best.score {
             let Self { score, all, earlier, later, .. } = *self;
             self.best = Candidate { position: Some(position), score, all, earlier, later };
@@ -182,6 +191,13 @@ impl<'a> TruncationFinder<'a> {
             || batch.header().is_some_and(|header| {
                 header.is_control() || header.timestamp_type() == TimestampType::LogAppendTime
             })
+    }
+
+    fn may_end_ongoing_transaction(&self, batch: &StoredBatch<'_>) -> bool {
+        batch.header().filter(|header| header.is_control()).is_some_and(|header| {
+            let ongoing = self.evidence.ongoing.and_then(|all| all.get(&header.producer_id));
+            ongoing == Some(&header.producer_epoch)
+        })
     }
 
     fn has_later_epoch(&self, batch: &StoredBatch<'_>) -> bool {

@@ -18,6 +18,7 @@ fn evidence() -> Evidence<'static> {
         is_coordinator_log: false,
         committed: Offset::ZERO,
         decided: None,
+        ongoing: None,
         issued_epochs: const { &BTreeMap::new() },
     }
 }
@@ -192,4 +193,15 @@ fn clock_set_back_across_the_restore_point_is_rejected() {
     assert_eq!(step.expect_err("the restore point is ambiguous"), ClockSetBack { before, after });
     assert_kept_batches(coordinators(), &[plain(1, -1), plain(1, 5), plain(1, -1)], 1);
     assert_kept_batches(coordinators(), &[plain(1, 60_000), plain(1, 5)], 0);
+}
+
+#[test]
+fn a_marker_without_a_time_is_kept_unless_it_ends_an_ongoing_transaction() {
+    let undated = || marker(Timestamp::NONE.get() - AT);
+    let epochs = BTreeMap::from([(PRODUCER.id, PRODUCER.epoch)]);
+    let ongoing = || Evidence { ongoing: Some(&epochs), ..evidence() };
+    assert_kept_batches(evidence(), &[transactional(-9), undated(), plain(1, 1)], 2);
+    assert_kept_batches(evidence(), &[plain(1, -9), transactional(1), undated()], 1);
+    assert_kept_batches(ongoing(), &[transactional(-9), undated(), plain(1, 1)], 1);
+    assert_kept_batches(ongoing(), &[transactional(-9), undated(), transactional(-1)], 3);
 }
