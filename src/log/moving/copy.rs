@@ -12,7 +12,7 @@ use highwater_types::{Offset, TopicId};
 
 use super::segment_copy::{IndexTail, SegmentCopy, Target, copy_snapshot, is_copy_of};
 use super::{CopyError, CopySource};
-use crate::compaction::Throttler;
+use crate::compaction::{Throttler, mark_round, unfinished_round_end};
 use crate::read::view::LogView;
 use crate::recovery::loss_mark;
 use crate::segment::{FileKind, Segment, SegmentFilesRef, base_offset_of, file_name};
@@ -150,7 +150,7 @@ impl FutureLog {
         }
         self.copy_snapshots(&source.directory, None)?;
         self.copy_tier_manifest(&source.directory)?;
-        self.copy_loss_mark(&source.directory)?;
+        self.copy_marks(&source.directory)?;
         let path = self.target.directory.join(LEADER_EPOCH_CHECKPOINT);
         match epochs {
             Some(bytes) => write_atomically(self.target.files.as_ref(), &path, bytes)
@@ -170,8 +170,12 @@ impl FutureLog {
         file.write(files, target, &content).map_err(CopyError::from_target)
     }
 
-    fn copy_loss_mark(&self, source: &Path) -> Result<(), CopyError> {
+    fn copy_marks(&self, source: &Path) -> Result<(), CopyError> {
         let Target { files, directory } = &self.target;
+        let round = unfinished_round_end(files.as_ref(), source).map_err(CopyError::from_source)?;
+        if let Some(end) = round {
+            mark_round(files.as_ref(), directory, end).map_err(CopyError::from_target)?;
+        }
         let listed = files.list(source).map_err(CopyError::from_source)?;
         let lost = listed.iter().find_map(|entry| loss_mark::parse(&entry.name));
         loss_mark::replace(files.as_ref(), directory, [], lost.as_ref())

@@ -26,6 +26,7 @@
 //! | indexes of the active segment | in step 3, including entries in memory |
 //! | `.snapshot` | in the next pass; those within the active segment in step 3 |
 //! | `leader-epoch-checkpoint` | in step 3, from memory |
+//! | the marks of lost offsets and of an unfinished cleaning round | in step 3 |
 //! | the tier manifest | in step 3; remote segments stay where they are |
 
 mod copy;

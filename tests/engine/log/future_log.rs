@@ -366,14 +366,18 @@ fn a_full_or_failing_target_leaves_the_source_unchanged() {
 }
 
 #[test]
-fn a_future_log_keeps_the_mark_of_lost_segments() {
-    const MARK: &str = "highwater-lost-offsets.v1.0.4";
+fn a_future_log_keeps_the_marks_of_lost_segments_and_of_an_unfinished_round() {
+    const MARKS: [&str; 2] = ["highwater-lost-offsets.v1.0.4", "highwater-cleaning.v1.7"];
     let disk = SimulatedDisk::new();
     let files: Arc<dyn FileSystem> = Arc::new(disk.clone());
     files.create_dir_all(Path::new("/data")).unwrap();
     let mut log = Log::open(args(&disk, &source(), StartMode::Clean, Offset::ZERO)).unwrap();
-    files.open(&source().join(MARK), OpenMode::CreateOrTruncate).unwrap();
+    for mark in MARKS {
+        files.open(&source().join(mark), OpenMode::CreateOrTruncate).unwrap();
+    }
     let mut copy = FutureLog::begin(&files, &target(), topic_id()).unwrap();
     log.complete_future_log(&mut copy).unwrap();
-    assert!(files.stat(&target().join(MARK)).unwrap().is_some());
+    for mark in MARKS {
+        assert!(files.stat(&target().join(mark)).unwrap().is_some(), "{mark}");
+    }
 }
