@@ -6,6 +6,7 @@
 
 mod metadata;
 mod partitions;
+mod schedules;
 mod transactions;
 
 use std::io::{self, Write};

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use highwater_app::{self as app, Preflight, StartError};
 use highwater_broker::{Broker, MissingLog, StoredLog, TRANSACTION_STATE};
 use highwater_env::{Env, Overlay};
-use highwater_log::repair::{Survey, survey};
+use highwater_log::repair::{LostFirings, Survey, survey};
 use highwater_log::{SKIPPED_OFFSETS, accept_lost_start};
 use highwater_storage::journal::JournalDamage;
 use highwater_storage::{
@@ -17,6 +17,7 @@ use highwater_storage::{
 };
 use highwater_types::{Offset, Timestamp, TopicPartition};
 
+use super::schedules::find_lost_firings;
 use super::transactions::Decisions;
 use super::{Repair, Strategy, format_offsets};
 use crate::CommandError;
@@ -168,9 +169,19 @@ impl Repair<'_> {
         let gap =
             if broker.partitions.is_of_lost_directory(&log.name) { SKIPPED_OFFSETS } else { 0 };
         for strategy in self.arguments.strategies_to_show() {
-            let plan = strategy.plan(found.clone());
+            let mut plan = strategy.plan(found.clone());
             let decisions = Decisions::of(&plan, &log.name, broker, self.arguments);
             self.print_plan(strategy, &plan, gap, &decisions)?;
+            decisions.apply_to(&mut plan);
+            let firings = match find_lost_firings(&self.files, broker, log, plan) {
+                Ok(firings) => firings,
+                Err(error) => return self.print_line(&format!("  cannot be repaired: {error}")),
+            };
+            if let Some(count @ 1..) = firings.as_ref().map(LostFirings::found) {
+                self.print_line(&format!(
+                    "    {count} records were found in their targets, and will not fire again"
+                ))?;
+            }
             if !self.arguments.execute || self.arguments.strategy().is_none() {
                 continue;
             }
@@ -178,7 +189,7 @@ impl Repair<'_> {
                 return self.print_line("  not repaired: a transaction needs an outcome");
             }
             let accepted = self.accept_loss(log, lost_start);
-            let saved = accepted.and_then(|()| self.execute(log, strategy, &decisions));
+            let saved = accepted.and_then(|()| self.execute(log, strategy, &decisions, firings));
             return self.finish_log(saved).map(drop);
         }
         self.print_missing_strategy()
@@ -215,6 +226,7 @@ impl Repair<'_> {
         log: &StoredLog,
         strategy: Strategy,
         decisions: &Decisions,
+        firings: Option<LostFirings>,
     ) -> io::Result<Vec<PathBuf>> {
         let files = self.files.as_ref();
         self.request_reconciliation(&log.name)?;
@@ -226,6 +238,7 @@ impl Repair<'_> {
         // Scan again on the real disk, which also completes an interrupted compaction.
         let mut plan = strategy.plan(survey(files, &log.path, &log.rules)?);
         decisions.apply_to(&mut plan);
+        firings.iter().try_for_each(|firings| firings.add_to(&mut plan))?;
         self.raise_recovery_point(log, &plan)?;
         // A guessed time for markers would mislead searches by time and `restore --at`.
         plan.apply(files, Timestamp::NONE)

@@ -4,6 +4,8 @@
 //! Lost offsets are covered by empty batches, like those that compaction leaves. The log therefore
 //! stays contiguous, consumers skip the offsets, and no offset is assigned twice.
 
+mod firings;
+mod kept;
 mod rewrite;
 mod survey;
 
@@ -19,6 +21,7 @@ use highwater_types::{
 };
 
 use super::segment::{FileKind, file_name};
+pub use firings::LostFirings;
 pub(crate) use rewrite::Placeholders;
 pub(crate) use survey::marker;
 pub use survey::survey;
@@ -62,6 +65,8 @@ pub struct Finding {
     markers: Vec<(Offset, TransactionMarker)>,
     /// The later markers that ended the transactions in doubt.
     later_markers: Vec<(Offset, TransactionMarker)>,
+    /// The batches of a firing log to write there, at offsets that have no marker.
+    events: BTreeMap<Offset, Vec<u8>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -150,11 +155,15 @@ impl Finding {
         let is_its_marker = |entry: &&(Offset, TransactionMarker)| entry.1.producer.id == producer;
         let end = self.markers.iter().find(is_its_marker).map_or(self.offsets.end, |entry| entry.0);
         let mut offsets = (self.offsets.start.get()..end.get()).map(Offset::new);
-        let free = offsets.find(|offset| self.markers.iter().all(|(at, _)| at != offset))?;
+        let free = offsets.find(|offset| self.is_free(*offset))?;
         let marker = survey::marker(producer, epoch, outcome);
         self.markers.push((free, marker));
         self.markers.sort_by_key(|(offset, _)| *offset);
         Some((free, marker))
+    }
+
+    fn is_free(&self, offset: Offset) -> bool {
+        self.markers.iter().all(|(at, _)| *at != offset) && !self.events.contains_key(&offset)
     }
 
     /// The offset of the last marker that ends a transaction in doubt, or `log_end` if one stays
@@ -261,6 +270,22 @@ impl Survey {
         failed
     }
 
+    /// Commits at each loss the transactions that a later marker would commit, as far as offsets
+    /// are free.
+    fn commit_early(&mut self) {
+        const COMMIT: TransactionResult = TransactionResult::Commit;
+        for number in (0..self.findings.len()).rev() {
+            for transaction in self.findings[number].undecided() {
+                if transaction.next_outcome == Some(COMMIT)
+                    && let Some((offset, marker)) =
+                        self.findings[number].end(transaction.producer.id, COMMIT)
+                {
+                    add_later_marker(&mut self.findings[..number], offset, marker);
+                }
+            }
+        }
+    }
+
     /// The producers whose transaction the plan may leave without its marker.
     pub fn transactions_in_doubt(&self) -> BTreeSet<ProducerId> {
         let of_one = |finding: &Finding| {
@@ -276,5 +301,15 @@ impl Survey {
     pub fn lost_offsets(&self) -> Vec<Range<Offset>> {
         let lost = self.findings.iter().filter(|finding| finding.loses_records());
         lost.map(|finding| finding.offsets.clone()).collect()
+    }
+
+    /// The corrupt ranges in the segment at `base`.
+    fn findings_in(&self, base: Offset) -> impl Iterator<Item = &Finding> {
+        let in_segment = self.findings.iter().filter(move |finding| finding.segment == base);
+        in_segment.filter(|finding| finding.kind != Kind::Missing)
+    }
+
+    fn path(&self, base: Offset, kind: FileKind) -> PathBuf {
+        self.directory.join(file_name(base, kind))
     }
 }

@@ -54,9 +54,7 @@ impl Survey {
             saved.extend(quarantine::move_file(files, &self.path(*base, FileKind::Log))?);
         }
         for (base, len) in &self.segments {
-            let is_inside =
-                |finding: &&Finding| finding.segment == *base && finding.kind != Kind::Missing;
-            let findings: Vec<&Finding> = self.findings.iter().filter(is_inside).collect();
+            let findings: Vec<&Finding> = self.findings_in(*base).collect();
             if !findings.is_empty() {
                 saved.extend(self.rewrite(files, *base, *len, &findings, &placeholders)?);
             }
@@ -169,10 +167,6 @@ impl Survey {
         }
         files.sync_dir(&self.directory)
     }
-
-    fn path(&self, base: Offset, kind: FileKind) -> PathBuf {
-        self.directory.join(file_name(base, kind))
-    }
 }
 
 struct Output {
@@ -207,7 +201,27 @@ pub(crate) struct Placeholders {
 
 impl Placeholders {
     fn batches(&self, finding: &Finding, offsets: Range<Offset>) -> io::Result<Vec<u8>> {
-        self.cover(offsets, &finding.markers, finding.leader_epoch)
+        let cover = |offsets| self.cover(offsets, &finding.markers, finding.leader_epoch);
+        let mut batches = Vec::new();
+        let mut next = offsets.start;
+        for (offset, event) in finding.events.range(offsets.clone()) {
+            batches.extend(cover(next..*offset)?);
+            next = offset.plus(1);
+            let mut batch = event.clone();
+            set_offset_and_epoch(
+                &mut batch,
+                *offset,
+                self.epoch_before(next, finding.leader_epoch),
+            );
+            batches.extend(batch);
+        }
+        batches.extend(cover(next..offsets.end)?);
+        Ok(batches)
+    }
+
+    /// A consumer validates its position with the epoch of the batch before it.
+    fn epoch_before(&self, end: Offset, epoch_min: LeaderEpoch) -> LeaderEpoch {
+        self.epochs.epoch_at(end.plus(-1)).map_or(epoch_min, |known| known.max(epoch_min))
     }
 
     /// Builds the batches that cover lost `offsets`: the `markers` among them, and empty batches
@@ -218,11 +232,7 @@ impl Placeholders {
         markers: &[(Offset, TransactionMarker)],
         epoch_min: LeaderEpoch,
     ) -> io::Result<Vec<u8>> {
-        // A consumer validates its position with the epoch of the batch before it.
-        let epoch_before = |end: Offset| {
-            let known = self.epochs.epoch_at(end.plus(-1));
-            known.map_or(epoch_min, |known| known.max(epoch_min))
-        };
+        let epoch_before = |end| self.epoch_before(end, epoch_min);
         let mut batches = Vec::new();
         let mut next = offsets.start;
         for (offset, marker) in markers.iter().filter(|(at, _)| offsets.contains(at)) {

@@ -376,6 +376,7 @@ impl Surveyor<'_> {
             leader_epoch: self.leader_epoch,
             markers: Vec::new(),
             later_markers: Vec::new(),
+            events: BTreeMap::new(),
         }
     }
 

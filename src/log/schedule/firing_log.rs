@@ -72,6 +72,22 @@ pub fn may_be_fired(header: &BatchHeader) -> bool {
     header.timestamp_type() == TimestampType::LogAppendTime && !header.has_producer_id()
 }
 
+/// Removes the intent that an outcome closes. An earlier one for the same target has lost its
+/// outcome in a repair, and stays in doubt.
+pub(crate) fn settle_intent(
+    intents: &mut Vec<Intent>,
+    target: &Target,
+    fired: &[(Offset, Offset)],
+) {
+    let is_its_intent = |intent: &Intent| {
+        intent.target == *target
+            && fired.first().is_none_or(|(offset, _)| intent.offsets.contains(offset))
+    };
+    if let Some(at) = intents.iter().rposition(is_its_intent) {
+        intents.remove(at);
+    }
+}
+
 impl Event {
     pub fn to_batch(&self, now: Timestamp) -> io::Result<Vec<u8>> {
         let mut value = Writer::new(64, false);

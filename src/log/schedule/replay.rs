@@ -14,7 +14,7 @@ use highwater_storage::checksum;
 use highwater_types::{Offset, ProducerId, TransactionResult};
 use twox_hash::XxHash3_128;
 
-use super::firing_log::{Control, Event, Intent};
+use super::firing_log::{Control, Event, settle_intent};
 use super::headers::{Instruction, record_bytes};
 use super::index::ScheduleIndex;
 use super::reading::{for_each_record, read_batches, read_transaction, whole_batches};
@@ -107,14 +107,7 @@ impl ScheduleIndex {
         match event {
             Event::Intent(intent) => state.intents.push(intent),
             Event::Outcome { target, fired } => {
-                // An earlier intent has lost its outcome in a repair, and stays in doubt.
-                let is_its_intent = |intent: &Intent| {
-                    intent.target == target
-                        && fired.first().is_none_or(|(offset, _)| intent.offsets.contains(offset))
-                };
-                if let Some(at) = state.intents.iter().rposition(is_its_intent) {
-                    state.intents.remove(at);
-                }
+                settle_intent(&mut state.intents, &target, &fired);
                 fired.into_iter().for_each(|(offset, _)| state.pending.remove(offset));
             }
             Event::Expired(offsets) => {

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use highwater::env::SeededRandom;
 use highwater::log::scan::scan;
 
-use super::{Fixture, HOUR_MS, MINUTE_MS, run};
+use super::schedule::{begin, end};
+use super::{Fixture, HOUR_MS, MINUTE_MS, SCHEDULE, run};
 use crate::support::scheduling::Message;
 use crate::support::simulated_disk::below;
 
@@ -68,31 +70,65 @@ fn an_index_file_that_is_lost_or_damaged_is_rebuilt_from_the_log() {
 }
 
 #[test]
-fn no_record_fires_again_after_the_repair_of_an_intent_or_an_outcome() {
-    // Each round has a record, an intent and an outcome.
-    for damaged in [&[1][..], &[2], &[4], &[5], &[8], &[2, 4], &[2, 5]] {
+fn no_record_fires_again_after_the_repair_of_intents_and_outcomes() {
+    // After the records, the rounds have an intent and an outcome each.
+    let ranges = (1..7).flat_map(|first| (first + 1..=7).map(move |end| first..end));
+    let dropped = ranges.map(|damaged| (damaged, "--drop-damaged"));
+    for (damaged, strategy) in dropped.chain((1..7).map(|first| (first..first + 1, "--truncate"))) {
         let fixture = Fixture::with_timers();
-        for value in ["a", "b", "c"] {
-            fixture.send("timers", &[Message::after(1, value)]);
+        fixture.create("other", &[]);
+        let other = Message::after(2, "b").with("x-deliver-topic", "other");
+        let [a, c, d] = [(1, "a"), (3, "c"), (4, "d")].map(|(ms, value)| Message::after(ms, value));
+        fixture.send("timers", &[a, other, c, d]);
+        (0..3).for_each(|_| fixture.advance(1));
+        repair_batches(&fixture, damaged.clone(), strategy);
+        fixture.advance(1);
+        assert_eq!(fixture.values("orders"), ["a", "c", "d"], "{strategy} of {damaged:?}");
+        assert_eq!(fixture.values("other"), ["b"], "{strategy} of {damaged:?}");
+    }
+}
+
+#[test]
+fn no_record_fires_again_after_the_repair_of_its_commit_marker() {
+    // Each transaction has a record, a marker, an intent and an outcome.
+    for damaged in [1..3, 1..4] {
+        let fixture = Fixture::with_timers();
+        for value in ["a", "b"] {
+            end(&fixture, &begin(&fixture, "x", &[Message::after(1, value)]), true);
             fixture.advance(1);
         }
-        fixture.broker.stop().unwrap();
-        let data = fixture.broker.data_dir();
-        let path = data.join("timers-0/00000000000000000000.log");
-        let mut bytes = fs::read(&path).unwrap();
-        for number in damaged.iter().rev() {
-            let (position, batch) = scan(&bytes).nth(*number).unwrap();
-            assert!(batch.header().unwrap().is_control());
-            bytes[position + 70] ^= 1;
-        }
-        fs::write(path, bytes).unwrap();
-        index_files(data).iter().for_each(|path| fs::remove_file(path).unwrap());
-        run(&format!("repair {} --drop-damaged --execute", data.display())).unwrap();
-        fixture.broker.restart().unwrap();
-        fixture.send("timers", &[Message::after(1, "d")]);
+        repair_batches(&fixture, damaged.clone(), "--drop-damaged --leave-undecided");
         fixture.advance(1);
-        assert_eq!(fixture.values("orders"), ["a", "b", "c", "d"], "batches {damaged:?}");
+        assert_eq!(fixture.values("orders"), ["a", "b"], "{damaged:?}");
     }
+}
+
+#[test]
+fn a_repair_ignores_what_a_deleted_topic_of_the_same_name_has_fired() {
+    let fixture = Fixture::with_timers();
+    fixture.send("timers", &[Message::after(1, "old")]);
+    fixture.advance(1);
+    fixture.run("topic delete timers").unwrap();
+    fixture.create("timers", &[SCHEDULE, ("highwater.delivery.target.topic", "orders")]);
+    fixture.send("timers", &[Message::after(2, "pending"), Message::after(1, "fired")]);
+    fixture.advance(1);
+    repair_batches(&fixture, 1..3, "--drop-damaged");
+    fixture.advance(1);
+    assert_eq!(fixture.values("orders"), ["old", "fired", "pending"]);
+}
+
+/// Stops the broker, damages the last byte of some batches of `timers`, and repairs the log.
+fn repair_batches(fixture: &Fixture, damaged: Range<usize>, strategy: &str) {
+    fixture.broker.stop().unwrap();
+    let data = fixture.broker.data_dir();
+    let path = data.join("timers-0/00000000000000000000.log");
+    let mut bytes = fs::read(&path).unwrap();
+    let ends: Vec<_> = scan(&bytes).map(|(start, batch)| start + batch.bytes().len()).collect();
+    ends[damaged].iter().for_each(|end| bytes[end - 1] ^= 1);
+    fs::write(path, bytes).unwrap();
+    index_files(data).iter().for_each(|path| fs::remove_file(path).unwrap());
+    run(&format!("repair {} {strategy} --execute", data.display())).unwrap();
+    fixture.broker.restart().unwrap();
 }
 
 #[test]

@@ -225,7 +225,7 @@ fn transactional_producer(fixture: &Fixture, name: &str) -> Producer {
 }
 
 /// Begins a transaction with one batch for the topic `timers`.
-fn begin(fixture: &Fixture, name: &str, records: &[Message]) -> Producer {
+pub(super) fn begin(fixture: &Fixture, name: &str, records: &[Message]) -> Producer {
     let producer = transactional_producer(fixture, name);
     let mut connection = fixture.connect();
     connection.call(3, &producer.add("timers", 0)).unwrap();
@@ -246,7 +246,7 @@ fn begin(fixture: &Fixture, name: &str, records: &[Message]) -> Producer {
 }
 
 /// Ends a transaction, and waits for its marker. Nothing else may append meanwhile.
-fn end(fixture: &Fixture, producer: &Producer, is_commit: bool) {
+pub(super) fn end(fixture: &Fixture, producer: &Producer, is_commit: bool) {
     let before = fixture.offsets("timers");
     assert_eq!(fixture.connect().call(3, &producer.end(is_commit)).unwrap().error_code, 0);
     wait_until(|| fixture.offsets("timers") != before);

@@ -1,0 +1,45 @@
+//! Searches the targets of a schedule partition for the firings that its repair would forget.
+
+use std::io;
+use std::sync::Arc;
+
+use highwater_broker::{Broker, StoredLog};
+use highwater_config::Delivery;
+use highwater_env::{FileSystem, Overlay};
+use highwater_log::repair::{LostFirings, Survey, survey};
+use highwater_log::schedule::firing_log::Target;
+use highwater_metadata::ConfigResource;
+use highwater_types::{TopicName, TopicPartition};
+
+/// Returns `None` if `source` is not a schedule partition, and fails if `plan` cannot record what
+/// was found. Blocks.
+pub(super) fn find_lost_firings(
+    disk: &Arc<dyn FileSystem>,
+    broker: &Broker,
+    source: &StoredLog,
+    mut plan: Survey,
+) -> io::Result<Option<LostFirings>> {
+    let image = broker.metadata.image();
+    let overrides = image.overrides(&ConfigResource::Topic(source.name.topic.clone()));
+    let delivery = Delivery::of(&overrides);
+    let Some(settings) = delivery.schedule() else { return Ok(None) };
+    let default_target = settings.target.as_ref().map(TopicName::as_str);
+    let mut firings = LostFirings::read(disk.as_ref(), source.name.clone(), &plan)?;
+    for log in broker.partitions.stored_logs() {
+        let TopicPartition { topic, partition } = log.name.clone();
+        if firings.may_have_fired_into(topic.as_str(), default_target)
+            && let Some(topic_id) = image.topic(topic.as_str()).map(|topic| topic.id)
+            && disk.stat(&log.path)?.is_some()
+        {
+            let files = Overlay::new(Arc::clone(disk));
+            let target = Target { topic_id, topic, partition };
+            survey(&files, &log.path, &log.rules)
+                .and_then(|surveyed| firings.search(&files, target, &surveyed))
+                .map_err(|error| {
+                    io::Error::other(format!("its target {} cannot be read: {error}", log.name))
+                })?;
+        }
+    }
+    firings.add_to(&mut plan)?;
+    Ok(Some(firings))
+}

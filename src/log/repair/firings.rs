@@ -1,0 +1,216 @@
+//! Writes the lost outcomes of a schedule partition's firings again, from the copies in their
+//! targets. Without an outcome or an intent, the scheduler would fire those records again.
+//!
+//! A new outcome has the time of its newest copy, and takes an offset of the loss that covers that
+//! time. A point-in-time restore therefore never keeps it without its copies.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::io;
+use std::ops::Range;
+
+use highwater_env::FileSystem;
+use highwater_records::batch::BatchHeader;
+use highwater_records::record::Record;
+use highwater_types::{Offset, Timestamp, TopicPartition};
+
+use super::{Finding, Survey};
+use crate::schedule::firing_log::{Control, Event, Intent, Target, may_be_fired, settle_intent};
+use crate::schedule::headers::{Instruction, Provenance};
+use crate::schedule::reading::for_each_record;
+
+/// No round has more records, so the new outcomes need no more offsets than the lost ones had.
+const OUTCOME_RECORDS_MAX: usize = 4096;
+
+/// The search for records that have fired although the repaired log would not say so.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct LostFirings {
+    source: TopicPartition,
+    losses: Vec<Loss>,
+    /// The append times of the records that no remaining outcome accounts for.
+    unfired: BTreeMap<Offset, Timestamp>,
+    in_doubt: Vec<Intent>,
+    /// The target topics that the records and the remaining outcomes name.
+    topics: BTreeSet<String>,
+    searched: Vec<Target>,
+}
+
+#[derive(Debug)]
+struct Loss {
+    offsets: Range<Offset>,
+    /// The newest timestamp before it.
+    began: Timestamp,
+    /// The records that were fired since, and before the next loss began.
+    copies: Vec<FiredCopy>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct FiredCopy {
+    /// An index into the searched targets.
+    target: usize,
+    offset: Offset,
+    time: Timestamp,
+    origin: Offset,
+}
+
+impl LostFirings {
+    /// Reads what `plan` keeps of the schedule partition `source`. Blocks.
+    pub fn read(files: &dyn FileSystem, source: TopicPartition, plan: &Survey) -> io::Result<Self> {
+        let loss = |offsets| Loss { offsets, began: Timestamp::NONE, copies: Vec::new() };
+        let mut search = Self {
+            source,
+            losses: plan.lost_offsets().into_iter().map(loss).collect(),
+            unfired: BTreeMap::new(),
+            in_doubt: Vec::new(),
+            topics: BTreeSet::new(),
+            searched: Vec::new(),
+        };
+        plan.for_each_kept_batch(files, |header, batch| {
+            let next = search.losses.partition_point(|loss| loss.offsets.end <= header.base_offset);
+            if let Some(loss) = search.losses.get_mut(next) {
+                loss.began = loss.began.max(header.max_timestamp);
+                for_each_record(batch, |header, record| {
+                    search.add_record(header, record);
+                    Ok(())
+                })?;
+            }
+            if header.is_control()
+                && let Control::Event(event) = Control::of(header, batch.bytes())?
+            {
+                search.apply(event);
+            }
+            Ok(())
+        })?;
+        Ok(search)
+    }
+
+    /// Whether `topic` must be searched. Records that name no target go to `default_target`.
+    pub fn may_have_fired_into(&self, topic: &str, default_target: Option<&str>) -> bool {
+        !self.unfired.is_empty() && (self.topics.contains(topic) || default_target == Some(topic))
+    }
+
+    /// Looks for copies in the intact batches of `log`, which is that of `target`. Blocks.
+    pub fn search(
+        &mut self,
+        files: &dyn FileSystem,
+        target: Target,
+        log: &Survey,
+    ) -> io::Result<()> {
+        // The scheduler searches for these itself.
+        let intents = self.in_doubt.iter().filter(|intent| intent.target == target);
+        let in_doubt: HashSet<Offset> = intents.flat_map(|intent| intent.offsets.clone()).collect();
+        log.for_each_kept_batch(files, |header, batch| {
+            if !may_be_fired(header) {
+                return Ok(());
+            }
+            for_each_record(batch, |header, record| {
+                let origin = self.take_origin(record).filter(|origin| !in_doubt.contains(origin));
+                if let Some(origin) = origin {
+                    self.add_copy(FiredCopy {
+                        target: self.searched.len(),
+                        offset: record.offset(header),
+                        time: header.max_timestamp,
+                        origin,
+                    });
+                }
+                Ok(())
+            })
+        })?;
+        self.searched.push(target);
+        Ok(())
+    }
+
+    /// The number of records whose copies were found.
+    pub fn found(&self) -> usize {
+        self.losses.iter().map(|loss| loss.copies.len()).sum()
+    }
+
+    /// Adds the outcomes to the plan that was read. Must follow [`Survey::decide`].
+    pub fn add_to(&self, plan: &mut Survey) -> io::Result<()> {
+        let mut unplaced = Vec::new();
+        let findings = plan.findings.iter_mut().filter(|finding| finding.loses_records());
+        for (finding, loss) in findings.zip(&self.losses) {
+            unplaced.extend(&loss.copies);
+            unplaced.sort_by_key(|copy: &FiredCopy| (copy.target, copy.offset));
+            // One outcome for each append, or else as few as possible.
+            let appends = unplaced.chunk_by(|a, b| (a.target, a.time) == (b.target, b.time));
+            let targets = unplaced.chunk_by(|a, b| a.target == b.target);
+            if self.place(appends.collect(), finding)? || self.place(targets.collect(), finding)? {
+                unplaced.clear();
+            }
+        }
+        if !unplaced.is_empty() {
+            return Err(io::Error::other(format!(
+                "it has lost more offsets than its files show: pass --next-offset {} or higher, to \
+                 make room for the records that have fired",
+                plan.end.plus(unplaced.len() as i64)
+            )));
+        }
+        // An outcome has no effect on a record whose commit marker comes after it.
+        plan.commit_early();
+        Ok(())
+    }
+
+    /// Gives outcomes for `groups` the last free offsets. Returns false if there are too few.
+    fn place(&self, groups: Vec<&[FiredCopy]>, finding: &mut Finding) -> io::Result<bool> {
+        let newest = |copies: &[FiredCopy]| {
+            copies.iter().map(|copy| copy.time).fold(Timestamp::NONE, Timestamp::max)
+        };
+        let mut outcomes: Vec<_> =
+            groups.into_iter().flat_map(|group| group.chunks(OUTCOME_RECORDS_MAX)).collect();
+        outcomes.sort_by_cached_key(|copies| newest(copies));
+        let lost = (finding.offsets.start.get()..finding.offsets.end.get()).map(Offset::new);
+        let free: Vec<_> =
+            lost.rev().filter(|offset| finding.is_free(*offset)).take(outcomes.len()).collect();
+        if free.len() < outcomes.len() {
+            return Ok(false);
+        }
+        for (copies, offset) in outcomes.into_iter().rev().zip(free) {
+            let target = self.searched[copies[0].target].clone();
+            let fired = copies.iter().map(|copy| (copy.origin, copy.offset)).collect();
+            finding
+                .events
+                .insert(offset, Event::Outcome { target, fired }.to_batch(newest(copies))?);
+        }
+        Ok(true)
+    }
+
+    fn add_record(&mut self, header: &BatchHeader, record: &Record<'_>) {
+        let appended = record.timestamp(header);
+        let Ok(Instruction::Deliver(deliver)) = Instruction::of(record, appended) else { return };
+        self.unfired.insert(record.offset(header), appended);
+        self.topics.extend(deliver.topic.map(str::to_owned));
+    }
+
+    fn apply(&mut self, event: Event) {
+        match event {
+            Event::Intent(intent) => self.in_doubt.push(intent),
+            Event::Outcome { target, fired } => {
+                settle_intent(&mut self.in_doubt, &target, &fired);
+                self.topics.insert(target.topic.to_string());
+                fired.iter().for_each(|(offset, _)| _ = self.unfired.remove(offset));
+            }
+            Event::Expired(offsets) => {
+                offsets.iter().for_each(|offset| _ = self.unfired.remove(offset))
+            }
+        }
+    }
+
+    /// The offset of the unfired record that `copy` comes from, which now counts as fired.
+    fn take_origin(&mut self, copy: &Record<'_>) -> Option<Offset> {
+        let origin = Provenance::of(copy)?;
+        // A deleted topic of the same name may have fired a record with the same offset.
+        let is_own = origin.topic == self.source.topic.as_str()
+            && origin.partition == self.source.partition
+            && self.unfired.get(&origin.offset) == Some(&origin.created_at);
+        is_own.then(|| self.unfired.remove(&origin.offset))?;
+        Some(origin.offset)
+    }
+
+    fn add_copy(&mut self, copy: FiredCopy) {
+        let first = self.losses.partition_point(|loss| loss.offsets.start <= copy.origin);
+        let later = &mut self.losses[first..];
+        let position = later.iter().rposition(|loss| loss.began <= copy.time).unwrap_or(0);
+        later.get_mut(position).expect("every unfired record precedes a loss").copies.push(copy);
+    }
+}
