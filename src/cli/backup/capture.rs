@@ -26,7 +26,9 @@ use super::log_dirs::LogDirs;
 use super::losses;
 use super::metadata::{self, MetadataFile, PinnedMetadata};
 use super::schedule_indexes::{self, PinnedIndex};
-use super::snapshot::{AttemptError, PinnedLog, Role, Snapshot, Snapshotter, is_share_state, role};
+use super::snapshot::{
+    AttemptError, LogKinds, PinnedLog, Role, Snapshot, Snapshotter, is_share_state, role,
+};
 use super::stored_log::for_each_record;
 
 /// A consistent state of one node.
@@ -61,7 +63,7 @@ pub(super) fn capture(
     let recovery_points = checkpoints(files, log_dirs, Checkpoint::RecoveryPoint)?;
     let high_watermarks = checkpoints(files, log_dirs, Checkpoint::HighWatermark)?;
     let RegisteredPartitions { current, deleted } = registered(env, log_dirs, &earlier_image)?;
-    snapshotter.compacted = compacted(files, log_dirs, &earlier_image)?;
+    snapshotter.kinds = log_kinds(files, log_dirs, &earlier_image)?;
     let mut pins = PinBudget::within_limits();
     let schedule_indexes = schedule_indexes::pin_all(files, log_dirs, &earlier_image, &mut pins);
     let mut snapshot = snapshotter.take(&mut pins)?;
@@ -92,7 +94,7 @@ pub(super) fn capture(
         metadata: metadata.files,
         log_start_checkpoints: log_starts,
         recovery_points: synced,
-        compacted: snapshotter.compacted.clone(),
+        compacted: snapshotter.kinds.compacted.clone(),
         missing,
         losses,
         schedule_indexes,
@@ -144,24 +146,30 @@ fn registered(
     Ok(names)
 }
 
-/// The partitions that may be compacted. The broker's default `cleanup.policy` is unknown here, so
-/// every partition in the cleaner's checkpoint is included.
-fn compacted(
+/// The broker's default `cleanup.policy` is unknown here, so every partition in the cleaner's
+/// checkpoint counts as compacted.
+fn log_kinds(
     files: &dyn FileSystem,
     log_dirs: &LogDirs,
     image: &Image,
-) -> Result<HashSet<String>, BackupError> {
-    let mut names: HashSet<String> = log_dirs.cleaner_offsets(files)?.into_keys().collect();
+) -> Result<LogKinds, BackupError> {
+    let compacted = log_dirs.cleaner_offsets(files)?.into_keys().collect();
+    let mut kinds = LogKinds { compacted, dead_letters: HashSet::new() };
     for topic in image.topics.values() {
         let overrides = image.overrides(&ConfigResource::Topic(topic.name.clone()));
+        let names = || (0..topic.partitions.len()).map(|at| format!("{}-{at}", topic.name));
         let policy = overrides.get("cleanup.policy");
         if policy.is_some_and(|policy| policy.contains("compact"))
             || role(&format!("{}-0", topic.name)) != Role::Records
         {
-            names.extend((0..topic.partitions.len()).map(|at| format!("{}-{at}", topic.name)));
+            kinds.compacted.extend(names());
+        }
+        let enabled = overrides.get("errors.deadletterqueue.group.enable");
+        if enabled.is_some_and(|enabled| enabled.trim().eq_ignore_ascii_case("true")) {
+            kinds.dead_letters.extend(names());
         }
     }
-    Ok(names)
+    Ok(kinds)
 }
 
 fn belongs_to(image: &Image, log: &PinnedLog) -> bool {

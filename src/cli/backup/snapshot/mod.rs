@@ -138,27 +138,36 @@ pub(super) fn with_retries<T>(
     }
 }
 
+/// The names of the logs that need special treatment.
+#[derive(Debug, Default)]
+pub(super) struct LogKinds {
+    /// Logs that may be compacted. They are measured last and pinned first, which gives the cleaner
+    /// the least time to change them.
+    pub compacted: HashSet<String>,
+    /// The logs of dead-letter topics.
+    pub dead_letters: HashSet<String>,
+}
+
 /// Takes snapshots, and carries what it learns from one attempt to the next.
 #[derive(Debug)]
 pub(super) struct Snapshotter<'a> {
     env: &'a Env,
     log_dirs: &'a LogDirs,
-    /// Logs that may be compacted. They are measured last and pinned first, which gives the cleaner
-    /// the least time to change them.
-    pub compacted: HashSet<String>,
+    pub kinds: LogKinds,
     /// Logs that rolled during an earlier attempt. Among the compacted logs, they are pinned first.
     rolling: HashSet<String>,
 }
 
 impl<'a> Snapshotter<'a> {
     pub fn new(env: &'a Env, log_dirs: &'a LogDirs) -> Self {
-        Self { env, log_dirs, compacted: HashSet::new(), rolling: HashSet::new() }
+        Self { env, log_dirs, kinds: LogKinds::default(), rolling: HashSet::new() }
     }
 
     /// Makes one attempt. Blocks.
     pub fn take(&mut self, pins: &mut PinBudget) -> Result<Snapshot, AttemptError> {
         let clock_offset = self.clock_offset_ms();
-        let priority = |name: &str| (self.compacted.contains(name), self.rolling.contains(name));
+        let priority =
+            |name: &str| (self.kinds.compacted.contains(name), self.rolling.contains(name));
         let first_pass = FirstPass::run(self.env, self.log_dirs, priority)?;
         let at = self.env.clock.wall();
         // Batches can still get the timestamp `at` until that millisecond ends.
@@ -189,8 +198,11 @@ impl<'a> Snapshotter<'a> {
     ) -> Result<Vec<PinnedLog>, AttemptError> {
         let files = self.env.files.as_ref();
         let mut logs = Vec::with_capacity(first_pass.names.len());
-        let urgent =
-            first_pass.names.iter().rev().take_while(|(_, name)| self.compacted.contains(name));
+        let urgent = first_pass
+            .names
+            .iter()
+            .rev()
+            .take_while(|(_, name)| self.kinds.compacted.contains(name));
         for (root, name) in urgent.filter(|(_, name)| role(name) != Role::Transactions) {
             let path = self.log_dirs.paths[*root].join(name);
             logs.extend(PinnedLog::open(files, *root, &path, pins, 0)?);
@@ -199,14 +211,14 @@ impl<'a> Snapshotter<'a> {
         let mut names = first_pass::partitions(files, self.log_dirs)?;
         names.retain(|name| !pinned.contains(name));
         names.sort_by_cached_key(|(_, name)| role(name) == Role::Transactions);
-        let needed = |name: &str| match self.compacted.contains(name) {
+        let needed = |name: &str| match self.kinds.compacted.contains(name) {
             true => first_pass.get(name).map_or(1, |log| log.segments.len() + 1),
             false => 1,
         };
         let mut reserved: usize = names.iter().map(|(_, name)| needed(name)).sum();
         for (root, name) in names {
             reserved -= needed(&name);
-            let reserved = if self.compacted.contains(&name) { 0 } else { reserved };
+            let reserved = if self.kinds.compacted.contains(&name) { 0 } else { reserved };
             let path = self.log_dirs.paths[root].join(&name);
             logs.extend(PinnedLog::open(files, root, &path, pins, reserved)?);
         }
@@ -247,15 +259,13 @@ impl<'a> Snapshotter<'a> {
         at: Timestamp,
     ) -> Result<Snapshot, AttemptError> {
         let window = at..=self.env.clock.wall();
-        let read = |log: &PinnedLog| {
-            Tail::read(log, first_pass, &window, self.compacted.contains(&log.name))
-        };
+        let read = |log: &PinnedLog| Tail::read(log, first_pass, &window, &self.kinds);
         let tails: Vec<Tail> = logs.iter().map(read).collect::<Result<_, _>>()?;
         let coordinators = CoordinatorState::read(&logs, &tails)?;
         for (log, tail) in logs.iter_mut().zip(tails) {
             let unknown = coordinators.first_unknown_batch(log, &tail)?;
             tail.truncate_log(log, unknown)?;
-            log.drop_offloaded(self.compacted.contains(&log.name))?;
+            log.drop_offloaded(self.kinds.compacted.contains(&log.name))?;
         }
         let pinned: HashSet<&String> = logs.iter().map(|log| &log.name).collect();
         let listed = first_pass.names.iter().map(|(_, name)| name);

@@ -3,17 +3,19 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::path::Path;
 
 use highwater_env::File;
 use highwater_log::schedule::firing_log::may_be_fired;
 use highwater_records::batch::{BatchHeader, HEADER_LEN};
+use highwater_records::reader::{RecordReader, STORED_BYTES_MAX};
+use highwater_records::record::Record;
 use highwater_records::scan::{Framing, frame};
 use highwater_types::{Offset, ProducerEpoch, ProducerId, Timestamp};
 
 use super::first_pass::FirstPass;
-use super::{AttemptError, PinnedLog, PinnedSegment, Role, is_share_state};
+use super::{AttemptError, LogKinds, PinnedLog, PinnedSegment, Role, is_share_state};
 
 /// The start position of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,6 +45,7 @@ pub(super) struct Tail {
     partial: Option<Position>,
     /// Whether compaction may have removed records in favour of records in the tail.
     is_cleaned: bool,
+    takes_dead_letters: bool,
     markers: BTreeMap<ProducerId, Timestamp>,
 }
 
@@ -52,8 +55,9 @@ impl Tail {
         log: &PinnedLog,
         first_pass: &FirstPass,
         window: &RangeInclusive<Timestamp>,
-        is_compacted: bool,
+        kinds: &LogKinds,
     ) -> Result<Self, AttemptError> {
+        let is_compacted = kinds.compacted.contains(&log.name);
         let measured = first_pass.get(&log.name);
         let measured_start = measured.and_then(|log| log.segments.first()).map(|(base, _)| *base);
         let start = log.segments.first().map(|segment| segment.base_offset);
@@ -68,11 +72,12 @@ impl Tail {
                 .map_or(first_pass.start_time..=first_pass.start_time, |log| log.measured.clone()),
             partial: None,
             is_cleaned: measured.is_some_and(|s| s.has_changed_sealed_segments(log, is_compacted)),
+            takes_dead_letters: kinds.dead_letters.contains(&log.name),
             markers: BTreeMap::new(),
         };
         let end = measured.and_then(|log| log.segments.last().copied());
         let (base, bytes) = end.unwrap_or((Offset::ZERO, 0));
-        let late = tail.scan(log, base, bytes, *window.start());
+        let late = tail.scan(log, base, bytes, window);
         match late.map_err(AttemptError::at(Path::new(&log.name)))? {
             Some(timestamp) if timestamp > *window.end() => Err(AttemptError::retry(
                 &log.name,
@@ -84,14 +89,15 @@ impl Tail {
     }
 
     /// Scans from the end measured by the first pass to the first batch with a broker timestamp
-    /// after `at`, and returns that timestamp.
+    /// after the start of `window`, and returns that timestamp.
     fn scan(
         &mut self,
         log: &PinnedLog,
         base: Offset,
         bytes: u64,
-        at: Timestamp,
+        window: &RangeInclusive<Timestamp>,
     ) -> io::Result<Option<Timestamp>> {
+        let at = *window.start();
         let first =
             log.segments.partition_point(|segment| segment.base_offset <= base).saturating_sub(1);
         let mut next_offset = None;
@@ -117,8 +123,12 @@ impl Tail {
                 next_offset = Some(header.last_offset().plus(1));
                 let is_new = byte > old_bytes || self.is_cleaned && !is_last;
                 // A fired batch without its intent would be fired again after a restore.
-                let has_broker_timestamp =
-                    log.role != Role::Records || header.is_control() || may_be_fired(&header);
+                let has_broker_timestamp = log.role != Role::Records
+                    || header.is_control()
+                    || may_be_fired(&header)
+                    || is_new
+                        && self.takes_dead_letters
+                        && is_late_dead_letter(segment, position.byte..byte, &header, window)?;
                 if is_new && has_broker_timestamp && header.max_timestamp > at {
                     self.first_late = Some(position);
                     return Ok(Some(header.max_timestamp));
@@ -180,6 +190,27 @@ fn batch_at(segment: &PinnedSegment, byte: u64) -> io::Result<Option<(u64, Optio
     };
     let header = BatchHeader::parse(&prefix[..read]).filter(|header| header.magic == 2);
     Ok((byte + size as u64 <= segment.bytes).then_some((size as u64, header)))
+}
+
+/// Whether the batch at `bytes` has dead letters from after the snapshot time, at which their
+/// records were still to be delivered. A time beyond `window` is a client's.
+fn is_late_dead_letter(
+    segment: &PinnedSegment,
+    bytes: Range<u64>,
+    header: &BatchHeader,
+    window: &RangeInclusive<Timestamp>,
+) -> io::Result<bool> {
+    let time = header.max_timestamp;
+    if header.has_producer_id() || time == *window.start() || !window.contains(&time) {
+        return Ok(false);
+    }
+    let mut batch = vec![0; (bytes.end - bytes.start) as usize];
+    segment.file.read_at(&mut batch, bytes.start)?;
+    let records = RecordReader::new(header, &batch[HEADER_LEN..], STORED_BYTES_MAX);
+    let is_letter =
+        |record: Record<'_>| record.headers.iter().any(|(key, _)| key == b"__dlq.errors.group");
+    Ok(records
+        .is_ok_and(|mut records| records.next().is_some_and(|first| first.is_ok_and(is_letter))))
 }
 
 /// Whether a batch starts at `byte`. A length measured during a write can point into the middle of

@@ -90,7 +90,8 @@ impl Node {
         at: Timestamp,
     ) -> Result<SnapshotOffsets, AttemptError> {
         let mut snapshotter = Snapshotter::new(&self.env, &self.roots);
-        snapshotter.compacted.insert("compacted-0".to_owned());
+        snapshotter.kinds.compacted.insert("compacted-0".to_owned());
+        snapshotter.kinds.dead_letters.insert("dlq-0".to_owned());
         let logs = snapshotter.pin(measured, &mut PinBudget::new(2, 1000))?;
         let offsets = |log: PinnedLog| {
             let mut offsets = Vec::new();
@@ -365,4 +366,28 @@ fn broker_clock_ahead_of_the_local_clock_is_detected() {
         panic!("expected a retry")
     };
     assert!(reason.contains("clock"));
+}
+
+#[test]
+fn dead_letters_from_after_the_snapshot_time_are_omitted() {
+    let letter = |time| {
+        let mut builder = BatchBuilder::new(BatchTemplate::default());
+        let headers = [(&b"__dlq.errors.group"[..], Some(&b"g"[..]))];
+        builder.append_with_headers(time, None, None, headers.into_iter());
+        builder.build().unwrap()
+    };
+    let mut node = Node::new();
+    node.append_plain("dlq-0");
+    let measured = node.first_pass();
+    let at = node.clock.wall();
+    node.append("dlq-0", letter(at));
+    node.tick();
+    node.append_plain("dlq-0");
+    // A client has written this one, with a clock that is ahead.
+    node.append("dlq-0", letter(Timestamp::new(9000)));
+    node.append("dlq-0", letter(node.clock.wall()));
+    node.append("retries-0", letter(node.clock.wall()));
+    let included = node.snapshot(&measured, at).unwrap();
+    assert_eq!(included["dlq-0"], [0, 1, 2, 3]);
+    assert_eq!(included["retries-0"], [0], "only a client writes to this topic");
 }
