@@ -13,8 +13,8 @@ use highwater_records::format::producer_snapshot::{self, ProducerEntry};
 use highwater_records::reader::RecordReader;
 use highwater_records::scan::StoredBatch;
 use highwater_types::{
-    LeaderEpoch, Offset, ProducerId, ProducerIdAndEpoch, Timestamp, TransactionMarker,
-    TransactionResult, TransactionVersion,
+    LeaderEpoch, Offset, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp,
+    TransactionMarker, TransactionResult, TransactionVersion,
 };
 
 use crate::dump::scan::{ScanItem, SegmentScanner};
@@ -208,16 +208,25 @@ impl<'a> RestoredLog<'a> {
         write_atomically(self.files, &path, &leader_epochs::encode(&epochs))
     }
 
-    /// Removes the producers that `is_wanted` rejects from all producer snapshots.
-    pub fn retain_producers(&self, is_wanted: impl Fn(&ProducerEntry) -> bool) -> io::Result<()> {
+    /// Removes from all snapshots the producers that have a higher epoch than in `issued`.
+    pub fn forget_later_epochs(
+        &self,
+        issued: &BTreeMap<ProducerId, ProducerEpoch>,
+    ) -> io::Result<()> {
+        if issued.is_empty() {
+            return Ok(());
+        }
+        let is_wanted = |producer: &ProducerEntry| {
+            issued.get(&producer.producer_id).is_none_or(|epoch| producer.producer_epoch <= *epoch)
+        };
         let entries = self.files.list(&self.directory)?;
         for entry in entries.iter().filter(|entry| entry.name.ends_with(".snapshot")) {
             let path = self.directory.join(&entry.name);
             let bytes = self.files.read(&path)?.unwrap_or_default();
             // The broker deletes a corrupt snapshot.
             let Ok(mut producers) = producer_snapshot::decode(&bytes) else { continue };
-            if !producers.iter().all(&is_wanted) {
-                producers.retain(&is_wanted);
+            if !producers.iter().all(is_wanted) {
+                producers.retain(is_wanted);
                 let bytes = producer_snapshot::encode(producers.into_iter());
                 write_atomically(self.files, &path, &bytes)?;
             }

@@ -11,7 +11,7 @@ use highwater_types::{
     Offset, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TopicPartition,
 };
 
-use super::point::Decision;
+use super::point::{Decision, Ongoing};
 use crate::backup::stored_log::{OpenTransaction, RestoredLog, for_each_record};
 
 /// The committed offsets and transactions at the restore point.
@@ -29,7 +29,7 @@ pub(in crate::backup) struct Constraints {
     committed: BTreeMap<TopicPartition, Offset>,
     decided: BTreeMap<TopicPartition, BTreeMap<ProducerId, Decision>>,
     /// Transactions that the coordinator will abort when they time out.
-    ongoing: BTreeMap<TopicPartition, BTreeMap<ProducerId, ProducerEpoch>>,
+    ongoing: BTreeMap<TopicPartition, BTreeMap<ProducerId, Ongoing>>,
     /// The start times of those among them that have no timeout.
     two_phase: BTreeMap<TopicPartition, BTreeMap<ProducerId, Timestamp>>,
     /// The highest epoch of each producer id that a transactional id has.
@@ -104,7 +104,8 @@ impl Coordinators {
                     let began = constraints.two_phase.entry(partition.clone()).or_default();
                     began.insert(id, transaction.start);
                 }
-                constraints.ongoing.entry(partition).or_default().insert(id, epoch);
+                let ongoing = Ongoing { epoch, version: transaction.version };
+                constraints.ongoing.entry(partition).or_default().insert(id, ongoing);
             }
         }
         constraints
@@ -122,11 +123,8 @@ impl Constraints {
         self.decided.get(partition)
     }
 
-    /// The producers whose transaction was not decided, with their epochs.
-    pub fn ongoing(
-        &self,
-        partition: &TopicPartition,
-    ) -> Option<&BTreeMap<ProducerId, ProducerEpoch>> {
+    /// The producers whose transaction was not decided.
+    pub fn ongoing(&self, partition: &TopicPartition) -> Option<&BTreeMap<ProducerId, Ongoing>> {
         self.ongoing.get(partition)
     }
 
@@ -148,7 +146,7 @@ impl Constraints {
         let ProducerIdAndEpoch { id, epoch } = open.producer;
         let ongoing = self.ongoing.get(partition).and_then(|producers| producers.get(&id));
         let decided = self.decided.get(partition).and_then(|producers| producers.get(&id));
-        ongoing.is_some_and(|known| epoch <= *known)
+        ongoing.is_some_and(|known| epoch <= known.epoch)
             || decided.is_some_and(|known| epoch <= known.epoch && open.previous_marker < known.at)
     }
 }

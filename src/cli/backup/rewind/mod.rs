@@ -360,6 +360,13 @@ impl<'a> Rewinder<'a> {
                 kept.name, end.kept_later, end.discarded_earlier
             ));
         }
+        self.summary.missing.extend(end.ambiguous_marker.map(|offset| {
+            format!(
+                "{}: a repair has lost the time of the marker at offset {offset}, which may end \
+                 either a transaction that was open then or the one before it",
+                kept.name
+            )
+        }));
         self.check_compaction(kept, &log, end.position, constraints)
             .map_err(failed(&kept.directory))?;
         if end.discarded == 0 {
@@ -423,10 +430,7 @@ impl<'a> Rewinder<'a> {
         log.truncate_side_files(log_end.log_end_offset)?;
         // A snapshot can describe later batches that retention has deleted. Their epochs would
         // fence the producers to which the restored coordinator issues them again.
-        log.retain_producers(|producer| {
-            let issued = constraints.issued_epochs.get(&producer.producer_id);
-            issued.is_none_or(|issued| producer.producer_epoch <= *issued)
-        })?;
+        log.forget_later_epochs(&constraints.issued_epochs)?;
         let open = std::mem::take(&mut log_end.open).into_values();
         let orphans = open.filter(|open| !constraints.is_known_to_coordinator(&kept.name, open));
         let orphans: Vec<_> = orphans.map(|open| open.producer).collect();

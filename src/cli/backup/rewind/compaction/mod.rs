@@ -6,11 +6,12 @@
 
 use std::collections::BTreeMap;
 
-use highwater_config::TimestampType;
 use highwater_records::batch::BatchHeader;
 use highwater_records::marker::read_marker;
 use highwater_records::scan::StoredBatch;
 use highwater_types::{Offset, ProducerId, Timestamp, TransactionResult};
+
+use super::point::is_stamped;
 
 #[cfg(test)]
 mod tests;
@@ -105,9 +106,7 @@ impl CompactionCheck {
         } else if header.is_transactional() {
             self.open.entry(header.producer_id).or_insert(header.base_offset);
         }
-        let has_broker_timestamp = self.is_coordinator_log
-            || header.is_control()
-            || header.timestamp_type() == TimestampType::LogAppendTime;
+        let has_broker_timestamp = self.is_coordinator_log || is_stamped(header);
         for prepared in self.prepared.values_mut() {
             let is_earlier = (0..prepared.began.get()).contains(&header.max_timestamp.get());
             if has_broker_timestamp && is_earlier {

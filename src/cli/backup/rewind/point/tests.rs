@@ -52,10 +52,14 @@ fn transactional(after: i64) -> Vec<u8> {
 }
 
 fn marker(after: i64) -> Vec<u8> {
+    marker_of(1, after)
+}
+
+fn marker_of(coordinator_epoch: i32, after: i64) -> Vec<u8> {
     let marker = TransactionMarker {
         producer: PRODUCER,
         outcome: TransactionResult::Commit,
-        coordinator_epoch: 0,
+        coordinator_epoch,
         version: TransactionVersion::V1,
     };
     build_marker(&marker, Timestamp::new(AT + after)).expect("memory")
@@ -198,10 +202,33 @@ fn clock_set_back_across_the_restore_point_is_rejected() {
 #[test]
 fn a_marker_without_a_time_is_kept_unless_it_ends_an_ongoing_transaction() {
     let undated = || marker(Timestamp::NONE.get() - AT);
-    let epochs = BTreeMap::from([(PRODUCER.id, PRODUCER.epoch)]);
-    let ongoing = || Evidence { ongoing: Some(&epochs), ..evidence() };
     assert_kept_batches(evidence(), &[transactional(-9), undated(), plain(1, 1)], 2);
     assert_kept_batches(evidence(), &[plain(1, -9), transactional(1), undated()], 1);
-    assert_kept_batches(ongoing(), &[transactional(-9), undated(), plain(1, 1)], 1);
-    assert_kept_batches(ongoing(), &[transactional(-9), undated(), transactional(-1)], 3);
+    // Only in version 1 does the previous transaction have the same epoch.
+    for (version, ambiguous) in [(TransactionVersion::V1, Some(1)), (TransactionVersion::V2, None)]
+    {
+        let all = BTreeMap::from([(PRODUCER.id, Ongoing { epoch: PRODUCER.epoch, version })]);
+        let ambiguous_marker = |batches: &[Vec<u8>], kept| {
+            let end =
+                assert_kept_batches(Evidence { ongoing: Some(&all), ..evidence() }, batches, kept);
+            end.ambiguous_marker.map(Offset::get)
+        };
+        assert_eq!(ambiguous_marker(&[transactional(-9), undated(), plain(1, 1)], 1), ambiguous);
+        assert_eq!(ambiguous_marker(&[transactional(-9), undated(), transactional(-1)], 3), None);
+        assert_eq!(ambiguous_marker(&[transactional(-9), plain(1, 1), undated()], 1), None);
+    }
+}
+
+#[test]
+fn a_marker_with_the_time_of_a_repair_is_refuted_by_a_later_batch() {
+    let repaired = || marker_of(0, 60_000);
+    for epoch in [0, 1] {
+        let log = [transactional(-9), repaired(), transactional(-8), repaired(), plain(1, -7)];
+        let with = |rest: &[Vec<u8>]| [&log[..], rest].concat();
+        assert_kept_batches(evidence(), &with(&[marker_of(epoch, -6), plain(1, 1)]), 6);
+        assert_kept_batches(evidence(), &with(&[marker_of(epoch, 1), plain(9, -1)]), 5);
+        // Otherwise it may be a coordinator's, and the timestamps that disagree are reported.
+        let end = assert_kept_batches(evidence(), &with(&[marker_of(epoch, 60_001)]), 1);
+        assert_eq!(end.discarded_earlier, 2);
+    }
 }
