@@ -305,7 +305,10 @@ pub(super) fn plan(
     specs: Vec<TopicSpec>,
 ) -> Vec<TopicPlan> {
     let (unique, duplicates) = deduplicate(specs);
-    let requested: usize = unique.iter().map(|spec| requested_partitions(rules, spec)).sum();
+    let counts =
+        |spec: &&TopicSpec| !duplicates.contains(&spec.name) && spec.name != CLUSTER_METADATA;
+    let requested: usize =
+        unique.iter().filter(counts).map(|spec| requested_partitions(rules, spec)).sum();
     let check = |spec: TopicSpec| {
         let result = if duplicates.contains(&spec.name) {
             Err(CreateTopicError::Duplicate)

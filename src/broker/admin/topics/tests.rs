@@ -78,6 +78,13 @@ fn outcomes_are_in_request_order() {
 }
 
 #[test]
+fn duplicate_and_prohibited_topics_do_not_count_towards_the_partitions_of_a_request() {
+    let huge = ["twice", "twice", "__cluster_metadata"].map(|name| spec(name, i32::MAX));
+    let outcomes = plan(&image(&[]), [vec![spec("small", 1)], huge.to_vec()].concat());
+    assert!(outcomes[0].1.is_none());
+}
+
+#[test]
 fn creating_two_billion_partitions_is_rejected_before_allocating() {
     let outcomes = plan(&image(&[]), vec![spec("huge", i32::MAX), spec("small", 1)]);
     assert!(
