@@ -161,7 +161,13 @@ fn check_epoch(
     let owns_only_assigned = || match &request.topic_partitions {
         None => false,
         Some(owned) => {
+            // As in Kafka, a topic counts even if it is listed without partitions.
+            let mut empty = owned.iter().filter(|topic| topic.partitions.is_empty());
             partitions::owned_partitions(owned).all(|at| contains(&current.assigned, at))
+                && empty.all(|topic| {
+                    partitions::topics(&current.assigned)
+                        .any(|id| id.to_bytes() == *topic.topic_id.as_bytes())
+                })
         }
     };
     let is_known = received == JOIN_EPOCH

@@ -127,6 +127,16 @@ fn previous_epoch_is_accepted_after_a_lost_response() {
         fenced,
         "it owns a partition that is not assigned to it"
     );
+    let mut request = before.owning();
+    let topics = request.topic_partitions.as_mut().expect("it lists its partitions");
+    topics[0].partitions.clear();
+    assert_eq!(fixture.send(request.clone()).member_epoch, 3);
+    request
+        .topic_partitions
+        .iter_mut()
+        .flatten()
+        .for_each(|topic| topic.topic_id = Default::default());
+    assert_eq!(fixture.error(request), fenced, "it lists a topic that is not assigned to it");
     let older = Consumer { epoch: 7, ..a.clone() };
     assert_eq!(fixture.error(older.owning()), fenced, "no such epoch yet");
     assert_eq!(fixture.send(a.owning()).member_epoch, 3, "the current epoch is still accepted");
