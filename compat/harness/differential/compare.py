@@ -48,10 +48,14 @@ class Comparison:
         self.directories = directories
         self.is_foreign, self.named, self.is_mangled = None, frozenset(), False
         """What to leave out of answers, and what was asked for by name."""
+        self.split_topics = ()
+        """The arrays of this response in which the partitions of a topic may be spread over several elements."""
 
     def differences(self, exchange):
         answers = [exchange.answers[side] for side in SIDES]
         self.named, self.is_mangled = frozenset(texts(exchange.request.value)), exchange.request.mangle is not None
+        is_offset_fetch = exchange.request.name.startswith("OffsetFetch ")
+        self.split_topics = ("Topics[]", "Groups[].Topics[]") if is_offset_fetch else ("Responses[]",)
         if not all(isinstance(answer, dict) for answer in answers):
             kinds = [answer if isinstance(answer, str) else f"answers{self.first_error(answer)}" for answer in answers]
             return [] if kinds[0] == kinds[1] else [Difference("", *(kind[:200] for kind in kinds))]
@@ -104,7 +108,7 @@ class Comparison:
         sides = {}
         for side, elements in ((KAFKA, kafka), (HIGHWATER, highwater)):
             sides[side] = {}
-            for element in self.together(side, elements) if path == "Responses[]" else elements:
+            for element in self.together(side, elements) if path in self.split_topics else elements:
                 if not self.is_foreign(element, self.named):
                     sides[side].setdefault(self.identity(side, element), []).append(element)
         unpaired = {side: [] for side in SIDES}
@@ -126,7 +130,7 @@ class Comparison:
             yield Difference(path, "missing", self.element(element))
 
     def together(self, side, topics):
-        """Fetch answers name a topic anew where another came in between: which do is a matter of order."""
+        """Fetch names a topic again where another came in between, and Kafka's OffsetFetch where its request does."""
         found = {}
         for topic in topics:
             known = found.setdefault(self.identity(side, topic), topic)
