@@ -179,7 +179,7 @@ impl Repair<'_> {
             };
             if let Some(count @ 1..) = firings.as_ref().map(LostFirings::found) {
                 self.print_line(&format!(
-                    "    {count} records were found in their targets, and will not fire again"
+                    "    records that are in their targets, and will not fire again: {count}"
                 ))?;
             }
             if !self.arguments.execute || self.arguments.strategy().is_none() {

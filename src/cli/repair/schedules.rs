@@ -4,14 +4,14 @@ use std::io;
 use std::sync::Arc;
 
 use highwater_broker::{Broker, StoredLog};
-use highwater_config::Delivery;
+use highwater_config::{DELIVERY_TARGET, may_have_schedules};
 use highwater_env::{FileSystem, Overlay};
 use highwater_log::repair::{LostFirings, Survey, survey};
 use highwater_log::schedule::firing_log::Target;
 use highwater_metadata::ConfigResource;
-use highwater_types::{TopicName, TopicPartition};
+use highwater_types::TopicPartition;
 
-/// Returns `None` if `source` is not a schedule partition, and fails if `plan` cannot record what
+/// Returns `None` if `source` has no scheduled records, and fails if `plan` cannot record what
 /// was found. Blocks.
 pub(super) fn find_lost_firings(
     disk: &Arc<dyn FileSystem>,
@@ -21,9 +21,10 @@ pub(super) fn find_lost_firings(
 ) -> io::Result<Option<LostFirings>> {
     let image = broker.metadata.image();
     let overrides = image.overrides(&ConfigResource::Topic(source.name.topic.clone()));
-    let delivery = Delivery::of(&overrides);
-    let Some(settings) = delivery.schedule() else { return Ok(None) };
-    let default_target = settings.target.as_ref().map(TopicName::as_str);
+    if !may_have_schedules(&overrides) {
+        return Ok(None);
+    }
+    let default_target = overrides.get(DELIVERY_TARGET).map(|name| name.trim());
     let mut firings = LostFirings::read(disk.as_ref(), source.name.clone(), &plan)?;
     for log in broker.partitions.stored_logs() {
         let TopicPartition { topic, partition } = log.name.clone();

@@ -2,7 +2,8 @@
 //! targets. Without an outcome or an intent, the scheduler would fire those records again.
 //!
 //! A new outcome has the time of its newest copy, and takes an offset of the loss that covers that
-//! time. A point-in-time restore therefore never keeps it without its copies.
+//! time. A point-in-time restore therefore never keeps it without its copies. It can keep
+//! copies without their outcome, so the lost intent of a remaining outcome is written again too.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::io;
@@ -42,6 +43,8 @@ struct Loss {
     began: Timestamp,
     /// The records that were fired since, and before the next loss began.
     copies: Vec<FiredCopy>,
+    /// The lost intents of the outcomes that follow it.
+    intents: Vec<Intent>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -56,7 +59,12 @@ struct FiredCopy {
 impl LostFirings {
     /// Reads what `plan` keeps of the schedule partition `source`. Blocks.
     pub fn read(files: &dyn FileSystem, source: TopicPartition, plan: &Survey) -> io::Result<Self> {
-        let loss = |offsets| Loss { offsets, began: Timestamp::NONE, copies: Vec::new() };
+        let loss = |offsets| Loss {
+            offsets,
+            began: Timestamp::NONE,
+            copies: Vec::new(),
+            intents: Vec::new(),
+        };
         let mut search = Self {
             source,
             losses: plan.lost_offsets().into_iter().map(loss).collect(),
@@ -77,7 +85,7 @@ impl LostFirings {
             if header.is_control()
                 && let Control::Event(event) = Control::of(header, batch.bytes())?
             {
-                search.apply(event);
+                search.apply(event, next.checked_sub(1));
             }
             Ok(())
         })?;
@@ -125,7 +133,7 @@ impl LostFirings {
         self.losses.iter().map(|loss| loss.copies.len()).sum()
     }
 
-    /// Adds the outcomes to the plan that was read. Must follow [`Survey::decide`].
+    /// Adds the events to the plan that was read. Must follow [`Survey::decide`].
     pub fn add_to(&self, plan: &mut Survey) -> io::Result<()> {
         let mut unplaced = Vec::new();
         let findings = plan.findings.iter_mut().filter(|finding| finding.loses_records());
@@ -148,6 +156,14 @@ impl LostFirings {
         }
         // An outcome has no effect on a record whose commit marker comes after it.
         plan.commit_early();
+        let findings = plan.findings.iter_mut().filter(|finding| finding.loses_records());
+        for (finding, loss) in findings.zip(&self.losses) {
+            let free = last_free_offsets(finding, loss.intents.len());
+            for (intent, offset) in loss.intents.iter().zip(free) {
+                let batch = Event::Intent(intent.clone()).to_batch(Timestamp::NONE)?;
+                finding.events.insert(offset, batch);
+            }
+        }
         Ok(())
     }
 
@@ -159,9 +175,7 @@ impl LostFirings {
         let mut outcomes: Vec<_> =
             groups.into_iter().flat_map(|group| group.chunks(OUTCOME_RECORDS_MAX)).collect();
         outcomes.sort_by_cached_key(|copies| newest(copies));
-        let lost = (finding.offsets.start.get()..finding.offsets.end.get()).map(Offset::new);
-        let free: Vec<_> =
-            lost.rev().filter(|offset| finding.is_free(*offset)).take(outcomes.len()).collect();
+        let free = last_free_offsets(finding, outcomes.len());
         if free.len() < outcomes.len() {
             return Ok(false);
         }
@@ -182,13 +196,20 @@ impl LostFirings {
         self.topics.extend(deliver.topic.map(str::to_owned));
     }
 
-    fn apply(&mut self, event: Event) {
+    /// `last_loss` is the index of the loss before the event.
+    fn apply(&mut self, event: Event, last_loss: Option<usize>) {
         match event {
             Event::Intent(intent) => self.in_doubt.push(intent),
             Event::Outcome { target, fired } => {
-                settle_intent(&mut self.in_doubt, &target, &fired);
                 self.topics.insert(target.topic.to_string());
                 fired.iter().for_each(|(offset, _)| _ = self.unfired.remove(offset));
+                if !settle_intent(&mut self.in_doubt, &target, &fired)
+                    && let Some(search_from) = fired.iter().map(|(_, copy)| *copy).min()
+                    && let Some(loss) = last_loss
+                {
+                    let offsets = fired.iter().map(|(origin, _)| *origin).collect();
+                    self.losses[loss].intents.push(Intent { target, search_from, offsets });
+                }
             }
             Event::Expired(offsets) => {
                 offsets.iter().for_each(|offset| _ = self.unfired.remove(offset))
@@ -213,4 +234,10 @@ impl LostFirings {
         let position = later.iter().rposition(|loss| loss.began <= copy.time).unwrap_or(0);
         later.get_mut(position).expect("every unfired record precedes a loss").copies.push(copy);
     }
+}
+
+/// At most `count` of them, the highest first.
+fn last_free_offsets(finding: &Finding, count: usize) -> Vec<Offset> {
+    let lost = (finding.offsets.start.get()..finding.offsets.end.get()).map(Offset::new);
+    lost.rev().filter(|offset| finding.is_free(*offset)).take(count).collect()
 }

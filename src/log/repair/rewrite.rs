@@ -19,6 +19,7 @@ use highwater_types::{LeaderEpoch, Offset, Timestamp, TransactionMarker};
 use super::{Finding, Kind, MISSING_OFFSETS_MAX, SEGMENT_OFFSETS_MAX, Survey};
 use crate::leader_epochs::LeaderEpochCache;
 use crate::loss::{empty_batch, encode};
+use crate::schedule;
 use crate::segment::{FileKind, Suffix, file_name};
 use crate::write::append::LEADER_EPOCH_CHECKPOINT;
 
@@ -45,6 +46,10 @@ impl Survey {
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
         let placeholders = Placeholders { epochs: self.leader_epochs(files)?, now };
+        if !self.lost_offsets().is_empty() {
+            // The index of a schedule partition must not remember what its log has lost.
+            files.remove_if_there(&self.directory.join(schedule::CHECKPOINT_FILE))?;
+        }
         self.invalidate_transaction_state(files)?;
         let mut saved = Vec::new();
         for base in self.discarded.iter().rev() {

@@ -73,19 +73,17 @@ pub fn may_be_fired(header: &BatchHeader) -> bool {
 }
 
 /// Removes the intent that an outcome closes. An earlier one for the same target has lost its
-/// outcome in a repair, and stays in doubt.
+/// outcome in a repair, and stays in doubt. Returns false if there is no such intent.
 pub(crate) fn settle_intent(
     intents: &mut Vec<Intent>,
     target: &Target,
     fired: &[(Offset, Offset)],
-) {
+) -> bool {
     let is_its_intent = |intent: &Intent| {
         intent.target == *target
             && fired.first().is_none_or(|(offset, _)| intent.offsets.contains(offset))
     };
-    if let Some(at) = intents.iter().rposition(is_its_intent) {
-        intents.remove(at);
-    }
+    intents.iter().rposition(is_its_intent).map(|at| intents.remove(at)).is_some()
 }
 
 impl Event {

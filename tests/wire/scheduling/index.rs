@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use highwater::env::SeededRandom;
 use highwater::log::scan::scan;
 
-use super::schedule::{begin, end};
-use super::{Fixture, HOUR_MS, MINUTE_MS, SCHEDULE, run};
+use super::schedule::{begin, delete_records, end};
+use super::{Fixture, HOUR_MS, MINUTE_MS, SCHEDULE, run, wait_until};
 use crate::support::scheduling::Message;
 use crate::support::simulated_disk::below;
 
@@ -104,6 +104,74 @@ fn no_record_fires_again_after_the_repair_of_its_commit_marker() {
 }
 
 #[test]
+fn deleting_a_copy_right_after_a_restart_does_not_fire_it_again() {
+    // The scheduler replays these before it learns that a firing is in doubt.
+    const BACKLOG: i64 = 15_000;
+    let fixture = Fixture::with_timers();
+    fixture.send("timers", &Vec::from_iter((0..BACKLOG).map(|n| Message::after(HOUR_MS, n))));
+    fixture.send("timers", &[Message::after(0, "due")]);
+    wait_until(|| fixture.offsets("timers")[1] == BACKLOG + 3);
+    repair_batches(&fixture, 3..4, "--drop-damaged");
+    assert_eq!(delete_records(&fixture, "orders", 1), 0);
+    fixture.advance(1);
+    assert_eq!(fixture.offsets("orders"), [1, 1]);
+}
+
+#[test]
+fn a_repair_finds_the_firings_of_a_topic_whose_schedule_mode_is_off() {
+    let fixture = Fixture::with_timers();
+    fixture.send("timers", &[Message::after(1, "a")]);
+    fixture.advance(1);
+    assert_eq!(fixture.configure("timers", SCHEDULE.0, "immediate"), 0);
+    repair_batches(&fixture, 1..3, "--drop-damaged");
+    assert_eq!(fixture.configure("timers", SCHEDULE.0, SCHEDULE.1), 0);
+    fixture.send("timers", &[Message::after(1, "b")]);
+    wait_until(|| {
+        fixture.advance(1);
+        fixture.values("orders").len() > 1
+    });
+    assert_eq!(fixture.values("orders"), ["a", "b"]);
+}
+
+#[test]
+fn a_record_whose_cancellation_is_lost_fires_even_if_a_checkpoint_has_it() {
+    let fixture = Fixture::with_timers();
+    fixture.send("timers", &[Message::after(HOUR_MS, "a").with("x-schedule-id", "a")]);
+    fixture.send("timers", &[Message::cancel("a")]);
+    fixture.send("timers", &[Message::after(HOUR_MS, "b")]);
+    checkpoint(&fixture);
+    repair_batches(&fixture, 1..2, "--drop-damaged");
+    fixture.advance(HOUR_MS);
+    assert_eq!(fixture.values("orders"), ["a", "b"]);
+}
+
+#[test]
+fn a_repaired_intent_protects_a_firing_whose_outcome_is_discarded() {
+    let fixture = Fixture::with_timers();
+    fixture.send("timers", &[Message::after(1, "a")]);
+    fixture.advance(1);
+    repair_batches(&fixture, 1..2, "--drop-damaged");
+    fixture.broker.stop().unwrap();
+    // As in a restore to the time of the copy.
+    let data = fixture.broker.data_dir();
+    let path = data.join("timers-0/00000000000000000000.log");
+    let bytes = fs::read(&path).unwrap();
+    fs::write(path, &bytes[..scan(&bytes).nth(2).unwrap().0]).unwrap();
+    for name in ["recovery-point-offset-checkpoint", "replication-offset-checkpoint"] {
+        fs::remove_file(data.join(name)).unwrap();
+    }
+    for entry in fs::read_dir(data.join("timers-0")).unwrap().map(Result::unwrap) {
+        if entry.path().extension().is_some_and(|kind| kind != "log" && kind != "metadata") {
+            fs::remove_file(entry.path()).unwrap();
+        }
+    }
+    fixture.broker.restart().unwrap();
+    fixture.send("timers", &[Message::after(1, "b")]);
+    fixture.advance(1);
+    assert_eq!(fixture.values("orders"), ["a", "b"]);
+}
+
+#[test]
 fn a_repair_ignores_what_a_deleted_topic_of_the_same_name_has_fired() {
     let fixture = Fixture::with_timers();
     fixture.send("timers", &[Message::after(1, "old")]);
@@ -126,7 +194,6 @@ fn repair_batches(fixture: &Fixture, damaged: Range<usize>, strategy: &str) {
     let ends: Vec<_> = scan(&bytes).map(|(start, batch)| start + batch.bytes().len()).collect();
     ends[damaged].iter().for_each(|end| bytes[end - 1] ^= 1);
     fs::write(path, bytes).unwrap();
-    index_files(data).iter().for_each(|path| fs::remove_file(path).unwrap());
     run(&format!("repair {} {strategy} --execute", data.display())).unwrap();
     fixture.broker.restart().unwrap();
 }

@@ -321,6 +321,15 @@ fn a_missing_target_blocks_only_its_own_records_and_shows_in_health() {
     assert_eq!(fixture.metric("highwater_schedule_blocked_targets"), 0.0);
 }
 
+/// Returns the error code.
+pub(super) fn delete_records(fixture: &Fixture, topic: &str, before: i64) -> i16 {
+    let partition = DeleteRecordsPartition::default().with_offset(before);
+    let topic =
+        DeleteRecordsTopic::default().with_name(topic_name(topic)).with_partitions(vec![partition]);
+    let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
+    fixture.connect().call(2, &request).unwrap().topics[0].partitions[0].error_code
+}
+
 #[test]
 fn neither_retention_nor_delete_records_takes_a_pending_record() {
     let fixture = Fixture::with_timers();
@@ -329,15 +338,7 @@ fn neither_retention_nor_delete_records_takes_a_pending_record() {
     {
         assert_eq!(fixture.configure("timers", key, value), 0);
     }
-    let delete_before = |offset| {
-        let partition = DeleteRecordsPartition::default().with_offset(offset);
-        let topic = DeleteRecordsTopic::default()
-            .with_name(topic_name("timers"))
-            .with_partitions(vec![partition]);
-        let request =
-            DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
-        fixture.connect().call(2, &request).unwrap().topics[0].partitions[0].error_code
-    };
+    let delete_before = |offset| delete_records(&fixture, "timers", offset);
     let padded = |delay_ms, value| Message::after(delay_ms, value).with("padding", "x".repeat(60));
     fixture.send("timers", &[padded(1, "soon")]);
     let late = fixture.send("timers", &[padded(HOUR_MS, "late")]);
