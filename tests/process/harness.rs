@@ -139,3 +139,12 @@ fn is_free(address: &str) -> bool {
     socket.set_reuse_address(true).expect("SO_REUSEADDR");
     socket.bind(&address.into()).is_ok()
 }
+
+/// Returns a time at or after everything so far, and before everything that follows.
+pub fn between_milliseconds() -> String {
+    let now = jiff::Timestamp::now().as_millisecond();
+    while jiff::Timestamp::now().as_millisecond() == now {
+        std::thread::yield_now();
+    }
+    jiff::Timestamp::from_millisecond(now).unwrap().to_string()
+}

@@ -9,12 +9,13 @@ use highwater::broker::{
 };
 use highwater::env::{Clock, ManualClock};
 use highwater::log::builder::{BatchBuilder, BatchTemplate};
-use highwater::types::{Offset, Timestamp};
+use highwater::types::{Offset, Timestamp, TransactionResult, TransactionVersion};
 
 use crate::support::batches::batch;
 use crate::support::broker::{BrokerRun, LONG_TIMEOUT, Node, RETENTION_CHECK_MS, only, values_in};
 use crate::support::gate::Gate;
 use crate::support::logs::bytes_of;
+use crate::support::transactions::Producer;
 
 /// Far more than any test needs.
 const PASSES_MAX: usize = 100_000;
@@ -210,6 +211,28 @@ async fn a_changed_retention_acts_without_a_restart() {
     run.configure("t", &[("retention.ms", "5000")]);
     run_retention_until(&run, &clock, "t", 1).await;
     assert_eq!(run.values("kept", 0, 0).await.len(), 1);
+    run.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retention_keeps_the_records_of_an_open_transaction() {
+    let (mut node, clock) = Node::with_manual_clock();
+    node.set(&[("transaction.max.timeout.ms", "2000000000")]);
+    let run = node.start();
+    for topic in ["t", "plain"] {
+        run.create(topic, 1, &[("retention.ms", "5000")]);
+    }
+    let mut producer =
+        Producer::init_with_timeout(&run, "x", TransactionVersion::V1, 2_000_000_000).await;
+    producer.add(&run, &[("t", 0)]).await;
+    producer.send_at(&run, clock.wall().get()).await;
+    run.send_value("plain", "old").await;
+    run_retention_until(&run, &clock, "plain", 1).await;
+    clock.advance_ms(10 * RETENTION_CHECK_MS);
+    run.broker.run_due_jobs();
+    assert_eq!(offset(&run, "t", OffsetQuery::Earliest).await, 0);
+    producer.end(&run, TransactionResult::Commit).await;
+    run_retention_until(&run, &clock, "t", 2).await;
     run.stop().await;
 }
 

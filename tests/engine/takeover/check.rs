@@ -7,8 +7,9 @@ use std::path::Path;
 use clap::Parser;
 use highwater::broker::DeleteRecords;
 use highwater::cli::{self, Arguments};
-use highwater::types::Offset;
+use highwater::log::builder::{BatchBuilder, BatchTemplate};
 use highwater::types::TransactionVersion::V2;
+use highwater::types::{Offset, Timestamp};
 use serde_json::{Value, json};
 
 use crate::support::broker::{LONG_TIMEOUT, Node, only};
@@ -244,4 +245,24 @@ async fn a_log_start_offset_that_startup_would_correct_is_reported() {
         node.start().stop().await;
         assert_eq!(check_json_of(&node).await["served"], true);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undecodable_coordinator_record_is_noted() {
+    let mut node = Node::new();
+    node.set(&[("transaction.state.log.num.partitions", "1")]);
+    let run = node.start();
+    Producer::init(&run, "x", V2).await;
+    run.stop().await;
+    // The key of the transactional id `x`, and a value that ends after its version.
+    let template = BatchTemplate { base_offset: Offset::new(1), ..BatchTemplate::default() };
+    let mut batch = BatchBuilder::new(template);
+    batch.append(Timestamp::new(1), Some(b"\0\0\0\x01x"), Some(b"\0\0"));
+    let path = node.path().join("__transaction_state-0/00000000000000000000.log");
+    let intact = fs::read(&path).unwrap();
+    fs::write(&path, [intact.clone(), batch.build().unwrap()].concat()).unwrap();
+    let report = tokio::task::block_in_place(|| check_json(node.path()));
+    fs::write(&path, intact).unwrap();
+    let note = "__transaction_state-0: its coordinator skipped 1 invalid records";
+    assert!(report["notes"].to_string().contains(note), "{report:#}");
 }

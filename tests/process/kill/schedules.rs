@@ -138,3 +138,49 @@ fn a_backup_taken_while_firing_neither_repeats_nor_loses_a_record() {
         Broker::start(Path::new(&restored)).assert_fires_exactly(1, RECORDS);
     }
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn idle_indexes_keep_only_a_sixteenth_of_the_descriptors() {
+    const SOURCES: i32 = 20;
+    let data = DataDirectories::one();
+    let connect = |process: &Process| Connection::open(&process.address().to_string(), TIMEOUT);
+    let send_to_all = |process: &Process, messages: &[Message]| {
+        let mut connection = connect(process).unwrap();
+        for partition in 0..SOURCES {
+            let batch = encode(messages, BatchTemplate::default());
+            let request = crate::support::requests::produce_batch("timers", partition, batch);
+            let response = connection.call(9, &request).unwrap();
+            assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+        }
+    };
+    let wait_until = |holds: &dyn Fn() -> bool| {
+        let started = Instant::now();
+        while !holds() {
+            assert!(started.elapsed() < TIMEOUT);
+        }
+    };
+    // With this budget, each partition writes its index at once.
+    let mut process = Process::start(data.path(), &[("HIGHWATER_MEMORY_BYTES", "16MiB")]);
+    let timers = "timers --set highwater.delivery.mode=schedule --set highwater.delivery.target.topic=orders";
+    for topic in ["orders", &format!("{timers} --partitions {SOURCES}")] {
+        let words = format!("topic create {topic} --broker {}", process.address());
+        run_command(&words.split(' ').collect::<Vec<_>>(), "");
+    }
+    let pending = |id| Message::after(3_600_000, id).with("x-schedule-id", id);
+    send_to_all(&process, &(0..500).map(pending).collect::<Vec<_>>());
+    let checkpoint = |index| data.path().join(format!("timers-{index}/schedule-index.state"));
+    wait_until(&|| (0..SOURCES).all(|index| checkpoint(index).exists()));
+    process.stop_and_read_log();
+
+    // Replacing a record reads the index.
+    let process = Process::start_with_descriptors(data.path(), 256);
+    send_to_all(&process, &[Message::after(0, "now").with("x-schedule-id", 0)]);
+    let mut broker = Broker { connection: connect(&process).unwrap(), process };
+    broker.wait_for(SOURCES as u64 - 1);
+    wait_until(&|| {
+        let descriptors = std::fs::read_dir(format!("/proc/{}/fd", broker.process.id())).unwrap();
+        let paths = descriptors.filter_map(|entry| entry.ok()?.path().read_link().ok());
+        paths.filter(|path| path.to_string_lossy().contains("schedule-index")).count() <= 256 / 16
+    });
+}

@@ -8,7 +8,7 @@ use kafka_protocol::messages::{MetadataRequest, ShareAcknowledgeRequest};
 use uuid::Uuid;
 
 use super::share_delivery::connect;
-use crate::harness::{BrokerProcess, TIMEOUT, create_topic, free_address};
+use crate::harness::{BrokerProcess, TIMEOUT, between_milliseconds, create_topic, free_address};
 use crate::support::batches::batch;
 use crate::support::data_directories::DataDirectories;
 use crate::support::raw::Connection;
@@ -159,15 +159,6 @@ fn next_offset(address: &str, topic_id: Uuid) -> i64 {
     let request = ShareMember::new("g", "b", topic_id, 0).fetch(1, &[]);
     let response = connect(address).call(1, &request).unwrap();
     *acquired(&response.responses[0].partitions[0])[0].0.start()
-}
-
-/// Returns a time at or after everything so far, and before everything that follows.
-fn between_milliseconds() -> String {
-    let now = jiff::Timestamp::now().as_millisecond();
-    while jiff::Timestamp::now().as_millisecond() == now {
-        std::thread::yield_now();
-    }
-    jiff::Timestamp::from_millisecond(now).unwrap().to_string()
 }
 
 fn highwater(arguments: &[&str]) {

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::*;
-use crate::streams_groups::{describe, join};
+use crate::streams_groups::{HEARTBEAT, describe, join, send};
 
 const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
 
@@ -32,5 +32,29 @@ async fn internal_topics_are_created_and_described_with_the_rights_of_the_caller
     let hidden = describe(&mut cluster.tenant, NAME).await;
     assert_eq!(hidden["ErrorCode"], TOPIC_AUTHORIZATION_FAILED);
     assert!(hidden["Topology"].is_null());
+    cluster.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_with_an_older_topology_needs_the_rights_on_that_of_the_group() {
+    let request = |member: &str, epoch: i32, source: &str| {
+        let subtopology = json!({"SubtopologyId": "0", "SourceTopics": [source]});
+        json!({
+            "GroupId": NAME, "MemberId": member, "RebalanceTimeoutMs": 60_000, "ProcessId": member,
+            "Topology": {"Epoch": epoch, "Subtopologies": [subtopology]},
+            "ActiveTasks": [], "StandbyTasks": [], "WarmupTasks": [],
+        })
+    };
+    let mut cluster = Cluster::start().await;
+    let joined = send(&mut cluster.admin, HEARTBEAT, &request("admin", 1, "hidden")).await;
+    assert_eq!(joined["ErrorCode"], 0, "{joined}");
+    cluster.grant(&[(READ, GROUP), (DESCRIBE, TOPIC)]).await;
+    let refused = send(&mut cluster.tenant, HEARTBEAT, &request("tenant", 0, NAME)).await;
+    assert_eq!(refused["ErrorCode"], TOPIC_AUTHORIZATION_FAILED);
+    assert!(!refused.to_string().contains("hidden"), "{refused}");
+
+    cluster.create(vec![acl(TENANT_HOST, (DESCRIBE, TOPIC), "hidden")]).await;
+    let joined = send(&mut cluster.tenant, HEARTBEAT, &request("tenant", 0, NAME)).await;
+    assert_eq!(joined["ErrorCode"], 0, "{joined}");
     cluster.broker.stop().await;
 }

@@ -19,7 +19,7 @@ use crate::peer::{Peer, api};
 use crate::records::batch;
 use crate::support::streams_schema::Schema;
 
-const HEARTBEAT: i16 = 88;
+pub(crate) const HEARTBEAT: i16 = 88;
 const DESCRIBE: i16 = 89;
 const UPDATE_FEATURES: i16 = 57;
 const UNSUPPORTED_VERSION: i16 = 35;
@@ -28,7 +28,7 @@ const HANG_GUARD: Duration = Duration::from_secs(25);
 
 const NO_DELAY: (&str, &str) = ("group.streams.initial.rebalance.delay.ms", "0");
 
-async fn send(peer: &mut Peer, key: i16, request: &Value) -> Value {
+pub(crate) async fn send(peer: &mut Peer, key: i16, request: &Value) -> Value {
     let body = Schema::request(key, 1).encode(request);
     let response = peer.round_trip(api(key), 1, &body).await.expect("a response");
     Schema::response(key, 1).decode(&response).unwrap().0

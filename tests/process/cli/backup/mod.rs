@@ -1,6 +1,7 @@
 //! `highwater backup` and `highwater restore` on directories written by Apache Kafka, including
 //! interrupted runs and damaged archives.
 
+mod access;
 mod sources;
 
 use std::collections::{BTreeMap, BTreeSet};
