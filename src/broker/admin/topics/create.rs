@@ -310,12 +310,12 @@ pub(super) fn plan(
     let requested: usize =
         unique.iter().filter(counts).map(|spec| requested_partitions(rules, spec)).sum();
     let check = |spec: TopicSpec| {
-        let result = if duplicates.contains(&spec.name) {
+        let result = if requested > BATCH_RECORDS_MAX {
+            Err(CreateTopicError::TooManyPartitions)
+        } else if duplicates.contains(&spec.name) {
             Err(CreateTopicError::Duplicate)
         } else if spec.name == CLUSTER_METADATA {
             Err(CreateTopicError::Prohibited)
-        } else if requested > BATCH_RECORDS_MAX {
-            Err(CreateTopicError::TooManyPartitions)
         } else {
             plan_one(rules, placer, &spec)
         };

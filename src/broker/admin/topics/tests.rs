@@ -86,7 +86,8 @@ fn duplicate_and_prohibited_topics_do_not_count_towards_the_partitions_of_a_requ
 
 #[test]
 fn creating_two_billion_partitions_is_rejected_before_allocating() {
-    let outcomes = plan(&image(&[]), vec![spec("huge", i32::MAX), spec("small", 1)]);
+    let small = ["small", "twice", "twice", "__cluster_metadata"].map(|name| spec(name, 1));
+    let outcomes = plan(&image(&[]), [vec![spec("huge", i32::MAX)], small.to_vec()].concat());
     assert!(
         outcomes
             .iter()
