@@ -3,7 +3,9 @@
 from .batches import TRANSACTIONAL
 from .left_behind import of_session
 from .odd import deleted
-from .world import HIGHWATER, KAFKA, Member, Pair, Session, Topic
+from .requests import Request
+from .wire import CLOSED
+from .world import HIGHWATER, KAFKA, Member, Pair, Session, Topic, World
 
 
 def learn(world, exchange):
@@ -11,6 +13,17 @@ def learn(world, exchange):
     how = LEARNT.get(request.api.name)
     if how and all(isinstance(answer, dict) for answer in answers.values()) and not request.mangle:
         how(world, request, answers[KAFKA], answers[HIGHWATER])
+    elif how is produced and request.value["Acks"] == 0 and answers[KAFKA] == CLOSED and not request.mangle:
+        refused_without_response(world, request)
+
+
+def refused_without_response(world: World, request: Request) -> None:
+    """With acks=0, a broker reports an error by closing the connection."""
+    names = {topic.id: topic.name for topic in world.topics}
+    for topic in request.value["TopicData"] or ():
+        for part in topic["PartitionData"] or ():
+            if hasattr(part["Records"], "records") and part["Records"].attributes & TRANSACTIONAL:
+                entered(world, part["Records"], (names.get(topic.get("TopicId"), topic.get("Name")), part["Index"]), True)
 
 
 def created(world, request, kafka, highwater):
