@@ -71,7 +71,7 @@ fn disabling_needs_consent_and_then_deletes_the_remote_segments() {
 
 #[test]
 fn disabling_waits_for_the_records_that_retention_must_keep() {
-    let mut node = Node::simulated().started();
+    let mut node = Node::simulated();
     node.create(TIERED);
     node.produce_in_transaction(7, 0..10);
     node.settle();

@@ -94,6 +94,7 @@ impl Node {
 
     /// Has no store unless `more` names one.
     pub fn start_with(&mut self, more: &[(&str, &str)]) -> Result<(), String> {
+        assert!(self.process.is_none(), "two brokers would compete for the store");
         let data = self.data();
         let flags = SETTINGS.into_iter().chain([("log.dirs", data.to_str().unwrap())]);
         let flags = flags.chain(more.iter().copied());
