@@ -373,7 +373,7 @@ fn dead_letters_from_after_the_snapshot_time_are_omitted() {
     let letter = |time| {
         let mut builder = BatchBuilder::new(BatchTemplate::default());
         let headers = [(&b"__dlq.errors.group"[..], Some(&b"g"[..]))];
-        builder.append_with_headers(time, None, None, headers.into_iter());
+        builder.append_with_headers(time, None, None, headers);
         builder.build().unwrap()
     };
     let mut node = Node::new();
