@@ -3,7 +3,6 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use clap::Args;
 use highwater_app::{Preflight, StartError};
@@ -88,15 +87,13 @@ pub(super) fn without_deletions(mut settings: BrokerSettings) -> BrokerSettings 
     settings
 }
 
-/// Scans a whole log without modifying it. Returns `None` if there is no damage.
-pub(super) fn find_damage(
-    disk: &Arc<dyn FileSystem>,
-    log: &StoredLog,
-) -> io::Result<Option<Survey>> {
+/// Scans a whole log, and completes an interrupted swap on `files`. Returns `None` if there is no
+/// damage.
+pub(super) fn find_damage(files: &Overlay, log: &StoredLog) -> io::Result<Option<Survey>> {
     // A future log that startup would promote does not have this name yet.
-    if disk.stat(&log.path)?.is_none() {
+    if files.stat(&log.path)?.is_none() {
         return Ok(None);
     }
-    let found = survey(&Overlay::new(Arc::clone(disk)), &log.path, &log.rules)?;
+    let found = survey(files, &log.path, &log.rules)?;
     Ok(Some(found).filter(|found| !found.findings.is_empty()))
 }

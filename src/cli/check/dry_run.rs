@@ -177,7 +177,7 @@ fn read_all_logs(disk: &Arc<dyn FileSystem>, broker: &Broker) -> Vec<String> {
     for log in broker.partitions.stored_logs() {
         // A future log that the dry run has promoted has this name only on the overlay.
         let files = if matches!(disk.stat(&log.path), Ok(None)) { &broker.env.files } else { disk };
-        let findings = match find_damage(files, &log) {
+        let findings = match find_damage(&Overlay::new(Arc::clone(files)), &log) {
             Ok(found) => {
                 found.iter().flat_map(|log| &log.findings).map(ToString::to_string).collect()
             }

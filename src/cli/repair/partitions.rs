@@ -138,7 +138,8 @@ impl Repair<'_> {
 
     fn repair_stored_log(&mut self, log: &StoredLog, broker: &Broker) -> Result<(), CommandError> {
         let lost_start = broker.partitions.lost_start(log);
-        let found = find_damage(&self.files, log).transpose();
+        let files = Overlay::new(Arc::clone(&self.files));
+        let found = find_damage(&files, log).transpose();
         if lost_start.is_none() && found.is_none() {
             return Ok(());
         }
@@ -149,7 +150,7 @@ impl Repair<'_> {
             self.print_line("  --drop-damaged and --truncate accept that loss")?;
         }
         match found {
-            Some(Ok(found)) => self.remove_damage(log, broker, &found, lost_start),
+            Some(Ok(found)) => self.remove_damage(log, broker, &files, &found, lost_start),
             Some(Err(error)) => self.print_line(&format!("  cannot be repaired: {error}")),
             None if self.arguments.execute && self.arguments.strategy().is_some() => {
                 self.finish_log(self.accept_loss(log, lost_start).map(|()| Vec::new())).map(drop)
@@ -162,6 +163,7 @@ impl Repair<'_> {
         &mut self,
         log: &StoredLog,
         broker: &Broker,
+        files: &Overlay,
         found: &Survey,
         lost_start: Option<Range<Offset>>,
     ) -> Result<(), CommandError> {
@@ -173,7 +175,7 @@ impl Repair<'_> {
             let decisions = Decisions::of(&plan, &log.name, broker, self.arguments);
             self.print_plan(strategy, &plan, gap, &decisions)?;
             decisions.apply_to(&mut plan);
-            let firings = match find_lost_firings(&self.files, broker, log, plan) {
+            let firings = match find_lost_firings(files, broker, log, plan) {
                 Ok(firings) => firings,
                 Err(error) => return self.print_line(&format!("  cannot be repaired: {error}")),
             };

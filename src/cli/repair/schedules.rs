@@ -1,7 +1,6 @@
 //! Searches the targets of a schedule partition for the firings that its repair would forget.
 
 use std::io;
-use std::sync::Arc;
 
 use highwater_broker::{Broker, StoredLog};
 use highwater_config::{DELIVERY_TARGET, may_have_schedules};
@@ -12,9 +11,9 @@ use highwater_metadata::ConfigResource;
 use highwater_types::TopicPartition;
 
 /// Returns `None` if `source` has no scheduled records, and fails if `plan` cannot record what
-/// was found. Blocks.
+/// was found. `files` is the overlay that `plan` was surveyed on. Blocks.
 pub(super) fn find_lost_firings(
-    disk: &Arc<dyn FileSystem>,
+    files: &Overlay,
     broker: &Broker,
     source: &StoredLog,
     mut plan: Survey,
@@ -25,17 +24,16 @@ pub(super) fn find_lost_firings(
         return Ok(None);
     }
     let default_target = overrides.get(DELIVERY_TARGET).map(|name| name.trim());
-    let mut firings = LostFirings::read(disk.as_ref(), source.name.clone(), &plan)?;
+    let mut firings = LostFirings::read(files, source.name.clone(), &plan)?;
     for log in broker.partitions.stored_logs() {
         let TopicPartition { topic, partition } = log.name.clone();
         if firings.may_have_fired_into(topic.as_str(), default_target)
             && let Some(topic_id) = image.topic(topic.as_str()).map(|topic| topic.id)
-            && disk.stat(&log.path)?.is_some()
+            && files.stat(&log.path)?.is_some()
         {
-            let files = Overlay::new(Arc::clone(disk));
             let target = Target { topic_id, topic, partition };
-            survey(&files, &log.path, &log.rules)
-                .and_then(|surveyed| firings.search(&files, target, &surveyed))
+            survey(files, &log.path, &log.rules)
+                .and_then(|surveyed| firings.search(files, target, &surveyed))
                 .map_err(|error| {
                     io::Error::other(format!("its target {} cannot be read: {error}", log.name))
                 })?;

@@ -12,15 +12,14 @@ use std::ops::Range;
 use highwater_env::FileSystem;
 use highwater_records::batch::BatchHeader;
 use highwater_records::record::Record;
-use highwater_types::{Offset, Timestamp, TopicPartition};
+use highwater_types::{Offset, ProducerId, Timestamp, TopicPartition};
 
 use super::{Finding, Survey};
-use crate::schedule::firing_log::{Control, Event, Intent, Target, may_be_fired, settle_intent};
+use crate::schedule::firing_log::{
+    Control, Event, Intent, ROUND_RECORDS_MAX, Target, may_be_fired, settle_intent,
+};
 use crate::schedule::headers::{Instruction, Provenance};
 use crate::schedule::reading::for_each_record;
-
-/// No round has more records, so the new outcomes need no more offsets than the lost ones had.
-const OUTCOME_RECORDS_MAX: usize = 4096;
 
 /// The search for records that have fired although the repaired log would not say so.
 #[doc(hidden)]
@@ -31,6 +30,7 @@ pub struct LostFirings {
     /// The append times of the records that no remaining outcome accounts for.
     unfired: BTreeMap<Offset, Timestamp>,
     in_doubt: Vec<Intent>,
+    transactional: TransactionalRecords,
     /// The target topics that the records and the remaining outcomes name.
     topics: BTreeSet<String>,
     searched: Vec<Target>,
@@ -56,6 +56,31 @@ struct FiredCopy {
     origin: Offset,
 }
 
+/// The producer of each scheduled record in a transaction, and the offset of the first event that
+/// names the record. That event shows that the transaction was committed before it.
+#[derive(Clone, Debug, Default)]
+struct TransactionalRecords(BTreeMap<Offset, (ProducerId, Option<Offset>)>);
+
+impl TransactionalRecords {
+    fn add_event(&mut self, offset: Offset, event: &Event) {
+        let named = match event {
+            Event::Intent(Intent { offsets, .. }) | Event::Expired(offsets) => offsets.clone(),
+            Event::Outcome { fired, .. } => fired.iter().map(|(origin, _)| *origin).collect(),
+        };
+        for record in named {
+            if let Some((_, first)) = self.0.get_mut(&record) {
+                *first = Some(first.map_or(offset, |first| first.min(offset)));
+            }
+        }
+    }
+
+    fn are_named_before(&self, producer: ProducerId, records: Range<Offset>, end: Offset) -> bool {
+        self.0
+            .range(records)
+            .any(|(_, (id, event))| *id == producer && event.is_some_and(|offset| offset < end))
+    }
+}
+
 impl LostFirings {
     /// Reads what `plan` keeps of the schedule partition `source`. Blocks.
     pub fn read(files: &dyn FileSystem, source: TopicPartition, plan: &Survey) -> io::Result<Self> {
@@ -70,6 +95,7 @@ impl LostFirings {
             losses: plan.lost_offsets().into_iter().map(loss).collect(),
             unfired: BTreeMap::new(),
             in_doubt: Vec::new(),
+            transactional: TransactionalRecords::default(),
             topics: BTreeSet::new(),
             searched: Vec::new(),
         };
@@ -85,6 +111,7 @@ impl LostFirings {
             if header.is_control()
                 && let Control::Event(event) = Control::of(header, batch.bytes())?
             {
+                search.transactional.add_event(header.base_offset, &event);
                 search.apply(event, next.checked_sub(1));
             }
             Ok(())
@@ -136,6 +163,7 @@ impl LostFirings {
     /// Adds the events to the plan that was read. Must follow [`Survey::decide`].
     pub fn add_to(&self, plan: &mut Survey) -> io::Result<()> {
         let mut unplaced = Vec::new();
+        let mut transactional = self.transactional.clone();
         let findings = plan.findings.iter_mut().filter(|finding| finding.loses_records());
         for (finding, loss) in findings.zip(&self.losses) {
             unplaced.extend(&loss.copies);
@@ -143,9 +171,15 @@ impl LostFirings {
             // One outcome for each append, or else as few as possible.
             let appends = unplaced.chunk_by(|a, b| (a.target, a.time) == (b.target, b.time));
             let targets = unplaced.chunk_by(|a, b| a.target == b.target);
-            if self.place(appends.collect(), finding)? || self.place(targets.collect(), finding)? {
-                unplaced.clear();
+            let outcomes = self.place(appends.collect(), finding);
+            let Some(outcomes) = outcomes.or_else(|| self.place(targets.collect(), finding)) else {
+                continue;
+            };
+            for (offset, outcome, time) in outcomes {
+                transactional.add_event(offset, &outcome);
+                finding.events.insert(offset, outcome.to_batch(time)?);
             }
+            unplaced.clear();
         }
         if !unplaced.is_empty() {
             return Err(io::Error::other(format!(
@@ -155,7 +189,9 @@ impl LostFirings {
             )));
         }
         // An outcome has no effect on a record whose commit marker comes after it.
-        plan.commit_early();
+        plan.commit_early(|producer, records, marker| {
+            transactional.are_named_before(producer, records, marker)
+        });
         let findings = plan.findings.iter_mut().filter(|finding| finding.loses_records());
         for (finding, loss) in findings.zip(&self.losses) {
             let free = last_free_offsets(finding, loss.intents.len());
@@ -167,32 +203,38 @@ impl LostFirings {
         Ok(())
     }
 
-    /// Gives outcomes for `groups` the last free offsets. Returns false if there are too few.
-    fn place(&self, groups: Vec<&[FiredCopy]>, finding: &mut Finding) -> io::Result<bool> {
+    /// The outcomes for `groups`, at the last free offsets. Returns `None` if there are too few.
+    fn place(
+        &self,
+        groups: Vec<&[FiredCopy]>,
+        finding: &Finding,
+    ) -> Option<Vec<(Offset, Event, Timestamp)>> {
         let newest = |copies: &[FiredCopy]| {
             copies.iter().map(|copy| copy.time).fold(Timestamp::NONE, Timestamp::max)
         };
+        // No round is larger, so the new outcomes need no more offsets than the lost ones had.
         let mut outcomes: Vec<_> =
-            groups.into_iter().flat_map(|group| group.chunks(OUTCOME_RECORDS_MAX)).collect();
+            groups.into_iter().flat_map(|group| group.chunks(ROUND_RECORDS_MAX)).collect();
         outcomes.sort_by_cached_key(|copies| newest(copies));
         let free = last_free_offsets(finding, outcomes.len());
         if free.len() < outcomes.len() {
-            return Ok(false);
+            return None;
         }
-        for (copies, offset) in outcomes.into_iter().rev().zip(free) {
+        let outcome = |(copies, offset): (&[FiredCopy], Offset)| {
             let target = self.searched[copies[0].target].clone();
             let fired = copies.iter().map(|copy| (copy.origin, copy.offset)).collect();
-            finding
-                .events
-                .insert(offset, Event::Outcome { target, fired }.to_batch(newest(copies))?);
-        }
-        Ok(true)
+            (offset, Event::Outcome { target, fired }, newest(copies))
+        };
+        Some(outcomes.into_iter().rev().zip(free).map(outcome).collect())
     }
 
     fn add_record(&mut self, header: &BatchHeader, record: &Record<'_>) {
         let appended = record.timestamp(header);
         let Ok(Instruction::Deliver(deliver)) = Instruction::of(record, appended) else { return };
         self.unfired.insert(record.offset(header), appended);
+        if header.is_transactional() {
+            self.transactional.0.insert(record.offset(header), (header.producer_id, None));
+        }
         self.topics.extend(deliver.topic.map(str::to_owned));
     }
 

@@ -257,33 +257,43 @@ impl Survey {
                 failed.retain(|later| {
                     (later.producer, later.first_offset) != (producer, first_offset)
                 });
-                if next_outcome != Some(outcome) {
-                    match self.findings[number].end(producer.id, outcome) {
-                        Some((offset, marker)) => {
-                            add_later_marker(&mut self.findings[..number], offset, marker)
-                        }
-                        None => failed.extend(next_outcome.map(|_| transaction)),
-                    }
+                if next_outcome != Some(outcome) && !self.end(number, producer.id, outcome) {
+                    failed.extend(next_outcome.map(|_| transaction));
                 }
             }
         }
         failed
     }
 
-    /// Commits at each loss the transactions that a later marker would commit, as far as offsets
-    /// are free.
-    fn commit_early(&mut self) {
+    /// Commits at a loss each transaction that a later marker would commit, if `is_needed_before`
+    /// holds for its producer, its offsets and the offset of that marker, and an offset is free.
+    fn commit_early(
+        &mut self,
+        is_needed_before: impl Fn(ProducerId, Range<Offset>, Offset) -> bool,
+    ) {
         const COMMIT: TransactionResult = TransactionResult::Commit;
         for number in (0..self.findings.len()).rev() {
             for transaction in self.findings[number].undecided() {
-                if transaction.next_outcome == Some(COMMIT)
-                    && let Some((offset, marker)) =
-                        self.findings[number].end(transaction.producer.id, COMMIT)
-                {
-                    add_later_marker(&mut self.findings[..number], offset, marker);
+                let finding = &self.findings[number];
+                let producer = transaction.producer.id;
+                let offsets = transaction.first_offset..finding.offsets.start;
+                let is_too_late = |(offset, marker): &(Offset, TransactionMarker)| {
+                    marker.outcome == COMMIT && is_needed_before(producer, offsets, *offset)
+                };
+                if finding.later_marker(producer).is_some_and(is_too_late) {
+                    self.end(number, producer, COMMIT);
                 }
             }
         }
+    }
+
+    /// Ends a transaction in the finding at index `number`. Returns false if no offset is free.
+    fn end(&mut self, number: usize, producer: ProducerId, outcome: TransactionResult) -> bool {
+        let Some((offset, marker)) = self.findings[number].end(producer, outcome) else {
+            return false;
+        };
+        add_later_marker(&mut self.findings[..number], offset, marker);
+        true
     }
 
     /// The producers whose transaction the plan may leave without its marker.

@@ -13,6 +13,7 @@ use super::{Fixture, HOUR_MS, MINUTE_MS, SCHEDULE, run, wait_until};
 use crate::support::scheduling::Message;
 use crate::support::simulated_disk::below;
 
+const SEGMENT: &str = "timers-0/00000000000000000000.log";
 const CHECKPOINT: &str = "schedule-index.state";
 
 fn index_files(data: &Path) -> Vec<PathBuf> {
@@ -104,6 +105,33 @@ fn no_record_fires_again_after_the_repair_of_its_commit_marker() {
 }
 
 #[test]
+fn a_repair_does_not_split_a_transaction_that_spans_the_loss() {
+    let fixture = Fixture::with_timers();
+    let producer = begin(&fixture, "x", &[Message::after(2, "in the transaction")]);
+    fixture.send("timers", &[Message::after(HOUR_MS, "lost")]);
+    end(&fixture, &producer, true);
+    fixture.advance(2);
+    repair_batches(&fixture, 1..2, "--drop-damaged --leave-undecided");
+    let bytes = fs::read(fixture.broker.data_dir().join(SEGMENT)).unwrap();
+    let headers = scan(&bytes).map(|(_, batch)| batch.header().unwrap());
+    let markers = headers.filter(|header| header.is_control() && header.is_transactional());
+    assert_eq!(Vec::from_iter(markers.map(|header| header.base_offset.get())), [2]);
+    assert_eq!(fixture.values("orders"), ["in the transaction"]);
+}
+
+#[test]
+fn a_repair_finds_the_firings_of_a_log_with_an_interrupted_swap() {
+    let fixture = Fixture::with_timers();
+    fixture.send("timers", &[Message::after(1, "a"), Message::after(2, "b")]);
+    fixture.advance(1);
+    let path = damage_batches(&fixture, 1..3);
+    fs::rename(&path, path.with_extension("log.swap")).unwrap();
+    repair(&fixture, "--drop-damaged");
+    fixture.advance(1);
+    assert_eq!(fixture.values("orders"), ["a", "b"]);
+}
+
+#[test]
 fn deleting_a_copy_right_after_a_restart_does_not_fire_it_again() {
     // The scheduler replays these before it learns that a firing is in doubt.
     const BACKLOG: i64 = 15_000;
@@ -154,7 +182,7 @@ fn a_repaired_intent_protects_a_firing_whose_outcome_is_discarded() {
     fixture.broker.stop().unwrap();
     // As in a restore to the time of the copy.
     let data = fixture.broker.data_dir();
-    let path = data.join("timers-0/00000000000000000000.log");
+    let path = data.join(SEGMENT);
     let bytes = fs::read(&path).unwrap();
     fs::write(path, &bytes[..scan(&bytes).nth(2).unwrap().0]).unwrap();
     for name in ["recovery-point-offset-checkpoint", "replication-offset-checkpoint"] {
@@ -185,15 +213,24 @@ fn a_repair_ignores_what_a_deleted_topic_of_the_same_name_has_fired() {
     assert_eq!(fixture.values("orders"), ["old", "fired", "pending"]);
 }
 
-/// Stops the broker, damages the last byte of some batches of `timers`, and repairs the log.
 fn repair_batches(fixture: &Fixture, damaged: Range<usize>, strategy: &str) {
+    damage_batches(fixture, damaged);
+    repair(fixture, strategy);
+}
+
+/// Stops the broker, damages the last byte of some batches of `timers`, and returns their file.
+fn damage_batches(fixture: &Fixture, damaged: Range<usize>) -> PathBuf {
     fixture.broker.stop().unwrap();
-    let data = fixture.broker.data_dir();
-    let path = data.join("timers-0/00000000000000000000.log");
+    let path = fixture.broker.data_dir().join(SEGMENT);
     let mut bytes = fs::read(&path).unwrap();
     let ends: Vec<_> = scan(&bytes).map(|(start, batch)| start + batch.bytes().len()).collect();
     ends[damaged].iter().for_each(|end| bytes[end - 1] ^= 1);
-    fs::write(path, bytes).unwrap();
+    fs::write(&path, bytes).unwrap();
+    path
+}
+
+fn repair(fixture: &Fixture, strategy: &str) {
+    let data = fixture.broker.data_dir();
     run(&format!("repair {} {strategy} --execute", data.display())).unwrap();
     fixture.broker.restart().unwrap();
 }

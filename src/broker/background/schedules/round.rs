@@ -10,7 +10,7 @@ use std::sync::Arc;
 use highwater_config::ScheduleSettings;
 use highwater_env::BytePermit;
 use highwater_log::partition_of;
-use highwater_log::schedule::firing_log::Target;
+use highwater_log::schedule::firing_log::{ROUND_RECORDS_MAX, Target};
 use highwater_log::schedule::headers::{
     Instruction, PROVENANCE, is_copied, provenance_bytes, record_bytes,
 };
@@ -27,8 +27,7 @@ use super::clock::ScheduleClock;
 use super::firing::Firing;
 use crate::partition::Partition;
 
-/// The limits of a round. They bound its memory, and how long it holds a target's lock.
-const RECORDS_MAX: usize = 4096;
+/// With [`ROUND_RECORDS_MAX`], this bounds a round's memory, and how long it holds a target's lock.
 const BYTES_MAX: usize = 1 << 20;
 /// The most records of blocked targets that one round skips.
 const SKIPPED_MAX: usize = 16_384;
@@ -124,7 +123,7 @@ impl<'a> Planner<'a> {
         let mut timers = Vec::new();
         let mut bytes = 0;
         let mut skipped = 0;
-        while timers.len() < RECORDS_MAX
+        while timers.len() < ROUND_RECORDS_MAX
             && bytes < BYTES_MAX
             && skipped < SKIPPED_MAX
             && let Some(timer) = index.pop_due(now_ms)?
