@@ -1,6 +1,9 @@
 //! Identifies and validates the sender of a heartbeat. This module writes nothing, so a rejected
 //! request has no effect.
 
+use std::collections::HashSet;
+
+use highwater_types::TopicId;
 use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 
 use super::error::HeartbeatError;
@@ -162,12 +165,10 @@ fn check_epoch(
         None => false,
         Some(owned) => {
             // As in Kafka, a topic counts even if it is listed without partitions.
-            let mut empty = owned.iter().filter(|topic| topic.partitions.is_empty());
-            partitions::owned_partitions(owned).all(|at| contains(&current.assigned, at))
-                && empty.all(|topic| {
-                    partitions::topics(&current.assigned)
-                        .any(|id| id.to_bytes() == *topic.topic_id.as_bytes())
-                })
+            let topics: HashSet<_> =
+                partitions::topics(&current.assigned).map(TopicId::to_bytes).collect();
+            owned.iter().all(|topic| topics.contains(topic.topic_id.as_bytes()))
+                && partitions::owned_partitions(owned).all(|at| contains(&current.assigned, at))
         }
     };
     let is_known = received == JOIN_EPOCH

@@ -1,6 +1,6 @@
 //! Validates a heartbeat and identifies its sender. Nothing here changes any state.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
 use super::error::HeartbeatError;
 use super::messages::{HeartbeatRequest, TaskIds};
@@ -8,7 +8,7 @@ use super::topology::{self, ConfiguredTopology};
 use crate::MemberId;
 use crate::group_state::consumer::member::{JOIN_EPOCH, STATIC_LEAVE_EPOCH};
 use crate::group_state::streams::group::{Member, MemberState, StreamsGroup};
-use crate::group_state::streams::tasks::Tasks;
+use crate::group_state::streams::tasks::{Role, Tasks};
 
 /// The limit of DNS.
 const HOST_BYTES_MAX: usize = 255;
@@ -135,11 +135,18 @@ pub(super) fn find_member<'a>(
 /// member must then have nothing that it is no longer assigned.
 pub(super) fn check_epoch(
     Member { current, .. }: &Member,
-    received: i32,
+    request: &HeartbeatRequest,
     owned: Option<&Tasks>,
 ) -> Result<(), HeartbeatError> {
+    let received = request.member_epoch;
     let owns_only_assigned = || {
-        owned.is_some_and(|owned| {
+        // As in Kafka, a subtopology counts even if it is listed without partitions.
+        let subtopologies: BTreeSet<_> =
+            current.assigned.iter().map(|(role, task, _)| (role, &*task.subtopology)).collect();
+        Role::ALL.into_iter().zip(task_lists(request)).all(|(role, list)| {
+            let mut listed = list.into_iter().flatten();
+            listed.all(|tasks| subtopologies.contains(&(role, tasks.subtopology_id.as_str())))
+        }) && owned.is_some_and(|owned| {
             owned.iter().all(|(role, task, _)| current.assigned.contains(role, task))
         })
     };

@@ -59,8 +59,9 @@ pub(super) fn check(
         (None, JOIN_EPOCH) => None,
         (None, _) => return Err(HeartbeatError::UnknownStreamsGroup(id.clone())),
         (Some(group), JOIN_EPOCH) => admission::admit_join(group, request, settings.members_max)?,
-        (Some(group), epoch) => {
-            admission::check_epoch(admission::find_member(group, request)?, epoch, owned.as_ref())?;
+        (Some(group), _) => {
+            let member = admission::find_member(group, request)?;
+            admission::check_epoch(member, request, owned.as_ref())?;
             None
         }
     };

@@ -73,6 +73,21 @@ fn a_member_that_has_missed_its_assignment_gets_it_again() {
 }
 
 #[test]
+fn the_previous_epoch_is_fenced_if_an_unassigned_subtopology_is_listed_without_tasks() {
+    let mut fixture = Fixture::new(defaults(), 2);
+    let mut a = Member::new("a", "p");
+    fixture.heartbeat(&mut a);
+    fixture.shard.advance_ms(3_000);
+    assert!(fixture.send(a.request()).response.member_epoch > a.epoch);
+    a.must_report = true;
+    let empty = vec![messages::TaskIds { subtopology_id: "0".into(), partitions: Vec::new() }];
+    let as_standby = HeartbeatRequest { standby_tasks: Some(empty.clone()), ..a.request() };
+    assert_eq!(fixture.send(as_standby).response.error_code, ErrorCode::FencedMemberEpoch.number());
+    let as_active = HeartbeatRequest { active_tasks: Some(empty), ..a.request() };
+    assert_eq!(fixture.send(as_active).response.error_code, 0);
+}
+
+#[test]
 fn endpoints_are_sent_after_a_change_and_after_a_restart() {
     let mut fixture = Fixture::new(without_delays(), 1);
     let mut a = with_host("a", "a".into());
