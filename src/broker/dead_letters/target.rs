@@ -3,8 +3,10 @@
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use highwater_config::share::{check_dead_letter_name, creates_dead_letter_topics};
-use highwater_config::trim_value;
+use highwater_config::Delivery;
+use highwater_config::share::{
+    ACCEPTS_DEAD_LETTERS, accepts_dead_letters, check_dead_letter_name, creates_dead_letter_topics,
+};
 use highwater_config::{SchemaValidation, TopicSettings};
 use highwater_metadata::ChangeError;
 use highwater_metadata::ConfigResource;
@@ -17,22 +19,20 @@ use crate::admin::configs::BrokerConfigs;
 use crate::admin::topics::CreateTopicError;
 use crate::router::PartitionRef;
 
-const ENABLED: &str = "errors.deadletterqueue.group.enable";
-
 /// The configs of a dead-letter topic that the broker creates, as in Kafka.
 const CREATED_CONFIGS: [(&str, &str); 2] =
-    [(ENABLED, "true"), ("message.timestamp.type", "CreateTime")];
+    [(ACCEPTS_DEAD_LETTERS, "true"), ("message.timestamp.type", "CreateTime")];
 
 /// Why a group's dead-letter topic cannot be used. The operator must act.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum TargetError {
     #[error("{0}")]
     Name(String),
-    #[error("topic {0} does not exist; create it with {ENABLED}=true")]
+    #[error("topic {0} does not exist; create it with {ACCEPTS_DEAD_LETTERS}=true")]
     Missing(String),
     #[error("topic {0} cannot be created: {1}")]
     NotCreated(String, ChangeError<CreateTopicError>),
-    #[error("topic {0} does not accept dead letters; set {ENABLED}=true on it")]
+    #[error("topic {0} does not accept dead letters; set {ACCEPTS_DEAD_LETTERS}=true on it")]
     NotEnabled(String),
     #[error("topic {0} is a schedule topic, which cannot take dead letters")]
     Schedule(String),
@@ -71,14 +71,11 @@ pub(super) fn find(
     let image = broker.metadata.image();
     let topic = image.topic(name).ok_or_else(|| TargetError::Missing(name.to_owned()))?;
     let overrides = image.overrides(&ConfigResource::Topic(topic.name.clone()));
-    let is_set = |key, value: &str| {
-        overrides.get::<str>(key).is_some_and(|set| trim_value(set).eq_ignore_ascii_case(value))
-    };
-    if !is_set(ENABLED, "true") {
+    if !accepts_dead_letters(&overrides) {
         return Err(TargetError::NotEnabled(name.to_owned()));
     }
     // The copied headers would choose a target without the check of the producer's rights.
-    if is_set("highwater.delivery.mode", "schedule") {
+    if matches!(Delivery::of(&overrides), Delivery::Scheduled(_)) {
         return Err(TargetError::Schedule(name.to_owned()));
     }
     // A dead letter may be the very record that has no valid schema.

@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::path::{Path, PathBuf};
 
+use highwater_config::share::accepts_dead_letters;
 use highwater_coordinator::records::{self, GroupRecord};
 use highwater_env::{Env, FileSystem, PinBudget};
 use highwater_log::topic_id_in;
@@ -164,8 +165,7 @@ fn log_kinds(
         {
             kinds.compacted.extend(names());
         }
-        let enabled = overrides.get("errors.deadletterqueue.group.enable");
-        if enabled.is_some_and(|enabled| enabled.trim().eq_ignore_ascii_case("true")) {
+        if accepts_dead_letters(&overrides) {
             kinds.dead_letters.extend(names());
         }
     }

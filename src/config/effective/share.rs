@@ -7,8 +7,11 @@ use jiff::{Span, SpanRelativeTo};
 
 use crate::layers::{Layers, Overrides};
 use crate::setting::value::{InvalidValue, Value};
-use crate::table;
+use crate::{table, trim_value};
 
+/// The topic config that makes a topic accept dead letters.
+#[doc(hidden)]
+pub const ACCEPTS_DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
 const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 const DEAD_LETTER_PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
 
@@ -98,6 +101,13 @@ pub fn check_dead_letter_name(layers: Layers<'_>, topic: &str) -> Result<(), Str
         )),
         _ => Ok(()),
     }
+}
+
+/// True if a topic with these overrides accepts dead letters.
+#[doc(hidden)]
+pub fn accepts_dead_letters(overrides: &Overrides) -> bool {
+    let value = overrides.get(ACCEPTS_DEAD_LETTERS);
+    value.is_some_and(|value| trim_value(value).eq_ignore_ascii_case("true"))
 }
 
 /// True if the broker creates a missing dead-letter topic.

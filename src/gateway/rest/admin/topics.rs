@@ -4,7 +4,8 @@ use axum::Extension;
 use axum::response::Response;
 use highwater_broker::session::{DescribableLogs, MetadataView, Session, Sizes};
 use highwater_broker::topics::is_internal;
-use highwater_config::{Delivery, DescribedConfig, Overrides, trim_value};
+use highwater_config::share::accepts_dead_letters;
+use highwater_config::{Delivery, DescribedConfig, Overrides};
 use highwater_gateway_service::admin::topics::{PartitionDescription, TopicSummary};
 use highwater_gateway_service::admin::{blocking, offsets, topics};
 use highwater_gateway_service::error::ApiError;
@@ -190,11 +191,8 @@ fn usage(
 }
 
 fn kind(overrides: &Overrides) -> &'static str {
-    let dead_letters = overrides.get("errors.deadletterqueue.group.enable");
     match Delivery::of(overrides) {
-        _ if dead_letters.is_some_and(|value| trim_value(value).eq_ignore_ascii_case("true")) => {
-            "dead_letter"
-        }
+        _ if accepts_dead_letters(overrides) => "dead_letter",
         Delivery::Immediate => "regular",
         Delivery::Delayed { .. } => "delay",
         Delivery::Scheduled(_) => "schedule",
