@@ -12,7 +12,7 @@
 //! | none | runs the `scenarios` and the fixed seeds |
 //! | `MODEL_SEED=7` | runs one seed, or a comma-separated list |
 //! | `MODEL_SECONDS=3600` | runs new seeds for that long and lists those that failed; with `MODEL_SEED`, repeats those |
-//! | `MODEL_ONLY=Gateway` | skips the cases whose name does not contain this text |
+//! | `MODEL_ONLY=Gateway` | only runs the cases whose name contains this text, or one of a list |
 //! | `MODEL_RACE=two_adopters` | runs one race of a cluster, or a comma-separated list |
 //! | `MODEL_MISTAKE=Adopt` | only searches for the planted mistakes whose name contains this text, or one of a list |
 //!

@@ -176,7 +176,7 @@ pub fn run_all(cases: impl Iterator<Item = Case>, mistakes: Option<&str>) {
     let mut count = 0;
     let mut failures = Vec::new();
     let only = std::env::var("MODEL_ONLY").unwrap_or_default();
-    for case in cases.filter(|case| case.name.contains(&only)) {
+    for case in cases.filter(|case| only.split(',').any(|text| case.name.contains(text))) {
         count += 1;
         let started = Instant::now();
         let violation = case.violation();
