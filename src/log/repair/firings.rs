@@ -74,10 +74,10 @@ impl TransactionalRecords {
         }
     }
 
-    fn are_named_before(&self, producer: ProducerId, records: Range<Offset>, end: Offset) -> bool {
-        self.0
-            .range(records)
-            .any(|(_, (id, event))| *id == producer && event.is_some_and(|offset| offset < end))
+    fn is_any_named(&self, id: ProducerId, records: Range<Offset>, events: Range<Offset>) -> bool {
+        self.0.range(records).any(|(_, (producer, event))| {
+            *producer == id && event.is_some_and(|offset| events.contains(&offset))
+        })
     }
 }
 
@@ -189,8 +189,8 @@ impl LostFirings {
             )));
         }
         // An outcome has no effect on a record whose commit marker comes after it.
-        plan.commit_early(|producer, records, marker| {
-            transactional.are_named_before(producer, records, marker)
+        plan.commit_early(|producer, records, events| {
+            transactional.is_any_named(producer, records, events)
         });
         let findings = plan.findings.iter_mut().filter(|finding| finding.loses_records());
         for (finding, loss) in findings.zip(&self.losses) {

@@ -72,6 +72,8 @@ pub struct Finding {
 #[derive(Clone, Copy, Debug)]
 struct OpenTransaction {
     epoch: ProducerEpoch,
+    /// The producer's first offset after its newest known marker.
+    began_at: Offset,
     /// Its first offset after the newest loss, where another transaction may have begun.
     resumed_at: Offset,
     last_offset: Offset,
@@ -265,20 +267,22 @@ impl Survey {
         failed
     }
 
-    /// Commits at a loss each transaction that a later marker would commit, if `is_needed_before`
-    /// holds for its producer, its offsets and the offset of that marker, and an offset is free.
+    /// Commits earlier the transactions that a later marker would commit too late, at the last loss
+    /// that can have had their marker. `needs_marker` tells whether one of a producer's records in
+    /// the first range must be committed before an offset in the second.
     fn commit_early(
         &mut self,
-        is_needed_before: impl Fn(ProducerId, Range<Offset>, Offset) -> bool,
+        needs_marker: impl Fn(ProducerId, Range<Offset>, Range<Offset>) -> bool,
     ) {
         const COMMIT: TransactionResult = TransactionResult::Commit;
         for number in (0..self.findings.len()).rev() {
             for transaction in self.findings[number].undecided() {
                 let finding = &self.findings[number];
                 let producer = transaction.producer.id;
-                let offsets = transaction.first_offset..finding.offsets.start;
+                let lost = finding.offsets.start;
+                let records = finding.transactions_in_doubt[&producer].began_at..lost;
                 let is_too_late = |(offset, marker): &(Offset, TransactionMarker)| {
-                    marker.outcome == COMMIT && is_needed_before(producer, offsets, *offset)
+                    marker.outcome == COMMIT && needs_marker(producer, records, lost..*offset)
                 };
                 if finding.later_marker(producer).is_some_and(is_too_late) {
                     self.end(number, producer, COMMIT);

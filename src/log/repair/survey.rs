@@ -225,6 +225,7 @@ impl Surveyor<'_> {
             open.filter(|open| loss.is_none_or(|loss| loss.offsets.end <= open.resumed_at));
         let open = OpenTransaction {
             epoch: header.producer_epoch,
+            began_at: open.map_or(header.base_offset, |open| open.began_at),
             resumed_at: unbroken.map_or(header.base_offset, |open| open.resumed_at),
             last_offset: header.last_offset(),
             last_timestamp: header.max_timestamp,

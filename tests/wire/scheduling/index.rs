@@ -105,18 +105,27 @@ fn no_record_fires_again_after_the_repair_of_its_commit_marker() {
 }
 
 #[test]
-fn a_repair_does_not_split_a_transaction_that_spans_the_loss() {
-    let fixture = Fixture::with_timers();
-    let producer = begin(&fixture, "x", &[Message::after(2, "in the transaction")]);
-    fixture.send("timers", &[Message::after(HOUR_MS, "lost")]);
-    end(&fixture, &producer, true);
-    fixture.advance(2);
-    repair_batches(&fixture, 1..2, "--drop-damaged --leave-undecided");
-    let bytes = fs::read(fixture.broker.data_dir().join(SEGMENT)).unwrap();
-    let headers = scan(&bytes).map(|(_, batch)| batch.header().unwrap());
-    let markers = headers.filter(|header| header.is_control() && header.is_transactional());
-    assert_eq!(Vec::from_iter(markers.map(|header| header.base_offset.get())), [2]);
-    assert_eq!(fixture.values("orders"), ["in the transaction"]);
+fn a_repair_adds_no_marker_to_a_loss_that_a_transaction_spans() {
+    // The first transaction has its marker at offset 3, and the second at offset 7.
+    for damaged in [&[1][..], &[1, 3, 4, 5]] {
+        let fixture = Fixture::with_timers();
+        let producer = begin(&fixture, "x", &[Message::after(1, "a")]);
+        for value in ["lost", "kept"] {
+            fixture.send("timers", &[Message::after(HOUR_MS, value)]);
+        }
+        end(&fixture, &producer, true);
+        fixture.advance(1);
+        end(&fixture, &begin(&fixture, "x", &[Message::after(1, "b")]), true);
+        let path = damage_batches(&fixture, damaged.iter().copied());
+        repair(&fixture, "--drop-damaged --leave-undecided");
+        fixture.advance(1);
+        assert_eq!(fixture.values("orders"), ["a", "b"], "{damaged:?}");
+        let bytes = fs::read(path).unwrap();
+        let headers = scan(&bytes).map(|(_, batch)| batch.header().unwrap());
+        let markers = headers.filter(|header| header.is_control() && header.is_transactional());
+        let offsets: Vec<_> = markers.map(|header| header.base_offset.get()).collect();
+        assert_eq!(offsets, [3, 7], "{damaged:?}");
+    }
 }
 
 #[test]
@@ -219,12 +228,12 @@ fn repair_batches(fixture: &Fixture, damaged: Range<usize>, strategy: &str) {
 }
 
 /// Stops the broker, damages the last byte of some batches of `timers`, and returns their file.
-fn damage_batches(fixture: &Fixture, damaged: Range<usize>) -> PathBuf {
+fn damage_batches(fixture: &Fixture, damaged: impl IntoIterator<Item = usize>) -> PathBuf {
     fixture.broker.stop().unwrap();
     let path = fixture.broker.data_dir().join(SEGMENT);
     let mut bytes = fs::read(&path).unwrap();
     let ends: Vec<_> = scan(&bytes).map(|(start, batch)| start + batch.bytes().len()).collect();
-    ends[damaged].iter().for_each(|end| bytes[end - 1] ^= 1);
+    damaged.into_iter().for_each(|number| bytes[ends[number] - 1] ^= 1);
     fs::write(&path, bytes).unwrap();
     path
 }
