@@ -4,6 +4,7 @@ request that was generated with that value."""
 from collections.abc import Iterator
 from typing import Any
 
+from .batches import HEADER, NAMES
 from .requests import Request, shown
 from .schema import Undecodable
 from .world import KAFKA, resolved
@@ -43,4 +44,13 @@ def differences(path: str, before: Any, after: Any) -> Iterator[str]:
         for number, pair in enumerate(zip(before, after, strict=True)):
             yield from differences(f"{path}[{number}]", *pair)
     elif before != after:
-        yield f"{path} = {shown(after)}"
+        header = changed_batch_header(before, after) if path.endswith("Records") else {}
+        yield f"{path} = {shown(header or after)}"
+
+
+def changed_batch_header(before: bytes | None, after: bytes | None) -> dict[str, int]:
+    """The new values in the header of the first batch."""
+    if before is None or after is None or not len(before) == len(after) >= HEADER.size:
+        return {}
+    fields = zip(NAMES, HEADER.unpack_from(before), HEADER.unpack_from(after), strict=True)
+    return {name: new for name, old, new in fields if old != new}
