@@ -134,6 +134,8 @@ fn a_repair_finds_the_firings_of_a_log_with_an_interrupted_swap() {
     fixture.send("timers", &[Message::after(1, "a"), Message::after(2, "b")]);
     fixture.advance(1);
     let path = damage_batches(&fixture, 1..3);
+    // The active segment is never swapped.
+    fs::write(path.with_file_name("00000000000000000004.log"), []).unwrap();
     fs::rename(&path, path.with_extension("log.swap")).unwrap();
     repair(&fixture, "--drop-damaged");
     fixture.advance(1);
