@@ -55,7 +55,7 @@ pub use listener_keys::ListenerKey;
 pub use load::client_properties::{jaas_file_of, resolve_client_placeholders};
 pub use load::sources::{FILE_BYTES_MAX, PropertiesFile, Sources};
 pub use load::{LoadError, Loaded, load, load_with_host_name};
-pub use overrides::broker::validate_tls_changes;
+pub use overrides::broker::{validate_effective_settings, validate_tls_changes};
 #[doc(hidden)]
 pub use properties::encoding::{EncodingError, decode_text};
 #[doc(hidden)]

@@ -219,6 +219,10 @@ async fn config_resources_are_listed_by_type() {
 async fn connection_limits_can_be_changed_dynamically() {
     let mut session = Session::start().await;
     let address = session.broker.address;
+    for key in ["max.connections", "max.connections.per.ip"] {
+        let (code, _) = try_set(&mut session, BROKER, "", key, Some("0")).await;
+        assert_eq!(code, INVALID_REQUEST, "{key}=0 would lock every client out");
+    }
     set(&mut session, BROKER, "", "max.connections.per.ip", Some("1")).await;
     Peer::connect(address).await.closed().await;
     set(&mut session, BROKER, "", "max.connections.per.ip.overrides", Some("127.0.0.1:2")).await;

@@ -10,7 +10,7 @@ use highwater_env as env;
 use crate::findings::Conflict;
 use crate::layers::Layers;
 
-const KEY: &str = "max.connections.per.ip.overrides";
+pub(crate) const KEY: &str = "max.connections.per.ip.overrides";
 
 /// Limits the host names in the setting, because each may need a DNS query.
 const HOST_NAMES_MAX: usize = 64;

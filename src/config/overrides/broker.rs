@@ -1,17 +1,20 @@
 //! Validates dynamic broker configs (Kafka's `DynamicBrokerConfig.validate`).
 
 use crate::effective::connection_limits;
+use crate::effective::group_bounds::check_group_bounds;
+use crate::effective::tiering::validate_tiered;
 use crate::effective::topic::TopicSettings;
 use crate::findings::Conflict;
 use crate::layers::{Layers, Overrides, StaticValues};
 use crate::listener_keys::ListenerKey;
 use crate::setting::trim_value;
-use crate::setting::value::InvalidValue;
+use crate::setting::value::{InvalidValue, Value};
 use crate::setting::{Scope, Update};
 use crate::table;
 
 const CLEANER_THREADS: &str = "log.cleaner.threads";
-const CONNECTION_CREATION_RATE: &str = "max.connection.creation.rate";
+/// The limits that a listener can also have, and that cannot be changed to 0.
+const LISTENER_LIMITS: [&str; 2] = ["max.connections", "max.connection.creation.rate"];
 
 /// Which brokers an override is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,15 +104,60 @@ pub fn validate_changes(
     if let Some(threads) = changed(CLEANER_THREADS) {
         check_cleaner_threads(current.number(CLEANER_THREADS), threads)?;
     }
-    let is_rate = |key: &&String| key.ends_with(CONNECTION_CREATION_RATE);
-    for key in after.keys().filter(is_rate).filter(|key| before.get(*key) != after.get(*key)) {
-        let rate = &after[key];
-        if !trim_value(rate).parse::<i32>().is_ok_and(|rate| rate > 0) {
-            let reason = format!("Invalid {CONNECTION_CREATION_RATE} {rate}");
-            return Err(InvalidBrokerOverride::Change(reason));
+    for (key, value) in after.iter().filter(|(key, value)| before.get(*key) != Some(value)) {
+        if let Some(limit) = LISTENER_LIMITS.into_iter().find(|limit| key.ends_with(limit))
+            && !trim_value(value).parse::<i32>().is_ok_and(|value| value > 0)
+        {
+            return Err(InvalidBrokerOverride::Change(format!("Invalid {limit} {value}")));
         }
     }
     Ok(())
+}
+
+/// Validates the effective settings after the overrides of `scope` are replaced. A conflict that
+/// `current` already has does not prevent other changes.
+#[doc(hidden)]
+pub fn validate_effective_settings(
+    current: Layers<'_>,
+    scope: BrokerScope,
+    overrides: &Overrides,
+) -> Result<(), InvalidBrokerOverride> {
+    let changed = match scope {
+        BrokerScope::One => Layers { broker: overrides, ..current },
+        BrokerScope::All => Layers { cluster: overrides, ..current },
+    };
+    let known = conflicts(current);
+    let new = conflicts(changed).into_iter().find(|conflict| !known.contains(conflict));
+    new.map_or(Ok(()), |conflict| Err(InvalidBrokerOverride::Change(conflict)))
+}
+
+/// The rules of Kafka's `KafkaConfig` and `DynamicLogConfig` that dynamic settings can break.
+fn conflicts(layers: Layers<'_>) -> Vec<String> {
+    let is_below = |name, min| {
+        let value = table::broker(name).and_then(|setting| layers.value(setting));
+        matches!(value, Some(Value::Number(number)) if number < min)
+    };
+    let threads = layers.number(CLEANER_THREADS).max(1);
+    let rules = [
+        (is_below("log.roll.ms", 1), "log.roll.ms must be greater than or equal to 1"),
+        (
+            is_below("log.roll.jitter.ms", 0),
+            "log.roll.jitter.ms must be greater than or equal to 0",
+        ),
+        (
+            layers.number("log.cleaner.dedupe.buffer.size") / threads <= 1 << 20,
+            "log.cleaner.dedupe.buffer.size must be more than 1 MiB per cleaner thread",
+        ),
+        (
+            is_below("max.connections.per.ip", 1) && layers.text(connection_limits::KEY).is_none(),
+            "max.connections.per.ip can be zero only if max.connections.per.ip.overrides is set",
+        ),
+    ];
+    let broken = rules.into_iter().filter(|(is_broken, _)| *is_broken);
+    let groups = check_group_bounds(layers).err().map(|conflict| conflict.reason);
+    let tiering = validate_tiered(layers, &Overrides::new()).err();
+    let tiering = tiering.map(|error| format!("The defaults of tiered topics conflict: {error}"));
+    broken.map(|(_, rule)| rule.to_owned()).chain(groups).chain(tiering).collect()
 }
 
 /// Kafka's `LogCleaner.validateReconfiguration`.

@@ -1,6 +1,7 @@
 //! Tests of the settings, compared with the behaviour of Apache Kafka 4.4.0.
 
 mod docs;
+mod dynamic;
 mod groups;
 mod listeners;
 mod properties;
@@ -468,94 +469,6 @@ fn secrets_are_never_shown() {
     assert_eq!((entry.value.as_deref(), entry.sensitive), (None, true));
     assert_eq!(entry.source, Source::StaticBroker);
     assert!(entry.synonyms.iter().all(|synonym| synonym.value.is_none()));
-}
-
-#[test]
-fn read_only_configs_cannot_be_updated_dynamically() {
-    let statics = StaticValues::default();
-    let verdict = |scope, pairs: &[(&str, &str)]| {
-        validate_broker_overrides(&statics, scope, &overrides(pairs)).map_err(|e| e.to_string())
-    };
-    assert_eq!(verdict(BrokerScope::All, &[("log.retention.ms", "5")]), Ok(()));
-    assert_eq!(verdict(BrokerScope::One, &[("plug.in", "x")]), Ok(()));
-    let error = verdict(BrokerScope::One, &[("num.partitions", "5")]).unwrap_err();
-    assert_eq!(error, "Cannot update these configs dynamically: [num.partitions]");
-    let both = verdict(BrokerScope::One, &[("num.partitions", "7"), ("node.id", "5")]);
-    assert_eq!(
-        both.unwrap_err(),
-        "Cannot update these configs dynamically: [node.id, num.partitions]"
-    );
-    assert!(verdict(BrokerScope::One, &[("listeners", "PLAINTEXT://:1")]).is_ok());
-    assert!(verdict(BrokerScope::All, &[("listeners", "PLAINTEXT://:1")]).is_err());
-    assert!(verdict(BrokerScope::All, &[("log.retention.ms", "0")]).is_err());
-    let per_ip = |text| verdict(BrokerScope::All, &[("max.connections.per.ip.overrides", text)]);
-    assert_eq!(per_ip("10.0.0.1:5, [::1]:7"), Ok(()));
-    let error = per_ip("10.0.0.1").unwrap_err();
-    assert_eq!(
-        error,
-        "Invalid value for configuration max.connections.per.ip.overrides: `10.0.0.1` is not an address:count or host:count pair, such as 10.0.0.1:100"
-    );
-    assert!(verdict(BrokerScope::All, &[("message.max.bytes", "-1")]).is_err());
-}
-
-#[test]
-fn dynamic_listener_configs_are_rejected() {
-    let left_by_kafka = overrides(&[("listeners", "PLAINTEXT://:1"), ("plug.in", "x")]);
-    let verdict =
-        |after: &Overrides| reject_restart_only(&left_by_kafka, after).map_err(|e| e.to_string());
-    let after = |pairs: &[(&str, &str)]| {
-        left_by_kafka.clone().into_iter().chain(overrides(pairs)).collect::<Overrides>()
-    };
-    assert_eq!(
-        verdict(&after(&[("max.connections", "7")])),
-        Ok(()),
-        "an existing value may be kept"
-    );
-    assert_eq!(verdict(&Overrides::new()), Ok(()), "an existing value may be removed");
-    let relogin = after(&[("sasl.kerberos.min.time.before.relogin", "58000")]);
-    assert_eq!(verdict(&relogin), Ok(()), "librdkafka's test 0081 sets it");
-    let moved = after(&[("listeners", "PLAINTEXT://:2"), ("ssl.keystore.location", "/k")]);
-    assert_eq!(
-        verdict(&moved).unwrap_err(),
-        "These configs cannot be updated dynamically; set them in the static configuration and restart: [listeners, ssl.keystore.location]"
-    );
-}
-
-#[test]
-fn changes_are_validated_against_the_effective_config() {
-    // The messages are those of Kafka 4.4.
-    let statics = StaticValues::default();
-    let present = overrides(&[("log.cleaner.threads", "4")]);
-    let none = Overrides::new();
-    let current = Layers { broker: &present, cluster: &none, statics: &statics };
-    let verdict = |pairs: &[(&str, &str)]| {
-        validate_changes(current, &present, &overrides(pairs)).map_err(|error| error.to_string())
-    };
-    let invalid = |reason: &str| {
-        Err(format!(
-            "Invalid value org.apache.kafka.common.config.ConfigException: {reason} for configuration Invalid dynamic configuration"
-        ))
-    };
-    for accepted in ["2", "4", "8"] {
-        assert_eq!(verdict(&[("log.cleaner.threads", accepted)]), Ok(()));
-    }
-    assert_eq!(
-        verdict(&[("log.cleaner.threads", "9")]),
-        invalid("Log cleaner threads cannot be increased to more than double the current value 4")
-    );
-    assert_eq!(
-        verdict(&[("log.cleaner.threads", "1")]),
-        invalid("Log cleaner threads cannot be reduced to less than half the current value 4")
-    );
-    assert!(verdict(&[("log.cleaner.threads", "0")]).is_err());
-    assert_eq!(verdict(&[("max.connection.creation.rate", "10")]), Ok(()));
-    assert_eq!(
-        verdict(&[("max.connection.creation.rate", "0")]),
-        invalid("Invalid max.connection.creation.rate 0")
-    );
-    let of_listener = "listener.name.plaintext.max.connection.creation.rate";
-    assert_eq!(verdict(&[(of_listener, "7")]), Ok(()));
-    assert!(verdict(&[(of_listener, "x")]).is_err());
 }
 
 #[test]

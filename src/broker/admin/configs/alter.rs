@@ -8,8 +8,9 @@ use std::collections::{BTreeMap, HashSet};
 
 use highwater_config::{
     self as config, BrokerScope, InvalidOverride, ListChangeError, Overrides, Setting,
-    reject_restart_only, validate_broker_overrides, validate_changes, validate_group_overrides,
-    validate_tiering_change, validate_tls_changes, validate_topic_overrides,
+    reject_restart_only, validate_broker_overrides, validate_changes, validate_effective_settings,
+    validate_group_overrides, validate_tiering_change, validate_tls_changes,
+    validate_topic_overrides,
 };
 use highwater_metadata::{Addition, ChangeError, ConfigChange, ConfigResource, Image};
 use highwater_observe as observe;
@@ -223,6 +224,7 @@ impl ChangePlanner<'_> {
         validate_tls_changes(scope, &current_overrides, &after)?;
         reject_restart_only(&current_overrides, &after)?;
         validate_changes(self.configs.layers(), &current_overrides, &after)?;
+        validate_effective_settings(self.configs.layers(), scope, &after)?;
         Ok(diff_overrides(&resource, &current_overrides, &after))
     }
 
