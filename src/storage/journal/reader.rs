@@ -26,7 +26,7 @@ struct FoundFile {
     len_bytes: u64,
 }
 
-/// A part of a journal is lost, and no crash explains that.
+/// A part of a journal is lost, or of what its batches follow, and no crash explains that.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JournalDamage {
     #[error("{} is damaged from byte {from} to {to}", path.display())]
@@ -37,6 +37,8 @@ pub enum JournalDamage {
     Missing { path: PathBuf },
     #[error("{} is truncated to {found} of at least {recorded} bytes", path.display())]
     Truncated { path: PathBuf, found: u64, recorded: u64 },
+    #[error("a segment of {partition} has lost batches that precede its journaled ones")]
+    Gap { partition: String },
 }
 
 /// What the start of a file says about it.

@@ -55,10 +55,14 @@ pub struct StoredJournal<'a> {
 struct Replayed {
     /// The batches that their segments lacked.
     batches: u64,
+    /// The batches that could not be written to their place.
+    conflicting: u64,
     /// The logs that still need the source.
     waiting: HeldLogs,
     is_disk_full: bool,
     damage: Option<JournalDamage>,
+    /// A log with a segment that ends before its journaled batches.
+    gap: Option<TopicPartition>,
 }
 
 impl StoredJournal<'_> {
@@ -72,7 +76,7 @@ impl StoredJournal<'_> {
                 return self.discard(source, &pass);
             }
             let replayed = self.restore(source, &pass, Gaps::Conflict, |_, _| Ok(()))?;
-            self.check(source, &pass, replayed.damage)?;
+            self.check(source, &pass, &replayed)?;
             restored += replayed.batches;
             match source.kind {
                 _ if replayed.waiting.is_empty() => self.remove(source),
@@ -90,9 +94,9 @@ impl StoredJournal<'_> {
             if is_stale {
                 return Ok(());
             }
-            let (difference, damage) = compare(&pass)?;
-            lacking += difference.lacking;
-            self.check(source, &pass, damage)
+            let compared = compare(&pass)?;
+            lacking += compared.batches;
+            self.check(source, &pass, &compared)
         })?;
         Ok(lacking)
     }
@@ -127,16 +131,16 @@ impl StoredJournal<'_> {
         Ok(())
     }
 
-    /// Fails if a part of the journal is lost that the segments may lack.
-    fn check(
-        &self,
-        source: &Source,
-        pass: &Pass<'_>,
-        damage: Option<JournalDamage>,
-    ) -> io::Result<()> {
-        let Some(damage) = damage.or_else(|| self.lost_file(source, pass)) else { return Ok(()) };
+    /// Fails if a part of the journal is lost that the segments may lack, or if no power failure
+    /// explains a gap in a log.
+    fn check(&self, source: &Source, pass: &Pass<'_>, replayed: &Replayed) -> io::Result<()> {
         let is_cached = source.kind == SourceKind::LastRun
             && boot_mark::is_current(self.files.as_ref(), self.directory);
+        if let Some(partition) = replayed.gap.as_ref().filter(|_| is_cached) {
+            return Err(JournalDamage::Gap { partition: partition.to_string() }.into());
+        }
+        let damage = replayed.damage.clone().or_else(|| self.lost_file(source, pass));
+        let Some(damage) = damage else { return Ok(()) };
         if !is_cached {
             return Err(damage.into());
         }
@@ -159,8 +163,8 @@ impl StoredJournal<'_> {
         let mut replayed = Replayed::default();
         let damage = pass.run(Mode::Restore(gaps), |(segment, batches, found)| {
             match found {
-                Found::Segment(Difference { lacking, conflicting }) => {
-                    replayed.batches += lacking;
+                Found::Segment(difference @ Difference { conflicting, .. }) => {
+                    replayed.add(&segment, difference);
                     if conflicting == 0 {
                         on_complete(&segment, &batches)?;
                     } else if !replayed.waiting.contains(&segment.log()) {
@@ -207,7 +211,7 @@ impl StoredJournal<'_> {
 
     /// Saves a stale journal if it may have the only copy of a batch, and otherwise deletes it.
     fn discard(&self, source: &Source, pass: &Pass<'_>) -> io::Result<()> {
-        let (Difference { lacking, conflicting }, _) = compare(pass)?;
+        let Replayed { batches: lacking, conflicting, .. } = compare(pass)?;
         if lacking + conflicting == 0 {
             return self.remove(source);
         }
@@ -238,6 +242,14 @@ impl StoredJournal<'_> {
 }
 
 impl Replayed {
+    fn add(&mut self, segment: &SegmentId, difference: Difference) {
+        self.batches += difference.lacking;
+        self.conflicting += difference.conflicting;
+        if difference.has_gap {
+            self.gap = Some(segment.partition.clone());
+        }
+    }
+
     fn lacks_space(&mut self, segment: &SegmentId) {
         self.is_disk_full = true;
         if self.waiting.insert(segment.log()) {
@@ -247,14 +259,13 @@ impl Replayed {
 }
 
 /// Sums up the differences of all segments.
-fn compare(pass: &Pass<'_>) -> io::Result<(Difference, Option<JournalDamage>)> {
-    let mut total = Difference::default();
-    let damage = pass.run(Mode::Compare, |(_, _, found)| {
+fn compare(pass: &Pass<'_>) -> io::Result<Replayed> {
+    let mut total = Replayed::default();
+    let damage = pass.run(Mode::Compare, |(segment, _, found)| {
         if let Found::Segment(difference) = found {
-            total.lacking += difference.lacking;
-            total.conflicting += difference.conflicting;
+            total.add(&segment, difference);
         }
         Ok(())
     })?;
-    Ok((total, damage))
+    Ok(Replayed { damage, ..total })
 }

@@ -21,6 +21,8 @@ pub(super) struct Difference {
     pub(super) lacking: u64,
     /// The batches from the first whose position has another batch, or is beyond the end.
     pub(super) conflicting: u64,
+    /// The first of those is beyond the end.
+    pub(super) has_gap: bool,
 }
 
 /// What happens to a batch whose position is beyond the end of its segment.
@@ -77,7 +79,7 @@ pub(super) fn compare(
         let is_hole = found[..read].iter().zip(&batch).all(|(is, was)| is == was || *is == 0);
         let has_gap = position > len && gaps == Gaps::Conflict;
         if has_gap || (!is_hole && has_valid_batch_at(&mut valid_prefix, position)?) {
-            return Ok(Difference { lacking, conflicting: (batches.len() - done) as u64 });
+            return Ok(Difference { lacking, conflicting: (batches.len() - done) as u64, has_gap });
         }
         on_lacking(&batch, position)?;
         let end = position + batch.len() as u64;
@@ -85,7 +87,7 @@ pub(super) fn compare(
         valid_prefix = BatchReader::new(Arc::clone(file), end, len);
         lacking += 1;
     }
-    Ok(Difference { lacking, conflicting: 0 })
+    Ok(Difference { lacking, conflicting: 0, has_gap: false })
 }
 
 /// True if the valid batches at the reader's position extend beyond `position`.

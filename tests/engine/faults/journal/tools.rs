@@ -97,6 +97,28 @@ async fn a_backup_is_refused_while_batches_are_only_in_the_journal() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_gap_before_journaled_batches_is_damage_unless_the_machine_has_rebooted() {
+    let node = Node::new();
+    let run = node.start();
+    run.create("t", 1, &[]);
+    run.send_value("t", "lost").await;
+    run.stop().await;
+    let run = node.start();
+    run.send_value("t", "journaled").await;
+    run.crash().await;
+    set_boot_mark(&node);
+    fs::write(segment(&node), []).unwrap();
+
+    let archives = tempfile::tempdir().unwrap();
+    let archive = archives.path().join("backup").display().to_string();
+    let error = command(&node, &["backup", &archive, "--data-dir"]).await.unwrap_err();
+    assert!(error.contains("a segment of t-0 has lost batches"), "{error}");
+    assert!(command(&node, &["check"]).await.is_err());
+    command(&node, &["repair", "--drop-damaged", "--execute"]).await.unwrap();
+    assert_eq!(served(&node).await, ["journaled"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn repair_replays_the_journal_before_it_looks_for_damage() {
     let node = killed().await;
     let mut bytes = fs::read(segment(&node)).unwrap();
