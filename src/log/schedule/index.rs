@@ -31,6 +31,8 @@ pub struct ScheduleIndex {
     pub(super) unsaved_bytes: usize,
     /// The timestamp of the last batch that was replayed since the index was loaded.
     pub(super) last_append: Option<Timestamp>,
+    /// Replay has passed a gap within a segment, so the topic was compacted before.
+    pub(super) was_compacted: bool,
     topic_id: TopicId,
 }
 
@@ -58,6 +60,7 @@ impl ScheduleIndex {
             undecided: UndecidedBatches::default(),
             unsaved_bytes: 0,
             last_append: None,
+            was_compacted: false,
             topic_id,
         }
     }

@@ -33,11 +33,11 @@ impl ScheduleIndex {
         }
         let bytes = read_batches(view, self.state.position..end)?;
         if bytes.is_empty() {
-            // Compaction, before this became a schedule topic, may have left nothing here.
-            self.state.position = self.state.position.max(end);
+            self.skip_to(view, end)?;
         }
         for (_, batch) in whole_batches(&bytes)? {
             if let Some(header) = batch.header() {
+                self.skip_to(view, header.base_offset)?;
                 self.apply_batch(&header, &batch, view.log_start, lead)?;
                 self.state.last_batch = (header.base_offset, header.crc);
                 self.last_append = Some(header.max_timestamp);
@@ -48,6 +48,26 @@ impl ScheduleIndex {
                 break;
             }
         }
+        Ok(())
+    }
+
+    /// Passes the offsets that compaction has removed before this became a schedule topic. Fails if
+    /// they are lost instead, and may have recorded that earlier records have fired.
+    fn skip_to(&mut self, view: &LogView, next: Offset) -> io::Result<()> {
+        let position = self.state.position;
+        if next <= position {
+            return Ok(());
+        }
+        self.was_compacted |= !view.is_in_older_segment(position, next);
+        let has_records = self.state.pending.first().is_some() || !self.state.open.is_empty();
+        if has_records && !self.was_compacted {
+            let text = format!(
+                "offsets {position} to {} are missing; stop the broker and run `highwater repair`",
+                next.plus(-1)
+            );
+            return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+        }
+        self.state.position = next;
         Ok(())
     }
 
