@@ -12,8 +12,9 @@ use std::ops::Range;
 use highwater_env::FileSystem;
 use highwater_records::batch::BatchHeader;
 use highwater_records::record::Record;
-use highwater_types::{Offset, ProducerId, Timestamp, TopicPartition};
+use highwater_types::{Offset, Timestamp, TopicPartition};
 
+use super::mentions::Mentions;
 use super::{Finding, Survey};
 use crate::schedule::firing_log::{
     Control, Event, Intent, ROUND_RECORDS_MAX, Target, may_be_fired, settle_intent,
@@ -30,7 +31,7 @@ pub struct LostFirings {
     /// The append times of the records that no remaining outcome accounts for.
     unfired: BTreeMap<Offset, Timestamp>,
     in_doubt: Vec<Intent>,
-    transactional: TransactionalRecords,
+    mentions: Mentions,
     /// The target topics that the records and the remaining outcomes name.
     topics: BTreeSet<String>,
     searched: Vec<Target>,
@@ -56,31 +57,6 @@ struct FiredCopy {
     origin: Offset,
 }
 
-/// The producer of each scheduled record in a transaction, and the offset of the first event that
-/// names the record. That event shows that the transaction was committed before it.
-#[derive(Clone, Debug, Default)]
-struct TransactionalRecords(BTreeMap<Offset, (ProducerId, Option<Offset>)>);
-
-impl TransactionalRecords {
-    fn add_event(&mut self, offset: Offset, event: &Event) {
-        let named = match event {
-            Event::Intent(Intent { offsets, .. }) | Event::Expired(offsets) => offsets.clone(),
-            Event::Outcome { fired, .. } => fired.iter().map(|(origin, _)| *origin).collect(),
-        };
-        for record in named {
-            if let Some((_, first)) = self.0.get_mut(&record) {
-                *first = Some(first.map_or(offset, |first| first.min(offset)));
-            }
-        }
-    }
-
-    fn is_any_named(&self, id: ProducerId, records: Range<Offset>, events: Range<Offset>) -> bool {
-        self.0.range(records).any(|(_, (producer, event))| {
-            *producer == id && event.is_some_and(|offset| events.contains(&offset))
-        })
-    }
-}
-
 impl LostFirings {
     /// Reads what `plan` keeps of the schedule partition `source`. Blocks.
     pub fn read(files: &dyn FileSystem, source: TopicPartition, plan: &Survey) -> io::Result<Self> {
@@ -95,24 +71,31 @@ impl LostFirings {
             losses: plan.lost_offsets().into_iter().map(loss).collect(),
             unfired: BTreeMap::new(),
             in_doubt: Vec::new(),
-            transactional: TransactionalRecords::default(),
+            mentions: Mentions::default(),
             topics: BTreeSet::new(),
             searched: Vec::new(),
         };
         plan.for_each_kept_batch(files, |header, batch| {
             let next = search.losses.partition_point(|loss| loss.offsets.end <= header.base_offset);
-            if let Some(loss) = search.losses.get_mut(next) {
+            let precedes_loss = next < search.losses.len();
+            if precedes_loss {
+                let loss = &mut search.losses[next];
                 loss.began = loss.began.max(header.max_timestamp);
-                for_each_record(batch, |header, record| {
-                    search.add_record(header, record);
-                    Ok(())
-                })?;
             }
-            if header.is_control()
-                && let Control::Event(event) = Control::of(header, batch.bytes())?
-            {
-                search.transactional.add_event(header.base_offset, &event);
-                search.apply(event, next.checked_sub(1));
+            for_each_record(batch, |header, record| {
+                search.add_record(header, record, precedes_loss);
+                Ok(())
+            })?;
+            if !header.is_control() {
+                return Ok(());
+            }
+            match Control::of(header, batch.bytes())? {
+                Control::Event(event) => {
+                    search.mentions.add_event(header.base_offset, &event);
+                    search.apply(event, next.checked_sub(1));
+                }
+                Control::Marker(_) => search.mentions.add_marker(header),
+                Control::Other => {}
             }
             Ok(())
         })?;
@@ -163,7 +146,7 @@ impl LostFirings {
     /// Adds the events to the plan that was read. Must follow [`Survey::decide`].
     pub fn add_to(&self, plan: &mut Survey) -> io::Result<()> {
         let mut unplaced = Vec::new();
-        let mut transactional = self.transactional.clone();
+        let mut mentions = self.mentions.clone();
         let findings = plan.findings.iter_mut().filter(|finding| finding.loses_records());
         for (finding, loss) in findings.zip(&self.losses) {
             unplaced.extend(&loss.copies);
@@ -176,7 +159,7 @@ impl LostFirings {
                 continue;
             };
             for (offset, outcome, time) in outcomes {
-                transactional.add_event(offset, &outcome);
+                mentions.add_event(offset, &outcome);
                 finding.events.insert(offset, outcome.to_batch(time)?);
             }
             unplaced.clear();
@@ -188,10 +171,7 @@ impl LostFirings {
                 plan.end.plus(unplaced.len() as i64)
             )));
         }
-        // An outcome has no effect on a record whose commit marker comes after it.
-        plan.commit_early(|producer, records, events| {
-            transactional.is_any_named(producer, records, events)
-        });
+        plan.commit_early(&mentions);
         let findings = plan.findings.iter_mut().filter(|finding| finding.loses_records());
         for (finding, loss) in findings.zip(&self.losses) {
             let free = last_free_offsets(finding, loss.intents.len());
@@ -228,14 +208,18 @@ impl LostFirings {
         Some(outcomes.into_iter().rev().zip(free).map(outcome).collect())
     }
 
-    fn add_record(&mut self, header: &BatchHeader, record: &Record<'_>) {
+    fn add_record(&mut self, header: &BatchHeader, record: &Record<'_>, precedes_loss: bool) {
         let appended = record.timestamp(header);
-        let Ok(Instruction::Deliver(deliver)) = Instruction::of(record, appended) else { return };
-        self.unfired.insert(record.offset(header), appended);
-        if header.is_transactional() {
-            self.transactional.0.insert(record.offset(header), (header.producer_id, None));
+        let offset = record.offset(header);
+        let Ok(instruction) = Instruction::of(record, appended) else { return };
+        self.mentions.add_removal(header, offset, instruction);
+        if let Instruction::Deliver(deliver) = instruction
+            && precedes_loss
+        {
+            self.unfired.insert(offset, appended);
+            self.mentions.watch(header, offset, deliver.id);
+            self.topics.extend(deliver.topic.map(str::to_owned));
         }
-        self.topics.extend(deliver.topic.map(str::to_owned));
     }
 
     /// `last_loss` is the index of the loss before the event.

@@ -6,6 +6,7 @@
 
 mod firings;
 mod kept;
+mod mentions;
 mod rewrite;
 mod survey;
 
@@ -22,6 +23,7 @@ use highwater_types::{
 
 use super::segment::{FileKind, file_name};
 pub use firings::LostFirings;
+use mentions::Mentions;
 pub(crate) use rewrite::Placeholders;
 pub(crate) use survey::marker;
 pub use survey::survey;
@@ -267,13 +269,9 @@ impl Survey {
         failed
     }
 
-    /// Commits earlier the transactions that a later marker would commit too late, at the last loss
-    /// that can have had their marker. `needs_marker` tells whether one of a producer's records in
-    /// the first range must be committed before an offset in the second.
-    fn commit_early(
-        &mut self,
-        needs_marker: impl Fn(ProducerId, Range<Offset>, Range<Offset>) -> bool,
-    ) {
+    /// Commits the transactions whose records are mentioned before their later commit marker, at
+    /// the last loss before the mention.
+    fn commit_early(&mut self, mentions: &Mentions) {
         const COMMIT: TransactionResult = TransactionResult::Commit;
         for number in (0..self.findings.len()).rev() {
             for transaction in self.findings[number].undecided() {
@@ -282,7 +280,7 @@ impl Survey {
                 let lost = finding.offsets.start;
                 let records = finding.transactions_in_doubt[&producer].began_at..lost;
                 let is_too_late = |(offset, marker): &(Offset, TransactionMarker)| {
-                    marker.outcome == COMMIT && needs_marker(producer, records, lost..*offset)
+                    marker.outcome == COMMIT && mentions.has_any(producer, records, lost..*offset)
                 };
                 if finding.later_marker(producer).is_some_and(is_too_late) {
                     self.end(number, producer, COMMIT);

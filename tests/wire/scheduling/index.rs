@@ -129,6 +129,47 @@ fn a_repair_adds_no_marker_to_a_loss_that_a_transaction_spans() {
 }
 
 #[test]
+fn a_cancellation_holds_after_the_repair_of_the_commit_marker_before_it() {
+    let replacement = Message::after(1, "new").with("x-schedule-id", "a");
+    for (removal, fired) in [
+        (Message::cancel("a"), &["b"][..]),
+        (Message::default().with("x-schedule-offset", 0), &["b"]),
+        (replacement, &["new", "b"]),
+    ] {
+        let fixture = Fixture::with_timers();
+        let record = Message::after(2, "old").with("x-schedule-id", "a");
+        end(&fixture, &begin(&fixture, "x", &[record]), true);
+        fixture.send("timers", &[removal]);
+        fixture.advance(1);
+        end(&fixture, &begin(&fixture, "x", &[Message::after(2, "b")]), true);
+        repair_batches(&fixture, 1..2, "--drop-damaged --leave-undecided");
+        fixture.advance(2);
+        assert_eq!(fixture.values("orders"), fired);
+    }
+}
+
+#[test]
+fn firing_stops_at_a_missing_segment_until_it_is_repaired() {
+    let fixture = Fixture::with_timers();
+    fixture.send("timers", &[Message::after(1, "a"), Message::after(2, "b")]);
+    fixture.advance(1);
+    let path = damage_batches(&fixture, []);
+    // The next segment follows the intent and the outcome, which the first one has lost.
+    let bytes = fs::read(&path).unwrap();
+    fs::write(&path, &bytes[..scan(&bytes).nth(1).unwrap().0]).unwrap();
+    fs::remove_file(path.with_extension("timeindex")).unwrap();
+    fs::write(path.with_file_name("00000000000000000004.log"), []).unwrap();
+    fixture.broker.restart().unwrap();
+    fixture.advance(1);
+    let health = fixture.http("/readyz");
+    assert!(health.contains(" 503 ") && health.contains("timers-0"), "{health}");
+    assert_eq!(fixture.values("orders"), ["a"]);
+    repair_batches(&fixture, 0..0, "--drop-damaged");
+    fixture.advance(1);
+    assert_eq!(fixture.values("orders"), ["a", "b"]);
+}
+
+#[test]
 fn a_repair_finds_the_firings_of_a_log_with_an_interrupted_swap() {
     let fixture = Fixture::with_timers();
     fixture.send("timers", &[Message::after(1, "a"), Message::after(2, "b")]);
