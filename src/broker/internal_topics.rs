@@ -9,7 +9,8 @@ pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 pub const TRANSACTION_STATE: &str = "__transaction_state";
 
 /// The topic that stores the state of share groups.
-pub(super) const SHARE_GROUP_STATE: &str = "__share_group_state";
+#[doc(hidden)]
+pub const SHARE_GROUP_STATE: &str = "__share_group_state";
 
 /// The metadata log. Clients never see it as a topic, and cannot create a topic of this name.
 pub(super) const CLUSTER_METADATA: &str = "__cluster_metadata";

@@ -109,7 +109,7 @@ pub use self::dead_letters::DeadLetterCounts;
 use self::dead_letters::DeadLetters;
 pub use self::dynamic_config::DynamicConfig;
 pub use self::internal_topics::GATEWAY_TRANSACTIONS;
-pub use self::internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
+pub use self::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 #[doc(hidden)]
 pub use self::lifecycle::displaced_logs;
 pub use self::lifecycle::{CloseError, OpenBroker};

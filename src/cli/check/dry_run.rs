@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use highwater_app::{self as app, Preflight, StartError};
-use highwater_broker::{Broker, LogStartCorrection, Lookup};
+use highwater_broker::{Broker, LogStartCorrection, Lookup, SHARE_GROUP_STATE};
 use highwater_config::{BrokerSettings, Delivery};
 use highwater_coordinator::group_shard::GroupShard;
 use highwater_coordinator::runtime::ShardView;
@@ -27,7 +27,6 @@ use crate::CommandError;
 use crate::stopped_node::{NodeArguments, find_damage};
 
 /// The topic in which Kafka stores the state of share groups.
-const SHARE_GROUP_STATE: &str = "__share_group_state";
 
 /// Runs the preflight checks, opens the broker on an overlay and inspects it.
 pub(super) fn run(

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use highwater_app::{self as app, Preflight, StartError};
-use highwater_broker::{Broker, MissingLog, StoredLog, TRANSACTION_STATE};
+use highwater_broker::{Broker, MissingLog, SHARE_GROUP_STATE, StoredLog, TRANSACTION_STATE};
 use highwater_env::{Env, Overlay};
 use highwater_log::repair::{LostFirings, Survey, survey};
 use highwater_log::{SKIPPED_OFFSETS, accept_lost_start};
@@ -168,6 +168,9 @@ impl Repair<'_> {
         lost_start: Option<Range<Offset>>,
     ) -> Result<(), CommandError> {
         found.findings.iter().try_for_each(|finding| self.print_line(&format!("  {finding}")))?;
+        if !found.lost_offsets().is_empty() {
+            self.warn_of_lost_queue_state(&log.name)?;
+        }
         let gap =
             if broker.partitions.is_of_lost_directory(&log.name) { SKIPPED_OFFSETS } else { 0 };
         for strategy in self.arguments.strategies_to_show() {
@@ -195,6 +198,16 @@ impl Repair<'_> {
             return self.finish_log(saved).map(drop);
         }
         self.print_missing_strategy()
+    }
+
+    fn warn_of_lost_queue_state(&mut self, log: &TopicPartition) -> Result<(), CommandError> {
+        if log.topic.as_str() != SHARE_GROUP_STATE {
+            return Ok(());
+        }
+        self.print_line(
+            "  queues may deliver records again, or lose their start offset and skip their backlog: \
+             check them with `highwater queue describe` before their workers start",
+        )
     }
 
     fn accept_loss(&self, log: &StoredLog, lost_start: Option<Range<Offset>>) -> io::Result<()> {
@@ -282,6 +295,7 @@ impl Repair<'_> {
         broker: &Broker,
     ) -> Result<(), CommandError> {
         self.begin_log(&log.path)?;
+        self.warn_of_lost_queue_state(&log.name)?;
         let known = log.known_end;
         let next = self.arguments.next_offset.map_or(known, Offset::new);
         if next < known {

@@ -1,5 +1,8 @@
 //! Listing, describing, configuring, resetting and deleting queues.
 
+use std::fs;
+
+use highwater::cli::CommandLine;
 use serde_json::json;
 
 use super::{cli, start, start_queue, values};
@@ -136,4 +139,27 @@ fn a_reset_whose_state_would_not_fit_writes_nothing() {
     assert!(reset(&"g".repeat(32_000)).is_err());
     assert!(!cli(&broker, "queue list").unwrap().contains("ggg"));
     cli(&broker, "group reset-offsets shop --topic t --to-latest --execute").unwrap();
+}
+
+#[test]
+fn a_repair_of_the_share_state_warns_that_queues_can_skip_their_backlog() {
+    let (broker, api) = start_queue(&["a"]);
+    api.acknowledge("accept", &api.receive(json!({ "max_records": 1 }))).ok();
+    broker.stop().unwrap();
+    let data = broker.data_dir();
+    for entry in fs::read_dir(data).unwrap().map(Result::unwrap) {
+        let segment = entry.path().join("00000000000000000000.log");
+        let mut bytes = fs::read(&segment).unwrap_or_default();
+        if entry.file_name().to_str().unwrap().starts_with("__share_group_state")
+            && let Some(last) = bytes.last_mut()
+        {
+            *last ^= 1;
+            fs::write(segment, bytes).unwrap();
+        }
+    }
+    let line = CommandLine::try_parse_from(&["highwater", "repair", data.to_str().unwrap()]);
+    let mut output = Vec::new();
+    line.unwrap().command.unwrap().run(&mut output).unwrap();
+    let output = String::from_utf8(output).unwrap();
+    assert!(output.contains("skip their backlog"), "{output}");
 }
