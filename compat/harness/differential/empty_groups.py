@@ -27,6 +27,8 @@ def expire_before(chapter: Any, request: Any) -> None:
     """Waits for the chapter's own groups, because Kafka deletes offsets after their topic."""
     if not GROUP_APIS.search(request.api.name):
         return
+    if chapter.world.deleted and request.api.name == "OffsetFetch":
+        wait_for_deleted_offsets(chapter)
     limit = time.monotonic() + SECONDS
     while missing := missing_groups(chapter):
         expired = without_offsets(chapter, missing)
@@ -36,6 +38,19 @@ def expire_before(chapter: Any, request: Any) -> None:
         if not is_waiting or time.monotonic() > limit:
             return
         time.sleep(PAUSE)
+
+
+def wait_for_deleted_offsets(chapter: Any) -> None:
+    """Until Kafka's groups have offsets only for topics that Highwater's have."""
+    names = [name for name in list_groups(chapter)[KAFKA] if name.startswith(chapter.world.prefix)]
+    asked = [{"GroupId": name, "Topics": None} for name in names]
+
+    def topics(answer: dict[str, Any]) -> set[str]:
+        return {topic["Name"] for group in answer["Groups"] for topic in group["Topics"]}
+
+    if asked:
+        request = chapter.settler.request("OffsetFetch", 8, Groups=asked, RequireStable=False)
+        chapter.settler.until(request, lambda got: topics(got[KAFKA]) <= topics(got[HIGHWATER]))
 
 
 def expire_after(chapter: Any, exchange: Any) -> None:
