@@ -26,8 +26,6 @@ use super::written_by::written_by;
 use crate::CommandError;
 use crate::stopped_node::{NodeArguments, find_damage};
 
-/// The topic in which Kafka stores the state of share groups.
-
 /// Runs the preflight checks, opens the broker on an overlay and inspects it.
 pub(super) fn run(
     disk: &Arc<dyn FileSystem>,
