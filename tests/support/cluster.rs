@@ -199,6 +199,17 @@ impl TestCluster {
         self.set_replicas(topic, partition, &[leader]);
     }
 
+    /// Waits until the old leader has released the partition, and etcd holds the summary that
+    /// `leader` needs to adopt it. Other brokers may write summaries at any time.
+    pub fn hold_adoption(&self, topic: &str, partition: i32, leader: i32) {
+        let member = self.etcd.get(&format!("live/{leader}")).expect("a live broker");
+        let member: serde_json::Value = serde_json::from_str(&member).expect("JSON");
+        self.etcd.hold_next_write(member["wal"].as_str().expect("the key of its log"));
+        self.begin_reassignment(topic, partition, leader);
+        self.wait_until("it is released", || self.leader(topic, partition) == -1);
+        self.etcd.wait_until_holding();
+    }
+
     /// Does not wait for the leader to move.
     pub fn set_replicas(&self, topic: &str, partition: i32, replicas: &[i32]) {
         let partition = ReassignablePartition::default().with_partition_index(partition);

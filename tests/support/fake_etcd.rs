@@ -39,7 +39,7 @@ struct State {
     /// A watch that began before this was raised never ends.
     watch_generation: u64,
     /// The operation and the start of the key of the next transaction that is held.
-    hold: Option<(&'static str, &'static str)>,
+    hold: Option<(&'static str, String)>,
     is_holding: bool,
     /// Refuses puts, as under the alarm NOSPACE.
     is_full: bool,
@@ -138,13 +138,13 @@ impl FakeEtcd {
 
     /// Delays the next confirmation until [`Self::release`].
     pub fn hold_next_confirmation(&self) {
-        self.change(|state| state.hold = Some(("request_range", "wal/")));
+        self.change(|state| state.hold = Some(("request_range", "wal/".to_owned())));
     }
 
     /// Delays the next write of a key that starts with `key` until [`Self::release`]. A timer
     /// writes the end of a write-ahead log at any moment, so such a write does not count.
-    pub fn hold_next_write(&self, key: &'static str) {
-        self.change(|state| state.hold = Some(("request_put", key)));
+    pub fn hold_next_write(&self, key: &str) {
+        self.change(|state| state.hold = Some(("request_put", key.to_owned())));
     }
 
     pub fn set_full(&self, is_full: bool) {
@@ -187,7 +187,7 @@ impl Shared {
 
     fn handle(&self, method: &str, request: &Value) -> (u16, Value) {
         let mut state = self.state.lock();
-        let is_held = |(operation, start): &mut (&str, &str)| {
+        let is_held = |(operation, start): &mut (&str, String)| {
             decoded(&request["success"][0][*operation]["key"])
                 .starts_with(&format!("{PREFIX}{start}"))
         };

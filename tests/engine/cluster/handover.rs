@@ -115,14 +115,7 @@ fn a_released_partition_survives_the_crash_of_its_source_wal_and_of_its_adopter(
         let mut cluster = TestCluster::start(3, &[]);
         cluster.create_topic("t", &[2], &[]);
         cluster.produce("t", 0, &numbers(0..5));
-        // The summaries of the release and of the adoption.
-        cluster.etcd.hold_next_write("wal/");
-        cluster.begin_reassignment("t", 0, 3);
-        cluster.etcd.wait_until_holding();
-        cluster.etcd.hold_next_write("wal/");
-        cluster.etcd.release();
-        cluster.etcd.wait_until_holding();
-        assert_eq!(cluster.leader("t", 0), -1);
+        cluster.hold_adoption("t", 0, 3);
         cluster.etcd.expire_lease_of(victim);
         cluster.wait_until("it is fenced", || {
             cluster.image().brokers.values().any(|broker| broker.fenced)

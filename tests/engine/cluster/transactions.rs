@@ -257,14 +257,7 @@ fn markers_wait_for_a_partition_without_a_leader_and_outlive_their_coordinator()
         let mut cluster = start(&[]);
         let mut producer = Producer::init(&cluster, version);
         producer.write(&cluster, "a");
-        // The summary of the release, and then that of the adoption.
-        cluster.etcd.hold_next_write("wal/");
-        cluster.begin_reassignment("t", 1, 3);
-        cluster.etcd.wait_until_holding();
-        cluster.etcd.hold_next_write("wal/");
-        cluster.etcd.release();
-        cluster.etcd.wait_until_holding();
-        assert_eq!(cluster.leader("t", 1), -1);
+        cluster.hold_adoption("t", 1, 3);
         producer.end(&cluster, Outcome::Commit);
         cluster.wait_until("the other markers are written", || committed(&cluster, 0).is_some());
         if is_coordinator_lost {
