@@ -31,8 +31,8 @@ pub struct ScheduleIndex {
     pub(super) unsaved_bytes: usize,
     /// The timestamp of the last batch that was replayed since the index was loaded.
     pub(super) last_append: Option<Timestamp>,
-    /// Replay has passed a gap within a segment, so the topic was compacted before.
-    pub(super) was_compacted: bool,
+    /// Compaction may have removed offsets below this one before this became a schedule topic.
+    pub(super) gaps_below: Offset,
     topic_id: TopicId,
 }
 
@@ -60,7 +60,7 @@ impl ScheduleIndex {
             undecided: UndecidedBatches::default(),
             unsaved_bytes: 0,
             last_append: None,
-            was_compacted: false,
+            gaps_below: Offset::ZERO,
             topic_id,
         }
     }

@@ -25,6 +25,12 @@ use crate::read::view::LogView;
 type Lead<'a> = &'a dyn Fn(&BatchHeader) -> i64;
 
 impl ScheduleIndex {
+    /// Makes replay pass missing offsets below `cleaned_to`, the cleaner's checkpoint.
+    #[doc(hidden)]
+    pub fn expect_gaps_below(&mut self, cleaned_to: Offset) {
+        self.gaps_below = cleaned_to;
+    }
+
     /// Applies the next few batches below `end`. After an error the index must be dropped. Blocks.
     pub fn replay(&mut self, view: &LogView, end: Offset, lead: Lead<'_>) -> io::Result<()> {
         self.state.position = self.state.position.max(view.log_start);
@@ -58,13 +64,13 @@ impl ScheduleIndex {
         if next <= position {
             return Ok(());
         }
-        self.was_compacted |= !view.is_in_older_segment(position, next);
+        // Only compaction leaves a gap within a segment.
+        if !view.is_in_older_segment(position, next) {
+            self.gaps_below = Offset::new(i64::MAX);
+        }
         let has_records = self.state.pending.first().is_some() || !self.state.open.is_empty();
-        if has_records && !self.was_compacted {
-            let text = format!(
-                "offsets {position} to {} are missing; stop the broker and run `highwater repair`",
-                next.plus(-1)
-            );
+        if has_records && next > self.gaps_below {
+            let text = format!("offsets {position} to {} are missing", next.plus(-1));
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
         self.state.position = next;

@@ -412,6 +412,43 @@ fn a_damaged_batch_that_stops_the_firing_fails_readiness() {
 }
 
 #[test]
+fn offsets_that_compaction_has_removed_from_the_end_of_a_segment_do_not_stop_the_firing() {
+    for restarts in [false, true] {
+        let fixture = Fixture::start();
+        fixture.create("orders", &[]);
+        let configs = [
+            ("cleanup.policy", "compact"),
+            ("message.timestamp.type", "LogAppendTime"),
+            ("min.cleanable.dirty.ratio", "0.01"),
+            ("internal.segment.bytes", "2500"),
+        ];
+        fixture.create("timers", &configs);
+        // Two batches fill a segment.
+        for key in ["a", "b", "b", "c", "d"] {
+            let message = Message::after(100 * HOUR_MS, key).with("padding", "x".repeat(1_000));
+            fixture.send("timers", &[Message { key: Some(key.into()), ..message }]);
+        }
+        wait_until(|| {
+            fixture.advance(1);
+            fixture.values("timers") == ["a", "b", "c", "d"]
+        });
+        assert!(fixture.broker.data_dir().join("timers-0/00000000000000000002.log").exists());
+        let target = ("highwater.delivery.target.topic", "orders");
+        for (key, value) in [("cleanup.policy", "delete"), SCHEDULE, target] {
+            assert_eq!(fixture.configure("timers", key, value), 0, "{key}");
+        }
+        if restarts {
+            fixture.broker.restart().unwrap();
+        }
+        fixture.advance(0);
+        wait_until(|| {
+            fixture.advance(HOUR_MS);
+            fixture.values("orders") == ["a", "b", "c", "d"]
+        });
+    }
+}
+
+#[test]
 fn a_restore_to_a_time_at_which_a_deleted_record_was_pending_is_refused() {
     // The backup runs on the real clock, so this starts at 2001-09-09T01:46:40Z.
     let fixture = Fixture::start_at(1_000_000_000_000, &[]);

@@ -71,12 +71,13 @@ impl Term {
         let settings = settings.ok_or_else(|| io::Error::other("not a schedule topic"))?;
         let view = partition.offsets().view;
         let directory = partition.directory().id();
-        let (index, saved) = match source {
+        let (mut index, saved) = match source {
             IndexSource::Checkpoint => {
                 ScheduleIndex::load(files, &partition.path(), topic.id, &view)?
             }
             IndexSource::WholeLog => (ScheduleIndex::empty(topic.id), SavedClock::default()),
         };
+        index.expect_gaps_below(partition.cleaning().cleaned_to().unwrap_or(Offset::ZERO));
         let start = view.log_end;
         Ok(Self {
             settings,
