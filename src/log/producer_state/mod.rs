@@ -212,9 +212,10 @@ impl ProducerState {
         self.verifications.cancel(id, guard);
     }
 
-    /// True if any known producer has written a transaction marker.
-    pub(super) fn have_seen_markers(&self) -> bool {
-        self.sorted().any(|(_, producer)| producer.coordinator_epoch >= 0)
+    /// True if any known producer has an open transaction, or has written a transaction marker.
+    pub(super) fn have_seen_transactions(&self) -> bool {
+        !self.open_transactions.is_empty()
+            || self.sorted().any(|(_, producer)| producer.coordinator_epoch >= 0)
     }
 
     /// First offset of the oldest open transaction.

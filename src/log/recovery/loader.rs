@@ -548,7 +548,7 @@ impl<'a> Recovery<'a> {
             active: ActiveSegment { segment, .. }, producer_state, aborted, ..
         } = rebuilt;
         let files = &segment.files;
-        if aborted.is_empty() && !producer_state.have_seen_markers() {
+        if aborted.is_empty() && !producer_state.have_seen_transactions() {
             self.env.files.remove_if_there(&files.path(FileKind::TransactionIndex))?;
         } else {
             // Never truncate first: after a crash here, the entries below the recovery point are

@@ -92,7 +92,7 @@ impl Log {
     pub(crate) fn ensure_txn_index_file(&self) -> io::Result<()> {
         let segment = &self.active.segment;
         let is_known_empty = !segment.may_have_aborted(segment.base_offset);
-        if is_known_empty && self.producer_state.have_seen_markers() {
+        if is_known_empty && self.producer_state.have_seen_transactions() {
             create_empty_txn_index(segment)?;
         }
         Ok(())

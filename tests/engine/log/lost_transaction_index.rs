@@ -123,6 +123,26 @@ fn appends_before_the_first_read_do_not_mask_a_lost_index() {
     }
 }
 
+/// A fetch ends with its segment, so a roll would show in the response.
+#[test]
+fn the_abort_of_a_transaction_that_was_open_at_a_restart_starts_no_segment() {
+    for is_killed in [false, true] {
+        let disk = SimulatedDisk::new();
+        let mut log = open(&args(&disk));
+        write(&mut log, "pt");
+        let mut log = if is_killed {
+            drop(log);
+            recover(&disk, "")
+        } else {
+            log.close().unwrap();
+            open(&args(&disk))
+        };
+        write(&mut log, "Ap");
+        assert_eq!(files(&disk, "log").len(), 1, "killed: {is_killed}");
+        assert_eq!(committed(&log), committed_of("ptAp"));
+    }
+}
+
 #[test]
 fn recovery_of_an_abort_marker_rebuilds_the_whole_index() {
     let disk = SimulatedDisk::new();
