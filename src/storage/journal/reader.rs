@@ -172,13 +172,20 @@ impl JournalDamage {
     pub fn of(error: &io::Error) -> Option<&Self> {
         error.get_ref()?.downcast_ref::<DamagedJournal>().map(|damaged| &damaged.0)
     }
+
+    fn consequence(&self) -> &'static str {
+        match self {
+            Self::Gap { .. } => "",
+            _ => {
+                ", and a power failure may have taken acknowledged records that only the journal \
+                 had"
+            }
+        }
+    }
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error(
-    "{0}, and a power failure may have taken acknowledged records that only the journal had; run \
-     `highwater repair`, or restore a backup"
-)]
+#[error("{0}{}; run `highwater repair`, or restore a backup", .0.consequence())]
 struct DamagedJournal(JournalDamage);
 
 impl From<JournalDamage> for io::Error {
