@@ -93,6 +93,11 @@ impl fmt::Debug for StaticValues {
 /// Dynamic config overrides by key, as stored in `ConfigRecord`s.
 pub type Overrides = BTreeMap<String, String>;
 
+/// True if `overrides` sets the flag `name`.
+pub(crate) fn is_true(overrides: &Overrides, name: &str) -> bool {
+    overrides.get(name).is_some_and(|text| crate::trim_value(text).eq_ignore_ascii_case("true"))
+}
+
 /// The layers of broker settings. From highest to lowest precedence: per-broker overrides,
 /// cluster-wide overrides, the static configuration and the defaults.
 #[derive(Clone, Copy, Debug)]

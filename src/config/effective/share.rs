@@ -5,9 +5,9 @@ use std::time::Duration;
 use highwater_types::TopicName;
 use jiff::{Span, SpanRelativeTo};
 
-use crate::layers::{Layers, Overrides};
+use crate::layers::{Layers, Overrides, is_true};
 use crate::setting::value::{InvalidValue, Value};
-use crate::{table, trim_value};
+use crate::table;
 
 /// The topic config that makes a topic accept dead letters.
 #[doc(hidden)]
@@ -106,8 +106,7 @@ pub fn check_dead_letter_name(layers: Layers<'_>, topic: &str) -> Result<(), Str
 /// True if a topic with these overrides accepts dead letters.
 #[doc(hidden)]
 pub fn accepts_dead_letters(overrides: &Overrides) -> bool {
-    let value = overrides.get(ACCEPTS_DEAD_LETTERS);
-    value.is_some_and(|value| trim_value(value).eq_ignore_ascii_case("true"))
+    is_true(overrides, ACCEPTS_DEAD_LETTERS)
 }
 
 /// True if the broker creates a missing dead-letter topic.

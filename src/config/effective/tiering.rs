@@ -7,8 +7,7 @@ use std::str::FromStr;
 use super::broker::BrokerSettings;
 use super::topic::{Lookup, TopicSettings};
 use crate::findings::Conflict;
-use crate::layers::{Layers, Overrides};
-use crate::setting::trim_value;
+use crate::layers::{Layers, Overrides, is_true};
 use crate::setting::value::InvalidValue;
 
 #[doc(hidden)]
@@ -181,10 +180,6 @@ pub fn is_tiered(overrides: &Overrides) -> bool {
 /// True for the topic configs that only a tiered topic uses.
 pub fn is_tiering_config(name: &str) -> bool {
     name.starts_with("remote.") || name.starts_with("local.retention.")
-}
-
-fn is_true(overrides: &Overrides, name: &str) -> bool {
-    overrides.get(name).is_some_and(|text| trim_value(text).eq_ignore_ascii_case("true"))
 }
 
 /// Validates the overrides of a tiered topic as Kafka's `LogConfig` does, but allows compaction.

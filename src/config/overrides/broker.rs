@@ -105,10 +105,11 @@ pub fn validate_changes(
         check_cleaner_threads(current.number(CLEANER_THREADS), threads)?;
     }
     for (key, value) in after.iter().filter(|(key, value)| before.get(*key) != Some(value)) {
-        if let Some(limit) = LISTENER_LIMITS.into_iter().find(|limit| key.ends_with(limit))
+        let name = ListenerKey::parse(key).map_or(key.as_str(), |key| key.row.name);
+        if LISTENER_LIMITS.contains(&name)
             && !trim_value(value).parse::<i32>().is_ok_and(|value| value > 0)
         {
-            return Err(InvalidBrokerOverride::Change(format!("Invalid {limit} {value}")));
+            return Err(InvalidBrokerOverride::Change(format!("Invalid {name} {value}")));
         }
     }
     Ok(())

@@ -89,6 +89,7 @@ fn changes_are_validated_against_the_effective_config() {
         assert_eq!(verdict(&[(key, "1")]), Ok(()));
         assert_eq!(verdict(&[(key, "0")]), invalid("Invalid max.connections 0"));
     }
+    assert_eq!(verdict(&[("plug.in.max.connections", "0")]), Ok(()));
     let of_listener = "listener.name.plaintext.max.connection.creation.rate";
     assert_eq!(verdict(&[(of_listener, "7")]), Ok(()));
     assert!(verdict(&[(of_listener, "x")]).is_err());
