@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use highwater_broker::SHARE_GROUP_STATE;
 use highwater_broker::redrive::Location;
 use highwater_coordinator::share_state::records::{ShareRecord, decode};
 use highwater_coordinator::share_state::{StateBatch, StoredStates};
@@ -14,8 +15,6 @@ use crate::CommandError;
 use crate::consume::consumer::RangeReader;
 use crate::output::progress::note;
 
-const TOPIC: &str = "__share_group_state";
-
 /// The last batch that covered the record, by group.
 type LastBatches = HashMap<Arc<str>, StateBatch>;
 
@@ -25,12 +24,12 @@ pub(super) async fn read(
     at: &Location,
     topic_id: TopicId,
 ) -> Result<Option<LastBatches>, CommandError> {
-    let described = match cluster.describe(Topics::Named(&[TOPIC])).await {
+    let described = match cluster.describe(Topics::Named(&[SHARE_GROUP_STATE])).await {
         Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
             return Ok(Some(LastBatches::new()));
         }
         Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
-            note(&format!("the state of unfinished records needs Read on {TOPIC}"));
+            note(&format!("the state of unfinished records needs Read on {SHARE_GROUP_STATE}"));
             return Ok(None);
         }
         described => described?,
@@ -39,7 +38,8 @@ pub(super) async fn read(
     let mut last = LastBatches::new();
     for partition in described.topics.iter().flat_map(|topic| &topic.partitions) {
         let mut reader =
-            RangeReader::open(cluster, TOPIC, PartitionIndex::new(partition.index)).await?;
+            RangeReader::open(cluster, SHARE_GROUP_STATE, PartitionIndex::new(partition.index))
+                .await?;
         while let Some(fetched) = reader.next(cluster).await? {
             let records = fetched.records.iter();
             let records = records
