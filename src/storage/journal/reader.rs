@@ -185,7 +185,7 @@ impl JournalDamage {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("{0}{}; run `highwater repair`, or restore a backup", .0.consequence())]
+#[error("{0}{consequence}; run `highwater repair`, or restore a backup", consequence = .0.consequence())]
 struct DamagedJournal(JournalDamage);
 
 impl From<JournalDamage> for io::Error {
