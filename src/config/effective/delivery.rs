@@ -3,8 +3,7 @@
 use highwater_types::{Timestamp, TopicName};
 
 use super::topic::{TimestampType, TopicSettings};
-use crate::layers::Overrides;
-use crate::setting::trim_value;
+use crate::layers::{Overrides, is_true};
 use crate::setting::value::{InvalidValue, Value};
 use crate::table;
 
@@ -142,10 +141,7 @@ pub fn record_lowered_delay(before: &Overrides, after: &mut Overrides, now: Time
 /// True if the topic is a schedule topic, or may become one again with the records that it has.
 #[doc(hidden)]
 pub fn may_have_schedules(overrides: &Overrides) -> bool {
-    is_schedule(overrides)
-        || overrides
-            .get(WAS_SCHEDULE)
-            .is_some_and(|value| trim_value(value).eq_ignore_ascii_case("true"))
+    is_schedule(overrides) || is_true(overrides, WAS_SCHEDULE)
 }
 
 /// Marks a topic while its schedule mode is turned off.
