@@ -20,6 +20,7 @@ use highwater_storage::remote::wal::{self, Entry, LogId};
 use highwater_storage::{Checkpoint, METADATA_DIRECTORY, MetaProperties, OffsetCheckpoint};
 use highwater_types::{Offset, TopicPartition};
 
+use super::schedules::find_lost_firings;
 use super::source_wals::{self, ReadWal};
 use super::{ExportArguments, READ_ATTEMPTS_MAX, changes_too_fast, failed};
 use crate::CommandError;
@@ -153,12 +154,10 @@ fn restore(
     let staging = directory.join(STAGING_DIRECTORY);
     files.create_dir_all(&staging)?;
     let mut imports = LogImports::new(files, staging.clone());
-    let wals = source_wals::read_all(&services.store, image, view, settings, check)?;
+    let mut wals = source_wals::read_all(&services.store, image, view, settings, check)?;
+    find_lost_firings(&services.store, image, &mut wals)?;
     for wal in &wals {
-        let copied = wal.copy(&services.store, &mut |section| imports.add(section))?;
-        if copied.losses != wal.salvaged.losses {
-            return Err(io::Error::other(format!("{} has changed since it was listed", wal.id())));
-        }
+        wal.copy_with_same_losses(&services.store, &mut |section| imports.add(section))?;
     }
     let mut log_starts = OffsetCheckpoint::new();
     let mut cleaned = OffsetCheckpoint::new();

@@ -8,6 +8,7 @@ mod migrate;
 mod rebalance;
 mod recover;
 mod repair;
+mod schedules;
 mod source_wals;
 mod status;
 mod unregister;

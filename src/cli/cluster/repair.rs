@@ -13,6 +13,7 @@ use highwater_storage::remote::wal::{SummaryId, SummaryWriter};
 
 use super::check::{CheckArguments, Survey};
 use super::failed;
+use super::schedules::find_lost_firings;
 use super::source_wals::ReadWal;
 use crate::CommandError;
 
@@ -41,7 +42,10 @@ pub(super) fn run(
     if arguments.execute {
         close_abandoned(&services)?;
     }
-    let survey = Survey::take(&arguments.check, &services, settings)?;
+    let mut survey = Survey::take(&arguments.check, &services, settings)?;
+    find_lost_firings(&services.store, &survey.image, &mut survey.wals).map_err(|error| {
+        failed(format_args!("the search for fired records failed: {error}. Repeat the command"))
+    })?;
     let mut is_complete = true;
     for wal in survey.wals.iter().filter(|wal| wal.is_damaged()) {
         survey.write_losses(wal, out)?;

@@ -24,13 +24,22 @@ type Visit<'a> = &'a mut dyn FnMut(&Section<'_>) -> io::Result<()>;
 pub(super) struct ReadWal {
     pub(super) source: SourceWal,
     extent: Extent,
-    logs: HashSet<LogId>,
+    pub(super) logs: HashSet<LogId>,
     pub(super) salvaged: Salvaged,
     states: HashMap<LogId, FoundState>,
     /// For the damaged logs whose state is lost.
     rebuilt: BTreeMap<LogId, RebuiltManifest>,
     /// An earlier summary, and the damaged logs of which it keeps more.
     earlier: Option<(SourceWal, HashSet<LogId>)>,
+    pub(super) outcomes: HashMap<LogId, Outcomes>,
+}
+
+/// The lost outcomes of a schedule partition's firings.
+#[derive(Debug)]
+pub(super) struct Outcomes {
+    /// The number of records that they name.
+    pub(super) records: usize,
+    pub(super) batches: Vec<Vec<u8>>,
 }
 
 #[derive(Debug)]
@@ -88,7 +97,9 @@ impl ReadWal {
         for log in damaged.iter().filter(|log| !states.contains_key(*log)) {
             rebuilt.extend(rebuild_manifest(store, *log)?.map(|manifest| (*log, manifest)));
         }
-        let mut wal = Self { source, extent, logs, salvaged, states, rebuilt, earlier: None };
+        let outcomes = HashMap::new();
+        let mut wal =
+            Self { source, extent, logs, salvaged, states, rebuilt, earlier: None, outcomes };
         if !wal.rebuilt.is_empty() {
             let logs = wal.rebuilt.keys().copied().collect();
             wal.replace(&logs, read(&logs, &wal.findings())?);
@@ -109,7 +120,8 @@ impl ReadWal {
 
     fn findings(&self) -> Findings<'_> {
         let earlier = self.earlier.as_ref().map(|(source, logs)| (*source, logs));
-        Findings { rebuilt: self.rebuilt.values().collect(), earlier }
+        let appended = self.outcomes.iter().map(|(log, found)| (*log, &found.batches[..]));
+        Findings { rebuilt: self.rebuilt.values().collect(), earlier, appended: appended.collect() }
     }
 
     fn replace(&mut self, logs: &HashSet<LogId>, (mut salvaged, mut states): Reading) {
@@ -147,6 +159,23 @@ impl ReadWal {
             let tier_manifest = &give_up(state.tier_manifest, &found.damaged)?;
             visit(&Section::LogState(LogState { tier_manifest, ..state.clone() }))
         })
+    }
+
+    /// As [`Self::copy`], but fails unless the losses are those of the first pass.
+    pub(super) fn copy_with_same_losses(&self, store: &Store, visit: Visit<'_>) -> io::Result<()> {
+        if self.copy(store, visit)?.losses != self.salvaged.losses {
+            return Err(io::Error::other(format!("{} has changed since it was listed", self.id())));
+        }
+        Ok(())
+    }
+
+    /// The offsets of `log` that a copy leaves out, in ascending order.
+    pub(super) fn lost_offsets(&self, log: LogId) -> Vec<Range<Offset>> {
+        let in_segments = self.lost_segments(log).flat_map(|segment| segment.lost.clone());
+        let later = self.salvaged.losses.get(&log).into_iter().flatten().map(Loss::offsets);
+        let mut lost: Vec<_> = in_segments.chain(later).collect();
+        lost.sort_by_key(|offsets| offsets.start);
+        lost
     }
 
     pub(super) fn replacements(&self) -> impl Iterator<Item = &ReplacementSegment> {
@@ -226,6 +255,9 @@ impl ReadWal {
         }
         lines.extend(self.lost_segments(log).flat_map(describe));
         lines.extend(self.salvaged.losses.get(&log).into_iter().flatten().map(ToString::to_string));
+        lines.extend(self.outcomes.get(&log).map(|Outcomes { records, .. }| {
+            format!("records that are in their targets, and will not fire again: {records}")
+        }));
         lines
     }
 }

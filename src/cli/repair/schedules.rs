@@ -33,7 +33,7 @@ pub(super) fn find_lost_firings(
         {
             let target = Target { topic_id, topic, partition };
             survey(files, &log.path, &log.rules)
-                .and_then(|surveyed| firings.search(files, target, &surveyed))
+                .and_then(|surveyed| firings.search(files, &target, &surveyed))
                 .map_err(|error| {
                     io::Error::other(format!("its target {} cannot be read: {error}", log.name))
                 })?;

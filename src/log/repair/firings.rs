@@ -1,9 +1,9 @@
 //! Writes the lost outcomes of a schedule partition's firings again, from the copies in their
 //! targets. Without an outcome or an intent, the scheduler would fire those records again.
 //!
-//! A new outcome has the time of its newest copy, and takes an offset of the loss that covers that
-//! time. A point-in-time restore therefore never keeps it without its copies. It can keep
-//! copies without their outcome, so the lost intent of a remaining outcome is written again too.
+//! A new outcome has the time of its newest copy. On a single node it takes an offset of the loss
+//! that covers that time, so a point-in-time restore never keeps it without its copies. A restore
+//! can keep copies without their outcome, so the lost intent of a remaining outcome is written too.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::io;
@@ -12,6 +12,7 @@ use std::ops::Range;
 use highwater_env::FileSystem;
 use highwater_records::batch::BatchHeader;
 use highwater_records::record::Record;
+use highwater_records::scan::StoredBatch;
 use highwater_types::{Offset, Timestamp, TopicPartition};
 
 use super::mentions::Mentions;
@@ -34,6 +35,7 @@ pub struct LostFirings {
     mentions: Mentions,
     /// The target topics that the records and the remaining outcomes name.
     topics: BTreeSet<String>,
+    /// The targets in which copies were found.
     searched: Vec<Target>,
 }
 
@@ -50,7 +52,7 @@ struct Loss {
 
 #[derive(Clone, Copy, Debug)]
 struct FiredCopy {
-    /// An index into the searched targets.
+    /// An index into `searched`.
     target: usize,
     offset: Offset,
     time: Timestamp,
@@ -58,48 +60,63 @@ struct FiredCopy {
 }
 
 impl LostFirings {
-    /// Reads what `plan` keeps of the schedule partition `source`. Blocks.
-    pub fn read(files: &dyn FileSystem, source: TopicPartition, plan: &Survey) -> io::Result<Self> {
+    /// Begins a search for the schedule partition `source`, whose `lost` offsets are ascending.
+    pub fn new(source: TopicPartition, lost: Vec<Range<Offset>>) -> Self {
         let loss = |offsets| Loss {
             offsets,
             began: Timestamp::NONE,
             copies: Vec::new(),
             intents: Vec::new(),
         };
-        let mut search = Self {
+        Self {
             source,
-            losses: plan.lost_offsets().into_iter().map(loss).collect(),
+            losses: lost.into_iter().map(loss).collect(),
             unfired: BTreeMap::new(),
             in_doubt: Vec::new(),
             mentions: Mentions::default(),
             topics: BTreeSet::new(),
             searched: Vec::new(),
-        };
-        plan.for_each_kept_batch(files, |header, batch| {
-            let next = search.losses.partition_point(|loss| loss.offsets.end <= header.base_offset);
-            let precedes_loss = next < search.losses.len();
-            if precedes_loss {
-                let loss = &mut search.losses[next];
-                loss.began = loss.began.max(header.max_timestamp);
-            }
-            for_each_record(batch, |header, record| {
-                search.add_record(header, record, precedes_loss);
-                Ok(())
-            })?;
-            if !header.is_control() {
+        }
+    }
+
+    /// Reads what `plan` keeps of the schedule partition `source`. Blocks.
+    pub fn read(files: &dyn FileSystem, source: TopicPartition, plan: &Survey) -> io::Result<Self> {
+        let mut search = Self::new(source, plan.lost_offsets());
+        plan.for_each_kept_batch(files, |header, batch| search.add_source_batch(header, batch))?;
+        Ok(search)
+    }
+
+    /// Takes the next batch of the schedule partition. All of them must precede those of targets.
+    pub fn add_source_batch(
+        &mut self,
+        header: &BatchHeader,
+        batch: &StoredBatch<'_>,
+    ) -> io::Result<()> {
+        let next = self.losses.partition_point(|loss| loss.offsets.end <= header.base_offset);
+        let precedes_loss = next < self.losses.len();
+        if let Some(loss) = self.losses.get_mut(next) {
+            if loss.offsets.start <= header.base_offset {
+                // It takes the place of what is lost.
                 return Ok(());
             }
-            match Control::of(header, batch.bytes())? {
-                Control::Event(event) => {
-                    search.mentions.add_event(header.base_offset, &event);
-                    search.apply(event, next.checked_sub(1));
-                }
-                Control::Marker(_) => search.mentions.add_marker(header),
-                Control::Other => {}
-            }
+            loss.began = loss.began.max(header.max_timestamp);
+        }
+        for_each_record(batch, |header, record| {
+            self.add_record(header, record, precedes_loss);
             Ok(())
         })?;
-        Ok(search)
+        if !header.is_control() {
+            return Ok(());
+        }
+        match Control::of(header, batch.bytes())? {
+            Control::Event(event) => {
+                self.mentions.add_event(header.base_offset, &event);
+                self.apply(event, next.checked_sub(1));
+            }
+            Control::Marker(_) => self.mentions.add_marker(header),
+            Control::Other => {}
+        }
+        Ok(())
     }
 
     /// Whether `topic` must be searched. Records that name no target go to `default_target`.
@@ -111,36 +128,55 @@ impl LostFirings {
     pub fn search(
         &mut self,
         files: &dyn FileSystem,
-        target: Target,
+        target: &Target,
         log: &Survey,
     ) -> io::Result<()> {
-        // The scheduler searches for these itself.
-        let intents = self.in_doubt.iter().filter(|intent| intent.target == target);
-        let in_doubt: HashSet<Offset> = intents.flat_map(|intent| intent.offsets.clone()).collect();
-        log.for_each_kept_batch(files, |header, batch| {
-            if !may_be_fired(header) {
-                return Ok(());
-            }
-            for_each_record(batch, |header, record| {
-                let origin = self.take_origin(record).filter(|origin| !in_doubt.contains(origin));
-                if let Some(origin) = origin {
-                    self.add_copy(FiredCopy {
-                        target: self.searched.len(),
-                        offset: record.offset(header),
-                        time: header.max_timestamp,
-                        origin,
-                    });
-                }
-                Ok(())
-            })
+        log.for_each_kept_batch(files, |header, batch| self.add_target_batch(target, header, batch))
+    }
+
+    /// Looks for copies in a batch of `target`.
+    pub fn add_target_batch(
+        &mut self,
+        target: &Target,
+        header: &BatchHeader,
+        batch: &StoredBatch<'_>,
+    ) -> io::Result<()> {
+        if !may_be_fired(header) {
+            return Ok(());
+        }
+        let mut found = Vec::new();
+        for_each_record(batch, |header, record| {
+            found.extend(self.take_origin(record).map(|origin| (origin, record.offset(header))));
+            Ok(())
         })?;
-        self.searched.push(target);
+        if found.is_empty() {
+            return Ok(());
+        }
+        // The scheduler searches for these itself.
+        let intents = self.in_doubt.iter().filter(|intent| intent.target == *target);
+        let in_doubt: HashSet<Offset> = intents.flat_map(|intent| intent.offsets.clone()).collect();
+        let target = self.searched.iter().rposition(|known| known == target).unwrap_or_else(|| {
+            self.searched.push(target.clone());
+            self.searched.len() - 1
+        });
+        for (origin, offset) in found.into_iter().filter(|(origin, _)| !in_doubt.contains(origin)) {
+            self.add_copy(FiredCopy { target, offset, time: header.max_timestamp, origin });
+        }
         Ok(())
     }
 
     /// The number of records whose copies were found.
     pub fn found(&self) -> usize {
         self.losses.iter().map(|loss| loss.copies.len()).sum()
+    }
+
+    /// Returns the outcomes as batches for the end of the log, where a cluster puts them.
+    pub fn to_batches(&self) -> io::Result<Vec<Vec<u8>>> {
+        let mut copies: Vec<FiredCopy> =
+            self.losses.iter().flat_map(|loss| &loss.copies).copied().collect();
+        copies.sort_by_key(|copy| (copy.target, copy.offset));
+        let outcomes = self.outcomes(copies.chunk_by(|a, b| a.target == b.target).collect());
+        outcomes.into_iter().map(|(outcome, time)| outcome.to_batch(time)).collect()
     }
 
     /// Adds the events to the plan that was read. Must follow [`Survey::decide`].
@@ -189,23 +225,28 @@ impl LostFirings {
         groups: Vec<&[FiredCopy]>,
         finding: &Finding,
     ) -> Option<Vec<(Offset, Event, Timestamp)>> {
-        let newest = |copies: &[FiredCopy]| {
-            copies.iter().map(|copy| copy.time).fold(Timestamp::NONE, Timestamp::max)
-        };
-        // No round is larger, so the new outcomes need no more offsets than the lost ones had.
-        let mut outcomes: Vec<_> =
-            groups.into_iter().flat_map(|group| group.chunks(ROUND_RECORDS_MAX)).collect();
-        outcomes.sort_by_cached_key(|copies| newest(copies));
+        let outcomes = self.outcomes(groups);
         let free = last_free_offsets(finding, outcomes.len());
         if free.len() < outcomes.len() {
             return None;
         }
-        let outcome = |(copies, offset): (&[FiredCopy], Offset)| {
+        let placed = outcomes.into_iter().rev().zip(free);
+        Some(placed.map(|((outcome, time), offset)| (offset, outcome, time)).collect())
+    }
+
+    /// The outcomes for `groups` of copies with one target each, with their times, oldest first.
+    fn outcomes(&self, groups: Vec<&[FiredCopy]>) -> Vec<(Event, Timestamp)> {
+        let outcome = |copies: &[FiredCopy]| {
             let target = self.searched[copies[0].target].clone();
             let fired = copies.iter().map(|copy| (copy.origin, copy.offset)).collect();
-            (offset, Event::Outcome { target, fired }, newest(copies))
+            let newest = copies.iter().map(|copy| copy.time).fold(Timestamp::NONE, Timestamp::max);
+            (Event::Outcome { target, fired }, newest)
         };
-        Some(outcomes.into_iter().rev().zip(free).map(outcome).collect())
+        // No round is larger, so the new outcomes need no more offsets than the lost ones had.
+        let rounds = groups.into_iter().flat_map(|group| group.chunks(ROUND_RECORDS_MAX));
+        let mut outcomes: Vec<_> = rounds.map(outcome).collect();
+        outcomes.sort_by_key(|(_, time)| *time);
+        outcomes
     }
 
     fn add_record(&mut self, header: &BatchHeader, record: &Record<'_>, precedes_loss: bool) {

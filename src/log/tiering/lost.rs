@@ -5,6 +5,7 @@
 //! because readers that replay the batches would otherwise give such a transaction the outcome of
 //! its producer's next one.
 
+mod contents;
 mod defect;
 mod holes;
 mod later;
@@ -25,6 +26,7 @@ use highwater_storage::remote::Store;
 use highwater_storage::remote::wal::LogState;
 use highwater_types::{Offset, ProducerId, Timestamp};
 
+pub use self::contents::LogContents;
 pub use self::defect::SegmentCheck;
 use self::defect::{Defect, defect};
 use self::holes::Hole;

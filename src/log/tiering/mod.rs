@@ -37,7 +37,7 @@ use parking_lot::Mutex;
 pub use self::commit::ManifestLock;
 pub use self::import::{LogImport, LogImports};
 pub use self::lost::{
-    DamagedSegment, Inspection, RebuiltManifest, ReplacementSegment, SegmentCheck,
+    DamagedSegment, Inspection, LogContents, RebuiltManifest, ReplacementSegment, SegmentCheck,
     damaged_segments, give_up, rebuild_manifest, update_outdated_copy, with_replacements,
 };
 pub use self::salvage::{Findings, Loss, Salvaged, salvage, salvage_from};

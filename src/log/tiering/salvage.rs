@@ -44,6 +44,8 @@ pub struct Findings<'a> {
     pub rebuilt: Vec<&'a RebuiltManifest>,
     /// These logs are read from an earlier summary first.
     pub earlier: Option<(SourceWal, &'a HashSet<LogId>)>,
+    /// These logs end with these batches, which have one record each and get their offsets here.
+    pub appended: HashMap<LogId, &'a [Vec<u8>]>,
 }
 
 /// Records that a log lacks, or may lack.
@@ -63,6 +65,11 @@ impl Loss {
         self.start
     }
 
+    /// The offsets that empty batches cover in its place.
+    pub fn offsets(&self) -> Range<Offset> {
+        self.start..self.end.unwrap_or(self.start.plus(SKIPPED_OFFSETS))
+    }
+
     /// True if no record is known to follow it.
     pub fn is_at_end(&self) -> bool {
         self.end.is_none()
@@ -77,7 +84,7 @@ impl fmt::Display for Loss {
             None => write!(
                 f,
                 "any records from offset {start} on are lost, and the log continues at {}",
-                start.plus(SKIPPED_OFFSETS)
+                self.offsets().end
             ),
         }?;
         if !undecided.is_empty() {
@@ -136,7 +143,8 @@ pub fn salvage_from(
     let Salvage { logs, doubt } = salvage;
     let mut losses = BTreeMap::new();
     for (id, log) in logs {
-        losses.insert(id, log.finish(&doubt, emit)?);
+        let appended = findings.appended.get(&id).copied().unwrap_or_default();
+        losses.insert(id, log.finish(&doubt, appended, emit)?);
     }
     losses.retain(|_, losses| !losses.is_empty());
     Ok(Salvaged { losses, next_object })

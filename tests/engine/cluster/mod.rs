@@ -13,6 +13,7 @@ mod failover;
 mod fencing;
 mod handover;
 mod joining;
+mod lost_firings;
 mod outdated;
 mod peers;
 mod placement;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use highwater_records::format::aborted_index::{self, AbortedEntry};
 use highwater_records::format::producer_snapshot;
 use highwater_records::format::tier_manifest::{ObjectPart, RemoteSegment};
+use highwater_records::marker::read_marker;
 use highwater_storage::remote::Store;
 use highwater_storage::remote::wal::LogState;
 use highwater_types::{Offset, ProducerIdAndEpoch, TransactionResult};
@@ -46,8 +47,8 @@ impl Later<'_> {
             if committed.len() as i64 <= offsets {
                 break;
             }
-            replay(self.store, self.folder, segment, invalid, &mut |header, marker| {
-                if let Some(marker) = marker
+            replay(self.store, self.folder, segment, invalid, &mut |header, batch| {
+                if let Some(marker) = read_marker(header, batch.bytes())
                     && committed.iter().any(|producer| producer.id == header.producer_id)
                 {
                     next_outcomes.entry(header.producer_id).or_insert(marker.outcome);

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use highwater_records::batch::BatchHeader;
 use highwater_records::format::aborted_index::AbortedEntry;
 use highwater_records::format::tier_manifest::{ObjectPart, RemoteSegment};
-use highwater_records::marker::{EndMarker, read_marker};
-use highwater_records::scan::{Framing, frame, scan};
+use highwater_records::marker::read_marker;
+use highwater_records::scan::{Framing, StoredBatch, frame, scan};
 use highwater_storage::remote::{BLOCK_BYTES, Store, StoreError};
 use highwater_types::{Offset, ProducerIdAndEpoch, Timestamp};
 
@@ -28,7 +28,7 @@ pub(super) fn replay_start(segment: &RemoteSegment, ms_min: i64) -> Timestamp {
 /// The base offsets of the segments in which a replay has met an invalid batch.
 pub(super) type InvalidSegments = HashSet<Offset>;
 
-type Visit<'a> = &'a mut dyn FnMut(&BatchHeader, Option<EndMarker>);
+type Visit<'a> = &'a mut dyn FnMut(&BatchHeader, &StoredBatch<'_>);
 
 pub(super) struct ProducerReplay<'a> {
     store: &'a Store,
@@ -49,7 +49,9 @@ impl<'a> ProducerReplay<'a> {
         invalid: &mut InvalidSegments,
     ) -> io::Result<()> {
         for segment in segments.iter().skip_while(|old| old.modified < since) {
-            let apply = &mut |header: &_, marker| _ = self.producers.apply(header, marker);
+            let apply = &mut |header: &BatchHeader, batch: &StoredBatch<'_>| {
+                _ = self.producers.apply(header, read_marker(header, batch.bytes()));
+            };
             match replay(self.store, self.folder, segment, invalid, apply) {
                 // It stands for a gap, or a running broker has deleted it since the listing.
                 Ok(()) | Err(StoreError::NotFound(_)) => {}
@@ -62,7 +64,8 @@ impl<'a> ProducerReplay<'a> {
     /// Returns the transactions that are aborted in them.
     pub(super) fn add_batches(&mut self, bytes: &[u8]) -> Vec<AbortedEntry> {
         let mut aborted = Vec::new();
-        visit_valid(bytes, &mut |header, marker| {
+        visit_valid(bytes, &mut |header, batch| {
+            let marker = read_marker(header, batch.bytes());
             aborted.extend(self.producers.apply(header, marker).and_then(|ended| ended.aborted()));
         });
         aborted
@@ -114,12 +117,12 @@ pub(super) fn replay(
 }
 
 /// Visits the valid ones of the whole batches in `bytes`, and returns their size.
-fn visit_valid(bytes: &[u8], visit: Visit<'_>) -> u64 {
+pub(super) fn visit_valid(bytes: &[u8], visit: Visit<'_>) -> u64 {
     let mut valid_bytes = 0;
     for (_, batch) in scan(bytes).filter(|(_, batch)| batch.verify().is_ok()) {
         valid_bytes += batch.bytes().len() as u64;
         if let Some(header) = batch.header() {
-            visit(&header, read_marker(&header, batch.bytes()));
+            visit(&header, &batch);
         }
     }
     valid_bytes

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
 
+use highwater_records::batch::set_offset_and_epoch;
 use highwater_records::format::tier_manifest::TierManifest;
 use highwater_records::format::{leader_epochs, producer_snapshot};
 use highwater_records::scan::{StoredBatch, scan};
@@ -125,11 +126,21 @@ impl JoinedLog {
         Ok(())
     }
 
-    /// Returns the losses of records that have not been deleted since.
-    pub(super) fn finish(mut self, doubt: &Doubt, emit: Emit<'_>) -> io::Result<Vec<Loss>> {
+    /// Ends the log with the `appended` batches, and returns the losses of records that have not
+    /// been deleted since.
+    pub(super) fn finish(
+        mut self,
+        doubt: &Doubt,
+        appended: &[Vec<u8>],
+        emit: Emit<'_>,
+    ) -> io::Result<Vec<Loss>> {
         if let Some(cause) = doubt.last_cause.as_ref().filter(|_| self.may_be_longer(doubt)) {
             self.add_loss(None, cause, Markers::Possible);
             self.leave_out(SKIPPED_OFFSETS, emit)?;
+        }
+        for mut batch in appended.iter().cloned() {
+            set_offset_and_epoch(&mut batch, self.end, self.epoch);
+            self.emit_batches(self.end.plus(1), &batch, emit)?;
         }
         self.losses.retain(|loss| loss.end.is_none_or(|end| end > self.log_start));
         Ok(self.losses)
