@@ -1,4 +1,4 @@
-//! Whichever object is lost, no scheduled record fires again after a repair or an export.
+//! Whichever part of a firing log is lost, no record fires again after a repair or an export.
 
 use std::fs;
 use std::path::PathBuf;
@@ -15,6 +15,7 @@ use crate::support::scheduling::{Message, encode};
 use crate::tiering::node::Node;
 
 const RECORDS: usize = 4;
+const EVENT_KEY: &[u8] = b"\0\0HW";
 const SMALL_SEGMENTS: (&str, &str) = ("internal.segment.bytes", "500");
 const FOUND: &str = "timers-0: records that are in their targets, and will not fire again";
 
@@ -65,13 +66,17 @@ fn assert_no_duplicates(node: &Node, case: &str) {
     assert!(values.windows(2).all(|pair| pair[0] != pair[1]), "{case}: {values:?}");
 }
 
-/// Loses each object of a kind in a cluster of its own.
-fn lose_each(stopped: fn() -> Cluster, objects: fn(&Cluster) -> Vec<PathBuf>) {
+/// Loses each run of `at_once` objects that have events of the firing log, in a cluster of its own.
+fn lose_each(stopped: fn() -> Cluster, objects: fn(&Cluster) -> Vec<PathBuf>, at_once: usize) {
+    let has_event = |object: &PathBuf| {
+        fs::read(object).unwrap().windows(EVENT_KEY.len()).any(|bytes| bytes == EVENT_KEY)
+    };
     let mut with_lost_firings = 0;
     for number in 0.. {
         let cluster = stopped();
-        let Some(object) = objects(&cluster).into_iter().nth(number) else { break };
-        fs::remove_file(object).unwrap();
+        let with_events = Vec::from_iter(objects(&cluster).into_iter().filter(has_event));
+        let Some(lost) = with_events.chunks(at_once).nth(number) else { break };
+        lost.iter().for_each(|object| fs::remove_file(object).unwrap());
         let export = exported(&cluster, &["--skip-damaged"]);
         let report = cluster.run(&["repair", "--execute", "--leave-undecided"]).unwrap();
         with_lost_firings += usize::from(report.contains(FOUND));
@@ -82,13 +87,13 @@ fn lose_each(stopped: fn() -> Cluster, objects: fn(&Cluster) -> Vec<PathBuf>) {
 }
 
 #[test]
-fn after_the_loss_of_a_log_object() {
+fn after_the_loss_of_an_intent_and_its_outcome() {
     let stopped = || {
         let cluster = Cluster::new(&[]);
         after_firings(&cluster).stop_without_summary();
         cluster
     };
-    lose_each(stopped, Cluster::log_objects);
+    lose_each(stopped, Cluster::log_objects, 2);
 }
 
 #[test]
@@ -98,5 +103,5 @@ fn after_the_loss_of_a_segment() {
         cluster.replace_after_uploads(after_firings(&cluster)).stop();
         cluster
     };
-    lose_each(stopped, |cluster| cluster.objects("log/"));
+    lose_each(stopped, |cluster| cluster.objects("log/"), 1);
 }

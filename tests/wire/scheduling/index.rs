@@ -414,7 +414,7 @@ fn a_damaged_batch_that_stops_the_firing_fails_readiness() {
 #[test]
 fn offsets_that_compaction_has_removed_from_the_end_of_a_segment_do_not_stop_the_firing() {
     for restarts in [false, true] {
-        let fixture = Fixture::start();
+        let fixture = Fixture::start_with(&[("log.cleaner.backoff.ms", "0")]);
         fixture.create("orders", &[]);
         let configs = [
             ("cleanup.policy", "compact"),
