@@ -207,8 +207,8 @@ fn restore(
     Ok((manifest, rewound))
 }
 
-/// Lets later backups know how far the logs may be compacted. The cleaner checkpoint cannot,
-/// because it would also declare an interrupted round finished.
+/// Records how far the logs may be compacted. The cleaner checkpoint cannot, because it would also
+/// declare an interrupted round finished.
 fn mark_compaction(files: &dyn FileSystem, root: &Path, manifest: &Manifest) -> io::Result<()> {
     let Some(offsets) = &manifest.cleaner_offsets else { return Ok(()) };
     for name in directories(files, root)? {

@@ -1,5 +1,6 @@
 //! An empty file whose name has the end of a round that is not in the cleaner checkpoint yet. A
-//! backup needs it to know which records may have superseded others. Kafka ignores it.
+//! backup needs it to know which records may have superseded others, and `repair` and the scheduler
+//! to tell the gaps of compaction from losses. Kafka ignores it.
 
 use std::io;
 use std::path::Path;

@@ -112,6 +112,11 @@ impl DamageRules {
         Self { synced_offset: self.synced_offset.max(offset), ..self }
     }
 
+    /// Returns rules by which compaction may also have removed offsets below `offset`.
+    pub(crate) fn compacted_to(self, offset: Offset) -> Self {
+        Self { gaps_below: self.gaps_below.max(offset), ..self }
+    }
+
     /// The offset that the log must reach.
     pub(crate) fn synced_offset(&self) -> Offset {
         self.synced_offset

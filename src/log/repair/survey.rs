@@ -20,6 +20,7 @@ use highwater_types::{
 use super::{
     Finding, Kind, MARKER_BYTES, OpenTransaction, SEGMENT_OFFSETS_MAX, Survey, add_later_marker,
 };
+use crate::compaction::unfinished_round_end;
 use crate::read::previous_marker::LastMarkers;
 use crate::recovery::complete_swaps::complete_swaps;
 use crate::recovery::damage::{DamageRules, base_offsets_of};
@@ -36,6 +37,8 @@ const EPOCH_STEP_MAX: i32 = 1 << 16;
 pub fn survey(files: &dyn FileSystem, directory: &Path, rules: &DamageRules) -> io::Result<Survey> {
     let names = files.list(directory)?.into_iter().map(|entry| entry.name).collect();
     let names = complete_swaps(files, directory, names)?;
+    let rules =
+        &rules.compacted_to(unfinished_round_end(files, directory)?.unwrap_or(Offset::ZERO));
     let mut bases: Vec<Offset> = base_offsets_of(&names, FileKind::Log).into_iter().collect();
     let mut surveyor = Surveyor {
         files,
@@ -93,7 +96,7 @@ struct Surveyor<'a> {
     leader_epoch: LeaderEpoch,
     open: BTreeMap<ProducerId, OpenTransaction>,
     last_markers: LastMarkers,
-    /// Offsets were skipped inside a segment: the topic was once compacted.
+    /// Offsets were skipped inside a segment, so compaction got further than any file records.
     has_gaps: bool,
     /// The base offset of the segment that was surveyed last.
     segment: Option<Offset>,
@@ -187,7 +190,8 @@ impl Surveyor<'_> {
 
     fn on_valid_batch(&mut self, batch: &StoredBatch<'_>) {
         if let Some(header) = batch.header() {
-            self.has_gaps |= header.base_offset > self.log_end_offset;
+            self.has_gaps |= header.base_offset > self.log_end_offset
+                && self.rules.is_unexplained_gap(header.base_offset);
             self.track(&header, batch.bytes());
         }
         self.log_end_offset = batch.last_offset().plus(1);

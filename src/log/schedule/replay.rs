@@ -25,7 +25,7 @@ use crate::read::view::LogView;
 type Lead<'a> = &'a dyn Fn(&BatchHeader) -> i64;
 
 impl ScheduleIndex {
-    /// Makes replay pass missing offsets below `cleaned_to`, the cleaner's checkpoint.
+    /// Makes replay pass missing offsets below `cleaned_to`, which compaction may have reached.
     #[doc(hidden)]
     pub fn expect_gaps_below(&mut self, cleaned_to: Offset) {
         self.gaps_below = cleaned_to;
@@ -64,8 +64,8 @@ impl ScheduleIndex {
         if next <= position {
             return Ok(());
         }
-        // Only compaction leaves a gap within a segment.
-        if !view.is_in_older_segment(position, next) {
+        // Only compaction leaves a gap within a segment, so it got further than any file records.
+        if next > self.gaps_below && !view.is_in_older_segment(position, next) {
             self.gaps_below = Offset::new(i64::MAX);
         }
         let has_records = self.state.pending.first().is_some() || !self.state.open.is_empty();

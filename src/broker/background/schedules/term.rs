@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use highwater_config::ScheduleSettings;
 use highwater_env::ClockReading;
+use highwater_log::compaction::unfinished_round_end;
 use highwater_log::schedule::{CheckpointWork, SavedClock, ScheduleIndex, WrittenRuns};
 use highwater_records::batch::BatchHeader;
 use highwater_types::{DirectoryId, Offset};
@@ -77,7 +78,9 @@ impl Term {
             }
             IndexSource::WholeLog => (ScheduleIndex::empty(topic.id), SavedClock::default()),
         };
-        index.expect_gaps_below(partition.cleaning().cleaned_to().unwrap_or(Offset::ZERO));
+        let round_end = unfinished_round_end(files.as_ref(), &partition.path())?;
+        let cleaned_to = round_end.max(partition.cleaning().cleaned_to());
+        index.expect_gaps_below(cleaned_to.unwrap_or(Offset::ZERO));
         let start = view.log_end;
         Ok(Self {
             settings,
