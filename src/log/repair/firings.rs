@@ -298,7 +298,9 @@ impl LostFirings {
     fn add_copy(&mut self, copy: FiredCopy) {
         let first = self.losses.partition_point(|loss| loss.offsets.start <= copy.origin);
         let later = &mut self.losses[first..];
-        let position = later.iter().rposition(|loss| loss.began <= copy.time).unwrap_or(0);
+        // A loss that directly follows another has no time, and takes what does not fit into that.
+        let covers = |loss: &Loss| loss.began != Timestamp::NONE && loss.began <= copy.time;
+        let position = later.iter().rposition(covers).unwrap_or(0);
         later.get_mut(position).expect("every unfired record precedes a loss").copies.push(copy);
     }
 }
