@@ -178,7 +178,7 @@ impl Repair<'_> {
             let decisions = Decisions::of(&plan, &log.name, broker, self.arguments);
             self.print_plan(strategy, &plan, gap, &decisions)?;
             decisions.apply_to(&mut plan);
-            let firings = match find_lost_firings(files, broker, log, plan) {
+            let firings = match find_lost_firings(files, broker, self.arguments, log, plan) {
                 Ok(firings) => firings,
                 Err(error) => return self.print_line(&format!("  cannot be repaired: {error}")),
             };

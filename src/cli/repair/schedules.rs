@@ -2,7 +2,7 @@
 
 use std::io;
 
-use highwater_broker::{Broker, StoredLog};
+use highwater_broker::{Broker, MissingLog, StoredLog};
 use highwater_config::{DELIVERY_TARGET, may_have_schedules};
 use highwater_env::{FileSystem, Overlay};
 use highwater_log::repair::{LostFirings, Survey, survey};
@@ -10,11 +10,14 @@ use highwater_log::schedule::firing_log::Target;
 use highwater_metadata::ConfigResource;
 use highwater_types::TopicPartition;
 
-/// Returns `None` if `source` has no scheduled records, and fails if `plan` cannot record what
-/// was found. `files` is the overlay that `plan` was surveyed on. Blocks.
+use super::RepairArguments;
+
+/// Returns `None` if `source` has no scheduled records. Fails if a target cannot be searched, or
+/// `plan` cannot record what was found. `files` is the overlay that `plan` was surveyed on. Blocks.
 pub(super) fn find_lost_firings(
     files: &Overlay,
     broker: &Broker,
+    arguments: &RepairArguments,
     source: &StoredLog,
     mut plan: Survey,
 ) -> io::Result<Option<LostFirings>> {
@@ -25,6 +28,15 @@ pub(super) fn find_lost_firings(
     }
     let default_target = overrides.get(DELIVERY_TARGET).map(|name| name.trim());
     let mut firings = LostFirings::read(files, source.name.clone(), &plan)?;
+    for MissingLog { name, .. } in broker.partitions.missing_logs() {
+        let is_given_up = arguments.recreate && arguments.selects(&name.to_string());
+        if firings.may_have_fired_into(name.topic.as_str(), default_target) && !is_given_up {
+            return Err(io::Error::other(format!(
+                "its target {name} is missing, and may have records that would fire again: put it \
+                 back, or give it up with --recreate"
+            )));
+        }
+    }
     for log in broker.partitions.stored_logs() {
         let TopicPartition { topic, partition } = log.name.clone();
         if firings.may_have_fired_into(topic.as_str(), default_target)
