@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use highwater_env::FileSystem;
+use highwater_types::Offset;
 
 use super::BackupError;
 use super::archive::ArchiveWriter;
@@ -67,6 +68,7 @@ pub(super) fn copy(
             manifest.members.push(member);
             destination.record_progress(&manifest)?;
         }
+        keep_recovery_point(&source, &mut manifest);
         expired = log.filter(|_| manifest.members[index].is_absent());
     }
     manifest.members.retain(|member| !member.is_absent());
@@ -86,6 +88,19 @@ fn finish_check(source: &Source, check: Option<SegmentCheck>) -> Option<String> 
         false => ExpectedEnd::RecoveryPoint(prefix.end_offset),
     };
     Some(format!("{}: {}", source.path, check?.finish(end)?))
+}
+
+/// Records how far a log was synced if `source` is its last segment and has a problem, which an
+/// earlier run may have found. The restored log would otherwise assign the lost offsets again.
+fn keep_recovery_point(source: &Source, manifest: &mut Manifest) {
+    if let (Origin::Prefix(prefix), Some((log, _))) = (&source.origin, source.segment())
+        && !prefix.may_expire
+        && prefix.end_offset > Offset::ZERO
+        && manifest.problems.iter().any(|problem| problem.starts_with(&source.path))
+    {
+        let synced = manifest.synced_offsets.entry(log.to_owned()).or_insert(Offset::ZERO);
+        *synced = prefix.end_offset.max(*synced);
+    }
 }
 
 impl Destination<'_> {

@@ -11,6 +11,8 @@
 //! - `members`: an array of `[path, length, CRC-32C]`.
 //! - `problems`: messages about missing or corrupt source files. It is omitted when empty, and
 //!   older readers ignore it.
+//! - `synced`: for each partition whose end is damaged or lost, the offset that it had reached. It
+//!   is optional in the same way.
 //!
 //! The manifest itself is protected by the checksum of its zstd frame. With several log
 //! directories, member paths start with `dir1/`, `dir2/` and so on, which are not valid partition
@@ -74,6 +76,8 @@ pub(crate) struct Manifest {
     pub cleaner_offsets: Option<BTreeMap<String, Offset>>,
     /// Missing or corrupt files found in the log directories.
     pub problems: Vec<String>,
+    /// The offset that a log with a damaged end had reached, by partition directory name.
+    pub synced_offsets: BTreeMap<String, Offset>,
     /// In archive order.
     pub members: Vec<Member>,
 }
@@ -90,11 +94,14 @@ impl Manifest {
             "taken": self.snapshot_time.get(),
             "directories": self.directories,
             "partitions": self.partitions,
-            "cleaned": self.cleaner_offsets.as_ref().map(cleaned_to_json),
+            "cleaned": self.cleaner_offsets.as_ref().map(offsets_to_json),
             "members": members,
         });
         if !self.problems.is_empty() {
             json["problems"] = json!(self.problems);
+        }
+        if !self.synced_offsets.is_empty() {
+            json["synced"] = offsets_to_json(&self.synced_offsets);
         }
         json.to_string().into_bytes()
     }
@@ -120,9 +127,13 @@ impl Manifest {
                 partitions: json["partitions"].as_u64()?,
                 cleaner_offsets: match &json["cleaned"] {
                     Value::Null => None,
-                    cleaned => Some(cleaned_from_json(cleaned)?),
+                    cleaned => Some(offsets_from_json(cleaned)?),
                 },
                 problems: problems_from_json(&json["problems"]),
+                synced_offsets: match &json["synced"] {
+                    Value::Null => BTreeMap::new(),
+                    synced => offsets_from_json(synced)?,
+                },
                 members: json["members"]
                     .as_array()?
                     .iter()
@@ -139,11 +150,11 @@ pub(super) fn problems_from_json(json: &Value) -> Vec<String> {
     json.as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
-fn cleaned_to_json(cleaned: &BTreeMap<String, Offset>) -> Value {
-    cleaned.iter().map(|(name, offset)| (name.clone(), json!(offset.get()))).collect()
+fn offsets_to_json(offsets: &BTreeMap<String, Offset>) -> Value {
+    offsets.iter().map(|(name, offset)| (name.clone(), json!(offset.get()))).collect()
 }
 
-fn cleaned_from_json(json: &Value) -> Option<BTreeMap<String, Offset>> {
+fn offsets_from_json(json: &Value) -> Option<BTreeMap<String, Offset>> {
     let entry =
         |(name, offset): (&String, &Value)| Some((name.clone(), Offset::new(offset.as_i64()?)));
     json.as_object()?.iter().map(entry).collect()

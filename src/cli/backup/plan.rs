@@ -114,6 +114,7 @@ impl Plan {
             partitions: capture.logs.len() as u64,
             cleaner_offsets: None,
             problems: problems(capture),
+            synced_offsets: capture.logs.iter().filter_map(end_of_lost_segments).collect(),
             members: Vec::new(),
         };
         Ok(Self { sources, manifest })
@@ -309,6 +310,13 @@ fn segments(log: &PinnedLog, capture: &Capture) -> io::Result<Vec<Source>> {
         sources.push(Source { root: log.root, path, origin: Origin::Prefix(prefix) });
     }
     Ok(sources)
+}
+
+/// The least offset that `log` had reached, if its newest segments are lost.
+fn end_of_lost_segments(log: &PinnedLog) -> Option<(String, Offset)> {
+    let newest = log.segments.last()?.base_offset;
+    let lost = log.lost_segments.iter().copied().filter(|base| *base > newest).max()?;
+    Some((log.name.clone(), lost.plus(1)))
 }
 
 /// The problems that are known before anything is copied.

@@ -140,7 +140,7 @@ fn write_rewind_summary(
         "restored to {}: discarded {} later records from {} partitions",
         format_timestamp(at),
         rewound.discarded_records,
-        rewound.truncated_logs
+        rewound.truncated_logs.len()
     )?;
     if !rewound.topics.is_empty() {
         let topics: Vec<&str> = rewound.topics.iter().map(String::as_str).collect();
@@ -170,7 +170,7 @@ fn restore(
         claim(files, archive, &file, directory)?;
     }
     let found = unpack(files, archive, file, log_dirs)?;
-    let manifest = verify(&found).map_err(|reason| damaged(archive, reason))?;
+    let mut manifest = verify(&found).map_err(|reason| damaged(archive, reason))?;
     if arguments.check {
         return Ok((manifest, None));
     }
@@ -185,13 +185,16 @@ fn restore(
     let rewound = match arguments.at {
         Some(at) => {
             let point = RestorePoint { at, incomplete: arguments.incomplete };
-            Some(rewind(files, log_dirs, &manifest, point)?)
+            let rewound = rewind(files, log_dirs, &manifest, point)?;
+            // What these logs have lost at their end is later than the restore point.
+            manifest.synced_offsets.retain(|log, _| !rewound.truncated_logs.contains(log));
+            Some(rewound)
         }
         None => None,
     };
     for directory in log_dirs {
         mark_compaction(files, directory, &manifest).map_err(RestoreError::at(directory))?;
-        finalize_log_dir(disk, directory).map_err(RestoreError::at(directory))?;
+        finalize_log_dir(disk, directory, &manifest).map_err(RestoreError::at(directory))?;
     }
     for (root, identity) in &found.identities {
         let path = log_dirs[*root].join(MetaProperties::FILE_NAME);
@@ -229,25 +232,26 @@ fn mark_compaction(files: &dyn FileSystem, root: &Path, manifest: &Manifest) -> 
 ///   served as an empty log.
 /// - A recovery point at the base offset of each log's last segment. Recovery would otherwise treat
 ///   a gap between segments as writes lost in a crash and truncate the log there, and a topic that
-///   was ever compacted has such gaps.
+///   was ever compacted has such gaps. A log whose end was damaged keeps its own recovery point,
+///   so that it stays offline until it is repaired.
 /// - The boot mark. No write is missing from the last segments either, so zeros there are
 ///   corruption.
-fn finalize_log_dir(disk: &Arc<dyn FileSystem>, root: &Path) -> io::Result<()> {
+fn finalize_log_dir(disk: &Arc<dyn FileSystem>, root: &Path, archive: &Manifest) -> io::Result<()> {
     let files = disk.as_ref();
     let manifest = PartitionManifest::load(disk, root)?;
     let mut recovery_points = OffsetCheckpoint::new();
     for name in directories(files, root)? {
         let Some(partition) = DirectoryName::parse(&name).partition() else { continue };
-        let path = root.join(name);
+        let path = root.join(&name);
         let segments = segment_bases(files, &path)?;
         if !segments.is_empty()
             && let Some(topic_id) = topic_id_in(files, &path)?
         {
             manifest.record(topic_id, std::slice::from_ref(&partition))?;
         }
-        if let [_, .., (last_base_offset, _)] = segments[..] {
-            recovery_points.insert(partition, last_base_offset);
-        }
+        let last_base_offset = segments.iter().skip(1).next_back().map(|(base, _)| *base);
+        let recovery_point = last_base_offset.max(archive.synced_offsets.get(&name).copied());
+        recovery_points.extend(recovery_point.map(|offset| (partition, offset)));
     }
     // The recovery points assert that the segments are durable, so the sync comes first.
     sync_all(files, root)?;

@@ -65,8 +65,8 @@ pub(super) enum RewindError {
 #[derive(Debug, Default)]
 pub(super) struct RewindSummary {
     pub discarded_records: u64,
-    /// The number of logs that were truncated.
-    pub truncated_logs: u64,
+    /// The directory names of the logs that were truncated.
+    pub truncated_logs: BTreeSet<String>,
     /// Topics with partitions that were created after the restore point.
     pub topics: BTreeSet<String>,
     /// Messages about logs whose producer timestamps are out of order around the restore point.
@@ -372,13 +372,13 @@ impl<'a> Rewinder<'a> {
         if end.discarded == 0 {
             return Ok(log);
         }
+        self.summary.truncated_logs.insert(kept.name.to_string());
         self.record_truncation(&log, end).map_err(failed(&kept.directory))?;
         log.truncate(end.position).map_err(failed(&kept.directory))?;
         self.find(kept)
     }
 
     fn record_truncation(&mut self, log: &RestoredLog<'_>, end: Truncation) -> io::Result<()> {
-        self.summary.truncated_logs += 1;
         self.summary.discarded_records += end.discarded;
         self.moved_records.discard(log, end.position, self.at)
     }
