@@ -9,7 +9,7 @@ use highwater::env::SeededRandom;
 use highwater::log::scan::scan;
 
 use super::schedule::{begin, delete_records, end};
-use super::{Fixture, HOUR_MS, MINUTE_MS, SCHEDULE, run, wait_until};
+use super::{BEFORE_BACKUPS_MS, Fixture, HOUR_MS, MINUTE_MS, SCHEDULE, run, wait_until};
 use crate::support::scheduling::Message;
 use crate::support::simulated_disk::below;
 
@@ -170,6 +170,66 @@ fn firing_stops_at_a_missing_segment_until_it_is_repaired() {
 }
 
 #[test]
+fn a_repair_uses_all_offsets_of_a_loss_in_two_segments() {
+    for first_of_second in 3..6 {
+        let fixture = Fixture::with_timers();
+        fixture.create("other", &[]);
+        let other = Message::after(1, "b").with("x-deliver-topic", "other");
+        // One batch each, so that offsets count batches. Two intents and two outcomes follow.
+        fixture.send("timers", &[Message::after(1, "a")]);
+        fixture.send("timers", &[other]);
+        fixture.advance(1);
+        let path = damage_batches(&fixture, 2..6);
+        let bytes = fs::read(&path).unwrap();
+        let (first, second) = bytes.split_at(scan(&bytes).nth(first_of_second).unwrap().0);
+        fs::write(&path, first).unwrap();
+        fs::remove_file(path.with_extension("timeindex")).unwrap();
+        fs::write(path.with_file_name(format!("{:020}.log", first_of_second)), second).unwrap();
+        repair(&fixture, "--drop-damaged");
+        fixture.advance(1);
+        assert_eq!([fixture.values("orders"), fixture.values("other")], [["a"], ["b"]]);
+    }
+}
+
+#[test]
+fn a_repair_is_refused_while_a_target_is_missing() {
+    let fixture = Fixture::with_timers();
+    fixture.send("timers", &[Message::after(1, "a")]);
+    fixture.advance(1);
+    damage_batches(&fixture, 1..3);
+    let data = fixture.broker.data_dir();
+    let elsewhere = tempfile::tempdir().unwrap();
+    let moved = elsewhere.path().join("orders-0");
+    fs::rename(data.join("orders-0"), &moved).unwrap();
+    run(&format!("repair {} -p timers-0 --drop-damaged --execute", data.display())).unwrap_err();
+    fs::rename(moved, data.join("orders-0")).unwrap();
+    repair(&fixture, "--drop-damaged");
+    fixture.advance(1);
+    assert_eq!(fixture.values("orders"), ["a"]);
+}
+
+#[test]
+fn a_restored_log_that_has_lost_its_end_needs_a_repair_unless_it_is_rewound() {
+    for flags in ["", " --at 2001-09-09T02:00"] {
+        let fixture = Fixture::start_at(BEFORE_BACKUPS_MS, &[]);
+        fixture.create_timers();
+        fixture.send("timers", &[Message::after(HOUR_MS, "a")]);
+        fixture.advance(HOUR_MS / 2);
+        fixture.send("timers", &[Message::after(HOUR_MS / 2, "later")]);
+        fixture.advance(HOUR_MS / 2);
+        let path = damage_batches(&fixture, []);
+        let bytes = fs::read(&path).unwrap();
+        fs::write(&path, &bytes[..scan(&bytes).nth(2).unwrap().0]).unwrap();
+        fixture.replace_by_restore(flags);
+        assert_eq!(fixture.check().is_ok(), !flags.is_empty());
+        repair(&fixture, "--drop-damaged");
+        fixture.advance(1);
+        let expected: &[&str] = if flags.is_empty() { &["a", "later"] } else { &["a"] };
+        assert_eq!(fixture.values("orders"), expected);
+    }
+}
+
+#[test]
 fn a_repair_finds_the_firings_of_a_log_with_an_interrupted_swap() {
     let fixture = Fixture::with_timers();
     fixture.send("timers", &[Message::after(1, "a"), Message::after(2, "b")]);
@@ -281,7 +341,7 @@ fn damage_batches(fixture: &Fixture, damaged: impl IntoIterator<Item = usize>) -
     path
 }
 
-fn repair(fixture: &Fixture, strategy: &str) {
+pub(super) fn repair(fixture: &Fixture, strategy: &str) {
     let data = fixture.broker.data_dir();
     run(&format!("repair {} {strategy} --execute", data.display())).unwrap();
     fixture.broker.restart().unwrap();
@@ -412,46 +472,8 @@ fn a_damaged_batch_that_stops_the_firing_fails_readiness() {
 }
 
 #[test]
-fn offsets_that_compaction_has_removed_from_the_end_of_a_segment_do_not_stop_the_firing() {
-    for restarts in [false, true] {
-        let fixture = Fixture::start_with(&[("log.cleaner.backoff.ms", "0")]);
-        fixture.create("orders", &[]);
-        let configs = [
-            ("cleanup.policy", "compact"),
-            ("message.timestamp.type", "LogAppendTime"),
-            ("min.cleanable.dirty.ratio", "0.01"),
-            ("internal.segment.bytes", "2500"),
-        ];
-        fixture.create("timers", &configs);
-        // Two batches fill a segment.
-        for key in ["a", "b", "b", "c", "d"] {
-            let message = Message::after(100 * HOUR_MS, key).with("padding", "x".repeat(1_000));
-            fixture.send("timers", &[Message { key: Some(key.into()), ..message }]);
-        }
-        wait_until(|| {
-            fixture.advance(1);
-            fixture.values("timers") == ["a", "b", "c", "d"]
-        });
-        assert!(fixture.broker.data_dir().join("timers-0/00000000000000000002.log").exists());
-        let target = ("highwater.delivery.target.topic", "orders");
-        for (key, value) in [("cleanup.policy", "delete"), SCHEDULE, target] {
-            assert_eq!(fixture.configure("timers", key, value), 0, "{key}");
-        }
-        if restarts {
-            fixture.broker.restart().unwrap();
-        }
-        fixture.advance(0);
-        wait_until(|| {
-            fixture.advance(HOUR_MS);
-            fixture.values("orders") == ["a", "b", "c", "d"]
-        });
-    }
-}
-
-#[test]
 fn a_restore_to_a_time_at_which_a_deleted_record_was_pending_is_refused() {
-    // The backup runs on the real clock, so this starts at 2001-09-09T01:46:40Z.
-    let fixture = Fixture::start_at(1_000_000_000_000, &[]);
+    let fixture = Fixture::start_at(BEFORE_BACKUPS_MS, &[]);
     fixture.create_timers();
     assert_eq!(fixture.configure("timers", "retention.ms", "1000"), 0);
     fixture.send("timers", &[Message::after(HOUR_MS, "remind")]);

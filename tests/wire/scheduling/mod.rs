@@ -2,6 +2,7 @@
 
 mod clock;
 mod delay;
+mod formerly_compacted;
 mod index;
 mod schedule;
 
@@ -35,6 +36,8 @@ use crate::support::serving::settings;
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// 2027-01-15T08:00:00Z.
 const START_MS: i64 = 1_800_000_000_000;
+/// 2001-09-09T01:46:40Z. A backup runs on the real clock.
+const BEFORE_BACKUPS_MS: i64 = 1_000_000_000_000;
 const MINUTE_MS: i64 = 60_000;
 const HOUR_MS: i64 = 60 * MINUTE_MS;
 const INVALID_CONFIG: i16 = 40;
@@ -87,6 +90,23 @@ impl Fixture {
     /// Runs a command against the broker.
     fn run(&self, words: &str) -> Result<String, String> {
         run(&format!("{words} --broker {}", self.broker.bootstrap_servers()))
+    }
+
+    /// Stops the broker, and replaces its directory by a restored backup of it.
+    fn replace_by_restore(&self, flags: &str) {
+        self.broker.stop().unwrap();
+        let scratch = tempfile::tempdir().unwrap();
+        let archive = scratch.path().join("backup.tar.zst");
+        let data = self.broker.data_dir();
+        let arguments = format!("{} --data-dir {}", archive.display(), data.display());
+        run(&format!("backup {arguments}")).unwrap();
+        std::fs::remove_dir_all(data).unwrap();
+        run(&format!("restore {arguments}{flags}")).unwrap();
+    }
+
+    /// Checks the directory of the stopped broker.
+    fn check(&self) -> Result<String, String> {
+        run(&format!("check {}", self.broker.data_dir().display()))
     }
 
     fn connect(&self) -> Connection {
