@@ -3,6 +3,7 @@ for the same other), their addresses and directories, and times of today."""
 
 import re
 import time
+from contextlib import nullcontext
 from dataclasses import dataclass
 
 from . import batches
@@ -116,8 +117,11 @@ class Comparison:
             ours, theirs = (sides[side].get(identity, []) for side in SIDES)
             if len(ours) > len(theirs) == 1:  # The one result for a repeated entry may be any of Kafka's.
                 ours = sorted(ours, key=lambda one: any(self.structs(path, one, theirs[0])))
-            for pair in zip(ours, theirs):
-                yield from self.structs(path, *pair)
+            # The order says nothing about which new id is which, as for members that join together.
+            is_ambiguous = len(ours) > 1 and self.twins.UNSEEN in identity
+            with self.twins.provisional() if is_ambiguous else nullcontext():
+                found = [one for pair in zip(ours, theirs) for one in self.structs(path, *pair)]
+            yield from found
             unpaired[KAFKA] += ours[len(theirs):]
             unpaired[HIGHWATER] += theirs[len(ours):]
         may_pair = not any(has_fixed_identity(element) for side in SIDES for element in unpaired[side])

@@ -3,6 +3,8 @@
 import itertools
 import uuid
 from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 SIDES = ("kafka", "highwater")
@@ -35,6 +37,7 @@ class Twins:
 
     PLAIN = {-1, 0, "", None, uuid.UUID(int=0)}
     """Values that say that there is no id."""
+    UNSEEN = 1 << 62
 
     def __init__(self):
         self.of = {side: {} for side in SIDES}
@@ -51,7 +54,16 @@ class Twins:
 
     def number(self, side, kind, value):
         """Equal for the two ids of a pair; above all others for an id that was not seen yet."""
-        return self.of[side].get((kind, value), 1 << 62)
+        return self.of[side].get((kind, value), self.UNSEEN)
+
+    @contextmanager
+    def provisional(self) -> Iterator[None]:
+        """Forgets the pairs that are found within it."""
+        before = {side: dict(self.of[side]) for side in SIDES}
+        try:
+            yield
+        finally:
+            self.of = before
 
 
 @dataclass
