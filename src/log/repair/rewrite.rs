@@ -19,6 +19,7 @@ use highwater_types::{LeaderEpoch, Offset, Timestamp, TransactionMarker};
 use super::{Finding, Kind, MISSING_OFFSETS_MAX, SEGMENT_OFFSETS_MAX, Survey};
 use crate::leader_epochs::LeaderEpochCache;
 use crate::loss::{empty_batch, encode};
+use crate::recovery::damage::base_offsets_of;
 use crate::schedule;
 use crate::segment::{FileKind, Suffix, file_name};
 use crate::write::append::LEADER_EPOCH_CHECKPOINT;
@@ -50,6 +51,8 @@ impl Survey {
             // The index of a schedule partition must not remember what its log has lost.
             files.remove_if_there(&self.directory.join(schedule::CHECKPOINT_FILE))?;
         }
+        let names = files.list(&self.directory)?.into_iter().map(|entry| entry.name).collect();
+        let newest_index = base_offsets_of(&names, FileKind::OffsetIndex).last().copied();
         self.invalidate_transaction_state(files)?;
         let mut saved = Vec::new();
         for base in self.discarded.iter().rev() {
@@ -65,13 +68,14 @@ impl Survey {
             }
         }
         for finding in self.findings.iter().filter(|finding| finding.kind == Kind::Missing) {
-            let Range { start, end } = finding.offsets;
-            for base in
-                (start.get()..end.get()).step_by(SEGMENT_OFFSETS_MAX as usize).map(Offset::new)
-            {
-                let batches =
-                    placeholders.batches(finding, base..end.min(base.plus(SEGMENT_OFFSETS_MAX)))?;
+            let mut base = finding.offsets.start;
+            while base < finding.offsets.end {
+                let end = finding.offsets.end.min(base.plus(SEGMENT_OFFSETS_MAX));
+                // An index beyond the last segment would still show a loss, so it gets a segment.
+                let end = newest_index.filter(|index| *index > base).map_or(end, |at| at.min(end));
+                let batches = placeholders.batches(finding, base..end)?;
                 self.replace(files, base, |output| output.write(&batches))?;
+                base = end;
             }
         }
         Ok(saved)
