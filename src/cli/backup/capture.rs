@@ -24,7 +24,7 @@ use highwater_types::{BrokerId, Offset, Timestamp, TopicName, TopicPartition};
 use super::BackupError;
 use super::checkpoints::{CheckpointFile, TopicCreationTimes};
 use super::log_dirs::LogDirs;
-use super::losses;
+use super::losses::{self, Loss};
 use super::metadata::{self, MetadataFile, PinnedMetadata};
 use super::schedule_indexes::{self, PinnedIndex};
 use super::snapshot::{
@@ -47,7 +47,7 @@ pub(super) struct Capture {
     /// Partitions that once had a log but whose directory is missing or has no segment.
     pub missing: BTreeSet<String>,
     /// Descriptions of the segments that the logs have lost.
-    pub losses: Vec<String>,
+    pub losses: Vec<Loss>,
     /// By partition directory name.
     pub schedule_indexes: HashMap<String, PinnedIndex>,
 }

@@ -26,13 +26,26 @@ use super::BackupError;
 use super::log_dirs::LogDirs;
 use super::snapshot::PinnedLog;
 
-/// Describes each loss. Blocks.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Loss {
+    pub text: String,
+    /// For a missing segment, the directory name of its log and its base offset.
+    pub segment: Option<(String, Offset)>,
+}
+
+impl From<String> for Loss {
+    fn from(text: String) -> Self {
+        Self { text, segment: None }
+    }
+}
+
+/// Blocks.
 pub(super) fn find(
     files: &Arc<dyn FileSystem>,
     log_dirs: &LogDirs,
     image: &Image,
     logs: &[PinnedLog],
-) -> Result<Vec<String>, BackupError> {
+) -> Result<Vec<Loss>, BackupError> {
     let node_id = log_dirs.identity().node_id;
     let broker_epoch = image.broker(node_id).map(|broker| broker.broker_epoch);
     // As at startup, but in memory, a log that was moved by hand gets its records.
@@ -43,7 +56,8 @@ pub(super) fn find(
     };
     let transferred = moved.transfer_records(files.as_ref(), broker_epoch);
     transferred.map_err(|(path, error)| BackupError::at(path)(error))?;
-    let mut losses = Vec::from_iter(refusal_of_startup(files.as_ref(), log_dirs, image, logs));
+    let refusal = refusal_of_startup(files.as_ref(), log_dirs, image, logs);
+    let mut losses = Vec::from_iter(refusal.map(Loss::from));
     for (index, root) in log_dirs.paths.iter().enumerate() {
         let directory = Directory { files, root, image, node_id, broker_epoch };
         let mut suspects: Vec<&PinnedLog> = logs.iter().filter(|log| log.root == index).collect();
@@ -100,7 +114,7 @@ struct Recorded {
 
 impl Directory<'_> {
     /// Makes one pass, and returns the losses by partition directory name.
-    fn examine(&self, logs: &[&PinnedLog]) -> io::Result<BTreeMap<String, Vec<String>>> {
+    fn examine(&self, logs: &[&PinnedLog]) -> io::Result<BTreeMap<String, Vec<Loss>>> {
         let mut found = BTreeMap::new();
         if logs.is_empty() {
             return Ok(found);
@@ -153,7 +167,7 @@ impl Directory<'_> {
         log: &PinnedLog,
         names: BTreeSet<String>,
         recorded: &Recorded,
-    ) -> Vec<String> {
+    ) -> Vec<Loss> {
         let name = &log.name;
         let mut losses = Vec::new();
         let Some(partition) = DirectoryName::parse(name).partition() else { return losses };
@@ -163,18 +177,20 @@ impl Directory<'_> {
         if let Some(lost) = rules.lost_start(files, &path, &names, recorded.deletions_recorded) {
             let first = lost.start;
             let last = lost.end.plus(-1);
-            losses.push(format!(
-                "{name}: the oldest segments, with offsets {first} to {last}, are missing"
-            ));
+            let text =
+                format!("{name}: the oldest segments, with offsets {first} to {last}, are missing");
+            losses.push(text.into());
         }
         // The broker may have renamed a file since the listing. The copy reports other errors.
         if let Ok(Some(base)) = rules.lost_segment(self.files, &path, names)
             && !log.lost_segments.contains(&base)
         {
-            losses.push(format!("{name}/{:020}.log: the segment is missing", base.get()));
+            let text = format!("{name}/{:020}.log: the segment is missing", base.get());
+            losses.push(Loss { text, segment: Some((name.clone(), base)) });
         }
         if log.topic_id.is_some_and(|id| recorded.held.contains(&(id, partition.partition))) {
-            losses.push(format!("{name}: batches of the write-ahead journal were not replayed"));
+            let text = format!("{name}: batches of the write-ahead journal were not replayed");
+            losses.push(text.into());
         }
         losses
     }

@@ -3,6 +3,7 @@
 //! Indexes, transaction indexes, recovery points and high watermarks are omitted. The restore, or
 //! the first startup on the restored directory, rebuilds them from the logs.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -114,7 +115,7 @@ impl Plan {
             partitions: capture.logs.len() as u64,
             cleaner_offsets: None,
             problems: problems(capture),
-            synced_offsets: capture.logs.iter().filter_map(end_of_lost_segments).collect(),
+            synced_offsets: ends_of_lost_segments(capture),
             members: Vec::new(),
         };
         Ok(Self { sources, manifest })
@@ -312,11 +313,10 @@ fn segments(log: &PinnedLog, capture: &Capture) -> io::Result<Vec<Source>> {
     Ok(sources)
 }
 
-/// The least offset that `log` had reached, if its newest segments are lost.
-fn end_of_lost_segments(log: &PinnedLog) -> Option<(String, Offset)> {
-    let newest = log.segments.last()?.base_offset;
-    let lost = log.lost_segments.iter().copied().filter(|base| *base > newest).max()?;
-    Some((log.name.clone(), lost.plus(1)))
+/// The least offset that each log with a missing segment had reached.
+fn ends_of_lost_segments(capture: &Capture) -> BTreeMap<String, Offset> {
+    let segments = capture.losses.iter().filter_map(|loss| loss.segment.clone());
+    segments.map(|(log, base)| (log, base.plus(1))).collect()
 }
 
 /// The problems that are known before anything is copied.
@@ -330,7 +330,7 @@ fn problems(capture: &Capture) -> Vec<String> {
         let lost = log.lost_segments.iter().map(|base| base.get());
         problems.extend(lost.map(|base| format!("{name}/{base:020}.log: the segment is missing")));
     }
-    problems.extend(capture.losses.iter().cloned());
+    problems.extend(capture.losses.iter().map(|loss| loss.text.clone()));
     problems
 }
 

@@ -230,6 +230,30 @@ fn a_restored_log_that_has_lost_its_end_needs_a_repair_unless_it_is_rewound() {
 }
 
 #[test]
+fn segments_that_only_their_indexes_show_after_a_crash_are_repaired_also_after_a_restore() {
+    for (lost, is_restored) in [(&[1][..], false), (&[1, 2], false), (&[1, 2], true)] {
+        let fixture = Fixture::with_timers();
+        fixture.send("timers", &[Message::after(1, "a")]);
+        fixture.advance(1);
+        fixture.broker.crash().unwrap();
+        // The log ends at offset 3, after the intent and the outcome.
+        let first = fixture.broker.data_dir().join(SEGMENT);
+        for number in lost {
+            fs::write(first.with_file_name(format!("{:020}.index", 3 * number)), []).unwrap();
+        }
+        if is_restored {
+            fixture.replace_by_restore("");
+        }
+        fixture.check().unwrap_err();
+        repair(&fixture, "--drop-damaged");
+        let offset = fixture.send("timers", &[Message::after(1, "b")]);
+        assert_eq!(offset, 3 * lost.len() as i64 + 1, "{lost:?}");
+        fixture.advance(1);
+        assert_eq!(fixture.values("orders"), ["a", "b"]);
+    }
+}
+
+#[test]
 fn a_repair_finds_the_firings_of_a_log_with_an_interrupted_swap() {
     let fixture = Fixture::with_timers();
     fixture.send("timers", &[Message::after(1, "a"), Message::after(2, "b")]);
