@@ -41,12 +41,13 @@ pub struct TestBroker {
     directory: Option<TempDir>,
     client_settings: ClientSettings,
     security_files: Option<SecurityFiles>,
+    _ports: ReservedPorts,
 }
 
-/// While there is no run, the ports are reserved for the next one.
 #[derive(Debug)]
 struct State {
     run: Option<Run>,
+    /// While there is no run, also the ports that [`ReservedPorts::assign`] could not keep.
     reserved: Option<ReservedPorts>,
 }
 
@@ -99,7 +100,8 @@ impl TestBroker {
 
     fn launch(args: StartArgs, topics: Vec<Topic>) -> Result<Self, BrokerError> {
         raise_descriptor_limit();
-        let StartArgs { env, settings } = args;
+        let StartArgs { env, mut settings } = args;
+        let ports = ReservedPorts::assign(&mut settings);
         let clock = Arc::new(AdvancingClock::new(env.clock));
         let env = Env { clock: Arc::<AdvancingClock>::clone(&clock), ..env };
         let faults = Arc::default();
@@ -121,6 +123,7 @@ impl TestBroker {
             directory: None,
             client_settings: ClientSettings::plaintext(&running.bootstrap_servers()),
             security_files: None,
+            _ports: ports,
             state: Mutex::new(State { run: Some(run), reserved: None }),
         })
     }

@@ -3,26 +3,53 @@
 use std::io;
 use std::net::SocketAddr;
 
+use highwater_config::BrokerSettings;
 use socket2::{Domain, Socket, Type};
+
+/// Only Linux lets a server listen on a port that another socket has bound.
+const CAN_SHARE: bool = cfg!(target_os = "linux");
 
 /// Sockets that are bound but not listening. The kernel refuses connections to their ports, and
 /// does not hand the ports to anyone who asks for a free one.
 #[derive(Debug)]
 #[doc(hidden)]
 pub struct ReservedPorts {
-    _sockets: Vec<Socket>,
+    sockets: Vec<Socket>,
 }
 
 impl ReservedPorts {
     /// Best effort: if a port has been taken, the restart reports it.
     pub(super) fn bind<'a>(addresses: impl Iterator<Item = &'a SocketAddr>) -> Self {
-        Self { _sockets: addresses.filter_map(|address| bind(*address).ok()).collect() }
+        Self { sockets: addresses.filter_map(|address| bind(*address).ok()).collect() }
     }
 
     /// Keeps the ports also while servers listen on them. Only Linux allows that, so elsewhere this
     /// reserves nothing.
     pub fn bind_shared<'a>(addresses: impl Iterator<Item = &'a SocketAddr>) -> Self {
-        Self::bind(addresses.filter(|_| std::env::consts::OS == "linux"))
+        Self::bind(addresses.filter(|_| CAN_SHARE))
+    }
+
+    /// Like [`Self::bind_shared`], for the IP addresses in `settings`, where it replaces port 0. A
+    /// port that is reserved only once its listener has closed can be lost in between.
+    pub(super) fn assign(settings: &mut BrokerSettings) -> Self {
+        let mut ports = Self { sockets: Vec::new() };
+        for listener in &mut settings.listeners {
+            let address = ports.add(&format!("{}:{}", listener.host, listener.port));
+            listener.port = address.map_or(listener.port, |address| address.port());
+        }
+        if let Some(address) = settings.http_listen.as_deref().and_then(|text| ports.add(text)) {
+            settings.http_listen = Some(address.to_string());
+        }
+        let gateway = settings.gateway_listen().and_then(|text| ports.add(&text));
+        settings.set_gateway_address(gateway);
+        ports
+    }
+
+    fn add(&mut self, address: &str) -> Option<SocketAddr> {
+        let socket = bind(address.parse().ok().filter(|_| CAN_SHARE)?).ok()?;
+        let bound = socket.local_addr().ok()?.as_socket();
+        self.sockets.push(socket);
+        bound
     }
 }
 
