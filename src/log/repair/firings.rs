@@ -36,7 +36,7 @@ pub struct LostFirings {
     /// The target topics that the records and the remaining outcomes name.
     topics: BTreeSet<String>,
     /// The targets in which copies were found.
-    searched: Vec<Target>,
+    targets: Vec<Target>,
 }
 
 #[derive(Debug)]
@@ -52,7 +52,7 @@ struct Loss {
 
 #[derive(Clone, Copy, Debug)]
 struct FiredCopy {
-    /// An index into `searched`.
+    /// An index into `targets`.
     target: usize,
     offset: Offset,
     time: Timestamp,
@@ -75,7 +75,7 @@ impl LostFirings {
             in_doubt: Vec::new(),
             mentions: Mentions::default(),
             topics: BTreeSet::new(),
-            searched: Vec::new(),
+            targets: Vec::new(),
         }
     }
 
@@ -155,9 +155,9 @@ impl LostFirings {
         // The scheduler searches for these itself.
         let intents = self.in_doubt.iter().filter(|intent| intent.target == *target);
         let in_doubt: HashSet<Offset> = intents.flat_map(|intent| intent.offsets.clone()).collect();
-        let target = self.searched.iter().rposition(|known| known == target).unwrap_or_else(|| {
-            self.searched.push(target.clone());
-            self.searched.len() - 1
+        let target = self.targets.iter().rposition(|known| known == target).unwrap_or_else(|| {
+            self.targets.push(target.clone());
+            self.targets.len() - 1
         });
         for (origin, offset) in found.into_iter().filter(|(origin, _)| !in_doubt.contains(origin)) {
             self.add_copy(FiredCopy { target, offset, time: header.max_timestamp, origin });
@@ -237,7 +237,7 @@ impl LostFirings {
     /// The outcomes for `groups` of copies with one target each, with their times, oldest first.
     fn outcomes(&self, groups: Vec<&[FiredCopy]>) -> Vec<(Event, Timestamp)> {
         let outcome = |copies: &[FiredCopy]| {
-            let target = self.searched[copies[0].target].clone();
+            let target = self.targets[copies[0].target].clone();
             let fired = copies.iter().map(|copy| (copy.origin, copy.offset)).collect();
             let newest = copies.iter().map(|copy| copy.time).fold(Timestamp::NONE, Timestamp::max);
             (Event::Outcome { target, fired }, newest)
