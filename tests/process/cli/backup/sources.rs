@@ -103,6 +103,16 @@ fn a_zeroed_sector_in_a_restored_log_is_damage_rather_than_a_torn_tail() {
 }
 
 #[test]
+fn an_archive_that_records_a_lost_end_restores_a_log_that_needs_a_repair() {
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/backup-lost-end-v2.tar.zst");
+    let data = TempDir::new().expect("a directory");
+    succeed(&["restore", archive, "--data-dir", text(data.path())]);
+    let report =
+        String::from_utf8(highwater(&["repair", text(data.path())]).stdout).expect("UTF-8");
+    assert!(report.contains("offsets 2 to 2 are missing"), "{report}");
+}
+
+#[test]
 fn a_symlinked_partition_is_followed_and_a_dangling_symlink_is_refused() {
     let case = Case::new();
     let link = case.golden.directory("plain-0");
