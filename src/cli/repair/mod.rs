@@ -29,8 +29,7 @@ use super::stopped_node::NodeArguments;
 #[command(after_help = "\
 Without --execute nothing is changed. All removed data is saved in \
 highwater-cut.* files in the log directory. The offsets of lost records are not \
-reused, except at the end of a log after a crash; see --next-offset. \
-With --execute the exit code is 1 if damage remains.
+reused. With --execute the exit code is 1 if damage remains.
 
 Examples:
   # show the damage and what each option would lose
@@ -57,7 +56,7 @@ pub(super) struct RepairArguments {
     #[arg(long)]
     recreate: bool,
     /// Offset of the next record, for a log whose end is lost (default: the highest offset that
-    /// the log is known to have reached)
+    /// the log is known to have reached, plus 100,000,000 if the broker did not close the log)
     #[arg(long, value_name = "OFFSET", requires = "partitions",
         value_parser = clap::value_parser!(i64).range(0..=1 << 62))]
     next_offset: Option<i64>,

@@ -136,10 +136,14 @@ impl Repair<'_> {
         Ok(())
     }
 
-    fn repair_stored_log(&mut self, log: &StoredLog, broker: &Broker) -> Result<(), CommandError> {
+    fn repair_stored_log(
+        &mut self,
+        log: &mut StoredLog,
+        broker: &Broker,
+    ) -> Result<(), CommandError> {
         let lost_start = broker.partitions.lost_start(log);
         let files = Overlay::new(Arc::clone(&self.files));
-        let found = find_damage(&files, log).transpose();
+        let mut found = find_damage(&files, log).transpose();
         if lost_start.is_none() && found.is_none() {
             return Ok(());
         }
@@ -148,6 +152,17 @@ impl Repair<'_> {
             let offsets = format_offsets(std::slice::from_ref(lost));
             self.print_line(&format!("  the oldest segments, with {offsets}, are missing"))?;
             self.print_line("  --drop-damaged and --truncate accept that loss")?;
+        }
+        if let Some(Ok(damage)) = &found {
+            for finding in &damage.findings {
+                self.print_line(&format!("  {finding}"))?;
+            }
+            if damage.has_lost_end()
+                && let Some(next) = self.safe_end(broker, &log.name, &log.path, damage.end)?
+            {
+                log.rules = log.rules.reaching(next);
+                found = Some(survey(&files, &log.path, &log.rules));
+            }
         }
         match found {
             Some(Ok(found)) => self.remove_damage(log, broker, &files, &found, lost_start),
@@ -159,6 +174,32 @@ impl Repair<'_> {
         }
     }
 
+    /// For a log that has lost its end, returns an offset that it cannot have reached, unless its
+    /// end is known or someone else chooses one: the operator, or the startup after a lost disk.
+    fn safe_end(
+        &mut self,
+        broker: &Broker,
+        name: &TopicPartition,
+        path: &Path,
+        known_end: Offset,
+    ) -> Result<Option<Offset>, CommandError> {
+        let has_crashed =
+            broker.partitions.directories().iter().any(|directory| {
+                path.parent() == Some(directory.path()) && directory.needs_recovery()
+            });
+        if !has_crashed
+            || self.arguments.next_offset.is_some()
+            || broker.partitions.is_of_lost_directory(name)
+        {
+            return Ok(None);
+        }
+        self.print_line(&format!(
+            "  it was not closed and may have ended above offset {known_end}, so \
+             {SKIPPED_OFFSETS} more offsets are left out (see --next-offset)"
+        ))?;
+        Ok(Some(known_end.plus(SKIPPED_OFFSETS)))
+    }
+
     fn remove_damage(
         &mut self,
         log: &StoredLog,
@@ -167,7 +208,6 @@ impl Repair<'_> {
         found: &Survey,
         lost_start: Option<Range<Offset>>,
     ) -> Result<(), CommandError> {
-        found.findings.iter().try_for_each(|finding| self.print_line(&format!("  {finding}")))?;
         if !found.lost_offsets().is_empty() {
             self.warn_of_lost_queue_state(&log.name)?;
         }
@@ -297,7 +337,7 @@ impl Repair<'_> {
         self.begin_log(&log.path)?;
         self.warn_of_lost_queue_state(&log.name)?;
         let known = log.known_end;
-        let next = self.arguments.next_offset.map_or(known, Offset::new);
+        let mut next = self.arguments.next_offset.map_or(known, Offset::new);
         if next < known {
             let text =
                 format!("--next-offset {next} is too low: {} had reached offset {known}", log.name);
@@ -311,12 +351,9 @@ impl Repair<'_> {
             ))?;
         } else {
             self.print_line(&format!("  {}", log.cause))?;
+            next = self.safe_end(broker, &log.name, &log.path, known)?.unwrap_or(next);
             self.print_line(&format!(
                 "  --recreate loses all offsets below {next}; the next record gets offset {next}"
-            ))?;
-            self.print_line(&format!(
-                "    {known} is the last checkpointed offset; after a crash the log may have ended \
-                 above it (--next-offset)"
             ))?;
         }
         match (self.arguments.execute, self.arguments.recreate) {

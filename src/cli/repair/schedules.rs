@@ -33,7 +33,7 @@ pub(super) fn find_lost_firings(
         if firings.may_have_fired_into(name.topic.as_str(), default_target) && !is_given_up {
             return Err(io::Error::other(format!(
                 "its target {name} is missing, and may have records that would fire again: put it \
-                 back, or give it up with --recreate"
+                 back, or give it up with --recreate, and with -p {name} if you name partitions"
             )));
         }
     }

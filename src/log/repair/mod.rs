@@ -43,6 +43,8 @@ pub struct Survey {
     pub findings: Vec<Finding>,
     /// The log end offset, before and after a repair.
     pub end: Offset,
+    /// The last batches are lost, and `end` is only what other files record of them.
+    has_lost_end: bool,
     /// Base offsets and lengths.
     segments: Vec<(Offset, u64)>,
     /// Segments that are removed entirely.
@@ -313,6 +315,12 @@ impl Survey {
     pub fn lost_offsets(&self) -> Vec<Range<Offset>> {
         let lost = self.findings.iter().filter(|finding| finding.loses_records());
         lost.map(|finding| finding.offsets.clone()).collect()
+    }
+
+    /// True if the log may have ended above `end`, unless it was closed there.
+    #[doc(hidden)]
+    pub fn has_lost_end(&self) -> bool {
+        self.has_lost_end
     }
 
     /// The corrupt ranges in the segment at `base`.

@@ -53,6 +53,7 @@ pub fn survey(files: &dyn FileSystem, directory: &Path, rules: &DamageRules) -> 
         open: BTreeMap::new(),
         last_markers: LastMarkers::new(),
         has_gaps: false,
+        has_lost_end: false,
         segment: None,
     };
     let mut segments = Vec::new();
@@ -71,16 +72,17 @@ pub fn survey(files: &dyn FileSystem, directory: &Path, rules: &DamageRules) -> 
         }
     }
     if !bases.is_empty() && rules.ends_early(surveyor.log_end_offset) {
-        surveyor.add_missing(rules.synced_offset(), "the log ends below its recovery point")?;
+        surveyor.add_lost_end(rules.synced_offset(), "the log ends below its recovery point")?;
     }
     if let Some(base) = rules.missing_last_segment(&names)
         && base >= surveyor.log_end_offset
     {
         let cause = "the newest segment is gone, and it may have had more offsets";
-        surveyor.add_missing(base.plus(1), cause)?;
+        surveyor.add_lost_end(base.plus(1), cause)?;
     }
-    let Surveyor { findings, log_end_offset: end, .. } = surveyor;
-    Ok(Survey { directory: directory.to_owned(), findings, end, segments, discarded: Vec::new() })
+    let Surveyor { findings, log_end_offset: end, has_lost_end, .. } = surveyor;
+    let directory = directory.to_owned();
+    Ok(Survey { directory, findings, end, has_lost_end, segments, discarded: Vec::new() })
 }
 
 struct Surveyor<'a> {
@@ -98,6 +100,7 @@ struct Surveyor<'a> {
     last_markers: LastMarkers,
     /// Offsets were skipped inside a segment, so compaction got further than any file records.
     has_gaps: bool,
+    has_lost_end: bool,
     /// The base offset of the segment that was surveyed last.
     segment: Option<Offset>,
 }
@@ -264,6 +267,7 @@ impl Surveyor<'_> {
             ));
             return Ok(());
         }
+        self.has_lost_end |= bad.resumes_at.or(next_base).is_none() && bad.framed().is_none();
         let end = match following {
             Some(next) => next,
             None => self
@@ -344,6 +348,11 @@ impl Surveyor<'_> {
         let epoch = self.open.get(&header.producer_id)?.epoch;
         let outcome = read_marker(&header, bytes)?.outcome;
         Some(marker(header.producer_id, epoch, outcome))
+    }
+
+    fn add_lost_end(&mut self, up_to: Offset, cause: &str) -> io::Result<()> {
+        self.has_lost_end = true;
+        self.add_missing(up_to, cause)
     }
 
     fn add_missing(&mut self, up_to: Offset, cause: &str) -> io::Result<()> {

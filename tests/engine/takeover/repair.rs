@@ -181,7 +181,7 @@ async fn a_recreated_log_continues_above_the_offsets_of_its_remaining_files() {
         stopped.disk.remove_file(&stopped.segment("t-0", base)).unwrap();
     }
     stopped.repair(&["--recreate", "--execute"]);
-    assert!(stopped.restart_and_read().await.1 >= 8);
+    assert_eq!(stopped.restart_and_read().await.1, 100_000_008);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -241,11 +241,11 @@ async fn a_power_cut_at_any_step_leaves_a_repair_that_can_be_finished() {
             );
             broker_run.stop().await;
             stopped.repair(&[choice, "--execute"]);
-            assert_eq!(
-                stopped.restart_and_read().await,
-                all_but(lost.clone()),
-                "{choice} {changes}"
-            );
+            let (offsets, next) = stopped.restart_and_read().await;
+            assert_eq!(offsets, all_but(lost.clone()).0, "{choice} {changes}");
+            // An interrupted truncation looks like a crashed log that has lost its end.
+            let may_skip = choice == "--truncate";
+            assert!(next == 12 || (may_skip && next == 100_000_012), "{choice} {changes}: {next}");
         }
     }
 }

@@ -4,6 +4,7 @@ mod consumer_groups;
 mod group_deletion;
 mod idempotent_producer;
 mod last_batch;
+mod lost_end;
 mod refilled_log;
 mod schedules;
 mod share_delivery;

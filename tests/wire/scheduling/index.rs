@@ -247,7 +247,7 @@ fn segments_that_only_their_indexes_show_after_a_crash_are_repaired_also_after_a
         fixture.check().unwrap_err();
         repair(&fixture, "--drop-damaged");
         let offset = fixture.send("timers", &[Message::after(1, "b")]);
-        assert_eq!(offset, 3 * lost.len() as i64 + 1, "{lost:?}");
+        assert_eq!(offset, 3 * lost.len() as i64 + 100_000_001, "{lost:?}");
         fixture.advance(1);
         assert_eq!(fixture.values("orders"), ["a", "b"]);
     }

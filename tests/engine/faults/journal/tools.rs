@@ -150,7 +150,8 @@ async fn a_recreated_log_gets_none_of_the_held_batches() {
     fs::remove_dir_all(node.path().join("t-0")).unwrap();
     node.start().stop().await;
     assert_eq!(node.names("highwater-journal.held.").len(), 1);
-    command(&node, &["repair", "--recreate", "--execute"]).await.unwrap();
+    let repair = ["repair", "--recreate", "--execute", "-p", "t-0", "--next-offset", "0"];
+    command(&node, &repair).await.unwrap();
     assert_eq!(served(&node).await, [""; 0]);
 }
 

@@ -1,0 +1,92 @@
+//! The next offset after a repair of a log that was not closed, and whose last batches are lost.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use bytes::Bytes;
+use highwater::testing::{TestBroker, Topic};
+
+use super::share_delivery::connect;
+use crate::support::requests::produce_request;
+
+/// Three segments of four batches.
+const RECORDS: i64 = 12;
+
+fn produce(broker: &TestBroker) -> i64 {
+    let request = produce_request("t", 0, Bytes::from("value 00"));
+    let response = connect(broker.bootstrap_servers()).call(9, &request).unwrap();
+    let partition = &response.responses[0].partition_responses[0];
+    assert_eq!(partition.error_code, 0);
+    partition.base_offset
+}
+
+fn segment(log: &Path, base: i64) -> PathBuf {
+    log.join(format!("{base:020}.log"))
+}
+
+fn remove_segments_from(log: &Path, first: i64) {
+    (first..RECORDS).step_by(4).for_each(|base| fs::remove_file(segment(log, base)).unwrap());
+}
+
+/// The recovery point is within the newest segment.
+fn crashed() -> TestBroker {
+    let topic = Topic::new("t", 1).set("internal.segment.bytes", "320");
+    let builder = TestBroker::builder().set("highwater.journal.bytes", 0);
+    let broker = builder.topic_with(topic).start().unwrap();
+    for offset in 0..RECORDS {
+        if offset == RECORDS - 2 {
+            broker.restart().unwrap();
+        }
+        assert_eq!(produce(&broker), offset);
+    }
+    broker.crash().unwrap();
+    broker
+}
+
+/// Returns the offset of the next record, which the report must have announced.
+fn repair(broker: &TestBroker, flags: &[&str]) -> i64 {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_highwater"));
+    command.args(["repair", "--drop-damaged", "--recreate", "--execute"]).args(flags);
+    let report =
+        String::from_utf8(command.arg(broker.data_dir()).output().unwrap().stdout).unwrap();
+    broker.restart().unwrap();
+    let next = produce(broker);
+    assert!(report.contains(&format!("the next record gets offset {next}\n")), "{next}: {report}");
+    next
+}
+
+const LOSSES: [fn(&Path); 6] = [
+    |log| remove_segments_from(log, 8),
+    |log| remove_segments_from(log, 4),
+    |log| remove_segments_from(log, 0),
+    |log| fs::remove_dir_all(log).unwrap(),
+    |log| fs::write(segment(log, 8), []).unwrap(),
+    |log| fs::write(segment(log, 8), [0xaa; 300]).unwrap(),
+];
+
+#[test]
+fn no_offset_is_assigned_twice() {
+    for (number, lose) in LOSSES.into_iter().enumerate() {
+        // An operator usually learns of the loss from a broker, and then stops it.
+        for was_started in [false, true] {
+            let broker = crashed();
+            lose(&broker.data_dir().join("t-0"));
+            if was_started {
+                broker.restart().unwrap();
+                broker.stop().unwrap();
+            }
+            let next = repair(&broker, &[]);
+            assert!(next >= RECORDS, "loss {number}, started: {was_started}: {next}");
+        }
+    }
+}
+
+#[test]
+fn an_operator_who_knows_the_end_can_avoid_the_gap() {
+    for lose in LOSSES {
+        let broker = crashed();
+        lose(&broker.data_dir().join("t-0"));
+        assert_eq!(repair(&broker, &["-p", "t-0", "--next-offset", "12"]), RECORDS);
+    }
+}
