@@ -29,13 +29,13 @@ use super::snapshot::PinnedLog;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Loss {
     pub text: String,
-    /// For a missing segment, the directory name of its log and its base offset.
-    pub segment: Option<(String, Offset)>,
+    /// If the end of a log may be lost, its directory name and an offset that it had reached.
+    pub reached: Option<(String, Offset)>,
 }
 
 impl From<String> for Loss {
     fn from(text: String) -> Self {
-        Self { text, segment: None }
+        Self { text, reached: None }
     }
 }
 
@@ -91,6 +91,14 @@ fn refusal_of_startup(
     let node = log_dirs.identity().node_id;
     let refusal = reject_displaced_logs(files, &directories, image, node, &[]).err()?;
     Some(format!("startup would fail: {refusal}"))
+}
+
+/// The end of the batches that can be read. The copy reports the others.
+fn end_of(log: &PinnedLog) -> Offset {
+    let Some(last) = log.segments.last() else { return Offset::ZERO };
+    let mut end = last.base_offset;
+    let _ = last.for_each_batch(|_, batch| end = batch.last_offset().plus(1));
+    end
 }
 
 struct Directory<'a> {
@@ -186,11 +194,11 @@ impl Directory<'_> {
             && !log.lost_segments.contains(&base)
         {
             let text = format!("{name}/{:020}.log: the segment is missing", base.get());
-            losses.push(Loss { text, segment: Some((name.clone(), base)) });
+            losses.push(Loss { text, reached: Some((name.clone(), base.plus(1))) });
         }
         if log.topic_id.is_some_and(|id| recorded.held.contains(&(id, partition.partition))) {
             let text = format!("{name}: batches of the write-ahead journal were not replayed");
-            losses.push(text.into());
+            losses.push(Loss { text, reached: Some((name.clone(), end_of(log).plus(1))) });
         }
         losses
     }

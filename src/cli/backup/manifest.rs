@@ -11,8 +11,8 @@
 //! - `members`: an array of `[path, length, CRC-32C]`.
 //! - `problems`: messages about missing or corrupt source files. It is omitted when empty, and
 //!   older readers ignore it.
-//! - `synced`: for each partition whose end is damaged or lost, the offset that it had reached. It
-//!   is optional in the same way.
+//! - `synced`: for each partition that is missing, or whose end is damaged or lost, an offset that
+//!   it had reached. It is optional in the same way.
 //!
 //! The manifest itself is protected by the checksum of its zstd frame. With several log
 //! directories, member paths start with `dir1/`, `dir2/` and so on, which are not valid partition

@@ -10,6 +10,7 @@ mod archive;
 mod capture;
 mod checkpoints;
 mod copy;
+mod finalize;
 mod log_dirs;
 mod losses;
 pub(super) mod manifest;

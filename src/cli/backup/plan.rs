@@ -115,7 +115,7 @@ impl Plan {
             partitions: capture.logs.len() as u64,
             cleaner_offsets: None,
             problems: problems(capture),
-            synced_offsets: ends_of_lost_segments(capture),
+            synced_offsets: lost_ends(capture),
             members: Vec::new(),
         };
         Ok(Self { sources, manifest })
@@ -313,10 +313,14 @@ fn segments(log: &PinnedLog, capture: &Capture) -> io::Result<Vec<Source>> {
     Ok(sources)
 }
 
-/// The least offset that each log with a missing segment had reached.
-fn ends_of_lost_segments(capture: &Capture) -> BTreeMap<String, Offset> {
-    let segments = capture.losses.iter().filter_map(|loss| loss.segment.clone());
-    segments.map(|(log, base)| (log, base.plus(1))).collect()
+/// An offset that each log with a lost end had reached. A missing log counts as having had a
+/// record, since only a recovery point above zero keeps the restored partition offline.
+fn lost_ends(capture: &Capture) -> BTreeMap<String, Offset> {
+    let missing = capture.missing.iter().map(|name| {
+        let synced = capture.recovery_points.get(name).copied();
+        (name.clone(), synced.unwrap_or(Offset::new(1)))
+    });
+    capture.losses.iter().filter_map(|loss| loss.reached.clone()).chain(missing).collect()
 }
 
 /// The problems that are known before anything is copied.

@@ -10,22 +10,17 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
-use highwater_env::{EntryKind, Env, File, FileSystem, OpenMode, write_atomically};
-use highwater_log::compaction::mark_round;
-use highwater_log::{segment_bases, topic_id_in};
+use highwater_env::{Env, File, FileSystem, OpenMode, write_atomically};
 use highwater_storage::checksum;
 use highwater_storage::letter_case::{find_case_collision, ignores_case};
-use highwater_storage::manifest::Manifest as PartitionManifest;
-use highwater_storage::{
-    Checkpoint, DirectoryName, METADATA_DIRECTORY, MetaProperties, OffsetCheckpoint, boot_mark,
-};
+use highwater_storage::{METADATA_DIRECTORY, MetaProperties};
 use highwater_types::Timestamp;
 use serde_json::json;
 use zstd::stream::read::Decoder;
 
+use super::finalize::{LOST_AND_FOUND, directories, finalize_log_dir, mark_compaction};
 use super::manifest::{self, Manifest, Member};
 use super::rewind::{RestorePoint, RewindError, RewindSummary, rewind};
-use super::stored_log::RestoredLog;
 use super::tar_reader::next_member;
 use super::{CHUNK_BYTES, STANDARD_STREAM, summary, warn_about_problems, with_suffix};
 use crate::CommandError;
@@ -44,9 +39,6 @@ const MANIFEST_BYTES_MAX: u64 = 1 << 30;
 
 /// The size limit of `meta.properties`, which has only a few lines.
 const IDENTITY_BYTES_MAX: u64 = 64 * 1024;
-
-/// The directory that mkfs creates on a new volume.
-const LOST_AND_FOUND: &str = "lost+found";
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
@@ -188,13 +180,21 @@ fn restore(
             let rewound = rewind(files, log_dirs, &manifest, point)?;
             // What these logs have lost at their end is later than the restore point.
             manifest.synced_offsets.retain(|log, _| !rewound.truncated_logs.contains(log));
+            manifest.synced_offsets.extend(rewound.consumed_without_log.clone());
             Some(rewound)
         }
         None => None,
     };
+    let mut absent = manifest.synced_offsets.clone();
+    for directory in log_dirs {
+        for name in directories(files, directory).map_err(RestoreError::at(directory))? {
+            absent.remove(&name);
+        }
+    }
     for directory in log_dirs {
         mark_compaction(files, directory, &manifest).map_err(RestoreError::at(directory))?;
-        finalize_log_dir(disk, directory, &manifest).map_err(RestoreError::at(directory))?;
+        finalize_log_dir(disk, directory, &manifest, &absent)
+            .map_err(RestoreError::at(directory))?;
     }
     for (root, identity) in &found.identities {
         let path = log_dirs[*root].join(MetaProperties::FILE_NAME);
@@ -208,55 +208,6 @@ fn restore(
         files.sync_dir(directory).map_err(RestoreError::at(directory))?;
     }
     Ok((manifest, rewound))
-}
-
-/// Records how far the logs may be compacted. The cleaner checkpoint cannot, because it would also
-/// declare an interrupted round finished.
-fn mark_compaction(files: &dyn FileSystem, root: &Path, manifest: &Manifest) -> io::Result<()> {
-    let Some(offsets) = &manifest.cleaner_offsets else { return Ok(()) };
-    for name in directories(files, root)? {
-        let Some(mut cleaned) = offsets.get(&name).copied() else { continue };
-        let path = root.join(name);
-        // Only a rewind can have cut the log below that offset.
-        if segment_bases(files, &path)?.last().is_none_or(|(base, _)| *base < cleaned) {
-            cleaned = cleaned.min(RestoredLog::find(files, &path)?.read_end()?.log_end_offset);
-        }
-        mark_round(files, &path, cleaned)?;
-    }
-    Ok(())
-}
-
-/// Makes a restored log directory durable, and writes the files that recovery relies on:
-///
-/// - The partition manifest, so that a log that is lost before the broker first opens it is not
-///   served as an empty log.
-/// - A recovery point at the base offset of each log's last segment. Recovery would otherwise treat
-///   a gap between segments as writes lost in a crash and truncate the log there, and a topic that
-///   was ever compacted has such gaps. A log whose end was damaged keeps its own recovery point,
-///   so that it stays offline until it is repaired.
-/// - The boot mark. No write is missing from the last segments either, so zeros there are
-///   corruption.
-fn finalize_log_dir(disk: &Arc<dyn FileSystem>, root: &Path, archive: &Manifest) -> io::Result<()> {
-    let files = disk.as_ref();
-    let manifest = PartitionManifest::load(disk, root)?;
-    let mut recovery_points = OffsetCheckpoint::new();
-    for name in directories(files, root)? {
-        let Some(partition) = DirectoryName::parse(&name).partition() else { continue };
-        let path = root.join(&name);
-        let segments = segment_bases(files, &path)?;
-        if !segments.is_empty()
-            && let Some(topic_id) = topic_id_in(files, &path)?
-        {
-            manifest.record(topic_id, std::slice::from_ref(&partition))?;
-        }
-        let last_base_offset = segments.iter().skip(1).next_back().map(|(base, _)| *base);
-        let recovery_point = last_base_offset.max(archive.synced_offsets.get(&name).copied());
-        recovery_points.extend(recovery_point.map(|offset| (partition, offset)));
-    }
-    // The recovery points assert that the segments are durable, so the sync comes first.
-    sync_all(files, root)?;
-    Checkpoint::RecoveryPoint.write_in(files, root, &recovery_points)?;
-    boot_mark::create(files, root)
 }
 
 fn directory_count_mismatch(manifest: &Manifest, log_dirs: &[PathBuf]) -> RestoreError {
@@ -554,24 +505,6 @@ fn remove_extra_files(
                 }
             }
         }
-    }
-    Ok(())
-}
-
-fn directories(files: &dyn FileSystem, root: &Path) -> io::Result<Vec<String>> {
-    let entries = files.list(root)?.into_iter().filter(|entry| entry.name != LOST_AND_FOUND);
-    Ok(entries.filter(|e| e.kind == EntryKind::Directory).map(|entry| entry.name).collect())
-}
-
-/// Syncs a log directory, its partition directories and all their files.
-fn sync_all(files: &dyn FileSystem, root: &Path) -> io::Result<()> {
-    let mut paths = vec![root.to_owned()];
-    paths.extend(directories(files, root)?.into_iter().map(|name| root.join(name)));
-    for path in &paths {
-        for entry in files.list(path)?.into_iter().filter(|e| e.kind == EntryKind::File) {
-            files.open(&path.join(entry.name), OpenMode::Existing)?.sync()?;
-        }
-        files.sync_dir(path)?;
     }
     Ok(())
 }

@@ -2,12 +2,14 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Output};
 
 use bytes::Bytes;
 use highwater::testing::{TestBroker, Topic};
 
 use super::share_delivery::connect;
+use crate::harness::between_milliseconds;
+use crate::support::group_requests::{commit_request, offset_of};
 use crate::support::requests::produce_request;
 
 /// Three segments of four batches.
@@ -44,12 +46,26 @@ fn crashed() -> TestBroker {
     broker
 }
 
+fn highwater(words: &[&str], data: &Path) -> Output {
+    Command::new(env!("CARGO_BIN_EXE_highwater")).args(words).arg(data).output().unwrap()
+}
+
+fn replace_by_restore(broker: &TestBroker, flags: &[&str]) {
+    let scratch = tempfile::tempdir().unwrap();
+    let archive = scratch.path().join("a.tar.zst");
+    let archive = archive.to_str().unwrap();
+    let backup = highwater(&["backup", archive, "--incomplete", "--data-dir"], broker.data_dir());
+    assert!(backup.status.success(), "{backup:?}");
+    fs::remove_dir_all(broker.data_dir()).unwrap();
+    let words = [&["restore", archive], flags, &["--data-dir"]].concat();
+    let restore = highwater(&words, broker.data_dir());
+    assert!(restore.status.success(), "{restore:?}");
+}
+
 /// Returns the offset of the next record, which the report must have announced.
 fn repair(broker: &TestBroker, flags: &[&str]) -> i64 {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_highwater"));
-    command.args(["repair", "--drop-damaged", "--recreate", "--execute"]).args(flags);
-    let report =
-        String::from_utf8(command.arg(broker.data_dir()).output().unwrap().stdout).unwrap();
+    let words = [&["repair", "--drop-damaged", "--recreate", "--execute"], flags].concat();
+    let report = String::from_utf8(highwater(&words, broker.data_dir()).stdout).unwrap();
     broker.restart().unwrap();
     let next = produce(broker);
     assert!(report.contains(&format!("the next record gets offset {next}\n")), "{next}: {report}");
@@ -69,15 +85,20 @@ const LOSSES: [fn(&Path); 6] = [
 fn no_offset_is_assigned_twice() {
     for (number, lose) in LOSSES.into_iter().enumerate() {
         // An operator usually learns of the loss from a broker, and then stops it.
-        for was_started in [false, true] {
+        for (was_started, is_restored) in
+            [(false, false), (true, false), (false, true), (true, true)]
+        {
             let broker = crashed();
             lose(&broker.data_dir().join("t-0"));
+            if is_restored {
+                replace_by_restore(&broker, &[]);
+            }
             if was_started {
                 broker.restart().unwrap();
                 broker.stop().unwrap();
             }
             let next = repair(&broker, &[]);
-            assert!(next >= RECORDS, "loss {number}, started: {was_started}: {next}");
+            assert!(next >= RECORDS, "loss {number}, {was_started}, {is_restored}: {next}");
         }
     }
 }
@@ -89,4 +110,20 @@ fn an_operator_who_knows_the_end_can_avoid_the_gap() {
         lose(&broker.data_dir().join("t-0"));
         assert_eq!(repair(&broker, &["-p", "t-0", "--next-offset", "12"]), RECORDS);
     }
+}
+
+#[test]
+fn a_restored_topic_without_its_records_continues_above_the_positions_of_its_groups() {
+    let broker = crashed();
+    broker.restart().unwrap();
+    let commit = commit_request("g", "t", vec![offset_of(0, RECORDS)]);
+    let response = connect(broker.bootstrap_servers()).call(8, &commit).unwrap();
+    assert_eq!(response.topics[0].partitions[0].error_code, 0);
+    let at = between_milliseconds();
+    let delete = ["topic", "delete", "t", "--broker"];
+    let deleted = highwater(&delete, Path::new(broker.bootstrap_servers()));
+    assert!(deleted.status.success(), "{deleted:?}");
+    broker.stop().unwrap();
+    replace_by_restore(&broker, &["--at", &at, "--incomplete"]);
+    assert!(repair(&broker, &[]) >= RECORDS);
 }

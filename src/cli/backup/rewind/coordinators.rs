@@ -113,6 +113,10 @@ impl Coordinators {
 }
 
 impl Constraints {
+    pub fn into_committed(self) -> BTreeMap<TopicPartition, Offset> {
+        self.committed
+    }
+
     /// The highest committed offset. All records below it existed at the restore point.
     pub fn committed(&self, partition: &TopicPartition) -> Offset {
         self.committed.get(partition).copied().unwrap_or(Offset::ZERO)

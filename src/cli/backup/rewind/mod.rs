@@ -67,6 +67,8 @@ pub(super) struct RewindSummary {
     pub discarded_records: u64,
     /// The directory names of the logs that were truncated.
     pub truncated_logs: BTreeSet<String>,
+    /// The highest position of a group in each partition that has no log, by directory name.
+    pub consumed_without_log: BTreeMap<String, Offset>,
     /// Topics with partitions that were created after the restore point.
     pub topics: BTreeSet<String>,
     /// Messages about logs whose producer timestamps are out of order around the restore point.
@@ -316,6 +318,15 @@ impl<'a> Rewinder<'a> {
             self.finalize(kept, &log, &constraints).map_err(failed(&kept.directory))?;
         }
         self.summary.missing.extend(self.moved_records.messages());
+        let mut positions = constraints.into_committed();
+        logs.iter().for_each(|kept| _ = positions.remove(&kept.name));
+        positions.retain(|name, offset| {
+            let topic = image.topic(name.topic.as_str());
+            *offset > Offset::ZERO
+                && topic.is_some_and(|topic| topic.partition(name.partition).is_some())
+        });
+        self.summary.consumed_without_log =
+            positions.into_iter().map(|(name, offset)| (name.to_string(), offset)).collect();
         Ok(())
     }
 

@@ -156,6 +156,27 @@ async fn a_recreated_log_gets_none_of_the_held_batches() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_log_that_is_restored_without_its_held_batches_needs_a_repair() {
+    let node = after_power_cut().await;
+    let scratch = tempfile::tempdir().unwrap();
+    let log = node.path().join("t-0");
+    fs::rename(&log, scratch.path().join("t-0")).unwrap();
+    node.start().stop().await;
+    fs::rename(scratch.path().join("t-0"), &log).unwrap();
+    // Beside a running broker, a backup does not read the journal.
+    let lock = Disk.lock(&node.path().join(".lock")).unwrap();
+    set_boot_mark(&node);
+    let archive = scratch.path().join("a.tar.zst").display().to_string();
+    command(&node, &["backup", &archive, "--data-dir"]).await.unwrap();
+    drop(lock);
+    let restored = Node::new();
+    command(&restored, &["restore", &archive, "--data-dir"]).await.unwrap();
+    let report = command(&restored, &["repair", "--recreate", "--execute"]).await.unwrap();
+    assert!(report.contains("the next record gets offset 100000001"), "{report}");
+    assert_eq!(served(&node).await, SENT);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_linked_partition_directory_does_not_use_the_journal() {
     let node = killed().await;
     let elsewhere = tempfile::tempdir().unwrap();

@@ -10,7 +10,7 @@ use highwater::log::builder::{BatchBuilder, BatchTemplate};
 use highwater::types::{Offset, Timestamp};
 use tempfile::TempDir;
 
-use super::{Golden, assert_same, fail, highwater, kill_after, large, succeed, text};
+use super::{Golden, WITH_ACLS, assert_same, fail, highwater, kill_after, large, succeed, text};
 use crate::support::process::limited_command;
 use crate::support::serving;
 
@@ -167,6 +167,11 @@ fn a_lost_log_is_missing_although_its_move_had_begun() {
     fs::rename(case.golden.directory("three-1"), future).expect("moved");
     let message = succeed(&case.backup(&["--incomplete", "--data-dir", text(&other)]));
     assert!(message.contains("three-1: the partition directory is missing"), "{message}");
+    let second = case.work.path().join("second");
+    succeed(&[&case.restore()[..], &["--data-dir", text(&second)]].concat());
+    let report = highwater(&["repair", text(&case.restored), text(&second), WITH_ACLS]).stdout;
+    let report = String::from_utf8(report).expect("UTF-8");
+    assert!(report.contains("three-1") && report.contains("Damaged logs: 1."), "{report}");
 }
 
 #[test]
