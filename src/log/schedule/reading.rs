@@ -27,11 +27,20 @@ pub fn read_batches(view: &LogView, offsets: Range<Offset>) -> io::Result<Vec<u8
     copy(&slice, 0..slice.len)
 }
 
-/// Iterates over what [`read_batches`] has returned. Fails if its first batch is not whole, because
-/// reading on from there would repeat forever.
+/// Iterates over what [`read_batches`] has returned. Fails if its first batch is not whole, or the
+/// offsets go back, which no checksum shows. Reading on from there would repeat forever.
 pub fn whole_batches(bytes: &[u8]) -> io::Result<impl Iterator<Item = (usize, StoredBatch<'_>)>> {
     if !bytes.is_empty() && StoredBatch::first(bytes).is_none() {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "a batch has invalid framing"));
+    }
+    let mut last = None;
+    for (_, batch) in scan(bytes) {
+        if let Some(last) = last.replace(batch.last_offset())
+            && batch.offset_field() <= last
+        {
+            let text = format!("a batch at offset {} follows offset {last}", batch.offset_field());
+            return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+        }
     }
     Ok(scan(bytes))
 }

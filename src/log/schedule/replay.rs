@@ -41,8 +41,12 @@ impl ScheduleIndex {
         if bytes.is_empty() {
             self.skip_to(view, end)?;
         }
-        for (_, batch) in whole_batches(&bytes)? {
+        for (start, batch) in whole_batches(&bytes)? {
             if let Some(header) = batch.header() {
+                // Only for its first batch does a read tell a gap from a damaged base offset.
+                if start > 0 && header.base_offset > self.state.position.max(self.gaps_below) {
+                    break;
+                }
                 self.skip_to(view, header.base_offset)?;
                 self.apply_batch(&header, &batch, view.log_start, lead)?;
                 self.state.last_batch = (header.base_offset, header.crc);

@@ -496,6 +496,35 @@ fn a_damaged_batch_that_stops_the_firing_fails_readiness() {
 }
 
 #[test]
+fn a_changed_base_offset_in_a_sealed_segment_stops_the_firing_until_it_is_repaired() {
+    for (number, base) in [(1, 0), (1, 65), (2, 0), (2, 66)] {
+        let fixture = Fixture::with_timers();
+        for value in ["a", "b", "c"] {
+            fixture.send("timers", &[Message::after(HOUR_MS, value)]);
+        }
+        let path = damage_batches(&fixture, []);
+        fs::write(path.with_file_name("00000000000000000003.log"), []).unwrap();
+        fixture.broker.restart().unwrap();
+        fixture.send("timers", &[Message::after(HOUR_MS, "d")]);
+        fixture.broker.stop().unwrap();
+        for file in index_files(fixture.broker.data_dir()) {
+            fs::remove_file(file).unwrap();
+        }
+        let mut bytes = fs::read(&path).unwrap();
+        let start = scan(&bytes).nth(number).unwrap().0;
+        bytes[start + 7] = base;
+        fs::write(&path, bytes).unwrap();
+        fixture.broker.restart().unwrap();
+        fixture.advance(HOUR_MS);
+        let health = fixture.http("/readyz");
+        assert!(health.contains(" 503 ") && health.contains("timers-0"), "{number}: {health}");
+        repair_batches(&fixture, 0..0, "--drop-damaged");
+        fixture.advance(1);
+        assert_eq!(fixture.values("orders"), ["a", "b", "c", "d"], "{number} {base}");
+    }
+}
+
+#[test]
 fn a_restore_to_a_time_at_which_a_deleted_record_was_pending_is_refused() {
     let fixture = Fixture::start_at(BEFORE_BACKUPS_MS, &[]);
     fixture.create_timers();
