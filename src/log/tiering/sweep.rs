@@ -12,6 +12,7 @@ use highwater_storage::remote::RemoteStorage;
 use highwater_types::{Timestamp, TopicId};
 
 use super::{LogOwner, Replaced, Tier, TierError, TieredLog};
+use crate::segment::remote::RemoteFolder;
 
 /// A request of a killed process can still create an object after the sweep at startup.
 const SWEEP_INTERVAL_MS: i64 = 24 * 60 * 60 * 1_000;
@@ -131,9 +132,15 @@ pub fn delete_unknown_topics(
         if id.is_none_or(&exists) {
             continue;
         }
-        for partition in storage.store.list(&topic)?.folders {
+        // Anything else is someone else's, such as a store whose URL lies within this one.
+        let mut partitions = storage.store.list(&topic)?.folders;
+        partitions
+            .retain(|path| path.rsplit('/').next().is_some_and(|name| name.parse::<i32>().is_ok()));
+        for partition in partitions {
             storage.store.remove_unfinished(&partition)?;
-            if !storage.delete(&storage.store.list(&partition)?.objects)? {
+            let mut segments = storage.store.list(&partition)?.objects;
+            segments.retain(|name| RemoteFolder::ids_in(name).is_some());
+            if !storage.delete(&segments)? {
                 return Ok(false);
             }
         }

@@ -124,3 +124,20 @@ fn orphans_are_swept_at_startup_and_daily_and_foreign_objects_are_kept() {
     }
     node.assert_whole_from(0);
 }
+
+#[test]
+fn a_store_whose_url_looks_like_a_deleted_topic_is_kept() {
+    let mut node = Node::simulated().offloaded();
+    // Any 22 characters of this kind are a topic id.
+    let inner = node.store().join("log/orders-cluster-staging");
+    for name in ["meta/0000000000000004-0000000000000001", "0/cluster"] {
+        fs::create_dir_all(inner.join(name).parent().unwrap()).unwrap();
+        fs::write(inner.join(name), "planted").unwrap();
+    }
+    let kept = node.objects();
+    let segment = kept.iter().find(|object| name_of(object).ends_with(".seg")).unwrap();
+    fs::copy(segment, inner.join("0").join(name_of(segment))).unwrap();
+    node.restart();
+    node.settle_after(24 * HOUR_MS);
+    assert_eq!(node.objects(), kept);
+}
