@@ -11,7 +11,7 @@ use highwater_config::{Durability, TopicSettings};
 use highwater_env::{File, FileSystem};
 use highwater_records::batch::BatchHeader;
 use highwater_records::scan::StoredBatch;
-use highwater_records::scan::resync::BadRange;
+use highwater_records::scan::resync::{BadRange, examine};
 use highwater_storage::Checkpoint;
 use highwater_types::Offset;
 
@@ -251,6 +251,41 @@ impl DamageRules {
             _ => first < log_end_offset,
         };
         Ok(is_misplaced.then(|| format!("offsets {first}..={last} do not follow {log_end_offset}")))
+    }
+
+    /// Finds what a repair must remove from the invalid batch at the start of `bytes` on. If two
+    /// batches of a compacted log overlap, the first may have been raised or the second lowered.
+    /// Both go then, because keeping the wrong one would serve records at the offsets of others.
+    pub(crate) fn examine(
+        &self,
+        file: &dyn File,
+        bytes: Range<u64>,
+        log_end_offset: Offset,
+        next_base: Option<Offset>,
+    ) -> io::Result<BadRange> {
+        let bad = examine(file, bytes.clone(), log_end_offset)?;
+        let (Some(first), Some(next)) = (bad.intact, bad.resumes_at) else { return Ok(bad) };
+        let end_without_gap = log_end_offset.plus(i64::from(first.last_offset_delta) + 1);
+        let overlaps = end_without_gap < next && next <= first.last_offset();
+        if !overlaps || self.is_unexplained_gap(first.base_offset) {
+            return Ok(bad);
+        }
+        let second = examine(file, bad.bytes.end..bytes.end, log_end_offset)?;
+        let synced_offset = Some(self.synced_offset).filter(|synced| *synced > next);
+        let end = second.resumes_at.or(next_base).or(synced_offset);
+        let fits_after_first = |header: BatchHeader| {
+            let last = first.last_offset().plus(i64::from(header.last_offset_delta) + 1);
+            end.is_none_or(|end| last < end)
+        };
+        Ok(match second.intact.is_some_and(fits_after_first) {
+            true => BadRange {
+                bytes: bad.bytes.start..second.bytes.end,
+                resumes_at: second.resumes_at,
+                intact: None,
+                ..bad
+            },
+            false => bad,
+        })
     }
 
     /// No checksum covers the base offset. Corruption that raises it shows as a gap that the

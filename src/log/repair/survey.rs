@@ -11,7 +11,7 @@ use highwater_env::{File, FileSystem, OpenMode};
 use highwater_records::batch::BatchHeader;
 use highwater_records::marker::read_marker;
 use highwater_records::scan::StoredBatch;
-use highwater_records::scan::resync::{BadRange, examine};
+use highwater_records::scan::resync::BadRange;
 use highwater_types::{
     LeaderEpoch, Offset, ProducerEpoch, ProducerId, ProducerIdAndEpoch, TransactionMarker,
     TransactionResult, TransactionVersion,
@@ -153,7 +153,7 @@ impl Surveyor<'_> {
         let file = self.files.open(&path, OpenMode::ReadOnly)?;
         let mut position = 0;
         while let Some((at, cause)) = self.valid_batches(&file, position..len, next_base)? {
-            let bad = examine(file.as_ref(), at..len, self.log_end_offset)?;
+            let bad = self.rules.examine(file.as_ref(), at..len, self.log_end_offset, next_base)?;
             // Recovery may truncate synced records that are all deleted, but it may also resume
             // from a snapshot after them and append, which turns them into damage in mid-log.
             let was_synced =

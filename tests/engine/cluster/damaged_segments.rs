@@ -71,13 +71,18 @@ fn a_changed_batch_that_decides_outcomes_is_found_without_reading_all_segments()
 }
 
 #[test]
-fn a_changed_index_loses_no_record() {
-    let cluster = tiered_cluster();
-    damage(&cluster, 7, |bytes, batch| bytes[batch.end] ^= 1);
-    let report = cluster.run(&["repair", "--read-segments", "--execute"]).unwrap();
-    assert!(report.contains("t-0: offsets 4 to 7 are in valid batches"), "{report}");
-    cluster.run(&["check", "--read-segments"]).unwrap();
-    assert_eq!(offsets(&cluster.start()), Vec::from_iter(0..18));
+fn a_changed_index_or_trailer_loses_no_record() {
+    for is_trailer in [false, true] {
+        let cluster = tiered_cluster();
+        damage(&cluster, 7, |bytes, batch| {
+            let position = if is_trailer { bytes.len() - 20 } else { batch.end };
+            bytes[position] ^= 1;
+        });
+        let report = cluster.run(&["repair", "--read-segments", "--execute"]).unwrap();
+        assert!(report.contains("t-0: offsets 4 to 7 are in valid batches"), "{report}");
+        cluster.run(&["check", "--read-segments"]).unwrap();
+        assert_eq!(offsets(&cluster.start()), Vec::from_iter(0..18));
+    }
 }
 
 #[test]

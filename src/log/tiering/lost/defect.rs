@@ -66,16 +66,30 @@ pub(super) fn defect(
         SegmentCheck::Size if follows_loss => (index, segment.txn_index_checksum),
         SegmentCheck::Size => (0..0, 0),
     };
+    let is_intact = |size| {
+        Ok(checksum_of(store, object, verified)? == expected
+            && (check == SegmentCheck::Size || trailer_of(store, object, size)?.is_some()))
+    };
     Ok(match size {
         _ if segment.len(ObjectPart::Log) == 0 => None,
         None if segment.id == UNKNOWN_SEGMENT => Some(Defect::Gap),
         None => Some(Defect::Absent),
         Some(size) if size != len + TRAILER_LEN as u64 => Some(Defect::Size(size)),
-        Some(size) => match checksum_of(store, object, verified) {
+        Some(size) => match is_intact(size) {
             Err(StoreError::NotFound(_)) => Some(Defect::Absent),
-            checksum => (checksum? != expected).then_some(Defect::Checksum(size)),
+            is_intact => (!is_intact?).then_some(Defect::Checksum(size)),
         },
     })
+}
+
+/// Returns `None` if the object, which has `size` bytes, has no valid trailer.
+pub(super) fn trailer_of(
+    store: &Store,
+    object: &str,
+    size: u64,
+) -> Result<Option<RemoteSegment>, StoreError> {
+    let Some(start) = size.checked_sub(TRAILER_LEN as u64) else { return Ok(None) };
+    Ok(RemoteSegment::from_trailer(&store.get(object, start..size)?))
 }
 
 fn checksum_of(store: &Store, object: &str, bytes: Range<u64>) -> Result<u32, StoreError> {

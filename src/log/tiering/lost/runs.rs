@@ -6,14 +6,13 @@ use std::ops::Range;
 use bytes::Bytes;
 use highwater_env::MemoryFile;
 use highwater_records::format::aborted_index::{self, AbortedEntry};
-use highwater_records::format::tier_manifest::{ObjectPart, RemoteSegment, TRAILER_LEN};
-use highwater_records::scan::resync::examine;
+use highwater_records::format::tier_manifest::{ObjectPart, RemoteSegment};
 use highwater_records::scan::{StoredBatch, scan};
 use highwater_storage::checksum::crc32c;
 use highwater_storage::remote::{Store, StoreError};
 use highwater_types::{LeaderEpoch, Offset};
 
-use super::defect::blocks;
+use super::defect::{blocks, trailer_of};
 use crate::leader_epochs::LeaderEpochCache;
 use crate::recovery::damage::DamageRules;
 
@@ -84,11 +83,6 @@ impl Remains {
     }
 }
 
-fn trailer_of(store: &Store, object: &str, size: u64) -> io::Result<Option<RemoteSegment>> {
-    let Some(start) = size.checked_sub(TRAILER_LEN as u64) else { return Ok(None) };
-    Ok(RemoteSegment::from_trailer(&store.get(object, start..size)?))
-}
-
 fn download(store: &Store, object: &str, len: u64) -> Result<Bytes, StoreError> {
     let mut bytes = Vec::new();
     for block in blocks(0..len) {
@@ -135,7 +129,9 @@ fn find_runs(log: &Bytes, segment: &RemoteSegment, expected: Expected<'_>) -> io
             runs.push(Run { offsets, position: start as u64, batches: log.slice(start..position) });
         }
         if position < log.len() {
-            position = examine(&file, position as u64..log.len() as u64, next)?.bytes.end as usize;
+            let rest = position as u64..log.len() as u64;
+            let bad = DamageRules::SEALED.examine(&file, rest, next, Some(segment.end_offset))?;
+            position = bad.bytes.end as usize;
         }
     }
     Ok(runs)
@@ -182,12 +178,21 @@ mod tests {
 
     /// Returns the batches that are kept of `log`, and the offsets that are lost.
     fn salvage(log: Vec<u8>) -> (Vec<u8>, Vec<(i64, i64)>) {
+        salvage_of(log, batches().concat().len(), Offset::ZERO)
+    }
+
+    fn salvage_compacted(log: Vec<u8>) -> (Vec<u8>, Vec<(i64, i64)>) {
+        let len = log.len();
+        salvage_of(log, len, Offset::new(108))
+    }
+
+    fn salvage_of(log: Vec<u8>, len: usize, gaps_below: Offset) -> (Vec<u8>, Vec<(i64, i64)>) {
         let segment = RemoteSegment {
             id: 1,
             leader_epoch: EPOCH,
             base_offset: Offset::new(100),
             end_offset: Offset::new(108),
-            lens: [batches().concat().len() as u32, 0, 0, 0],
+            lens: [len as u32, 0, 0, 0],
             checksum: 0,
             txn_index_checksum: 0,
             first_timestamp: Timestamp::NONE,
@@ -197,12 +202,8 @@ mod tests {
             last_abort_marker: Offset::NONE,
         };
         let epochs = LeaderEpochCache::new(vec![EpochStart { epoch: EPOCH, start: Offset::ZERO }]);
-        let runs = find_runs(
-            &log.into(),
-            &segment,
-            Expected { epochs: &epochs, gaps_below: Offset::ZERO },
-        )
-        .unwrap();
+        let runs =
+            find_runs(&log.into(), &segment, Expected { epochs: &epochs, gaps_below }).unwrap();
         let kept = runs.iter().flat_map(|run| run.batches.to_vec()).collect();
         let holes = Remains { runs, aborted: None }.holes(&segment);
         (kept, holes.iter().map(|hole| (hole.start.get(), hole.end.get())).collect())
@@ -229,6 +230,21 @@ mod tests {
         set_offset_and_epoch(&mut damaged[2], Offset::new(102), EPOCH);
         let kept = [&damaged[0][..], &damaged[3]].concat();
         assert_eq!(salvage(damaged.concat()), (kept, vec![(102, 106)]));
+    }
+
+    #[test]
+    fn both_batches_are_given_up_if_either_may_have_moved_onto_the_other() {
+        let mut log = batches()[..3].to_vec();
+        // These may have been at 102 and 105, or at 104 and 106.
+        let mut salvage_with = |bases: [i64; 2]| {
+            for (batch, base) in log[1..].iter_mut().zip(bases) {
+                set_offset_and_epoch(batch, Offset::new(base), EPOCH);
+            }
+            salvage_compacted(log.concat())
+        };
+        assert_eq!(salvage_with([104, 105]), (batches()[0].clone(), vec![(102, 108)]));
+        // The last one cannot have been at 108 or later, so the one before it has been raised.
+        assert_eq!(salvage_with([106, 105]).1, [(102, 105)]);
     }
 
     #[test]
