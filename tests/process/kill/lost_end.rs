@@ -6,9 +6,11 @@ use std::process::{Command, Output};
 
 use bytes::Bytes;
 use highwater::testing::{TestBroker, Topic};
+use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::{Message, Offset, TopicPartitionList};
 
 use super::share_delivery::connect;
-use crate::harness::between_milliseconds;
+use crate::harness::{TIMEOUT, between_milliseconds, config};
 use crate::support::group_requests::{commit_request, offset_of};
 use crate::support::requests::produce_request;
 
@@ -62,6 +64,17 @@ fn replace_by_restore(broker: &TestBroker, flags: &[&str]) {
     assert!(restore.status.success(), "{restore:?}");
 }
 
+/// With the default `auto.offset.reset`, a position that is out of range would skip all records.
+fn first_offset_from(broker: &TestBroker, position: i64) -> i64 {
+    let mut config = config(broker.bootstrap_servers());
+    let consumer: BaseConsumer =
+        config.set("group.id", "reader").set("auto.offset.reset", "error").create().unwrap();
+    let mut partitions = TopicPartitionList::new();
+    partitions.add_partition_offset("t", 0, Offset::Offset(position)).unwrap();
+    consumer.assign(&partitions).unwrap();
+    consumer.poll(TIMEOUT).unwrap().unwrap().offset()
+}
+
 /// Returns the offset of the next record, which the report must have announced.
 fn repair(broker: &TestBroker, flags: &[&str]) -> i64 {
     let words = [&["repair", "--drop-damaged", "--recreate", "--execute"], flags].concat();
@@ -69,6 +82,7 @@ fn repair(broker: &TestBroker, flags: &[&str]) -> i64 {
     broker.restart().unwrap();
     let next = produce(broker);
     assert!(report.contains(&format!("the next record gets offset {next}\n")), "{next}: {report}");
+    assert_eq!(first_offset_from(broker, RECORDS - 1), next, "{report}");
     next
 }
 
