@@ -68,6 +68,10 @@ const ON_DEFAULTS: &[(&str, &[Operation])] = &[
         ],
     ),
     (
+        "a committed offset does not make a partition without records count as lost",
+        &[CREATE, CommitOffset(0, PARTITION), MarkRestorePoint, RestoreToPoint, PRODUCE],
+    ),
+    (
         "a restore forgets the later producer epochs of deleted batches",
         &[
             CreateTopic("a", 1, TopicConfig { retention_ms: 1_000, ..CONFIG }),

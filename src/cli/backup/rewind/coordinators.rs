@@ -113,8 +113,8 @@ impl Coordinators {
 }
 
 impl Constraints {
-    pub fn into_committed(self) -> BTreeMap<TopicPartition, Offset> {
-        self.committed
+    pub fn all_committed(&self) -> &BTreeMap<TopicPartition, Offset> {
+        &self.committed
     }
 
     /// The highest committed offset. All records below it existed at the restore point.

@@ -67,7 +67,7 @@ pub(super) struct RewindSummary {
     pub discarded_records: u64,
     /// The directory names of the logs that were truncated.
     pub truncated_logs: BTreeSet<String>,
-    /// The highest position of a group in each partition that has no log, by directory name.
+    /// The highest position of a group in each partition of a deleted topic, by directory name.
     pub consumed_without_log: BTreeMap<String, Offset>,
     /// Topics with partitions that were created after the restore point.
     pub topics: BTreeSet<String>,
@@ -115,7 +115,8 @@ pub(super) fn rewind(
             .missing
             .push("a version 1 archive does not record which logs were compacted".to_owned());
     }
-    rewinder.rewind_all(&logs, &metadata.image, coordinators)?;
+    let constraints = rewinder.rewind_all(&logs, &metadata.image, coordinators)?;
+    rewinder.summary.consumed_without_log = positions_in_deleted_topics(&metadata, &constraints);
     for root in log_dirs {
         trim_log_starts(files, root, &logs).map_err(failed(root))?;
     }
@@ -185,6 +186,21 @@ fn deleted_topics(metadata: &journal::Rewound) -> Vec<String> {
         .collect();
     deleted.sort();
     deleted
+}
+
+fn positions_in_deleted_topics(
+    metadata: &journal::Rewound,
+    constraints: &Constraints,
+) -> BTreeMap<String, Offset> {
+    let was_deleted = |name: &TopicPartition| {
+        metadata.image.topic(name.topic.as_str()).is_some_and(|topic| {
+            topic.partition(name.partition).is_some()
+                && metadata.latest.topic_by_id(topic.id).is_none()
+        })
+    };
+    let positions = constraints.all_committed().iter();
+    let positions = positions.filter(|(name, offset)| **offset > Offset::ZERO && was_deleted(name));
+    positions.map(|(name, offset)| (name.to_string(), *offset)).collect()
 }
 
 struct Partitions {
@@ -299,7 +315,7 @@ impl<'a> Rewinder<'a> {
         logs: &[KeptPartition],
         image: &Image,
         mut coordinators: Coordinators,
-    ) -> Result<(), RewindError> {
+    ) -> Result<Constraints, RewindError> {
         for kept in logs.iter().filter(|kept| kept.role == Role::Transactions) {
             let log = self.truncate(kept, &Constraints::default())?;
             coordinators.read_transactions(&log).map_err(failed(&kept.directory))?;
@@ -318,16 +334,7 @@ impl<'a> Rewinder<'a> {
             self.finalize(kept, &log, &constraints).map_err(failed(&kept.directory))?;
         }
         self.summary.missing.extend(self.moved_records.messages());
-        let mut positions = constraints.into_committed();
-        logs.iter().for_each(|kept| _ = positions.remove(&kept.name));
-        positions.retain(|name, offset| {
-            let topic = image.topic(name.topic.as_str());
-            *offset > Offset::ZERO
-                && topic.is_some_and(|topic| topic.partition(name.partition).is_some())
-        });
-        self.summary.consumed_without_log =
-            positions.into_iter().map(|(name, offset)| (name.to_string(), offset)).collect();
-        Ok(())
+        Ok(constraints)
     }
 
     fn read_share_state(&mut self, kept: &KeptPartition) -> Result<ShareStatesAt, RewindError> {
