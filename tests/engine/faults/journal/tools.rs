@@ -173,6 +173,7 @@ async fn a_log_that_is_restored_without_its_held_batches_needs_a_repair() {
     command(&restored, &["restore", &archive, "--data-dir"]).await.unwrap();
     let report = command(&restored, &["repair", "--recreate", "--execute"]).await.unwrap();
     assert!(report.contains("the next record gets offset 100000001"), "{report}");
+    assert_eq!(served(&restored).await, [""; 0]);
     assert_eq!(served(&node).await, SENT);
 }
 
