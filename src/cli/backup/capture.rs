@@ -44,6 +44,8 @@ pub(super) struct Capture {
     pub recovery_points: HashMap<String, Offset>,
     /// Logs that may be compacted.
     pub compacted: HashSet<String>,
+    /// The cleaner's offsets of those that are not configured to be compacted.
+    pub cleaned_to: BTreeMap<String, Offset>,
     /// Partitions that once had a log but whose directory is missing or has no segment.
     pub missing: BTreeSet<String>,
     /// Descriptions of the segments that the logs have lost.
@@ -88,14 +90,17 @@ pub(super) fn capture(
     let node = log_dirs.identity().node_id;
     let log_starts = log_start_checkpoints(&snapshot.logs, log_starts, &creation_times, node);
     let losses = losses::find(&env.files, log_dirs, image, &snapshot.logs)?;
-    let at = snapshot.time;
+    let mut cleaned_to = log_dirs.cleaner_offsets(files)?;
+    let configured = configured_kinds(image).compacted;
+    cleaned_to.retain(|name, _| !configured.contains(name));
     Ok(Capture {
-        snapshot_time: at,
+        snapshot_time: snapshot.time,
         logs: snapshot.logs,
         metadata: metadata.files,
         log_start_checkpoints: log_starts,
         recovery_points: synced,
         compacted: snapshotter.kinds.compacted.clone(),
+        cleaned_to,
         missing,
         losses,
         schedule_indexes,
@@ -154,8 +159,13 @@ fn log_kinds(
     log_dirs: &LogDirs,
     image: &Image,
 ) -> Result<LogKinds, BackupError> {
-    let compacted = log_dirs.cleaner_offsets(files)?.into_keys().collect();
-    let mut kinds = LogKinds { compacted, dead_letters: HashSet::new() };
+    let mut kinds = configured_kinds(image);
+    kinds.compacted.extend(log_dirs.cleaner_offsets(files)?.into_keys());
+    Ok(kinds)
+}
+
+fn configured_kinds(image: &Image) -> LogKinds {
+    let mut kinds = LogKinds { compacted: HashSet::new(), dead_letters: HashSet::new() };
     for topic in image.topics.values() {
         let overrides = image.overrides(&ConfigResource::Topic(topic.name.clone()));
         let names = || (0..topic.partitions.len()).map(|at| format!("{}-{at}", topic.name));
@@ -169,7 +179,7 @@ fn log_kinds(
             kinds.dead_letters.extend(names());
         }
     }
-    Ok(kinds)
+    kinds
 }
 
 fn belongs_to(image: &Image, log: &PinnedLog) -> bool {

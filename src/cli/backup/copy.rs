@@ -83,23 +83,19 @@ fn segment_check(source: &Source, bytes: u64) -> Option<SegmentCheck> {
 
 fn finish_check(source: &Source, check: Option<SegmentCheck>) -> Option<String> {
     let Origin::Prefix(prefix) = &source.origin else { return None };
-    let end = match prefix.may_expire {
-        true => ExpectedEnd::NextSegment(prefix.end_offset),
-        false => ExpectedEnd::RecoveryPoint(prefix.end_offset),
-    };
-    Some(format!("{}: {}", source.path, check?.finish(end)?))
+    Some(format!("{}: {}", source.path, check?.finish(prefix.end)?))
 }
 
 /// Records how far a log was synced if `source` is its last segment and has a problem, which an
 /// earlier run may have found. The restored log would otherwise assign the lost offsets again.
 fn keep_recovery_point(source: &Source, manifest: &mut Manifest) {
     if let (Origin::Prefix(prefix), Some((log, _))) = (&source.origin, source.segment())
-        && !prefix.may_expire
-        && prefix.end_offset > Offset::ZERO
+        && let ExpectedEnd::RecoveryPoint(recovery_point) = prefix.end
+        && recovery_point > Offset::ZERO
         && manifest.problems.iter().any(|problem| problem.starts_with(&source.path))
     {
         let synced = manifest.synced_offsets.entry(log.to_owned()).or_insert(Offset::ZERO);
-        *synced = prefix.end_offset.max(*synced);
+        *synced = recovery_point.max(*synced);
     }
 }
 

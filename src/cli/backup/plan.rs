@@ -23,6 +23,7 @@ use super::log_dirs::LogDirs;
 use super::manifest::Manifest;
 use super::remote::{RemoteSegments, RemoteSource};
 use super::snapshot::{PinnedLog, segment_base_offset};
+use super::verify::ExpectedEnd;
 
 /// The number of bytes at the end of a segment prefix whose checksum identifies the segment.
 const TAIL_BYTES: u64 = 4096;
@@ -62,9 +63,7 @@ pub(super) struct Prefix {
     /// Whether only retention can delete the segment, in which case the archived log starts after
     /// it.
     pub may_expire: bool,
-    /// The offset that the segment must reach: the recovery point for the last one, and the next
-    /// one's base offset if it `may_expire`.
-    pub end_offset: Offset,
+    pub end: ExpectedEnd,
     /// The object of a remote segment. A resumed backup looks it up again.
     pub remote: Option<RemoteSource>,
 }
@@ -279,21 +278,25 @@ fn schedule_index(log: &PinnedLog, capture: &Capture) -> io::Result<Vec<Source>>
 /// gap.
 fn segments(log: &PinnedLog, capture: &Capture) -> io::Result<Vec<Source>> {
     let mut sources = Vec::with_capacity(log.segments.len());
+    let is_compacted = capture.compacted.contains(&log.name);
+    let cleaned_to = capture.cleaned_to.get(&log.name).copied();
+    let gaps_below = if is_compacted { cleaned_to } else { Some(Offset::ZERO) };
     let mut next_base = None;
     for segment in log.segments.iter().rev() {
         let mut prefix = Prefix::new(&segment.file, segment.bytes)?;
-        match next_base.replace(segment.base_offset) {
-            None => {
-                prefix.end_offset =
-                    capture.recovery_points.get(&log.name).copied().unwrap_or(Offset::ZERO);
+        match (next_base.replace(segment.base_offset), gaps_below) {
+            (None, _) => {
+                let synced = capture.recovery_points.get(&log.name).copied();
+                prefix.end = ExpectedEnd::RecoveryPoint(synced.unwrap_or(Offset::ZERO));
             }
-            Some(_) if capture.compacted.contains(&log.name) => {}
-            Some(next_base) => {
-                prefix.may_expire = true;
+            (Some(_), None) => {}
+            (Some(next_base), Some(gaps_below)) => {
+                prefix.may_expire = !is_compacted;
                 let mut lost = log.lost_segments.iter().copied();
                 // A missing segment is reported by itself.
                 let lost = lost.find(|base| (segment.base_offset..next_base).contains(base));
-                prefix.end_offset = lost.unwrap_or(next_base);
+                prefix.end =
+                    ExpectedEnd::NextSegment { base: lost.unwrap_or(next_base), gaps_below };
             }
         }
         let path = format!("{}/{:020}.log", log.name, segment.base_offset.get());
@@ -304,7 +307,7 @@ fn segments(log: &PinnedLog, capture: &Capture) -> io::Result<Vec<Source>> {
         let prefix = Prefix {
             bytes: source.bytes(),
             tail_crc: source.checksum(),
-            may_expire: !capture.compacted.contains(&log.name),
+            may_expire: !is_compacted,
             remote: Some(source),
             ..Prefix::default()
         };
@@ -320,7 +323,13 @@ fn lost_ends(capture: &Capture) -> BTreeMap<String, Offset> {
         let synced = capture.recovery_points.get(name).copied();
         (name.clone(), synced.unwrap_or(Offset::new(1)))
     });
-    capture.losses.iter().filter_map(|loss| loss.reached.clone()).chain(missing).collect()
+    let mut ends = BTreeMap::new();
+    for (name, end) in capture.losses.iter().filter_map(|loss| loss.reached.clone()).chain(missing)
+    {
+        let highest = ends.entry(name).or_insert(end);
+        *highest = end.max(*highest);
+    }
+    ends
 }
 
 /// The problems that are known before anything is copied.

@@ -1,17 +1,19 @@
 //! `ARCHIVE.progress`, stored next to `ARCHIVE.partial`: the plan of a backup and how much of it is
 //! done.
 //!
-//! The file consists of JSON lines. The first is the plan: `version` 3, the manifest without its
+//! The file consists of JSON lines. The first is the plan: `version` 4, the manifest without its
 //! members, and `sources`, an array with one of these entries per file (`root` is the index of the
 //! log directory):
 //!
-//! - `[root, path, "prefix", length, CRC-32C of its last 4096 bytes, may expire, end offset]`
+//! - `[root, path, "prefix", length, CRC-32C of its last 4096 bytes, may expire, end offset,
+//!   offset below which compaction explains a gap]`. The last is null unless the end offset is the
+//!   base offset of the next segment.
 //! - `[root, path, "whole", topic id or null]`
 //! - `[root, path, "held", base64]`
 //!
 //! Each later line has `archive`, the synced length of the archive, and the `members` and
-//! `problems` added since the previous line. An incomplete line is ignored. Version 2 lacks
-//! `problems`, the topic id and the last two fields of a prefix.
+//! `problems` added since the previous line. An incomplete line is ignored. Version 3 lacks the
+//! last field of a prefix. Version 2 lacks its last three, `problems` and the topic id.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -27,9 +29,10 @@ use super::BackupError;
 use super::log_dirs::LogDirs;
 use super::manifest::{Manifest, Member, problems_from_json};
 use super::plan::{Origin, Plan, Prefix, Source};
+use super::verify::ExpectedEnd;
 use super::{sync_parent, with_suffix};
 
-const VERSION: u64 = 3;
+const VERSION: u64 = 4;
 
 /// How many archive bytes are written between two progress lines.
 pub(super) const SYNC_BYTES: u64 = 64 * 1024 * 1024;
@@ -169,7 +172,11 @@ impl ProgressFile {
 
 fn plan_to_json(plan: &Plan) -> Value {
     let source = |source: &Source| match &source.origin {
-        Origin::Prefix(Prefix { bytes, tail_crc, may_expire, end_offset, .. }) => {
+        Origin::Prefix(Prefix { bytes, tail_crc, may_expire, end, .. }) => {
+            let gaps_below = match end {
+                ExpectedEnd::NextSegment { gaps_below, .. } => Some(gaps_below.get()),
+                ExpectedEnd::RecoveryPoint(_) => None,
+            };
             json!([
                 source.root,
                 source.path,
@@ -177,7 +184,8 @@ fn plan_to_json(plan: &Plan) -> Value {
                 bytes,
                 tail_crc,
                 may_expire,
-                end_offset.get()
+                end.offset().get(),
+                gaps_below
             ])
         }
         Origin::SmallFile(id) => {
@@ -208,14 +216,18 @@ fn source_from_json(json: &Value) -> Option<Source> {
     let root = usize::try_from(fields.first()?.as_u64()?).ok()?;
     let path = fields.get(1)?.as_str()?.to_owned();
     let from = match (fields.get(2)?.as_str()?, &fields[3..]) {
-        ("prefix", [bytes, crc, more @ ..]) => Origin::Prefix(Prefix {
-            bytes: bytes.as_u64()?,
-            tail_crc: u32::try_from(crc.as_u64()?).ok()?,
-            file: None,
-            remote: None,
-            may_expire: more.first().and_then(Value::as_bool).unwrap_or(false),
-            end_offset: Offset::new(more.get(1).and_then(Value::as_i64).unwrap_or(0)),
-        }),
+        ("prefix", [bytes, crc, more @ ..]) => {
+            let offset_at = |index: usize| more.get(index)?.as_i64().map(Offset::new);
+            let may_expire = more.first().and_then(Value::as_bool).unwrap_or(false);
+            let offset = offset_at(1).unwrap_or(Offset::ZERO);
+            let end = match offset_at(2).or(may_expire.then_some(Offset::ZERO)) {
+                Some(gaps_below) => ExpectedEnd::NextSegment { base: offset, gaps_below },
+                None => ExpectedEnd::RecoveryPoint(offset),
+            };
+            let tail_crc = u32::try_from(crc.as_u64()?).ok()?;
+            let bytes = bytes.as_u64()?;
+            Origin::Prefix(Prefix { bytes, tail_crc, may_expire, end, file: None, remote: None })
+        }
         ("whole", more) => Origin::SmallFile(more.first().and_then(|id| id.as_str()?.parse().ok())),
         ("held", [held]) => Origin::Captured(STANDARD.decode(held.as_str()?).ok()?),
         _ => return None,
@@ -244,16 +256,18 @@ mod tests {
     }
 
     #[test]
-    fn plans_of_both_versions_are_read() {
+    fn plans_of_all_versions_are_read() {
         let old = r#"[[0,"t-0/0.log","prefix",70,9],[0,"t-0/e","whole"],[0,"m","held","AAE="]]"#;
         let expected = json!([
-            [0, "t-0/0.log", "prefix", 70, 9, false, 0],
+            [0, "t-0/0.log", "prefix", 70, 9, false, 0, null],
             [0, "t-0/e", "whole", null],
             [0, "m", "held", "AAE="]
         ]);
         assert_eq!(round_trip(2, old), expected);
-        let new =
+        let third =
             r#"[[1,"t-0/0.log","prefix",70,9,true,12],[0,"e","whole","AAAAAAAAAAAAAAAAAAAAZg"]]"#;
-        assert_eq!(round_trip(3, new).to_string(), new);
+        assert_eq!(round_trip(3, third).to_string(), third.replace("12]", "12,0]"));
+        let fourth = r#"[[1,"t-0/0.log","prefix",70,9,false,12,8]]"#;
+        assert_eq!(round_trip(4, fourth).to_string(), fourth);
     }
 }

@@ -55,6 +55,7 @@ impl Planned {
             log_start_checkpoints: Vec::new(),
             recovery_points: Default::default(),
             compacted: is_compacted.then(|| LOG.to_owned()).into_iter().collect(),
+            cleaned_to: Default::default(),
             missing: Default::default(),
             losses: Vec::new(),
             schedule_indexes: Default::default(),

@@ -14,8 +14,8 @@ pub(super) struct SegmentCheck {
     /// The start of a batch whose end has not been read yet.
     pending: Vec<u8>,
     next_offset: Offset,
-    /// Offsets were skipped: the topic was once compacted.
-    has_gaps: bool,
+    /// The offset after the last gap. Compaction has reached it.
+    last_gap_end: Offset,
     /// Where the last batch would end without the gap before it, if there is one.
     end_without_gap: Option<Offset>,
     state: State,
@@ -25,7 +25,25 @@ pub(super) struct SegmentCheck {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum ExpectedEnd {
     RecoveryPoint(Offset),
-    NextSegment(Offset),
+    NextSegment {
+        base: Offset,
+        /// Compaction may have removed offsets below this one.
+        gaps_below: Offset,
+    },
+}
+
+impl Default for ExpectedEnd {
+    fn default() -> Self {
+        Self::RecoveryPoint(Offset::ZERO)
+    }
+}
+
+impl ExpectedEnd {
+    pub fn offset(self) -> Offset {
+        match self {
+            Self::RecoveryPoint(offset) | Self::NextSegment { base: offset, .. } => offset,
+        }
+    }
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -45,7 +63,7 @@ impl SegmentCheck {
             position: 0,
             pending: Vec::new(),
             next_offset: base,
-            has_gaps: false,
+            last_gap_end: Offset::ZERO,
             end_without_gap: None,
             state: State::Checking,
         }
@@ -75,10 +93,8 @@ impl SegmentCheck {
             }
             (State::TooLarge, _) => None,
             // No checksum covers a base offset.
-            (_, ExpectedEnd::RecoveryPoint(next) | ExpectedEnd::NextSegment(next))
-                if self.end_without_gap == Some(next) =>
-            {
-                Some(format!("the last batch ends at offset {end} instead of {next}"))
+            (_, next) if self.end_without_gap == Some(next.offset()) => {
+                Some(format!("the last batch ends at offset {end} instead of {}", next.offset()))
             }
             (_, ExpectedEnd::RecoveryPoint(synced)) if end < synced => {
                 Some(format!("the log ends at offset {end}, but was synced up to {synced}"))
@@ -87,8 +103,11 @@ impl SegmentCheck {
                 "incomplete batch at byte {position} of {}: torn write or corruption",
                 self.bytes
             )),
-            (_, ExpectedEnd::NextSegment(next)) if end < next && !self.has_gaps => {
-                Some(format!("offsets {end} to {} are missing after it", next.plus(-1)))
+            // A later gap shows that compaction got further than any file records.
+            (_, ExpectedEnd::NextSegment { base, gaps_below })
+                if end.max(gaps_below) < base && self.last_gap_end <= gaps_below =>
+            {
+                Some(format!("offsets {end} to {} are missing after it", base.plus(-1)))
             }
             (State::Checking | State::Zeros, _) => None,
         }
@@ -124,7 +143,9 @@ impl SegmentCheck {
         if offset < expected {
             return Err(format!("offset {offset} is below {expected}"));
         }
-        self.has_gaps |= offset > expected;
+        if offset > expected {
+            self.last_gap_end = offset;
+        }
         self.next_offset = Offset::new(batch.last_offset().get().saturating_add(1));
         self.end_without_gap =
             (offset > expected).then(|| expected.plus(self.next_offset.get() - offset.get()));
@@ -176,7 +197,8 @@ mod tests {
         let gap = |bytes: &[u8]| {
             let mut check = SegmentCheck::new(Offset::ZERO, bytes.len() as u64);
             check.feed(bytes);
-            check.finish(ExpectedEnd::NextSegment(Offset::new(3)))
+            check
+                .finish(ExpectedEnd::NextSegment { base: Offset::new(3), gaps_below: Offset::ZERO })
         };
         assert_eq!(gap(&whole[..len]).unwrap(), "offsets 1 to 2 are missing after it");
         assert_eq!(gap(&[]).unwrap(), "offsets 0 to 2 are missing after it");

@@ -84,6 +84,19 @@ async fn a_formerly_compacted_topic_keeps_the_segments_after_its_offset_gaps() {
 }
 
 #[test]
+fn a_gap_is_a_loss_only_above_the_offset_that_the_cleaner_has_reached() {
+    for (cleaned_to, is_lost) in [(100, true), (200, false)] {
+        let case = Case::new();
+        [100, 200].into_iter().for_each(|base| case.add_segment(base));
+        let checkpoint = case.golden.directory("cleaner-offset-checkpoint");
+        fs::write(checkpoint, format!("0\n1\nplain 0 {cleaned_to}\n")).expect("written");
+        let report = succeed(&case.backup(&[]));
+        assert_eq!(report.contains("offsets 101 to 199 are missing"), is_lost, "{report}");
+        assert!(!report.contains("to 99 are missing"), "{report}");
+    }
+}
+
+#[test]
 fn a_zeroed_sector_in_a_restored_log_is_damage_rather_than_a_torn_tail() {
     for is_last in [true, false] {
         let case = Case::new();
