@@ -30,7 +30,7 @@ use highwater_metadata::Image;
 use highwater_metadata::journal::rewind::{self as journal, RewindError as JournalError};
 use highwater_storage::checkpoint_file::decode_offsets;
 use highwater_storage::{Checkpoint, DirectoryName, METADATA_DIRECTORY, OffsetCheckpoint};
-use highwater_types::{Offset, Timestamp, TopicPartition};
+use highwater_types::{Offset, Timestamp, TopicId, TopicPartition};
 
 use self::compaction::CompactionCheck;
 use self::coordinators::{Constraints, Coordinators};
@@ -170,11 +170,15 @@ fn clock_set_back_error(before: Timestamp, after: Timestamp) -> RewindError {
     ))
 }
 
+fn was_deleted(metadata: &journal::Rewound, topic: TopicId) -> bool {
+    metadata.latest.topic_by_id(topic).is_none()
+}
+
 /// Messages about topics that existed at the restore point but were deleted before the backup.
 fn deleted_topics(metadata: &journal::Rewound) -> Vec<String> {
     let topics = metadata.image.topics.values();
-    let deleted = topics.filter(|topic| metadata.latest.topic_by_id(topic.id).is_none());
-    let mut deleted: Vec<String> = deleted
+    let mut deleted: Vec<String> = topics
+        .filter(|topic| was_deleted(metadata, topic.id))
         .map(|topic| match metadata.removed.get(&topic.id) {
             Some(time) => format!(
                 "topic {} was deleted with its records at {}",
@@ -192,14 +196,13 @@ fn positions_in_deleted_topics(
     metadata: &journal::Rewound,
     constraints: &Constraints,
 ) -> BTreeMap<String, Offset> {
-    let was_deleted = |name: &TopicPartition| {
+    let is_lost = |name: &TopicPartition| {
         metadata.image.topic(name.topic.as_str()).is_some_and(|topic| {
-            topic.partition(name.partition).is_some()
-                && metadata.latest.topic_by_id(topic.id).is_none()
+            topic.partition(name.partition).is_some() && was_deleted(metadata, topic.id)
         })
     };
     let positions = constraints.all_committed().iter();
-    let positions = positions.filter(|(name, offset)| **offset > Offset::ZERO && was_deleted(name));
+    let positions = positions.filter(|(name, offset)| **offset > Offset::ZERO && is_lost(name));
     positions.map(|(name, offset)| (name.to_string(), *offset)).collect()
 }
 
