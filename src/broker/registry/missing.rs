@@ -12,11 +12,12 @@ use std::sync::Arc;
 
 use highwater_env::{FileSystem, write_atomically};
 use highwater_log::moving::PARTITION_METADATA;
+use highwater_log::repair::cover_up_to;
 use highwater_log::{create_empty_segment, remove_log_files, segment_bases, topic_id_in};
 use highwater_observe::info;
 use highwater_records::format::partition_metadata;
 use highwater_storage::journal::held;
-use highwater_storage::stray_name;
+use highwater_storage::{Checkpoint, stray_name};
 use highwater_types::{Offset, PartitionIndex, TopicId, TopicPartition};
 
 use super::{Lookup, PartitionRegistry};
@@ -42,6 +43,10 @@ pub enum MissingCause {
     Replaced(TopicId),
 }
 
+/// The most lost offsets that a reset covers, which takes 513 segments. It is the greatest lag with
+/// which a group keeps its position.
+const COVERED_OFFSETS_MAX: i64 = 1 << 40;
+
 /// A partition that is offline because its log is missing.
 #[derive(Clone, Debug)]
 pub struct MissingLog {
@@ -56,17 +61,31 @@ pub struct MissingLog {
 }
 
 impl MissingLog {
-    /// Abandons the lost records and creates an empty log that continues at `next_offset`. No
-    /// broker may be running on the directory. Blocks.
+    /// Abandons the lost records and creates a log that continues at `next_offset`. No broker may
+    /// be running on the directory. Blocks.
+    ///
+    /// Empty batches cover the lost offsets. If the log started at `next_offset` instead, the
+    /// positions of groups would be out of range, and most clients then skip to its end.
     pub fn reset(&self, files: &dyn FileSystem, next_offset: Offset) -> io::Result<()> {
         if next_offset < self.known_end {
             let text = format!("offsets below {} were already assigned", self.known_end);
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         }
-        if let Some(parent) = self.path.parent() {
-            held::discard(files, parent, (self.topic_id, self.name.partition))?;
-            files.sync_dir(parent)?;
+        let parent = self.path.parent().unwrap_or(&self.path);
+        if next_offset > Offset::ZERO {
+            // Below its recovery point, the log stays offline after an interruption.
+            let mut points = Checkpoint::RecoveryPoint.read_in(files, parent)?;
+            points.insert(self.name.clone(), next_offset);
+            Checkpoint::RecoveryPoint.write_in(files, parent, &points)?;
         }
+        held::discard(files, parent, (self.topic_id, self.name.partition))?;
+        files.sync_dir(parent)?;
+        self.create_empty(files, next_offset.plus(-COVERED_OFFSETS_MAX).max(Offset::ZERO))?;
+        files.sync_dir(parent)?;
+        cover_up_to(files, &self.path, next_offset)
+    }
+
+    fn create_empty(&self, files: &dyn FileSystem, base_offset: Offset) -> io::Result<()> {
         match &self.cause {
             MissingCause::Directory => {}
             MissingCause::LinkTarget(_) => files.remove_file(&self.path)?,
@@ -80,9 +99,8 @@ impl MissingLog {
         let metadata = partition_metadata::encode(self.topic_id);
         write_atomically(files, &self.path.join(PARTITION_METADATA), &metadata)?;
         // Create the segment last, because the partition stays offline until it has one.
-        create_empty_segment(files, &self.path, next_offset)?;
-        files.sync_dir(&self.path)?;
-        self.path.parent().map_or(Ok(()), |parent| files.sync_dir(parent))
+        create_empty_segment(files, &self.path, base_offset)?;
+        files.sync_dir(&self.path)
     }
 }
 
@@ -221,7 +239,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reset_creates_an_empty_log_and_refuses_offsets_that_were_assigned() {
+    fn a_reset_covers_the_lost_offsets_and_refuses_offsets_that_were_assigned() {
         let root = tempfile::tempdir().unwrap();
         let missing = MissingLog {
             name: TopicPartition {
@@ -235,8 +253,8 @@ mod tests {
         };
         assert!(missing.reset(&Disk, Offset::new(39)).is_err());
         missing.reset(&Disk, Offset::new(40)).unwrap();
-        let segment = missing.path.join("00000000000000000040.log");
-        assert_eq!(segment_bases(&Disk, &missing.path).unwrap(), [(Offset::new(40), segment)]);
+        let segment = missing.path.join("00000000000000000000.log");
+        assert_eq!(segment_bases(&Disk, &missing.path).unwrap(), [(Offset::ZERO, segment)]);
         assert_eq!(topic_id_in(&Disk, &missing.path).unwrap(), Some(missing.topic_id));
     }
 }

@@ -9,7 +9,7 @@ use highwater_app::{self as app, Preflight, StartError};
 use highwater_broker::{Broker, MissingLog, SHARE_GROUP_STATE, StoredLog, TRANSACTION_STATE};
 use highwater_env::{Env, Overlay};
 use highwater_log::repair::{LostFirings, Survey, survey};
-use highwater_log::{DamageRules, Evidence, SKIPPED_OFFSETS, StartMode, accept_lost_start};
+use highwater_log::{SKIPPED_OFFSETS, accept_lost_start};
 use highwater_storage::journal::JournalDamage;
 use highwater_storage::{
     Checkpoint, CleanShutdown, DirectoryName, FoundDirectory, METADATA_DIRECTORY,
@@ -22,9 +22,6 @@ use super::transactions::Decisions;
 use super::{Repair, Strategy, format_offsets};
 use crate::CommandError;
 use crate::stopped_node::find_damage;
-
-/// Covering more offsets would take more than 512 segments.
-const COVERED_OFFSETS_MAX: i64 = 1 << 40;
 
 /// The partitions of a node, as a startup finds them.
 struct Logs {
@@ -363,30 +360,10 @@ impl Repair<'_> {
             (false, _) => Ok(()),
             (true, true) => {
                 let requested = self.request_reconciliation(&log.name);
-                let reset = requested.and_then(|()| self.recreate(log, next));
+                let reset = requested.and_then(|()| log.reset(self.files.as_ref(), next));
                 self.finish_log(reset.map(|()| Vec::new())).map(drop)
             }
             (true, false) => self.print_line("  not repaired: use --recreate"),
         }
-    }
-
-    /// Covers the lost offsets with empty batches. If the log started at `next` instead, the
-    /// positions of groups would be out of range, and most clients then skip to its end.
-    fn recreate(&self, log: &MissingLog, next: Offset) -> io::Result<()> {
-        let files = self.files.as_ref();
-        if !(1..=COVERED_OFFSETS_MAX).contains(&next.get()) {
-            return log.reset(files, next);
-        }
-        // Below its recovery point, an empty log still counts as missing after an interruption.
-        let directory = log.path.parent().unwrap_or(&log.path);
-        let mut points = Checkpoint::RecoveryPoint.read_in(files, directory)?;
-        points.insert(log.name.clone(), next);
-        Checkpoint::RecoveryPoint.write_in(files, directory, &points)?;
-        MissingLog { known_end: Offset::ZERO, ..log.clone() }.reset(files, Offset::ZERO)?;
-        let evidence = Evidence { synced_offset: next, ..Evidence::NONE };
-        let defaults = &self.settings.topic_defaults;
-        let rules =
-            DamageRules::new(defaults, StartMode::Clean, evidence, Offset::ZERO, Offset::ZERO);
-        survey(files, &log.path, &rules)?.apply(files, Timestamp::NONE).map(drop)
     }
 }

@@ -11,16 +11,18 @@ mod rewrite;
 mod survey;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::{fmt, io};
 
+use highwater_env::FileSystem;
 use highwater_records::batch::BatchHeader;
 use highwater_types::{
     LeaderEpoch, Offset, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp,
     TransactionMarker, TransactionResult,
 };
 
+use super::recovery::damage::DamageRules;
 use super::segment::{FileKind, file_name};
 pub use firings::LostFirings;
 use mentions::Mentions;
@@ -34,6 +36,13 @@ pub(crate) const SEGMENT_OFFSETS_MAX: i64 = i32::MAX as i64;
 pub(crate) const MISSING_OFFSETS_MAX: i64 = 1024 * SEGMENT_OFFSETS_MAX;
 /// The size of a transaction marker.
 pub(crate) const MARKER_BYTES: u64 = 78;
+
+/// Extends the intact log in `directory` to `end` with empty batches. Blocks.
+#[doc(hidden)]
+pub fn cover_up_to(files: &dyn FileSystem, directory: &Path, end: Offset) -> io::Result<()> {
+    let plan = survey(files, directory, &DamageRules::SEALED.reaching(end))?;
+    plan.apply(files, Timestamp::NONE).map(drop)
+}
 
 /// The corruption in one log, which is also the plan that removes it and keeps the rest.
 #[derive(Clone, Debug)]

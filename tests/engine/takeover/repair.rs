@@ -174,6 +174,19 @@ async fn missing_segments_keep_the_partition_offline_and_their_offsets_unused() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_recreated_log_with_very_high_offsets_starts_far_below_its_end() {
+    const NEXT: i64 = 1 << 50;
+    let (stopped, broker_run) = StoppedNode::with_records().await;
+    broker_run.stop().await;
+    stopped.disk.remove_dir_all(&stopped.node.path().join("t-0")).unwrap();
+    stopped.repair(&["--recreate", "--execute", "-p", "t-0", "--next-offset", &NEXT.to_string()]);
+    let broker_run = stopped.node.start();
+    assert_eq!(view(&broker_run).unwrap().log_start.get(), NEXT - (1 << 40));
+    broker_run.stop().await;
+    assert_eq!(stopped.restart_and_read().await, (Vec::new(), NEXT));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_recreated_log_continues_above_the_offsets_of_its_remaining_files() {
     let (stopped, broker_run) = StoppedNode::with_records().await;
     broker_run.crash().await;
