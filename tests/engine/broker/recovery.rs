@@ -9,7 +9,7 @@ use highwater::config::BrokerSettings;
 use highwater::log::Isolation;
 use tokio::time::timeout;
 
-use crate::support::batches::one;
+use crate::support::batches::{Sender, batch, one};
 use crate::support::broker::{BrokerRun, Node, now};
 use crate::support::gate::Gate;
 
@@ -110,5 +110,20 @@ async fn a_clean_shutdown_needs_no_recovery() {
     assert_eq!(remaining(&run), [0; 3]);
     assert_eq!(run.values("t", 0, 0).await, [(0, "acknowledged".to_owned())]);
     assert_eq!(remaining(&run), [0; 3]);
+    run.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retry_after_a_crash_is_recognized_although_its_timestamp_is_two_days_old() {
+    let node = Node::new();
+    let mut run = node.start();
+    run.create("t", 1, &[]);
+    let sender = Sender { id: 7, epoch: 0, sequence: 0, transactional: false };
+    let old = batch(&[(b"a", now() - 48 * 3_600_000)], Some(sender));
+    run.send("t", 0, Acks::All, &old).await.expect("the first attempt");
+    run.crash().await;
+    run = node.start();
+    run.send("t", 0, Acks::All, &old).await.expect("the retry");
+    assert_eq!(run.send_value("t", "next").await.get(), 1);
     run.stop().await;
 }
