@@ -20,12 +20,9 @@ use highwater_storage::remote::is_store_error;
 use highwater_types::{PartitionIndex, ProducerIdAndEpoch, Timestamp, TopicPartition};
 
 use crate::internal_topics::{SHARE_GROUP_STATE, TRANSACTION_STATE};
-use crate::partition::{Partition, SyncNeed, SyncWaiter};
+use crate::partition::{DAMAGE_REMEDY, Partition, SyncNeed, SyncWaiter};
 use crate::registry::{Lookup, PartitionRegistry};
 use crate::step::off_thread;
-
-/// The remedy that `/readyz` suggests for a log that cannot be loaded.
-const REMEDY: &str = "if the log is damaged, stop the broker and run `highwater repair --data-dir DIR`, or in a cluster see `highwater cluster check --read-segments`";
 
 /// A partition of an internal topic. It is looked up for each use, because the topic may be deleted
 /// and recreated.
@@ -208,7 +205,7 @@ impl CoordinatorLog {
         let subject = format!("the coordinator of {}-{}", self.topic, self.index);
         match error {
             None => self.health.clear_offline(subject),
-            Some(error) => self.health.set_offline(subject, format!("{error}; {REMEDY}")),
+            Some(error) => self.health.set_offline(subject, format!("{error}; {DAMAGE_REMEDY}")),
         }
     }
 

@@ -13,6 +13,9 @@ use parking_lot::MutexGuard;
 use super::state::{Event, State};
 use super::{Appender, Partition, PartitionAppendError};
 
+/// The remedy that `/readyz` suggests for a log that cannot be read.
+pub(crate) const DAMAGE_REMEDY: &str = "if the log is damaged, stop the broker and run `highwater repair --data-dir DIR`, or in a cluster see `highwater cluster check --read-segments`";
+
 impl Partition {
     /// Releases all sync waiters and delayed fetches, because the partition is offline or gone.
     pub fn release_waiters(&self) {

@@ -62,6 +62,7 @@ pub(super) use self::cleaning_state::CleaningState;
 use self::delay::DelayQueue;
 pub(super) use self::delayed_fetch::DelayedFetch;
 pub(super) use self::events::{PartitionEvent, PartitionListener};
+pub(crate) use self::failure::DAMAGE_REMEDY;
 pub(super) use self::fetch_watch::{SessionChanges, Watch, Watcher};
 pub(super) use self::firing_leases::FiringToken;
 use self::holds::Holds;

@@ -27,7 +27,7 @@ use super::leaders::{Resolved, Searched};
 use super::messages::{FiringBatches, LeasedHold};
 use super::round::{Planner, Round};
 use super::term::{Goal, IndexSource, Term};
-use crate::partition::{FiringToken, Partition, ScheduleProgress};
+use crate::partition::{DAMAGE_REMEDY, FiringToken, Partition, ScheduleProgress};
 use crate::router::PartitionRef;
 
 /// Due records wait for at most this many index queries.
@@ -223,7 +223,7 @@ impl Scheduler {
         }
         // No retry repairs a damaged batch.
         if error.kind() == io::ErrorKind::InvalidData {
-            let reason = format!("{error}; stop the broker and run `highwater repair`");
+            let reason = format!("{error}; {DAMAGE_REMEDY}");
             self.schedules.health.set_offline(self.subject(), reason);
         } else {
             self.schedules.health.note(self.subject(), format!("fires no records: {error}"));
