@@ -63,7 +63,7 @@ pub(super) fn run(
         0 => "No damage was found. Nothing was changed.".to_owned(),
         count if !arguments.execute => format!(
             "Damaged partitions: {count}. This was a dry run and nothing was changed: add --execute \
-             to give up these records."
+             to repair them, which gives up any missing offsets."
         ),
         count if is_complete => {
             format!("Repaired partitions: {count}. Running brokers adopt them within 30 s.")

@@ -7,6 +7,7 @@
 
 mod contents;
 mod defect;
+mod estimate;
 mod holes;
 mod later;
 mod manifest;

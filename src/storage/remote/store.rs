@@ -139,8 +139,13 @@ impl Store {
         self.start(StoreOperation::List, self.objects.list(folder)).wait()
     }
 
-    /// Returns the name and the last `len` bytes of each object in a folder that has that many.
-    pub fn read_tails(&self, folder: &str, len: u64) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
+    /// Returns the name, the size and the last `len` bytes of each object in a folder that has that
+    /// many.
+    pub fn read_tails(
+        &self,
+        folder: &str,
+        len: u64,
+    ) -> Result<Vec<(String, u64, Vec<u8>)>, StoreError> {
         const IN_FLIGHT_MAX: usize = 32;
         let Listing { objects, sizes, .. } = self.list(folder)?;
         let sized = Vec::from_iter(objects.into_iter().zip(sizes).filter(|(_, size)| *size >= len));
@@ -149,11 +154,11 @@ impl Store {
             let start = |(name, size): &(String, u64)| {
                 self.start(StoreOperation::Get, self.objects.get(name, size - len..*size))
             };
-            for (request, (name, _)) in
+            for (request, (name, size)) in
                 Vec::from_iter(chunk.iter().map(start)).into_iter().zip(chunk)
             {
                 // A copy, because a response may keep a much larger buffer.
-                tails.push((name.clone(), request.wait()?.to_vec()));
+                tails.push((name.clone(), *size, request.wait()?.to_vec()));
             }
         }
         Ok(tails)

@@ -4,8 +4,8 @@ use std::fs;
 use std::ops::Range;
 
 use super::repair::{
-    aborted, age_first_segment, copies_of_segment, exported, exported_offsets, offsets,
-    remove_segment, tiered_cluster,
+    aborted, age_first_segment, copies_of_segment, damage_summaries, exported, exported_offsets,
+    offsets, remove_segment, tiered_cluster,
 };
 use super::{Cluster, SHORT_LOG};
 
@@ -82,6 +82,34 @@ fn a_changed_index_or_trailer_loses_no_record() {
         assert!(report.contains("t-0: offsets 4 to 7 are in valid batches"), "{report}");
         cluster.run(&["check", "--read-segments"]).unwrap();
         assert_eq!(offsets(&cluster.start()), Vec::from_iter(0..18));
+    }
+}
+
+#[test]
+fn a_changed_base_offset_is_restored() {
+    for changed in [4, 5, 7] {
+        let cluster = tiered_cluster();
+        damage(&cluster, changed, |bytes, batch| bytes[batch.start + 7] ^= 64);
+        let report = cluster.run(&["repair", "--read-segments", "--execute"]).unwrap();
+        assert!(report.contains("t-0: offsets 4 to 7 are in valid batches"), "{report}");
+        cluster.run(&["check", "--read-segments"]).unwrap();
+        assert_eq!(offsets(&cluster.start()), Vec::from_iter(0..18));
+    }
+}
+
+#[test]
+fn a_rebuilt_list_of_segments_keeps_the_records_of_those_without_a_trailer() {
+    for changed in [&[0][..], &[4], &[12], &[0, 4, 8, 12]] {
+        let cluster = tiered_cluster();
+        damage_summaries(&cluster);
+        for base in changed {
+            damage(&cluster, *base, |bytes, _| *bytes.iter_mut().nth_back(20).unwrap() ^= 1);
+        }
+        let report = cluster.run(&["repair", "--execute", "--leave-undecided"]).unwrap();
+        assert!(report.contains("has no valid trailer"), "{report}");
+        cluster.run(&["check", "--read-segments"]).unwrap();
+        // The last two records may have been in the summary.
+        assert!(offsets(&cluster.start()).starts_with(&Vec::from_iter(0..16)), "{report}");
     }
 }
 

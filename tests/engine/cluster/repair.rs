@@ -208,7 +208,7 @@ pub(super) fn age_first_segment(leader: &Node) {
     first.set_modified(SystemTime::now() - Duration::from_secs(2 * 60 * 60)).unwrap();
 }
 
-fn damage_summaries(cluster: &Cluster) {
+pub(super) fn damage_summaries(cluster: &Cluster) {
     for summary in cluster.objects("wal/").iter().filter(|path| is_summary(path)) {
         flip_bit(summary, fs::read(summary).unwrap().len());
     }

@@ -6,6 +6,7 @@ use highwater_records::format::tier_manifest::{ObjectPart, RemoteSegment, TRAILE
 use highwater_storage::checksum::crc32c_append;
 use highwater_storage::remote::{Store, StoreError};
 
+use super::estimate::is_estimate;
 use super::manifest::UNKNOWN_SEGMENT;
 
 const READ_BYTES: u64 = 8 << 20;
@@ -26,6 +27,7 @@ pub(super) enum Defect {
     /// Each has the size of the object.
     Size(u64),
     Checksum(u64),
+    Trailer(u64),
     InvalidBatch(u64),
 }
 
@@ -34,7 +36,10 @@ impl Defect {
     pub(super) fn size(self) -> Option<u64> {
         match self {
             Self::Gap | Self::Absent => None,
-            Self::Size(size) | Self::Checksum(size) | Self::InvalidBatch(size) => Some(size),
+            Self::Size(size)
+            | Self::Checksum(size)
+            | Self::Trailer(size)
+            | Self::InvalidBatch(size) => Some(size),
         }
     }
 
@@ -44,6 +49,7 @@ impl Defect {
             Self::Absent => format!("the object {object} does not exist"),
             Self::Size(_) => format!("the object {object} has the wrong size"),
             Self::Checksum(_) => format!("the object {object} has a wrong checksum"),
+            Self::Trailer(_) => format!("the object {object} has no valid trailer"),
             Self::InvalidBatch(_) => format!("the object {object} has an invalid batch"),
         }
     }
@@ -74,6 +80,7 @@ pub(super) fn defect(
         _ if segment.len(ObjectPart::Log) == 0 => None,
         None if segment.id == UNKNOWN_SEGMENT => Some(Defect::Gap),
         None => Some(Defect::Absent),
+        Some(size) if is_estimate(segment) => Some(Defect::Trailer(size)),
         Some(size) if size != len + TRAILER_LEN as u64 => Some(Defect::Size(size)),
         Some(size) => match is_intact(size) {
             Err(StoreError::NotFound(_)) => Some(Defect::Absent),

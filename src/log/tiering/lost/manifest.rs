@@ -12,6 +12,7 @@ use highwater_storage::remote::Store;
 use highwater_storage::remote::wal::LogId;
 use highwater_types::Offset;
 
+use super::estimate::{self, is_estimate};
 use super::producers::{InvalidSegments, ProducerReplay, replay_start};
 use crate::repair::{MISSING_OFFSETS_MAX, SEGMENT_OFFSETS_MAX};
 use crate::segment::remote::RemoteFolder;
@@ -27,7 +28,7 @@ pub struct RebuiltManifest {
 }
 
 /// Lists the segments of a log from the trailers of its objects. Returns `None` if no object has a
-/// valid one. Blocks.
+/// valid trailer or batch. Blocks.
 pub fn rebuild_manifest(
     store: &Store,
     (topic_id, partition): LogId,
@@ -40,18 +41,22 @@ pub fn rebuild_manifest(
         segments: Vec::new(),
     };
     let tails = store.read_tails(RemoteFolder::of(&manifest, None).path(), TRAILER_LEN as u64)?;
-    let decode = |(name, tail): (String, Vec<u8>)| {
-        let (manifest_id, _) = RemoteFolder::ids_in(&name)?;
-        Some((manifest_id, name, RemoteSegment::from_trailer(&tail)?))
+    let decode = |(name, size, tail): (String, u64, Vec<u8>)| {
+        let (manifest_id, named) = estimate::from_name(&name, size)?;
+        Some((manifest_id, name, RemoteSegment::from_trailer(&tail).unwrap_or(named)))
     };
     let found = Vec::from_iter(tails.into_iter().filter_map(decode));
-    let Some((id, ..)) = found.iter().max_by_key(|(.., segment)| segment.end_offset) else {
+    let rank = |segment: &RemoteSegment| (!is_estimate(segment), segment.end_offset);
+    let Some((id, ..)) = found.iter().max_by_key(|(.., segment)| rank(segment)) else {
         return Ok(None);
     };
     manifest.id = *id;
     let folder = RemoteFolder::of(&manifest, None);
     let own = found.into_iter().filter(|(_, name, segment)| folder.name_of(segment) == *name);
-    for segment in best_cover(own.map(|(.., segment)| segment).collect()) {
+    let (named, described) = own.map(|(.., segment)| segment).partition(is_estimate);
+    let mut cover = best_cover(described);
+    add_estimates(store, &folder, &mut cover, named)?;
+    for segment in cover {
         let gap = manifest.tiered_end()..segment.base_offset;
         if !manifest.segments.is_empty() && !gap.is_empty() {
             manifest.segments.extend(fill(&gap, &segment)?);
@@ -92,6 +97,28 @@ fn best_cover(mut segments: Vec<RemoteSegment>) -> Vec<RemoteSegment> {
     }
     chosen.reverse();
     chosen
+}
+
+/// Adds the objects without a trailer that begin where `cover` has no segment.
+fn add_estimates(
+    store: &Store,
+    folder: &RemoteFolder,
+    cover: &mut Vec<RemoteSegment>,
+    mut named: Vec<RemoteSegment>,
+) -> io::Result<()> {
+    named.sort_unstable_by_key(|segment| (segment.base_offset, Reverse(segment.leader_epoch)));
+    for named in named {
+        let at = cover.partition_point(|segment| segment.end_offset <= named.base_offset);
+        let next = cover.get(at);
+        let end_max = next.map(|next| next.base_offset);
+        if end_max.is_none_or(|end| end > named.base_offset)
+            && let Some(found) = estimate::with_batches(store, folder, &named, end_max)?
+        {
+            let modified = next.or(cover.last()).map_or(found.largest_timestamp, |s| s.modified);
+            cover.insert(at, RemoteSegment { modified, ..found });
+        }
+    }
+    Ok(())
 }
 
 /// Returns entries for the `gap` before `next`.

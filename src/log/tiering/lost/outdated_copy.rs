@@ -8,6 +8,7 @@ use highwater_env::{FileSystem, write_atomically};
 use highwater_records::format::tier_manifest::TierManifest;
 use highwater_storage::remote::{Store, StoreError};
 
+use super::estimate::is_estimate;
 use super::manifest::{RebuiltManifest, UNKNOWN_SEGMENT, rebuild_manifest};
 use crate::recovery::partition_directory::{create_empty_segment, segment_bases};
 use crate::recovery::tier_manifest::read_tier_manifest;
@@ -26,7 +27,10 @@ pub fn update_outdated_copy(
     let can_continue = |found: &TierManifest| {
         let end = found.tiered_end();
         found.id == own.id
-            && found.segments.iter().all(|segment| segment.id != UNKNOWN_SEGMENT)
+            && found
+                .segments
+                .iter()
+                .all(|segment| segment.id != UNKNOWN_SEGMENT && !is_estimate(segment))
             && bases.iter().find(|(base, _)| *base >= end).is_none_or(|(base, _)| *base == end)
     };
     let RebuiltManifest { manifest, producers } = match rebuild_manifest(

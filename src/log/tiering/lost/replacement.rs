@@ -58,7 +58,7 @@ impl ReplacementSegment {
         Ok(writer.finish()?)
     }
 
-    /// Its batches stay in the object of `damaged` until it is uploaded.
+    /// Unchanged batches stay in the object of `damaged` until it is uploaded.
     pub(super) fn of_run(
         damaged: &RemoteSegment,
         folder: &RemoteFolder,
@@ -67,9 +67,11 @@ impl ReplacementSegment {
     ) -> io::Result<Self> {
         let aborted = ended_in(&run.offsets, aborted);
         let (entry, indexes) = describe(damaged, &run.offsets, &run.batches, &aborted)?;
-        let batches = run.position..run.position + run.batches.len() as u64;
-        let rest = [indexes, entry.trailer()].concat().into();
-        let object = AddedObject { head: Some((folder.name_of(damaged), batches)), rest };
+        let len = run.batches.len() as u64;
+        let head = run.position.map(|start| (folder.name_of(damaged), start..start + len));
+        let restored = if head.is_none() { &run.batches[..] } else { &[] };
+        let object =
+            AddedObject { head, rest: [restored, &indexes, &entry.trailer()].concat().into() };
         Ok(Self { name: folder.name_of(&entry), object, entry })
     }
 

@@ -5,8 +5,10 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use highwater_env::MemoryFile;
+use highwater_records::batch::{BatchHeader, HEADER_LEN};
 use highwater_records::format::aborted_index::{self, AbortedEntry};
 use highwater_records::format::tier_manifest::{ObjectPart, RemoteSegment};
+use highwater_records::scan::resync::BadRange;
 use highwater_records::scan::{StoredBatch, scan};
 use highwater_storage::checksum::crc32c;
 use highwater_storage::remote::{Store, StoreError};
@@ -14,6 +16,7 @@ use highwater_types::{LeaderEpoch, Offset};
 
 use super::defect::{blocks, trailer_of};
 use crate::leader_epochs::LeaderEpochCache;
+use crate::loss::encode;
 use crate::recovery::damage::DamageRules;
 
 /// What is left of a segment.
@@ -26,8 +29,8 @@ pub(super) struct Remains {
 /// Consecutive valid batches.
 pub(super) struct Run {
     pub(super) offsets: Range<Offset>,
-    /// Where they are in the object.
-    pub(super) position: u64,
+    /// Where they are in the object, or `None` for a batch whose header was restored.
+    pub(super) position: Option<u64>,
     pub(super) batches: Bytes,
 }
 
@@ -109,11 +112,12 @@ fn find_runs(log: &Bytes, segment: &RemoteSegment, expected: Expected<'_>) -> io
     let mut runs = Vec::new();
     let mut position = 0;
     let mut next = segment.base_offset;
+    let mut starts_after_hole = false;
     while position < log.len() {
         let start = position;
         let mut first = next;
         for (_, batch) in scan(&log[start..]) {
-            let follows_hole = position == start && start > 0;
+            let follows_hole = position == start && starts_after_hole;
             if !is_valid(position, &batch, next, follows_hole)? {
                 break;
             }
@@ -126,15 +130,41 @@ fn find_runs(log: &Bytes, segment: &RemoteSegment, expected: Expected<'_>) -> io
         if position > start {
             let is_last = position as u64 == segment.len(ObjectPart::Log);
             let offsets = first..if is_last { segment.end_offset } else { next };
-            runs.push(Run { offsets, position: start as u64, batches: log.slice(start..position) });
+            let batches = log.slice(start..position);
+            runs.push(Run { offsets, position: Some(start as u64), batches });
         }
         if position < log.len() {
             let rest = position as u64..log.len() as u64;
             let bad = DamageRules::SEALED.examine(&file, rest, next, Some(segment.end_offset))?;
             position = bad.bytes.end as usize;
+            let offsets = next..bad.resumes_at.unwrap_or(segment.end_offset);
+            let restored = restore(log, &bad, offsets, expected.epochs)
+                .filter(|run| run.offsets.end <= segment.end_offset);
+            starts_after_hole = restored.is_none();
+            next = restored.as_ref().map_or(next, |run| run.offsets.end);
+            runs.extend(restored);
         }
     }
     Ok(runs)
+}
+
+/// Restores a batch that has a valid checksum, if it exactly fills the `offsets` between its
+/// neighbours.
+fn restore(
+    log: &[u8],
+    bad: &BadRange,
+    offsets: Range<Offset>,
+    epochs: &LeaderEpochCache,
+) -> Option<Run> {
+    let mut header = BatchHeader { base_offset: offsets.start, ..bad.intact? };
+    if offsets.is_empty() || header.last_offset().plus(1) != offsets.end {
+        return None;
+    }
+    if let Some(epoch) = epochs.epoch_at(header.last_offset()) {
+        header.partition_leader_epoch = epoch;
+    }
+    let records = log.get(bad.bytes.start as usize + HEADER_LEN..bad.bytes.end as usize)?;
+    Some(Run { offsets, position: None, batches: [&encode(&header), records].concat().into() })
 }
 
 /// The base offset of the batch at `position`, if its checksum is valid, or of the next segment.
@@ -210,11 +240,16 @@ mod tests {
     }
 
     #[test]
-    fn any_flipped_bit_takes_exactly_its_batch() {
+    fn any_flipped_bit_takes_exactly_its_batch_unless_the_checksum_still_holds() {
+        const CHECKSUM_POSITION: usize = 17;
         let batch_len = batches()[0].len();
         for bit in 0..4 * batch_len * 8 {
             let mut log = batches().concat();
             log[bit / 8] ^= 1 << (bit % 8);
+            if bit / 8 % batch_len < CHECKSUM_POSITION {
+                assert_eq!(salvage(log), (batches().concat(), vec![]), "bit {bit}");
+                continue;
+            }
             let damaged = bit / 8 / batch_len;
             let mut others = batches();
             others.remove(damaged);
