@@ -266,7 +266,7 @@ impl DamageRules {
         let bad = examine(file, bytes.clone(), log_end_offset)?;
         let (Some(first), Some(next)) = (bad.intact, bad.resumes_at) else { return Ok(bad) };
         let end_without_gap = log_end_offset.plus(i64::from(first.last_offset_delta) + 1);
-        let overlaps = end_without_gap < next && next <= first.last_offset();
+        let overlaps = (end_without_gap..=first.last_offset()).contains(&next);
         if !overlaps || self.is_unexplained_gap(first.base_offset) {
             return Ok(bad);
         }
@@ -275,7 +275,9 @@ impl DamageRules {
         let end = second.resumes_at.or(next_base).or(synced_offset);
         let fits_after_first = |header: BatchHeader| {
             let last = first.last_offset().plus(i64::from(header.last_offset_delta) + 1);
-            end.is_none_or(|end| last < end)
+            // The cleaner leaves no gap among the last batches of a log, so there a first batch
+            // that exactly fills the gap before it has been raised.
+            end.map_or(end_without_gap < next, |end| last < end)
         };
         Ok(match second.intact.is_some_and(fits_after_first) {
             true => BadRange {

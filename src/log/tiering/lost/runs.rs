@@ -109,6 +109,9 @@ fn find_runs(log: &Bytes, segment: &RemoteSegment, expected: Expected<'_>) -> io
         let needs_proof = follows_hole && batch.offset_field() >= expected.gaps_below;
         io::Result::Ok(defect.is_none() && fits && (!needs_proof || is_confirmed()))
     };
+    let end_at = |position: usize, next: Offset| {
+        if position as u64 == segment.len(ObjectPart::Log) { segment.end_offset } else { next }
+    };
     let mut runs = Vec::new();
     let mut position = 0;
     let mut next = segment.base_offset;
@@ -128,43 +131,55 @@ fn find_runs(log: &Bytes, segment: &RemoteSegment, expected: Expected<'_>) -> io
             next = batch.last_offset().plus(1);
         }
         if position > start {
-            let is_last = position as u64 == segment.len(ObjectPart::Log);
-            let offsets = first..if is_last { segment.end_offset } else { next };
+            let offsets = first..end_at(position, next);
             let batches = log.slice(start..position);
             runs.push(Run { offsets, position: Some(start as u64), batches });
         }
         if position < log.len() {
             let rest = position as u64..log.len() as u64;
             let bad = DamageRules::SEALED.examine(&file, rest, next, Some(segment.end_offset))?;
+            let follows_hole = position == start && starts_after_hole;
             position = bad.bytes.end as usize;
-            let offsets = next..bad.resumes_at.unwrap_or(segment.end_offset);
-            let restored = restore(log, &bad, offsets, expected.epochs)
-                .filter(|run| run.offsets.end <= segment.end_offset);
-            starts_after_hole = restored.is_none();
-            next = restored.as_ref().map_or(next, |run| run.offsets.end);
-            runs.extend(restored);
+            let between = next..bad.resumes_at.unwrap_or(segment.end_offset);
+            let header = restored_header(log, &bad, between, expected.epochs)
+                .filter(|header| header.last_offset() < segment.end_offset);
+            starts_after_hole = header.is_none();
+            let Some(header) = header else { continue };
+            let first = if follows_hole { header.base_offset } else { next };
+            next = header.last_offset().plus(1);
+            let records = &log[bad.bytes.start as usize + HEADER_LEN..position];
+            let batches = [&encode(&header), records].concat().into();
+            runs.push(Run { offsets: first..end_at(position, next), position: None, batches });
         }
     }
     Ok(runs)
 }
 
-/// Restores a batch that has a valid checksum, if it exactly fills the `offsets` between its
-/// neighbours.
-fn restore(
+/// Restores the header of a batch with a valid checksum, if its offsets are certain: it exactly
+/// fills those `between` its neighbours, or the damage is in another field.
+fn restored_header(
     log: &[u8],
     bad: &BadRange,
-    offsets: Range<Offset>,
+    between: Range<Offset>,
     epochs: &LeaderEpochCache,
-) -> Option<Run> {
-    let mut header = BatchHeader { base_offset: offsets.start, ..bad.intact? };
-    if offsets.is_empty() || header.last_offset().plus(1) != offsets.end {
-        return None;
+) -> Option<BatchHeader> {
+    let intact = bad.intact.filter(|intact| intact.last_offset_delta >= 0)?;
+    let with_epoch = |header: BatchHeader| BatchHeader {
+        partition_leader_epoch: epochs
+            .epoch_at(header.last_offset())
+            .unwrap_or(header.partition_leader_epoch),
+        ..header
+    };
+    let contiguous = BatchHeader { base_offset: between.start, ..intact };
+    if contiguous.last_offset().plus(1) == between.end {
+        return Some(with_epoch(contiguous));
     }
-    if let Some(epoch) = epochs.epoch_at(header.last_offset()) {
-        header.partition_leader_epoch = epoch;
-    }
-    let records = log.get(bad.bytes.start as usize + HEADER_LEN..bad.bytes.end as usize)?;
-    Some(Run { offsets, position: None, batches: [&encode(&header), records].concat().into() })
+    // A wrong epoch may also mean that the batch has moved into another one.
+    let is_one_epoch = epochs.epoch_at(between.start) == epochs.epoch_at(between.end.plus(-1));
+    let header = if is_one_epoch { with_epoch(intact) } else { intact };
+    let is_corrected = !log[bad.bytes.start as usize..].starts_with(&encode(&header));
+    let fits = header.base_offset >= between.start && header.last_offset() < between.end;
+    (is_corrected && fits).then_some(header)
 }
 
 /// The base offset of the batch at `position`, if its checksum is valid, or of the next segment.
@@ -280,6 +295,27 @@ mod tests {
         assert_eq!(salvage_with([104, 105]), (batches()[0].clone(), vec![(102, 108)]));
         // The last one cannot have been at 108 or later, so the one before it has been raised.
         assert_eq!(salvage_with([106, 105]).1, [(102, 105)]);
+    }
+
+    /// Compaction has removed the second of the four batches.
+    #[test]
+    fn no_flipped_bit_of_a_compacted_segment_moves_another_batch() {
+        let mut intact = batches();
+        intact.remove(1);
+        let batch_len = intact[0].len();
+        for (damaged, bit) in (0..3).flat_map(|batch| (0..17 * 8).map(move |bit| (batch, bit))) {
+            let mut log = intact.clone();
+            log[damaged][bit / 8] ^= 1 << (bit % 8);
+            let (kept, holes) = salvage_compacted(log.concat());
+            let has_moved = |batch: &&[u8]| !intact.iter().any(|intact| intact == batch);
+            let moved = Vec::from_iter(kept.chunks(batch_len).filter(has_moved));
+            // A batch that moves within the gap passes for the result of compaction.
+            assert!(moved.iter().all(|batch| *batch == log[damaged]), "{damaged}, bit {bit}");
+            assert_eq!(holes.is_empty(), kept.len() == 3 * batch_len, "{damaged}, bit {bit}");
+            if bit >= 64 {
+                assert_eq!(kept, intact.concat(), "{damaged}, bit {bit}");
+            }
+        }
     }
 
     #[test]
