@@ -77,6 +77,20 @@ async fn an_overwritten_index_is_listed_by_readyz_and_rebuilt_by_shutdown() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_segment_that_was_lost_with_all_its_files_is_listed_by_readyz_once_it_is_read() {
+    for cleaned_to in [0, 2] {
+        let readiness = readyz_after_reading_a_gap(cleaned_to).await;
+        assert!(readiness.contains("records are missing from offset 2"), "{readiness}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gap_that_an_earlier_compaction_explains_is_not_listed_by_readyz() {
+    let readiness = readyz_after_reading_a_gap(4).await;
+    assert!(!readiness.contains("records are missing"), "{readiness}");
+}
+
+/// The gap has the offsets 2 and 3.
+async fn readyz_after_reading_a_gap(cleaned_to: i64) -> String {
     let data = tempfile::tempdir().unwrap();
     let start = async || {
         let settings = parse_settings(&[("highwater.http.listen", "127.0.0.1:0")]);
@@ -95,10 +109,13 @@ async fn a_segment_that_was_lost_with_all_its_files_is_listed_by_readyz_once_it_
     for kind in ["log", "index", "timeindex"] {
         std::fs::remove_file(data.path().join(format!("t-0/00000000000000000002.{kind}"))).unwrap();
     }
+    let checkpoint = format!("0\n1\nt 0 {cleaned_to}\n");
+    std::fs::write(data.path().join("cleaner-offset-checkpoint"), checkpoint).unwrap();
     let mut session = start().await;
     assert_eq!(fetch_error(&mut session, 2).await, 0);
-    assert!(readyz(&session).contains("records are missing from offset 2"));
+    let readiness = readyz(&session);
     session.broker.stop().await;
+    readiness
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -113,7 +113,8 @@ impl LogView {
                 return Ok(Some((number, first)));
             }
             // Compaction may have left nothing at or above `from` in this segment.
-            if !self.may_have_gaps {
+            let next = self.segments.get(number + 1).map_or(self.log_end, |next| next.base_offset);
+            if !self.may_have_gaps && next > self.formerly_compacted_to {
                 segment.report_gap_once(from);
             }
         }

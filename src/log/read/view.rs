@@ -87,6 +87,8 @@ pub struct LogView {
     pub(crate) leader_epoch_cache: Arc<LeaderEpochCache>,
     /// The topic is compacted, so offsets may be missing.
     pub(crate) may_have_gaps: bool,
+    /// An earlier cleanup policy may have left gaps below this offset.
+    pub(crate) formerly_compacted_to: Offset,
     /// See [`index_gap_bytes_max`].
     pub(crate) index_gap_bytes_max: u64,
     /// See [`LogView::tiered_end`]; −1 for `None`.

@@ -40,6 +40,8 @@ pub struct Log {
     pub(crate) directory: Arc<Path>,
     pub(crate) topic_id: TopicId,
     pub(crate) settings: Arc<TopicSettings>,
+    /// An earlier cleanup policy may have left gaps below this offset.
+    pub(crate) formerly_compacted_to: Offset,
     pub(crate) segments: Arc<SegmentList>,
     pub(crate) active: ActiveSegment,
     pub(crate) tail: TailWriter,
@@ -227,6 +229,9 @@ impl Log {
 
     /// Applies new topic settings.
     pub fn set_settings(&mut self, settings: Arc<TopicSettings>) {
+        if self.settings.cleanup_policy.compact {
+            self.formerly_compacted_to = self.log_end_offset;
+        }
         self.settings = settings;
     }
 
@@ -424,6 +429,7 @@ impl Log {
             active_largest: self.active.largest,
             tail: Arc::clone(self.tail.tail()),
             may_have_gaps: self.settings.cleanup_policy.compact,
+            formerly_compacted_to: self.formerly_compacted_to,
             tiered_end: self.tiered_end(),
             index_gap_bytes_max: index_gap_bytes_max(&self.settings),
             leader_epoch_cache: Arc::clone(&self.leader_epoch_cache),
