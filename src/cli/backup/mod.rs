@@ -145,9 +145,8 @@ enum BackupError {
     /// A planned file was replaced or deleted before it was copied.
     #[error(
         "{path} was replaced or deleted after the backup started, so the backup cannot be \
-         completed; \
-         use --restart to start over, and raise `ulimit -n` or vm.max_map_count to keep more \
-         segments open"
+         completed; use --restart to start over. If this happens without an interruption, raise \
+         `ulimit -n` or vm.max_map_count to keep more segments open"
     )]
     Changed { path: String },
     #[error("{}: {source}", .path.display())]
