@@ -58,6 +58,9 @@ fn list(
     }
 }
 
+/// As in Kafka, only commas at the end are ignored. Validation rejects any other empty entry.
 fn split(entries: &str) -> impl Iterator<Item = String> {
-    entries.split(',').map(|entry| trim_value(entry).to_owned()).filter(|entry| !entry.is_empty())
+    let kept = entries.trim_end_matches(',');
+    let has_only_commas = kept.is_empty() && !entries.is_empty();
+    kept.split(',').filter(move |_| !has_only_commas).map(|entry| trim_value(entry).to_owned())
 }

@@ -490,6 +490,9 @@ fn listener_connection_rate_is_set_dynamically() {
 fn append_and_subtract_apply_to_lists_only() {
     let policy = table::topic("cleanup.policy").unwrap();
     assert_eq!(append(policy, "delete", "compact,delete").as_deref(), Ok("delete,compact"));
+    for (entries, value) in [("", "delete,"), (",", "delete"), ("compact,", "delete,compact")] {
+        assert_eq!(append(policy, "delete", entries).as_deref(), Ok(value));
+    }
     assert_eq!(subtract(policy, "delete,compact", "delete").as_deref(), Ok("compact"));
     assert_eq!(subtract(policy, "delete", "delete").as_deref(), Ok(""));
     let number = table::topic("retention.ms").unwrap();
