@@ -18,6 +18,7 @@ use crate::pipelining::topic_name;
 
 const TXN_OFFSET_COMMIT: i16 = 28;
 const UNKNOWN_SERVER_ERROR: i16 = -1;
+const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn existing_topics_without_partitions_are_omitted_from_the_response() {
@@ -49,9 +50,11 @@ async fn markers_need_partitions_and_a_valid_producer_id() {
         WritableTxnMarker::default().with_producer_id(producer.into()).with_topics(vec![topic])
     };
     let request = WriteTxnMarkersRequest::default()
-        .with_markers(vec![marker(5, vec![]), marker(-1, vec![0])]);
+        .with_markers(vec![marker(5, vec![]), marker(-1, vec![0, 1])]);
     let response: WriteTxnMarkersResponse = session.call(WRITE_TXN_MARKERS, 1, &request).await;
     assert_eq!(response.markers.len(), 1, "the marker without partitions is omitted");
-    assert_eq!(response.markers[0].topics[0].partitions[0].error_code, UNKNOWN_SERVER_ERROR);
+    let codes =
+        Vec::from_iter(response.markers[0].topics[0].partitions.iter().map(|p| p.error_code));
+    assert_eq!(codes, [UNKNOWN_SERVER_ERROR, UNKNOWN_TOPIC_OR_PARTITION]);
     session.broker.stop().await;
 }

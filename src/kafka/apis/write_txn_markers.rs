@@ -96,10 +96,13 @@ fn response(
             let mut next_result = || if is_valid { written.next() } else { None };
             let partitions = topic.partition_indexes.iter();
             let partitions = partitions.map(|index| {
+                let result = next_result();
+                let is_valid_marker =
+                    has_version && !matches!(result, Some(Err(WriteMarkerError::NoProducer)));
                 let code = match denied {
                     Some(denied) => denied,
-                    None if has_version => code(next_result()),
-                    None => code_without_version(metadata, &topic.name, *index),
+                    None if is_valid_marker => code(result),
+                    None => code_of_invalid_marker(metadata, &topic.name, *index),
                 };
                 WritableTxnMarkerPartitionResult::default()
                     .with_partition_index(*index)
@@ -115,7 +118,7 @@ fn response(
 }
 
 /// Kafka looks up the partition before it appends.
-fn code_without_version(metadata: &MetadataView, topic: &str, index: i32) -> ErrorCode {
+fn code_of_invalid_marker(metadata: &MetadataView, topic: &str, index: i32) -> ErrorCode {
     match metadata.partition_for_transaction(
         topic,
         PartitionIndex::new(index),
