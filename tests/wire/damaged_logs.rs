@@ -16,6 +16,7 @@ use crate::calls::{FETCH, Session};
 use crate::fetch::{fetch_partition, request};
 use crate::records::batch;
 
+const CHECKPOINT: &str = "cleaner-offset-checkpoint";
 const CORRUPT_MESSAGE: i16 = 2;
 const MESSAGE_TOO_LARGE: i16 = 10;
 
@@ -78,19 +79,23 @@ async fn an_overwritten_index_is_listed_by_readyz_and_rebuilt_by_shutdown() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_segment_that_was_lost_with_all_its_files_is_listed_by_readyz_once_it_is_read() {
     for cleaned_to in [0, 2] {
-        let readiness = readyz_after_reading_a_gap(cleaned_to).await;
+        let readiness =
+            readyz_after_reading_a_gap(CHECKPOINT, &format!("0\n1\nt 0 {cleaned_to}\n")).await;
         assert!(readiness.contains("records are missing from offset 2"), "{readiness}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_gap_that_an_earlier_compaction_explains_is_not_listed_by_readyz() {
-    let readiness = readyz_after_reading_a_gap(4).await;
-    assert!(!readiness.contains("records are missing"), "{readiness}");
+    // A restore leaves the mark of a round instead of a checkpoint.
+    for (file, text) in [(CHECKPOINT, "0\n1\nt 0 4\n"), ("t-0/highwater-cleaning.v1.4", "")] {
+        let readiness = readyz_after_reading_a_gap(file, text).await;
+        assert!(!readiness.contains("records are missing"), "{readiness}");
+    }
 }
 
-/// The gap has the offsets 2 and 3.
-async fn readyz_after_reading_a_gap(cleaned_to: i64) -> String {
+/// The gap has the offsets 2 and 3. The log directory also gets a `file` with this `text`.
+async fn readyz_after_reading_a_gap(file: &str, text: &str) -> String {
     let data = tempfile::tempdir().unwrap();
     let start = async || {
         let settings = parse_settings(&[("highwater.http.listen", "127.0.0.1:0")]);
@@ -109,8 +114,7 @@ async fn readyz_after_reading_a_gap(cleaned_to: i64) -> String {
     for kind in ["log", "index", "timeindex"] {
         std::fs::remove_file(data.path().join(format!("t-0/00000000000000000002.{kind}"))).unwrap();
     }
-    let checkpoint = format!("0\n1\nt 0 {cleaned_to}\n");
-    std::fs::write(data.path().join("cleaner-offset-checkpoint"), checkpoint).unwrap();
+    std::fs::write(data.path().join(file), text).unwrap();
     let mut session = start().await;
     assert_eq!(fetch_error(&mut session, 2).await, 0);
     let readiness = readyz(&session);

@@ -23,7 +23,7 @@ mod newest;
 mod output;
 mod rewrite;
 mod round;
-mod round_mark;
+pub(crate) mod round_mark;
 mod source;
 mod spill;
 mod superseded;

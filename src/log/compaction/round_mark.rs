@@ -37,6 +37,6 @@ pub(super) fn remove_up_to(
     marks.iter().try_for_each(|mark| files.remove_if_there(&directory.join(&mark.name)))
 }
 
-fn parse(name: &str) -> Option<Offset> {
+pub(crate) fn parse(name: &str) -> Option<Offset> {
     name.strip_prefix(PREFIX)?.parse().ok().map(Offset::new)
 }

@@ -21,6 +21,7 @@ use super::loss_mark;
 use super::partition_directory::PartitionDirectory;
 use super::progress::{NoProgress, RecoveryProgress};
 use super::tier_manifest;
+use crate::compaction::round_mark;
 use crate::error::OpenError;
 use crate::leader_epochs::LeaderEpochCache;
 use crate::producer_state::snapshots::SnapshotBatches;
@@ -153,6 +154,7 @@ impl Log {
         let files = args.env.files.as_ref();
         let found = PartitionDirectory::find_or_create(&args)?;
         let lost_start = args.mark_lost_start(evidence, &found.names);
+        let round_end = found.names.iter().filter_map(|name| round_mark::parse(name)).max();
         let mut names = complete_swaps(files, &directory, found.names).map_err(failed)?;
         let remote = tier_manifest::load(&args, &mut names, cache);
         let remote = remote.map_err(|error| OpenError::from_io(error, &args.directory))?;
@@ -180,6 +182,8 @@ impl Log {
         let saved_epochs = Arc::new(truncate(&saved_epochs));
         let mut log = Self::from_loaded(args, directory, loaded, epochs, unsynced);
         log.lost_start = lost_start;
+        log.formerly_compacted_to =
+            log.formerly_compacted_to.max(round_end.unwrap_or(Offset::ZERO));
         log.has_metadata = found.has_metadata;
         // A directory that a previous run created but never wrote to may not have been synced;
         // treat it as new.
