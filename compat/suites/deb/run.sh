@@ -8,7 +8,7 @@
 # Debian, and installs its tools. The package itself is never installed on this machine.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
-base=${COMPAT_CACHE:-${CARGO_TARGET_DIR:-target}/compat}/debian-systemd
+base=${COMPAT_CACHE:-${CARGO_TARGET_DIR:-target}/compat}/debian-systemd-2
 work=$(mktemp -d)
 trap 'rm -rf --one-file-system "$work"' EXIT
 
@@ -23,7 +23,8 @@ create_base_system() {
   [[ -d $base ]] && return
   local release
   release=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
-  debootstrap --variant=minbase --include=systemd,dbus,kcat,strace "$release" "$work/base" > /dev/null
+  debootstrap --variant=minbase --include=systemd,dbus,ca-certificates,kcat,strace \
+    "$release" "$work/base" > /dev/null
   mkdir -p "$(dirname "$base")"
   mv "$work/base" "$base"
 }
