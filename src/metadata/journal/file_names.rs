@@ -51,6 +51,13 @@ pub fn segment(base: Offset) -> String {
 }
 
 impl SnapshotId {
+    /// True if a log whose first segment is at `log_start` can be replayed from this snapshot. One
+    /// at offset 0 contains only the voters, and a power failure may bring back one whose segments
+    /// are deleted.
+    pub(super) fn is_replay_base(self, log_start: Option<Offset>) -> bool {
+        self.end > Offset::ZERO && log_start.is_none_or(|start| start <= self.end)
+    }
+
     /// `00000000000000000042-0000000003.checkpoint`.
     pub fn file_name(self) -> String {
         format!("{:020}-{:010}.checkpoint", self.end.get(), self.epoch.get())

@@ -406,9 +406,9 @@ fn delete_below_snapshot(
 /// Deletes the snapshots between the latest one and the oldest from which the log can be replayed.
 fn delete_intermediate_snapshots(files: &dyn FileSystem, directory: &Path) -> io::Result<()> {
     let names = LogFiles::list(files, directory).map_err(io::Error::other)?;
-    let start = names.segments.first().copied().unwrap_or(Offset::ZERO);
+    let start = names.segments.first().copied();
     let superseded = names.snapshots.split_last().map_or(&[][..], |(_latest, older)| older);
-    let usable = superseded.iter().filter(|id| id.end >= start && id.end > Offset::ZERO);
+    let usable = superseded.iter().filter(|id| id.is_replay_base(start));
     usable.skip(1).try_for_each(|id| files.remove_file(&directory.join(id.file_name())))
 }
 

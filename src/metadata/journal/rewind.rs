@@ -130,9 +130,9 @@ impl LogFiles {
         truncation_offset: Offset,
         point: &PointInTimeScan,
     ) -> Result<(), RewindError> {
-        let begins_at_zero = self.segments.first() == Some(&Offset::ZERO);
-        // A snapshot at offset 0 contains only the voters.
-        let mut snapshots = self.snapshots.iter().filter(|(id, _)| id.end > Offset::ZERO);
+        let start = self.segments.first().copied();
+        let begins_at_zero = start == Some(Offset::ZERO);
+        let mut snapshots = self.snapshots.iter().filter(|(id, _)| id.is_replay_base(start));
         let is_base =
             |(id, time): &(SnapshotId, Timestamp)| id.end <= truncation_offset && *time <= point.at;
         if (begins_at_zero && truncation_offset > Offset::ZERO) || snapshots.clone().any(is_base) {
