@@ -1,7 +1,8 @@
 //! Compares the journaled batches of one segment with its file, and writes those that it lacks.
 //!
 //! A batch is written only if the segment reaches its position and no other valid batch covers that
-//! position, so that a stale entry cannot damage a log.
+//! position, so that a stale entry cannot damage a log. A batch that differs only in the fields
+//! outside its checksum is no other batch, but a damaged copy.
 
 use std::io;
 use std::sync::Arc;
@@ -78,7 +79,8 @@ pub(super) fn compare(
         // A lost write reads as zeros. Anything else costs a scan.
         let is_hole = found[..read].iter().zip(&batch).all(|(is, was)| is == was || *is == 0);
         let has_gap = position > len && gaps == Gaps::Conflict;
-        if has_gap || (!is_hole && has_valid_batch_at(&mut valid_prefix, position)?) {
+        let is_own = is_hole || has_same_contents(&found[..read], &batch);
+        if has_gap || (!is_own && has_valid_batch_at(&mut valid_prefix, position)?) {
             return Ok(Difference { lacking, conflicting: (batches.len() - done) as u64, has_gap });
         }
         on_lacking(&batch, position)?;
@@ -88,6 +90,12 @@ pub(super) fn compare(
         lacking += 1;
     }
     Ok(Difference { lacking, conflicting: 0, has_gap: false })
+}
+
+/// Compares the checksums of two batches, and all that they cover.
+fn has_same_contents(found: &[u8], batch: &[u8]) -> bool {
+    const AT_MAGIC: usize = 16;
+    found.get(AT_MAGIC..).is_some_and(|contents| batch.get(AT_MAGIC..) == Some(contents))
 }
 
 /// True if the valid batches at the reader's position extend beyond `position`.

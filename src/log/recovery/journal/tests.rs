@@ -100,6 +100,16 @@ fn short_zeroed_and_overwritten_segments_are_restored() {
 }
 
 #[test]
+fn any_flipped_bit_is_restored_even_outside_the_checksum() {
+    let whole = whole_segment();
+    for (at, bit) in (0..whole.len()).flat_map(|at| (0..8).map(move |bit| (at, bit))) {
+        let mut damaged = whole.clone();
+        damaged[at] ^= 1 << bit;
+        assert_eq!(replay(TOPIC, &damaged, false), (1, whole.clone()), "bit {bit} of byte {at}");
+    }
+}
+
+#[test]
 fn nothing_is_replayed_into_another_topic_or_after_another_broker() {
     assert_eq!(replay(Uuid::from_bytes([2; 16]), &[], false), (0, Vec::new()));
     assert_eq!(replay(TOPIC, &[], true), (0, Vec::new()));
