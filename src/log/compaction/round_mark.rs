@@ -16,7 +16,12 @@ pub fn unfinished_round_end(
     files: &dyn FileSystem,
     directory: &Path,
 ) -> io::Result<Option<Offset>> {
-    Ok(files.list(directory)?.iter().filter_map(|entry| parse(&entry.name)).max())
+    Ok(highest_end(files.list(directory)?.iter().map(|entry| &entry.name)))
+}
+
+/// Like [`unfinished_round_end`], for a directory that is already listed.
+pub(crate) fn highest_end<'a>(names: impl IntoIterator<Item = &'a String>) -> Option<Offset> {
+    names.into_iter().filter_map(|name| parse(name)).max()
 }
 
 /// Records that compaction may have reached `end`. Blocks.
@@ -37,6 +42,6 @@ pub(super) fn remove_up_to(
     marks.iter().try_for_each(|mark| files.remove_if_there(&directory.join(&mark.name)))
 }
 
-pub(crate) fn parse(name: &str) -> Option<Offset> {
+fn parse(name: &str) -> Option<Offset> {
     name.strip_prefix(PREFIX)?.parse().ok().map(Offset::new)
 }

@@ -114,7 +114,7 @@ impl LogView {
             }
             // Compaction may have left nothing at or above `from` in this segment.
             let next = self.segments.get(number + 1).map_or(self.log_end, |next| next.base_offset);
-            if !self.may_have_gaps && next > self.formerly_compacted_to {
+            if next > self.gaps_below {
                 segment.report_gap_once(from);
             }
         }
@@ -154,12 +154,9 @@ impl LogView {
 
     /// Wraps a scan of segment `number` so that it detects corrupt batch headers.
     pub(crate) fn checked_scan(&self, number: usize, scan: HeaderScan) -> io::Result<CheckedScan> {
-        let gaps = if self.may_have_gaps { Gaps::Expected } else { Gaps::Unusual };
-        CheckedScan::new(
-            scan,
-            self.segments[number].base_offset..self.segment_end_offset(number),
-            gaps,
-        )
+        let offsets = self.segments[number].base_offset..self.segment_end_offset(number);
+        let gaps = if offsets.end <= self.gaps_below { Gaps::Expected } else { Gaps::Unusual };
+        CheckedScan::new(scan, offsets, gaps)
     }
 
     /// The exclusive end offset of segment `number`.

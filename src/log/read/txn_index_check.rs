@@ -150,7 +150,7 @@ impl LogView {
     /// the marker and the index entry too, while a snapshot still lists the transaction as open.
     fn has_first_batch(&self, producer: ProducerId, first_offset: Offset) -> io::Result<bool> {
         if first_offset < self.segments.first_local().base_offset {
-            return Ok(!self.may_have_gaps);
+            return Ok(first_offset >= self.gaps_below);
         }
         let number = self.segments.number_of(first_offset);
         let mut scan = self.segments[number].scan_once(first_offset, self.segment_len(number))?;

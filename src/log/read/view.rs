@@ -85,14 +85,18 @@ pub struct LogView {
     pub(crate) active_largest: LargestTimestamp,
     pub(crate) tail: Arc<Tail>,
     pub(crate) leader_epoch_cache: Arc<LeaderEpochCache>,
-    /// The topic is compacted, so offsets may be missing.
-    pub(crate) may_have_gaps: bool,
-    /// An earlier cleanup policy may have left gaps below this offset.
-    pub(crate) formerly_compacted_to: Offset,
+    /// See [`gaps_below`].
+    pub(crate) gaps_below: Offset,
     /// See [`index_gap_bytes_max`].
     pub(crate) index_gap_bytes_max: u64,
     /// See [`LogView::tiered_end`]; −1 for `None`.
     pub(crate) tiered_end: Offset,
+}
+
+/// The offset below which compaction may have left gaps. An earlier cleanup policy may have
+/// compacted the log up to `cleaned_to`.
+pub(crate) fn gaps_below(settings: &TopicSettings, cleaned_to: Offset) -> Offset {
+    if settings.cleanup_policy.compact { Offset::new(i64::MAX) } else { cleaned_to }
 }
 
 /// A larger distance between two offset index entries means that entries were lost. Kafka adds one

@@ -17,6 +17,7 @@ use highwater_types::Offset;
 
 use super::complete_swaps::end_offset_of;
 use super::open::{LogStartCheckpoint, StartMode};
+use crate::read::view::gaps_below;
 use crate::segment::{FileKind, base_offset_of, file_name};
 
 /// What the log directory's checkpoints record about the previous run of a log.
@@ -95,12 +96,11 @@ impl DamageRules {
         log_start_offset: Offset,
         cleaned_to: Offset,
     ) -> Self {
-        let compact = settings.cleanup_policy.compact;
         Self {
             start_mode: start,
             synced_offset: evidence.synced_offset,
             log_start_offset,
-            gaps_below: if compact { Offset::new(i64::MAX) } else { cleaned_to },
+            gaps_below: gaps_below(settings, cleaned_to),
             holes_expected: !evidence.cache_survived || settings.durability != Durability::Fsync,
             cache_survived: evidence.cache_survived,
         }

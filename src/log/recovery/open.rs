@@ -26,7 +26,7 @@ use crate::error::OpenError;
 use crate::leader_epochs::LeaderEpochCache;
 use crate::producer_state::snapshots::SnapshotBatches;
 use crate::producer_state::unreplicated::UnreplicatedTxns;
-use crate::read::view::{LogView, index_gap_bytes_max};
+use crate::read::view::{LogView, gaps_below, index_gap_bytes_max};
 use crate::segment::active::{ActiveSegment, ActiveState};
 use crate::segment::index::{EntryCounts, SegmentIndex};
 use crate::segment::{Segment, SegmentFiles, SegmentList};
@@ -154,7 +154,7 @@ impl Log {
         let files = args.env.files.as_ref();
         let found = PartitionDirectory::find_or_create(&args)?;
         let lost_start = args.mark_lost_start(evidence, &found.names);
-        let round_end = found.names.iter().filter_map(|name| round_mark::parse(name)).max();
+        let round_end = round_mark::highest_end(&found.names);
         let mut names = complete_swaps(files, &directory, found.names).map_err(failed)?;
         let remote = tier_manifest::load(&args, &mut names, cache);
         let remote = remote.map_err(|error| OpenError::from_io(error, &args.directory))?;
@@ -244,8 +244,7 @@ impl Log {
                 active_len: loaded.active.position,
                 active_largest: loaded.active.largest,
                 tail: Arc::clone(tail.tail()),
-                may_have_gaps: args.settings.cleanup_policy.compact,
-                formerly_compacted_to: args.cleaned_to,
+                gaps_below: gaps_below(&args.settings, args.cleaned_to),
                 tiered_end: Offset::NONE,
                 index_gap_bytes_max: index_gap_bytes_max(&args.settings),
                 leader_epoch_cache: Arc::clone(&epochs),

@@ -27,7 +27,7 @@ use crate::producer_state::snapshots::{self, SnapshotBatches};
 use crate::producer_state::unreplicated::UnreplicatedTxns;
 use crate::producer_state::verification::StaleEpoch;
 use crate::producer_state::{ProducerState, ProducerStateEntry};
-use crate::read::view::{LogView, index_gap_bytes_max};
+use crate::read::view::{LogView, gaps_below, index_gap_bytes_max};
 use crate::segment::active::ActiveSegment;
 use crate::segment::{FileKind, SegmentFiles, SegmentList};
 use crate::tail::TailWriter;
@@ -428,8 +428,7 @@ impl Log {
             active_len: self.active.position,
             active_largest: self.active.largest,
             tail: Arc::clone(self.tail.tail()),
-            may_have_gaps: self.settings.cleanup_policy.compact,
-            formerly_compacted_to: self.formerly_compacted_to,
+            gaps_below: gaps_below(&self.settings, self.formerly_compacted_to),
             tiered_end: self.tiered_end(),
             index_gap_bytes_max: index_gap_bytes_max(&self.settings),
             leader_epoch_cache: Arc::clone(&self.leader_epoch_cache),
