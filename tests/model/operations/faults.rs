@@ -47,6 +47,10 @@ fn has_held_batches(world: &World) -> bool {
 pub fn restart(world: &mut World, shutdown: Shutdown, fault: Option<Fault>) {
     shut_down(world, shutdown);
     if let Some(fault) = fault {
+        if matches!(fault, Fault::IoError { .. }) {
+            // Linux drops the pages that a failed sync of recovery could not write.
+            mixed_durability::forget_unsynced(world);
+        }
         inject(world, fault);
     }
     start(world);
