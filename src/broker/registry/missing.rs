@@ -234,6 +234,7 @@ fn highest_named_offset(files: &dyn FileSystem, directory: &Path) -> Offset {
 #[cfg(test)]
 mod tests {
     use highwater_env::Disk;
+    use highwater_records::batch::BatchHeader;
     use highwater_types::{TopicName, Uuid};
 
     use super::*;
@@ -254,6 +255,9 @@ mod tests {
         assert!(missing.reset(&Disk, Offset::new(39)).is_err());
         missing.reset(&Disk, Offset::new(40)).unwrap();
         let segment = missing.path.join("00000000000000000000.log");
+        let cover = BatchHeader::parse(&std::fs::read(&segment).unwrap()).unwrap();
+        let covered = (cover.base_offset, cover.last_offset(), cover.records_count);
+        assert_eq!(covered, (Offset::ZERO, Offset::new(39), 0));
         assert_eq!(segment_bases(&Disk, &missing.path).unwrap(), [(Offset::ZERO, segment)]);
         assert_eq!(topic_id_in(&Disk, &missing.path).unwrap(), Some(missing.topic_id));
     }

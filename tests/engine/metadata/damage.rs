@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use highwater::env::{FileSystem, OpenMode};
+use highwater::metadata::journal::rewind::{RewindError, rewind};
 use highwater::metadata::journal::{self, AppendError, Journal};
 use highwater::metadata::records::{MetadataRecord, Versioned};
 use highwater::metadata::{MetadataLocation, NodeIdentity, ValidatedLog};
@@ -143,6 +144,43 @@ fn emfile_during_a_roll_leaves_a_loadable_log() {
         append(&mut journal, 1, 2).unwrap();
         for seed in 0..8 {
             assert_eq!(load_end_offset(&disk.crashed(seed)), Ok(2), "{after}, seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn a_rewind_is_exact_or_refused_whichever_deleted_files_a_power_cut_brings_back() {
+    let (disk, directory) = (SimulatedDisk::new(), Path::new(DIRECTORY));
+    let mut journal = resume(&disk);
+    let mut deleted = Vec::new();
+    // The log ends at offset `time` from `time` on.
+    for time in 1..=6 {
+        append(&mut journal, 1, time).unwrap();
+        if time == 2 || time == 4 {
+            let image = journal::load(&disk, directory, "").unwrap().image;
+            journal.write_snapshot(&image, Timestamp::new(time)).unwrap();
+            let before = disk.copy();
+            journal.roll_after_snapshot().unwrap();
+            let gone = before.all_files().into_iter().filter(|p| !disk.all_files().contains(p));
+            deleted = gone.map(|path| (before.read(&path).unwrap().unwrap(), path)).collect();
+        }
+    }
+    assert_eq!(deleted.len(), 2, "a snapshot and a segment");
+    for back in [&[], &deleted[..1], &deleted[1..], &deleted[..]] {
+        let earliest = if back.len() == 2 { 2 } else { 4 };
+        for at in 1..=6 {
+            let disk = disk.copy();
+            for (bytes, path) in back {
+                let file = disk.open(path, OpenMode::CreateOrTruncate).unwrap();
+                file.write_all_at(bytes, 0).unwrap();
+            }
+            match rewind(&disk, directory, "", Timestamp::new(at)) {
+                Ok(rewound) => assert_eq!(rewound.image.end_offset.get(), at),
+                Err(RewindError::TooEarly { from }) => {
+                    assert!(at < earliest && from.get() > at, "{at} is refused: {from:?}");
+                }
+                Err(error) => panic!("{error}"),
+            }
         }
     }
 }

@@ -555,3 +555,24 @@ async fn a_far_too_high_base_offset_at_the_end_of_a_compacted_log_is_repaired() 
         broker_run.stop().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn both_batches_are_given_up_if_either_may_have_moved_onto_the_other() {
+    let (stopped, broker_run) = StoppedNode::with_records().await;
+    broker_run
+        .configure("t", &[("cleanup.policy", "compact"), ("min.compaction.lag.ms", "999999")]);
+    broker_run.stop().await;
+    // Compaction has left offsets 6 and 7 of the segment, and the second has become 6 too.
+    let path = stopped.segment("t-0", 4);
+    let mut bytes = stopped.disk.read(&path).unwrap().unwrap();
+    let positions: Vec<usize> = scan(&bytes).map(|(position, _)| position).collect();
+    bytes[positions[3] + 7] = 6;
+    let file = stopped.disk.open(&path, OpenMode::CreateOrTruncate).unwrap();
+    file.write_all_at(&bytes[positions[2]..], 0).unwrap();
+    file.sync().unwrap();
+    stopped.repair(&["--drop-damaged", "--execute"]);
+    let broker_run = stopped.node.start();
+    let offsets = consume(&view(&broker_run).unwrap(), Isolation::ReadCommitted).offsets;
+    assert_eq!(offsets, all_but(4..8).0);
+    broker_run.stop().await;
+}

@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use highwater::broker::Lookup;
+use highwater::types::PartitionIndex;
 use kafka_protocol::messages::MetadataRequest;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use tempfile::TempDir;
@@ -72,4 +74,22 @@ fn the_segments_that_were_deleted_later_are_not_requested() {
         assert_eq!(node.uploaded(), [8, 12]);
     });
     assert_eq!(offsets(&node), Vec::from_iter(8..16));
+}
+
+#[test]
+fn a_later_segment_without_a_valid_trailer_keeps_the_copy_offline_and_is_not_swept() {
+    let node = with_outdated_copy(|node| {
+        node.produce(8);
+        node.settle();
+        let newest = node.objects().pop().unwrap();
+        let mut bytes = fs::read(&newest).unwrap();
+        *bytes.iter_mut().nth_back(20).unwrap() ^= 1;
+        fs::write(newest, bytes).unwrap();
+    });
+    let Lookup::Closed(closed) = node.broker().find_by_name("t", PartitionIndex::new(0)) else {
+        panic!("the copy is served");
+    };
+    let refusal = closed.open().map(drop).unwrap_err().to_string();
+    assert!(refusal.contains("do not fit this copy"), "{refusal}");
+    assert_eq!(node.uploaded(), [0, 4, 8, 12]);
 }
