@@ -39,10 +39,10 @@ impl LeaderEpochCache {
     }
 
     /// Adds the epoch of a stored batch if it is newer. No checksum covers that field, so an epoch
-    /// is ignored if it is above the `current` one, or precedes the start of an older one.
-    pub(super) fn observe(&mut self, epoch: LeaderEpoch, at: Offset, current: Option<LeaderEpoch>) {
+    /// is ignored if it is above the `highest` one, or precedes the start of an older one.
+    pub(super) fn observe(&mut self, epoch: LeaderEpoch, at: Offset, highest: Option<LeaderEpoch>) {
         if self.is_newer(epoch)
-            && current.is_none_or(|current| epoch <= current)
+            && highest.is_none_or(|highest| epoch <= highest)
             && self.entries.last().is_none_or(|latest| latest.start <= at)
         {
             *self = self.with_epoch(epoch, at);

@@ -37,6 +37,11 @@ impl Evidence {
     pub const NONE: Self =
         Self { synced_offset: Offset::ZERO, cache_survived: false, deletions_recorded: false };
 
+    /// True if the previous run was Highwater's and not Kafka's.
+    pub(super) fn is_of_own_run(&self) -> bool {
+        self.cache_survived || self.deletions_recorded
+    }
+
     /// True if the checkpointed log start offset reflects every deletion of segments.
     #[doc(hidden)]
     pub fn has_all_deletions(&self, start: StartMode, checkpoint: LogStartCheckpoint) -> bool {
@@ -291,8 +296,8 @@ impl DamageRules {
     }
 
     /// No checksum covers the base offset. Corruption that raises it shows as a gap that the
-    /// following batch does not share or, in the last batch of a log, as a gap caused by one
-    /// changed byte.
+    /// following batch does not share or, in the last batch of a log, as a gap that nothing
+    /// explains.
     fn has_corrupt_base_offset(
         &self,
         header: &BatchHeader,
@@ -303,13 +308,11 @@ impl DamageRules {
         if let Some(next) = next {
             return (end_without_gap..=header.last_offset()).contains(&next);
         }
-        let changed = (header.base_offset.get() ^ log_end_offset.get()).to_be_bytes();
-        let is_one_byte = changed.iter().filter(|byte| **byte != 0).count() == 1;
         let is_confirmed = header.last_offset().plus(1) == self.synced_offset;
         // Compaction explains a gap, but not one that is too large for a segment's indexes.
         let is_too_far = header.base_offset.get() - log_end_offset.get() > i64::from(i32::MAX);
         let is_unexplained = is_too_far || self.is_unexplained_gap(header.base_offset);
-        end_without_gap == self.synced_offset || (is_one_byte && !is_confirmed && is_unexplained)
+        end_without_gap == self.synced_offset || (!is_confirmed && is_unexplained)
     }
 
     /// Finds an offset index beyond the last segment. It is created after its `.log` and deleted

@@ -14,7 +14,7 @@ use highwater_env::{Env, is_resource_exhausted};
 use highwater_observe::warn;
 use highwater_records::format::aborted_index::AbortedEntry;
 use highwater_storage::quarantine;
-use highwater_types::Offset;
+use highwater_types::{LeaderEpoch, Offset};
 
 use super::clean_shutdown::{TailCheck, check_tail};
 use super::damage::{Corruption, DamageRules, Evidence};
@@ -72,6 +72,8 @@ pub(crate) struct Recovery<'a> {
     pub(crate) directory: Arc<Path>,
     pub(crate) names: BTreeSet<String>,
     pub(crate) leader_epoch_cache: LeaderEpochCache,
+    /// No stored batch can have a higher leader epoch, unless that field is damaged.
+    pub(crate) leader_epoch_max: Option<LeaderEpoch>,
     pub(crate) snapshots: SnapshotFiles,
     /// The producer state at an offset, carried from one recovered segment to the next.
     pub(crate) carried_state: Option<(Offset, ProducerState)>,
@@ -116,12 +118,15 @@ impl<'a> Recovery<'a> {
         progress: &'a dyn RecoveryProgress,
     ) -> Self {
         let snapshots = SnapshotFiles::from_names(&names, args);
+        // An epoch is checkpointed before its first append.
+        let checkpointed = leader_epoch_cache.latest().filter(|_| evidence.is_of_own_run());
         Self {
             args,
             env: &args.env,
             directory,
             names,
             leader_epoch_cache: leader_epoch_cache.clone(),
+            leader_epoch_max: checkpointed.or(args.leader_epoch),
             snapshots,
             carried_state: None,
             unsynced: Unsynced::default(),

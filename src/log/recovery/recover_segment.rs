@@ -123,8 +123,8 @@ impl Recovery<'_> {
             },
         )?;
         let Some(header) = batch.header() else { return Ok(()) };
-        let current = self.args.leader_epoch;
-        self.leader_epoch_cache.observe(header.partition_leader_epoch, header.base_offset, current);
+        let highest = self.leader_epoch_max;
+        self.leader_epoch_cache.observe(header.partition_leader_epoch, header.base_offset, highest);
         let completed = rebuilt.producer_state.apply(&header, read_marker(&header, batch.bytes()));
         rebuilt.aborted.extend(completed.and_then(|completed| completed.aborted()));
         Ok(())
