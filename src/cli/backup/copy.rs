@@ -90,7 +90,7 @@ fn finish_check(source: &Source, check: Option<SegmentCheck>) -> Option<String> 
 /// earlier run may have found. The restored log would otherwise assign the lost offsets again.
 fn keep_recovery_point(source: &Source, manifest: &mut Manifest) {
     if let (Origin::Prefix(prefix), Some((log, _))) = (&source.origin, source.segment())
-        && let ExpectedEnd::RecoveryPoint(recovery_point) = prefix.end
+        && let ExpectedEnd { offset: recovery_point, has_next: false, .. } = prefix.end
         && recovery_point > Offset::ZERO
         && manifest.problems.iter().any(|problem| problem.starts_with(&source.path))
     {

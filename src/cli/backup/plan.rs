@@ -287,16 +287,17 @@ fn segments(log: &PinnedLog, capture: &Capture) -> io::Result<Vec<Source>> {
         match (next_base.replace(segment.base_offset), gaps_below) {
             (None, _) => {
                 let synced = capture.recovery_points.get(&log.name).copied();
-                prefix.end = ExpectedEnd::RecoveryPoint(synced.unwrap_or(Offset::ZERO));
+                let offset = synced.unwrap_or(Offset::ZERO);
+                prefix.end = ExpectedEnd { offset, has_next: false, gaps_below };
             }
             (Some(_), None) => {}
-            (Some(next_base), Some(gaps_below)) => {
+            (Some(next_base), Some(_)) => {
                 prefix.may_expire = !is_compacted;
                 let mut lost = log.lost_segments.iter().copied();
                 // A missing segment is reported by itself.
                 let lost = lost.find(|base| (segment.base_offset..next_base).contains(base));
-                prefix.end =
-                    ExpectedEnd::NextSegment { base: lost.unwrap_or(next_base), gaps_below };
+                let offset = lost.unwrap_or(next_base);
+                prefix.end = ExpectedEnd { offset, has_next: true, gaps_below };
             }
         }
         let path = format!("{}/{:020}.log", log.name, segment.base_offset.get());

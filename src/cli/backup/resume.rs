@@ -1,19 +1,20 @@
 //! `ARCHIVE.progress`, stored next to `ARCHIVE.partial`: the plan of a backup and how much of it is
 //! done.
 //!
-//! The file consists of JSON lines. The first is the plan: `version` 4, the manifest without its
+//! The file consists of JSON lines. The first is the plan: `version` 5, the manifest without its
 //! members, and `sources`, an array with one of these entries per file (`root` is the index of the
 //! log directory):
 //!
 //! - `[root, path, "prefix", length, CRC-32C of its last 4096 bytes, may expire, end offset,
-//!   offset below which compaction explains a gap]`. The last is null unless the end offset is the
-//!   base offset of the next segment.
+//!   offset below which compaction explains a gap or null, has next segment]`. The end offset is
+//!   the base offset of the next segment, or else the recovery point.
 //! - `[root, path, "whole", topic id or null]`
 //! - `[root, path, "held", base64]`
 //!
 //! Each later line has `archive`, the synced length of the archive, and the `members` and
-//! `problems` added since the previous line. An incomplete line is ignored. Version 3 lacks the
-//! last field of a prefix. Version 2 lacks its last three, `problems` and the topic id.
+//! `problems` added since the previous line. An incomplete line is ignored. Version 4 lacks the
+//! last field of a prefix, which is true if the one before it is not null. Version 3 lacks the last
+//! two. Version 2 lacks the last four, `problems` and the topic id.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -32,7 +33,7 @@ use super::plan::{Origin, Plan, Prefix, Source};
 use super::verify::ExpectedEnd;
 use super::{sync_parent, with_suffix};
 
-const VERSION: u64 = 4;
+const VERSION: u64 = 5;
 
 /// How many archive bytes are written between two progress lines.
 pub(super) const SYNC_BYTES: u64 = 64 * 1024 * 1024;
@@ -173,10 +174,6 @@ impl ProgressFile {
 fn plan_to_json(plan: &Plan) -> Value {
     let source = |source: &Source| match &source.origin {
         Origin::Prefix(Prefix { bytes, tail_crc, may_expire, end, .. }) => {
-            let gaps_below = match end {
-                ExpectedEnd::NextSegment { gaps_below, .. } => Some(gaps_below.get()),
-                ExpectedEnd::RecoveryPoint(_) => None,
-            };
             json!([
                 source.root,
                 source.path,
@@ -184,8 +181,9 @@ fn plan_to_json(plan: &Plan) -> Value {
                 bytes,
                 tail_crc,
                 may_expire,
-                end.offset().get(),
-                gaps_below
+                end.offset.get(),
+                end.gaps_below.map(Offset::get),
+                end.has_next
             ])
         }
         Origin::SmallFile(id) => {
@@ -220,10 +218,9 @@ fn source_from_json(json: &Value) -> Option<Source> {
             let offset_at = |index: usize| more.get(index)?.as_i64().map(Offset::new);
             let may_expire = more.first().and_then(Value::as_bool).unwrap_or(false);
             let offset = offset_at(1).unwrap_or(Offset::ZERO);
-            let end = match offset_at(2).or(may_expire.then_some(Offset::ZERO)) {
-                Some(gaps_below) => ExpectedEnd::NextSegment { base: offset, gaps_below },
-                None => ExpectedEnd::RecoveryPoint(offset),
-            };
+            let gaps_below = offset_at(2).or(may_expire.then_some(Offset::ZERO));
+            let has_next = more.get(3).and_then(Value::as_bool).unwrap_or(gaps_below.is_some());
+            let end = ExpectedEnd { offset, has_next, gaps_below };
             let tail_crc = u32::try_from(crc.as_u64()?).ok()?;
             let bytes = bytes.as_u64()?;
             Origin::Prefix(Prefix { bytes, tail_crc, may_expire, end, file: None, remote: None })
@@ -259,15 +256,17 @@ mod tests {
     fn plans_of_all_versions_are_read() {
         let old = r#"[[0,"t-0/0.log","prefix",70,9],[0,"t-0/e","whole"],[0,"m","held","AAE="]]"#;
         let expected = json!([
-            [0, "t-0/0.log", "prefix", 70, 9, false, 0, null],
+            [0, "t-0/0.log", "prefix", 70, 9, false, 0, null, false],
             [0, "t-0/e", "whole", null],
             [0, "m", "held", "AAE="]
         ]);
         assert_eq!(round_trip(2, old), expected);
         let third =
             r#"[[1,"t-0/0.log","prefix",70,9,true,12],[0,"e","whole","AAAAAAAAAAAAAAAAAAAAZg"]]"#;
-        assert_eq!(round_trip(3, third).to_string(), third.replace("12]", "12,0]"));
+        assert_eq!(round_trip(3, third).to_string(), third.replace("12]", "12,0,true]"));
         let fourth = r#"[[1,"t-0/0.log","prefix",70,9,false,12,8]]"#;
-        assert_eq!(round_trip(4, fourth).to_string(), fourth);
+        assert_eq!(round_trip(4, fourth).to_string(), fourth.replace("8]", "8,true]"));
+        let fifth = r#"[[1,"t-0/0.log","prefix",70,9,false,12,8,false]]"#;
+        assert_eq!(round_trip(5, fifth).to_string(), fifth);
     }
 }

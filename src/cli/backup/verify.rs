@@ -23,26 +23,17 @@ pub(super) struct SegmentCheck {
 
 /// The offset that a segment must reach.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum ExpectedEnd {
-    RecoveryPoint(Offset),
-    NextSegment {
-        base: Offset,
-        /// Compaction may have removed offsets below this one.
-        gaps_below: Offset,
-    },
+pub(super) struct ExpectedEnd {
+    /// The base offset of the next segment, or else the recovery point.
+    pub offset: Offset,
+    pub has_next: bool,
+    /// Compaction may have removed offsets below this one, or anywhere if it is `None`.
+    pub gaps_below: Option<Offset>,
 }
 
 impl Default for ExpectedEnd {
     fn default() -> Self {
-        Self::RecoveryPoint(Offset::ZERO)
-    }
-}
-
-impl ExpectedEnd {
-    pub fn offset(self) -> Offset {
-        match self {
-            Self::RecoveryPoint(offset) | Self::NextSegment { base: offset, .. } => offset,
-        }
+        Self { offset: Offset::ZERO, has_next: false, gaps_below: None }
     }
 }
 
@@ -87,30 +78,40 @@ impl SegmentCheck {
     pub fn finish(self, expected: ExpectedEnd) -> Option<String> {
         let position = self.position;
         let end = self.next_offset;
-        match (self.state, expected) {
+        let ExpectedEnd { offset: next, has_next, .. } = expected;
+        let gaps_below = expected.gaps_below.unwrap_or(Offset::new(i64::MAX));
+        match (&self.state, self.unshifted_end(expected)) {
             (State::Damaged(reason), _) => {
                 Some(format!("invalid batch at byte {position}: {reason}"))
             }
             (State::TooLarge, _) => None,
-            // No checksum covers a base offset.
-            (_, next) if self.end_without_gap == Some(next.offset()) => {
-                Some(format!("the last batch ends at offset {end} instead of {}", next.offset()))
+            (_, Some(right)) => {
+                Some(format!("the last batch ends at offset {end} instead of {right}"))
             }
-            (_, ExpectedEnd::RecoveryPoint(synced)) if end < synced => {
-                Some(format!("the log ends at offset {end}, but was synced up to {synced}"))
+            _ if !has_next && end < next => {
+                Some(format!("the log ends at offset {end}, but was synced up to {next}"))
             }
             (State::Checking, _) if !is_zero(&self.pending) => Some(format!(
                 "incomplete batch at byte {position} of {}: torn write or corruption",
                 self.bytes
             )),
             // A later gap shows that compaction got further than any file records.
-            (_, ExpectedEnd::NextSegment { base, gaps_below })
-                if end.max(gaps_below) < base && self.last_gap_end <= gaps_below =>
-            {
-                Some(format!("offsets {end} to {} are missing after it", base.plus(-1)))
+            _ if has_next && end.max(gaps_below) < next && self.last_gap_end <= gaps_below => {
+                Some(format!("offsets {end} to {} are missing after it", next.plus(-1)))
             }
             (State::Checking | State::Zeros, _) => None,
         }
+    }
+
+    /// Where the segment should end, if recovery would find the base offset of its last batch
+    /// raised. No checksum covers that field.
+    fn unshifted_end(&self, expected: ExpectedEnd) -> Option<Offset> {
+        let unshifted = self.end_without_gap?;
+        let is_too_far = self.next_offset.get() - unshifted.get() > i64::from(i32::MAX);
+        let is_unexplained = expected.gaps_below.is_some_and(|below| self.last_gap_end > below);
+        let is_confirmed = expected.has_next || self.next_offset == expected.offset;
+        let is_raised = !is_confirmed && (is_too_far || is_unexplained);
+        (is_raised || unshifted == expected.offset).then_some(unshifted)
     }
 
     /// Returns the total length of the valid batches at the start of `bytes`.
@@ -179,7 +180,7 @@ mod tests {
     fn problem(bytes: &[u8], chunk: usize, synced: i64) -> Option<String> {
         let mut check = SegmentCheck::new(Offset::ZERO, bytes.len() as u64);
         bytes.chunks(chunk).for_each(|chunk| check.feed(chunk));
-        check.finish(ExpectedEnd::RecoveryPoint(Offset::new(synced)))
+        check.finish(ExpectedEnd { offset: Offset::new(synced), ..ExpectedEnd::default() })
     }
 
     #[test]
@@ -197,8 +198,8 @@ mod tests {
         let gap = |bytes: &[u8]| {
             let mut check = SegmentCheck::new(Offset::ZERO, bytes.len() as u64);
             check.feed(bytes);
-            check
-                .finish(ExpectedEnd::NextSegment { base: Offset::new(3), gaps_below: Offset::ZERO })
+            let gaps_below = Some(Offset::ZERO);
+            check.finish(ExpectedEnd { offset: Offset::new(3), has_next: true, gaps_below })
         };
         assert_eq!(gap(&whole[..len]).unwrap(), "offsets 1 to 2 are missing after it");
         assert_eq!(gap(&[]).unwrap(), "offsets 0 to 2 are missing after it");
@@ -215,6 +216,26 @@ mod tests {
             problem(&bytes, 50, 3).unwrap(),
             "the last batch ends at offset 19 instead of 3"
         );
+    }
+
+    #[test]
+    fn a_gap_before_the_last_batch_is_reported_unless_compaction_or_a_sync_explains_it() {
+        let is_reported = |raised: i64, synced: i64, gaps_below: Option<i64>| {
+            let mut bytes = segment();
+            let last_batch = bytes.len() / 3 * 2;
+            bytes[last_batch..][..8].copy_from_slice(&raised.to_be_bytes());
+            let mut check = SegmentCheck::new(Offset::ZERO, bytes.len() as u64);
+            check.feed(&bytes);
+            let (offset, gaps_below) = (Offset::new(synced), gaps_below.map(Offset::new));
+            check.finish(ExpectedEnd { offset, has_next: false, gaps_below }).is_some()
+        };
+        for raised in [3, 258, 70_005] {
+            assert!(is_reported(raised, 0, Some(0)));
+            assert!(!is_reported(raised, raised + 1, Some(0)));
+            assert!(!is_reported(raised, 0, Some(raised)));
+            assert!(!is_reported(raised, 0, None));
+        }
+        assert!(is_reported(1 << 40, 0, None));
     }
 
     #[test]
