@@ -49,8 +49,13 @@ impl StoppedNode {
     }
 
     /// Writes offsets 0 to 11 of `t-0` in segments of four batches and leaves the broker running.
-    async fn with_records() -> (Self, BrokerRun) {
-        let stopped = Self::new();
+    pub(super) async fn with_records() -> (Self, BrokerRun) {
+        Self::with_records_and(&[]).await
+    }
+
+    pub(super) async fn with_records_and(settings: &[(&str, &str)]) -> (Self, BrokerRun) {
+        let mut stopped = Self::new();
+        stopped.node.set(settings);
         let broker_run = stopped.node.start();
         broker_run.create("t", 1, &[("internal.segment.bytes", "320")]);
         for number in 0..12 {
@@ -109,7 +114,7 @@ pub(super) fn view(broker_run: &BrokerRun) -> Option<Arc<LogView>> {
     }
 }
 
-fn all_but(lost: std::ops::Range<i64>) -> (Vec<i64>, i64) {
+pub(super) fn all_but(lost: std::ops::Range<i64>) -> (Vec<i64>, i64) {
     ((0..12).filter(|offset| !lost.contains(offset)).collect(), 12)
 }
 
@@ -131,24 +136,6 @@ async fn a_dry_run_reports_exactly_the_offsets_that_each_strategy_loses() {
         assert_eq!(stopped.node.names("highwater-cut.t-0").len(), copies);
         assert_eq!(stopped.restart_and_read().await, all_but(lost));
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_base_offset_length_or_magic_is_restored_without_loss() {
-    let (mut stopped, broker_run) = StoppedNode::with_records().await;
-    broker_run.stop().await;
-    let intact = stopped.disk.copy();
-    for (base, batch) in [(0, 0), (4, 3), (8, 1), (8, 3)] {
-        for at in [0, 2, 7, 8, 11, 16] {
-            stopped.use_disk(intact.copy());
-            let path = stopped.segment("t-0", base);
-            stopped.flip_bit(&path, batch, at);
-            let report = stopped.repair(&["--drop-damaged", "--execute"]);
-            assert!(report.contains("loses nothing"), "{base} {batch} {at}: {report}");
-            assert!(stopped.disk.read(&path).unwrap() == intact.read(&path).unwrap());
-        }
-    }
-    assert_eq!(stopped.restart_and_read().await, all_but(0..0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -536,43 +523,4 @@ async fn a_checkpointed_log_start_offset_beyond_a_cleanly_closed_log_removes_not
     }
     set_log_start_offset(0);
     assert_eq!(stopped.restart_and_read().await, all_but(0..0));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_far_too_high_base_offset_at_the_end_of_a_compacted_log_is_repaired() {
-    let (mut stopped, broker_run) = StoppedNode::with_records().await;
-    broker_run
-        .configure("t", &[("cleanup.policy", "compact"), ("min.compaction.lag.ms", "999999")]);
-    broker_run.crash().await;
-    let intact = stopped.disk.copy();
-    for byte in 0..4 {
-        stopped.use_disk(intact.copy());
-        stopped.flip_bit(&stopped.segment("t-0", 8), 3, byte);
-        assert!(stopped.repair(&["--drop-damaged", "--execute"]).contains("loses nothing"));
-        let broker_run = stopped.node.start();
-        let offsets = consume(&view(&broker_run).unwrap(), Isolation::ReadCommitted).offsets;
-        assert_eq!(offsets, all_but(0..0).0);
-        broker_run.stop().await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn both_batches_are_given_up_if_either_may_have_moved_onto_the_other() {
-    let (stopped, broker_run) = StoppedNode::with_records().await;
-    broker_run
-        .configure("t", &[("cleanup.policy", "compact"), ("min.compaction.lag.ms", "999999")]);
-    broker_run.stop().await;
-    // Compaction has left offsets 6 and 7 of the segment, and the second has become 6 too.
-    let path = stopped.segment("t-0", 4);
-    let mut bytes = stopped.disk.read(&path).unwrap().unwrap();
-    let positions: Vec<usize> = scan(&bytes).map(|(position, _)| position).collect();
-    bytes[positions[3] + 7] = 6;
-    let file = stopped.disk.open(&path, OpenMode::CreateOrTruncate).unwrap();
-    file.write_all_at(&bytes[positions[2]..], 0).unwrap();
-    file.sync().unwrap();
-    stopped.repair(&["--drop-damaged", "--execute"]);
-    let broker_run = stopped.node.start();
-    let offsets = consume(&view(&broker_run).unwrap(), Isolation::ReadCommitted).offsets;
-    assert_eq!(offsets, all_but(4..8).0);
-    broker_run.stop().await;
 }
