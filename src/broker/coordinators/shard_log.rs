@@ -83,6 +83,15 @@ impl ShardLog for CoordinatorLog {
         Ok(producers.collect())
     }
 
+    fn sync_replayed(&self) -> Option<Written> {
+        let Lookup::Open(partition) = self.find() else { return None };
+        let end = partition.offsets().view.log_end;
+        (partition.synced_offset() < end).then(|| {
+            partition.queue_sync();
+            Written { end, must_sync: true }
+        })
+    }
+
     fn append(&self, batches: Vec<LogBatch>, now: Timestamp) -> Append {
         match self.find() {
             Lookup::Open(partition) if can_append_inline(&partition, &batches, &self.env) => {

@@ -69,7 +69,7 @@ impl<M: Machine> Shard<M> {
             waiting: HashMap::new(),
             next_token: 0,
             image_end: Offset::ZERO,
-            written: None,
+            written: self.log().sync_replayed(),
             memory: self
                 .shared
                 .parts

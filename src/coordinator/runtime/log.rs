@@ -37,6 +37,13 @@ pub trait ShardLog: Debug + Send + Sync + 'static {
     /// append.
     fn producers(&self) -> Result<Vec<LogProducer>, ShardLogError>;
 
+    /// Starts to sync the entries that a load has read and that are not durable, if there are any.
+    /// An append or a sync that failed may have left them. Never blocks.
+    #[doc(hidden)]
+    fn sync_replayed(&self) -> Option<Written> {
+        None
+    }
+
     /// Appends batches in order; successive calls are also ordered. If one batch fails, the earlier
     /// ones may remain in the log.
     fn append(&self, batches: Vec<LogBatch>, now: Timestamp) -> Append;

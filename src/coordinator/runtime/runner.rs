@@ -208,7 +208,7 @@ impl<M: Machine> Shard<M> {
             effects.replies.into_iter().filter_map(address).collect();
         if !effects.writes.is_empty() {
             match self.append(effects.writes, &turn_ends).await {
-                Ok(written) => state.written = Some(written),
+                Ok(written) => state.written = Some(self.to_wait_for(state.written, written)),
                 Err(error) => {
                     let coordinator = self.coordinator_name();
                     let shard = self.number.get();
@@ -227,6 +227,15 @@ impl<M: Machine> Shard<M> {
             self.schedule_wakeup(due);
         }
         Some(state)
+    }
+
+    /// A response may depend on any earlier write, so one that needs no sync does not end the wait
+    /// for one that does.
+    fn to_wait_for(&self, earlier: Option<Written>, latest: Written) -> Written {
+        let is_pending = |earlier: &Written| {
+            earlier.must_sync && !latest.must_sync && self.log().durable(*earlier).is_some()
+        };
+        earlier.filter(is_pending).unwrap_or(latest)
     }
 
     /// Emits effects once the log is durable up to `written`.
