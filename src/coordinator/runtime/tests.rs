@@ -118,10 +118,10 @@ struct MemoryLog {
     unreadable: AtomicBool,
     reads: AtomicUsize,
     was_read: Notify,
-    /// Each permit completes one wait for durability.
+    /// Each permit completes one wait for durability. Closing it fails them all.
     synced: Arc<Semaphore>,
     appended: Notify,
-    must_sync: bool,
+    must_sync: AtomicBool,
 }
 
 impl MemoryLog {
@@ -134,7 +134,7 @@ impl MemoryLog {
             was_read: Notify::new(),
             synced: Arc::new(Semaphore::new(0)),
             appended: Notify::new(),
-            must_sync,
+            must_sync: AtomicBool::new(must_sync),
         })
     }
 
@@ -188,15 +188,15 @@ impl ShardLog for LogView {
         }));
         self.0.appended.notify_one();
         let end = Offset::new(i64::try_from(batches.len()).unwrap());
-        Append::Done(Ok(Written { end, must_sync: self.0.must_sync }))
+        Append::Done(Ok(Written { end, must_sync: self.0.must_sync.load(Ordering::SeqCst) }))
     }
 
     fn durable(&self, written: Written) -> Option<LogFuture<Result<(), ShardLogError>>> {
         let synced = Arc::clone(&self.0.synced);
         written.must_sync.then(|| -> LogFuture<_> {
             Box::pin(async move {
-                synced.acquire().await.unwrap().forget();
-                Ok(())
+                let permit = synced.acquire().await;
+                permit.map(|permit| permit.forget()).map_err(|_| ShardLogError("failed".to_owned()))
             })
         })
     }
@@ -296,6 +296,17 @@ async fn response_waits_for_the_sync_of_records_written_by_other_commands() {
     log.synced.add_permits(2);
     assert_eq!(written.await.unwrap().unwrap(), ["a"]);
     assert_eq!(observed.await.unwrap().unwrap(), ["a"]);
+}
+
+#[tokio::test]
+async fn a_write_that_needs_no_sync_does_not_end_the_wait_for_an_earlier_one() {
+    let log = MemoryLog::new(true);
+    let coordinator = coordinator(&log);
+    log.synced.close();
+    assert_eq!(coordinator.call(SHARD, write("a")).await, Err(CallError::NotAvailable));
+    log.must_sync.store(false, Ordering::SeqCst);
+    assert_eq!(coordinator.call(SHARD, write("b")).await, Err(CallError::NotAvailable));
+    assert_eq!(coordinator.call(SHARD, Command::All).await, Err(CallError::NotAvailable));
 }
 
 #[tokio::test]

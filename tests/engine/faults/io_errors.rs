@@ -2,10 +2,15 @@
 
 use std::sync::Arc;
 
+use highwater::coordinator::groups::GroupCommand;
+
+use super::corruption::committed;
 use super::panics;
 use super::workload::Machine;
+use crate::support::broker::Node;
 use crate::support::faulty_files::Faults;
-use crate::support::simulated_disk::{DiskOp, Fault};
+use crate::support::group_requests::{call, commit_request, offset_of};
+use crate::support::simulated_disk::{DiskOp, Fault, SimulatedDisk};
 use crate::support::tier;
 
 /// After a transient failure the broker must not assume that the write happened.
@@ -85,4 +90,30 @@ async fn a_read_error_causes_no_lasting_damage() {
         after += tier::sweep_stride();
     }
     assert!(after > 10, "{after}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reloaded_coordinator_serves_nothing_that_a_failed_sync_has_left_in_its_log() {
+    let disk = SimulatedDisk::new();
+    let faults = Arc::new(Faults::of(Arc::new(disk.clone())));
+    let mut node = Node { faults, ..Node::with_directories(2) };
+    node.directories.skip_verification();
+    node.set(&[("highwater.journal.bytes", "0"), ("offsets.topic.num.partitions", "1")]);
+    let run = node.start();
+    // The coordinator's log goes to the second directory, without which the broker runs on.
+    run.create("other", 1, &[]);
+    run.send_value("other", "value").await;
+    let commit = |offset| {
+        let request = commit_request("g", "other", vec![offset_of(0, offset)]);
+        run.broker.group_call("g", GroupCommand::CommitOffsets(call(8, request)))
+    };
+    commit(0).await.unwrap();
+    assert_eq!(committed(&run).await, Some(0));
+    disk.fail_next_sync(&node.paths()[1].join("__consumer_offsets-0/00000000000000000000.log"));
+    commit(1).await.unwrap_err();
+    // This append fails, which reloads the shard.
+    commit(2).await.unwrap_err();
+    assert_eq!(committed(&run).await, None);
+    assert!(!run.shutdown.is_requested());
+    run.crash().await;
 }
