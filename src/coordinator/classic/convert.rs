@@ -10,6 +10,14 @@ use crate::group_state::classic::member::Member;
 use crate::group_state::{GroupTurn, Groups};
 use crate::{GroupId, MemberId};
 
+/// Fails the pending JoinGroup and SyncGroup requests, as Kafka does before it finds that it cannot
+/// convert a member.
+pub(crate) fn interrupt_rebalance(shard: &mut Groups, turn: &mut GroupTurn<'_>, group: &GroupId) {
+    if let Some(mut context) = super::find(shard, turn, group.as_str()) {
+        context.fail_all_awaited(ErrorCode::RebalanceInProgress);
+    }
+}
+
 /// Removes a classic group so that a consumer group can replace it. Pending JoinGroup and SyncGroup
 /// requests fail with `REBALANCE_IN_PROGRESS`, timers are cancelled and the tombstone is written.
 /// Returns the group with its members intact, or `None` if it does not exist.

@@ -56,7 +56,9 @@ use super::GroupId;
 use super::group_state::classic::group::ClassicGroup;
 use super::group_state::{Call, ClassicTimer, GroupReply, GroupTurn, Groups};
 use super::machine::Token;
-pub(super) use convert::{create_from_downgrade, rebalance, remove_for_upgrade};
+pub(super) use convert::{
+    create_from_downgrade, interrupt_rebalance, rebalance, remove_for_upgrade,
+};
 pub(super) use describe::describe;
 pub(super) use offsets::{
     OffsetExpiry, check_commit, check_commit_in_transaction, check_delete_offsets, delete,

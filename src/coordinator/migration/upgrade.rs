@@ -47,9 +47,11 @@ pub(crate) fn upgrade_if_classic(
         }
         Some(group) => {
             check_upgrade(shard, group, caller)?;
-            let members =
-                upgraded_members(turn.image, group).map_err(|reason| upgrade_error(id, reason))?;
             let generation = group.generation;
+            let members = upgraded_members(turn.image, group).map_err(|reason| {
+                classic::interrupt_rebalance(shard, turn, id);
+                upgrade_error(id, reason)
+            })?;
             classic::remove_for_upgrade(shard, turn, id);
             write_upgraded(turn, id, generation, members);
             Ok(())

@@ -467,4 +467,9 @@ fn group_with_custom_assignor_data_is_not_upgraded() {
     assert_eq!(fixture.error(Consumer { epoch: 1, ..new }.delta()), Some(E::UnknownMemberId));
     assert_eq!(fixture.log_len(), mark);
     assert_eq!(fixture.heartbeat(&member), None, "the classic group is unaffected");
+
+    let pending = fixture.shard.send(Classic::with_instance("second").join());
+    assert_eq!(fixture.error(Consumer::new("n", &["t"]).full()), Some(E::GroupIdNotFound));
+    let response = joined(fixture.shard.take(pending).expect("the join is interrupted"));
+    assert_eq!(error_of(response.error_code), Some(E::RebalanceInProgress));
 }
