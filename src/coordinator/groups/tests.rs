@@ -263,8 +263,20 @@ fn rejected_request_changes_no_state() {
         let mut before = shard.state();
         for command in requests(&member) {
             let description = format!("{state}: {command:?}");
+            let is_consumer_heartbeat = matches!(command, GroupCommand::ConsumerHeartbeat(_));
             let token = shard.send(command);
             match shard.take(token).as_ref().and_then(rejection) {
+                // As in Kafka, an upgrade that fails still interrupts a rebalance.
+                Some(ErrorCode::GroupIdNotFound)
+                    if is_consumer_heartbeat && shard.state() != before =>
+                {
+                    let (mut interrupted, group) = (fresh().0, GroupId::new(GROUP));
+                    interrupted.turn(|groups, turn| {
+                        crate::classic::interrupt_rebalance(groups, turn, &group);
+                    });
+                    assert_eq!(shard.state(), interrupted.state(), "{description}");
+                    shard = fresh().0;
+                }
                 Some(error) => {
                     assert_eq!(shard.state(), before, "{description} was rejected with {error:?}");
                     rejections.insert(error.number());

@@ -401,9 +401,9 @@ fn a_segment_with_offset_overflow_is_rejected_unmodified() {
     let directory = TempDir::new().unwrap();
     let path = directory.path().join("t-0");
     std::fs::create_dir(&path).unwrap();
-    let mut far = one(100, NOW.get());
-    far[..8].copy_from_slice(&(i64::from(i32::MAX) + 1).to_be_bytes());
-    let segment = [one(100, NOW.get()), far].concat();
+    let at = |offset: i64| [&offset.to_be_bytes()[..], &one(100, NOW.get())[8..]].concat();
+    // The cleaner never writes the last batch of a log. A gap before that one is damage.
+    let segment = [0, 1 << 31, (1 << 31) + 1].map(at).concat();
     let file = path.join("00000000000000000000.log");
     std::fs::write(&file, &segment).unwrap();
     for start in [StartMode::Clean, StartMode::Unclean { recovery_point: Offset::ZERO }] {
