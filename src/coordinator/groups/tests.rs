@@ -261,7 +261,7 @@ fn rejected_request_changes_no_state() {
         };
         let (mut shard, member) = fresh();
         let mut before = shard.state();
-        for command in requests(&member) {
+        for (index, command) in requests(&member).into_iter().enumerate() {
             let description = format!("{state}: {command:?}");
             let is_consumer_heartbeat = matches!(command, GroupCommand::ConsumerHeartbeat(_));
             let token = shard.send(command);
@@ -274,8 +274,11 @@ fn rejected_request_changes_no_state() {
                     interrupted.turn(|groups, turn| {
                         crate::classic::interrupt_rebalance(groups, turn, &group);
                     });
-                    assert_eq!(shard.state(), interrupted.state(), "{description}");
+                    let expected = interrupted.state();
+                    interrupted.call(requests(&member).swap_remove(index));
+                    assert_eq!(interrupted.state(), expected, "{description}");
                     shard = fresh().0;
+                    before = shard.state();
                 }
                 Some(error) => {
                     assert_eq!(shard.state(), before, "{description} was rejected with {error:?}");
