@@ -255,7 +255,7 @@ mod tests {
         assert!(missing.reset(&Disk, Offset::new(39)).is_err());
         missing.reset(&Disk, Offset::new(40)).unwrap();
         let segment = missing.path.join("00000000000000000000.log");
-        let cover = BatchHeader::parse(&std::fs::read(&segment).unwrap()).unwrap();
+        let cover = BatchHeader::parse(&Disk.read(&segment).unwrap().unwrap()).unwrap();
         let covered = (cover.base_offset, cover.last_offset(), cover.records_count);
         assert_eq!(covered, (Offset::ZERO, Offset::new(39), 0));
         assert_eq!(segment_bases(&Disk, &missing.path).unwrap(), [(Offset::ZERO, segment)]);
