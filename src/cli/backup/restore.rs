@@ -295,8 +295,19 @@ fn unpack(
     let len = file.len().map_err(RestoreError::at(archive))?;
     let progress =
         Progress::for_copy(if log_dirs.is_empty() { "checked" } else { "restored" }, len);
-    let reader =
-        BufReader::with_capacity(CHUNK_BYTES, ArchiveReader { file, position: 0, progress });
+    let mut reader = ArchiveReader { file, position: 0, progress, failure: None };
+    let unpacked = unpack_members(files, archive, &mut reader, log_dirs);
+    // The decoders report a failed read like invalid bytes, although the archive may be intact.
+    reader.failure.map_or(unpacked, |error| Err(RestoreError::at(archive)(error)))
+}
+
+fn unpack_members(
+    files: &dyn FileSystem,
+    archive: &Path,
+    reader: &mut ArchiveReader,
+    log_dirs: &[PathBuf],
+) -> Result<Unpacked, RestoreError> {
+    let reader = BufReader::with_capacity(CHUNK_BYTES, reader);
     let corrupt = |error: io::Error| {
         damaged(archive, format!("the archive is damaged or truncated: {error}"))
     };
@@ -528,11 +539,13 @@ struct ArchiveReader {
     file: Arc<dyn File>,
     position: u64,
     progress: Progress,
+    failure: Option<io::Error>,
 }
 
 impl Read for ArchiveReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let read = self.file.read_at(buffer, self.position)?;
+        let read = self.file.read_at(buffer, self.position);
+        let read = read.map_err(|error| self.failure.insert(error).kind())?;
         self.position += read as u64;
         self.progress.add_bytes(read as u64);
         Ok(read)

@@ -122,3 +122,16 @@ fn files_of_a_new_topic_of_the_same_name_are_not_copied() {
     fs::write(planned.path("partition.metadata"), new_id).unwrap();
     assert_eq!(planned.copy().unwrap()[..2], ["partition.metadata", "4.log"]);
 }
+
+/// A series would delete a damaged archive, whichever node it is of.
+#[test]
+fn an_archive_that_cannot_be_read_is_not_taken_for_a_damaged_one() {
+    let files = Env::system().files;
+    let directory = TempDir::new().unwrap();
+    let damaged = directory.path().join("damaged");
+    fs::write(&damaged, "no archive").unwrap();
+    assert!(restore::identities_in(files.as_ref(), &damaged).unwrap().is_empty());
+    // A directory opens, and each read of it fails.
+    let error = restore::identities_in(files.as_ref(), directory.path()).unwrap_err();
+    assert_eq!(error.kind(), io::ErrorKind::IsADirectory);
+}
