@@ -8,7 +8,6 @@ pub(super) use self::client::Http;
 
 #[cfg(feature = "store")]
 mod client {
-    use std::error::Error;
     use std::sync::Arc;
 
     use highwater_config::EtcdSettings;
@@ -113,9 +112,7 @@ mod client {
     }
 
     fn describe(error: &reqwest::Error) -> String {
-        let cause = std::iter::successors(error.source(), |cause| Error::source(*cause)).last();
-        let cause = ClientTls::rejection_in(error).or(cause.map(ToString::to_string));
-        cause.unwrap_or_else(|| error.to_string())
+        ClientTls::root_cause(error).unwrap_or_else(|| error.to_string())
     }
 }
 

@@ -10,7 +10,6 @@ mod settings;
 mod tests;
 mod tls_files;
 
-use std::error::Error;
 use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +22,7 @@ use highwater_env::{self as env, Clock, Env, Random, Shutdown};
 use highwater_observe::spans::Tracer;
 use highwater_observe::{LogInterval, warn};
 use highwater_security::http_client::Received;
+use highwater_security::tls::ClientTls;
 use prost::Message;
 use tokio::task::JoinHandle;
 
@@ -182,9 +182,8 @@ impl Exporter {
                 Err(error) => {
                     let has_no_response = error.is::<io::Error>() || error.is::<hyper::Error>();
                     // Hyper reports an alert of the collector only as a "connection error".
-                    let causes =
-                        std::iter::successors(error.source(), |cause| Error::source(*cause));
-                    let cause = causes.last().map(|cause| format!(": {cause}")).unwrap_or_default();
+                    let cause = ClientTls::root_cause(error.as_ref());
+                    let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
                     (format!("{error}{cause}"), has_no_response.then_some(delay))
                 }
             };

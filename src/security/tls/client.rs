@@ -148,9 +148,15 @@ impl ClientTls {
         Ok(Self { config: Arc::new(config) })
     }
 
+    /// Describes the last cause of a failed request, with advice if that is a rejected certificate.
+    pub fn root_cause(error: &(dyn std::error::Error + 'static)) -> Option<String> {
+        let last = std::iter::successors(error.source(), |cause| cause.source()).last();
+        Self::rejection_in(error).or_else(|| last.map(ToString::to_string))
+    }
+
     /// If `error` or one of its causes is the rejection of the server's certificate, returns why,
     /// and what to change.
-    pub fn rejection_in(error: &(dyn std::error::Error + 'static)) -> Option<String> {
+    pub(crate) fn rejection_in(error: &(dyn std::error::Error + 'static)) -> Option<String> {
         // The `source` of an I/O error skips the error that it wraps.
         let mut causes = std::iter::successors(Some(error), |cause| {
             match cause.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref) {

@@ -1,7 +1,6 @@
 //! S3, Google Cloud Storage, Azure Blob Storage and directories, through the `object_store` crate.
 
 use std::collections::BTreeSet;
-use std::error::Error;
 use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
@@ -376,9 +375,7 @@ impl From<object_store::Error> for StoreError {
 /// One line with the error and its root cause, without the control characters of a response.
 fn describe(error: &object_store::Error) -> String {
     let text = error.to_string();
-    let cause = std::iter::successors(error.source(), |cause| Error::source(*cause)).last();
-    let cause = ClientTls::rejection_in(error).or(cause.map(ToString::to_string));
-    let cause = cause.filter(|cause| !text.contains(cause));
+    let cause = ClientTls::root_cause(error).filter(|cause| !text.contains(cause));
     let text = cause.map_or_else(|| text.clone(), |cause| format!("{text}: {cause}"));
     text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(MESSAGE_CHARS_MAX).collect()
 }
