@@ -17,8 +17,8 @@ use highwater_types::{LeaderEpoch, Offset};
 use super::Partition;
 use crate::router::PartitionRef;
 
-/// How long a lease lasts after its last use, and how long an adopted log is held for the searches
-/// of all sources. It is many times the duration of a failover.
+/// How long a lease lasts after its last use, and the longest that an adopted log is held for a
+/// source that does not respond. It is many times the duration of a failover.
 const LEASE_DURATION: Duration = Duration::from_secs(5 * 60);
 
 /// A schedule partition.
@@ -35,9 +35,15 @@ wire_structs! {
 #[derive(Debug, Default)]
 pub(super) struct FiringLeases {
     by_source: HashMap<Source, Lease>,
-    /// Until this monotonic time, the log may prove firings that only an earlier leader has held.
-    adopted_until: Option<Duration>,
+    adoption: Option<AdoptionHold>,
     has_task: bool,
+}
+
+/// Keeps the records that may prove firings which only an earlier leader has held.
+#[derive(Debug)]
+struct AdoptionHold {
+    from: Offset,
+    expires: Duration,
 }
 
 #[derive(Debug, Default)]
@@ -113,14 +119,23 @@ impl Partition {
         self.recheck_cleaning_after_hold();
     }
 
-    /// Keeps retention and compaction away from a log that another broker may have led, until the
-    /// sources have had the time to search it.
+    /// Holds a log that another broker may have led, until no source needs to search it.
     pub(crate) fn hold_after_adoption(&self) {
-        let until = self.clock().monotonic() + LEASE_DURATION;
+        let expires = self.clock().monotonic() + LEASE_DURATION;
+        let from = self.view().log_start;
         self.change_leases(|leases| {
-            leases.adopted_until = Some(until);
+            leases.adoption = Some(AdoptionHold { from, expires });
             self.watch_leases(leases);
         });
+    }
+
+    pub(crate) fn has_adoption_hold(&self) -> bool {
+        self.change_leases(|leases| leases.adoption.is_some())
+    }
+
+    pub(crate) fn end_adoption_hold(&self) {
+        self.change_leases(|leases| leases.adoption = None);
+        self.recheck_cleaning_after_hold();
     }
 
     /// True while this is an open partition of a schedule topic.
@@ -157,7 +172,8 @@ impl Partition {
 
 impl FiringLeases {
     pub(super) fn first_held(&self) -> Option<Offset> {
-        self.by_source.values().filter_map(|lease| Some(lease.hold.as_ref()?.0)).min()
+        let leased = self.by_source.values().filter_map(|lease| Some(lease.hold.as_ref()?.0));
+        leased.chain(self.adoption.as_ref().map(|hold| hold.from)).min()
     }
 
     /// Leaves out the holds of other brokers.
@@ -166,19 +182,15 @@ impl FiringLeases {
         local.filter_map(|lease| Some(lease.hold.as_ref()?.0)).min()
     }
 
-    pub(super) fn is_newly_adopted(&self) -> bool {
-        self.adopted_until.is_some()
-    }
-
     /// Returns the next expiry. If there is none, the task must end.
     fn expire(&mut self, now: Duration) -> Option<Duration> {
-        self.adopted_until.take_if(|until| *until <= now);
+        self.adoption.take_if(|hold| hold.expires <= now);
         for lease in self.by_source.values_mut().filter(|lease| lease.is_in_use()) {
             lease.expires = now + LEASE_DURATION;
         }
         self.by_source.retain(|_, lease| lease.expires > now);
-        let next =
-            self.by_source.values().map(|lease| lease.expires).chain(self.adopted_until).min();
+        let expiries = self.by_source.values().map(|lease| lease.expires);
+        let next = expiries.chain(self.adoption.as_ref().map(|hold| hold.expires)).min();
         self.has_task = next.is_some();
         next
     }

@@ -49,17 +49,7 @@ pub(crate) struct Hold {
 }
 
 impl Partition {
-    /// Returns the first offset that retention and compaction must leave alone, if there is one.
-    pub(crate) fn first_retained(&self) -> Option<Offset> {
-        let is_adopted =
-            self.holds.get().is_some_and(|holds| holds.borrow().leases.is_newly_adopted());
-        if is_adopted {
-            return Some(self.view().log_start);
-        }
-        self.first_held()
-    }
-
-    /// Returns the first offset that DeleteRecords must leave alone, if there is one.
+    /// Returns the first offset that retention, compaction and DeleteRecords must leave alone.
     pub(crate) fn first_held(&self) -> Option<Offset> {
         let firsts = [self.first_pending(), self.first_leased(), self.first_dead_letter()];
         firsts.into_iter().flatten().min()

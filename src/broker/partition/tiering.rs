@@ -55,7 +55,7 @@ impl Partition {
     /// or a commit would succeed without them.
     pub(crate) fn deletable_end(&self) -> Offset {
         let end = self.locally_deletable_end().min(self.offsets().last_stable_offset);
-        self.first_retained().map_or(end, |retained| retained.min(end))
+        self.first_held().map_or(end, |held| held.min(end))
     }
 
     /// The offset below which local retention may delete segments.

@@ -17,6 +17,8 @@ use crate::support::share::{REJECT, ShareMember, acquired, start_at};
 
 pub(super) const TIMERS: [(&str, &str); 2] =
     [("highwater.delivery.mode", "schedule"), ("highwater.delivery.target.topic", "out")];
+const NOT_LEADER_OR_FOLLOWER: i16 = 6;
+const REQUEST_TIMED_OUT: i16 = 7;
 const INVALID_RECORD: i16 = 87;
 const GROUP_RESOURCE: i8 = 32;
 
@@ -88,14 +90,35 @@ fn the_hold_on_a_remote_target_ends_with_the_outcome() {
     let cluster = start(2, 3);
     cluster.produce("timers", 0, &[Message::after(0, "a")]);
     wait_for_records(&cluster, "out", 1);
-    let partitions = vec![DeleteRecordsPartition::default().with_offset(1)];
+    assert_eq!(delete_fired(&cluster, 30_000), Ok(1));
+}
+
+#[test]
+fn the_new_leader_of_a_target_deletes_nothing_until_the_schedule_partitions_have_responded() {
+    let mut cluster = start(2, 1);
+    cluster.produce("timers", 0, &[Message::after(0, "a")]);
+    wait_for_records(&cluster, "out", 1);
+    cluster.hold_adoption("timers", 0, 3);
+    cluster.begin_reassignment("out", 0, 2);
+    cluster.wait_until("the target has moved", || {
+        cluster.leader("out", 0) == 2 && delete_fired(&cluster, 100) != Err(NOT_LEADER_OR_FOLLOWER)
+    });
+    assert_eq!(delete_fired(&cluster, 100), Err(REQUEST_TIMED_OUT));
+    cluster.etcd.release();
+    cluster.settle();
+    assert_eq!(delete_fired(&cluster, 30_000), Ok(1));
+}
+
+/// Deletes all records of `out`, and returns its log start offset or the error code.
+fn delete_fired(cluster: &TestCluster, timeout_ms: i32) -> Result<i64, i16> {
+    let partitions = vec![DeleteRecordsPartition::default().with_offset(-1)];
     let topic = DeleteRecordsTopic::default().with_name(text("out").into());
     let request = DeleteRecordsRequest::default()
         .with_topics(vec![topic.with_partitions(partitions)])
-        .with_timeout_ms(30_000);
-    let response = cluster.connect(3).call(2, &request).unwrap();
+        .with_timeout_ms(timeout_ms);
+    let response = cluster.connect_to_leader("out", 0).call(2, &request).unwrap();
     let result = &response.topics[0].partitions[0];
-    assert_eq!((result.error_code, result.low_watermark), (0, 1));
+    if result.error_code == 0 { Ok(result.low_watermark) } else { Err(result.error_code) }
 }
 
 #[test]

@@ -125,10 +125,9 @@ impl Worker {
         let state = partition.cleaning();
         state.begin_check();
         let settings = Arc::clone(&partition.topic().policy().settings);
-        let is_excluded = partition.is_retired()
+        let is_excluded = is_round_cancelled(partition)
             || partition.directory().is_offline()
-            || state.is_uncleanable()
-            || !settings.cleanup_policy.compact;
+            || state.is_uncleanable();
         if is_excluded {
             return None;
         }
@@ -433,5 +432,5 @@ fn cleanable_limit(partition: &Partition) -> Offset {
     let offsets = partition.offsets();
     let stable = offsets.last_stable_offset.min(partition.synced_offset());
     let stable = offsets.view.tiered_end().map_or(stable, |tiered_end| tiered_end.min(stable));
-    partition.first_retained().map_or(stable, |held| held.min(stable))
+    partition.first_held().map_or(stable, |held| held.min(stable))
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use highwater_types::BrokerId;
 
+use super::adopted_targets::find_targets_in_doubt;
 use super::appends::Appends;
 use super::in_doubt::search;
 use super::messages::{
@@ -41,6 +42,7 @@ pub(crate) fn add_routes(routes: &mut Routes) {
     routes.add(release_holds);
     routes.add(describe_schedules);
     routes.add(find_pending_ids);
+    routes.add(find_targets_in_doubt);
 }
 
 pub(super) fn begin_firings(

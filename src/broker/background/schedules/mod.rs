@@ -8,10 +8,12 @@
 //! - `round`: the records that are fired together. `firing` is those of one target, and `appends`
 //!   writes them. `in_doubt` completes an interrupted round.
 //! - `leaders` sends `messages` to the leaders of the targets, which run `handlers`.
+//! - `adopted_targets` asks the schedulers whether they still need a log that has a new leader.
 //! - `progress`: what is pending, for the gateway.
 //! - `blocked`: the targets that cannot be written.
 //! - `clock`: the time by which records come due.
 
+mod adopted_targets;
 mod appends;
 mod blocked;
 mod clock;
