@@ -38,6 +38,7 @@ struct State {
     leases: HashSet<String>,
     /// A watch that began before this was raised never ends.
     watch_generation: u64,
+    watches: usize,
     /// The operation and the start of the key of the next transaction that is held.
     hold: Option<(&'static str, String)>,
     is_holding: bool,
@@ -94,6 +95,11 @@ impl FakeEtcd {
                 state.revoke(&lease);
             }
         });
+    }
+
+    /// The number of watches that have begun.
+    pub fn watches(&self) -> usize {
+        self.shared.state.lock().watches
     }
 
     pub fn get(&self, key: &str) -> Option<String> {
@@ -227,6 +233,7 @@ impl Shared {
                 let start: i64 =
                     text(&request["create_request"]["start_revision"]).parse().expect("a number");
                 let generation = state.watch_generation;
+                state.watches += 1;
                 self.changed.wait_while(&mut state, |state| {
                     (state.revision < start || state.watch_generation > generation)
                         && !state.is_closed

@@ -32,6 +32,8 @@ use super::view::View;
 /// otherwise keep polling it while others lead its partitions.
 const SILENT_LEASES_MAX: u32 = 2;
 const NO_SPACE_BACKOFF: Duration = Duration::from_secs(1);
+/// All brokers together react to changes of the keys at most once in this time, on average.
+const REACTION_INTERVAL: Duration = Duration::from_millis(2);
 const FENCED: &str = "another broker has fenced this one";
 
 /// The incarnation has ended.
@@ -236,6 +238,10 @@ impl Incarnation {
         let try_acquire = || async {
             match claim.try_acquire(&self.0.etcd).await {
                 Err(EtcdError::NoSpace) => Ok(Err(EtcdError::NoSpace)),
+                Ok(false) => {
+                    self.0.pace().await;
+                    Ok(Ok(false))
+                }
                 result => result.map(Ok),
             }
         };
@@ -339,6 +345,16 @@ impl Shared {
         async move {
             shared.unless_ended(confirmed.wait_for(|read| *read > started_before)).await.map(drop)
         }
+    }
+
+    /// Follows each reaction to a watch. In a failover every broker changes keys, and each change
+    /// wakes every broker, so the requests would otherwise grow with the square of their number.
+    async fn pace(&self) {
+        let brokers = u32::try_from(self.members.borrow().len()).unwrap_or(u32::MAX);
+        let shortest = REACTION_INTERVAL.saturating_mul(brokers);
+        // The lease is random, which keeps the brokers from trying the lock together.
+        let jitter = shortest / 100 * (self.member.lease.unsigned_abs() % 100) as u32;
+        self.etcd.clock.sleep(shortest + jitter).await;
     }
 
     /// Repeats a call until it succeeds, or etcd has been unavailable for too long.

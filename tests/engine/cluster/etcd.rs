@@ -1,6 +1,9 @@
 //! Ordinary operations of etcd do not stop a broker.
 
 use std::net::TcpListener;
+use std::time::{Duration, Instant};
+
+use serde_json::json;
 
 use super::{Cluster, empty_node};
 use crate::tiering::commands::run;
@@ -49,4 +52,28 @@ fn a_full_etcd_fails_only_the_changes_of_the_metadata() {
         cluster.etcd.backup().values().any(|value| value.contains("confirmedEnd"))
     });
     cluster.replace(&leader).assert_whole_from(0);
+}
+
+#[test]
+fn a_broker_of_a_large_cluster_reacts_to_changes_at_its_share_of_a_fixed_rate() {
+    let cluster = Cluster::new(&[]);
+    let leader = cluster.start();
+    for id in 101..200 {
+        let wal = format!("wal/{:016x}-{id:016x}", 1);
+        let member = json!({ "wal": wal, "lease": id, "peer": "" });
+        cluster.etcd.put(&format!("live/{id}"), &member.to_string());
+    }
+    let time_of = |reactions| {
+        let started = Instant::now();
+        let end = cluster.etcd.watches() + reactions;
+        leader.wait_until("it has reacted", || {
+            cluster.etcd.put("unknown", "");
+            cluster.etcd.watches() >= end
+        });
+        started.elapsed()
+    };
+    // Afterwards it knows of all brokers.
+    time_of(2);
+    // A hundred brokers share 500 reactions a second.
+    assert!(time_of(4) >= 3 * Duration::from_millis(200));
 }

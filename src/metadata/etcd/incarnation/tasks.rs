@@ -78,6 +78,7 @@ impl Shared {
                 self.members.send_replace(Arc::new(view.members));
             }
             revision = view.revision;
+            self.pace().await;
         }
     }
 
