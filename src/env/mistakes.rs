@@ -67,6 +67,10 @@ pub enum Mistake {
     // Commands.
     RecoverByName,
     ExportWithoutSecondRead,
+
+    // The ownership of a single node's store (decision 26).
+    KeepClaimAfterUpload,
+    MigrateWithoutClaim,
 }
 
 impl Mistake {

@@ -120,6 +120,16 @@ impl Node {
         Self { cluster: Some(Cluster::new(brokers)), ..self }
     }
 
+    /// Another machine with the same settings and its own clock.
+    pub fn twin_on(&self, disk: SimulatedDisk) -> Self {
+        Self {
+            disk,
+            clock: Arc::new(ManualClock::new(self.clock.wall())),
+            flags: self.flags.clone(),
+            ..Self::new(self.random.next_u64(), self.profile, None)
+        }
+    }
+
     pub fn is_cluster(&self) -> bool {
         self.cluster.is_some()
     }

@@ -7,8 +7,11 @@ use std::path::Path;
 use highwater::env::SeededRandom;
 use tempfile::TempDir;
 
+use crate::disk_image::DiskImage;
 use crate::ledger::TopicConfig;
+use crate::node::Shutdown;
 use crate::operations::Operation;
+use crate::support::fake_etcd::FakeEtcd;
 use crate::support::simulated_disk::below;
 use crate::trace;
 use crate::world::World;
@@ -55,4 +58,27 @@ pub fn wait(world: &World) {
     {
         trace::cover("waits after which a tiered log lacks its first local segment");
     }
+}
+
+/// The copy runs for longer than a claim lasts and than any deletion is delayed.
+pub fn start_copy(world: &mut World) {
+    let mut copy = world.node.twin_on(world.disk_copy.take().unwrap());
+    copy.start().expect("a copy serves what it has");
+    for _ in 0..2 {
+        copy.await_tiering();
+        copy.advance_clock(600_000);
+    }
+    copy.await_tiering();
+    copy.shut_down(Shutdown::Kill);
+}
+
+pub fn migrate_copy(world: &mut World) {
+    let image = DiskImage::export(&world.disk_copy.take().unwrap());
+    let etcd = FakeEtcd::start();
+    let store = world.node.store.as_ref().unwrap().path().display();
+    let store = format!("--set=highwater.store=file://{store}");
+    let etcd = format!("--set=highwater.etcd={}", etcd.url());
+    let outcome = image.run(&["cluster", "migrate", &store, &etcd], None);
+    let refusal = outcome.expect_err("an outdated copy was migrated");
+    assert!(refusal.contains("another copy of this log directory"), "{refusal}");
 }

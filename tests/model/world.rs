@@ -21,6 +21,7 @@ pub struct World {
     pub ledger: Ledger,
     /// The disk restored from the last backup, and the ledger at the time of that backup.
     pub backup: Option<(SimulatedDisk, Ledger)>,
+    pub disk_copy: Option<SimulatedDisk>,
     /// A time for `restore --at`, and the ledger at that time.
     pub restore_point: Option<(i64, Ledger)>,
     /// Data that the broker cannot rebuild was damaged, so it may report errors.
@@ -43,6 +44,7 @@ impl World {
             node,
             ledger,
             backup: None,
+            disk_copy: None,
             restore_point: None,
             damaged: false,
             unreported_damage: None,

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_config::StoreUrl;
-use highwater_env::{Env, FileSystem, LockError, OpenMode};
+use highwater_env::{Env, FileSystem, LockError, Mistake, OpenMode};
 use highwater_observe::warn;
 use highwater_types::TopicId;
 use parking_lot::Mutex;
@@ -137,7 +137,8 @@ impl Admitted {
     /// Fails if a copy of the directory has changed the store later. Changes nothing. Blocks.
     pub fn check_claim(&self) -> Result<(), String> {
         let listed = list_claims(&self.store).map_err(|error| error.to_string())?;
-        if listed.is_empty() || self.state.is_newest_in(&listed) {
+        let is_owner = listed.is_empty() || self.state.is_newest_in(&listed);
+        if is_owner || Mistake::MigrateWithoutClaim.is_planted() {
             return Ok(());
         }
         Err("another copy of this log directory has changed it later; stop that node, and use its \
@@ -213,7 +214,7 @@ impl Binding {
     pub(crate) fn confirm_now(&self) -> io::Result<()> {
         let started_before = self.renewals_started.load(Ordering::SeqCst);
         let mut claim = self.claim.lock();
-        if claim.last_renewal > started_before {
+        if claim.last_renewal > started_before || Mistake::KeepClaimAfterUpload.is_planted() {
             return Ok(());
         }
         let renewed = self.check_and_renew(&mut claim);

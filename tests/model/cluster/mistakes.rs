@@ -6,6 +6,7 @@ use highwater_env::Mistake::*;
 
 use super::races::Race;
 use crate::runner::Case;
+use crate::scenarios::copies;
 use crate::trace;
 
 /// Threads race, so no one seed is certain to find a mistake.
@@ -70,20 +71,29 @@ const RARE: &[(&str, &[Mistake])] = &[
     ("newcomer_without_the_marker", &[TakeStoreWithoutMarker]),
 ];
 
+/// Scenarios of a tiered node find these.
+const SCRIPTED: &[(Mistake, fn() -> Case)] =
+    &[(KeepClaimAfterUpload, copies::start), (MigrateWithoutClaim, copies::migrate)];
+
+/// The cases to try for one mistake, each with its seed.
+type Cases = Box<dyn Iterator<Item = (u64, Case)>>;
+
 /// Returns the names of those that no case has found. `only` is a part of the names to try.
 pub fn undetected(only: &str) -> Vec<String> {
-    let common = COMMON.iter().map(|mistake| (*mistake, None));
+    let common = COMMON.iter().map(|mistake| (*mistake, cases(SEEDS_MAX, Case::of_cluster)));
     let rare = RARE.iter().flat_map(|(race, mistakes)| {
-        mistakes.iter().map(|mistake| (*mistake, Some(Race::named(race))))
+        let case = move |seed| Case::of_races(seed, &[Race::named(race)]);
+        mistakes.iter().map(move |mistake| (*mistake, cases(SEEDS_OF_A_RACE_MAX, case)))
     });
+    let scripted = SCRIPTED.iter().map(|(mistake, case)| (*mistake, cases(1, move |_| case())));
     let mut undetected = Vec::new();
-    for (mistake, race) in rare.chain(common) {
+    for (mistake, mut cases) in scripted.chain(rare).chain(common) {
         let name = format!("{mistake:?}");
         if !only.split(',').any(|part| name.contains(part)) {
             continue;
         }
         Mistake::plant(Some(mistake));
-        match search(race) {
+        match cases.find_map(|(seed, case)| Some((seed, case.violation()?))) {
             Some((seed, violation)) => {
                 // A timeout does not show its cause, which may be another fault.
                 if violation.contains("timed out") {
@@ -98,9 +108,6 @@ pub fn undetected(only: &str) -> Vec<String> {
     undetected
 }
 
-fn search(race: Option<Race>) -> Option<(u64, String)> {
-    let seeds = if race.is_some() { SEEDS_OF_A_RACE_MAX } else { SEEDS_MAX };
-    let case =
-        |seed| race.map_or_else(|| Case::of_cluster(seed), |race| Case::of_races(seed, &[race]));
-    (0..seeds).find_map(|seed| Some((seed, case(seed).violation()?)))
+fn cases(seeds: u64, case: impl Fn(u64) -> Case + 'static) -> Cases {
+    Box::new((0..seeds).map(move |seed| (seed, case(seed))))
 }

@@ -63,6 +63,12 @@ pub enum Operation {
     Move(Target, Index),
     AwaitMoves,
     AwaitTiering,
+    /// Takes a snapshot of the running node's disk.
+    CopyDisk,
+    /// Runs a second node on that snapshot, with the same store.
+    StartCopy,
+    /// Runs `cluster migrate` on that snapshot, which must be outdated.
+    MigrateCopy,
     /// Changes an ACL, a SCRAM user or a delegation token.
     ChangeAccess(AccessChange),
     /// In milliseconds; triggers retention, compaction and checkpoints.
@@ -201,6 +207,9 @@ fn try_apply(world: &mut World, operation: Operation) -> Option<()> {
         Operation::Move(at, to) => topics::move_partition(world, at.resolve(world)?, to)?,
         Operation::AwaitMoves => (!world.may_fail()).then(|| world.node.await_moves())?,
         Operation::AwaitTiering => crate::tiering::wait(world),
+        Operation::CopyDisk => world.disk_copy = Some(world.node.disk.restarted()),
+        Operation::StartCopy => crate::tiering::start_copy(world),
+        Operation::MigrateCopy => crate::tiering::migrate_copy(world),
         Operation::ChangeAccess(change) => access::change(world, change)?,
         Operation::AdvanceClock(step_ms) => world.advance_clock(step_ms),
         Operation::Audit => oracles::audit(world),

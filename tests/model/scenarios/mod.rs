@@ -1,6 +1,7 @@
 //! Short sequences that once lost data or failed, reduced from failing seeds. Unlike a seed, they
 //! keep their meaning when the generator changes.
 
+pub mod copies;
 mod deliveries;
 mod durability;
 mod jobs;
@@ -47,6 +48,7 @@ pub fn all() -> Vec<Case> {
         .chain(durability::all())
         .chain(deliveries::all())
         .chain(jobs::all())
+        .chain(copies::all())
         .collect()
 }
 
