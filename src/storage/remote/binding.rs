@@ -27,7 +27,7 @@ use serde_json::json;
 
 use super::check;
 use super::marker::{FORMAT, MARKER, Marker, decode_object, text};
-use super::objects::StoreError;
+use super::objects::{Patience, StoreError};
 use super::store::Store;
 use super::wal::{self, Entry};
 use crate::mirrored_file::MirroredFile;
@@ -89,7 +89,8 @@ impl Admitted {
         let url = store.url().to_string();
         let in_use = known.as_ref().filter(|known| !known.claims.is_empty());
         let unreadable = |error| format!("{error}; check the endpoint and the credentials");
-        let marker = Marker::read(&store);
+        // Startup does not wait long for a store that the node can do without.
+        let marker = Marker::read_within(&store, Patience::SHORT);
         let lacks_marker = matches!(marker, Ok(None));
         let state = match (marker, in_use) {
             (Ok(Some(marker)), _) => Some(marker.admit(node, known)?),

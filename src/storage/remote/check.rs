@@ -83,7 +83,8 @@ impl Check<'_> {
 
     /// A 404 without the store's error code is an error too.
     fn expect_absent(&self) -> Result<(), StoreError> {
-        require(self.store.get_small(&self.small)?.is_none(), "the deleted object is still served")
+        let found = self.store.get_small(&self.small, self.store.patience.get())?;
+        require(found.is_none(), "the deleted object is still served")
     }
 
     fn expect_listed(&self, is_expected: bool) -> Result<(), StoreError> {

@@ -1,7 +1,6 @@
 //! S3, Google Cloud Storage, Azure Blob Storage and directories, through the `object_store` crate.
 
 use std::collections::BTreeSet;
-use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -25,6 +24,7 @@ use object_store::{
 
 use super::connector::Connector;
 use super::credentials::WithFallback;
+use super::directory::{in_directory, list_directory, remove_staged_files};
 use super::objects::{Listing, Objects, Patience, Request, StoreError, Upload};
 
 /// The crate's own retries resume downloads, and serve the first request. They end before those of
@@ -263,6 +263,11 @@ impl Objects for Client {
     }
 
     fn list(&self, folder: &str) -> Request<Listing> {
+        if let Some(root) = &self.directory {
+            let directory = root.join(folder);
+            let folder = folder.to_owned();
+            return Box::pin(in_directory(directory, move |path| list_directory(path, &folder)));
+        }
         let (store, path) = self.locate(folder);
         Box::pin(async move {
             let found = store.list_with_delimiter(Some(&path)).await?;
@@ -295,22 +300,9 @@ impl Objects for Client {
         let directory = self.directory.as_ref().map(|root| root.join(folder));
         Box::pin(async move {
             let Some(directory) = directory else { return Ok(()) };
-            let removed = env::spawn_blocking(move || remove_staged_files(&directory)).await;
-            match removed.map_err(|_| StoreError::Closed)? {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    Err(StoreError::Unavailable(error.to_string()))
-                }
-                _ => Ok(()),
-            }
+            in_directory(directory, remove_staged_files).await
         })
     }
-}
-
-/// `LocalFileSystem` writes an object as `NAME#NUMBER` first, and hides such files.
-fn remove_staged_files(directory: &std::path::Path) -> io::Result<()> {
-    let entries = Disk.list(directory)?;
-    let mut staged = entries.iter().filter(|entry| entry.name.contains('#'));
-    staged.try_for_each(|entry| Disk.remove_if_there(&directory.join(&entry.name)))
 }
 
 #[derive(Debug)]

@@ -1,6 +1,8 @@
 //! The object `cluster`, which says whose a store is: JSON with `format` (1), `clusterId`, a random
 //! `storeId`, and `etcd`, which is true for a cluster and false or missing for a single node.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 
 use super::objects::StoreError;
@@ -19,7 +21,14 @@ pub struct Marker {
 impl Marker {
     /// Blocks.
     pub fn read(store: &Store) -> Result<Option<Self>, StoreError> {
-        let Some(bytes) = store.get_small(MARKER)? else { return Ok(None) };
+        Self::read_within(store, store.patience.get())
+    }
+
+    pub(super) fn read_within(
+        store: &Store,
+        timeout: Duration,
+    ) -> Result<Option<Self>, StoreError> {
+        let Some(bytes) = store.get_small(MARKER, timeout)? else { return Ok(None) };
         let marker = decode_object(&bytes).and_then(|object| {
             Some(Self {
                 cluster_id: text(&object["clusterId"])?,

@@ -1,8 +1,8 @@
 //! An object store, as blocking code uses it (`docs/internals/decisions/26-tiered-storage.md`).
 //!
 //! - `objects` is the interface to a store, and `client` implements it with `object_store`.
-//!   `connector`, `retry` and `credentials` adapt that crate. `mounted` guards a store that is a
-//!   directory, and `overlay` adds objects in memory.
+//!   `connector`, `retry`, `credentials` and `directory` adapt that crate. `mounted` guards a store
+//!   that is a directory, and `overlay` adds objects in memory.
 //! - `store` runs its requests on a separate runtime, and `writer` uploads an object in parts.
 //! - `cache` keeps downloaded blocks on disk, and `object` reads an object through it.
 //! - `marker` and `binding` tie a store to one node, and `check` tests its behaviour.
@@ -20,6 +20,8 @@ mod client;
 mod connector;
 #[cfg(feature = "store")]
 mod credentials;
+#[cfg(feature = "store")]
+mod directory;
 mod marker;
 #[cfg(feature = "store")]
 mod mounted;

@@ -63,6 +63,12 @@ enum Fault {
     /// A proxy without a route responds like this, so it must not pass for a missing object.
     #[error("HTTP 404 without an error code of the store, as from a proxy: {0}")]
     ForeignNotFound(String),
+    /// The crate would take any other document for an empty listing.
+    #[error("a response that is no listing of the store, as from a proxy: {0}")]
+    ForeignListing(String),
+    /// S3 reports this with the status 400.
+    #[error("the store has timed out while it received the request")]
+    RequestTimeout,
     #[error("the response has stalled for {BODY_IDLE_MAX:?}")]
     Stalled,
 }
@@ -104,7 +110,9 @@ impl Retrying {
         let delay = HEDGE_AFTER + Duration::from_secs(upload_seconds as u64);
         // The repeated completion of an upload fails if the first one has succeeded.
         let counts = |outcome: &Outcome| match outcome {
-            Ok(response) if request.method() == "POST" => response.status().is_success(),
+            Ok(response) if matches!(request.method().as_str(), "POST" | "PUT") => {
+                response.status().is_success()
+            }
             _ => Verdict::of(outcome) == Verdict::Final,
         };
         let hedges = async {
@@ -141,12 +149,29 @@ impl Retrying {
                 Bytes::from("<Code>NoSuchKey</Code>").into(),
             ));
         }
-        if head.status == 404 && !String::from_utf8_lossy(&body).contains("<Code>") {
-            let quoted = String::from_utf8_lossy(&body[..body.len().min(QUOTED_BYTES_MAX)]);
-            let fault = Fault::ForeignNotFound(quoted.trim().to_owned());
-            return Err(HttpError::new(HttpErrorKind::Unknown, fault));
+        match Fault::in_response(request, head.status.as_u16(), &body) {
+            Some(fault) => Err(HttpError::new(HttpErrorKind::Unknown, fault)),
+            None => Ok(HttpResponse::from_parts(head, body.into())),
         }
-        Ok(HttpResponse::from_parts(head, body.into()))
+    }
+}
+
+impl Fault {
+    /// Finds a transient failure that has the status of a final response.
+    fn in_response(request: &HttpRequest, status: u16, body: &[u8]) -> Option<Self> {
+        let has = |text: &str| String::from_utf8_lossy(body).contains(text);
+        let quote =
+            || String::from_utf8_lossy(&body[..body.len().min(QUOTED_BYTES_MAX)]).trim().to_owned();
+        let mut parameters = request.uri().query().unwrap_or_default().split('&');
+        let is_listing = parameters.any(|pair| matches!(pair, "list-type=2" | "comp=list"));
+        match status {
+            200..300 if is_listing && !has("<ListBucketResult") && !has("<EnumerationResults") => {
+                Some(Self::ForeignListing(quote()))
+            }
+            400 if has("<Code>RequestTimeout</Code>") => Some(Self::RequestTimeout),
+            404 if !has("<Code>") => Some(Self::ForeignNotFound(quote())),
+            _ => None,
+        }
     }
 }
 

@@ -14,9 +14,8 @@ use highwater_observe::{StoreMetrics, StoreOperation};
 use super::objects::{Listing, Objects, Patience, Request, StoreError};
 
 const THREADS: usize = 2;
-/// The limits for an object that describes the store. Startup waits for one.
+/// The limit for an object that describes the store.
 const SMALL_BYTES_MAX: u64 = 4 << 10;
-const SMALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An object store. Its requests block, unless they are documented otherwise.
 #[derive(Debug)]
@@ -127,9 +126,13 @@ impl Store {
     }
 
     /// Returns `None` if the object does not exist.
-    pub(super) fn get_small(&self, name: &str) -> Result<Option<Bytes>, StoreError> {
+    pub(super) fn get_small(
+        &self,
+        name: &str,
+        timeout: Duration,
+    ) -> Result<Option<Bytes>, StoreError> {
         let request = self.objects.get(name, 0..SMALL_BYTES_MAX);
-        match self.start(StoreOperation::Get, self.within(SMALL_TIMEOUT, request)).wait() {
+        match self.start(StoreOperation::Get, self.within(timeout, request)).wait() {
             Err(StoreError::NotFound(_)) => Ok(None),
             result => result.map(Some),
         }

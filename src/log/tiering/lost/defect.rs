@@ -79,7 +79,7 @@ pub(super) fn defect(
     Ok(match size {
         _ if segment.len(ObjectPart::Log) == 0 => None,
         None if segment.id == UNKNOWN_SEGMENT => Some(Defect::Gap),
-        None => Some(Defect::Absent),
+        None => Some(confirm_absent(store, object)?),
         Some(size) if is_estimate(segment) => Some(Defect::Trailer(size)),
         Some(size) if size != len + TRAILER_LEN as u64 => Some(Defect::Size(size)),
         Some(size) => match is_intact(size) {
@@ -87,6 +87,15 @@ pub(super) fn defect(
             is_intact => (!is_intact?).then_some(Defect::Checksum(size)),
         },
     })
+}
+
+/// A listing that lacks an object does not prove its loss.
+fn confirm_absent(store: &Store, object: &str) -> Result<Defect, StoreError> {
+    match store.get(object, 0..1) {
+        Err(StoreError::NotFound(_)) => Ok(Defect::Absent),
+        Err(error) => Err(error),
+        Ok(_) => Err(StoreError::Unavailable(format!("{object} exists, but was not listed"))),
+    }
 }
 
 /// Returns `None` if the object, which has `size` bytes, has no valid trailer.

@@ -123,9 +123,12 @@ fn throttling_is_ridden_out_for_minutes_unless_the_caller_retries_itself() {
 
 #[test]
 fn a_failure_is_an_outage_only_once_the_settings_have_worked() {
-    for (failure, status) in
-        [(Reply::Refused, None), (NO_ROUTE, None), (Reply::Status(502, ""), Some(502))]
-    {
+    for (failure, status) in [
+        (Reply::Refused, None),
+        (NO_ROUTE, None),
+        (Reply::Status(400, "<Code>RequestTimeout</Code>"), None),
+        (Reply::Status(502, ""), Some(502)),
+    ] {
         let fixture = Fixture::new(&[failure, OK, failure, failure, OK]);
         assert_eq!(fixture.send(request("DELETE", 0)), (status, 0));
         assert_eq!(fixture.send(request("DELETE", 0)).0, Some(200));
@@ -139,5 +142,29 @@ fn an_error_of_the_store_itself_is_not_repeated() {
         let fixture = Fixture::new(&[OK, Reply::Status(status, "<Code>Some</Code>"), OK]);
         fixture.send(request("GET", 0));
         assert_eq!(fixture.send(request("GET", 0)), (Some(status), 0));
+    }
+}
+
+#[test]
+fn only_the_listing_of_a_store_passes_for_one() {
+    for (query, document) in [
+        ("delimiter=%2F&list-type=2", "<?xml?><ListBucketResult></ListBucketResult>"),
+        ("restype=container&comp=list", "<?xml?><EnumerationResults></EnumerationResults>"),
+    ] {
+        for (body, status) in [(document, Some(200)), ("<html>Sign in</html>", None), ("", None)] {
+            let mut listing = request("GET", 0);
+            *listing.uri_mut() = format!("/bucket?{query}").parse().unwrap();
+            assert_eq!(Fixture::new(&[Reply::Status(200, body)]).send(listing), (status, 0));
+        }
+    }
+}
+
+/// S3 completes an upload with a POST, and Azure with a PUT.
+#[test]
+fn the_refusal_of_a_repeated_completion_does_not_count() {
+    let refusal = Reply::Status(400, "<Code>InvalidBlockList</Code>");
+    for method in ["POST", "PUT"] {
+        let fixture = Fixture::new(&[Reply::Silent, refusal, OK]);
+        assert_eq!(fixture.send(request(method, 0)), (Some(200), 4));
     }
 }
