@@ -224,6 +224,24 @@ fn the_end_of_a_log_is_recorded_without_a_clean_stop() {
 }
 
 #[test]
+fn a_later_object_proves_the_loss_of_one_beyond_the_recorded_end() {
+    let (cluster, _) = stopped_cluster();
+    let mut keys = cluster.etcd.backup();
+    for value in keys.values_mut() {
+        let mut json: serde_json::Value = serde_json::from_str(value).unwrap();
+        json.get_mut("confirmedEnd").into_iter().for_each(|end| *end = 0.into());
+        *value = json.to_string();
+    }
+    cluster.etcd.restore(&keys);
+    let log = cluster.log_objects();
+    fs::remove_file(&log[log.len() - 3]).unwrap();
+    let report = cluster.run(&["repair"]).unwrap();
+    assert!(report.contains("t-0: offsets 9 to 9 are lost"), "{report}");
+    let image = cluster.start().broker().metadata.image();
+    assert_eq!(image.topic("t").unwrap().partitions[0].leader.get(), -1);
+}
+
+#[test]
 fn incomplete_settings_name_what_is_missing() {
     let store = ("highwater.store", "file:///store");
     let etcd = ("highwater.etcd", "http://127.0.0.1:2379");

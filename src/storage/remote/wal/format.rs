@@ -6,7 +6,7 @@
 //! log      topic id uuid · partition i32
 //!
 //! 0 end                nothing
-//! 1 header             number of the next log object u64 · name of this object
+//! 1 header             a number u64 · name of this object
 //! 2 identity           meta.properties
 //! 3 metadata snapshot  end offset i64 · leader epoch i32 · a KRaft snapshot
 //! 4 metadata           first offset i64 · end offset i64 · batches of the metadata log
@@ -16,9 +16,14 @@
 //! 6 batches            log · first offset i64 · end offset i64 · log start offset i64 · batches
 //! ```
 //!
-//! A summary has the kinds 5 and 6, and a log object has 6. An entry of the metadata log has 4, 3
-//! or both, and the number in its header is the random part of the previous entry's name. With
-//! version 1 of the state in etcd, a summary also has 3 and perhaps 2, and a log object 4.
+//! | object | kinds | the number in its header |
+//! |---|---|---|
+//! | summary | 5 and 6 | the log object with which a replay continues |
+//! | log object | 6 | how many objects were confirmed before its upload |
+//! | entry of the metadata log | 4, 3 or both | the random part of the previous entry's name |
+//!
+//! With version 1 of the state in etcd, a summary also has 3 and perhaps 2, and a log object 4.
+//! Earlier releases ignore the number in a log object, and write that of the next object there.
 
 use std::io::{self, Read};
 use std::ops::Range;
@@ -101,12 +106,12 @@ impl LogState<'_> {
     }
 }
 
-/// Starts the object `name`, after which a replay continues with the log object `next`.
-pub(super) fn begin(name: &str, next: u64, out: &mut Vec<u8>) {
+/// Starts the object `name`. The meaning of `number` depends on its kind.
+pub(super) fn begin(name: &str, number: u64, out: &mut Vec<u8>) {
     out.extend(MAGIC);
     out.extend(VERSION.to_be_bytes());
     frame(HEADER, out, |out| {
-        out.extend(next.to_be_bytes());
+        out.extend(number.to_be_bytes());
         out.extend(name.as_bytes());
     });
 }
@@ -176,28 +181,28 @@ fn put_offsets(out: &mut Vec<u8>, offsets: &[Offset]) {
     out.extend(offsets.iter().flat_map(|offset| offset.get().to_be_bytes()));
 }
 
-/// Reads the object `name`, and returns the number of the next log object unless the header is
-/// damaged. It continues after a section with a wrong checksum, if that is otherwise well formed.
-/// It does not search for a later section, because a record's value may look like one.
+/// Reads the object `name`, and returns the number in its header unless that is damaged. It
+/// continues after a section with a wrong checksum, if that is otherwise well formed. It does not
+/// search for a later section, because a record's value may look like one.
 pub(super) fn decode(
     name: &str,
     source: &mut dyn Read,
     visit: Visit<'_>,
 ) -> io::Result<Option<u64>> {
-    let mut decoder = Decoder { name, source, buffer: Vec::new(), next: None };
+    let mut decoder = Decoder { name, source, buffer: Vec::new(), number: None };
     match decoder.read_object(visit) {
         Ok(()) => {}
         Err(Stop::Damaged(reason)) => visit(Err(damaged(name, reason)))?,
         Err(Stop::Failed(error)) => return Err(error),
     }
-    Ok(decoder.next)
+    Ok(decoder.number)
 }
 
 struct Decoder<'a> {
     name: &'a str,
     source: &'a mut dyn Read,
     buffer: Vec<u8>,
-    next: Option<u64>,
+    number: Option<u64>,
 }
 
 /// Why the rest of an object is not read.
@@ -215,7 +220,7 @@ struct Frame<'a> {
 impl Decoder<'_> {
     fn read_object(&mut self, visit: Visit<'_>) -> Result<(), Stop> {
         let name = self.name;
-        self.next = Some(self.read_header()?);
+        self.number = Some(self.read_header()?);
         loop {
             let Frame { kind, body, is_intact } = self.read_frame()?;
             let found = match parse(kind, &mut Reader::new(body, false)).ok().flatten() {
@@ -240,8 +245,8 @@ impl Decoder<'_> {
         let Frame { kind, body, is_intact } = self.read_frame()?;
         match body.split_first_chunk() {
             _ if !is_intact => Err(Stop::Damaged(WRONG_CHECKSUM)),
-            Some((next, own)) if kind == HEADER && own == name.as_bytes() => {
-                Ok(u64::from_be_bytes(*next))
+            Some((number, own)) if kind == HEADER && own == name.as_bytes() => {
+                Ok(u64::from_be_bytes(*number))
             }
             _ => Err(Stop::Damaged("it was written under another name")),
         }

@@ -1,5 +1,6 @@
 //! Reads a summary and the log objects that follow it, up to the first that does not exist. That is
-//! the end only if nothing contradicts it: neither the listing, nor the end that etcd has recorded.
+//! the end only if nothing contradicts it: neither the listing, nor the end that etcd or a later
+//! object has recorded.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io::{self, Read};
@@ -73,7 +74,7 @@ impl ListedLog<'_> {
                 return Err(StoreError::Unavailable(text).into());
             }
             let mut later = self.listed.range(missing..);
-            let Some(reason) = self.why_not_the_end(missing) else {
+            let Some(reason) = self.why_not_the_end(missing)? else {
                 if let later_objects @ 1.. = later.count() {
                     warn!(
                         object = name,
@@ -106,12 +107,22 @@ impl ListedLog<'_> {
         }
     }
 
-    fn why_not_the_end(&self, missing: u64) -> Option<&'static str> {
+    fn why_not_the_end(&self, missing: u64) -> io::Result<Option<&'static str>> {
+        const ACKNOWLEDGED: &str = "it is lost, and its records were acknowledged";
         if missing < self.confirmed_end {
-            return Some("it is lost, and its records were acknowledged");
+            return Ok(Some(ACKNOWLEDGED));
         }
-        let has_later = self.listed.last() >= Some(&missing.saturating_add(IN_FLIGHT_MAX));
-        has_later.then_some("it is lost, and later ones exist")
+        if self.listed.last() >= Some(&missing.saturating_add(IN_FLIGHT_MAX)) {
+            return Ok(Some("it is lost, and later ones exist"));
+        }
+        for later in self.listed.range(missing..).rev() {
+            let header = read_object(self.store, self.wal.object(*later), &mut |_| Ok(()))?;
+            // A larger number is from a release that does not record the end there.
+            if let Some(confirmed_end) = header.filter(|end| end <= later) {
+                return Ok((missing < confirmed_end).then_some(ACKNOWLEDGED));
+            }
+        }
+        Ok(None)
     }
 }
 

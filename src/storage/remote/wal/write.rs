@@ -27,7 +27,7 @@ impl LogObject {
     pub fn new(wal: WalId, number: u64, memory: BytePermit) -> Self {
         let name = wal.object(number);
         let mut bytes = Vec::new();
-        format::begin(&name, number + 1, &mut bytes);
+        format::begin(&name, 0, &mut bytes);
         Self { name, header_len: bytes.len(), bytes, memory }
     }
 
@@ -39,6 +39,13 @@ impl LogObject {
     /// The size of the sections that were added.
     pub fn content_bytes(&self) -> usize {
         self.bytes.len() - self.header_len
+    }
+
+    /// Makes this object prove that the objects below `end` have existed.
+    pub fn set_confirmed_end(&mut self, end: u64) {
+        let mut header = Vec::with_capacity(self.header_len);
+        format::begin(&self.name, end, &mut header);
+        self.bytes[..self.header_len].copy_from_slice(&header);
     }
 
     /// Starts the upload, and repeats it until it succeeds or `stop` is requested. A request that
