@@ -8,6 +8,7 @@ use std::sync::Arc;
 use highwater_config::ETCD;
 use highwater_env::{Env, FileLock, OpenMode, spawn_thread};
 use highwater_observe::warn;
+use highwater_storage::checksum::crc32c;
 use highwater_storage::{DirectoryName, LOCK_FILE, MetaProperties, OpenDirectoryError};
 use highwater_types::BrokerId;
 
@@ -15,6 +16,8 @@ use highwater_types::BrokerId;
 const SUBDIRECTORY: &str = "highwater-cache";
 /// Each holds one big-endian `i64`.
 const LEASE_FILE: &str = "highwater-lease";
+/// A hash of the boot id and of the inode of the directory in which the lease was recorded.
+const LEASE_ORIGIN_FILE: &str = "highwater-lease-origin";
 const NODE_FILE: &str = "highwater-node-id";
 
 /// A locked directory. Its methods block.
@@ -73,10 +76,16 @@ impl CacheDirectory {
         }
     }
 
-    /// Records `lease`, and returns the one before it. The lock proves that its holder has ended.
+    /// Records `lease`, and returns the one before it. The lock proves that its holder has ended,
+    /// unless this directory is a copy of that one's.
     pub(super) fn replace_lease(&self, lease: i64) -> Result<Option<i64>, OpenDirectoryError> {
-        let previous = self.read_number(LEASE_FILE)?;
-        self.write_number(LEASE_FILE, lease).map(|()| previous)
+        let files = &self.env.files;
+        let origin = format!("{:?} {:?}", files.boot_id(), files.file_id(&self.path));
+        let origin = i64::from(crc32c(origin.as_bytes()));
+        let is_original = self.read_number(LEASE_ORIGIN_FILE)? == Some(origin);
+        let previous = self.read_number(LEASE_FILE)?.filter(|_| is_original);
+        self.write_number(LEASE_FILE, lease)?;
+        self.write_number(LEASE_ORIGIN_FILE, origin).map(|()| previous)
     }
 
     /// The node id that the previous incarnation had.

@@ -3,7 +3,7 @@
 use std::fs::{self, OpenOptions};
 use std::io;
 use std::os::fd::BorrowedFd;
-use std::os::unix::fs::{FileExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -122,6 +122,10 @@ impl FileSystem for Disk {
             Err(e) if matches!(e.kind(), InvalidInput | NotFound) => Ok(None),
             Err(e) => Err(e),
         }
+    }
+
+    fn file_id(&self, path: &Path) -> Option<(u64, u64)> {
+        fs::metadata(path).ok().map(|meta| (meta.dev(), meta.ino()))
     }
 
     fn boot_id(&self) -> Option<String> {

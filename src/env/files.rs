@@ -140,6 +140,13 @@ pub trait FileSystem: Send + Sync + Debug {
         None
     }
 
+    /// The device and the inode of `path`, which tell it from a copy; `None` where unknown.
+    #[doc(hidden)]
+    fn file_id(&self, path: &Path) -> Option<(u64, u64)> {
+        let _ = path;
+        None
+    }
+
     /// Reads a whole file; `None` if it does not exist.
     fn read(&self, path: &Path) -> io::Result<Option<Vec<u8>>> {
         match self.open(path, OpenMode::ReadOnly) {

@@ -109,6 +109,10 @@ impl FileSystem for Unsynced {
         self.inner.space(path)
     }
 
+    fn file_id(&self, path: &Path) -> Option<(u64, u64)> {
+        self.inner.file_id(path)
+    }
+
     fn boot_id(&self) -> Option<String> {
         match self.purpose {
             Purpose::Cache => None,

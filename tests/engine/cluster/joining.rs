@@ -1,10 +1,10 @@
-//! A broker that is stopped before it has joined.
+//! The node id of a broker that is joining.
 
 use std::process::{Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::Cluster;
+use super::{Cluster, empty_node};
 use crate::support::process::BINARY;
 
 #[test]
@@ -29,4 +29,18 @@ fn sigterm_gives_the_node_id_up_at_once() {
     assert!(had_node_id);
     assert_eq!(cluster.etcd.get("live/7"), None);
     cluster.etcd.release();
+}
+
+#[test]
+fn a_copy_of_a_running_brokers_directory_does_not_take_its_place() {
+    let cluster = Cluster::new(&[]);
+    let mut original = cluster.start();
+    original.create(&[]);
+    let member = cluster.etcd.get("live/1").unwrap();
+    let mut copy = empty_node();
+    let copied = Command::new("cp").arg("-a").arg(original.data()).arg(copy.data()).status();
+    assert!(copied.unwrap().success());
+    cluster.try_start(&mut copy).unwrap();
+    assert_eq!(copy.broker().settings.node_id.get(), 2);
+    assert_eq!(cluster.etcd.get("live/1"), Some(member));
 }
