@@ -203,8 +203,9 @@ impl Services {
         match error.downcast() {
             Ok(error) => self.store_error(error),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => self.refusal(format!(
-                "{error}. If this store is a copy, set {STORE} to the original; otherwise see \
-                     docs/operations/cluster-runbook.md. Nothing was deleted"
+                "{error}. If this store is a copy, set {STORE} to the original. If a broker has run \
+                 on a copy, or the object is lost, see docs/operations/cluster-runbook.md. Nothing \
+                 was deleted"
             )),
             Err(error) => self.refusal(format!("cannot read the cluster's data: {error}")),
         }

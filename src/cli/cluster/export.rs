@@ -71,7 +71,12 @@ pub(super) fn run(
             )));
         }
         restored.losses.iter().try_for_each(|loss| writeln!(out, "{loss}"))?;
-        download(env, settings, &services, &restored)
+        download(env, settings, &services, &restored).map_err(|error| match check {
+            SegmentCheck::Size => failed(format_args!(
+                "{error}. If a segment is damaged, --skip-damaged exports the rest"
+            )),
+            SegmentCheck::Checksum => error,
+        })
     });
     if let Err(error) = downloaded {
         // The cause matters more than a failure to clean up.

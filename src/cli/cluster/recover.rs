@@ -4,7 +4,7 @@
 use std::io::Write;
 
 use highwater_app::cluster::{Network, Services};
-use highwater_config::BrokerSettings;
+use highwater_config::{BrokerSettings, ETCD};
 use highwater_env::Mistake;
 use highwater_log::tiering::SegmentCheck;
 use highwater_metadata::etcd::{ClusterState, MetadataRoot};
@@ -33,7 +33,8 @@ pub(super) fn run(
         )));
     }
     let mut state = ClusterState::unconverted(marker, None);
-    if let Some(head) = newest_entry(&services, entries)? {
+    let committed = view.state.as_ref().and_then(|state| state.value.head());
+    if let Some(head) = newest_entry(&services, entries, committed)? {
         state.metadata = MetadataRoot::Entry(head);
     }
     // Everything is read, so that a store that cannot be used changes nothing.
@@ -44,7 +45,10 @@ pub(super) fn run(
     for wal in view.wals.keys() {
         services.etcd.close_blocking(*wal).map_err(|error| failed(services.etcd_error(error)))?;
     }
-    let state = services.replace_state(view.state.as_ref(), state).map_err(failed)?.value;
+    let replaced = services.replace_state(view.state.as_ref(), state);
+    let unfinished =
+        |error| failed(format_args!("{error}. Stop all brokers, and repeat the command"));
+    let state = replaced.map_err(unfinished)?.value;
     for node in view.members.keys() {
         writeln!(out, "Broker {node} was still registered. If it is running, it is fenced.")?;
     }
@@ -63,8 +67,20 @@ pub(super) fn run(
 fn newest_entry(
     services: &Services,
     mut entries: Vec<EntryId>,
+    committed: Option<EntryId>,
 ) -> Result<Option<EntryId>, CommandError> {
     entries.retain(|entry| entry.sequence > 1);
+    if let Some(committed) = committed.filter(|entry| entry.sequence > 1) {
+        entries.retain(|entry| entry.sequence > committed.sequence || *entry == committed);
+        if entries.is_empty() {
+            return Err(failed(services.refusal(format!(
+                "it lacks {committed}, the newest change of the metadata that etcd names. Restore \
+                 that object, or use the original of this store. To give up the missing changes, \
+                 with the records of the topics that they have created, recover into an empty \
+                 {ETCD}.prefix. Nothing was changed"
+            ))));
+        }
+    }
     match entries[..] {
         [.., _] if Mistake::RecoverByName.is_planted() => Ok(entries.pop()),
         [.., other, newest] if other.sequence == newest.sequence => Err(failed(services.refusal(format!(

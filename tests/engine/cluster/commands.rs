@@ -8,7 +8,7 @@ use super::{Cluster, SHORT_LOG, empty_node};
 use crate::support::contents::snapshot_directory;
 use crate::tiering::client::TIERED;
 use crate::tiering::commands::{run, word};
-use crate::tiering::node::Node;
+use crate::tiering::node::{Node, name_of};
 use crate::tiering::reads::assert_committed_records;
 
 impl Cluster {
@@ -174,4 +174,23 @@ fn recovery_names_the_brokers_that_it_fences() {
     let _running = cluster.start();
     let report = cluster.run(&["recover", "--brokers-are-stopped"]).unwrap();
     assert!(report.contains("Broker 1 was still registered."), "{report}");
+}
+
+#[test]
+fn recovery_does_not_roll_back_a_change_that_etcd_names() {
+    let cluster = Cluster::new(&[]);
+    let mut leader = cluster.start();
+    leader.create(&[]);
+    leader.produce(3);
+    leader.stop();
+    let newest = cluster.objects("meta/").pop().unwrap();
+    let aside = cluster.root.path().join("aside");
+    fs::rename(&newest, &aside).unwrap();
+    let keys = cluster.etcd.backup();
+    let refusal = cluster.run(&["recover", "--brokers-are-stopped"]).unwrap_err();
+    assert!(refusal.contains(name_of(&newest)), "{refusal}");
+    assert_eq!(cluster.etcd.backup(), keys);
+    fs::rename(&aside, &newest).unwrap();
+    cluster.run(&["recover", "--brokers-are-stopped"]).unwrap();
+    cluster.replace(&leader).assert_whole_from(0);
 }
