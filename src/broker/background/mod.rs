@@ -155,6 +155,13 @@ impl Background {
                 self.apply_topics(&topics);
             }
         }
+        // The leaders of a deleted topic may stop before they have swept its segments.
+        let is_deleted = |id| new.topic_by_id(id).is_none();
+        if !Arc::ptr_eq(&old.topics, &new.topics)
+            && old.topics_by_id.keys().copied().any(is_deleted)
+        {
+            self.schedule_sweep();
+        }
     }
 
     /// Waits until the tiering threads have nothing queued. Blocks.
@@ -212,8 +219,12 @@ impl Background {
         let (Some(tiering), image) = (&self.tiering, self.metadata.image()) else { return };
         tiering.add(Task::OpenLogs);
         if topics.iter().any(|topic| image.topic_by_id(topic.id).is_none()) {
-            let delay_ms = self.dynamic_config.get().topic_defaults.file_delete_delay_ms;
-            self.scheduler.schedule(delay_ms, Job::SweepStore);
+            self.schedule_sweep();
         }
+    }
+
+    fn schedule_sweep(&self) {
+        let delay_ms = self.dynamic_config.get().topic_defaults.file_delete_delay_ms;
+        self.scheduler.schedule(delay_ms, Job::SweepStore);
     }
 }

@@ -90,6 +90,8 @@ struct Uploads {
     in_progress: HashSet<u64>,
     /// The next sweep; `None` if the folder may have orphans now.
     sweep_at: Option<Timestamp>,
+    /// Unlike the daily sweeps, this one gets a pass of its own.
+    postponed_sweep: Option<Timestamp>,
 }
 
 /// A snapshot of a log that has a tier manifest.

@@ -21,7 +21,7 @@ const RETRY_MS: i64 = 1_000;
 
 impl Tier {
     /// Deletes the objects that have left the manifest and, when it is due, any orphans in the
-    /// log's folder. Returns when to call it again, if objects are left. Blocks.
+    /// log's folder. Returns when to call it again, if objects may be left. Blocks.
     pub fn delete_unused(
         &self,
         owner: &impl LogOwner,
@@ -43,19 +43,23 @@ impl Tier {
             self.replaced.lock().retain(|replaced| !ids.contains(&replaced.entry.id));
         }
         let is_swept = self.sweep_if_due(owner, storage, now)?;
+        let postponed = self.uploads.lock().postponed_sweep.filter(|time| *time > now);
         let next = self
             .replaced
             .lock()
             .iter()
             .map(|replaced| replaced.due)
             .chain((!is_swept).then_some(now))
+            .chain(postponed)
             .min();
         Ok(next.map(|next| next.max(Timestamp::new(now.get().saturating_add(RETRY_MS)))))
     }
 
-    /// No pass looks for orphans before `time`, unless an upload fails.
+    /// No pass looks for orphans before `time`, unless an upload fails. One is due then.
     pub fn postpone_sweep(&self, time: Timestamp) {
-        self.uploads.lock().sweep_at = Some(time);
+        let mut uploads = self.uploads.lock();
+        uploads.sweep_at = Some(time);
+        uploads.postponed_sweep = Some(time);
     }
 
     /// Leaves the replaced objects to the next sweep, without a delay. For a log without readers.

@@ -8,13 +8,21 @@ use highwater::log::builder::BatchTemplate;
 use kafka_protocol::messages::DeleteTopicsRequest;
 use tempfile::TempDir;
 
-use super::{Cluster, SHORT_LOG};
+use super::failover::delete_records;
+use super::repair::copies_of_segment;
+use super::{Cluster, SHORT_LOG, files_below};
+use crate::support::cluster::TestCluster;
 use crate::support::group_requests::text;
 use crate::support::scheduling::Message;
 use crate::support::simulated_disk::SimulatedDisk;
 use crate::tiering::node::{HOUR_MS, Node};
 
 const MIB: usize = 1 << 20;
+const RECORD: &str = "to be erased";
+
+fn has_record(path: &PathBuf) -> bool {
+    fs::read(path).is_ok_and(|bytes| String::from_utf8_lossy(&bytes).contains(RECORD))
+}
 
 #[test]
 fn a_nearly_full_disk_is_emptied_long_before_a_summary_is_due() {
@@ -53,15 +61,11 @@ fn what_a_summary_replaces_stays_for_the_delete_delay() {
 
 #[test]
 fn deleted_records_leave_the_store_of_a_quiet_cluster() {
-    const RECORD: &str = "to be erased";
     for is_topic_deleted in [true, false] {
         let cluster = Cluster::new(&[]);
         let mut leader = cluster.start();
         leader.create(&[("retention.ms", "3600000")]);
         leader.send(Message::new(RECORD), BatchTemplate::default());
-        let has_record = |path: &PathBuf| {
-            fs::read(path).is_ok_and(|bytes| String::from_utf8_lossy(&bytes).contains(RECORD))
-        };
         assert!(cluster.objects("").iter().any(has_record));
         if is_topic_deleted {
             let request = DeleteTopicsRequest::default().with_topic_names(vec![text("t").into()]);
@@ -71,6 +75,52 @@ fn deleted_records_leave_the_store_of_a_quiet_cluster() {
         }
         leader.wait_until("the record is gone", || !cluster.objects("").iter().any(has_record));
     }
+}
+
+#[test]
+fn the_next_leader_deletes_the_segments_that_its_predecessor_has_left() {
+    let delay = ("log.segment.delete.delay.ms", "60000");
+    let no_retention = ("log.retention.check.interval.ms", "86400000");
+    let no_first_retention = ("log.initial.task.delay.ms", "86400000");
+    let cluster = Cluster::new(&[SHORT_LOG, delay, no_retention, no_first_retention]);
+    let mut leader = cluster.start();
+    leader.create(&[]);
+    leader.produce(18);
+    leader.settle();
+    let [first] = &copies_of_segment(&cluster, 0)[..] else { panic!("one leader has uploaded it") };
+    assert_eq!(delete_records(&leader, 8).unwrap(), 0);
+    let successor = cluster.replace_after_uploads(leader);
+    assert!(first.exists());
+    successor.wait_until("the segment is gone", || {
+        successor.settle_after(1_000);
+        !first.exists()
+    });
+}
+
+#[test]
+fn a_deleted_topic_leaves_the_store_although_its_leader_stops() {
+    let mut cluster = TestCluster::start(2, &[SHORT_LOG, ("log.segment.delete.delay.ms", "2000")]);
+    cluster.create_topic("t", &[2], &[]);
+    let segments = cluster.store().join(format!("log/{}", cluster.image().topic("t").unwrap().id));
+    cluster.produce("t", 0, &[Message::new("x".repeat(5_000))]);
+    cluster.wait_until("a segment is uploaded", || segments.exists());
+    let request = DeleteTopicsRequest::default().with_topic_names(vec![text("t").into()]);
+    assert_eq!(cluster.connect(2).call(5, &request).unwrap().responses[0].error_code, 0);
+    cluster.stop(2);
+    cluster.wait_until("the segments are gone", || !segments.exists());
+}
+
+#[test]
+fn a_topic_that_is_deleted_during_its_adoption_leaves_the_store() {
+    let mut cluster = TestCluster::start(3, &[("log.segment.delete.delay.ms", "0")]);
+    cluster.create_topic("t", &[2], &[]);
+    cluster.produce("t", 0, &[Message::new(RECORD)]);
+    cluster.hold_adoption("t", 0, 3);
+    let request = DeleteTopicsRequest::default().with_topic_names(vec![text("t").into()]);
+    assert_eq!(cluster.connect(1).call(5, &request).unwrap().responses[0].error_code, 0);
+    cluster.etcd.release();
+    let is_stored = || files_below(cluster.store()).iter().any(has_record);
+    cluster.wait_until("the record is gone", || !is_stored());
 }
 
 #[test]
