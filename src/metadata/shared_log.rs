@@ -3,7 +3,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use highwater_env::Env;
@@ -13,7 +13,7 @@ use highwater_types::Timestamp;
 use parking_lot::Mutex;
 
 use super::apply::Replay;
-use super::etcd::{Deposed, EtcdError, Incarnation};
+use super::etcd::{Deposed, EtcdError, Incarnation, Urgency};
 use super::image::Image;
 use super::journal::{BatchWriter, encode_snapshot, replay_snapshot};
 
@@ -33,6 +33,8 @@ pub struct SharedLog {
     env: Env,
     /// The threads of this broker that hold the lock in etcd.
     lock_holders: Mutex<usize>,
+    /// The threads that are in [`Self::urgently`]. They may be waiting behind any other.
+    urgent_waiters: AtomicUsize,
     /// The head when the lock was taken, or the last entry that this broker has appended since. An
     /// error if etcd has refused the lock.
     locked_head: Mutex<Result<EntryId, EtcdError>>,
@@ -59,6 +61,7 @@ impl SharedLog {
             store,
             env: env.clone(),
             lock_holders: Mutex::default(),
+            urgent_waiters: AtomicUsize::new(0),
             locked_head: Mutex::new(Ok(EntryId::default())),
             deletable_below: AtomicU64::new(0),
             exclusive: Mutex::default(),
@@ -120,11 +123,23 @@ impl SharedLog {
     pub(super) fn lock(&self) -> SharedLock<'_> {
         let mut holders = self.lock_holders.lock();
         if *holders == 0 {
-            let locked = self.incarnation.lock().unwrap_or(Ok(()));
+            let urgency = || match self.urgent_waiters.load(Ordering::Relaxed) {
+                0 => Urgency::Ordinary,
+                _ => Urgency::Urgent,
+            };
+            let locked = self.incarnation.lock(urgency).unwrap_or(Ok(()));
             *self.locked_head.lock() = locked.map(|()| self.incarnation.head());
         }
         *holders += 1;
         SharedLock(self)
+    }
+
+    /// Runs `lock`, during which this broker has little patience with another that holds the lock.
+    pub(super) fn urgently<T>(&self, lock: impl FnOnce() -> T) -> T {
+        self.urgent_waiters.fetch_add(1, Ordering::Relaxed);
+        let locked = lock();
+        self.urgent_waiters.fetch_sub(1, Ordering::Relaxed);
+        locked
     }
 
     /// Fails if the image has a change that another broker made while this one believed that it had

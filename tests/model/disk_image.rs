@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use clap::Parser;
-use highwater::cli::Arguments;
+use highwater::cli::CommandLine;
 use highwater::env::{EntryKind, FileSystem, OpenMode};
+use highwater_app::cluster::Network;
 use tempfile::TempDir;
 
 use crate::node::LOG_DIRS;
@@ -47,9 +47,9 @@ impl DiskImage {
         let directories = LOG_DIRS.map(|path| self.path(path).display().to_string());
         let directories = directories.iter().flat_map(|path| flag.into_iter().chain([&**path]));
         let line = ["highwater"].iter().chain(words).copied().chain(directories);
-        let command = Arguments::try_parse_from(line).unwrap().command.unwrap();
+        let command = CommandLine::try_parse_from(&Vec::from_iter(line)).unwrap().command.unwrap();
         let mut output = Vec::new();
-        let outcome = highwater::cli::run(command, &mut output);
+        let outcome = command.run_in_network(&Network::default(), &mut output);
         let output = String::from_utf8(output).unwrap();
         trace::detail(format_args!("highwater {words:?}: {outcome:?}\n{}", output.trim_end()));
         outcome.map(|()| output).map_err(|error| error.to_string())

@@ -235,6 +235,7 @@ impl Starting {
         CacheDirectory::check(env, path)?;
         let services = Services::connect(settings, &self.network)?;
         services.store.report_outages_early();
+        services.etcd.report_outages_early();
         let found = services.inspect()?.state;
         match (&found, &settings.cluster_id) {
             (None, _) => services.check_store(env.random.as_ref())?,

@@ -6,7 +6,7 @@ use highwater_env::Elapsed;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PeerError {
     /// The request was not sent. Retriable.
-    #[error("the broker is not running")]
+    #[error("there is no connection to the broker")]
     NotLive,
     /// The connection failed, or one of the two brokers has left the cluster. Retriable.
     #[error("the broker is unreachable")]

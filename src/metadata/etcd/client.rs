@@ -4,7 +4,7 @@
 //! each other member once, which is safe because every call may be repeated.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -18,6 +18,8 @@ use super::http::{Http, Reply};
 
 /// The pause before a failed call is repeated.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+/// How long a command waits out an outage, as it does one of the store.
+const PATIENCE: Duration = Duration::from_secs(180);
 /// Limits what an error quotes of a response.
 const MESSAGE_CHARS_MAX: usize = 300;
 
@@ -65,6 +67,9 @@ pub struct Etcd {
     /// Counts the members that were found unavailable, and so selects the endpoint.
     failures: AtomicUsize,
     login: Mutex<Option<Login>>,
+    /// Until a call has succeeded, a failure may mean that the settings are wrong.
+    has_worked: AtomicBool,
+    reports_outages_early: AtomicBool,
 }
 
 /// The value of a key at a revision.
@@ -87,12 +92,42 @@ impl Etcd {
             http,
             failures: AtomicUsize::new(0),
             login: Mutex::default(),
+            has_worked: AtomicBool::new(false),
+            reports_outages_early: AtomicBool::new(false),
         }))
     }
 
     /// The endpoints and the prefix, for messages.
     pub fn location(&self) -> String {
         format!("{} ({}/)", self.settings.endpoints.join(","), self.settings.prefix)
+    }
+
+    /// Makes the blocking calls fail at once, for a broker, which repeats them itself.
+    pub fn report_outages_early(&self) {
+        self.reports_outages_early.store(true, Ordering::Relaxed);
+    }
+
+    /// Repeats a call while etcd is unavailable, once the settings have worked. Blocks.
+    pub(super) fn call_patiently<T, F>(&self, call: impl Fn() -> F) -> Result<T, EtcdError>
+    where
+        F: Future<Output = Result<T, EtcdError>>,
+    {
+        let is_patient = self.has_worked.load(Ordering::Relaxed)
+            && !self.reports_outages_early.load(Ordering::Relaxed);
+        let deadline = self.clock.monotonic() + PATIENCE;
+        let result = self.runtime.block_on(async {
+            loop {
+                match call().await {
+                    Err(EtcdError::Unavailable(_))
+                        if is_patient && self.clock.monotonic() < deadline =>
+                    {
+                        self.back_off().await;
+                    }
+                    result => return result,
+                }
+            }
+        });
+        result.inspect(|_| self.has_worked.store(true, Ordering::Relaxed))
     }
 
     /// A linearizable read.

@@ -23,7 +23,7 @@ use highwater_types::BrokerId;
 use tokio::sync::{Notify, watch};
 
 use super::client::{Etcd, EtcdError};
-use super::lock::Claim;
+use super::lock::{Claim, Urgency};
 use super::members::{Member, Members};
 use super::state::{self, ClusterState, MetadataRoot, Stored, WalState};
 use super::view::View;
@@ -231,12 +231,15 @@ impl Incarnation {
     }
 
     /// Takes the lock for changes of the metadata. [`Self::head`] is then current. The inner error
-    /// is etcd's refusal of any write.
-    pub(crate) fn lock(&self) -> Result<Result<(), EtcdError>, Deposed> {
+    /// is etcd's refusal of any write. `urgency` may change during the wait.
+    pub(crate) fn lock(
+        &self,
+        urgency: impl Fn() -> Urgency,
+    ) -> Result<Result<(), EtcdError>, Deposed> {
         let claim =
             Claim::new(&self.0.member, self.0.locks_taken.fetch_add(1, Ordering::AcqRel) + 1);
         let try_acquire = || async {
-            match claim.try_acquire(&self.0.etcd).await {
+            match claim.try_acquire(&self.0.etcd, urgency()).await {
                 Err(EtcdError::NoSpace) => Ok(Err(EtcdError::NoSpace)),
                 Ok(false) => {
                     self.0.pace().await;

@@ -12,6 +12,16 @@ const KEY: &str = "lock";
 /// The lock is taken from a holder that has kept it for this many lease periods, because a request
 /// that arrives late can take it for a broker that does not know.
 const HELD_LEASES_MAX: u32 = 10;
+/// The same for a change of leaders, which must not wait while the holder cannot reach the store.
+/// It leaves room for one repeated request, because the holder may then have to join again.
+const HELD_LEASES_MAX_IF_URGENT: u32 = 2;
+
+/// Whether partitions are without a leader until this broker has the lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Urgency {
+    Ordinary,
+    Urgent,
+}
 
 /// The value of the key for one acquisition.
 #[derive(Debug)]
@@ -35,9 +45,13 @@ impl Claim {
     }
 
     /// Takes the lock, or waits until it may have become free and returns false.
-    pub(super) async fn try_acquire(&self, etcd: &Etcd) -> Result<bool, EtcdError> {
+    pub(super) async fn try_acquire(
+        &self,
+        etcd: &Etcd,
+        urgency: Urgency,
+    ) -> Result<bool, EtcdError> {
         let found = etcd.get(KEY).await?;
-        if found.value.as_deref().is_some_and(|holder| !self.is_stale(holder, etcd)) {
+        if found.value.as_deref().is_some_and(|holder| !self.is_stale(holder, etcd, urgency)) {
             etcd.watch(found.revision).await;
             return Ok(false);
         }
@@ -46,14 +60,17 @@ impl Claim {
         Ok(etcd.compare_and_swap(KEY, old, new, self.lease).await?.as_deref() == new)
     }
 
-    fn is_stale(&self, holder: &[u8], etcd: &Etcd) -> bool {
+    fn is_stale(&self, holder: &[u8], etcd: &Etcd, urgency: Urgency) -> bool {
         let mut seen = self.holder.lock();
         let now = etcd.clock.monotonic();
         if seen.0.as_deref() != Some(holder) {
             *seen = (Some(holder.to_vec()), now);
         }
-        holder.starts_with(self.owner.as_bytes())
-            || now >= seen.1 + etcd.settings.lease * HELD_LEASES_MAX
+        let leases = match urgency {
+            Urgency::Ordinary => HELD_LEASES_MAX,
+            Urgency::Urgent => HELD_LEASES_MAX_IF_URGENT,
+        };
+        holder.starts_with(self.owner.as_bytes()) || now >= seen.1 + etcd.settings.lease * leases
     }
 
     pub(super) async fn release(&self, etcd: &Etcd) -> Result<(), EtcdError> {

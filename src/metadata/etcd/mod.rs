@@ -25,6 +25,7 @@ mod watch;
 pub use self::client::{Etcd, EtcdError};
 pub use self::incarnation::{Deposed, Incarnation};
 pub use self::join::{Candidacy, NodeChoice};
+pub(crate) use self::lock::Urgency;
 pub use self::members::{Member, Members};
 pub use self::state::{ClusterState, MetadataRoot, Stored};
 pub use self::view::View;

@@ -50,7 +50,7 @@ impl View {
 impl Etcd {
     /// Blocks.
     pub fn read_view(&self) -> Result<View, EtcdError> {
-        self.runtime.block_on(self.view())
+        self.call_patiently(|| self.view())
     }
 
     /// Returns `None` if the state is no longer `found`. Blocks.
@@ -59,7 +59,7 @@ impl Etcd {
         found: Option<&Stored<ClusterState>>,
         new: ClusterState,
     ) -> Result<Option<Stored<ClusterState>>, EtcdError> {
-        self.runtime.block_on(self.replace(state::KEY, found, new))
+        self.call_patiently(|| self.replace(state::KEY, found, new.clone()))
     }
 
     /// Closes a write-ahead log for good. Whoever finds it closed may then read it to its end.
@@ -94,7 +94,7 @@ impl Etcd {
 
     /// As `Self::close`. Blocks.
     pub fn close_blocking(&self, id: WalId) -> Result<(), EtcdError> {
-        self.runtime.block_on(self.close(id))
+        self.call_patiently(|| self.close(id))
     }
 
     pub(super) async fn view(&self) -> Result<View, EtcdError> {

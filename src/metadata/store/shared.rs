@@ -56,12 +56,13 @@ impl MetadataStore {
         ChangeLock { _local, ..self.lock_cluster() }
     }
 
-    /// Appends the records that `plan` derives from the current image, if there are any. Blocks.
-    pub fn change_cluster(
+    /// Appends the records that `plan` derives from the current image, if there are any. For a
+    /// change that partitions wait for. Blocks.
+    pub fn change_leaders(
         &self,
         plan: impl FnOnce(&Image) -> Vec<MetadataRecord>,
     ) -> Result<(), MetadataError> {
-        let _lock = self.lock_cluster();
+        let _lock = self.shared.as_ref().map(|shared| shared.log.urgently(|| self.lock_cluster()));
         let records = plan(&self.image());
         self.append(records)
     }
@@ -86,7 +87,7 @@ impl MetadataStore {
         if closed.is_empty() {
             return Ok(());
         }
-        self.change_cluster(|image| transitions::fence(image, &closed)).map_err(io::Error::other)
+        self.change_leaders(|image| transitions::fence(image, &closed)).map_err(io::Error::other)
     }
 
     /// On the controller, appends the entry that joining brokers wait for. Blocks.
@@ -98,8 +99,9 @@ impl MetadataStore {
         if !is_due(&self.image()) {
             return Ok(());
         }
-        self.change_cluster(|image| Vec::from_iter(is_due(image).then_some(MetadataRecord::NoOp)))
-            .map_err(io::Error::other)
+        let _lock = self.lock_cluster();
+        let records = Vec::from_iter(is_due(&self.image()).then_some(MetadataRecord::NoOp));
+        self.append(records).map_err(io::Error::other)
     }
 
     /// Fences the previous incarnation with this node id, and registers this one. Blocks.

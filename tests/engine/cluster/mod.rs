@@ -26,6 +26,7 @@ mod repair;
 mod share_groups;
 mod space;
 mod transactions;
+mod unreadable;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -109,16 +110,7 @@ impl Cluster {
 
     /// The objects below `folder`, sorted. A leader may delete some meanwhile.
     fn objects(&self, folder: &str) -> Vec<PathBuf> {
-        let mut pending = vec![self.store().join(folder)];
-        let mut objects = Vec::new();
-        while let Some(path) = pending.pop() {
-            match fs::read_dir(&path) {
-                Ok(entries) => pending.extend(entries.flatten().map(|entry| entry.path())),
-                Err(_) => objects.extend(path.is_file().then_some(path)),
-            }
-        }
-        objects.sort();
-        objects
+        files_below(self.store().join(folder))
     }
 
     /// The numbered objects of the write-ahead logs, sorted.
@@ -138,6 +130,19 @@ fn force_summary(leader: &Node) -> bool {
         let batch = encode(&[Message::new("x".repeat(bytes))], BatchTemplate::default());
         connection.produce("filler", batch).is_ok_and(|response| response.error_code == 0)
     })
+}
+
+fn files_below(directory: PathBuf) -> Vec<PathBuf> {
+    let mut pending = vec![directory];
+    let mut files = Vec::new();
+    while let Some(path) = pending.pop() {
+        match fs::read_dir(&path) {
+            Ok(entries) => pending.extend(entries.flatten().map(|entry| entry.path())),
+            Err(_) => files.extend(path.is_file().then_some(path)),
+        }
+    }
+    files.sort();
+    files
 }
 
 fn empty_node() -> Node {

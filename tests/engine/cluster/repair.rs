@@ -19,7 +19,7 @@ use crate::tiering::node::{DELETE_DELAY_MS, Node};
 
 const LARGE_SEGMENTS: [(&str, &str); 1] = [("internal.segment.bytes", "100000")];
 
-fn produce_to(node: &Node, topic: &str) {
+pub(super) fn produce_to(node: &Node, topic: &str) {
     let named = MetadataRequestTopic::default().with_name(Some(text(topic).into()));
     node.call(12, &MetadataRequest::default().with_topics(Some(vec![named])));
     let batch = encode(&[Message::new(topic)], BatchTemplate::default());
@@ -46,7 +46,7 @@ fn flip_bit(object: &Path, from_end: usize) {
     fs::write(object, bytes).unwrap();
 }
 
-fn leaderless(node: &Node) -> Vec<String> {
+pub(super) fn leaderless(node: &Node) -> Vec<String> {
     let image = node.broker().metadata.image();
     let topics = image.topics.values().filter(|topic| topic.partitions[0].leader.get() == -1);
     let mut names = Vec::from_iter(topics.map(|topic| topic.name.to_string()));

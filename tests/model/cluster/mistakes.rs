@@ -101,7 +101,10 @@ pub fn undetected(only: &str) -> Vec<String> {
                 }
                 println!("seed {seed} finds {name}: {violation:.300}");
             }
-            None => undetected.push(name),
+            None => {
+                println!("==== the last search for {name}\n{}\n====", trace::text());
+                undetected.push(name);
+            }
         }
         Mistake::plant(None);
     }

@@ -207,6 +207,11 @@ impl WalQueue {
         std::mem::take(&mut self.state.lock().is_woken)
     }
 
+    /// As [`Self::take_woken`], without resetting it.
+    pub(crate) fn is_woken(&self) -> bool {
+        self.state.lock().is_woken
+    }
+
     /// Waits for `pause`, unless the queue is closed. Blocks.
     pub(crate) fn pause(&self, pause: Duration) {
         self.wait_while(&self.summary_due, &mut self.state.lock(), |state| !state.is_closed, pause);

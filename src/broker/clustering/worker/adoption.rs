@@ -5,7 +5,8 @@
 //! broker may win, and opening a log would let tiering delete that broker's segments.
 //!
 //! A log that is not proven whole stays without a leader, until its objects are restored or an
-//! operator gives up what it has lost.
+//! operator gives up what it has lost. So do the logs of a source WAL that the store cannot serve,
+//! while the others are adopted.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io;
@@ -16,18 +17,26 @@ use highwater_log::tiering::{LogImport, LogImports, salvage};
 use highwater_metadata::{Image, Topic, transitions};
 use highwater_observe::{error, info};
 use highwater_storage::remote::wal::{Extent, LogId, Section, SourceWal, SummaryWriter, WalId};
+use highwater_storage::remote::{Marker, Store, is_store_error};
 use highwater_types::PartitionIndex;
 
 use super::plan::Partitions;
-use super::{WorkError, Worker};
-use crate::registry::ClosedPartition;
+use super::{DAMAGE_INTERVAL, UNREADABLE_BACKOFF, WorkError, Worker};
+use crate::registry::{ClosedPartition, Lookup};
 
 /// The subdirectory in which logs are written before they are adopted.
 const STAGING_DIRECTORY: &str = "adopting";
 const LOGGED_PARTITIONS_MAX: usize = 50;
 
 /// For each log that cannot be adopted, the first cause.
-type Damaged = HashMap<LogId, String>;
+type Obstacles = HashMap<LogId, Obstacle>;
+
+#[derive(Clone, Debug)]
+enum Obstacle {
+    Damage(String),
+    /// The store works, but has failed to serve the source WAL.
+    Unreadable(String),
+}
 
 impl Worker {
     /// After an error nothing has changed, or the incarnation has ended.
@@ -42,32 +51,54 @@ impl Worker {
         files.create_dir_all(&staging)?;
         let imports = self.summarize(|this, writer| {
             let mut imports = LogImports::new(files.as_ref(), staging.clone());
-            let mut damaged = Damaged::new();
+            let mut obstacles = Obstacles::new();
             for (source_wal, partitions) in source_wals {
-                damaged.extend(this.copy_source_wal(
+                obstacles.extend(this.copy_source_wal(
                     *source_wal,
                     partitions,
                     writer,
                     &mut imports,
                 )?);
             }
-            Ok((imports.finish(), damaged))
+            Ok((imports.finish(), obstacles))
         });
-        let adopted = imports.and_then(|(imports, damaged)| {
-            let (lost, whole): (Vec<_>, Vec<_>) = (source_wals.values().flatten())
-                .partition(|(topic, index)| damaged.contains_key(&(topic.id, *index)));
-            report_damage(&lost, &damaged);
-            self.damaged_logs.extend(damaged.into_keys());
+        let adopted = imports.and_then(|(imports, obstacles)| {
+            let (blocked, whole): (Vec<_>, Vec<_>) = (source_wals.values().flatten())
+                .partition(|(topic, index)| obstacles.contains_key(&(topic.id, *index)));
+            report_obstacles(&blocked, &obstacles);
+            self.postpone(&obstacles);
             // The next summary would lack a log that is not open.
             let won = self.take_lead(&whole, &imports);
             Ok(won.inspect_err(|error| self.wal.incarnation.step_down(error))?)
         });
         files.remove_dir_all(&staging)?;
+        // The summary has every log, also one that was deleted meanwhile or that another has won.
+        let is_open = |(topic, index): &(Arc<Topic>, _)| {
+            matches!(self.registry.find_by_id(topic.id, *index), Lookup::Open(_))
+        };
+        if !source_wals.values().flatten().all(is_open) {
+            self.storage.note_deleted_records();
+        }
         let partitions = adopted?;
         let elapsed = clock.monotonic().saturating_sub(started);
         self.storage.store.metrics.wal.adoptions.observe(elapsed);
         info!(partitions, ?elapsed, "adopted partitions");
         Ok(())
+    }
+
+    fn postpone(&mut self, obstacles: &Obstacles) {
+        let now = self.wal.incarnation.clock().monotonic();
+        let pause = |obstacle: &Obstacle| match obstacle {
+            Obstacle::Damage(_) => DAMAGE_INTERVAL,
+            Obstacle::Unreadable(_) => self.unreadable_backoff.delay(),
+        };
+        self.postponed
+            .extend(obstacles.iter().map(|(log, obstacle)| (*log, now + pause(obstacle))));
+        if obstacles.values().any(|obstacle| matches!(obstacle, Obstacle::Unreadable(_))) {
+            self.unreadable_backoff.double();
+        } else {
+            self.unreadable_backoff = UNREADABLE_BACKOFF;
+        }
     }
 
     fn copy_source_wal(
@@ -76,7 +107,7 @@ impl Worker {
         partitions: &Partitions,
         writer: &mut SummaryWriter,
         imports: &mut LogImports<'_>,
-    ) -> Result<Damaged, WorkError> {
+    ) -> Result<Obstacles, WorkError> {
         let read_key = || {
             self.wal.incarnation.view().map(|view| view.wal(source_wal)).map_err(io::Error::other)
         };
@@ -99,30 +130,38 @@ impl Worker {
             self.wal.incarnation.close_wal(source_wal).map_err(io::Error::other)?;
         }
         let extent = if key.is_open && is_live { Extent::Summary } else { whole };
+        let mut has_failed_to_write = false;
         let mut copy = |section: &Section<'_>| {
             imports.add(section)?;
             if Mistake::AdoptWithoutSummary.is_planted() {
                 Ok(())
             } else {
-                Ok(writer.add(section)?)
+                Ok(writer.add(section).inspect_err(|_| has_failed_to_write = true)?)
             }
         };
-        let source = SourceWal::find(store, source_wal, key.summary)?;
-        let damaged: Damaged = match salvage(store, source, extent, &wanted, &mut copy) {
-            Ok(found) => {
-                found.losses.iter().map(|(log, losses)| (*log, losses[0].to_string())).collect()
-            }
+        let salvaged = SourceWal::find(store, source_wal, key.summary)
+            .and_then(|source| salvage(store, source, extent, &wanted, &mut copy));
+        let for_all = |obstacle: Obstacle| wanted.iter().map(move |log| (*log, obstacle.clone()));
+        let obstacles: Obstacles = match salvaged {
+            Ok(found) => (found.losses.iter())
+                .map(|(log, losses)| (*log, Obstacle::Damage(losses[0].to_string())))
+                .collect(),
             Err(cause) if cause.kind() == io::ErrorKind::InvalidData => {
-                wanted.iter().map(|log| (*log, cause.to_string())).collect()
+                for_all(Obstacle::Damage(cause.to_string())).collect()
+            }
+            // A broker that can read nothing must leave, so that another one takes its place.
+            Err(cause) if is_store_error(&cause) && !has_failed_to_write && can_read(store) => {
+                for_all(Obstacle::Unreadable(cause.to_string())).collect()
             }
             Err(cause) => return Err(cause.into()),
         };
         // The objects that were being read are deleted after either of these.
-        if !damaged.is_empty() && (!read_key()?.is_read_like(key) || self.has_any_moved(partitions))
+        if !obstacles.is_empty()
+            && (!read_key()?.is_read_like(key) || self.has_any_moved(partitions))
         {
             return Err(WorkError::Overtaken);
         }
-        Ok(damaged)
+        Ok(obstacles)
     }
 
     fn has_any_moved(&self, partitions: &Partitions) -> bool {
@@ -150,7 +189,7 @@ impl Worker {
         let wal = self.wal.incarnation.wal();
         let node = self.wal.incarnation.node_id();
         let committed =
-            self.metadata.change_cluster(|image| transitions::adopt(image, wal, epochs));
+            self.metadata.change_leaders(|image| transitions::adopt(image, wal, epochs));
         committed.map_err(io::Error::other)?;
         let image = self.metadata.image();
         // A later incarnation with this node id may have won.
@@ -178,10 +217,21 @@ impl Worker {
     }
 }
 
-fn report_damage(lost: &[&(Arc<Topic>, PartitionIndex)], damaged: &Damaged) {
-    let Some((topic, index)) = lost.first() else { return };
-    let error = &damaged[&(topic.id, *index)];
-    let names = lost.iter().map(|(topic, index)| format!("{}-{index}", topic.name));
+fn can_read(store: &Store) -> bool {
+    Marker::read(store).is_ok()
+}
+
+fn report_obstacles(blocked: &[&(Arc<Topic>, PartitionIndex)], obstacles: &Obstacles) {
+    let Some((topic, index)) = blocked.first() else { return };
+    let names = blocked.iter().map(|(topic, index)| format!("{}-{index}", topic.name));
     let partitions = Vec::from_iter(names.take(LOGGED_PARTITIONS_MAX));
-    error!(%error, count = lost.len(), ?partitions, "cannot adopt partitions, so they have no leader; run `highwater cluster check`");
+    let count = blocked.len();
+    match &obstacles[&(topic.id, *index)] {
+        Obstacle::Damage(error) => {
+            error!(%error, count, ?partitions, "cannot adopt partitions, so they have no leader; run `highwater cluster check`");
+        }
+        Obstacle::Unreadable(error) => {
+            error!(%error, count, ?partitions, "cannot read the write-ahead log of partitions, so they have no leader; retrying");
+        }
+    }
 }

@@ -15,22 +15,22 @@ mod release;
 mod summaries;
 mod sweep;
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use highwater_env::{Env, Mistake, is_resource_exhausted, spawn_thread};
+use highwater_env::{Backoff, Env, Mistake, is_resource_exhausted, spawn_thread};
 use highwater_metadata::MetadataStore;
 use highwater_metadata::etcd::Members;
 use highwater_observe::{LogInterval, info, warn};
-use highwater_storage::remote::wal::LogId;
+use highwater_storage::remote::wal::{LogId, WalId};
 use highwater_storage::remote::{RemoteStorage, is_store_error};
 use tokio::sync::watch;
 
 use self::cleanup::{Cleanup, Unused};
-use self::plan::Plan;
+use self::plan::{Partitions, Plan};
 use super::wal::{StopOnDrop, Wal};
 use crate::background::tiering::TaskQueue;
 use crate::context::Context;
@@ -42,6 +42,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(10);
 /// How often the source WALs of damaged logs are read again.
 const DAMAGE_INTERVAL: Duration = Duration::from_secs(30);
+/// The same for those that the store could not serve.
+const UNREADABLE_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), DAMAGE_INTERVAL);
 const RETRY_BACKOFF: Duration = Duration::from_millis(250);
 /// A broker whose summaries or adoptions fail for this long leaves the cluster.
 const FAILING_MAX: Duration = Duration::from_secs(60);
@@ -94,8 +96,9 @@ pub(super) struct Worker {
     sequence: u64,
     unused: mpsc::Sender<Unused>,
     released: Vec<ReleasedLog>,
-    /// These stay without a leader.
-    damaged_logs: HashSet<LogId>,
+    /// The logs that could not be adopted, with the monotonic time of the next attempt.
+    postponed: HashMap<LogId, Duration>,
+    unreadable_backoff: Backoff,
     warnings: LogInterval<10>,
 }
 
@@ -124,7 +127,8 @@ impl Worker {
             sequence: 0,
             unused,
             released: Vec::new(),
-            damaged_logs: HashSet::new(),
+            postponed: HashMap::new(),
+            unreadable_backoff: UNREADABLE_BACKOFF,
             warnings: LogInterval::new(),
         };
         let follower = worker.join()?;
@@ -176,14 +180,10 @@ impl Worker {
         let _stop = StopOnDrop(Arc::clone(&self.wal));
         let clock = Arc::clone(self.wal.incarnation.clock());
         let mut next_cleanup = Duration::ZERO;
-        let mut next_damage_check = Duration::ZERO;
         loop {
             let Ok(is_due) = self.wal.queue.wait_for_summary(CHECK_INTERVAL) else { return };
             let now = clock.monotonic();
-            if self.damaged_logs.is_empty() {
-                next_damage_check = now + DAMAGE_INTERVAL;
-            } else if now >= next_damage_check {
-                self.damaged_logs.clear();
+            if self.postponed.extract_if(|_, until| *until <= now).count() > 0 {
                 self.wal.queue.wake();
             }
             let is_short_of_space = self.check_space();
@@ -233,13 +233,9 @@ impl Worker {
 
     fn adopt_all(&mut self) -> Result<(), WorkError> {
         self.metadata.catch_up().map_err(io::Error::other)?;
-        let mut adoptions = self.plan().adoptions;
+        let adoptions = self.due_adoptions();
         // This follows the plan, so that a log that is adopted again has no old copy.
         self.forget_adopted();
-        for partitions in adoptions.values_mut() {
-            partitions.retain(|(topic, index)| !self.damaged_logs.contains(&(topic.id, *index)));
-        }
-        adoptions.retain(|_, partitions| !partitions.is_empty());
         if !adoptions.is_empty() {
             self.adopt(&adoptions)?;
             self.forget_adopted();
@@ -249,6 +245,15 @@ impl Worker {
             (self.on_coordinator)();
         }
         Ok(())
+    }
+
+    fn due_adoptions(&self) -> BTreeMap<WalId, Partitions> {
+        let mut adoptions = self.plan().adoptions;
+        for partitions in adoptions.values_mut() {
+            partitions.retain(|(topic, index)| !self.postponed.contains_key(&(topic.id, *index)));
+        }
+        adoptions.retain(|_, partitions| !partitions.is_empty());
+        adoptions
     }
 
     fn plan(&self) -> Plan {

@@ -30,7 +30,7 @@ impl Worker {
         let wal = self.wal.incarnation.wal();
         let logs = Vec::from_iter(withheld.iter().map(|partition| partition.log_id()));
         let released =
-            self.metadata.change_cluster(|image| transitions::release(image, wal, &logs));
+            self.metadata.change_leaders(|image| transitions::release(image, wal, &logs));
         released.map_err(io::Error::other)?;
         withheld.iter().for_each(ClosedPartition::stop_withholding);
         info!(partitions = logs.len(), "released partitions");

@@ -28,7 +28,7 @@ use crate::partition::Partition;
 const FREE_PARTS: u64 = 8;
 /// What is not uploaded by then is carried in the summary.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(10);
-/// How often that wait checks whether a failover needs this thread.
+/// How often that wait checks whether a failover or a move needs this thread.
 const UPLOAD_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// A summary aims to carry at most one part in this many of `highwater.wal.replay.bytes`.
 const CARRIED_PARTS: u64 = 16;
@@ -94,7 +94,8 @@ impl Worker {
     fn wait_for_uploads(&self) {
         self.wal.incarnation.clock().block_for(UPLOAD_TIMEOUT, |step| {
             let is_idle = self.tiering.wait_until_idle_for(step.min(UPLOAD_CHECK_INTERVAL));
-            (is_idle || self.members.has_changed().unwrap_or(true)).then_some(())
+            let has_adoptions = || self.wal.queue.is_woken() && !self.due_adoptions().is_empty();
+            (is_idle || self.members.has_changed().unwrap_or(true) || has_adoptions()).then_some(())
         });
     }
 

@@ -10,6 +10,7 @@ use highwater_app::cluster::Network;
 use super::stage::Stage;
 use crate::cluster::brokers::STORE_URL;
 use crate::cluster::calls::{Call, Object};
+use crate::cluster::gates::{Refusal, Scope, Service, Trouble};
 use crate::cluster::process::Ending;
 use crate::cluster::start_misconfigured;
 use crate::cluster::traps::{Catch, TrapId};
@@ -70,6 +71,33 @@ pub fn export_during_a_summary(stage: &mut Stage<'_>) -> Option<()> {
     let offsets = records.map(|record| record.offset).take(promised as usize);
     assert!(offsets.eq(0..promised), "the export lacks some of the first {promised} records");
     Some(())
+}
+
+/// A command that has begun its work waits out an outage of either service.
+pub fn export_through_an_outage(stage: &mut Stage<'_>) -> Option<()> {
+    let survivor = stage.controller;
+    for node in (1..=stage.brokers().count).filter(|node| *node != survivor) {
+        stage.brokers().end(node, Ending::Stop);
+    }
+    stage.pause_writers(true);
+    stage.settle();
+    let parent = tempfile::tempdir().unwrap();
+    let sender = Some(stage.outside.gates.next_process());
+    let trouble = |stage: &Stage<'_>, service, duration_ms| {
+        let scope = Scope { sender, service: Some(service) };
+        stage.outside.gates.trouble(scope, Trouble::Refuse(Refusal::Throttled), duration_ms);
+    };
+    let summary = trap_command(stage, Call::Read(Object::Summary));
+    trouble(stage, Service::Store, 15_000);
+    let export = start(stage, &format!("export {}", parent.path().join("export").display()));
+    stage.skip(15_000);
+    let is_caught = stage.until_caught(summary);
+    trouble(stage, Service::Etcd, 5_000);
+    stage.open(summary);
+    stage.skip(5_000);
+    let outcome = export.join().unwrap();
+    assert!(outcome.is_ok(), "{outcome:?}");
+    is_caught
 }
 
 /// A check reports no damage although the log that it reads is adopted and deleted meanwhile.

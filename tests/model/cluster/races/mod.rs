@@ -67,6 +67,9 @@ const ALL: &[Race] = races! {
     markers::marker_for_an_earlier_leader_epoch,
     handover::release_during_compaction,
     sweeps::sweep_during_an_adoption,
+    outages::failover_behind_the_lock,
+    outages::move_behind_uploads,
+    commands::export_through_an_outage,
 };
 
 impl Race {

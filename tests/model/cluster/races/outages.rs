@@ -6,8 +6,9 @@ use super::stage::Stage;
 use crate::client::data::{self, Isolation, LATEST};
 use crate::client::{TopicPartition, admin, messages};
 use crate::cluster::calls::{Call, Object};
-use crate::cluster::gates::{Pace, Refusal, Scope, Service, Trouble};
+use crate::cluster::gates::{LEASE_MS, Pace, Refusal, Scope, Service, Trouble};
 use crate::cluster::traps::Catch;
+use crate::cluster::writers::PLAIN;
 use crate::support::scheduling::Message;
 
 const HOUR_MS: i64 = 3_600_000;
@@ -35,6 +36,27 @@ pub fn unanswered_deletions(stage: &mut Stage<'_>) -> Option<()> {
     stage.outside.gates.set_pace(Pace::Slow);
     stage.crash(stage.first);
     assert!(stage.until_written(2).is_some(), "a failover waits for a deletion");
+    Some(())
+}
+
+/// A failover waits only briefly for a broker that keeps the lock of the metadata.
+pub fn failover_behind_the_lock(stage: &mut Stage<'_>) -> Option<()> {
+    stage.gather(stage.first)?;
+    stage.outside.etcd.put("lock", "\"of a broker that cannot reach the store\"");
+    stage.crash(stage.first);
+    stage.skip(3 * LEASE_MS);
+    assert!(stage.until_written(2).is_some(), "a failover waits for the holder of the lock");
+    Some(())
+}
+
+/// A released partition does not wait for the uploads of its adopter.
+pub fn move_behind_uploads(stage: &mut Stage<'_>) -> Option<()> {
+    stage.gather(stage.second)?;
+    stage.move_to(PLAIN, stage.first)?;
+    let uploads = stage.trap_all(stage.second, Call::Put(Object::Segment));
+    stage.until_caught(uploads)?;
+    stage.outside.gates.set_pace(Pace::Slow);
+    assert!(stage.move_to(PLAIN, stage.second).is_some(), "an adoption waits for uploads");
     Some(())
 }
 
