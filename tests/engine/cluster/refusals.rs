@@ -229,7 +229,7 @@ fn a_later_object_proves_the_loss_of_one_beyond_the_recorded_end() {
     let mut keys = cluster.etcd.backup();
     for value in keys.values_mut() {
         let mut json: serde_json::Value = serde_json::from_str(value).unwrap();
-        json.get_mut("confirmedEnd").into_iter().for_each(|end| *end = 0.into());
+        json.get_mut("confirmedEnd").into_iter().for_each(|end| *end = 1.into());
         *value = json.to_string();
     }
     cluster.etcd.restore(&keys);

@@ -87,8 +87,8 @@ pub fn retry_of_a_backfill(stage: &mut Stage<'_>) -> Option<()> {
     Some(())
 }
 
-/// A partition is released twice while its cleaner waits for its oldest segment, which has a record
-/// that a later tombstone deletes.
+/// A partition is released repeatedly while its cleaner waits for its oldest segment, which has a
+/// record that a later tombstone deletes.
 pub fn release_during_compaction(stage: &mut Stage<'_>) -> Option<()> {
     let at = TopicPartition { topic: "tombstones", index: 0 };
     let configs = admin::configs(&[
@@ -107,7 +107,8 @@ pub fn release_during_compaction(stage: &mut Stage<'_>) -> Option<()> {
     fill_segment(stage, at, "deleted", None)?;
     fill_segment(stage, at, "b", Some("v"))?;
     stage.until_caught(reads)?;
-    for next in [stage.second, stage.controller] {
+    // The trapped round may not reach the tombstone. The next marks it, and the third removes it.
+    for next in [stage.second, stage.controller, stage.first] {
         stage.pass(500);
         stage.world.advance_clock(1_000);
         stage.outside.gates.set_pace(Pace::Slow);
