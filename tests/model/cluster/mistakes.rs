@@ -72,9 +72,10 @@ const RARE: &[(&str, &[Mistake])] = &[
 ];
 
 /// Scenarios of a tiered node find these.
-const SCRIPTED: &[(Mistake, fn() -> Case)] =
+const SCRIPTED: &[(Mistake, Scenario)] =
     &[(KeepClaimAfterUpload, copies::start), (MigrateWithoutClaim, copies::migrate)];
 
+type Scenario = fn() -> Case;
 /// The cases to try for one mistake, each with its seed.
 type Cases = Box<dyn Iterator<Item = (u64, Case)>>;
 
