@@ -165,7 +165,8 @@ impl Fault {
         let mut parameters = request.uri().query().unwrap_or_default().split('&');
         let is_listing = parameters.any(|pair| matches!(pair, "list-type=2" | "comp=list"));
         match status {
-            200..300 if is_listing && !has("<ListBucketResult") && !has("<EnumerationResults") => {
+            // The end of `ListBucketResult` or `EnumerationResults`, whose start emulators vary.
+            200..300 if is_listing && !has("Result>") && !has("Results>") => {
                 Some(Self::ForeignListing(quote()))
             }
             400 if has("<Code>RequestTimeout</Code>") => Some(Self::RequestTimeout),

@@ -149,6 +149,7 @@ fn an_error_of_the_store_itself_is_not_repeated() {
 fn only_the_listing_of_a_store_passes_for_one() {
     for (query, document) in [
         ("delimiter=%2F&list-type=2", "<?xml?><ListBucketResult></ListBucketResult>"),
+        ("list-type=2", "<s3:ListBucketResult xmlns:s3='x'></s3:ListBucketResult>"),
         ("restype=container&comp=list", "<?xml?><EnumerationResults></EnumerationResults>"),
     ] {
         for (body, status) in [(document, Some(200)), ("<html>Sign in</html>", None), ("", None)] {
