@@ -3,7 +3,8 @@
 //! | the request | what happens |
 //! |---|---|
 //! | has no response after 2 s, or more for an upload | it is sent again, and the first response counts |
-//! | gets 429 or 503 | it is repeated with backoff, until the store's [`Patience`] ends |
+//! | is a read, and has none when the store's [`Patience`] ends | it fails |
+//! | gets 429 or 503 | it is repeated with backoff, until that patience ends |
 //! | fails in another transient way | likewise, once any request has worked. Before that the settings may be wrong |
 //! | stalls in a download for 4 s | the download fails, and `object_store` resumes it |
 //!
@@ -40,6 +41,10 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from
 /// Limits what an error quotes of a response.
 const QUOTED_BYTES_MAX: usize = 200;
 
+/// A document's root element begins within this many bytes.
+const PROLOG_BYTES_MAX: usize = 1_024;
+const FOREIGN_ROOTS: [&str; 4] = ["html", "head", "body", "error"];
+
 type Outcome = Result<HttpResponse, HttpError>;
 
 #[derive(Debug)]
@@ -69,6 +74,8 @@ enum Fault {
     /// S3 reports this with the status 400.
     #[error("the store has timed out while it received the request")]
     RequestTimeout,
+    #[error("no response within {0:?}")]
+    Silent(Duration),
     #[error("the response has stalled for {BODY_IDLE_MAX:?}")]
     Stalled,
 }
@@ -125,10 +132,15 @@ impl Retrying {
                 }
             }
         };
+        let patience = self.patience.get();
         tokio::select! {
             biased;
             outcome = self.send(request) => outcome,
             outcome = hedges => outcome,
+            // Only an upload may need longer until its response begins.
+            () = self.clock.sleep(patience), if request.method() == "GET" => {
+                Err(HttpError::new(HttpErrorKind::Timeout, Fault::Silent(patience)))
+            }
         }
     }
 
@@ -165,15 +177,24 @@ impl Fault {
         let mut parameters = request.uri().query().unwrap_or_default().split('&');
         let is_listing = parameters.any(|pair| matches!(pair, "list-type=2" | "comp=list"));
         match status {
-            // The end of `ListBucketResult` or `EnumerationResults`, whose start emulators vary.
-            200..300 if is_listing && !has("Result>") && !has("Results>") => {
-                Some(Self::ForeignListing(quote()))
-            }
+            200..300 if is_listing && !may_be_listing(body) => Some(Self::ForeignListing(quote())),
             400 if has("<Code>RequestTimeout</Code>") => Some(Self::RequestTimeout),
             404 if !has("<Code>") => Some(Self::ForeignNotFound(quote())),
             _ => None,
         }
     }
+}
+
+/// Emulators vary the name of a listing's root element, so this rules out what a proxy or a failing
+/// store sends: anything but XML, a web page, and an error.
+fn may_be_listing(body: &[u8]) -> bool {
+    let start = String::from_utf8_lossy(&body[..body.len().min(PROLOG_BYTES_MAX)]).to_lowercase();
+    let mut tags = start.trim_start_matches('\u{feff}').split('<');
+    let is_markup = tags.next().is_some_and(|text| text.trim().is_empty());
+    let root = tags.find(|tag| !tag.starts_with('?'));
+    let name = root.and_then(|tag| tag.split([' ', '\n', '\r', '\t', '/', '>']).next());
+    let is_foreign = |name: &str| name.starts_with('!') || FOREIGN_ROOTS.contains(&name);
+    is_markup && name.is_some_and(|name| !is_foreign(name))
 }
 
 impl Verdict {

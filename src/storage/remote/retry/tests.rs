@@ -107,6 +107,14 @@ fn one_slow_request_of_any_kind_costs_seconds() {
 }
 
 #[test]
+fn a_read_that_never_gets_a_response_ends_with_the_patience_of_a_broker() {
+    let fixture = Fixture::new(&[OK, Reply::Silent]);
+    fixture.client.patience.shorten();
+    fixture.send(request("GET", 0));
+    assert_eq!(fixture.send(request("GET", 0)), (None, 10));
+}
+
+#[test]
 fn a_stalled_download_fails_in_time_to_be_resumed() {
     let mut download = request("GET", 0);
     download.headers_mut().insert("range", "bytes=0-9".parse().unwrap());
@@ -150,9 +158,18 @@ fn only_the_listing_of_a_store_passes_for_one() {
     for (query, document) in [
         ("delimiter=%2F&list-type=2", "<?xml?><ListBucketResult></ListBucketResult>"),
         ("list-type=2", "<s3:ListBucketResult xmlns:s3='x'></s3:ListBucketResult>"),
-        ("restype=container&comp=list", "<?xml?><EnumerationResults></EnumerationResults>"),
+        ("restype=container&comp=list", "\u{feff}<?xml?><EnumerationResults></EnumerationResults>"),
     ] {
-        for (body, status) in [(document, Some(200)), ("<html>Sign in</html>", None), ("", None)] {
+        let foreign = [
+            "<HTML lang='en'>Sign in</HTML>",
+            "<!DOCTYPE html><title>Sign in</title>",
+            "<?xml?>\n<Error><Code>InternalError</Code></Error>",
+            "OK <3",
+            "",
+        ];
+        for (body, status) in
+            foreign.map(|body| (body, None)).into_iter().chain([(document, Some(200))])
+        {
             let mut listing = request("GET", 0);
             *listing.uri_mut() = format!("/bucket?{query}").parse().unwrap();
             assert_eq!(Fixture::new(&[Reply::Status(200, body)]).send(listing), (status, 0));
