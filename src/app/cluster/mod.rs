@@ -18,7 +18,7 @@ use highwater_config::{BrokerSettings, Durability};
 use highwater_env::{Env, Mistake, Unsynced};
 use highwater_kafka::faults::Faults;
 use highwater_metadata::Image;
-use highwater_metadata::etcd::{Candidacy, Incarnation, Member, NodeChoice};
+use highwater_metadata::etcd::{Candidacy, Deposed, Incarnation, Member, NodeChoice};
 use highwater_metadata::shared_log::SharedLog;
 use highwater_monitoring::StartupProbes;
 use highwater_observe::{LogInterval, warn};
@@ -209,9 +209,12 @@ impl Starting {
                 self.attempt.replace(None);
                 return Ok(Running { _cache: self.cache.clone(), ..running });
             }
-            Err(
-                Failure::Final(error) | Failure::Refused(error) | Failure::DamagedMetadata(error),
-            ) if incarnation.was_lost() => Failure::Transient(error.to_string()),
+            // The cause has been logged, and the error names only the step that has noticed it.
+            Err(Failure::Final(_) | Failure::Refused(_) | Failure::DamagedMetadata(_))
+                if incarnation.was_lost() =>
+            {
+                Failure::Transient(Deposed.to_string())
+            }
             Err(failure) => failure,
         };
         self.attempt.abandon().await;

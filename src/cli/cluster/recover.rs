@@ -74,10 +74,11 @@ fn newest_entry(
         entries.retain(|entry| entry.sequence > committed.sequence || *entry == committed);
         if entries.is_empty() {
             return Err(failed(services.refusal(format!(
-                "it lacks {committed}, the newest change of the metadata that etcd names. Restore \
-                 that object, or use the original of this store. To give up the missing changes, \
-                 with the records of the topics that they have created, recover into an empty \
-                 {ETCD}.prefix. Nothing was changed"
+                "it lacks {committed}, the newest change of the metadata that etcd names: that \
+                 object is lost, or a broker has run on another copy of this store. Restore the \
+                 object, or use that copy. To continue with only what this store has, recover into \
+                 an empty {ETCD}.prefix; topics that it does not know are then deleted. Nothing was \
+                 changed"
             ))));
         }
     }
