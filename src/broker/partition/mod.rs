@@ -53,7 +53,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::{ArcSwap, Guard};
 use highwater_log::{Log, LogView};
-use highwater_types::{LeaderEpoch, Offset, PartitionIndex, TopicPartition};
+use highwater_types::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicPartition};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::watch;
 
@@ -116,6 +116,8 @@ pub struct Partition {
     was_read: AtomicBool,
     cleaning: CleaningState,
     sync_waiters: Mutex<Vec<(Offset, Arc<SyncWaiter>)>>,
+    /// The wall time at which this broker took the log over from another; 0 if it has not.
+    adopted_at_ms: AtomicI64,
     /// Set once the topic has had a delay.
     delay: OnceLock<Arc<DelayQueue>>,
     /// Set once the partition has been the source or the target of scheduled records.
@@ -127,8 +129,7 @@ pub struct Partition {
 highwater_env::thread_safe! { Partition {
     this, topic, slot, directory, leader_epoch, prepared_epoch, appender, view, high_watermark,
     synced_offset, visible_bytes, last_stable_offset, sync_lane, sync_lock, queued, sync_retries,
-    open_logs_key, state, was_read, cleaning, sync_waiters, delay, holds,
-    tiering,
+    open_logs_key, state, was_read, cleaning, sync_waiters, adopted_at_ms, delay, holds, tiering,
 }}
 
 /// The state guarded by the partition's lock.
@@ -197,6 +198,7 @@ impl Partition {
             cleaning: CleaningState::new(cleaned_to),
             sync_waiters: Mutex::new(Vec::new()),
             delay: OnceLock::new(),
+            adopted_at_ms: AtomicI64::new(0),
             holds: OnceLock::new(),
             tiering: OnceLock::new(),
         })
@@ -284,6 +286,16 @@ impl Partition {
     /// [`Partition::publish`].
     pub fn lock(&self) -> MutexGuard<'_, Appender> {
         self.appender.lock()
+    }
+
+    /// Returns `None` unless this broker has taken the log over from another.
+    pub(crate) fn adopted_at(&self) -> Option<Timestamp> {
+        let at_ms = self.adopted_at_ms.load(Ordering::Relaxed);
+        (at_ms != 0).then_some(Timestamp::new(at_ms))
+    }
+
+    pub(crate) fn set_adopted_at(&self, time: Timestamp) {
+        self.adopted_at_ms.store(time.get(), Ordering::Relaxed);
     }
 
     /// Returns the cleaner's state for this partition.

@@ -103,6 +103,7 @@ impl ClosedPartition {
         let delay_ms = partition.topic().policy().settings.file_delete_delay_ms;
         let now = log_dir.env().clock.wall();
         partition.tier().postpone_sweep(Timestamp::new(now.get().saturating_add(delay_ms)));
+        partition.set_adopted_at(now);
         self.registry.placement.moved(&name, log_dir);
         state.directory = Some(Arc::clone(log_dir));
         this.publish(&partition);

@@ -158,7 +158,7 @@ impl ProducerState {
         self.table.len()
     }
 
-    fn get(&self, id: ProducerId) -> Option<Cow<'_, ProducerStateEntry>> {
+    pub(super) fn get(&self, id: ProducerId) -> Option<Cow<'_, ProducerStateEntry>> {
         self.table.get(id).map(Entry::producer)
     }
 

@@ -322,6 +322,12 @@ impl Log {
         producers.map(|(id, producer)| ActiveProducer::of(id, &producer)).collect()
     }
 
+    /// False if a batch of this producer is accepted with any sequence number.
+    #[doc(hidden)]
+    pub fn has_producer(&self, id: ProducerId) -> bool {
+        self.producer_state.get(id).is_some()
+    }
+
     /// The state of a producer that has an open transaction.
     #[doc(hidden)]
     pub fn producer_in_transaction(&self, id: ProducerId) -> Option<ActiveProducer> {

@@ -9,6 +9,7 @@ use kafka_protocol::messages::delete_records_request::{
 };
 use kafka_protocol::messages::{DeleteRecordsRequest, MetadataRequest};
 
+use super::handover::{NOT_LEADER, send};
 use super::{Cluster, SHORT_LOG};
 use crate::captured_log::CapturedLog;
 use crate::support::golden;
@@ -301,4 +302,20 @@ fn assert_taken_over_and_extended(cluster: &Cluster) {
     leader.produced = leader.read(0);
     leader.produce(2);
     cluster.replace(&leader).assert_whole_from(0);
+}
+
+#[test]
+fn a_new_leader_lets_no_batch_overtake_the_first_one_of_its_producer() {
+    // A producer whose state has expired begins with any number, and is accepted at its retry.
+    for first in [0, 1] {
+        let cluster = Cluster::new(&[]);
+        let mut leader = cluster.start();
+        leader.create(&[]);
+        leader.produce(1);
+        let successor = cluster.replace(&leader);
+        let mut connection = successor.connect();
+        assert_eq!([1, 2].map(|number| send(&mut connection, number)), [NOT_LEADER; 2]);
+        (first..3).for_each(|number| assert_eq!(send(&mut connection, number), 0, "{number}"));
+        assert_eq!(successor.messages().len(), 1 + 3 - first);
+    }
 }

@@ -17,6 +17,8 @@ use crate::support::raw::Connection;
 use crate::support::scheduling::{Message, encode};
 use crate::tiering::commands::{run, word};
 
+pub(super) const NOT_LEADER: i16 = 6;
+
 const TOPIC_ALREADY_EXISTS: i16 = 36;
 
 fn numbers(range: std::ops::Range<usize>) -> Vec<Message> {
@@ -215,24 +217,24 @@ fn several_stopped_brokers_are_exported_and_recovered() {
     (0..3).for_each(|partition| assert_has_numbers(&cluster, partition, 4));
 }
 
+/// Sends the batch `number` of an idempotent producer, and returns the error code.
+pub(super) fn send(connection: &mut Connection, number: usize) -> i16 {
+    let template = BatchTemplate {
+        producer_id: ProducerId::new(7),
+        producer_epoch: ProducerEpoch::new(0),
+        base_sequence: number as i32,
+        ..Default::default()
+    };
+    connection.produce("t", encode(&numbers(number..number + 1), template)).unwrap().error_code
+}
+
 #[test]
 fn a_new_leader_refuses_the_batches_that_follow_one_that_it_refused() {
-    const NOT_LEADER: i16 = 6;
     const OUT_OF_ORDER_SEQUENCE_NUMBER: i16 = 45;
     // The log knows the producer only if the previous leader has stored a batch.
     for stored in [0, 2] {
         let mut cluster = TestCluster::start(2, &[]);
         cluster.create_topic("t", &[1], &[]);
-        let send = |connection: &mut Connection, number: usize| {
-            let template = BatchTemplate {
-                producer_id: ProducerId::new(7),
-                producer_epoch: ProducerEpoch::new(0),
-                base_sequence: number as i32,
-                ..Default::default()
-            };
-            let batch = encode(&numbers(number..number + 1), template);
-            connection.produce("t", batch).unwrap().error_code
-        };
         let mut previous_leader = cluster.connect(1);
         (0..stored).for_each(|number| assert_eq!(send(&mut previous_leader, number), 0));
         let mut new_leader = cluster.connect(2);

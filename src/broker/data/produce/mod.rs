@@ -36,6 +36,7 @@ use highwater_types::{Timestamp, TransactionVersion};
 
 pub use self::error::{ProduceError, Unchecked, UnknownOutcome};
 use self::lookups::Lookups;
+use self::refusals::may_have_overtaken;
 pub(crate) use self::refusals::{RefusalMemory, Refusals};
 use self::schedule::ScheduleCheck;
 pub(crate) use self::schedule::WriteRights;
@@ -389,6 +390,9 @@ fn append(
     now: Timestamp,
 ) -> AppendResult {
     let checked = ValidatedBatch { origin: Origin::Client(batch.admission?), ..checked? };
+    if partition.adopted_at().is_some_and(|at| may_have_overtaken(batch, partition, at, now)) {
+        return Err(ProduceError::NoLeader);
+    }
     if policy.delivery.schedule().is_some() || policy.schemas.is_some() {
         let first_lookups = Lookups::default();
         let lookups = batch.lookups.as_deref().unwrap_or(&first_lookups);

@@ -6,6 +6,9 @@
 //! which librdkafka starts a new epoch and sends all unacknowledged batches again, also those that
 //! a previous leader has stored. So it is refused too. A retry follows no refused batch, and ends
 //! the refusals.
+//!
+//! The refusal may also have been the previous leader's. So shortly after an adoption, a producer
+//! that the log does not know is refused once if it does not begin with sequence number 0.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,12 +18,16 @@ use highwater_env::{ByteBudget, BytePermit, Pool};
 use highwater_log::{AppendError, BatchRejection};
 use highwater_records::batch::{BatchHeader, increment_sequence};
 use highwater_storage::remote::wal::LogId;
-use highwater_types::{ProducerEpoch, ProducerId};
+use highwater_types::{ProducerEpoch, ProducerId, Timestamp};
 use parking_lot::Mutex;
 
 use super::{ProduceBatch, ProduceError, Unchecked};
-use crate::partition::PartitionAppendError;
+use crate::partition::{Partition, PartitionAppendError};
 use crate::registry::{Lookup, OpenPartitionError};
+
+/// Bounds the refusals after an adoption for a producer whose state has expired, and that opens a
+/// new connection for each retry.
+const ADOPTION_WINDOW_MS: u64 = 10_000;
 
 /// A connection remembers this many refusals, and at most twice as many.
 const GENERATION_SIZE: usize = 1_024;
@@ -184,6 +191,25 @@ impl Cause {
             _ => None,
         }
     }
+}
+
+/// True if `batch` may follow one that the previous leader has refused. librdkafka counts a request
+/// as done before it queues the retry, so its thread for the new leader can send the next batch
+/// first. It would then take the retry's OUT_OF_ORDER_SEQUENCE_NUMBER for a success.
+pub(super) fn may_have_overtaken(
+    batch: &ProduceBatch,
+    partition: &Partition,
+    adopted_at: Timestamp,
+    now: Timestamp,
+) -> bool {
+    let is_recent = now.get().abs_diff(adopted_at.get()) < ADOPTION_WINDOW_MS;
+    let Some(refusals) = batch.refusals.as_ref().filter(|_| is_recent) else { return false };
+    let Some((stream, header)) = stream_of(batch) else { return false };
+    let is_retry = || {
+        let entries = refusals.entries.lock();
+        entries.current.contains_key(&stream) || entries.previous.contains_key(&stream)
+    };
+    header.base_sequence > 0 && !partition.lock().log.has_producer(stream.producer) && !is_retry()
 }
 
 /// Returns `None` for a batch without sequence numbers or without a partition.
