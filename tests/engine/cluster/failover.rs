@@ -9,7 +9,7 @@ use kafka_protocol::messages::delete_records_request::{
 };
 use kafka_protocol::messages::{DeleteRecordsRequest, MetadataRequest};
 
-use super::handover::{NOT_LEADER, send};
+use super::handover::{NOT_LEADER, send_batch};
 use super::{Cluster, SHORT_LOG};
 use crate::captured_log::CapturedLog;
 use crate::support::golden;
@@ -314,8 +314,9 @@ fn a_new_leader_lets_no_batch_overtake_the_first_one_of_its_producer() {
         leader.produce(1);
         let successor = cluster.replace(&leader);
         let mut connection = successor.connect();
-        assert_eq!([1, 2].map(|number| send(&mut connection, number)), [NOT_LEADER; 2]);
-        (first..3).for_each(|number| assert_eq!(send(&mut connection, number), 0, "{number}"));
+        assert_eq!([1, 2].map(|number| send_batch(&mut connection, number)), [NOT_LEADER; 2]);
+        (first..3)
+            .for_each(|number| assert_eq!(send_batch(&mut connection, number), 0, "{number}"));
         assert_eq!(successor.messages().len(), 1 + 3 - first);
     }
 }

@@ -218,7 +218,7 @@ fn several_stopped_brokers_are_exported_and_recovered() {
 }
 
 /// Sends the batch `number` of an idempotent producer, and returns the error code.
-pub(super) fn send(connection: &mut Connection, number: usize) -> i16 {
+pub(super) fn send_batch(connection: &mut Connection, number: usize) -> i16 {
     let template = BatchTemplate {
         producer_id: ProducerId::new(7),
         producer_epoch: ProducerEpoch::new(0),
@@ -236,13 +236,13 @@ fn a_new_leader_refuses_the_batches_that_follow_one_that_it_refused() {
         let mut cluster = TestCluster::start(2, &[]);
         cluster.create_topic("t", &[1], &[]);
         let mut previous_leader = cluster.connect(1);
-        (0..stored).for_each(|number| assert_eq!(send(&mut previous_leader, number), 0));
+        (0..stored).for_each(|number| assert_eq!(send_batch(&mut previous_leader, number), 0));
         let mut new_leader = cluster.connect(2);
-        (0..3).for_each(|number| assert_eq!(send(&mut new_leader, number), NOT_LEADER));
+        (0..3).for_each(|number| assert_eq!(send_batch(&mut new_leader, number), NOT_LEADER));
         cluster.reassign("t", 0, 2);
-        (3..5).for_each(|number| assert_eq!(send(&mut new_leader, number), NOT_LEADER));
-        (0..7).for_each(|number| assert_eq!(send(&mut new_leader, number), 0, "{number}"));
-        assert_eq!(send(&mut new_leader, 8), OUT_OF_ORDER_SEQUENCE_NUMBER);
+        (3..5).for_each(|number| assert_eq!(send_batch(&mut new_leader, number), NOT_LEADER));
+        (0..7).for_each(|number| assert_eq!(send_batch(&mut new_leader, number), 0, "{number}"));
+        assert_eq!(send_batch(&mut new_leader, 8), OUT_OF_ORDER_SEQUENCE_NUMBER);
         assert_has_numbers(&cluster, 0, 7);
     }
 }
