@@ -50,6 +50,9 @@ impl PartitionListener for PartitionEventHandler {
             PartitionEvent::SchedulerNeeded => {
                 self.scheduler.schedule(0, Job::StartFiring(partition.downgrade()));
             }
+            PartitionEvent::HoldUnclaimed => {
+                self.scheduler.schedule(0, Job::ReviewHold(partition.downgrade()));
+            }
             PartitionEvent::Active { descriptors } => {
                 let key = partition.open_logs_key();
                 partition.directory().open_logs().add(key, partition.downgrade(), descriptors);

@@ -50,6 +50,8 @@ pub enum Job {
     RemoveDirectory(PathBuf),
     /// Starts firing the records of a schedule partition.
     StartFiring(Weak<Partition>),
+    /// Asks the schedule partitions whether they need the unclaimed hold of a target.
+    ReviewHold(Weak<Partition>),
     /// Applies retention to one partition without waiting for the next pass.
     RetentionOf(Weak<Partition>),
     /// Applies retention to all partitions.

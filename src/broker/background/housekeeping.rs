@@ -94,6 +94,7 @@ impl Background {
                 self.scheduler.schedule(RECOVERY_WAIT_MS, job);
             }
             Job::StartFiring(partition) => self.schedules.start_partition(&partition),
+            Job::ReviewHold(partition) => self.schedules.review_hold(partition),
             Job::Sync(partition) => if_alive(&partition, |partition| partition.queue_sync()),
             Job::Checkpoint(directory) => {
                 if_alive(&directory, |directory| self.checkpoint(&directory))

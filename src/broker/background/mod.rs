@@ -119,7 +119,6 @@ impl Background {
         }
         self.watch_producer_memory();
         self.schedules.start_all();
-        self.schedules.follow_adoptions();
         self.start_housekeeping();
         self.start_journal_checkpoints();
     }

@@ -29,6 +29,8 @@ pub(crate) enum PartitionEvent {
     TieringRequested,
     /// A partition of a schedule topic was opened, or its config has changed.
     SchedulerNeeded,
+    /// The log is held for firings of which no schedule partition has a lease.
+    HoldUnclaimed,
     /// The log has opened files, and holds at least this many file descriptors.
     Active { descriptors: usize },
     /// The log has closed its files, or will never use them again.

@@ -4,7 +4,8 @@
 //!
 //! Leases are not stored, so a partition that is opened again accepts no earlier token. They
 //! expire, because their source may never return, unless it is on this broker. An expired token is
-//! refused, so no clock is part of the fencing.
+//! refused, and an expired hold becomes *unclaimed*: it lasts until the schedule partitions report
+//! that they do not need it. So no clock is part of the fencing.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -14,11 +15,10 @@ use highwater_env::{self as env, Clock};
 use highwater_types::wire::wire_structs;
 use highwater_types::{LeaderEpoch, Offset};
 
-use super::Partition;
+use super::{Partition, PartitionEvent};
 use crate::router::PartitionRef;
 
-/// How long a lease lasts after its last use, and the longest that an adopted log is held for a
-/// source that does not respond. It is many times the duration of a failover.
+/// How long a lease lasts after its last use. It is many times the duration of a failover.
 const LEASE_DURATION: Duration = Duration::from_secs(5 * 60);
 
 /// A schedule partition.
@@ -35,15 +35,17 @@ wire_structs! {
 #[derive(Debug, Default)]
 pub(super) struct FiringLeases {
     by_source: HashMap<Source, Lease>,
-    adoption: Option<AdoptionHold>,
+    unclaimed: Option<UnclaimedHold>,
     has_task: bool,
 }
 
-/// Keeps the records that may prove firings which only an earlier leader has held.
-#[derive(Debug)]
-struct AdoptionHold {
+/// Keeps the records that may prove firings for which no source has a lease: those that an earlier
+/// leader has held, and those of expired leases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct UnclaimedHold {
     from: Offset,
-    expires: Duration,
+    /// Changes whenever the hold takes over further firings.
+    serial: i64,
 }
 
 #[derive(Debug, Default)]
@@ -119,23 +121,20 @@ impl Partition {
         self.recheck_cleaning_after_hold();
     }
 
-    /// Holds a log that another broker may have led, until no source needs to search it.
-    pub(crate) fn hold_after_adoption(&self) {
-        let expires = self.clock().monotonic() + LEASE_DURATION;
-        let from = self.view().log_start;
-        self.change_leases(|leases| {
-            leases.adoption = Some(AdoptionHold { from, expires });
-            self.watch_leases(leases);
-        });
+    /// Holds the log from `from` on, until no source needs to search it.
+    pub(crate) fn hold_unclaimed(&self, from: Offset) {
+        self.change_leases(|leases| self.extend_unclaimed(leases, from));
     }
 
-    pub(crate) fn has_adoption_hold(&self) -> bool {
-        self.change_leases(|leases| leases.adoption.is_some())
+    pub(crate) fn unclaimed_hold(&self) -> Option<UnclaimedHold> {
+        self.change_leases(|leases| leases.unclaimed)
     }
 
-    pub(crate) fn end_adoption_hold(&self) {
-        self.change_leases(|leases| leases.adoption = None);
+    /// Returns false if the hold has been extended since it was read.
+    pub(crate) fn end_unclaimed_hold(&self, hold: UnclaimedHold) -> bool {
+        let ended = self.change_leases(|leases| leases.unclaimed.take_if(|held| *held == hold));
         self.recheck_cleaning_after_hold();
+        ended.is_some()
     }
 
     /// True while this is an open partition of a schedule topic.
@@ -159,6 +158,29 @@ impl Partition {
         })
     }
 
+    fn extend_unclaimed(&self, leases: &mut FiringLeases, from: Offset) {
+        let serial = self.topic.delivery_context.next_token_serial();
+        let from = leases.unclaimed.map_or(from, |hold| hold.from.min(from));
+        if leases.unclaimed.replace(UnclaimedHold { from, serial }).is_none() {
+            self.emit(PartitionEvent::HoldUnclaimed);
+        }
+    }
+
+    /// Returns the next expiry. If there is none, the task must end.
+    fn expire(&self, leases: &mut FiringLeases) -> Option<Duration> {
+        let now = self.clock().monotonic();
+        for lease in leases.by_source.values_mut().filter(|lease| lease.is_in_use()) {
+            lease.expires = now + LEASE_DURATION;
+        }
+        let expired = leases.by_source.extract_if(|_, lease| lease.expires <= now);
+        if let Some(from) = expired.filter_map(|(_, lease)| Some(lease.hold?.0)).min() {
+            self.extend_unclaimed(leases, from);
+        }
+        let next = leases.by_source.values().map(|lease| lease.expires).min();
+        leases.has_task = next.is_some();
+        next
+    }
+
     fn watch_leases(&self, leases: &mut FiringLeases) {
         if !std::mem::replace(&mut leases.has_task, true) {
             drop(env::spawn(expire_leases(self.downgrade(), Arc::clone(self.clock()))));
@@ -173,26 +195,13 @@ impl Partition {
 impl FiringLeases {
     pub(super) fn first_held(&self) -> Option<Offset> {
         let leased = self.by_source.values().filter_map(|lease| Some(lease.hold.as_ref()?.0));
-        leased.chain(self.adoption.as_ref().map(|hold| hold.from)).min()
+        leased.chain(self.unclaimed.map(|hold| hold.from)).min()
     }
 
     /// Leaves out the holds of other brokers.
     pub(super) fn first_held_locally(&self) -> Option<Offset> {
         let local = self.by_source.values().filter(|lease| lease.holder.strong_count() > 0);
         local.filter_map(|lease| Some(lease.hold.as_ref()?.0)).min()
-    }
-
-    /// Returns the next expiry. If there is none, the task must end.
-    fn expire(&mut self, now: Duration) -> Option<Duration> {
-        self.adoption.take_if(|hold| hold.expires <= now);
-        for lease in self.by_source.values_mut().filter(|lease| lease.is_in_use()) {
-            lease.expires = now + LEASE_DURATION;
-        }
-        self.by_source.retain(|_, lease| lease.expires > now);
-        let expiries = self.by_source.values().map(|lease| lease.expires);
-        let next = expiries.chain(self.adoption.as_ref().map(|hold| hold.expires)).min();
-        self.has_task = next.is_some();
-        next
     }
 }
 
@@ -214,9 +223,7 @@ impl Drop for AdmittedFiring<'_> {
 async fn expire_leases(partition: Weak<Partition>, clock: Arc<dyn Clock>) {
     let expire = || {
         let partition = partition.upgrade()?;
-        let next = partition.change_leases(|leases| leases.expire(clock.monotonic()));
-        partition.request_cleaning_check();
-        next
+        partition.change_leases(|leases| partition.expire(leases))
     };
     while let Some(next) = expire() {
         clock.sleep_until(next).await;

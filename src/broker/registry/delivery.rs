@@ -1,21 +1,10 @@
 //! Rebuilds what delayed and scheduled delivery keep in memory about a log that is being opened.
 
-use std::sync::Weak;
-
 use highwater_storage::remote::without_waiting;
-use parking_lot::Mutex;
-use tokio::sync::Notify;
 
 use super::PartitionRegistry;
 use crate::internal_topics::is_internal;
 use crate::partition::Partition;
-
-/// The adopted logs with a hold, about which the schedule partitions have not been asked yet.
-#[derive(Debug, Default)]
-pub(crate) struct AdoptedTargets {
-    partitions: Mutex<Vec<Weak<Partition>>>,
-    added: Notify,
-}
 
 impl PartitionRegistry {
     /// Called before the partition is published. Blocks.
@@ -35,24 +24,7 @@ impl PartitionRegistry {
             && view.log_start < view.log_end
             && context.has_schedule_topics(&self.metadata.image())
         {
-            partition.hold_after_adoption();
-            self.adopted_targets.add(partition);
+            partition.hold_unclaimed(view.log_start);
         }
-    }
-}
-
-impl AdoptedTargets {
-    /// Waits until [`Self::take`] may have a log. Cancel safe.
-    pub(crate) async fn added(&self) {
-        self.added.notified().await;
-    }
-
-    pub(crate) fn take(&self) -> Vec<Weak<Partition>> {
-        std::mem::take(&mut self.partitions.lock())
-    }
-
-    fn add(&self, partition: &Partition) {
-        self.partitions.lock().push(partition.downgrade());
-        self.added.notify_one();
     }
 }

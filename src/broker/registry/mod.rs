@@ -56,7 +56,6 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tokio::sync::{Notify, watch};
 
 pub(super) use self::closed_size::size_on_disk;
-use self::delivery::AdoptedTargets;
 pub(super) use self::handover::ReleasedLog;
 pub use self::missing::MissingLog;
 pub use self::no_log::Readable;
@@ -106,7 +105,6 @@ pub struct PartitionRegistry {
     pub(super) orphaned_transactions: OrphanedTransactions,
     vacated: VacatedNames,
     pub(super) recovered_transactions: RecoveredTransactions,
-    pub(super) adopted_targets: AdoptedTargets,
     /// In a cluster, set once this broker serves the partitions of the controller.
     is_coordinator: watch::Sender<bool>,
     /// Read-locked while a log is being opened or removed, and write-locked by shutdown.
@@ -116,7 +114,7 @@ pub struct PartitionRegistry {
 highwater_env::thread_safe! { PartitionRegistry {
     topics, metadata, placement, scheduler, listener, delivery_context, tail_pool, settings,
     dynamic_config, budget, health, remote_storage, next_retention_check, checked_for_cleaning,
-    updating_policy, topics_changed, orphaned_transactions, recovered_transactions, adopted_targets,
+    updating_policy, topics_changed, orphaned_transactions, recovered_transactions,
     is_coordinator, deployment, vacated, closed,
 }}
 
@@ -220,7 +218,6 @@ impl PartitionRegistry {
             orphaned_transactions: OrphanedTransactions::default(),
             vacated: VacatedNames::default(),
             recovered_transactions: RecoveredTransactions::default(),
-            adopted_targets: AdoptedTargets::default(),
             closed: RwLock::new(false),
         })
     }

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use highwater_types::BrokerId;
 
-use super::adopted_targets::find_targets_in_doubt;
 use super::appends::Appends;
 use super::in_doubt::search;
 use super::messages::{
@@ -18,6 +17,7 @@ use super::messages::{
 };
 use super::pending_ids::find_pending_ids;
 use super::progress::describe_schedules;
+use super::unclaimed_holds::find_targets_in_doubt;
 use super::{Schedules, open};
 use crate::Broker;
 use crate::partition::{Partition, SyncWaiter};

@@ -81,7 +81,7 @@ impl TargetLeaders {
             .collect()
     }
 
-    /// Ignores errors, because a hold that is not released expires.
+    /// Ignores errors, because a hold that is not released ends after its lease.
     pub(super) async fn release(&self, holds: Vec<LeasedHold>) {
         let items = holds.into_iter().map(|hold| (hold.target, hold)).collect();
         let request = |holds| ReleaseHolds { source: self.source, holds };

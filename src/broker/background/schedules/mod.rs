@@ -8,12 +8,11 @@
 //! - `round`: the records that are fired together. `firing` is those of one target, and `appends`
 //!   writes them. `in_doubt` completes an interrupted round.
 //! - `leaders` sends `messages` to the leaders of the targets, which run `handlers`.
-//! - `adopted_targets` asks the schedulers whether they still need a log that has a new leader.
+//! - `unclaimed_holds` asks the schedulers whether they still need a log that none has a lease on.
 //! - `progress`: what is pending, for the gateway.
 //! - `blocked`: the targets that cannot be written.
 //! - `clock`: the time by which records come due.
 
-mod adopted_targets;
 mod appends;
 mod blocked;
 mod clock;
@@ -28,6 +27,7 @@ mod round;
 mod scheduler;
 mod task;
 mod term;
+mod unclaimed_holds;
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -48,8 +48,8 @@ pub(crate) use self::handlers::add_routes;
 use crate::context::Context;
 use crate::delivery_context::{DeliveryContext, Recovering};
 use crate::partition::Partition;
-use crate::registry::{Lookup, PartitionRegistry};
-use crate::router::Router;
+use crate::registry::{Lookup, PartitionRegistry, Readable};
+use crate::router::{PartitionRef, Router};
 use crate::step::off_thread;
 
 /// The most threads of the blocking pool that fire records, and that write checkpoints. The others
@@ -72,6 +72,8 @@ pub(super) struct Schedules {
     router: Arc<Router>,
     /// By [`task_key`].
     tasks: Mutex<HashMap<usize, Arc<Mailbox>>>,
+    /// The logs with an unclaimed hold that its task has not taken yet; `None` without that task.
+    unclaimed: Mutex<Option<Vec<Weak<Partition>>>>,
     /// Counts the files that the indexes keep open between two steps.
     descriptors: Arc<ByteBudget>,
     firing_threads: Semaphore,
@@ -101,6 +103,7 @@ impl Schedules {
             shutdown: context.shutdown.clone(),
             router: Arc::clone(&context.router),
             tasks: Mutex::default(),
+            unclaimed: Mutex::default(),
             descriptors: ByteBudget::new(
                 descriptor_limit().unwrap_or(usize::MAX) / DESCRIPTOR_FRACTION,
             ),
@@ -163,6 +166,20 @@ impl Schedules {
             _ => None,
         });
         topics.collect()
+    }
+
+    /// Opens nothing. Returns `None` for a log that is not open on this broker, and `Some(None)`
+    /// for a partition that has no log.
+    fn find_source(&self, source: PartitionRef) -> Option<Option<Arc<Partition>>> {
+        match self.partitions.find_by_id(source.topic_id, source.index) {
+            Lookup::Open(partition) => Some(Some(partition)),
+            Lookup::Closed(closed) => match closed.readable() {
+                Readable::Open(partition) => Some(Some(partition)),
+                Readable::NoLog(_) => Some(None),
+                Readable::OnDisk | Readable::Removed => None,
+            },
+            Lookup::Unknown => None,
+        }
     }
 
     fn stored_partitions(&self, topics: &[Arc<Topic>]) -> Vec<Lookup> {

@@ -7,7 +7,6 @@ use highwater_types::{BrokerId, Offset};
 
 use crate::Broker;
 use crate::peers::PeerRequest;
-use crate::registry::{Lookup, Readable};
 use crate::router::PartitionRef;
 use crate::step::Step;
 
@@ -33,15 +32,10 @@ impl PeerRequest for DescribeSchedules {
 impl PendingSchedules {
     /// Returns `None` if the partition has no scheduler on this broker that is ready.
     fn of(broker: &Broker, partition: PartitionRef) -> Option<Self> {
-        let progress = match broker.partitions.find_by_id(partition.topic_id, partition.index) {
-            Lookup::Open(log) => log.schedule_progress()?,
-            Lookup::Closed(closed) => match closed.readable() {
-                Readable::Open(log) => log.schedule_progress()?,
-                Readable::NoLog(_) => return Some(Self { first_offset: Offset::ZERO, count: 0 }),
-                Readable::OnDisk | Readable::Removed => return None,
-            },
-            Lookup::Unknown => return None,
+        let Some(log) = broker.background.schedules.find_source(partition)? else {
+            return Some(Self { first_offset: Offset::ZERO, count: 0 });
         };
+        let progress = log.schedule_progress()?;
         Some(Self { first_offset: progress.first_needed, count: progress.pending as i64 })
     }
 }

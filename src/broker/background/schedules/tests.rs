@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use super::handlers::{append_firings, begin_firings, release_holds, search_firing};
 use super::messages::*;
-use super::open;
+use super::{FIRING_THREADS_MAX, open};
 use crate::Broker;
 use crate::partition::FiringToken;
 use crate::router::PartitionRef;
@@ -106,7 +106,7 @@ async fn late_requests_do_not_end_the_hold_of_a_search() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_the_hold_of_a_source_on_another_broker_expires() {
+async fn only_the_hold_of_a_source_on_another_broker_ends_after_its_lease() {
     let clock = Arc::new(ManualClock::with_timers(Timestamp::new(0)));
     let leader =
         Leader::start_in(Env { clock: Arc::clone(&clock) as Arc<dyn Clock>, ..Env::system() });
@@ -123,4 +123,31 @@ async fn only_the_hold_of_a_source_on_another_broker_expires() {
     clock.advance_ms(5 * 60_000);
     target.holds_settled(Offset::new(2)).await;
     assert_eq!(target.first_held(), Some(Offset::new(2)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hold_outlasts_its_lease_until_every_schedule_partition_has_responded() {
+    let clock = Arc::new(ManualClock::with_timers(Timestamp::new(0)));
+    let leader =
+        Leader::start_in(Env { clock: Arc::clone(&clock) as Arc<dyn Clock>, ..Env::system() });
+    let broker = &leader.broker;
+    let schedules = &broker.background.schedules;
+    let schedule = [("highwater.delivery.mode", "schedule")];
+    broker.admin().create_missing_topic("timers", &schedule).unwrap();
+    let find = |name| open(broker.partitions.find_by_name(name, PartitionIndex::new(0))).unwrap();
+    let target = find("out");
+    // Without a thread, no scheduler responds.
+    let threads = schedules.firing_threads.acquire_many(FIRING_THREADS_MAX as u32).await;
+    find("timers");
+    target.fence_firings(SOURCE, &Weak::new(), Offset::new(1)).unwrap();
+    while target.unclaimed_hold().is_none() {
+        assert_eq!(target.first_held(), Some(Offset::new(1)));
+        clock.advance_ms(60_000);
+        tokio::task::yield_now().await;
+    }
+    drop(threads);
+    while target.first_held().is_some() {
+        clock.advance_ms(1);
+        tokio::task::yield_now().await;
+    }
 }
