@@ -59,7 +59,7 @@ fn a_broker_that_is_not_the_controller_validates_schema_ids() {
     assert_eq!(cluster.read_all("t", 0).len(), 1);
     http(&cluster, "DELETE", "/subjects/t-value", "");
     http(&cluster, "DELETE", "/subjects/t-value?permanent=true", "");
-    cluster.wait_until("the deleted id is rejected", || produce(&cluster, &[id]) == INVALID_RECORD);
+    assert_eq!(produce(&cluster, &[id]), INVALID_RECORD);
 }
 
 #[test]

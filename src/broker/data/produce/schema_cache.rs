@@ -1,12 +1,14 @@
 //! The schema ids that the controller has confirmed, on the other brokers of a cluster.
 //!
-//! Only registered ids are cached, so a new schema is accepted at once. While the cache is in use,
-//! it is refreshed in the background. Its entries outlast a failover of the controller.
+//! Only registered ids are cached, so a new schema is accepted at once. A deletion empties the
+//! caches before it is acknowledged. In case that request is lost, a cache in use is also refreshed
+//! in the background. Its entries outlast a failover of the controller.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use highwater_env::{self as env, BytePermit, Clock, Pool};
 use highwater_types::BrokerId;
 use highwater_types::wire::wire_structs;
@@ -15,12 +17,12 @@ use parking_lot::Mutex;
 use super::schemas::Registration;
 use crate::Broker;
 use crate::context::Context;
-use crate::peers::PeerRequest;
+use crate::peers::{PeerRequest, Routes};
 use crate::router::Router;
 use crate::step::Step;
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
-/// The longest that a deleted schema is accepted.
+/// The longest that a deleted schema is accepted by a broker that is cut off from the controller.
 const AGE_MAX: Duration = Duration::from_secs(60);
 /// Further ids are looked up for each request, until entries have expired.
 const ENTRIES_MAX: usize = 10_000;
@@ -38,6 +40,9 @@ wire_structs! {
     struct LookUpSchemas {
         keys: Vec<SchemaKey>,
     }
+
+    /// From the controller, after a deletion.
+    struct ForgetSchemas {}
 }
 
 impl PeerRequest for LookUpSchemas {
@@ -45,11 +50,27 @@ impl PeerRequest for LookUpSchemas {
     type Response = Vec<i8>;
 }
 
-pub(crate) fn look_up_schemas(
-    broker: &Arc<Broker>,
-    _: BrokerId,
-    request: LookUpSchemas,
-) -> Step<Vec<i8>> {
+impl PeerRequest for ForgetSchemas {
+    const KEY: i16 = 221;
+    type Response = bool;
+}
+
+pub(crate) fn add_schema_routes(routes: &mut Routes) {
+    routes.add(look_up_schemas);
+    routes.add(|broker, _, ForgetSchemas {}| {
+        broker.data_plane.schema_cache.iter().for_each(|cache| cache.state.lock().clear());
+        Step::Now(true)
+    });
+}
+
+/// Returns once every broker that can be reached has emptied its cache.
+pub(crate) async fn forget_schemas(broker: &Broker) {
+    let image = broker.metadata.image();
+    let live = image.brokers.values().filter(|registered| !registered.fenced);
+    join_all(live.map(|live| broker.router.call(live.broker_id, ForgetSchemas {}))).await;
+}
+
+fn look_up_schemas(broker: &Arc<Broker>, _: BrokerId, request: LookUpSchemas) -> Step<Vec<i8>> {
     let look_up = |key: &SchemaKey| match broker.partitions.is_coordinator() {
         true => Registration::of(&broker.data_plane, key.id, key.subject.as_deref()),
         false => Registration::NotLoaded,
@@ -69,6 +90,8 @@ struct State {
     /// The monotonic time at which each id was requested.
     confirmed: HashMap<SchemaKey, Duration>,
     next_refresh: Duration,
+    /// Counts the deletions. A response that crosses one is not cached.
+    generation: u64,
     memory: BytePermit,
 }
 
@@ -79,7 +102,12 @@ impl SchemaCache {
         let router = can_move.then(|| Arc::clone(&context.router))?;
         let clock = Arc::clone(&context.env.clock);
         let memory = context.budget.pool(Pool::Schemas).empty_permit();
-        let state = State { confirmed: HashMap::new(), next_refresh: Duration::ZERO, memory };
+        let state = State {
+            confirmed: HashMap::new(),
+            next_refresh: Duration::ZERO,
+            generation: 0,
+            memory,
+        };
         Some(Arc::new(Self { router, clock, state: Mutex::new(state) }))
     }
 
@@ -103,16 +131,26 @@ impl SchemaCache {
     /// Asks the controller, and updates the cache.
     pub(super) async fn look_up(&self, keys: Vec<SchemaKey>) -> Vec<(SchemaKey, Registration)> {
         let requested = self.clock.monotonic();
+        let generation = self.state.lock().generation;
         let response = self.router.call_controller(LookUpSchemas { keys: keys.clone() }).await;
         let mut codes = response.unwrap_or_default().into_iter();
         let mut next = || codes.next().map_or(Registration::NotLoaded, Registration::from_code);
         let results: Vec<_> = keys.into_iter().map(|key| (key, next())).collect();
-        self.state.lock().update(&results, requested);
+        let mut state = self.state.lock();
+        if state.generation == generation {
+            state.update(&results, requested);
+        }
         results
     }
 }
 
 impl State {
+    fn clear(&mut self) {
+        self.generation += 1;
+        self.confirmed = HashMap::new();
+        self.memory.resize(0);
+    }
+
     fn update(&mut self, results: &[(SchemaKey, Registration)], requested: Duration) {
         self.confirmed.retain(|_, at| requested.saturating_sub(*at) < AGE_MAX);
         for (key, registration) in results {

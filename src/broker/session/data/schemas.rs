@@ -8,7 +8,7 @@ use highwater_security::acl::Operation;
 use highwater_types::{Offset, PartitionIndex, TopicId};
 
 use crate::Lookup;
-use crate::data::produce::SchemaIds;
+use crate::data::produce::{SchemaIds, forget_schemas};
 use crate::session::{Session, SessionFactory, TopicRef};
 
 /// How far the first partition of a topic has been written.
@@ -28,6 +28,11 @@ impl SessionFactory {
 }
 
 impl Session {
+    /// Makes the brokers look their schema ids up again. Only the registry calls this.
+    pub async fn forget_schema_ids(&self) {
+        forget_schemas(self.broker()).await;
+    }
+
     /// Cheap enough for every request. `None` if the caller sees no such topic.
     pub fn log_end(&self, topic: &str) -> Option<LogEnd> {
         let topic_id = self.metadata().topic_for_describe(TopicRef::Name(topic))?.id;

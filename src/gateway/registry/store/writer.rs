@@ -29,6 +29,7 @@ const MISSING_MAX: usize = 10_000;
 struct Planned<T> {
     records: Vec<NewRecord>,
     changes: Vec<Change>,
+    has_deletion: bool,
     result: T,
 }
 
@@ -47,10 +48,11 @@ impl Registry {
         let planned = self.work(|this| {
             plan(this).map(|(records, result)| {
                 let changes = records.iter().filter_map(Change::of).collect();
-                Planned { records: this.encode(records), changes, result }
+                let has_deletion = records.iter().any(deletes_schema);
+                Planned { records: this.encode(records), changes, has_deletion, result }
             })
         });
-        let Planned { records, changes, result } = planned.await?;
+        let Planned { records, changes, has_deletion, result } = planned.await?;
         if records.is_empty() {
             return Ok(result);
         }
@@ -62,7 +64,11 @@ impl Registry {
             let _turn = turn;
             this.append(records).await?;
             changes.iter().for_each(|change| change.log(&caller));
-            this.settle().await
+            this.settle().await?;
+            if has_deletion {
+                this.session.forget_schema_ids().await;
+            }
+            Ok::<_, ApiError>(())
         });
         appended.await.map_err(|error| ApiError::new(503, error))??;
         Ok(result)
@@ -174,5 +180,17 @@ impl Registry {
             return Ok(());
         };
         Err(ApiError::new(42205, format_args!("The topic {TOPIC} {problem}")))
+    }
+}
+
+fn deletes_schema(record: &Record) -> bool {
+    match record {
+        Record::Schema(version) => version.is_deleted,
+        Record::RemoveSchema { .. }
+        | Record::DeleteSubject { .. }
+        | Record::ClearSubject { .. } => true,
+        Record::Config { .. } | Record::Mode { .. } | Record::ReserveId { .. } | Record::Noop => {
+            false
+        }
     }
 }
