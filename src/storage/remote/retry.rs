@@ -43,6 +43,9 @@ const QUOTED_BYTES_MAX: usize = 200;
 
 /// A document's root element begins within this many bytes.
 const PROLOG_BYTES_MAX: usize = 1_024;
+/// The root elements of the listings of S3 and of Azure.
+const LISTING_ROOTS: [&str; 2] = ["ListBucketResult", "EnumerationResults"];
+const LISTING_ENTRIES: [&str; 2] = ["Contents", "CommonPrefixes"];
 const FOREIGN_ROOTS: [&str; 4] = ["html", "head", "body", "error"];
 
 type Outcome = Result<HttpResponse, HttpError>;
@@ -185,16 +188,26 @@ impl Fault {
     }
 }
 
-/// Emulators vary the name of a listing's root element, so this rules out what a proxy or a failing
-/// store sends: anything but XML, a web page, and an error.
+/// Emulators vary the name of a listing's root element, so another one passes if it begins with an
+/// entry of a listing, or if it is closed without any content.
 fn may_be_listing(body: &[u8]) -> bool {
-    let start = String::from_utf8_lossy(&body[..body.len().min(PROLOG_BYTES_MAX)]).to_lowercase();
-    let mut tags = start.trim_start_matches('\u{feff}').split('<');
-    let is_markup = tags.next().is_some_and(|text| text.trim().is_empty());
-    let root = tags.find(|tag| !tag.starts_with('?'));
-    let name = root.and_then(|tag| tag.split([' ', '\n', '\r', '\t', '/', '>']).next());
-    let is_foreign = |name: &str| name.starts_with('!') || FOREIGN_ROOTS.contains(&name);
-    is_markup && name.is_some_and(|name| !is_foreign(name))
+    let start = String::from_utf8_lossy(&body[..body.len().min(PROLOG_BYTES_MAX)]);
+    let Some(markup) = start.trim_start_matches('\u{feff}').trim_start().strip_prefix('<') else {
+        return false;
+    };
+    let mut tags = markup.split('<').filter(|tag| !tag.starts_with('?'));
+    let Some(root) = tags.next() else { return false };
+    let name = local_name(root);
+    let is_foreign = FOREIGN_ROOTS.iter().any(|foreign| name.eq_ignore_ascii_case(foreign));
+    let is_empty = |next: &str| next.starts_with('/') && root.trim_end().ends_with('>');
+    let is_listed = |next: &str| LISTING_ENTRIES.contains(&local_name(next)) || is_empty(next);
+    LISTING_ROOTS.contains(&name) || !is_foreign && tags.next().is_some_and(is_listed)
+}
+
+/// The name in a start tag, without its namespace prefix.
+fn local_name(tag: &str) -> &str {
+    let name = tag.split([' ', '\n', '\r', '\t', '/', '>']).next().unwrap_or_default();
+    name.rsplit_once(':').map_or(name, |(_, local)| local)
 }
 
 impl Verdict {
