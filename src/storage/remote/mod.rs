@@ -53,7 +53,7 @@ pub use self::marker::Marker;
 pub use self::object::RemoteObject;
 pub use self::objects::{StoreError, is_store_error};
 pub use self::overlay::AddedObject;
-pub use self::store::Store;
+pub use self::store::{Interruption, Store};
 pub use self::writer::ObjectWriter;
 
 /// Kafka's directory for cached remote files, which is the only subdirectory besides partitions

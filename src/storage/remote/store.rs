@@ -1,6 +1,7 @@
 //! Runs the requests to an object store on a runtime of their own, so that signing and TLS never
 //! delay a client's request, and counts them.
 
+use std::fmt::Debug;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
@@ -16,18 +17,28 @@ use super::objects::{Listing, Objects, Patience, Request, StoreError};
 const THREADS: usize = 2;
 /// The limit for an object that describes the store.
 const SMALL_BYTES_MAX: u64 = 4 << 10;
+/// Leaves a read the time for its second request, before it can be interrupted.
+const STALLED_AFTER: Duration = Duration::from_secs(3);
+const INTERRUPTION_INTERVAL: Duration = Duration::from_millis(250);
 
 /// An object store. Its requests block, unless they are documented otherwise.
 #[derive(Debug)]
 pub struct Store {
     url: StoreUrl,
-    pub(super) objects: Box<dyn Objects>,
-    pub(super) runtime: IoRuntime,
+    pub(super) objects: Arc<dyn Objects>,
+    pub(super) runtime: Arc<IoRuntime>,
     /// The network's, which runs on real time whichever clock the broker has.
     pub(super) clock: Arc<dyn Clock>,
     pub(super) patience: Patience,
     closed: Shutdown,
+    interruption: Option<Box<dyn Interruption>>,
     pub metrics: Arc<StoreMetrics>,
+}
+
+/// Other work of the thread that waits for a stalled read.
+pub trait Interruption: Debug + Send + Sync {
+    /// Is called on that thread.
+    fn is_due(&self) -> bool;
 }
 
 /// A request in progress.
@@ -94,13 +105,29 @@ impl Store {
             .map_err(|error| StoreError::Unavailable(format!("cannot start threads: {error}")))?;
         Ok(Arc::new(Self {
             url: url.clone(),
-            objects,
-            runtime,
+            objects: objects.into(),
+            runtime: Arc::new(runtime),
             clock: Arc::clone(&patience.clock),
             patience,
             closed: Shutdown::default(),
+            interruption: None,
             metrics: Arc::default(),
         }))
+    }
+
+    /// Returns the same store, whose listings and reads of write-ahead logs fail once they have
+    /// stalled and `interruption` is due. Does not block.
+    pub fn with_interruption(&self, interruption: Box<dyn Interruption>) -> Self {
+        Self {
+            url: self.url.clone(),
+            objects: Arc::clone(&self.objects),
+            runtime: Arc::clone(&self.runtime),
+            clock: Arc::clone(&self.clock),
+            patience: self.patience.clone(),
+            closed: self.closed.clone(),
+            interruption: Some(interruption),
+            metrics: Arc::clone(&self.metrics),
+        }
     }
 
     pub fn url(&self) -> &StoreUrl {
@@ -139,7 +166,7 @@ impl Store {
     }
 
     pub fn list(&self, folder: &str) -> Result<Listing, StoreError> {
-        self.start(StoreOperation::List, self.objects.list(folder)).wait()
+        self.wait_for_read(self.start(StoreOperation::List, self.objects.list(folder)))
     }
 
     /// Returns the name, the size and the last `len` bytes of each object in a folder that has that
@@ -174,6 +201,21 @@ impl Store {
     /// See `Objects::remove_unfinished`.
     pub fn remove_unfinished(&self, folder: &str) -> Result<(), StoreError> {
         Pending(self.runtime.spawn(self.objects.remove_unfinished(folder))).wait()
+    }
+
+    pub(super) fn wait_for_read<T>(&self, read: Pending<T>) -> Result<T, StoreError> {
+        let Some(interruption) = &self.interruption else { return read.wait() };
+        let mut timeout = STALLED_AFTER;
+        loop {
+            match read.wait_for(self.clock.as_ref(), timeout) {
+                Some(result) => return result,
+                None if interruption.is_due() => {
+                    let text = format!("a read has not succeeded within {STALLED_AFTER:?}");
+                    return Err(StoreError::Unavailable(text));
+                }
+                None => timeout = INTERRUPTION_INTERVAL,
+            }
+        }
     }
 
     /// Does not block.

@@ -8,42 +8,28 @@
 //! operator gives up what it has lost. So do the logs of a source WAL that the store cannot serve,
 //! while the others are adopted.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::io;
 use std::sync::Arc;
 
 use highwater_env::{self as env, Mistake};
 use highwater_log::tiering::{LogImport, LogImports, salvage};
 use highwater_metadata::{Image, Topic, transitions};
-use highwater_observe::{error, info};
+use highwater_observe::info;
 use highwater_storage::remote::wal::{Extent, LogId, Section, SourceWal, SummaryWriter, WalId};
 use highwater_storage::remote::{Marker, Store, is_store_error};
-use highwater_types::PartitionIndex;
 
-use super::plan::Partitions;
-use super::{DAMAGE_INTERVAL, UNREADABLE_BACKOFF, WorkError, Worker};
+use super::obstacles::{Obstacle, OtherTakeover};
+use super::plan::{Adoptions, Partitions};
+use super::{WorkError, Worker};
 use crate::registry::{ClosedPartition, Lookup};
 
 /// The subdirectory in which logs are written before they are adopted.
 const STAGING_DIRECTORY: &str = "adopting";
-const LOGGED_PARTITIONS_MAX: usize = 50;
-
-/// For each log that cannot be adopted, the first cause.
-type Obstacles = HashMap<LogId, Obstacle>;
-
-#[derive(Clone, Debug)]
-enum Obstacle {
-    Damage(String),
-    /// The store works, but has failed to serve the source WAL.
-    Unreadable(String),
-}
 
 impl Worker {
     /// After an error nothing has changed, or the incarnation has ended.
-    pub(super) fn adopt(
-        &mut self,
-        source_wals: &BTreeMap<WalId, Partitions>,
-    ) -> Result<(), WorkError> {
+    pub(super) fn adopt(&mut self, source_wals: &Adoptions) -> Result<(), WorkError> {
         let clock = Arc::clone(self.wal.incarnation.clock());
         let staging = self.metadata.directory().join(STAGING_DIRECTORY);
         let started = clock.monotonic();
@@ -51,22 +37,19 @@ impl Worker {
         files.create_dir_all(&staging)?;
         let imports = self.summarize(|this, writer| {
             let mut imports = LogImports::new(files.as_ref(), staging.clone());
-            let mut obstacles = Obstacles::new();
-            for (source_wal, partitions) in source_wals {
-                obstacles.extend(this.copy_source_wal(
-                    *source_wal,
-                    partitions,
-                    writer,
-                    &mut imports,
-                )?);
+            let mut obstacles = Vec::new();
+            for (wal, partitions) in source_wals {
+                let store = this.store_for_reading(*wal, source_wals);
+                let obstacle = this.copy_source_wal(&store, *wal, partitions, writer, &mut imports);
+                obstacles.push(obstacle?);
             }
             Ok((imports.finish(), obstacles))
         });
         let adopted = imports.and_then(|(imports, obstacles)| {
-            let (blocked, whole): (Vec<_>, Vec<_>) = (source_wals.values().flatten())
-                .partition(|(topic, index)| obstacles.contains_key(&(topic.id, *index)));
-            report_obstacles(&blocked, &obstacles);
-            self.postpone(&obstacles);
+            let mut whole = Partitions::new();
+            for ((wal, partitions), obstacle) in source_wals.iter().zip(&obstacles) {
+                whole.extend(self.postponed.record(*wal, partitions, obstacle, clock.monotonic()));
+            }
             // The next summary would lack a log that is not open.
             let won = self.take_lead(&whole, &imports);
             Ok(won.inspect_err(|error| self.wal.incarnation.step_down(error))?)
@@ -86,33 +69,29 @@ impl Worker {
         Ok(())
     }
 
-    fn postpone(&mut self, obstacles: &Obstacles) {
-        let now = self.wal.incarnation.clock().monotonic();
-        let pause = |obstacle: &Obstacle| match obstacle {
-            Obstacle::Damage(_) => DAMAGE_INTERVAL,
-            Obstacle::Unreadable(_) => self.unreadable_backoff.delay(),
-        };
-        self.postponed
-            .extend(obstacles.iter().map(|(log, obstacle)| (*log, now + pause(obstacle))));
-        if obstacles.values().any(|obstacle| matches!(obstacle, Obstacle::Unreadable(_))) {
-            self.unreadable_backoff.double();
-        } else {
-            self.unreadable_backoff = UNREADABLE_BACKOFF;
-        }
+    /// Its stalled reads give way to the rest of `attempt`, and to any later takeover.
+    fn store_for_reading(&self, source_wal: WalId, attempt: &Adoptions) -> Store {
+        let planned = self.plan().adoptions.into_keys();
+        self.storage.store.with_interruption(Box::new(OtherTakeover {
+            members: self.members.clone(),
+            metadata: Arc::clone(&self.metadata),
+            node: self.wal.incarnation.node_id(),
+            known: planned.filter(|wal| *wal == source_wal || !attempt.contains_key(wal)).collect(),
+        }))
     }
 
     fn copy_source_wal(
         &self,
+        store: &Store,
         source_wal: WalId,
         partitions: &Partitions,
         writer: &mut SummaryWriter,
         imports: &mut LogImports<'_>,
-    ) -> Result<Obstacles, WorkError> {
+    ) -> Result<Obstacle, WorkError> {
         let read_key = || {
             self.wal.incarnation.view().map(|view| view.wal(source_wal)).map_err(io::Error::other)
         };
         let key = read_key()?;
-        let store = &self.storage.store;
         let wanted: HashSet<LogId> =
             partitions.iter().map(|(topic, index)| (topic.id, *index)).collect();
         let whole = Extent::WholeLog {
@@ -141,27 +120,27 @@ impl Worker {
         };
         let salvaged = SourceWal::find(store, source_wal, key.summary)
             .and_then(|source| salvage(store, source, extent, &wanted, &mut copy));
-        let for_all = |obstacle: Obstacle| wanted.iter().map(move |log| (*log, obstacle.clone()));
-        let obstacles: Obstacles = match salvaged {
-            Ok(found) => (found.losses.iter())
-                .map(|(log, losses)| (*log, Obstacle::Damage(losses[0].to_string())))
-                .collect(),
+        let obstacle = match salvaged {
+            Ok(found) => {
+                let losses = found.losses.into_iter();
+                Obstacle::Damage(losses.map(|(log, losses)| (log, losses[0].to_string())).collect())
+            }
             Err(cause) if cause.kind() == io::ErrorKind::InvalidData => {
-                for_all(Obstacle::Damage(cause.to_string())).collect()
+                Obstacle::Damage(wanted.iter().map(|log| (*log, cause.to_string())).collect())
             }
             // A broker that can read nothing must leave, so that another one takes its place.
             Err(cause) if is_store_error(&cause) && !has_failed_to_write && can_read(store) => {
-                for_all(Obstacle::Unreadable(cause.to_string())).collect()
+                Obstacle::Unreadable(cause.to_string())
             }
             Err(cause) => return Err(cause.into()),
         };
         // The objects that were being read are deleted after either of these.
-        if !obstacles.is_empty()
+        if !obstacle.is_empty()
             && (!read_key()?.is_read_like(key) || self.has_any_moved(partitions))
         {
             return Err(WorkError::Overtaken);
         }
-        Ok(obstacles)
+        Ok(obstacle)
     }
 
     fn has_any_moved(&self, partitions: &Partitions) -> bool {
@@ -177,7 +156,7 @@ impl Worker {
     /// Returns the number of partitions that this broker has won.
     fn take_lead(
         &self,
-        wanted: &[&(Arc<Topic>, PartitionIndex)],
+        wanted: &Partitions,
         imports: &HashMap<LogId, LogImport>,
     ) -> io::Result<usize> {
         let withheld: Vec<_> = wanted
@@ -219,19 +198,4 @@ impl Worker {
 
 fn can_read(store: &Store) -> bool {
     Marker::read(store).is_ok()
-}
-
-fn report_obstacles(blocked: &[&(Arc<Topic>, PartitionIndex)], obstacles: &Obstacles) {
-    let Some((topic, index)) = blocked.first() else { return };
-    let names = blocked.iter().map(|(topic, index)| format!("{}-{index}", topic.name));
-    let partitions = Vec::from_iter(names.take(LOGGED_PARTITIONS_MAX));
-    let count = blocked.len();
-    match &obstacles[&(topic.id, *index)] {
-        Obstacle::Damage(error) => {
-            error!(%error, count, ?partitions, "cannot adopt partitions, so they have no leader; run `highwater cluster check`");
-        }
-        Obstacle::Unreadable(error) => {
-            error!(%error, count, ?partitions, "cannot read the write-ahead log of partitions, so they have no leader; retrying");
-        }
-    }
 }

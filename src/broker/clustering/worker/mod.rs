@@ -3,34 +3,35 @@
 //!
 //! - `summaries` bounds the write-ahead log.
 //! - `plan` compares the partitions that this broker leads with those that it should lead.
-//!   `adoption` takes the missing ones, and `release` gives up the others.
+//!   `adoption` takes the missing ones, and `release` gives up the others. `obstacles` has those
+//!   that must wait.
 //!
 //! The third is in `cleanup`. It deletes what a summary has replaced and, by `sweep`, the
 //! write-ahead logs of earlier incarnations.
 
 mod adoption;
 mod cleanup;
+mod obstacles;
 mod plan;
 mod release;
 mod summaries;
 mod sweep;
 
-use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use highwater_env::{Backoff, Env, Mistake, is_resource_exhausted, spawn_thread};
+use highwater_env::{Env, Mistake, is_resource_exhausted, spawn_thread};
 use highwater_metadata::MetadataStore;
 use highwater_metadata::etcd::Members;
 use highwater_observe::{LogInterval, info, warn};
-use highwater_storage::remote::wal::{LogId, WalId};
 use highwater_storage::remote::{RemoteStorage, is_store_error};
 use tokio::sync::watch;
 
 use self::cleanup::{Cleanup, Unused};
-use self::plan::{Partitions, Plan};
+use self::obstacles::Postponed;
+use self::plan::Plan;
 use super::wal::{StopOnDrop, Wal};
 use crate::background::tiering::TaskQueue;
 use crate::context::Context;
@@ -40,10 +41,6 @@ use crate::registry::{PartitionRegistry, ReleasedLog};
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a summary is written only to free space, in the store or on the disk.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(10);
-/// How often the source WALs of damaged logs are read again.
-const DAMAGE_INTERVAL: Duration = Duration::from_secs(30);
-/// The same for those that the store could not serve.
-const UNREADABLE_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), DAMAGE_INTERVAL);
 const RETRY_BACKOFF: Duration = Duration::from_millis(250);
 /// A broker whose summaries or adoptions fail for this long leaves the cluster.
 const FAILING_MAX: Duration = Duration::from_secs(60);
@@ -96,9 +93,7 @@ pub(super) struct Worker {
     sequence: u64,
     unused: mpsc::Sender<Unused>,
     released: Vec<ReleasedLog>,
-    /// The logs that could not be adopted, with the monotonic time of the next attempt.
-    postponed: HashMap<LogId, Duration>,
-    unreadable_backoff: Backoff,
+    postponed: Postponed,
     warnings: LogInterval<10>,
 }
 
@@ -127,8 +122,7 @@ impl Worker {
             sequence: 0,
             unused,
             released: Vec::new(),
-            postponed: HashMap::new(),
-            unreadable_backoff: UNREADABLE_BACKOFF,
+            postponed: Postponed::default(),
             warnings: LogInterval::new(),
         };
         let follower = worker.join()?;
@@ -183,7 +177,7 @@ impl Worker {
         loop {
             let Ok(is_due) = self.wal.queue.wait_for_summary(CHECK_INTERVAL) else { return };
             let now = clock.monotonic();
-            if self.postponed.extract_if(|_, until| *until <= now).count() > 0 {
+            if self.postponed.expire(now) {
                 self.wal.queue.wake();
             }
             let is_short_of_space = self.check_space();
@@ -233,7 +227,10 @@ impl Worker {
 
     fn adopt_all(&mut self) -> Result<(), WorkError> {
         self.metadata.catch_up().map_err(io::Error::other)?;
-        let adoptions = self.due_adoptions();
+        let (adoptions, is_more_due) = self.postponed.next_attempt(self.plan().adoptions);
+        if is_more_due {
+            self.wal.queue.wake();
+        }
         // This follows the plan, so that a log that is adopted again has no old copy.
         self.forget_adopted();
         if !adoptions.is_empty() {
@@ -245,15 +242,6 @@ impl Worker {
             (self.on_coordinator)();
         }
         Ok(())
-    }
-
-    fn due_adoptions(&self) -> BTreeMap<WalId, Partitions> {
-        let mut adoptions = self.plan().adoptions;
-        for partitions in adoptions.values_mut() {
-            partitions.retain(|(topic, index)| !self.postponed.contains_key(&(topic.id, *index)));
-        }
-        adoptions.retain(|_, partitions| !partitions.is_empty());
-        adoptions
     }
 
     fn plan(&self) -> Plan {

@@ -10,11 +10,12 @@ use highwater_storage::remote::wal::WalId;
 use highwater_types::{BrokerId, PartitionIndex};
 
 pub(super) type Partitions = Vec<(Arc<Topic>, PartitionIndex)>;
+/// By their source WALs.
+pub(super) type Adoptions = BTreeMap<WalId, Partitions>;
 
 #[derive(Debug, Default)]
 pub(super) struct Plan {
-    /// By their source WALs.
-    pub(super) adoptions: BTreeMap<WalId, Partitions>,
+    pub(super) adoptions: Adoptions,
     pub(super) releases: Partitions,
     /// This broker is the controller, and leads all partitions of the coordinators.
     pub(super) is_coordinator: bool,

@@ -94,7 +94,8 @@ impl Worker {
     fn wait_for_uploads(&self) {
         self.wal.incarnation.clock().block_for(UPLOAD_TIMEOUT, |step| {
             let is_idle = self.tiering.wait_until_idle_for(step.min(UPLOAD_CHECK_INTERVAL));
-            let has_adoptions = || self.wal.queue.is_woken() && !self.due_adoptions().is_empty();
+            let due = || self.postponed.due(self.plan().adoptions);
+            let has_adoptions = || self.wal.queue.is_woken() && !due().is_empty();
             (is_idle || self.members.has_changed().unwrap_or(true) || has_adoptions()).then_some(())
         });
     }

@@ -70,6 +70,7 @@ const ALL: &[Race] = races! {
     outages::failover_behind_the_lock,
     outages::move_behind_uploads,
     commands::export_through_an_outage,
+    outages::failover_behind_a_stalled_log,
 };
 
 impl Race {

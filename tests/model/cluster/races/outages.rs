@@ -49,6 +49,19 @@ pub fn failover_behind_the_lock(stage: &mut Stage<'_>) -> Option<()> {
     Some(())
 }
 
+/// A failover does not wait for a write-ahead log that the store does not serve.
+pub fn failover_behind_a_stalled_log(stage: &mut Stage<'_>) -> Option<()> {
+    stage.gather(stage.second)?;
+    let read = stage.trap_next(stage.first, Call::Read(Object::OfWal));
+    stage.crash(stage.controller);
+    stage.until_caught(read)?;
+    stage.skip(3_000);
+    stage.outside.gates.set_pace(Pace::Slow);
+    stage.crash(stage.second);
+    assert!(stage.until_written(2).is_some(), "a failover waits for another one's reads");
+    Some(())
+}
+
 /// A released partition does not wait for the uploads of its adopter.
 pub fn move_behind_uploads(stage: &mut Stage<'_>) -> Option<()> {
     stage.gather(stage.second)?;
