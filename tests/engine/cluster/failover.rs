@@ -4,6 +4,8 @@ use std::{fs, thread};
 
 use highwater::log::builder::BatchTemplate;
 use highwater::types::{ProducerEpoch, ProducerId};
+use highwater_storage::remote::Store;
+use highwater_storage::remote::wal::{Damage, Section, SummaryId, WalId, replay};
 use kafka_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
@@ -276,6 +278,40 @@ fn the_log_stays_short_and_earlier_incarnations_are_deleted() {
     assert_eq!(cluster.etcd.backup().keys().filter(|key| key.starts_with("wal/")).count(), 1);
     assert!(!cluster.objects("log/").is_empty());
     cluster.replace(&second).assert_whole_from(0);
+}
+
+#[test]
+fn other_files_outlast_the_log_in_whose_folder_they_are() {
+    let cluster = Cluster::new(&[]);
+    let mut first = cluster.start();
+    first.create(&[]);
+    first.produce(3);
+    let old = cluster.objects("wal/");
+    let notes = old[0].with_file_name("notes.txt");
+    std::fs::write(&notes, "mine").unwrap();
+    let second = cluster.replace(&first);
+    second.wait_until("the old log is deleted", || old.iter().all(|path| !path.exists()));
+    let old = Vec::from_iter(cluster.objects("wal/").into_iter().filter(|path| *path != notes));
+    let third = cluster.replace(&second);
+    third.wait_until("the next log is deleted", || old.iter().all(|path| !path.exists()));
+    assert!(notes.exists());
+}
+
+/// The fixture was written from the documented layout. Its object 1 is lost, which only the header
+/// of object 2 shows.
+#[test]
+fn version_1_of_the_confirmed_end_proves_a_loss() {
+    let root = golden::unpack("confirmed-end-v1", "data.tar.gz");
+    let store = Store::open(&format!("file://{}", root.path().display()).parse().unwrap()).unwrap();
+    let wal = WalId { term: 1, random: 2 };
+    let mut losses = Vec::new();
+    let mut visit = |section: Result<Section<'_>, Damage<'_>>| {
+        losses.extend(section.err().map(|damage| damage.to_string()));
+        Ok(())
+    };
+    replay(&store, SummaryId { wal, sequence: 1 }, 0, 0, &mut visit).unwrap();
+    let reason = "it is lost, and its records were acknowledged";
+    assert_eq!(losses, [format!("cannot read the object {wal}/0000000000000001: {reason}")]);
 }
 
 /// The fixture is the store and the etcd key after [`produce_transactions`].

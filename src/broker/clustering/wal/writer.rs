@@ -115,10 +115,11 @@ impl Writer<'_> {
         if bytes > 0 {
             wal.queue.wait_for_slot(self.number)?;
             self.number += 1;
-            let mut full = std::mem::replace(&mut self.object, object(wal, self.number));
-            full.set_confirmed_end(wal.queue.position().objects);
+            let full = std::mem::replace(&mut self.object, object(wal, self.number));
+            let confirmed_end = wal.queue.position().objects;
             let hedge_after = (2 * wal.latencies.lock().percentile(95)).max(HEDGE_AFTER_MIN);
-            put = Some(full.put(&wal.store, hedge_after, wal.incarnation.ended().clone()));
+            let stop = wal.incarnation.ended().clone();
+            put = Some(full.put(&wal.store, confirmed_end, hedge_after, stop));
         }
         let syncs = std::mem::take(&mut self.syncs);
         self.uploads.send(InFlight { put, number, bytes, syncs, groups }).map_err(|_| Deposed)

@@ -24,6 +24,13 @@ pub(super) fn delete_unused_wals(
     let mut unused: BTreeSet<WalId> = stored.into_iter().chain(view.wals.keys().copied()).collect();
     unused.retain(|id| !view.wal(*id).is_open);
     remove_needed(&mut unused, &metadata.image());
+    // Such a folder stays listed, and must not cause an entry in every sweep.
+    for id in unused.clone().into_iter().filter(|id| !view.wals.contains_key(id)) {
+        if !wal::has_objects(store, id)? {
+            store.remove_unfinished(&id.to_string())?;
+            unused.remove(&id);
+        }
+    }
     if unused.is_empty() {
         return Ok(());
     }

@@ -19,11 +19,12 @@
 //! | object | kinds | the number in its header |
 //! |---|---|---|
 //! | summary | 5 and 6 | the log object with which a replay continues |
-//! | log object | 6 | how many objects were confirmed before its upload |
+//! | log object | 6 | version u8 (1) · how many objects were confirmed before its upload u56 |
 //! | entry of the metadata log | 4, 3 or both | the random part of the previous entry's name |
 //!
 //! With version 1 of the state in etcd, a summary also has 3 and perhaps 2, and a log object 4.
-//! Earlier releases ignore the number in a log object, and write that of the next object there.
+//! A reader ignores the number in a log object unless it knows its version. In version 0 it is that
+//! of the next object.
 
 use std::io::{self, Read};
 use std::ops::Range;
@@ -35,6 +36,9 @@ use crate::checksum::crc32c;
 
 const MAGIC: [u8; 4] = *b"HWAL";
 const VERSION: u32 = 1;
+/// The version of a log object's number, and the bits that follow it.
+const NUMBER_VERSION: u64 = 1;
+const NUMBER_BITS: u32 = 56;
 const HEAD_LEN: usize = 5;
 const CHECKSUM_LEN: usize = 4;
 const WRONG_CHECKSUM: &str = "a section has a wrong checksum";
@@ -114,6 +118,16 @@ pub(super) fn begin(name: &str, number: u64, out: &mut Vec<u8>) {
         out.extend(number.to_be_bytes());
         out.extend(name.as_bytes());
     });
+}
+
+/// Returns the number for the header of a log object.
+pub(super) fn encode_confirmed_end(end: u64) -> u64 {
+    assert!(end >> NUMBER_BITS == 0, "a log has fewer than 2^56 objects");
+    NUMBER_VERSION << NUMBER_BITS | end
+}
+
+pub(super) fn decode_confirmed_end(number: u64) -> Option<u64> {
+    (number >> NUMBER_BITS == NUMBER_VERSION).then_some(number & ((1 << NUMBER_BITS) - 1))
 }
 
 pub(super) fn end(out: &mut Vec<u8>) {

@@ -53,10 +53,19 @@ pub fn delete_replaced(store: &Store, summary: SummaryId, next: u64) -> Result<(
     })
 }
 
-/// Deletes a log that no partition needs. Blocks.
+/// False if the log's folder has only what no broker has written. Blocks.
+pub fn has_objects(store: &Store, wal: WalId) -> Result<bool, StoreError> {
+    Ok(store.list(&wal.to_string())?.objects.iter().any(|name| is_own(name)))
+}
+
+/// Deletes a log that no partition needs, and leaves other files in its folder. Blocks.
 pub fn delete(store: &Store, wal: WalId) -> Result<(), StoreError> {
     store.remove_unfinished(&wal.to_string())?;
-    delete_if(store, wal, |_| true)
+    delete_if(store, wal, is_own)
+}
+
+fn is_own(name: &str) -> bool {
+    SummaryId::parse(name).is_some() || names::number_of(name).is_some()
 }
 
 fn delete_if(store: &Store, wal: WalId, is_due: impl Fn(&str) -> bool) -> Result<(), StoreError> {

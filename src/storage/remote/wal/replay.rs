@@ -117,8 +117,7 @@ impl ListedLog<'_> {
         }
         for later in self.listed.range(missing..).rev() {
             let header = read_object(self.store, self.wal.object(*later), &mut |_| Ok(()))?;
-            // A larger number is from a release that does not record the end there.
-            if let Some(confirmed_end) = header.filter(|end| end <= later) {
+            if let Some(confirmed_end) = header.and_then(format::decode_confirmed_end) {
                 return Ok((missing < confirmed_end).then_some(ACKNOWLEDGED));
             }
         }
@@ -175,7 +174,7 @@ impl<'a> Download<'a> {
 
     fn receive_part(&mut self) -> Result<(), StoreError> {
         let Some(request) = self.requests.pop_front() else { return Ok(()) };
-        self.part = request.wait()?;
+        self.part = self.store.wait_for_read(request)?;
         self.store.metrics.downloaded_bytes.add(self.part.len() as u64);
         if (self.part.len() as u64) < PART_BYTES {
             self.requests.clear();

@@ -41,17 +41,20 @@ impl LogObject {
         self.bytes.len() - self.header_len
     }
 
-    /// Makes this object prove that the objects below `end` have existed.
-    pub fn set_confirmed_end(&mut self, end: u64) {
-        let mut header = Vec::with_capacity(self.header_len);
-        format::begin(&self.name, end, &mut header);
-        self.bytes[..self.header_len].copy_from_slice(&header);
-    }
-
     /// Starts the upload, and repeats it until it succeeds or `stop` is requested. A request that
-    /// takes longer than `hedge_after` is sent a second time. Does not block.
-    pub fn put(self, store: &Arc<Store>, hedge_after: Duration, stop: Shutdown) -> PendingPut {
-        let Self { name, mut bytes, memory, .. } = self;
+    /// takes longer than `hedge_after` is sent a second time. The object proves that those below
+    /// `confirmed_end` have existed. Does not block.
+    pub fn put(
+        self,
+        store: &Arc<Store>,
+        confirmed_end: u64,
+        hedge_after: Duration,
+        stop: Shutdown,
+    ) -> PendingPut {
+        let Self { name, mut bytes, header_len, memory } = self;
+        let mut header = Vec::with_capacity(header_len);
+        format::begin(&name, format::encode_confirmed_end(confirmed_end), &mut header);
+        bytes[..header_len].copy_from_slice(&header);
         format::end(&mut bytes);
         let target = Arc::clone(store);
         let upload = async move {
