@@ -142,8 +142,8 @@ async fn start_with_faults(
     match args.settings.etcd() {
         None => start_node(args, faults, None, &mut None).await,
         Some(_) => {
-            let attempt = cluster::JoinAttempt::default();
-            Box::pin(cluster::start(args, Network::default(), faults, Join::First, attempt)).await
+            let state = cluster::JoinState::default();
+            Box::pin(cluster::start(args, Network::default(), faults, Join::First, state)).await
         }
     }
 }

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use highwater_env::Env;
+use highwater_observe::warn;
 use highwater_storage::remote::wal::{Entry, EntryId};
 use highwater_storage::remote::{Store, StoreError, is_store_error};
 use highwater_types::Timestamp;
@@ -40,8 +41,20 @@ pub struct SharedLog {
     locked_head: Mutex<Result<EntryId, EtcdError>>,
     /// The entries below this sequence number await their deletion; 0 if none do.
     deletable_below: AtomicU64,
+    last_applied: LastApplied,
     /// Held between the validation of a change of topics or brokers and its write.
     pub(super) exclusive: Mutex<()>,
+}
+
+/// The newest image that a process has had, with its entry. It outlasts an incarnation, so that the
+/// next one can replace the entries that the store has lost.
+#[derive(Clone, Debug, Default)]
+pub struct LastApplied(Arc<Mutex<Option<Applied>>>);
+
+#[derive(Clone, Debug)]
+struct Applied {
+    entry: EntryId,
+    image: Arc<Image>,
 }
 
 /// A share in the lock in etcd.
@@ -55,6 +68,7 @@ impl SharedLog {
         incarnation: Arc<Incarnation>,
         store: Arc<Store>,
         cluster_id: &str,
+        last_applied: LastApplied,
     ) -> io::Result<(Self, Image)> {
         let log = Self {
             incarnation,
@@ -64,14 +78,29 @@ impl SharedLog {
             urgent_waiters: AtomicUsize::new(0),
             locked_head: Mutex::new(Ok(EntryId::default())),
             deletable_below: AtomicU64::new(0),
+            last_applied,
             exclusive: Mutex::default(),
         };
         log.wait_for_newer_entry().map_err(io::Error::other)?;
         log.commit_unfinished()?;
         let head = log.incarnation.head();
-        let image = read_image(&log.store, head, cluster_id)?;
+        let known = log.last_applied.0.lock().clone();
+        let image = match read_image(&log.store, head, cluster_id) {
+            Err(error) if error.kind() == io::ErrorKind::InvalidData && known.is_some() => {
+                let image = read_image_after(known, &log.store, head, cluster_id)?;
+                warn!(%error, "the metadata log is damaged; writing it again from memory");
+                image
+            }
+            read => read?,
+        };
         log.incarnation.set_applied(head);
         Ok((log, image))
+    }
+
+    /// Must follow the publication of `image`.
+    pub(super) fn set_applied(&self, entry: EntryId, image: Arc<Image>) {
+        *self.last_applied.0.lock() = Some(Applied { entry, image });
+        self.incarnation.set_applied(entry);
     }
 
     /// Waits for an entry that was written after this broker has appeared, if another one runs. A
@@ -252,24 +281,38 @@ pub fn write_first(env: &Env, store: &Store, image: &Image) -> io::Result<EntryI
 
 /// Reads the image as of the entry `head`.
 pub fn read_image(store: &Store, head: EntryId, cluster_id: &str) -> io::Result<Image> {
-    let mut later = Vec::new();
-    let mut next = head;
-    let (mut end, snapshot) = loop {
-        let entry = Entry::read(store, next)?;
-        match entry.snapshot {
-            Some(snapshot) => break snapshot,
-            None => later.extend(entry.changes),
-        }
-        next = entry.previous;
-    };
+    read_image_after(None, store, head, cluster_id)
+}
+
+/// Reads no entry up to the `known` one, if that is an ancestor of `head`.
+fn read_image_after(
+    known: Option<Applied>,
+    store: &Store,
+    head: EntryId,
+    cluster_id: &str,
+) -> io::Result<Image> {
     let invalid = |reason: &dyn std::fmt::Display| {
         io::Error::new(
             io::ErrorKind::InvalidData,
             format!("cannot read the metadata at {head}: {reason}"),
         )
     };
-    let mut replay = Replay::new(Image { cluster_id: cluster_id.to_owned(), ..Image::default() });
-    replay_snapshot(&snapshot, &mut replay).map_err(|error| invalid(&error))?;
+    let mut later = Vec::new();
+    let mut next = head;
+    let (mut end, mut replay) = loop {
+        if let Some(Applied { image, .. }) = known.as_ref().filter(|known| known.entry == next) {
+            break (image.end_offset, Replay::new(Image::clone(image)));
+        }
+        let entry = Entry::read(store, next)?;
+        if let Some((end, snapshot)) = entry.snapshot {
+            let empty = Image { cluster_id: cluster_id.to_owned(), ..Image::default() };
+            let mut replay = Replay::new(empty);
+            replay_snapshot(&snapshot, &mut replay).map_err(|error| invalid(&error))?;
+            break (end, replay);
+        }
+        later.extend(entry.changes);
+        next = entry.previous;
+    };
     for (offsets, batches) in later.into_iter().rev() {
         super::journal::replay_batches(&batches, end..offsets.end, &mut replay)
             .map_err(|error| invalid(&error))?;

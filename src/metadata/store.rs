@@ -424,8 +424,7 @@ impl MetadataStore {
             let id = log.append([&old, &new], &batches).map_err(ended)?;
             writer.spares = spares;
             log.incarnation.begin_publishing(id);
-            self.publish(&old, new, changed);
-            log.incarnation.set_applied(id);
+            log.set_applied(id, self.publish(&old, new, changed));
         } else if let Some(journal) = &mut writer.journal {
             journal.append(&batches, now)?;
             writer.spares = spares;

@@ -19,7 +19,7 @@ use highwater_env::{Env, Mistake, Unsynced};
 use highwater_kafka::faults::Faults;
 use highwater_metadata::Image;
 use highwater_metadata::etcd::{Candidacy, Deposed, Incarnation, Member, NodeChoice};
-use highwater_metadata::shared_log::SharedLog;
+use highwater_metadata::shared_log::{LastApplied, SharedLog};
 use highwater_monitoring::StartupProbes;
 use highwater_observe::{LogInterval, warn};
 use highwater_storage::OpenDirectoryError;
@@ -48,12 +48,16 @@ pub enum Join {
     Again,
 }
 
-/// The node id that a [`join`] holds before it returns.
+/// What a process keeps outside its calls of [`join`].
 #[derive(Clone, Debug, Default)]
 #[doc(hidden)]
-pub struct JoinAttempt(Arc<Mutex<Option<Arc<Incarnation>>>>);
+pub struct JoinState {
+    /// Holds the node id until the call returns.
+    attempt: Arc<Mutex<Option<Arc<Incarnation>>>>,
+    metadata: LastApplied,
+}
 
-impl JoinAttempt {
+impl JoinState {
     /// Gives the node id up, so that nobody waits for its lease to expire. For a `join` that has
     /// failed or was dropped.
     pub async fn abandon(&self) {
@@ -63,7 +67,8 @@ impl JoinAttempt {
     }
 
     fn replace(&self, incarnation: Option<Arc<Incarnation>>) -> Option<Arc<Incarnation>> {
-        std::mem::replace(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner), incarnation)
+        let mut attempt = self.attempt.lock().unwrap_or_else(PoisonError::into_inner);
+        std::mem::replace(&mut attempt, incarnation)
     }
 }
 
@@ -77,9 +82,9 @@ pub async fn join(
     args: StartArgs,
     network: Network,
     join: Join,
-    attempt: JoinAttempt,
+    state: JoinState,
 ) -> Result<Running, StartError> {
-    Box::pin(start(args, network, None, join, attempt)).await
+    Box::pin(start(args, network, None, join, state)).await
 }
 
 /// Returns once this broker has joined. Outages of etcd and of the store are waited out.
@@ -88,7 +93,7 @@ pub(super) async fn start(
     network: Network,
     faults: Option<Arc<Faults>>,
     join: Join,
-    attempt: JoinAttempt,
+    state: JoinState,
 ) -> Result<Running, StartError> {
     if settings.topic_defaults.durability != Durability::Fsync {
         warn!(
@@ -97,7 +102,7 @@ pub(super) async fn start(
     }
     let env = Env { files: Arc::new(Unsynced::for_cache(env.files)), ..env };
     let clock = Arc::clone(&network.clock);
-    let mut starting = Starting { env, settings, network, attempt, cache: None };
+    let mut starting = Starting { env, settings, network, state, cache: None };
     let failure_log = LogInterval::<10>::new();
     let mut probes = None;
     let mut metadata_retries = 0..METADATA_RETRIES_MAX;
@@ -160,7 +165,7 @@ struct Starting {
     env: Env,
     settings: BrokerSettings,
     network: Network,
-    attempt: JoinAttempt,
+    state: JoinState,
     /// Set once etcd and the store have been accepted.
     cache: Option<Arc<CacheDirectory>>,
 }
@@ -196,7 +201,7 @@ impl Starting {
         let (prepared, candidacy) = prepared?;
         let joined = candidacy.join(&prepared.services.etcd).await;
         let incarnation = Arc::new(joined.map_err(|error| prepared.services.etcd_error(error))?);
-        self.attempt.replace(Some(Arc::clone(&incarnation)));
+        self.state.replace(Some(Arc::clone(&incarnation)));
         let this = self.clone();
         let held = Arc::clone(&incarnation);
         let started = async {
@@ -206,7 +211,7 @@ impl Starting {
         };
         let failure = match started.await {
             Ok(running) => {
-                self.attempt.replace(None);
+                self.state.replace(None);
                 return Ok(Running { _cache: self.cache.clone(), ..running });
             }
             // The cause has been logged, and the error names only the step that has noticed it.
@@ -217,7 +222,7 @@ impl Starting {
             }
             Err(failure) => failure,
         };
-        self.attempt.abandon().await;
+        self.state.abandon().await;
         Err(failure)
     }
 
@@ -295,8 +300,13 @@ impl Starting {
         let node_id = incarnation.node_id();
         let store = Arc::clone(&services.store);
         self.cache.iter().try_for_each(|cache| cache.set_node_id(node_id))?;
-        let metadata =
-            SharedLog::open(&self.env, Arc::clone(&incarnation), Arc::clone(&store), &cluster_id);
+        let metadata = SharedLog::open(
+            &self.env,
+            Arc::clone(&incarnation),
+            Arc::clone(&store),
+            &cluster_id,
+            self.state.metadata.clone(),
+        );
         let metadata = metadata.map_err(|error| {
             let is_damage = error.kind() == io::ErrorKind::InvalidData;
             match services.restore_error(error).into() {

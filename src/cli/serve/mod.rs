@@ -10,7 +10,7 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use highwater_app::cluster::{self, Join, JoinAttempt, Network};
+use highwater_app::cluster::{self, Join, JoinState, Network};
 use highwater_app::{self as app, Running, StartArgs, StartError};
 use highwater_config::{BrokerSettings, Loaded};
 use highwater_env::{self as env, Clock, Env};
@@ -87,11 +87,12 @@ async fn serve(
     let systemd = Systemd::starting(&env.clock);
     let is_in_cluster = settings.etcd().is_some();
     let mut on_started = Some(on_started);
+    let state = JoinState::default();
     loop {
         let args = StartArgs { env: env.clone(), settings: settings.clone() };
         let join = if on_started.is_some() { Join::First } else { Join::Again };
         let started = match is_in_cluster {
-            true => join_unless_stopped(args, join, &mut signals).await,
+            true => join_unless_stopped(args, join, &state, &mut signals).await,
             false => Some(app::start(args).await),
         };
         let Some(started) = started else { return Ok(ExitCode::SUCCESS) };
@@ -136,15 +137,15 @@ async fn serve(
 async fn join_unless_stopped(
     args: StartArgs,
     join: Join,
+    state: &JoinState,
     signals: &mut Signals,
 ) -> Option<Result<Running, StartError>> {
     let network = Network::default();
-    let attempt = JoinAttempt::default();
     let signal = tokio::select! {
-        joined = cluster::join(args, network.clone(), join, attempt.clone()) => return Some(joined),
+        joined = cluster::join(args, network.clone(), join, state.clone()) => return Some(joined),
         signal = signals.next() => signal,
     };
-    let _ = network.clock.timeout(RESIGN_TIMEOUT, attempt.abandon()).await;
+    let _ = network.clock.timeout(RESIGN_TIMEOUT, state.abandon()).await;
     info!(signal, "stopped");
     None
 }

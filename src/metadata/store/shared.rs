@@ -174,7 +174,7 @@ impl MetadataStore {
             shared.log.incarnation.begin_publishing(id);
             let new = self.publish(&old, new, changed);
             shared.on_remote_change.get().into_iter().for_each(|listener| listener(&old, &new));
-            shared.log.incarnation.set_applied(id);
+            shared.log.set_applied(id, new);
         }
         Ok(())
     }

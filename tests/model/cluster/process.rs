@@ -9,7 +9,7 @@ use std::time::Duration;
 use highwater::app::{Running, StartArgs};
 use highwater::config::BrokerSettings;
 use highwater::env::Env;
-use highwater_app::cluster::{self, Join, JoinAttempt, Network};
+use highwater_app::cluster::{self, Join, JoinState, Network};
 use highwater_broker::Broker;
 use parking_lot::Mutex;
 use tokio::runtime::{Handle, Runtime};
@@ -124,9 +124,10 @@ impl Supervisor {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let runtime = builder.worker_threads(1).enable_all().build().unwrap();
         let mut join = Join::First;
+        let state = JoinState::default();
         loop {
             let args = StartArgs { env: self.env.clone(), settings: self.settings.clone() };
-            let joining = cluster::join(args, self.network.clone(), join, JoinAttempt::default());
+            let joining = cluster::join(args, self.network.clone(), join, state.clone());
             let running = match runtime.block_on(self.unless_ended(joining)) {
                 Err(_) => return runtime.shutdown_background(),
                 Ok(Ok(running)) => running,
