@@ -29,6 +29,8 @@ pub enum StoreUrl {
     Bucket { provider: Provider, bucket: String, prefix: String },
     /// An absolute path.
     Directory(String),
+    /// That of a test cluster, in its process.
+    Memory,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,6 +60,9 @@ impl FromStr for StoreUrl {
                                 az://CONTAINER[/PREFIX] or file:///DIRECTORY";
         let (scheme, rest) = text.trim().split_once("://").ok_or(EXPECTED)?;
         let rest = rest.trim_end_matches(|c: char| c == '/' || c.is_whitespace());
+        if scheme == "memory" && rest.is_empty() {
+            return Ok(Self::Memory);
+        }
         if scheme == "file" {
             return rest.starts_with('/').then(|| Self::Directory(rest.to_owned())).ok_or(EXPECTED);
         }
@@ -82,6 +87,7 @@ impl fmt::Display for StoreUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Directory(path) => write!(f, "file://{path}"),
+            Self::Memory => f.write_str("memory://"),
             Self::Bucket { provider, bucket, prefix } => {
                 let separator = if prefix.is_empty() { "" } else { "/" };
                 write!(f, "{}://{bucket}{separator}{prefix}", provider.scheme())
@@ -107,6 +113,7 @@ impl BrokerSettings {
 pub(crate) fn check_store(layers: Layers<'_>) -> Result<(), Conflict> {
     let reason = match layers.text(STORE).map(|text| text.parse::<StoreUrl>()) {
         Some(Err(reason)) => reason,
+        Some(Ok(StoreUrl::Memory)) => return Ok(()),
         Some(Ok(_)) if !cfg!(feature = "store") => NO_CLIENT,
         Some(Ok(_)) | None => return Ok(()),
     };

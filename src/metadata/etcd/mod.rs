@@ -7,16 +7,19 @@
 //! | `live/NODE_ID` | a [`Member`], under its lease. It only says when to take over |
 //! | `lock` | the broker that is changing the metadata, under its lease. It only avoids conflicts |
 //!
-//! - `http` and `client` speak etcd's JSON gateway, on a runtime of their own.
+//! - `client` has the calls, and a runtime of their own. `gateway` and `http` send them to etcd's
+//!   JSON gateway, and `memory` serves those of a test cluster.
 //! - `state` and `members` define the values, and `view` reads them all at once.
 //! - `join` claims a node id. `incarnation` keeps it, and `lock` takes the lock.
 
 mod client;
+mod gateway;
 mod http;
 mod incarnation;
 mod join;
 mod lock;
 mod members;
+mod memory;
 mod state;
 mod view;
 #[cfg(feature = "store")]
@@ -27,5 +30,6 @@ pub use self::incarnation::{Deposed, Incarnation};
 pub use self::join::{Candidacy, NodeChoice};
 pub(crate) use self::lock::Urgency;
 pub use self::members::{Member, Members};
+pub use self::memory::{MemoryEtcd, MemoryLink};
 pub use self::state::{ClusterState, MetadataRoot, Stored};
 pub use self::view::View;

@@ -51,6 +51,10 @@ impl Client {
     ) -> Result<Self, StoreError> {
         match url {
             StoreUrl::Directory(path) => Self::in_directory(path),
+            StoreUrl::Memory => {
+                let text = "only `highwater dev --brokers` and `TestCluster` have such a store";
+                Err(StoreError::Rejected(text.to_owned()))
+            }
             StoreUrl::Bucket { provider, bucket, prefix } => {
                 let store = connect(*provider, bucket, s3_endpoint, patience)?;
                 let store = PrefixStore::new(store, prefix.as_str());

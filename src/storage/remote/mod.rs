@@ -2,7 +2,7 @@
 //!
 //! - `objects` is the interface to a store, and `client` implements it with `object_store`.
 //!   `connector`, `retry`, `credentials` and `directory` adapt that crate. `mounted` guards a store
-//!   that is a directory, and `overlay` adds objects in memory.
+//!   that is a directory, `overlay` adds objects to one, and `memory` is that of a test cluster.
 //! - `store` runs its requests on a separate runtime, and `writer` uploads an object in parts.
 //! - `cache` keeps downloaded blocks on disk, and `object` reads an object through it.
 //! - `marker` and `binding` tie a store to one node, and `check` tests its behaviour.
@@ -23,6 +23,7 @@ mod credentials;
 #[cfg(feature = "store")]
 mod directory;
 mod marker;
+mod memory;
 #[cfg(feature = "store")]
 mod mounted;
 mod object;
@@ -50,6 +51,7 @@ pub use self::binding::suspend_deletions;
 pub use self::binding::{Admitted, NodeFacts, bound_url, find_other_owner};
 pub use self::cache::{BLOCK_BYTES, BlockCache, is_cache_miss, without_waiting};
 pub use self::marker::Marker;
+pub use self::memory::MemoryStore;
 pub use self::object::RemoteObject;
 pub use self::objects::{StoreError, is_store_error};
 pub use self::overlay::AddedObject;

@@ -82,7 +82,7 @@ impl Store {
             StoreUrl::Directory(root) => {
                 Box::new(super::mounted::Mounted::new(client, root.as_ref()))
             }
-            StoreUrl::Bucket { .. } => Box::new(client),
+            StoreUrl::Bucket { .. } | StoreUrl::Memory => Box::new(client),
         };
         Self::new(url, objects, patience)
     }

@@ -8,9 +8,9 @@ use std::thread;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use highwater::env::{SeededRandom, SystemClock};
+use highwater::env::{SeededRandom, Shutdown, SystemClock};
 use highwater_config::StoreUrl;
-use highwater_storage::remote::{Store, check};
+use highwater_storage::remote::{MemoryStore, Store, check};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -32,6 +32,19 @@ fn the_fake_store_passes_the_check_of_stores() {
     let store = Store::open_at(&url, Some(&server.url()), Arc::new(SystemClock::default()));
     check::run(&store.unwrap(), &SeededRandom::new(1), |_, _| ()).unwrap();
     assert_eq!(s3.keys(""), [""; 0]);
+}
+
+#[test]
+fn the_store_of_a_test_cluster_passes_the_check_of_stores() {
+    let memory = MemoryStore::new(usize::MAX);
+    let store = memory.open(Shutdown::default(), Arc::new(SystemClock::default())).unwrap();
+    check::run(&store, &SeededRandom::new(1), |_, _| ()).unwrap();
+    let small =
+        MemoryStore::new(3).open(Shutdown::default(), Arc::new(SystemClock::default())).unwrap();
+    assert_eq!(
+        ["a", "a", "b"].map(|name| small.put(name, "12".into()).is_ok()),
+        [true, true, false]
+    );
 }
 
 /// With `ETCD_BIN`, as in `.ci/run`, this tests that program too.
