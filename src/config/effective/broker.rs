@@ -175,6 +175,18 @@ impl BrokerSettings {
         Layers::from_statics(&self.statics).flag("highwater.legacy.api.versions")
     }
 
+    /// The release of Kafka whose API versions are advertised, if they are restricted.
+    #[doc(hidden)]
+    pub fn advertised_release(&self) -> Option<String> {
+        Layers::from_statics(&self.statics).text("highwater.advertised.release")
+    }
+
+    /// Whether a replication factor above the number of brokers is lowered instead of refused.
+    #[doc(hidden)]
+    pub fn caps_replication_factor(&self) -> bool {
+        Layers::from_statics(&self.statics).flag(table::REPLICATION_FACTOR_CAP)
+    }
+
     /// Whether InitProducerId version 6 is served.
     #[doc(hidden)]
     pub fn serves_unstable_versions(&self) -> bool {

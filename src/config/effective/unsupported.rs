@@ -29,7 +29,8 @@ const LOGGED_KEY_CHARS_MAX: usize = 200;
 const REPLICATION_FACTORS: [(&str, &str); 3] = [
     (
         "default.replication.factor",
-        "creating a topic fails unless the request specifies one replica",
+        "creating a topic fails unless the request specifies one replica, or \
+         highwater.replication.factor.cap is true",
     ),
     ("offsets.topic.replication.factor", "the topic gets one replica"),
     ("transaction.state.log.replication.factor", "the topic gets one replica"),
@@ -104,7 +105,8 @@ pub(crate) fn warn(statics: &StaticValues, listeners: &[Listener], findings: &mu
         let text = "names a controller that is not contacted: this node is a cluster of its own";
         findings.warn(&given.origin, key, text);
     }
-    if Layers::from_statics(statics).list(ETCD).is_empty() {
+    let layers = Layers::from_statics(statics);
+    if layers.list(ETCD).is_empty() && !layers.flag(table::REPLICATION_FACTOR_CAP) {
         warn_about_replication(statics, findings);
     }
 }

@@ -3,7 +3,15 @@
 use crate::setting::valid::*;
 use crate::setting::{Setting, settings};
 
+/// Those of `src/kafka/api_table/releases.tsv`.
+const RELEASES: &[&str] = &[
+    "2.1", "2.2", "2.3", "2.4", "2.5", "2.6", "2.7", "2.8", "3.0", "3.1", "3.2", "3.3", "3.4",
+    "3.5", "3.6", "3.7", "3.8", "3.9", "4.0", "4.1", "4.2", "4.3", "4.4",
+];
+
 pub(super) const ROWS: &[Setting] = settings! {
+    "highwater.advertised.release": String = null, one_of(RELEASES), Low, read_only, supported
+        => "For tests: advertises only the APIs and versions that this release of Apache Kafka has. The broker's behaviour stays the same, and it still serves the other versions.";
     "highwater.allow.unenforced.acls": Boolean = "false", ANY, High, read_only, supported
         => "Turns the authorizer off, whatever authorizer.class.name says, and allows startup although the metadata contains ACLs: every client may read, write and delete everything, and a warning is logged at each startup.";
     "highwater.authentication.timeout.ms": Millis = "10s", at_least(1), Low, read_only, supported
@@ -39,7 +47,7 @@ pub(super) const ROWS: &[Setting] = settings! {
     "highwater.http.listen": String = "", ANY, Medium, read_only, supported
         => "The address of the HTTP listener for /metrics, /healthz and /readyz, such as 127.0.0.1:9644. Disabled by default.";
     "highwater.jaas.file": String = "", ANY, Medium, read_only, supported
-        => "The JAAS file for SASL listeners, with a section LISTENER.KafkaServer or KafkaServer. Defaults to -Djava.security.auth.login.config in the environment variable KAFKA_OPTS.";
+        => "The JAAS file for SASL listeners, with a section LISTENER.KafkaServer or KafkaServer. Defaults to -Djava.security.auth.login.config in KAFKA_OPTS, or in another environment variable with options for Kafka's JVM.";
     "highwater.journal.batch.max.bytes": Bytes = "32KiB", at_least(0), Low, read_only, supported
         => "The largest batch that is made durable through the write-ahead journal, and so is written twice. A larger one waits for an fsync of its own segment.";
     "highwater.journal.bytes": Bytes = "256MiB", at_least(0), Low, read_only, supported
@@ -58,6 +66,8 @@ pub(super) const ROWS: &[Setting] = settings! {
         => "The maximum number of per-group series (members, state, offsets, lag) in one /metrics response; 0 omits them all. Groups with members come first, then those that committed within the last hour. Totals always include every group, and highwater_consumergroups_omitted counts the groups without series.";
     "highwater.oauthbearer.allow.unsigned": Boolean = "false", ANY, Low, read_only, supported
         => "Accepts unsigned OAUTHBEARER tokens on listeners without a JWKS URL. Anyone can then log in as any user, so it is only for tests.";
+    "highwater.replication.factor.cap": Boolean = "false", ANY, Low, read_only, supported
+        => "Gives a new topic one replica on each broker if it asks for more, instead of refusing it. The container images turn this on.";
     "highwater.scram.initial.users": Password = null, ANY, Medium, read_only, supported
         => "SCRAM users to create at startup if the metadata has none, separated by semicolons: SCRAM-SHA-256=[name=admin,password=secret].";
     "highwater.ssl.reload.interval.ms": Millis = "5s", at_least(0), Low, read_only, supported

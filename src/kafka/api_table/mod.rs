@@ -2,6 +2,7 @@
 //! `docs/reference/apis.md` and `docs/reference/rights.md` are all derived from it.
 
 pub mod page;
+mod releases;
 mod rights;
 mod rows;
 
@@ -141,10 +142,12 @@ fn advertised_versions(session: &Session) -> Vec<ApiVersion> {
         range if has_removed_versions => range.with_min_version(0),
         range => range,
     };
-    APIS.iter()
-        .filter(|api| has_subscriptions || !TELEMETRY.contains(&api.key))
-        .map(range)
-        .collect()
+    let apis = APIS.iter().filter(|api| has_subscriptions || !TELEMETRY.contains(&api.key));
+    let mut ranges = apis.map(range).collect();
+    if let Some(release) = session.advertised_release() {
+        releases::restrict(&mut ranges, &release);
+    }
+    ranges
 }
 
 impl Api {

@@ -90,6 +90,10 @@ fn failed(error: ErrorCode) -> ApiVersionsResponse {
 }
 
 fn with_features(response: ApiVersionsResponse, request: &RequestContext) -> ApiVersionsResponse {
+    // With these features, a client would count on API versions that such a release lacks.
+    if request.session.advertised_release().is_some_and(|release| release.starts_with(['2', '3'])) {
+        return response;
+    }
     let (finalized, epoch) = request.session.metadata().finalized_features();
     let mut response = response.with_finalized_features_epoch(epoch);
     for (name, _) in IMPLEMENTED_FEATURES {

@@ -93,7 +93,8 @@ fn topics_are_spread_over_racks_and_brokers_whichever_broker_creates_them() {
     assert_eq!(sorted_leaders(&cluster, &small), [1, 2, 3, 4]);
     let message = "Unable to replicate the partition 5 time(s): The target replication factor of 5 \
                    cannot be reached because only 4 broker(s) are registered or some brokers have \
-                   all their log directories cordoned.";
+                   all their log directories cordoned. To cap the factor at the number of \
+                   brokers, set highwater.replication.factor.cap=true.";
     assert_eq!(
         create(&cluster, 2, "x", 1, 5),
         rejected(ErrorCode::InvalidReplicationFactor, message)

@@ -2,7 +2,7 @@
 //! log.
 
 use std::collections::{BTreeMap, HashSet};
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
 use highwater_config::{
     BrokerSettings, InvalidOverride, ineffective_overrides, reject_delivery_change, table,
@@ -152,7 +152,9 @@ fn too_few_brokers(factor: i16, brokers: usize) -> String {
     format!(
         "Unable to replicate the partition {factor} time(s): The target replication factor of \
          {factor} cannot be reached because only {brokers} broker(s) are registered or some \
-         brokers have all their log directories cordoned."
+         brokers have all their log directories cordoned. To cap the factor at the number of \
+         brokers, set {}=true.",
+        table::REPLICATION_FACTOR_CAP
     )
 }
 
@@ -226,6 +228,7 @@ fn new_topics(planned: &[TopicPlan]) -> Vec<NewTopic> {
 pub(super) struct CreationRules<'a> {
     partitions: i32,
     replication_factor: i16,
+    caps_factor: bool,
     image: &'a Image,
     collisions: &'a CollisionIndex,
     configs: BrokerConfigs,
@@ -241,6 +244,7 @@ impl<'a> CreationRules<'a> {
         Self {
             partitions: settings.num_partitions,
             replication_factor: settings.default_replication_factor,
+            caps_factor: settings.caps_replication_factor(),
             image,
             collisions,
             configs: BrokerConfigs::at(settings, image),
@@ -420,11 +424,23 @@ fn assign_replicas(
     } else {
         spec.replication_factor
     };
+    let replicas = if rules.caps_factor { cap_factor(replicas, placer) } else { replicas };
     let is_possible = |factor: &usize| (1..=placer.broker_count()).contains(factor);
     let factor = usize::try_from(replicas).ok().filter(is_possible);
     let factor = factor.ok_or(CreateTopicError::TooFewBrokers(replicas))?;
     let count = usize::try_from(partitions).map_err(|_| CreateTopicError::Partitions)?;
     Ok((placer.place(&spec.name, &[], count, factor), replicas))
+}
+
+fn cap_factor(requested: i16, placer: &ReplicaPlacer) -> i16 {
+    static LOGGED: Once = Once::new();
+    let brokers = i16::try_from(placer.broker_count()).unwrap_or(i16::MAX);
+    if requested > brokers {
+        LOGGED.call_once(|| {
+            warn!(requested, brokers, "capping replication factors at the number of brokers, as highwater.replication.factor.cap says; min.insync.replicas rejects no write");
+        });
+    }
+    requested.min(brokers)
 }
 
 fn assign_replicas_manually(

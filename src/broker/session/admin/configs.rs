@@ -38,6 +38,11 @@ impl Session {
         }
     }
 
+    /// The release of Kafka whose API versions are advertised, if they are restricted.
+    pub fn advertised_release(&self) -> Option<String> {
+        self.broker().settings.advertised_release()
+    }
+
     /// Whether the API versions that Kafka 4 removed are served.
     pub fn serves_removed_versions(&self) -> bool {
         self.broker().settings.serves_removed_versions()
