@@ -19,6 +19,13 @@ impl Topic {
         Self(TopicSpec { partitions, ..TopicSpec::with_defaults(name) })
     }
 
+    /// Sets the replication factor, in place of `default.replication.factor`.
+    #[must_use]
+    pub fn replication_factor(mut self, factor: i16) -> Self {
+        self.0.replication_factor = factor;
+        self
+    }
+
     /// Sets a topic config by its Kafka name, such as `retention.ms`.
     #[must_use]
     pub fn set(mut self, key: &str, value: impl ToString) -> Self {
@@ -77,7 +84,8 @@ pub fn log_notes(loaded: &Loaded) {
 }
 
 /// Creates those of `topics` that do not exist. Blocks.
-pub(super) fn create_topics(broker: &Broker, topics: Vec<Topic>) -> Result<(), BrokerError> {
+#[doc(hidden)]
+pub fn create_topics(broker: &Broker, topics: Vec<Topic>) -> Result<(), BrokerError> {
     if topics.is_empty() {
         return Ok(());
     }

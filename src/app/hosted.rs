@@ -15,6 +15,7 @@ use highwater_kafka::faults::Faults;
 use tokio::runtime::{self, Handle, Runtime};
 
 use super::blueprint::{Topic, create_topics};
+use super::cluster::InMemoryLink;
 use super::{Running, StartArgs, StartError, blocking_threads_max};
 
 /// The stack size of each thread. Validating a deeply nested record against a JSON Schema needs
@@ -89,6 +90,7 @@ pub struct HostOptions {
     pub worker_threads: Option<usize>,
     pub topics: Vec<Topic>,
     pub faults: Option<Arc<Faults>>,
+    pub in_memory: Option<InMemoryLink>,
 }
 
 /// A running broker and its runtime. Its owner ends it with [`Hosted::stop`] or [`Hosted::halt`].
@@ -108,7 +110,8 @@ impl Hosted {
         on_thread(move || {
             let runtime =
                 builder.build().map_err(BrokerError::system("start the async runtime"))?;
-            let running = runtime.block_on(super::start_with_faults(args, options.faults))?;
+            let started = super::start_with_faults(args, options.faults, options.in_memory);
+            let running = runtime.block_on(started)?;
             let created =
                 runtime.block_on(async { create_topics(running.broker(), options.topics) });
             if let Err(error) = created {
@@ -157,6 +160,7 @@ impl Hosted {
             let shutdown = self.running.shutdown;
             // The runtime waits for its blocking jobs, which this cuts short.
             shutdown.request();
+            broker.abandon_cluster();
             drop(runtime);
             let _context = handle.enter();
             finish(broker);

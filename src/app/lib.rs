@@ -47,7 +47,7 @@ pub use self::hosted::{HostOptions, Hosted};
 #[doc(hidden)]
 pub use self::preflight::{ClaimedStorage, Preflight};
 use self::store::CheckedStore;
-pub use self::{blueprint::log_notes, hosted::runtime_builder};
+pub use self::{blueprint::create_topics, blueprint::log_notes, hosted::runtime_builder};
 
 /// How long shutdown waits for in-flight requests to complete.
 ///
@@ -131,19 +131,21 @@ pub struct Running {
 ///
 /// Fails if a port cannot be bound, or if the log directories or the metadata log cannot be opened.
 pub async fn start(args: StartArgs) -> Result<Running, StartError> {
-    start_with_faults(args, None).await
+    start_with_faults(args, None, None).await
 }
 
-/// Like [`start`]. Only a test broker has `faults`.
+/// Like [`start`]. Only a test broker has `faults`, and only one of a test cluster is `in_memory`.
 async fn start_with_faults(
     args: StartArgs,
     faults: Option<Arc<Faults>>,
+    in_memory: Option<cluster::InMemoryLink>,
 ) -> Result<Running, StartError> {
     match args.settings.etcd() {
         None => start_node(args, faults, None, &mut None).await,
         Some(_) => {
             let state = cluster::JoinState::default();
-            Box::pin(cluster::start(args, Network::default(), faults, Join::First, state)).await
+            let network = Network { in_memory, ..Network::default() };
+            Box::pin(cluster::start(args, network, faults, Join::First, state)).await
         }
     }
 }

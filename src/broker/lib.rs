@@ -25,6 +25,7 @@
 //! - `recall`: makes a tiered topic local again.
 //! - `peer_routes`: the handlers of requests from other brokers.
 //! - `lifecycle`, `hosting`: startup and shutdown, and the methods for the code that runs a broker.
+//! - `controls`: what only a test broker is asked to do.
 //! - `clustering`: the write-ahead log and the threads of a broker in a cluster.
 //! - `session`: the boundary through which every front end calls the broker.
 
@@ -36,6 +37,7 @@ mod bootstrap_loops;
 mod clustering;
 pub mod compat;
 mod context;
+mod controls;
 mod coordinators;
 mod data;
 mod dead_letters;
@@ -84,6 +86,7 @@ pub use self::admin::{DirectoryUsage, MoveRequestError, PartitionUsage, cluster,
 use self::background::Background;
 pub use self::background::moves::{Move, Moves};
 pub use self::clustering::Joining;
+pub use self::controls::SealedLog;
 use self::coordinators::Coordinators;
 pub use self::coordinators::{Coordinated, GroupScrape, ShareGroupLag, SharePartitionLag};
 pub use self::coordinators::{

@@ -1,4 +1,4 @@
-//! A throwaway broker for tests.
+//! Throwaway brokers and clusters for tests.
 //!
 //! [`TestBroker::start`] returns a real broker on a free loopback port, in a few milliseconds. Its
 //! data is in a temporary directory, is never synced, and is removed when the broker is dropped.
@@ -13,6 +13,7 @@
 //!
 //! A test can also [crash](TestBroker::crash) and [restart](TestBroker::restart) the broker,
 //! [advance its clock](TestBroker::advance_clock) and [make requests fail](TestBroker::inject).
+//! A [`TestCluster`] has several brokers, which can also be isolated or given other partitions.
 //!
 //! All calls block, and work inside or outside any Tokio runtime, because each broker runs on its
 //! own threads. A broker does not read environment variables other than `TMPDIR`, handle signals
@@ -21,8 +22,9 @@
 
 #[doc(inline)]
 pub use highwater_testing::{
-    Action, BrokerError, ClientSettings, ErrorCode, Fault, FaultId, FaultStatus, InvalidFault,
-    TestBroker, TestBrokerBuilder, Timing, Topic,
+    Action, BrokerError, BrokerState, ClientSettings, ClusterBroker, ControlError, ErrorCode,
+    Fault, FaultId, FaultStatus, InvalidFault, TestBroker, TestBrokerBuilder, TestCluster, Timing,
+    Topic,
 };
 
 /// Runs the Rust examples of the manual as doc tests.

@@ -9,6 +9,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::Router;
+use axum::extract::rejection::PathRejection;
 use axum::extract::{DefaultBodyLimit, Path, Request, State};
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, StatusCode, header};
@@ -26,9 +27,13 @@ const BODY_BYTES_MAX: usize = 64 * 1024;
 #[derive(Debug)]
 pub enum ControlRequest {
     Status,
-    Stop,
-    Restart,
-    Crash,
+    /// For the broker with this id, or for all of them.
+    Broker(Option<i32>, BrokerControl),
+    MoveLeader(Bytes),
+    GetLeader(String, i32),
+    Compact(Bytes),
+    WaitUntilStable(Bytes),
+    WaitUntilConsumed(Bytes),
     AdvanceClock(Bytes),
     ListFaults,
     AddFault(Bytes),
@@ -37,13 +42,27 @@ pub enum ControlRequest {
     RemoveFault(u64),
 }
 
+#[derive(Clone, Copy, Debug)]
+pub enum BrokerControl {
+    Stop,
+    Crash,
+    Restart,
+    Isolate,
+    Heal,
+}
+
 /// Why a control request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ControlError {
     #[error("{0}")]
     Invalid(String),
-    #[error("there is no fault with id {0}")]
-    NoSuchFault(u64),
+    #[error("{0}")]
+    NotFound(String),
+    /// The request is valid, but not in the current state.
+    #[error("{0}")]
+    Conflict(String),
+    #[error("{0}")]
+    TimedOut(String),
     #[error("{0}")]
     Failed(String),
 }
@@ -57,20 +76,48 @@ pub(crate) fn router(controls: Controls, bound: IpAddr) -> Router {
     let faults = get(|to| call(to, ListFaults))
         .post(|to, body| call(to, AddFault(body)))
         .delete(|to| call(to, ClearFaults));
-    let fault =
-        get(|to, Path(id)| call(to, GetFault(id))).delete(|to, Path(id)| call(to, RemoveFault(id)));
+    let fault = get(|to, path| call_at(to, path, GetFault))
+        .delete(|to, path| call_at(to, path, RemoveFault));
+    let all = |control| post(move |to| call(to, Broker(None, control)));
+    let one =
+        |control| post(move |to, path| call_at(to, path, move |id| Broker(Some(id), control)));
+    let leader = get(|to, path| call_at(to, path, |(topic, index)| GetLeader(topic, index)));
     Router::new()
         .route("/status", get(|to| call(to, Status)))
-        .route("/stop", post(|to| call(to, Stop)))
-        .route("/restart", post(|to| call(to, Restart)))
-        .route("/crash", post(|to| call(to, Crash)))
+        .route("/stop", all(BrokerControl::Stop))
+        .route("/restart", all(BrokerControl::Restart))
+        .route("/crash", all(BrokerControl::Crash))
+        .route("/brokers/{id}/stop", one(BrokerControl::Stop))
+        .route("/brokers/{id}/restart", one(BrokerControl::Restart))
+        .route("/brokers/{id}/crash", one(BrokerControl::Crash))
+        .route("/brokers/{id}/isolate", one(BrokerControl::Isolate))
+        .route("/brokers/{id}/heal", one(BrokerControl::Heal))
+        .route("/leaders", post(|to, body| call(to, MoveLeader(body))))
+        .route("/leaders/{topic}/{partition}", leader)
+        .route("/compact", post(|to, body| call(to, Compact(body))))
+        .route("/wait/stable", post(|to, body| call(to, WaitUntilStable(body))))
+        .route("/wait/consumed", post(|to, body| call(to, WaitUntilConsumed(body))))
         .route("/clock/advance", post(|to, body| call(to, AdvanceClock(body))))
         .route("/faults", faults)
         .route("/faults/{id}", fault)
         .fallback(async || failure(StatusCode::NOT_FOUND, "no such route"))
+        .method_not_allowed_fallback(async || {
+            failure(StatusCode::METHOD_NOT_ALLOWED, "the route does not have this method")
+        })
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
         .layer(middleware::from_fn_with_state(bound, refuse_browsers))
         .with_state(controls)
+}
+
+async fn call_at<T>(
+    controls: State<Controls>,
+    path: Result<Path<T>, PathRejection>,
+    request: impl FnOnce(T) -> ControlRequest,
+) -> Response {
+    match path {
+        Ok(Path(parameters)) => call(controls, request(parameters)).await,
+        Err(rejection) => failure(rejection.status(), &rejection.body_text()),
+    }
 }
 
 async fn call(State(controls): State<Controls>, request: ControlRequest) -> Response {
@@ -80,7 +127,9 @@ async fn call(State(controls): State<Controls>, request: ControlRequest) -> Resp
     };
     let status = match error {
         ControlError::Invalid(_) => StatusCode::BAD_REQUEST,
-        ControlError::NoSuchFault(_) => StatusCode::NOT_FOUND,
+        ControlError::NotFound(_) => StatusCode::NOT_FOUND,
+        ControlError::Conflict(_) => StatusCode::CONFLICT,
+        ControlError::TimedOut(_) => StatusCode::REQUEST_TIMEOUT,
         ControlError::Failed(_) => StatusCode::INTERNAL_SERVER_ERROR,
     };
     failure(status, &error.to_string())

@@ -2,10 +2,14 @@
 
 use std::path::Path;
 
-use highwater_app::{Blueprint, BrokerError, Topic};
+use highwater_app::cluster::InMemoryServices;
+use highwater_app::{Blueprint, BrokerError, StartArgs, Topic};
 use highwater_config::{BrokerSettings, SecurityProtocol};
+use highwater_env::Env;
+use tempfile::TempDir;
 
 use super::TestBroker;
+use super::cluster::{Launch, TestCluster};
 use super::security::{Security, SecurityFiles};
 
 /// The settings that differ from those of an ordinary start.
@@ -21,10 +25,21 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("transaction.remove.expired.transaction.cleanup.interval.ms", "1000"),
 ];
 
+/// The further ones of a cluster.
+const CLUSTER_DEFAULTS: [(&str, &str); 3] = [
+    // A cluster warns that it ignores any other value.
+    ("highwater.durability", "fsync"),
+    ("highwater.wal.interval.ms", "1"),
+    ("highwater.wal.replay.bytes", "16MiB"),
+];
+
+/// Each broker has about twenty threads, and a connection to each other one.
+const BROKERS_MAX: u16 = 32;
+
 /// The settings that would put data outside the temporary directory.
 const DIRECTORY_SETTINGS: [&str; 3] = ["log.dir", "log.dirs", "metadata.log.dir"];
 
-/// Configures a [`TestBroker`].
+/// Configures a [`TestBroker`], or each broker of a [`TestCluster`].
 #[derive(Clone, Debug, Default)]
 #[must_use]
 pub struct TestBrokerBuilder {
@@ -32,11 +47,33 @@ pub struct TestBrokerBuilder {
     security: Security,
 }
 
+impl TestCluster {
+    /// Starts `brokers` brokers with the default settings. They accept requests once this returns.
+    ///
+    /// # Panics
+    ///
+    /// Panics if they cannot start. [`TestBrokerBuilder::start_cluster`] returns the error instead.
+    pub fn start(brokers: u16) -> Self {
+        let started = Self::builder().start_cluster(brokers);
+        started.unwrap_or_else(|error| panic!("cannot start a cluster: {error}"))
+    }
+
+    /// Begins to configure the brokers, which [`TestBrokerBuilder::start_cluster`] starts.
+    pub fn builder() -> TestBrokerBuilder {
+        TestBrokerBuilder::default()
+    }
+}
+
 impl TestBrokerBuilder {
     /// Sets a broker setting by its Kafka name, such as `auto.create.topics.enable`.
     pub fn set(mut self, key: &str, value: impl ToString) -> Self {
         self.blueprint.set(key, value);
         self
+    }
+
+    /// Advertises only the APIs and versions of a release of Kafka, from `2.1` to `4.4`.
+    pub fn as_version(self, release: &str) -> Self {
+        self.set("highwater.advertised.release", release)
     }
 
     /// Creates a topic at startup.
@@ -71,6 +108,24 @@ impl TestBrokerBuilder {
     ///
     /// Fails if a setting is unknown or invalid, a topic is invalid, or a port is in use.
     pub fn start(self) -> Result<TestBroker, BrokerError> {
+        self.launch(None).map(TestBroker)
+    }
+
+    /// Starts a cluster of `brokers` brokers, from 1 to 32. They accept requests once this returns.
+    ///
+    /// If a listener has a fixed port, that is the one of broker 1, and the next ones are those of
+    /// the other brokers.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a setting is unknown or invalid, a topic is invalid, or a port is in use.
+    pub fn start_cluster(self, brokers: u16) -> Result<TestCluster, BrokerError> {
+        self.launch(Some(brokers))
+    }
+
+    /// Starts a single node if `brokers` is `None`.
+    #[doc(hidden)]
+    pub fn launch(self, brokers: Option<u16>) -> Result<TestCluster, BrokerError> {
         if let Some(key) = DIRECTORY_SETTINGS.into_iter().find(|key| self.is_set(key)) {
             let reason = "a throwaway broker keeps its data in a temporary directory; set TMPDIR \
                           to choose where";
@@ -79,14 +134,23 @@ impl TestBrokerBuilder {
         let is_secure = self.protocol() != SecurityProtocol::Plaintext;
         let files = is_secure.then(SecurityFiles::new).transpose()?;
         let directory = files.as_ref().map_or(Path::new(""), SecurityFiles::path);
-        let settings = self.with_security(directory)?.resolve(DEFAULTS)?;
+        let settings = self.with_security(directory)?.resolve(&self.defaults(brokers)?)?;
+        if let Some(files) = &files {
+            self.security.check(&settings)?;
+            files.write_for_broker(&self.security, &settings)?;
+        }
+        let directory = TempDir::with_prefix("highwater-")
+            .map_err(BrokerError::system("create a temporary directory"))?;
+        let path = directory.path().to_owned();
+        let settings =
+            BrokerSettings { log_dirs: vec![path.clone()], metadata_log_dir: path, ..settings };
+        let args = StartArgs { env: Env::system(), settings };
         let topics = self.blueprint.topics;
-        let Some(files) = files else {
-            return TestBroker::start_in_temporary_directory(settings, topics);
-        };
-        self.security.check(&settings)?;
-        files.write_for_broker(&self.security, &settings)?;
-        TestBroker::start_in_temporary_directory(settings, topics)?.secured(&self.security, files)
+        let cluster = Launch { args, brokers, topics, directory: Some(directory) }.start()?;
+        match files {
+            Some(files) => cluster.secured(&self.security, files),
+            None => Ok(cluster),
+        }
     }
 
     /// The protocol of the default listener.
@@ -97,8 +161,24 @@ impl TestBrokerBuilder {
 
     /// Validates and returns the settings, without logging anything.
     #[doc(hidden)]
-    pub fn settings(&self) -> Result<BrokerSettings, BrokerError> {
-        Ok(self.with_security(Path::new(""))?.load(DEFAULTS)?.settings)
+    pub fn settings(&self, brokers: Option<u16>) -> Result<BrokerSettings, BrokerError> {
+        Ok(self.with_security(Path::new(""))?.load(&self.defaults(brokers)?)?.settings)
+    }
+
+    fn defaults(&self, brokers: Option<u16>) -> Result<Vec<(&str, &str)>, BrokerError> {
+        let Some(brokers) = brokers else { return Ok(DEFAULTS.to_vec()) };
+        if !(1..=BROKERS_MAX).contains(&brokers) {
+            let reason = format!("a test cluster has 1 to {BROKERS_MAX} brokers, not {brokers}");
+            return Err(BrokerError::setting("brokers", reason));
+        }
+        let fixed = InMemoryServices::SETTINGS.map(|(key, _)| key);
+        if let Some(key) =
+            fixed.into_iter().chain(["node.id", "broker.id"]).find(|key| self.is_set(key))
+        {
+            let reason = "a test cluster has an etcd and a store of its own, and the ids 1 to N";
+            return Err(BrokerError::setting(key, reason.to_owned()));
+        }
+        Ok([DEFAULTS, &CLUSTER_DEFAULTS, &InMemoryServices::SETTINGS].concat())
     }
 
     /// Adds the defaults for TLS and SASL, whose files are in `directory`.

@@ -1,4 +1,4 @@
-//! A throwaway broker for tests.
+//! Throwaway brokers and clusters for tests.
 //!
 //! The documentation for embedders, with its examples, is that of the module `highwater::testing`.
 
@@ -8,12 +8,18 @@
 mod broker;
 mod builder;
 mod clock;
+mod cluster;
+mod error;
+mod node;
 mod port;
 mod run;
 mod security;
 
 pub use self::broker::TestBroker;
 pub use self::builder::TestBrokerBuilder;
+pub use self::cluster::TestCluster;
+pub use self::error::ControlError;
+pub use self::node::{BrokerState, ClusterBroker};
 pub use self::port::ReservedPorts;
 pub use self::security::ClientSettings;
 pub use highwater_app::{BrokerError, Topic};

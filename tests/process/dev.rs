@@ -182,6 +182,48 @@ fn the_controls_crash_and_restart_the_broker_and_advance_its_clock() {
 }
 
 #[test]
+fn the_controls_of_a_cluster_move_leaders_and_name_the_cause_of_a_refusal() {
+    let dev =
+        Dev::spawn(&["--ready-file=-", "--exit-on-stdin-close", "--brokers=3", "--topic=orders"]);
+    let bootstrap = dev.ready("bootstrap");
+    let addresses = Vec::from_iter(bootstrap.split(','));
+    let to_broker = |id: i32| json!({"topic": "orders", "partition": 0, "broker": id});
+    assert_eq!(dev.control("POST /leaders", &to_broker(2).to_string()), (200, to_broker(2)));
+    run_command(&["produce", "orders", "--broker", &bootstrap], "kept\n");
+    dev.control("POST /brokers/2/crash", "");
+    let (_, status) = dev.control("POST /brokers/1/isolate", "");
+    assert_eq!(status["brokers"], json!({"1": "isolated", "2": "stopped", "3": "running"}));
+    assert_eq!(dev.control("GET /leaders/orders/0", ""), (200, to_broker(3)));
+    assert_eq!(run_command(&["consume", "orders", "--broker", addresses[2]], ""), "kept\n");
+    for (request, body, status, cause) in [
+        ("POST /brokers/4/stop", json!({}), 404, "no broker with id 4"),
+        ("POST /brokers/two/stop", json!({}), 400, "two"),
+        ("GET /brokers/2/stop", json!({}), 405, "method"),
+        ("POST /brokers/2/heal", json!({}), 409, "broker 2 is stopped"),
+        ("POST /leaders", to_broker(1), 409, "broker 1 is stopped or isolated"),
+        ("POST /leaders", json!({"topic": "orders", "broker": 3}), 400, "\"partition\" is missing"),
+        ("GET /leaders/orders/1", json!({}), 404, "no partition 1"),
+        ("POST /compact", json!({"topic": "missing"}), 404, "no topic"),
+        ("POST /faults", json!({"count": true, "broker": 9}), 400, "no broker with id 9"),
+        (
+            "POST /wait/stable",
+            json!({"group": "g", "members": 1, "timeout_ms": 0}),
+            408,
+            "no group",
+        ),
+    ] {
+        let (found, response) = dev.control(request, &body.to_string());
+        assert!(
+            found == status && response["error"].as_str().unwrap().contains(cause),
+            "{response}"
+        );
+    }
+    dev.control("POST /restart", "");
+    assert_eq!(Vec::from_iter(addresses.into_iter().map(probe)), [Some(0); 3]);
+    assert_eq!(dev.wait(), Some(0));
+}
+
+#[test]
 fn the_controls_add_count_and_remove_faults() {
     let dev = Dev::start();
     let address = dev.ready("bootstrap");
@@ -216,7 +258,8 @@ fn invalid_control_requests_get_an_explanation() {
             "{response}"
         );
     }
-    let field = "\"(error|delay_ms|disconnect|api|topic|times|ms)\": (true|null|-?[0-9]{1,21}|\"\\PC{0,9}\")";
+    let field = "\"(error|delay_ms|disconnect|count|broker|api|topic|times|ms)\": \
+                 (true|null|-?[0-9]{1,21}|\"\\PC{0,9}\")";
     let bodies =
         prop::collection::vec(field, 0..4).prop_map(|fields| format!("{{{}}}", fields.join(",")));
     let checked = TestRunner::deterministic().run(&bodies, |body| {

@@ -1,9 +1,10 @@
 //! Starts a broker of a cluster (`docs/internals/decisions/27-cluster.md`): it takes a node id,
 //! reads the shared metadata, and then starts as a single node does on an empty directory.
 //!
-//! - `services` checks etcd and the store.
+//! - `services` checks etcd and the store, and `in_memory` has those of a test cluster.
 //! - `metadata` creates the cluster, or converts it from the format of a migration.
 
+mod in_memory;
 mod metadata;
 mod services;
 
@@ -26,6 +27,7 @@ use highwater_storage::OpenDirectoryError;
 use highwater_storage::remote::wal::WalId;
 use highwater_storage::remote::{RemoteStorage, Store};
 
+pub use self::in_memory::{InMemoryLink, InMemoryServices};
 pub(crate) use self::services::JoinError;
 pub use self::services::{Network, Services};
 use super::cache_directory::CacheDirectory;
@@ -246,6 +248,7 @@ impl Starting {
         services.etcd.report_outages_early();
         let found = services.inspect()?.state;
         match (&found, &settings.cluster_id) {
+            (None, _) if self.network.in_memory.is_some() => {}
             (None, _) => services.check_store(env.random.as_ref())?,
             (Some(stored), Some(expected)) if stored.value.cluster_id != *expected => {
                 let found = stored.value.cluster_id.escape_debug();

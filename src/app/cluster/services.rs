@@ -10,6 +10,8 @@ use highwater_metadata::etcd::{ClusterState, Etcd, EtcdError, MetadataRoot, Stor
 use highwater_storage::remote::wal::Entry;
 use highwater_storage::remote::{Marker, Store, StoreError, check, find_other_owner, wal};
 
+use super::in_memory::InMemoryLink;
+
 /// Responses of S3 to wrong settings, which the client reports as it does an outage.
 const CONFIG_ERROR_CODES: [&str; 6] = [
     "NoSuchBucket",
@@ -33,7 +35,7 @@ pub enum JoinError {
     Overtaken,
 }
 
-/// How a broker reaches etcd, the store and the other brokers. Only a simulation changes it.
+/// How a broker reaches etcd, the store and the other brokers. Only tests change it.
 #[derive(Clone, Debug)]
 #[doc(hidden)]
 pub struct Network {
@@ -42,11 +44,14 @@ pub struct Network {
     /// Replaces the endpoint and the credentials in the environment.
     pub s3_endpoint: Option<String>,
     pub peer_detour: Option<Arc<dyn Detour>>,
+    /// Replaces etcd and the store.
+    pub in_memory: Option<InMemoryLink>,
 }
 
 impl Default for Network {
     fn default() -> Self {
-        Self { clock: Arc::new(SystemClock::default()), s3_endpoint: None, peer_detour: None }
+        let clock = Arc::new(SystemClock::default());
+        Self { clock, s3_endpoint: None, peer_detour: None, in_memory: None }
     }
 }
 
@@ -68,11 +73,17 @@ impl Services {
         let (Some(etcd), Some(url)) = (settings.etcd(), settings.store_url()) else {
             return Err(refused(ETCD, &format_args!("a cluster needs this setting and {STORE}")));
         };
-        let store =
-            Store::open_at(&url, network.s3_endpoint.as_deref(), Arc::clone(&network.clock))
-                .map_err(|error| refused(&url.to_string(), &error))?;
-        let etcd =
-            Etcd::new(etcd, Arc::clone(&network.clock)).map_err(|error| refused(ETCD, &error))?;
+        let clock = || Arc::clone(&network.clock);
+        let store = match &network.in_memory {
+            None => Store::open_at(&url, network.s3_endpoint.as_deref(), clock()),
+            Some(link) => link.services.store.open(link.cut.clone(), clock()),
+        };
+        let store = store.map_err(|error| refused(&url.to_string(), &error))?;
+        let etcd = match &network.in_memory {
+            None => Etcd::new(etcd, clock()),
+            Some(link) => Etcd::in_memory(link.services.etcd.link(link.cut.clone()), etcd, clock()),
+        };
+        let etcd = etcd.map_err(|error| refused(ETCD, &error))?;
         Ok(Self { etcd, store })
     }
 

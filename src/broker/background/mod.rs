@@ -51,7 +51,7 @@ pub(super) struct Background {
     scheduler: Arc<Scheduler>,
     metrics: Arc<Metrics>,
     shutdown: Shutdown,
-    cleaner: Cleaner,
+    pub(super) cleaner: Cleaner,
     moves: Arc<Moves>,
     schedules: Arc<Schedules>,
     /// `None` without an object store.

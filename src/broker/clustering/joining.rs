@@ -54,6 +54,20 @@ impl Broker {
         Ok(broker)
     }
 
+    /// True if this broker serves the partitions that it should by its image, and no others.
+    #[doc(hidden)]
+    pub fn is_settled(&self) -> bool {
+        Worker::has_nothing_to_do(&self.metadata.image(), self.settings.node_id, &self.partitions)
+    }
+
+    /// Ends every wait for etcd and the store, and tells neither. Does nothing on a single node.
+    #[doc(hidden)]
+    pub fn abandon_cluster(&self) {
+        if let Some(StopOnDrop(wal)) = self.wal.get() {
+            wal.abandon();
+        }
+    }
+
     /// Makes this broker a member of its cluster, and starts tiering. Blocks.
     fn join(
         &self,

@@ -20,6 +20,8 @@ error.
 Examples:
   # run a test suite against a new broker
   highwater dev --topic orders:6 -- pytest
+  # run a test suite against three brokers
+  highwater dev --brokers 3 -- pytest
   # run a broker on Kafka's usual port until Ctrl-C
   highwater dev --listen 127.0.0.1:9092
   # run a test suite against SASL_SSL
@@ -30,9 +32,15 @@ pub(crate) struct DevArguments {
     /// Listener address, as for an ordinary start; port 0 picks a free port
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:0")]
     listen: String,
+    /// Run a cluster of this many brokers, with the ids 1 to N, in place of a single node
+    #[arg(long, value_name = "N")]
+    pub(super) brokers: Option<u16>,
     /// Create a topic; may be repeated
     #[arg(long = "topic", value_name = "NAME[:PARTITIONS]", value_parser = parse_topic)]
     topics: Vec<Topic>,
+    /// Advertise only the APIs and versions of this release of Kafka, such as 2.8
+    #[arg(long, value_name = "RELEASE")]
+    as_version: Option<String>,
     /// Serve TLS with generated certificates
     #[arg(long)]
     tls: bool,
@@ -77,6 +85,9 @@ impl DevArguments {
             format!("{}://", builder.protocol())
         };
         builder = builder.set("listeners", prefix + &self.listen);
+        if let Some(release) = &self.as_version {
+            builder = builder.as_version(release);
+        }
         if let Some(address) = &self.http {
             builder = builder.set("highwater.http.listen", address);
         }

@@ -2,34 +2,126 @@
 
 use std::time::Duration;
 
-use highwater_monitoring::{ControlError, ControlRequest};
+use highwater_monitoring::{BrokerControl, ControlError, ControlRequest};
 use highwater_testing::{
-    Action, BrokerError, ErrorCode, Fault, FaultId, FaultStatus, TestBroker, Timing,
+    self as testing, Action, BrokerState, ClusterBroker, ErrorCode, Fault, FaultId, FaultStatus,
+    TestCluster, Timing,
 };
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
-pub(super) fn execute(broker: &TestBroker, request: ControlRequest) -> Result<Value, ControlError> {
-    let failed = |error: BrokerError| ControlError::Failed(error.to_string());
+use super::fields::{Fields, invalid, required};
+
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(super) fn execute(
+    cluster: &TestCluster,
+    request: ControlRequest,
+) -> Result<Value, ControlError> {
     let one = |id, found: Option<FaultStatus>| {
-        found.as_ref().map(describe).ok_or(ControlError::NoSuchFault(id))
+        let unknown = || ControlError::NotFound(format!("there is no fault with id {id}"));
+        found.as_ref().map(describe).ok_or_else(unknown)
     };
     let all = |faults: Vec<FaultStatus>| Ok(faults.iter().map(describe).collect());
     match request {
         ControlRequest::Status => {}
-        ControlRequest::Stop => broker.stop().map_err(failed)?,
-        ControlRequest::Restart => broker.restart().map_err(failed)?,
-        ControlRequest::Crash => broker.crash().map_err(failed)?,
-        ControlRequest::AdvanceClock(body) => broker.advance_clock(parse_step(&body)?),
-        ControlRequest::ListFaults => return all(broker.faults()),
-        ControlRequest::ClearFaults => return all(broker.clear_faults()),
-        ControlRequest::GetFault(id) => return one(id, broker.fault(FaultId(id))),
-        ControlRequest::RemoveFault(id) => return one(id, broker.remove_fault(FaultId(id))),
+        ControlRequest::Broker(Some(id), control) => apply(cluster, id, control)?,
+        ControlRequest::Broker(None, control) => {
+            cluster.brokers().iter().try_for_each(|broker| apply(cluster, broker.id(), control))?;
+        }
+        ControlRequest::MoveLeader(body) => return move_leader(cluster, &body),
+        ControlRequest::GetLeader(topic, partition) => return leader(cluster, &topic, partition),
+        ControlRequest::Compact(body) => {
+            let topic = required("topic", Fields::parse(&body, &["topic"])?.text("topic"))?;
+            cluster.compact(&topic).map_err(refusal)?;
+        }
+        ControlRequest::WaitUntilStable(body) => wait_until_stable(cluster, &body)?,
+        ControlRequest::WaitUntilConsumed(body) => wait_until_consumed(cluster, &body)?,
+        ControlRequest::AdvanceClock(body) => cluster.advance_clock(parse_step(&body)?),
+        ControlRequest::ListFaults => return all(cluster.faults()),
+        ControlRequest::ClearFaults => return all(cluster.clear_faults()),
+        ControlRequest::GetFault(id) => return one(id, cluster.fault(FaultId(id))),
+        ControlRequest::RemoveFault(id) => return one(id, cluster.remove_fault(FaultId(id))),
         ControlRequest::AddFault(body) => {
-            let id = broker.inject(parse_fault(&body)?).map_err(invalid)?;
-            return one(id.0, broker.fault(id));
+            let id = cluster.inject(parse_fault(&body)?).map_err(invalid)?;
+            return one(id.0, cluster.fault(id));
         }
     }
-    Ok(json!({ "running": broker.is_running(), "clock_offset_ms": millis(broker.clock_offset()) }))
+    Ok(status(cluster))
+}
+
+fn apply(cluster: &TestCluster, id: i32, control: BrokerControl) -> Result<(), ControlError> {
+    let result = match control {
+        BrokerControl::Stop => cluster.stop(id),
+        BrokerControl::Crash => cluster.crash(id),
+        BrokerControl::Restart => cluster.restart(id),
+        BrokerControl::Isolate => cluster.isolate(id),
+        BrokerControl::Heal => cluster.heal(id),
+    };
+    result.map_err(refusal)
+}
+
+fn status(cluster: &TestCluster) -> Value {
+    let state = |broker: &ClusterBroker| {
+        let name = match broker.state() {
+            BrokerState::Running => "running",
+            BrokerState::Isolated => "isolated",
+            _ => "stopped",
+        };
+        (broker.id().to_string(), json!(name))
+    };
+    let controller = cluster.controller();
+    let offset_ms = millis(cluster.clock_offset());
+    let mut status = json!({ "running": controller.is_some(), "clock_offset_ms": offset_ms });
+    if !cluster.is_single_node() {
+        status["brokers"] = Value::Object(cluster.brokers().iter().map(state).collect());
+        status["controller"] = controller.into();
+    }
+    status
+}
+
+fn move_leader(cluster: &TestCluster, body: &[u8]) -> Result<Value, ControlError> {
+    let fields = Fields::parse(body, &["topic", "partition", "broker"])?;
+    let topic = required("topic", fields.text("topic"))?;
+    let partition = required("partition", fields.number("partition"))?;
+    let broker = required("broker", fields.number("broker"))?;
+    cluster.move_leader(&topic, partition, broker).map_err(refusal)?;
+    leader(cluster, &topic, partition)
+}
+
+fn leader(cluster: &TestCluster, topic: &str, partition: i32) -> Result<Value, ControlError> {
+    let broker = cluster.leader(topic, partition).map_err(refusal)?;
+    Ok(json!({ "topic": topic, "partition": partition, "broker": broker }))
+}
+
+fn wait_until_stable(cluster: &TestCluster, body: &[u8]) -> Result<(), ControlError> {
+    let fields = Fields::parse(body, &["group", "members", "timeout_ms"])?;
+    let group = required("group", fields.text("group"))?;
+    let members = required("members", fields.number("members"))?;
+    let timeout = fields.duration("timeout_ms")?.unwrap_or(WAIT_TIMEOUT);
+    cluster.wait_until_stable(&group, members, timeout).map_err(refusal)
+}
+
+fn wait_until_consumed(cluster: &TestCluster, body: &[u8]) -> Result<(), ControlError> {
+    let fields = Fields::parse(body, &["group", "topic", "timeout_ms"])?;
+    let group = required("group", fields.text("group"))?;
+    let topic = required("topic", fields.text("topic"))?;
+    let timeout = fields.duration("timeout_ms")?.unwrap_or(WAIT_TIMEOUT);
+    cluster.wait_until_consumed(&group, &topic, timeout).map_err(refusal)
+}
+
+fn refusal(error: testing::ControlError) -> ControlError {
+    use testing::ControlError::*;
+    let message = error.to_string();
+    match error {
+        UnknownBroker(_) | UnknownTopic(_) | UnknownPartition(..) => {
+            ControlError::NotFound(message)
+        }
+        NotRunning(_) | NoneRunning | SingleNode | LedByController(_) | NotCompacted(_) => {
+            ControlError::Conflict(message)
+        }
+        TimedOut { .. } => ControlError::TimedOut(message),
+        _ => ControlError::Failed(message),
+    }
 }
 
 fn parse_step(body: &[u8]) -> Result<Duration, ControlError> {
@@ -38,16 +130,21 @@ fn parse_step(body: &[u8]) -> Result<Duration, ControlError> {
 }
 
 fn parse_fault(body: &[u8]) -> Result<Fault, ControlError> {
-    let known =
-        ["error", "delay_ms", "disconnect", "api", "topic", "client_id", "times", "after_effect"];
-    let fields = Fields::parse(body, &known)?;
+    let actions = ["error", "delay_ms", "disconnect", "count"];
+    let filters = ["api", "topic", "client_id", "broker", "times", "after_effect"];
+    let fields = Fields::parse(body, &[&actions[..], &filters].concat())?;
     let error = fields.get("error", "the name or number of a Kafka error code", error_code)?;
-    let mut fault = match (error, fields.duration("delay_ms")?, fields.flag("disconnect")?) {
-        (Some(code), None, false) => Fault::error(code),
-        (None, Some(duration), false) => Fault::delay(duration),
-        (None, None, true) => Fault::disconnect(),
-        _ => return Err(invalid("expected exactly one of error, delay_ms and disconnect")),
+    let given = [
+        error.map(Fault::error),
+        fields.duration("delay_ms")?.map(Fault::delay),
+        fields.flag("disconnect")?.then(Fault::disconnect),
+        fields.flag("count")?.then(Fault::count),
+    ];
+    let Ok([mut fault]) = <[Fault; 1]>::try_from(Vec::from_iter(given.into_iter().flatten()))
+    else {
+        return Err(invalid("expected exactly one of error, delay_ms, disconnect and count"));
     };
+    fault.broker = fields.number("broker")?;
     fault.api = fields.text("api")?;
     fault.topic = fields.text("topic")?;
     fault.client_id = fields.text("client_id")?;
@@ -68,6 +165,7 @@ fn describe(status: &FaultStatus) -> Value {
         Action::Error(code) => ("error", json!(code.name())),
         Action::Delay(duration) => ("delay_ms", json!(millis(duration))),
         Action::Disconnect => ("disconnect", json!(true)),
+        Action::Count => ("count", json!(true)),
         other => ("action", json!(format!("{other:?}"))),
     };
     json!({
@@ -77,6 +175,7 @@ fn describe(status: &FaultStatus) -> Value {
         "api": fault.api,
         "topic": fault.topic,
         "client_id": fault.client_id,
+        "broker": fault.broker,
         "times": fault.times.map_or(json!("always"), Value::from),
         "after_effect": fault.timing == Timing::AfterEffect,
     })
@@ -84,50 +183,4 @@ fn describe(status: &FaultStatus) -> Value {
 
 fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
-}
-
-fn invalid(reason: impl ToString) -> ControlError {
-    ControlError::Invalid(reason.to_string())
-}
-
-/// A JSON object without unknown keys. A null value counts as absent.
-struct Fields(Map<String, Value>);
-
-impl Fields {
-    fn parse(body: &[u8], known: &[&str]) -> Result<Self, ControlError> {
-        let object: Map<_, _> = serde_json::from_slice(body)
-            .map_err(|error| invalid(format!("the body is not a JSON object: {error}")))?;
-        match object.keys().find(|key| !known.contains(&key.as_str())) {
-            Some(key) => {
-                Err(invalid(format!("unknown field {key:?}; expected {}", known.join(", "))))
-            }
-            None => Ok(Self(object)),
-        }
-    }
-
-    fn get<T>(
-        &self,
-        key: &str,
-        expected: &str,
-        convert: impl Fn(&Value) -> Option<T>,
-    ) -> Result<Option<T>, ControlError> {
-        let Some(value) = self.0.get(key).filter(|value| !value.is_null()) else { return Ok(None) };
-        convert(value)
-            .map(Some)
-            .ok_or_else(|| invalid(format!("{key}: expected {expected}, not {value}")))
-    }
-
-    fn text(&self, key: &str) -> Result<Option<String>, ControlError> {
-        self.get(key, "a string", |value| value.as_str().map(str::to_owned))
-    }
-
-    fn flag(&self, key: &str) -> Result<bool, ControlError> {
-        Ok(self.get(key, "true or false", Value::as_bool)?.unwrap_or(false))
-    }
-
-    fn duration(&self, key: &str) -> Result<Option<Duration>, ControlError> {
-        self.get(key, "a whole number, 0 or more", |value| {
-            value.as_u64().map(Duration::from_millis)
-        })
-    }
 }

@@ -1,10 +1,11 @@
-//! `highwater dev`: a [`TestBroker`] as a process.
+//! `highwater dev`: a test broker or a [`TestCluster`] as a process.
 //!
-//! Every way out of [`run`] drops the broker, which removes its data.
+//! Every way out of [`run`] drops the brokers, which removes their data.
 
 mod arguments;
 mod child;
 mod controls;
+mod fields;
 mod ready_file;
 mod signals;
 
@@ -17,8 +18,8 @@ use std::sync::Arc;
 use highwater_env::{self as env, Env};
 use highwater_monitoring::BoundGateway;
 use highwater_observe as observe;
-use highwater_testing::{BrokerError, TestBroker};
-use serde_json::json;
+use highwater_testing::{BrokerError, ClusterBroker, TestCluster};
+use serde_json::{Value, json};
 use tokio::runtime;
 use tokio::sync::oneshot;
 
@@ -32,7 +33,7 @@ use super::serve::start_logging;
 
 /// Runs a throwaway broker until a signal arrives or its command exits.
 pub(super) fn run(arguments: &DevArguments) -> Result<ExitCode, CommandError> {
-    let settings = arguments.broker().settings()?;
+    let settings = arguments.broker().settings(arguments.brokers)?;
     let _logging = start_logging(&settings, io::stderr)?;
     observe::log_panics();
     // This runtime serves the controls and waits for signals. The broker has its own.
@@ -46,23 +47,23 @@ async fn serve(arguments: &DevArguments) -> Result<ExitCode, CommandError> {
     let path = arguments.ready_file.as_deref().filter(|path| !is_standard_output(path));
     let ready_file = path.map(ReadyFile::claim).transpose()?;
     let controls = bind_controls(&arguments.control).await?;
-    let broker = Arc::new(arguments.broker().start()?);
-    let control_url = serve_controls(controls, Arc::clone(&broker));
+    let cluster = Arc::new(arguments.broker().launch(arguments.brokers)?);
+    let control_url = serve_controls(controls, Arc::clone(&cluster));
     if let Some(file) = &ready_file {
-        let readers = broker.command_config().map_or(Readers::Default, |_| Readers::Owner);
-        file.write(&describe(&broker, &control_url), readers)?;
+        let readers = cluster.command_config().map_or(Readers::Default, |_| Readers::Owner);
+        file.write(&describe(&cluster, &control_url), readers)?;
     }
-    announce(arguments, &broker, &control_url);
+    announce(arguments, &cluster, &control_url);
     if let [program, rest @ ..] = arguments.command.as_slice() {
-        let command_config = broker.command_config().unwrap_or_default();
+        let command_config = cluster.command_config().unwrap_or_default();
         let command_config = command_config.to_string_lossy();
-        let gateway_url = broker.gateway_url().unwrap_or_default();
+        let gateway_url = cluster.brokers()[0].gateway_url().unwrap_or_default();
         let variables = [
-            ("KAFKA_BOOTSTRAP_SERVERS", broker.bootstrap_servers()),
+            ("KAFKA_BOOTSTRAP_SERVERS", cluster.bootstrap_servers()),
             ("HIGHWATER_CONTROL_URL", control_url.as_str()),
-            ("HIGHWATER_GATEWAY_URL", gateway_url.as_str()),
+            ("HIGHWATER_GATEWAY_URL", gateway_url),
             // The default address of the other `highwater` commands.
-            ("HIGHWATER_BROKER", broker.bootstrap_servers()),
+            ("HIGHWATER_BROKER", cluster.bootstrap_servers()),
             // Their credentials. The caller's are for another cluster, and empty means none.
             ("HIGHWATER_COMMAND_CONFIG", &*command_config),
             ("HIGHWATER_PROFILE", ""),
@@ -83,8 +84,8 @@ async fn bind_controls(address: &str) -> Result<BoundGateway, CommandError> {
 }
 
 /// Serves the controls until the runtime is dropped, and returns their URL.
-fn serve_controls(bound: BoundGateway, broker: Arc<TestBroker>) -> String {
-    let execute = Arc::new(move |request| controls::execute(&broker, request));
+fn serve_controls(bound: BoundGateway, cluster: Arc<TestCluster>) -> String {
+    let execute = Arc::new(move |request| controls::execute(&cluster, request));
     url(bound.serve_controls(execute, Env::system().clock).address())
 }
 
@@ -101,42 +102,54 @@ fn is_standard_output(path: &Path) -> bool {
 }
 
 /// The content of the ready file.
-fn describe(broker: &TestBroker, control_url: &str) -> String {
+fn describe(cluster: &TestCluster, control_url: &str) -> String {
     let mut ready = json!({
-        "bootstrap": broker.bootstrap_servers(),
+        "bootstrap": cluster.bootstrap_servers(),
         "control": control_url,
-        "data_dir": broker.data_dir().to_string_lossy(),
+        "data_dir": cluster.data_dir().to_string_lossy(),
         "pid": std::process::id(),
     });
-    if let Some(address) = broker.http_address() {
-        ready["http"] = url(address).into();
+    add_urls(&mut ready, &cluster.brokers()[0]);
+    if !cluster.is_single_node() {
+        let describe = |member: &ClusterBroker| {
+            let mut entry = json!({ "id": member.id(), "address": member.address() });
+            add_urls(&mut entry, member);
+            entry
+        };
+        ready["brokers"] = cluster.brokers().iter().map(describe).collect();
     }
-    if let Some(url) = broker.gateway_url() {
-        ready["gateway"] = url.into();
-    }
-    if let Some(path) = broker.command_config() {
-        let client = broker.client_settings();
+    if let Some(path) = cluster.command_config() {
+        let client = cluster.client_settings();
         ready["client"] = json!({ "java": client.java(), "librdkafka": client.librdkafka() });
         ready["command_config"] = path.to_string_lossy().into();
     }
     ready.to_string()
 }
 
+fn add_urls(entry: &mut Value, member: &ClusterBroker) {
+    if let Some(address) = member.http_address() {
+        entry["http"] = url(address).into();
+    }
+    if let Some(url) = member.gateway_url() {
+        entry["gateway"] = url.into();
+    }
+}
+
 /// Prints where the broker is. With a command, standard output belongs to the command.
-fn announce(arguments: &DevArguments, broker: &TestBroker, control_url: &str) {
+fn announce(arguments: &DevArguments, cluster: &TestCluster, control_url: &str) {
     if arguments.ready_file.as_deref().is_some_and(is_standard_output) {
-        write_line(io::stdout, describe(broker, control_url));
+        write_line(io::stdout, describe(cluster, control_url));
     } else if arguments.command.is_empty() {
         let version = env!("CARGO_PKG_VERSION");
-        let address = broker.bootstrap_servers();
-        let directory = broker.data_dir().display();
+        let address = cluster.bootstrap_servers();
+        let directory = cluster.data_dir().display();
         let mut line = format!(
             "highwater {version} listening on {address}, controls on {control_url}, temporary data in {directory}"
         );
-        if let Some(path) = broker.command_config() {
+        if let Some(path) = cluster.command_config() {
             line += &format!(", client settings in {}", path.display());
         }
-        if let Some(url) = broker.gateway_url() {
+        if let Some(url) = cluster.brokers()[0].gateway_url() {
             line += &format!("\nconsole, REST, gRPC and schema registry on {url}");
         }
         write_line(io::stdout, line);

@@ -25,6 +25,8 @@ pub struct Fault {
     pub topic: Option<String>,
     /// The `client.id` to match.
     pub client_id: Option<String>,
+    /// The id of the broker that a request must reach.
+    pub broker: Option<i32>,
     /// How many requests to disturb; `None` for all of them.
     pub times: Option<u64>,
 }
@@ -39,6 +41,8 @@ pub enum Action {
     Delay(Duration),
     /// Closes the connection without a response.
     Disconnect,
+    /// Only counts the request, which another fault may still disturb.
+    Count,
 }
 
 /// When a [`Fault`] acts.
@@ -67,6 +71,9 @@ pub enum InvalidFault {
     /// The count is zero.
     #[error("a fault must fire at least once")]
     NeverFires,
+    /// No broker has this id.
+    #[error("there is no broker with id {0}")]
+    UnknownBroker(i32),
     /// The broker holds this many faults already, including those that are used up.
     #[error("the limit of {0} faults is reached; clear or remove some")]
     TooMany(usize),
@@ -88,9 +95,23 @@ impl Fault {
         Self::new(Action::Disconnect)
     }
 
+    /// Counts all matching requests in [`FaultStatus::fired`](super::FaultStatus), and disturbs
+    /// none.
+    pub fn count() -> Self {
+        Self::new(Action::Count).always()
+    }
+
     fn new(action: Action) -> Self {
         let timing = Timing::BeforeEffect;
-        Self { action, timing, api: None, topic: None, client_id: None, times: Some(1) }
+        Self {
+            action,
+            timing,
+            api: None,
+            topic: None,
+            client_id: None,
+            broker: None,
+            times: Some(1),
+        }
     }
 
     /// Matches only the API with this Kafka name, such as `Produce` or `OffsetCommit`.
@@ -106,6 +127,11 @@ impl Fault {
     /// Matches only requests with this `client.id`.
     pub fn client_id(self, id: &str) -> Self {
         Self { client_id: Some(id.to_owned()), ..self }
+    }
+
+    /// Matches only the requests to the broker with this id.
+    pub fn broker(self, id: i32) -> Self {
+        Self { broker: Some(id), ..self }
     }
 
     /// Fires on the next `count` matching requests.

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use highwater_broker::session::TopicRef;
-use highwater_env::{ByteBudget, Shutdown};
+use highwater_env::ByteBudget;
 use highwater_types::error_code::ErrorCode;
 
 use super::error_response::{ErrorResponse, FailedTopics, TopicKey};
 use super::fault::{Action, Fault, Timing};
 use super::parsed::{ParsedRequest, Type, Value};
-use super::rules::{Faults, Rule};
+use super::rules::Faults;
 use super::templates;
 use crate::admission::{self, Admitted};
 use crate::api_table::Route;
@@ -51,7 +51,7 @@ impl Faults {
         mut request: RequestContext,
         pool: &Arc<ByteBudget>,
     ) -> Admitted {
-        let rules = self.candidates(route.api.name, &request.client_id);
+        let rules = self.candidates(route.api.name, &request.client_id, request.session.node_id());
         if rules.is_empty() {
             return admission::start(route, request, pool);
         }
@@ -74,11 +74,16 @@ impl Faults {
         }
         let call = Call { route, request, pool: Arc::clone(pool) };
         let errors = ErrorResponse { request: &parsed, template };
-        for Rule { status, release } in rules {
-            if let Some(plan) = call.plan(&status.fault, &errors)
-                && self.try_fire(status.id)
+        for counter in rules.iter().map(|rule| &rule.status) {
+            if counter.fault.action == Action::Count && call.matches(&counter.fault, &errors) {
+                self.try_fire(counter.id);
+            }
+        }
+        for rule in rules {
+            if let Some(plan) = call.plan(&rule.status.fault, &errors)
+                && self.try_fire(rule.status.id)
             {
-                let effect = call.disturb(plan, status.fault.timing, release);
+                let effect = call.disturb(plan, rule.status.fault.timing, self.released(rule));
                 return Admitted { outcome: Outcome::Serial(Box::pin(effect)), uncounted_bytes: 0 };
             }
         }
@@ -87,17 +92,25 @@ impl Faults {
 }
 
 impl Call {
-    /// Returns `None` if the request lacks the topic, or its response cannot carry the code.
-    fn plan(&self, fault: &Fault, errors: &ErrorResponse<'_>) -> Option<Plan> {
-        let topic = fault.topic.as_deref().map(|name| {
+    fn topic_of<'a>(&self, fault: &'a Fault) -> Option<TopicKey<'a>> {
+        fault.topic.as_deref().map(|name| {
             let metadata = self.request.session.metadata();
             let id = metadata.topic_for_describe(TopicRef::Name(name)).map(|topic| topic.id);
             TopicKey { name, id }
-        });
-        if topic.as_ref().is_some_and(|topic| !errors.names(topic)) {
+        })
+    }
+
+    fn matches(&self, fault: &Fault, errors: &ErrorResponse<'_>) -> bool {
+        self.topic_of(fault).is_none_or(|topic| errors.names(&topic))
+    }
+
+    /// Returns `None` if the request lacks the topic, or its response cannot carry the code.
+    fn plan(&self, fault: &Fault, errors: &ErrorResponse<'_>) -> Option<Plan> {
+        if !self.matches(fault, errors) {
             return None;
         }
         let code = match fault.action {
+            Action::Count => return None,
             Action::Delay(duration) => return Some(Plan::Delay(duration)),
             Action::Disconnect => return Some(Plan::Disconnect),
             // Closing the connection is how Kafka reports an error without a response.
@@ -108,7 +121,7 @@ impl Call {
         };
         let whole = errors.whole(code)?;
         let request = errors.request;
-        Some(match errors.split(code, topic.as_ref()) {
+        Some(match errors.split(code, self.topic_of(fault).as_ref()) {
             None => Plan::Fail(whole),
             Some((failed, spared, errors)) => Plan::FailTopics {
                 failed: request.body_with(&failed),
@@ -124,7 +137,12 @@ impl Call {
         self.route.api.name == "Produce" && acks.is_some_and(|acks| request.bytes(acks) == [0, 0])
     }
 
-    async fn disturb(self, plan: Plan, timing: Timing, release: Shutdown) -> Outcome {
+    async fn disturb(
+        self,
+        plan: Plan,
+        timing: Timing,
+        released: impl Future<Output = ()>,
+    ) -> Outcome {
         let body = match &plan {
             Plan::FailTopics { failed, .. } => failed,
             _ => &self.request.body,
@@ -135,7 +153,7 @@ impl Call {
         };
         match plan {
             Plan::Delay(duration) => {
-                let _ = self.request.session.clock().timeout(duration, release.requested()).await;
+                let _ = self.request.session.clock().timeout(duration, released).await;
                 completed.unwrap_or_else(|| self.start(self.request.body.clone()))
             }
             Plan::Disconnect => Outcome::Close(Disconnect("injected fault".to_owned())),
@@ -178,7 +196,7 @@ impl Call {
 fn needs_partitions(fault: &Fault) -> bool {
     match fault.action {
         Action::Error(code) => !templates::is_fetch_session_error(code),
-        Action::Delay(_) | Action::Disconnect => fault.topic.is_some(),
+        Action::Delay(_) | Action::Disconnect | Action::Count => fault.topic.is_some(),
     }
 }
 

@@ -1,8 +1,10 @@
-//! The faults of one broker. They outlive its restarts.
+//! The faults of a test broker or cluster. They outlive its restarts.
 
 use std::fmt;
+use std::sync::Arc;
 
 use highwater_env::Shutdown;
+use highwater_types::BrokerId;
 use parking_lot::Mutex;
 
 use super::fault::{Fault, InvalidFault};
@@ -28,13 +30,17 @@ pub struct FaultStatus {
     pub id: FaultId,
     /// The fault as it was injected.
     pub fault: Fault,
-    /// The number of requests that it has disturbed.
+    /// The number of requests that it has disturbed or counted.
     pub fired: u64,
 }
 
 /// The list of faults, in the order of injection.
 #[derive(Debug, Default)]
-pub struct Faults(Mutex<Rules>);
+pub struct Faults {
+    rules: Arc<Mutex<Rules>>,
+    /// Ends the delays of one broker.
+    stopping: Mutex<Shutdown>,
+}
 
 #[derive(Debug, Default)]
 struct Rules {
@@ -46,7 +52,7 @@ struct Rules {
 pub(super) struct Rule {
     pub(super) status: FaultStatus,
     /// Ends the delays that this rule has begun.
-    pub(super) release: Shutdown,
+    release: Shutdown,
 }
 
 impl Rule {
@@ -56,9 +62,14 @@ impl Rule {
 }
 
 impl Faults {
+    /// The same list, for another broker.
+    pub fn share(&self) -> Self {
+        Self { rules: Arc::clone(&self.rules), stopping: Mutex::default() }
+    }
+
     pub fn add(&self, fault: Fault) -> Result<FaultId, InvalidFault> {
         fault.validate()?;
-        let mut rules = self.0.lock();
+        let mut rules = self.rules.lock();
         if rules.list.len() >= FAULTS_MAX {
             return Err(InvalidFault::TooMany(FAULTS_MAX));
         }
@@ -70,38 +81,52 @@ impl Faults {
     }
 
     pub fn list(&self) -> Vec<FaultStatus> {
-        self.0.lock().list.iter().map(|rule| rule.status.clone()).collect()
+        self.rules.lock().list.iter().map(|rule| rule.status.clone()).collect()
     }
 
     /// Removes the faults that `select` accepts, ends their delays and returns them.
     pub fn remove(&self, select: impl Fn(FaultId) -> bool) -> Vec<FaultStatus> {
-        let mut rules = self.0.lock();
+        let mut rules = self.rules.lock();
         let removed = rules.list.extract_if(.., |rule| select(rule.status.id));
         removed.inspect(|rule| rule.release.request()).map(|rule| rule.status).collect()
     }
 
-    /// Runs `work` with all delays suspended, so that they cannot hold up a shutdown.
+    /// Runs `work` with this broker's delays suspended, so that they cannot hold up a shutdown.
     pub fn without_delays<T>(&self, work: impl FnOnce() -> T) -> T {
-        self.0.lock().list.iter().for_each(|rule| rule.release.request());
+        self.stopping.lock().request();
         let result = work();
-        self.0.lock().list.iter_mut().for_each(|rule| rule.release = Shutdown::default());
+        *self.stopping.lock() = Shutdown::default();
         result
     }
 
-    /// Returns the rules that can still fire on a request of this API and client.
-    pub(super) fn candidates(&self, api: &str, client_id: &str) -> Vec<Rule> {
+    /// Completes when a delay that begins now must end early.
+    pub(super) fn released(&self, rule: Rule) -> impl Future<Output = ()> + use<> {
+        let stopping = self.stopping.lock().clone();
+        async move {
+            tokio::select! {
+                () = rule.release.requested() => {}
+                () = stopping.requested() => {}
+            }
+        }
+    }
+
+    /// Returns the rules that can still fire on a request of this API and client to `broker`.
+    pub(super) fn candidates(&self, api: &str, client_id: &str, broker: BrokerId) -> Vec<Rule> {
         let accepts =
             |filter: &Option<String>, value| filter.as_deref().is_none_or(|wanted| wanted == value);
         let is_candidate = |rule: &&Rule| {
             let fault = &rule.status.fault;
-            !rule.is_used_up() && accepts(&fault.api, api) && accepts(&fault.client_id, client_id)
+            !rule.is_used_up()
+                && accepts(&fault.api, api)
+                && accepts(&fault.client_id, client_id)
+                && fault.broker.is_none_or(|wanted| wanted == broker.get())
         };
-        self.0.lock().list.iter().filter(is_candidate).cloned().collect()
+        self.rules.lock().list.iter().filter(is_candidate).cloned().collect()
     }
 
     /// Counts one use of a rule. Returns false if it was used up or removed in the meantime.
     pub(super) fn try_fire(&self, id: FaultId) -> bool {
-        let mut rules = self.0.lock();
+        let mut rules = self.rules.lock();
         let rule = rules.list.iter_mut().find(|rule| rule.status.id == id && !rule.is_used_up());
         rule.map(|rule| rule.status.fired += 1).is_some()
     }

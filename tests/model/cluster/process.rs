@@ -68,6 +68,7 @@ impl Process {
             env,
             settings: settings(front.url()),
             network: Network {
+                in_memory: None,
                 clock,
                 s3_endpoint: Some(front.url()),
                 peer_detour: Some(Relays::new(Arc::clone(outside), id)),

@@ -1,6 +1,8 @@
 //! `highwater::testing` and the embedded broker, as their users see them.
 
 mod clock;
+mod cluster;
+mod controls;
 mod faults;
 mod lifecycle;
 #[cfg(target_os = "linux")]

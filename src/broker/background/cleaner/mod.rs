@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use highwater_env::spawn_thread;
+use highwater_log::compaction::CleanError;
 use highwater_observe::error;
 use parking_lot::{Condvar, Mutex};
 
@@ -86,6 +87,11 @@ impl Cleaner {
     /// Queues a partition for a check.
     pub fn add(&self, partition: Arc<Partition>) {
         self.queue.add([partition]);
+    }
+
+    /// Compacts the sealed segments of a partition on the calling thread. Blocks.
+    pub fn clean_now(&self, partition: &Arc<Partition>) -> Result<(), CleanError> {
+        Worker::new(Arc::clone(&self.queue), Arc::clone(&self.shared)).clean_completely(partition)
     }
 
     /// Tells the threads to exit, which they do within a batch or two. Does not wait for them.

@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_config::CleanerSettings;
+use highwater_config::{CleanerSettings, TopicSettings};
 use highwater_env::{ByteBudget, Env, Pool, lower_thread_priority};
 use highwater_log::compaction::{
     Assessment, CleanError, CleanerState, CleanerStats, CleaningLimits, KeyMapLimits, ReplaceError,
@@ -185,7 +185,8 @@ impl Worker {
         let started_at = self.shared.env.clock.monotonic();
         self.shared.metrics.cleaner_running.increment();
         // A panic in one log must not stop the cleaning of the others.
-        let result = catch_unwind(AssertUnwindSafe(|| self.clean_round(partition)));
+        let result =
+            catch_unwind(AssertUnwindSafe(|| self.clean_round(partition, Assessment::is_due)));
         self.shared.metrics.cleaner_running.decrement();
         let elapsed = self.shared.env.clock.monotonic().saturating_sub(started_at);
         match result {
@@ -201,13 +202,30 @@ impl Worker {
         }
     }
 
+    /// Cleans everything that may be cleaned, whatever the dirty ratio.
+    pub(super) fn clean_completely(&self, partition: &Arc<Partition>) -> Result<(), CleanError> {
+        let end = cleanable_limit(partition);
+        loop {
+            let before = partition.cleaning().cleaned_to();
+            self.clean_round(partition, |assessment, _| assessment.cleanable_bytes > 0)?;
+            let after = partition.cleaning().cleaned_to();
+            if after == before || after >= Some(end) {
+                return Ok(());
+            }
+        }
+    }
+
     /// Runs one cleaning round if the log is still due.
-    fn clean_round(&self, partition: &Arc<Partition>) -> Result<(), CleanError> {
+    fn clean_round(
+        &self,
+        partition: &Arc<Partition>,
+        is_due: fn(&Assessment, &TopicSettings) -> bool,
+    ) -> Result<(), CleanError> {
         let _cleaning = partition.cleaning().lock();
         let started_at = self.shared.env.clock.monotonic();
         let assessment = self.assess(partition, cleanable_limit(partition))?;
         let topic_settings = Arc::clone(&partition.topic().policy().settings);
-        if is_round_cancelled(partition) || !assessment.is_due(&topic_settings) {
+        if is_round_cancelled(partition) || !is_due(&assessment, &topic_settings) {
             return Ok(());
         }
         if assessment.checkpoint_invalid && !topic_settings.cleanup_policy.delete {

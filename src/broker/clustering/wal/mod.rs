@@ -87,6 +87,12 @@ impl Wal {
         self.queue.close();
     }
 
+    /// As [`Self::stop`], and fails the requests to the store.
+    pub(super) fn abandon(&self) {
+        self.stop();
+        self.store.close();
+    }
+
     /// Writes what is queued, and lets the other brokers take over. Blocks.
     fn close(&self) {
         let threads = std::mem::take(&mut *self.threads.lock());

@@ -23,10 +23,11 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use highwater_env::{Env, Mistake, is_resource_exhausted, spawn_thread};
-use highwater_metadata::MetadataStore;
 use highwater_metadata::etcd::Members;
+use highwater_metadata::{Image, MetadataStore, Topic};
 use highwater_observe::{LogInterval, info, warn};
 use highwater_storage::remote::{RemoteStorage, is_store_error};
+use highwater_types::{BrokerId, PartitionIndex};
 use tokio::sync::watch;
 
 use self::cleanup::{Cleanup, Unused};
@@ -132,6 +133,23 @@ impl Worker {
             spawn_thread("summaries", move || worker.run())?,
             spawn_thread("cleanup", move || cleanup.run(&reports))?,
         ])
+    }
+
+    pub(super) fn has_nothing_to_do(
+        image: &Image,
+        node: BrokerId,
+        registry: &Arc<PartitionRegistry>,
+    ) -> bool {
+        let plan = Plan::of(image, node);
+        let is_served = |topic: &Arc<Topic>| {
+            let states = (0..).map(PartitionIndex::new).zip(&topic.partitions);
+            let mut led = states.filter(|(_, state)| state.leader == node);
+            led.all(|(index, _)| !registry.find(topic, index).lacks_leader())
+        };
+        plan.adoptions.is_empty()
+            && plan.releases.is_empty()
+            && plan.is_coordinator == registry.is_coordinator()
+            && image.topics.values().all(is_served)
     }
 
     /// Returns the thread that applies the metadata of other brokers.

@@ -153,7 +153,7 @@ fn start(stage: &Stage<'_>, words: &str) -> JoinHandle<Outcome> {
         format!("--set highwater.store={STORE_URL} --set highwater.etcd={}", front.url());
     let words = format!("highwater cluster {words} {location}");
     thread::spawn(move || {
-        let network = Network { clock, s3_endpoint: Some(front.url()), peer_detour: None };
+        let network = Network { clock, s3_endpoint: Some(front.url()), ..Network::default() };
         let command = CommandLine::try_parse_from(&Vec::from_iter(words.split(' '))).unwrap();
         let mut out = Vec::new();
         let result = command.command.unwrap().run_in_network(&network, &mut out);

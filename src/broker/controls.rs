@@ -1,0 +1,82 @@
+//! What the controls of a test broker need from a [`Broker`].
+
+use std::io;
+use std::sync::Arc;
+
+use highwater_log::tiering::LogOwner;
+use highwater_log::{BatchQuery, Isolation, ReadLimit};
+use highwater_types::{Offset, PartitionIndex};
+
+use crate::partition::Partition;
+use crate::{Broker, GroupLag};
+
+const READ_BYTES: usize = 1 << 20;
+
+/// A log whose active segment was sealed at `end`, so that it can be compacted.
+#[derive(Clone, Debug)]
+#[doc(hidden)]
+pub struct SealedLog {
+    partition: Arc<Partition>,
+    end: Offset,
+}
+
+#[doc(hidden)]
+impl Broker {
+    /// Returns `None` unless this broker coordinates such a group.
+    pub async fn find_group(&self, group: &str) -> Option<GroupLag> {
+        let lags = self.coordinators.group_lags().await;
+        lags.groups.into_iter().find(|found| found.group.as_str() == group)
+    }
+
+    /// True if a partition that this broker leads has a record from `from` on, other than those of
+    /// aborted transactions. Blocks.
+    pub fn has_records(
+        &self,
+        topic: &str,
+        index: PartitionIndex,
+        from: Offset,
+    ) -> io::Result<bool> {
+        let Some(partition) = self.find_log(topic, index)? else { return Ok(false) };
+        let view = partition.offsets().view;
+        let limit = ReadLimit { end: view.log_end, bytes_max: READ_BYTES, first_batch_whole: true };
+        let isolation = Isolation::ReadCommitted;
+        let mut from = from.max(view.log_start);
+        while from < view.log_end {
+            let query = BatchQuery { from, offsets_max: i64::from(i32::MAX), limit, isolation };
+            let read = view.read_batches(query).map_err(io::Error::other)?;
+            if read.batches.iter().any(|batch| !batch.is_skipped) {
+                return Ok(true);
+            }
+            from = read.offsets.end.max(from.plus(1));
+        }
+        Ok(false)
+    }
+
+    /// Returns `None` for a partition without a log. Blocks.
+    pub fn seal_log(&self, topic: &str, index: PartitionIndex) -> io::Result<Option<SealedLog>> {
+        let Some(partition) = self.find_log(topic, index)? else { return Ok(None) };
+        let now = self.env.clock.wall();
+        let rolled =
+            partition.with_log(|log| log.roll_for_upload(now).map(|()| log.view().log_end));
+        let end = rolled.ok_or_else(|| io::Error::other("the partition is offline"))??;
+        partition.queue_sync();
+        Ok(Some(SealedLog { partition, end }))
+    }
+
+    /// Blocks.
+    pub fn compact(&self, log: &SealedLog) -> io::Result<()> {
+        self.background.cleaner.clean_now(&log.partition).map_err(io::Error::other)
+    }
+
+    fn find_log(&self, topic: &str, index: PartitionIndex) -> io::Result<Option<Arc<Partition>>> {
+        self.partitions.find_by_name(topic, index).open_existing().map_err(io::Error::other)
+    }
+}
+
+impl SealedLog {
+    /// The cleaner takes only segments that are synced, and in a tiered log also uploaded.
+    pub fn is_cleanable(&self) -> bool {
+        let tiered_end = self.partition.offsets().view.tiered_end();
+        self.partition.synced_offset() >= self.end && tiered_end.is_none_or(|end| end >= self.end)
+    }
+}

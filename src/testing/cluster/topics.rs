@@ -1,0 +1,113 @@
+//! Moves the leaders of partitions, and compacts topics.
+
+use std::sync::Arc;
+
+use highwater_broker::session::{FactorChange, Reassignment, SessionFactory};
+use highwater_broker::{Broker, SealedLog};
+use highwater_metadata::leaders::is_led_by_controller;
+use highwater_metadata::{PartitionState, Topic};
+use highwater_types::{BrokerId, PartitionIndex};
+
+use super::{CONTROL_TIMEOUT, TestCluster, wait_for};
+use crate::error::ControlError;
+
+impl TestCluster {
+    /// Returns the id of the broker that leads a partition.
+    ///
+    /// # Errors
+    ///
+    /// Fails if there is no such partition, or no broker is running.
+    pub fn leader(&self, topic: &str, partition: i32) -> Result<i32, ControlError> {
+        let _changes = self.changes.lock();
+        self.settle()?;
+        Ok(self.partition(topic, partition)?.leader.get())
+    }
+
+    /// Makes a broker the leader of a partition, and its preferred leader. If that broker has no
+    /// replica, it replaces the first one.
+    ///
+    /// # Errors
+    ///
+    /// Fails if there is no such partition or broker, or the broker is not running.
+    pub fn move_leader(
+        &self,
+        topic: &str,
+        partition: i32,
+        broker: i32,
+    ) -> Result<(), ControlError> {
+        let _changes = self.changes.lock();
+        self.with_run(broker, |_| ())?;
+        self.settle()?;
+        let mut replicas = self.partition(topic, partition)?.replicas.to_vec();
+        if is_led_by_controller(topic) {
+            return Err(ControlError::LedByController(topic.to_owned()));
+        }
+        let leader = BrokerId::new(broker);
+        replicas.remove(replicas.iter().position(|id| *id == leader).unwrap_or(0));
+        replicas.insert(0, leader);
+        let topic = topic.to_owned();
+        let work = move |broker| reassign(broker, &topic, PartitionIndex::new(partition), replicas);
+        self.with_run(broker, |run| run.call_blocking(work))??;
+        self.settle()
+    }
+
+    /// Compacts a topic now, including its active segments. As always, this leaves the records
+    /// within `min.compaction.lag.ms` and those from the first open transaction on.
+    ///
+    /// # Errors
+    ///
+    /// Fails if there is no such topic, or it is not compacted.
+    pub fn compact(&self, topic: &str) -> Result<(), ControlError> {
+        let _changes = self.changes.lock();
+        self.settle()?;
+        let found = self.topic(topic)?;
+        let policy = self.with_any_run(|run| {
+            SessionFactory::new(Arc::clone(run.broker())).open_internal().cleanup_policy(topic)
+        })?;
+        if !policy.is_some_and(|policy| policy.compact) {
+            return Err(ControlError::NotCompacted(topic.to_owned()));
+        }
+        let failed = |error| ControlError::Failed(format!("cannot compact {topic:?}: {error}"));
+        let mut sealed: Vec<(i32, SealedLog)> = Vec::new();
+        for (index, state) in (0..).map(PartitionIndex::new).zip(&found.partitions) {
+            let name = topic.to_owned();
+            let seal = move |broker: Arc<Broker>| broker.seal_log(&name, index);
+            let log = self.with_run(state.leader.get(), |run| run.call_blocking(seal))?;
+            sealed.extend(log.map_err(failed)?.map(|log| (state.leader.get(), log)));
+        }
+        for (leader, log) in sealed {
+            let unstored = || format!("the segments of {topic:?} are not stored yet");
+            wait_for(CONTROL_TIMEOUT, || {
+                Ok(log.is_cleanable().then_some(()).ok_or_else(unstored))
+            })?;
+            let compact = move |broker: Arc<Broker>| broker.compact(&log);
+            self.with_run(leader, |run| run.call_blocking(compact))?.map_err(failed)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn topic(&self, name: &str) -> Result<Arc<Topic>, ControlError> {
+        let topic = self.with_any_run(|run| run.broker().metadata.image().topic(name).cloned())?;
+        topic.ok_or_else(|| ControlError::UnknownTopic(name.to_owned()))
+    }
+
+    fn partition(&self, topic: &str, index: i32) -> Result<PartitionState, ControlError> {
+        let state = self.topic(topic)?.partition(PartitionIndex::new(index)).cloned();
+        state.ok_or_else(|| ControlError::UnknownPartition(topic.to_owned(), index))
+    }
+}
+
+/// Blocks.
+fn reassign(
+    broker: Arc<Broker>,
+    topic: &str,
+    partition: PartitionIndex,
+    replicas: Vec<BrokerId>,
+) -> Result<(), ControlError> {
+    let session = SessionFactory::new(broker).open_internal();
+    let request = Reassignment { topic, partition, replicas: Some(replicas) };
+    match session.reassign_partitions([request].into_iter(), FactorChange::Allowed).as_deref() {
+        Ok([Ok(())]) => Ok(()),
+        refused => Err(ControlError::Failed(format!("cannot move the leader: {refused:?}"))),
+    }
+}

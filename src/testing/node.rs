@@ -1,0 +1,136 @@
+//! One broker of a [`TestCluster`](super::TestCluster), which outlives its runs.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use highwater_app::BrokerError;
+use highwater_app::cluster::InMemoryServices;
+use highwater_config::BrokerSettings;
+use highwater_env::Env;
+use highwater_kafka::faults::Faults;
+use parking_lot::Mutex;
+
+use super::port::ReservedPorts;
+use super::run::Run;
+
+/// Whether a broker serves requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum BrokerState {
+    /// It serves requests.
+    Running,
+    /// It accepts connections, but cannot reach the rest of its cluster.
+    Isolated,
+    /// It was stopped or has crashed, and refuses connections.
+    Stopped,
+}
+
+/// A broker of a [`TestCluster`](super::TestCluster). Its addresses stay the same across restarts.
+#[derive(Debug)]
+pub struct ClusterBroker {
+    state: Mutex<State>,
+    env: Env,
+    faults: Arc<Faults>,
+    /// `None` for a single node.
+    services: Option<InMemoryServices>,
+    /// With the bound ports in place of 0.
+    pub(super) settings: BrokerSettings,
+    id: i32,
+    address: String,
+    pub(super) addresses: Vec<SocketAddr>,
+    pub(super) gateway_address: Option<SocketAddr>,
+    http_address: Option<SocketAddr>,
+    gateway_url: Option<String>,
+    _ports: ReservedPorts,
+}
+
+#[derive(Debug)]
+struct State {
+    run: Option<Run>,
+    /// While there is no run, also the ports that [`ReservedPorts::assign`] could not keep.
+    reserved: Option<ReservedPorts>,
+}
+
+impl ClusterBroker {
+    pub(super) fn start(
+        env: Env,
+        mut settings: BrokerSettings,
+        faults: Faults,
+        services: Option<InMemoryServices>,
+    ) -> Result<Self, BrokerError> {
+        let ports = ReservedPorts::assign(&mut settings);
+        let faults = Arc::new(faults);
+        let run = Run::start(&env, &settings, &faults, services.as_ref())?;
+        let running = run.running();
+        let mut settings = settings.with_bound_ports(running.addresses());
+        settings.http_listen = running.http_address().map(|address| address.to_string());
+        settings.set_gateway_address(running.gateway_address());
+        Ok(Self {
+            env,
+            faults,
+            services,
+            settings,
+            id: running.broker().settings.node_id.get(),
+            address: running.bootstrap_servers(),
+            addresses: running.addresses().to_vec(),
+            gateway_address: running.gateway_address(),
+            http_address: running.http_address(),
+            gateway_url: running.gateway_url(),
+            _ports: ports,
+            state: Mutex::new(State { run: Some(run), reserved: None }),
+        })
+    }
+
+    /// Returns its `node.id`.
+    pub fn id(&self) -> i32 {
+        self.id
+    }
+
+    /// Returns the advertised `host:port` of its first listener.
+    pub fn address(&self) -> &str {
+        &self.address
+    }
+
+    /// Returns the address of its HTTP listener, if `highwater.http.listen` is set.
+    pub fn http_address(&self) -> Option<SocketAddr> {
+        self.http_address
+    }
+
+    /// Returns the URL of its gateway, if `highwater.gateway.listen` is set.
+    pub fn gateway_url(&self) -> Option<&str> {
+        self.gateway_url.as_deref()
+    }
+
+    /// Returns whether it serves requests.
+    pub fn state(&self) -> BrokerState {
+        match &self.state.lock().run {
+            None => BrokerState::Stopped,
+            Some(run) if run.is_isolated() => BrokerState::Isolated,
+            Some(_) => BrokerState::Running,
+        }
+    }
+
+    /// Returns `None` unless the broker is running. No other control acts on it meanwhile.
+    pub(super) fn with_run<T>(&self, work: impl FnOnce(&Run) -> T) -> Option<T> {
+        self.state.lock().run.as_ref().filter(|run| !run.is_isolated()).map(work)
+    }
+
+    /// Does nothing if the broker is stopped.
+    pub(super) fn end(&self, end: fn(Run) -> Result<(), BrokerError>) -> Result<(), BrokerError> {
+        let mut state = self.state.lock();
+        let Some(run) = state.run.take() else { return Ok(()) };
+        let ended = self.faults.without_delays(|| end(run));
+        let http = self.http_address.iter().chain(&self.gateway_address);
+        state.reserved = Some(ReservedPorts::bind(self.addresses.iter().chain(http)));
+        ended
+    }
+
+    /// The broker must be stopped.
+    pub(super) fn start_again(&self) -> Result<(), BrokerError> {
+        let mut state = self.state.lock();
+        state.reserved = None;
+        let run = Run::start(&self.env, &self.settings, &self.faults, self.services.as_ref())?;
+        state.run = Some(run);
+        Ok(())
+    }
+}

@@ -1,0 +1,103 @@
+//! The controls that a single node and a cluster have alike.
+
+use std::time::Duration;
+
+use highwater::testing::{ControlError, TestBroker, TestBrokerBuilder, TestCluster, Topic};
+use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::{ApiVersionsRequest, CreateTopicsRequest};
+use rdkafka::consumer::{CommitMode, Consumer, StreamConsumer};
+use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
+
+use super::{TIMEOUT, config, producer, send, values};
+use crate::support::group_requests::text;
+use crate::support::raw::Connection;
+
+fn node_and_cluster(builder: &TestBrokerBuilder) -> [TestCluster; 2] {
+    [None, Some(2)].map(|brokers| builder.clone().launch(brokers).unwrap())
+}
+
+#[tokio::test]
+async fn compaction_includes_the_active_segment() {
+    let prices = Topic::new("prices", 1).set("cleanup.policy", "compact");
+    for cluster in node_and_cluster(&TestBroker::builder().topic_with(prices).topic("plain", 1)) {
+        let producer = producer(cluster.bootstrap_servers());
+        let rounds =
+            [([("a", "1"), ("b", "2"), ("a", "3")], ["2", "3"]), ([("b", "4"); 3], ["3", "4"])];
+        for (records, expected) in rounds {
+            for (key, value) in records {
+                let record = FutureRecord::to("prices").key(key).payload(value);
+                producer.send(record, TIMEOUT).await.unwrap();
+            }
+            cluster.compact("prices").unwrap();
+            assert_eq!(values(cluster.bootstrap_servers(), "prices"), expected);
+        }
+        assert!(matches!(cluster.compact("plain"), Err(ControlError::NotCompacted(_))));
+    }
+}
+
+#[tokio::test]
+async fn a_group_has_lag_until_it_commits_and_markers_do_not_count() {
+    for cluster in node_and_cluster(&TestBroker::builder().topic("orders", 2)) {
+        let mut config = config(cluster.bootstrap_servers());
+        let producer: FutureProducer =
+            config.clone().set("transactional.id", "t").create().unwrap();
+        producer.init_transactions(TIMEOUT).unwrap();
+        for end in [FutureProducer::commit_transaction, FutureProducer::abort_transaction] {
+            producer.begin_transaction().unwrap();
+            send(&producer, "orders", "a").await.unwrap();
+            end(&producer, TIMEOUT).unwrap();
+        }
+        config.set("group.id", "g").set("auto.offset.reset", "earliest");
+        let consumer: StreamConsumer = config.set("enable.auto.commit", "false").create().unwrap();
+        consumer.subscribe(&["orders"]).unwrap();
+        let record = consumer.recv().await.unwrap();
+        cluster.wait_until_stable("g", 1, TIMEOUT).unwrap();
+        let too_few = cluster.wait_until_stable("g", 2, Duration::ZERO).unwrap_err().to_string();
+        assert!(too_few.contains("Stable with 1 member"), "{too_few}");
+        let lag = cluster.wait_until_consumed("g", "orders", Duration::ZERO).unwrap_err();
+        assert!(lag.to_string().contains("lag in orders-0"), "{lag}");
+        consumer.commit_message(&record, CommitMode::Async).unwrap();
+        cluster.wait_until_consumed("g", "orders", TIMEOUT).unwrap();
+    }
+}
+
+/// The versions are those of Kafka's protocol guide for each release.
+#[tokio::test]
+async fn only_the_versions_of_a_release_are_advertised() {
+    const PRODUCE: i16 = 0;
+    const FETCH: i16 = 1;
+    const CONSUMER_GROUP_HEARTBEAT: i16 = 68;
+    let cases = [
+        ("2.1", [Some(7), Some(10), None]),
+        ("2.8", [Some(9), Some(12), None]),
+        ("4.0", [Some(12), Some(17), Some(1)]),
+    ];
+    for (release, expected) in cases {
+        let broker = TestBroker::builder().as_version(release).topic("orders", 1).start().unwrap();
+        let address = broker.bootstrap_servers();
+        let mut connection = Connection::open(address, TIMEOUT).unwrap();
+        let apis = connection.call(0, &ApiVersionsRequest::default()).unwrap().api_keys;
+        let newest = |key| apis.iter().find(|api| api.api_key == key).map(|api| api.max_version);
+        assert_eq!([PRODUCE, FETCH, CONSUMER_GROUP_HEARTBEAT].map(newest), expected, "{release}");
+        send(&producer(address), "orders", "a").await.unwrap();
+        assert_eq!(values(address, "orders"), ["a"]);
+    }
+    assert!(TestBroker::builder().as_version("2.9").start().is_err());
+}
+
+#[test]
+fn a_setting_caps_the_replication_factor_and_the_refusal_names_it() {
+    const SETTING: &str = "highwater.replication.factor.cap";
+    let create = |cluster: &TestCluster| {
+        let topic = CreatableTopic::default().with_name(text("t").into());
+        let topic = topic.with_num_partitions(1).with_replication_factor(3);
+        let request = CreateTopicsRequest::default().with_topics(vec![topic]);
+        let mut connection = Connection::open(cluster.brokers()[0].address(), TIMEOUT).unwrap();
+        connection.call(7, &request).unwrap().topics.remove(0)
+    };
+    for cluster in node_and_cluster(&TestBroker::builder()) {
+        assert!(create(&cluster).error_message.unwrap().contains(SETTING));
+    }
+    let capped = node_and_cluster(&TestBroker::builder().set(SETTING, true));
+    assert_eq!(capped.map(|cluster| create(&cluster).replication_factor), [1, 2]);
+}
