@@ -6,6 +6,7 @@ from datetime import timedelta
 from pathlib import Path
 from types import TracebackType
 from typing import Literal
+from urllib.parse import quote
 
 from ._controls import Controls, Fault
 from ._process import DevProcess
@@ -17,11 +18,13 @@ LOG_TAIL_LINES = 100
 
 
 class TestBroker:
-    """A running broker on a free loopback port. `close`, or the end of a `with` block, removes it.
+    """A running broker or cluster, on loopback. `close`, or the end of a `with` block, removes it.
 
     `topics` maps names to partition counts, or lists `NAME[:PARTITIONS]`. `settings` uses Kafka's
     names. `tls` serves TLS with generated certificates. `users` maps names to passwords, and makes
     a login necessary. `timeout` limits the start, the shutdown and each control call, in seconds.
+    `brokers` starts a cluster with the ids 1 to N in place of a single node. `as_version`
+    advertises only the APIs and versions of a release of Kafka, such as "2.8".
 
     Every call returns when it has taken effect, or raises `BrokerError`.
     """
@@ -36,8 +39,12 @@ class TestBroker:
         timeout: float = 60,
         tls: bool = False,
         users: Mapping[str, str] | None = None,
+        brokers: int | None = None,
+        as_version: str | None = None,
     ) -> None:
         options = _options(topics, settings or {}) + _security_options(tls, users or {})
+        options += [] if brokers is None else [f"--brokers={brokers}"]
+        options += [] if as_version is None else [f"--as-version={as_version}"]
         self._process = DevProcess(options, timeout)
         try:
             ready = self._process.wait_until_ready()
@@ -46,6 +53,9 @@ class TestBroker:
             raise
         self._controls = Controls(ready["control"], timeout)
         self.bootstrap_servers: str = ready["bootstrap"]
+        members = ready.get("brokers", [{"id": 1, "address": self.bootstrap_servers}])
+        self.addresses: dict[int, str] = {member["id"]: member["address"] for member in members}
+        """The `host:port` of each broker, by its id."""
         self.data_dir: Path = Path(ready["data_dir"])
         self.pid: int = ready["pid"]
         self.http_url: str | None = ready.get("http")
@@ -86,22 +96,67 @@ class TestBroker:
         """Returns what the broker has logged so far. Also works after `close`."""
         return self._process.log()
 
-    def stop(self) -> None:
-        """Shuts down cleanly. The data and the port are kept for `restart`."""
-        self._controls.request("POST", "/stop")
+    def stop(self, broker: int | None = None) -> None:
+        """Shuts one broker or all down cleanly. The data and the ports are kept for `restart`."""
+        self._control("stop", broker)
 
-    def crash(self) -> None:
-        """Stops like a killed process. The data and the port are kept for `restart`."""
-        self._controls.request("POST", "/crash")
+    def crash(self, broker: int | None = None) -> None:
+        """Stops one broker or all like a killed process. The data and the ports are kept."""
+        self._control("crash", broker)
 
-    def restart(self) -> None:
-        """Starts on the same data and port, after a clean shutdown if it is running."""
-        self._controls.request("POST", "/restart")
+    def restart(self, broker: int | None = None) -> None:
+        """Starts one broker or all again, each after a clean shutdown if it is running."""
+        self._control("restart", broker)
+
+    def isolate(self, broker: int) -> None:
+        """Cuts a broker off from its cluster. Requests to it get no response until `heal`."""
+        self._control("isolate", broker)
+
+    def heal(self, broker: int) -> None:
+        """Lets an isolated broker join its cluster again."""
+        self._control("heal", broker)
+
+    def _control(self, name: str, broker: int | None) -> None:
+        prefix = "" if broker is None else f"/brokers/{broker}"
+        self._controls.request("POST", f"{prefix}/{name}")
 
     @property
     def is_running(self) -> bool:
-        """False between `stop` or `crash` and `restart`."""
+        """False while all brokers are stopped or isolated."""
         return bool(self._controls.request("GET", "/status")["running"])
+
+    @property
+    def controller(self) -> int | None:
+        """The id of the broker of a cluster that has all coordinators."""
+        controller: int | None = self._controls.request("GET", "/status").get("controller")
+        return controller
+
+    def leader(self, topic: str, partition: int) -> int:
+        """Returns the id of the broker that leads a partition."""
+        path = f"/leaders/{quote(topic, safe='')}/{partition}"
+        return int(self._controls.request("GET", path)["broker"])
+
+    def move_leader(self, topic: str, partition: int, broker: int) -> None:
+        """Makes a broker the leader of a partition, and its preferred leader."""
+        move = {"topic": topic, "partition": partition, "broker": broker}
+        self._controls.request("POST", "/leaders", move)
+
+    def compact(self, topic: str) -> None:
+        """Compacts a topic now, including its active segments."""
+        self._controls.request("POST", "/compact", {"topic": topic})
+
+    def wait_until_stable(self, group: str, members: int, timeout: timedelta | float = 30) -> None:
+        """Waits until a group is stable with exactly that many members."""
+        self._wait("stable", {"group": group, "members": members}, timeout)
+
+    def wait_until_consumed(self, group: str, topic: str, timeout: timedelta | float = 30) -> None:
+        """Waits until a group has committed every record of a topic."""
+        self._wait("consumed", {"group": group, "topic": topic}, timeout)
+
+    def _wait(self, name: str, fields: dict[str, object], timeout: timedelta | float) -> None:
+        timeout_ms = _milliseconds(timeout)
+        patient = Controls(self._controls.url, self._controls.timeout + timeout_ms / 1000)
+        patient.request("POST", f"/wait/{name}", {**fields, "timeout_ms": timeout_ms})
 
     def advance_clock(self, step: timedelta | float) -> None:
         """Moves the broker's clock ahead by a duration or a number of seconds."""
@@ -123,8 +178,9 @@ class TestBroker:
         client_id: str | None = None,
         times: int | Literal["always"] = 1,
         after_effect: bool = False,
+        broker: int | None = None,
     ) -> Fault:
-        """Disturbs the next `times` requests that match `api`, `topic` and `client_id`.
+        """Disturbs the next `times` requests that match `api`, `topic`, `client_id` and `broker`.
 
         Give exactly one of `error` (the name or number of a Kafka error code), `delay` (a duration
         or seconds) and `disconnect`. With `after_effect`, the request takes effect first.
@@ -138,7 +194,23 @@ class TestBroker:
             "client_id": client_id,
             "times": times,
             "after_effect": after_effect,
+            "broker": broker,
         }
+        return self._add_fault(fault)
+
+    def count(
+        self,
+        *,
+        api: str | None = None,
+        topic: str | None = None,
+        client_id: str | None = None,
+        broker: int | None = None,
+    ) -> Fault:
+        """Counts the matching requests in the result's `fired`, without disturbing them."""
+        filters = {"api": api, "topic": topic, "client_id": client_id, "broker": broker}
+        return self._add_fault({"count": True, **filters})
+
+    def _add_fault(self, fault: Mapping[str, object]) -> Fault:
         return Fault(self._controls.request("POST", "/faults", fault)["id"], self._controls)
 
     def clear_faults(self) -> None:

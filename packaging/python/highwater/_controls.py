@@ -32,14 +32,14 @@ class Controls:
 
 @dataclass(frozen=True)
 class Fault:
-    """A fault that `TestBroker.inject` has added."""
+    """A fault that `TestBroker.inject` or `TestBroker.count` has added."""
 
     id: int
     _controls: Controls = field(repr=False)
 
     @property
     def fired(self) -> int:
-        """The number of requests that it has affected so far."""
+        """The number of requests that it has affected or counted so far."""
         return int(self._controls.request("GET", f"/faults/{self.id}")["fired"])
 
     def remove(self) -> None:

@@ -12,7 +12,7 @@ from ._broker import TestBroker, log_tail
 @pytest.fixture
 def highwater_broker(request: pytest.FixtureRequest) -> Iterator[TestBroker]:
     """A new broker for this test. `@pytest.mark.highwater(...)` gives `TestBroker`'s arguments."""
-    arguments = _configured_security(request.config)
+    arguments = _configured_arguments(request.config)
     settings = _configured_settings(request.config)
     # The closest marker comes last and wins: module, class, function.
     for marker in reversed(list(request.node.iter_markers("highwater"))):
@@ -29,14 +29,15 @@ def highwater_broker(request: pytest.FixtureRequest) -> Iterator[TestBroker]:
 def highwater_session_broker(pytestconfig: pytest.Config) -> Iterator[TestBroker]:
     """One broker for all tests, or for each pytest-xdist worker. Markers do not affect it."""
     topics = pytestconfig.getini("highwater_topics")
-    settings, security = _configured_settings(pytestconfig), _configured_security(pytestconfig)
-    with closing(TestBroker(topics=topics, settings=settings, **security)) as broker:
+    settings, arguments = _configured_settings(pytestconfig), _configured_arguments(pytestconfig)
+    with closing(TestBroker(topics=topics, settings=settings, **arguments)) as broker:
         yield broker
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addini("highwater_topics", "Topics of each broker: NAME[:PARTITIONS]", type="args")
     parser.addini("highwater_settings", "Settings of each broker: KEY=VALUE", type="linelist")
+    parser.addini("highwater_brokers", "The number of brokers, for a cluster")
     parser.addini("highwater_tls", "Whether each broker serves TLS", type="bool", default=False)
     parser.addini("highwater_users", "Users of each broker: NAME:PASSWORD", type="linelist")
 
@@ -44,7 +45,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line(
         "markers",
-        "highwater(topics, settings, timeout, tls, users): configures the highwater_broker fixture",
+        "highwater(topics, settings, timeout, tls, users, brokers, as_version): "
+        "configures the highwater_broker fixture",
     )
 
 
@@ -71,7 +73,8 @@ def _configured_settings(config: pytest.Config) -> dict[str, str]:
     return settings
 
 
-def _configured_security(config: pytest.Config) -> dict[str, Any]:
+def _configured_arguments(config: pytest.Config) -> dict[str, Any]:
     lines = [line.partition(":") for line in config.getini("highwater_users")]
     users = {name: password for name, _, password in lines}
-    return {"tls": config.getini("highwater_tls"), "users": users}
+    brokers = config.getini("highwater_brokers") or None
+    return {"tls": config.getini("highwater_tls"), "users": users, "brokers": brokers}
