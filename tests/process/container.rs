@@ -31,7 +31,8 @@ struct Container {
 impl Image {
     fn new() -> Self {
         let image = Self(tempfile::tempdir().unwrap());
-        for name in ["highwater-entrypoint", "highwater-health", "kafka-server-start", "cub"] {
+        let tools = ["kafka-server-start", "kafka-storage", "cub"];
+        for name in ["highwater-entrypoint", "highwater-health"].into_iter().chain(tools) {
             symlink(BINARY, image.path(name)).unwrap();
         }
         let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("docker/scripts");
@@ -145,5 +146,61 @@ fn unmet_requests_fail_the_start() {
         let (code, error) = failure(image.command("./run").env(variable, text));
         assert!(code != Some(0) && error.contains(expected), "{error}");
         assert!(failure(&mut image.command("highwater-health")).1.contains("is starting"));
+    }
+}
+
+#[test]
+fn one_of_several_brokers_is_refused_and_a_single_one_is_not() {
+    const ZOOKEEPER: (&str, &str) = ("KAFKA_ZOOKEEPER_CONNECT", "127.0.0.1:1");
+    let image = Image::new();
+    for variables in [
+        [ZOOKEEPER, ("KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR", "3")],
+        [ZOOKEEPER, ("KAFKA_CFG_MIN_INSYNC_REPLICAS", "2")],
+        [("KAFKA_PROCESS_ROLES", "broker"), ("KAFKA_CONTROLLER_QUORUM_VOTERS", "9@localhost:1")],
+    ] {
+        let (code, error) = failure(image.command("./run").envs(variables));
+        assert!(code == Some(2) && error.contains("dev --brokers N"), "{error}");
+    }
+    for variable in [ZOOKEEPER, ("KAFKA_DEFAULT_REPLICATION_FACTOR", "3")] {
+        let _container = Container::start(image.command("./run").envs([variable]));
+        run_command(&["produce", variable.0, "--broker", &image.address()], "created\n");
+    }
+}
+
+#[test]
+fn the_users_of_each_image_can_log_in() {
+    const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
+    const PLAIN: (&str, &str) = ("KAFKA_SASL_ENABLED_MECHANISMS", "PLAIN");
+    let continued = format!("{MODULE} \\ user_app=\"se\\\\cret\";");
+    let lists = [("KAFKA_CLIENT_USERS", "other,app"), ("KAFKA_CLIENT_PASSWORDS", "x,se\\cret")];
+    let format = "kafka-storage format -t AAAAAAAAAAAAAAAAAAAAAg -c empty \
+                  --add-scram 'SCRAM-SHA-512=[name=app,password=se\\cret]'";
+    let scram = ("KAFKA_SASL_ENABLED_MECHANISMS", "SCRAM-SHA-512");
+    let listening = Regex::new(r"127\.0\.0\.1:\d+").unwrap();
+    for (variables, appended, mechanism) in [
+        (lists, "", "PLAIN"),
+        (lists, "", "SCRAM-SHA-256"),
+        ([PLAIN, ("KAFKA_LISTENER_NAME_MY-APP_PLAIN_SASL_JAAS_CONFIG", &continued)], "", "PLAIN"),
+        ([PLAIN, ("EXTRA_ARGS", "-Xss1m -Djava.security.auth.login.config=jaas")], "", "PLAIN"),
+        ([scram, ("CLUSTER_ID", "AAECAwQFBgcICQoLDA0ODw")], format, "SCRAM-SHA-512"),
+    ] {
+        let image = Image::new();
+        let jaas = format!("KafkaServer {{ {MODULE} user_app=\"se\\\\cret\"; }};");
+        fs::write(image.path("jaas"), jaas).unwrap();
+        fs::write(image.path("empty"), "").unwrap();
+        let script = format!(". ./configure\n{appended}\nexec ./launch");
+        let mut command = image.command("bash");
+        command
+            .args(["-c", &script])
+            .envs(variables)
+            .env("KAFKA_LISTENERS", "MY-APP://127.0.0.1:0");
+        command.env("KAFKA_LISTENER_SECURITY_PROTOCOL_MAP", "MY-APP:SASL_PLAINTEXT");
+        let container = Container::start(&mut command);
+        let address = listening.find(&container.output).unwrap();
+        let mut client = command_of(BINARY);
+        client.args(["topic", "list", "--broker", address.as_str(), "--sasl-user", "app"]);
+        client.args(["--sasl-mechanism", mechanism]).env("HIGHWATER_SASL_PASSWORD", "se\\cret");
+        let (code, error) = failure(&mut client);
+        assert_eq!(code, Some(0), "{variables:?}: {error}");
     }
 }

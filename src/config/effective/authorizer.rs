@@ -11,8 +11,12 @@ pub const ALLOW_UNENFORCED_ACLS: &str = "highwater.allow.unenforced.acls";
 #[doc(hidden)]
 pub const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
-/// The authorizer of Kafka with ZooKeeper, which has the same rules.
-const ACL_AUTHORIZER: &str = "kafka.security.authorizer.AclAuthorizer";
+/// With the authorizers of Kafka with ZooKeeper, which have the same rules.
+const AUTHORIZERS: [&str; 3] = [
+    STANDARD_AUTHORIZER,
+    "kafka.security.authorizer.AclAuthorizer",
+    "kafka.security.auth.SimpleAclAuthorizer",
+];
 
 const CLASS: &str = "authorizer.class.name";
 
@@ -74,9 +78,7 @@ fn require_default_class(layers: Layers<'_>, key: &'static str) -> Result<(), Co
 
 fn check_authorizer(layers: Layers<'_>) -> Result<(), Conflict> {
     let class = layers.text(CLASS).filter(|_| is_enforced(layers));
-    let Some(class) =
-        class.filter(|class| ![STANDARD_AUTHORIZER, ACL_AUTHORIZER].contains(&class.trim()))
-    else {
+    let Some(class) = class.filter(|class| !AUTHORIZERS.contains(&class.trim())) else {
         return Ok(());
     };
     let reason = format!(

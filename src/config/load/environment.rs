@@ -34,6 +34,20 @@ const NOT_SETTINGS: &[&str] = &[
     "KAFKA_VERSION",
 ];
 
+/// The variables whose options reach Kafka's JVM, in the order in which it reads them.
+const JVM_OPTIONS: [&str; 10] = [
+    "JAVA_TOOL_OPTIONS",
+    "JDK_JAVA_OPTIONS",
+    "KAFKA_HEAP_OPTS",
+    "KAFKA_JVM_PERFORMANCE_OPTS",
+    "KAFKA_GC_LOG_OPTS",
+    "KAFKA_JMX_OPTS",
+    "KAFKA_LOG4J_OPTS",
+    "KAFKA_OPTS",
+    "EXTRA_ARGS",
+    "_JAVA_OPTIONS",
+];
+
 /// Prefix of the variables that set a default, which the properties file overrides.
 const DEFAULT_PREFIX: &str = "HIGHWATER_DEFAULT_";
 
@@ -72,15 +86,16 @@ pub(crate) fn defaults_of_variables(variables: &[(String, String)]) -> Vec<Varia
 /// Finds the JAAS file among the JVM options. As in Java, the last one applies, a second `=` may
 /// precede it, and it may be a `file:` URL.
 fn jaas_file(variables: &[(String, String)]) -> Option<VariableDefault<'static>> {
-    const VARIABLE: &str = "KAFKA_OPTS";
-    let (_, options) = variables.iter().find(|(name, _)| name == VARIABLE)?;
-    let mut options =
-        options.split_whitespace().rev().map(|option| option.trim_matches(['"', '\'']));
-    let path =
-        options.find_map(|option| option.strip_prefix("-Djava.security.auth.login.config="))?;
+    let (variable, path) = JVM_OPTIONS.into_iter().rev().find_map(|variable| {
+        let (_, options) = variables.iter().find(|(name, _)| name == variable)?;
+        let options = options.split_whitespace().map(|option| option.trim_matches(['"', '\'']));
+        let mut paths =
+            options.filter_map(|option| option.strip_prefix("-Djava.security.auth.login.config="));
+        Some((variable, paths.next_back()?))
+    })?;
     let path = path.trim_start_matches(['=', '"', '\'']);
     let text = path.strip_prefix("file:").unwrap_or(path).to_owned();
-    Some(VariableDefault { variable: VARIABLE, key: "highwater.jaas.file".to_owned(), text })
+    Some(VariableDefault { variable, key: "highwater.jaas.file".to_owned(), text })
 }
 
 /// Translates the Log4j variables into a log filter.

@@ -14,10 +14,12 @@ mod init_scripts;
 mod paths;
 mod probe;
 mod security;
+mod siblings;
 mod start;
 #[cfg(test)]
 mod tests;
 mod topics;
+mod users;
 mod variables;
 
 use std::ffi::OsString;

@@ -4,6 +4,7 @@
 
 use std::path::{Path, PathBuf};
 
+use highwater_config::FILE_BYTES_MAX;
 use highwater_env::FileSystem;
 
 use super::variables::Variables;
@@ -20,6 +21,22 @@ const KAFKA_DATA_DIRS: [(&str, &[&str]); 4] = [
     ("/tmp/kafka-logs", &["/tmp/kafka-logs"]),
 ];
 
+/// Ours, and those that the Apache, Confluent and Bitnami images start Kafka with or read.
+const CONFIG_FILES: [&str; 9] = [
+    "/etc/highwater/server.properties",
+    "/mnt/shared/config/server.properties",
+    "/etc/kafka/docker/server.properties",
+    "/etc/kafka/kafka.properties",
+    "/etc/kafka/server.properties",
+    "/opt/kafka/config/server.properties",
+    "/opt/kafka/config/kraft/server.properties",
+    "/opt/bitnami/kafka/config/server.properties",
+    "/opt/bitnami/kafka/config/kraft/server.properties",
+];
+
+/// The default of `KAFKA_MOUNTED_CONF_DIR`.
+pub(super) const BITNAMI_CONFIG_DIR: &str = "/bitnami/kafka/config";
+
 /// The size limit for the mount table.
 const MOUNT_TABLE_BYTES_MAX: u64 = 16 << 20;
 
@@ -31,21 +48,31 @@ pub(super) struct DataDirChoice {
     pub(super) warning: Option<String>,
 }
 
-/// Returns the first `server.properties` that is mounted.
+/// Returns the configuration file that has been mounted or written. The image has empty ones.
 pub(super) fn mounted_config(
     files: &dyn FileSystem,
     root: &Path,
     variables: &Variables,
-) -> Option<PathBuf> {
-    let directories = [
-        "/etc/highwater",
-        "/mnt/shared/config",
-        variables.get("KAFKA_MOUNTED_CONF_DIR").unwrap_or("/bitnami/kafka/config"),
-        "/opt/bitnami/kafka/config",
-    ];
-    let mut paths = directories.into_iter().map(|dir| below(root, dir).join("server.properties"));
+) -> Result<Option<PathBuf>, CommandError> {
+    let bitnami = variables.get("KAFKA_MOUNTED_CONF_DIR").unwrap_or(BITNAMI_CONFIG_DIR);
+    let of_bitnami = ["server.properties", "kraft/server.properties"];
+    let mut paths = Vec::from_iter(CONFIG_FILES.map(|path| below(root, path)));
+    paths.extend(of_bitnami.map(|name| below(root, bitnami).join(name)));
     // A file that may exist but cannot be examined must fail startup rather than be skipped.
-    paths.find(|path| !matches!(files.stat(path), Ok(None)))
+    paths.retain(|path| {
+        files.stat(path).map_or(true, |stat| stat.is_some_and(|stat| stat.len_bytes > 0))
+    });
+    let Some((first, others)) = paths.split_first() else { return Ok(None) };
+    let content = |path: &Path| files.read_stream(path, FILE_BYTES_MAX).ok();
+    match others.iter().find(|other| content(other) != content(first)) {
+        None => Ok(Some(first.clone())),
+        Some(other) => Err(CommandError::Usage(format!(
+            "both {} and {} have settings, and only one file is read; merge them, or choose one \
+             with --config",
+            first.display(),
+            other.display()
+        ))),
+    }
 }
 
 /// Returns the process's mounts in the format of fstab(5); empty where `/proc` is missing.

@@ -11,8 +11,9 @@ use highwater_types::{BrokerId, Timestamp};
 use super::paths::{self, DEFAULT_DATA_DIR};
 use super::probe::AddressFile;
 use super::security::{self, Expectations};
+use super::users::{self, BitnamiUsers};
 use super::variables::Variables;
-use super::{init_scripts, topics};
+use super::{init_scripts, siblings, topics};
 use crate::datetime::format_timestamp;
 use crate::serve::announce::{announce, write_line};
 use crate::serve::run_loaded;
@@ -30,12 +31,22 @@ pub(super) fn run(env: &Env, mut arguments: BrokerArguments) -> Result<ExitCode,
     let expectations = Expectations::of(&variables);
     security::translate_secrets(files, root, &mut variables)?;
     security::translate_bitnami(files, root, &mut variables)?;
+    variables.set_default("HIGHWATER_REPLICATION_FACTOR_CAP", true.to_string());
+    users::find_jaas_file(files, root, &mut variables);
+    let users = BitnamiUsers::take_from(&mut variables)?;
     let topics = topics::take_from(&mut variables)?;
     if arguments.config.is_none() {
-        arguments.config = paths::mounted_config(files, root, &variables);
+        arguments.config = paths::mounted_config(files, root, &variables)?;
     }
     let sources = arguments.sources(files).map_err(|e| CommandError::Usage(e.to_string()))?;
-    let loaded = load(files, Sources { variables: variables.into_settings(), ..sources })?;
+    let mut sources = Sources { variables: variables.into_settings(), ..sources };
+    let mut loaded = load(files, sources.clone())?;
+    // The defaults for the users depend on the listeners.
+    if let defaults @ [_, ..] = &users.defaults(&loaded.settings)[..] {
+        sources.variables.extend_from_slice(defaults);
+        loaded = load(files, sources)?;
+    }
+    siblings::check(&loaded)?;
     if let Some(warning) = expectations.check(&loaded.settings)? {
         warn(&warning);
     }

@@ -66,17 +66,25 @@ fn existing_data_is_never_abandoned_for_an_empty_volume() {
 
 #[test]
 fn a_mounted_file_is_found_at_the_path_of_each_image() {
-    let found = |root: &Path, pairs| mounted_config(&Disk, root, &variables(pairs));
+    let found = |root: &Path, pairs| mounted_config(&Disk, root, &variables(pairs)).unwrap();
     assert_eq!(found(root_with(&[]).path(), &[]), None);
     for (path, pairs) in [
         ("/mnt/shared/config/server.properties", &[][..]),
         ("/bitnami/kafka/config/server.properties", &[]),
         ("/opt/bitnami/kafka/config/server.properties", &[]),
+        ("/bitnami/kafka/config/kraft/server.properties", &[]),
+        ("/etc/kafka/kafka.properties", &[]),
+        ("/etc/kafka/docker/server.properties", &[]),
+        ("/opt/kafka/config/server.properties", &[]),
         ("/conf/server.properties", &[("KAFKA_MOUNTED_CONF_DIR", "/conf")]),
     ] {
-        let root = root_with(&[(path, "")]);
+        let root = root_with(&[("/etc/kafka/server.properties", ""), (path, "node.id=2")]);
         assert_eq!(found(root.path(), pairs), Some(below(root.path(), path)));
     }
+    let both =
+        [("/mnt/shared/config/server.properties", "a=1"), ("/etc/kafka/kafka.properties", "b=2")];
+    let refused = mounted_config(&Disk, root_with(&both).path(), &variables(&[])).unwrap_err();
+    assert!(both.iter().all(|(path, _)| refused.to_string().contains(path)), "{refused}");
 }
 
 #[test]

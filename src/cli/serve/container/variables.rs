@@ -38,6 +38,9 @@ impl Variables {
                 self.take(name);
             }
         }
+        for (_, jaas) in self.0.iter_mut().filter(|(name, _)| name.ends_with("_SASL_JAAS_CONFIG")) {
+            *jaas = without_continuations(jaas);
+        }
         self.0.into_iter().collect()
     }
 
@@ -59,4 +62,27 @@ impl Variables {
         self.set_default("LISTENERS", format!("PLAINTEXT://:{port}"));
         self.set_default("ADVERTISED_LISTENERS", format!("PLAINTEXT://{host}:{advertised_port}"));
     }
+}
+
+/// The images write their variables into a properties file, whose parser drops the backslashes
+/// that continue a JAAS value in YAML. Those in quotes are left to the JAAS parser.
+fn without_continuations(jaas: &str) -> String {
+    let mut text = String::with_capacity(jaas.len());
+    let mut quote = None;
+    let mut characters = jaas.chars();
+    while let Some(character) = characters.next() {
+        match (character, quote) {
+            ('\\', None) => continue,
+            ('\\', Some(_)) => {
+                text.push(character);
+                text.extend(characters.next());
+                continue;
+            }
+            ('"' | '\'', None) => quote = Some(character),
+            _ if quote == Some(character) => quote = None,
+            _ => {}
+        }
+        text.push(character);
+    }
+    text
 }
