@@ -6,7 +6,8 @@ source=$(dirname "$0") flavour=$1 root=$2
 binary=/usr/local/bin/highwater
 user=10001
 tools=(kafka-topics kafka-console-producer kafka-console-consumer kafka-consumer-groups
-  kafka-configs kafka-broker-api-versions kafka-storage kafka-server-start)
+  kafka-configs kafka-broker-api-versions kafka-storage kafka-server-start kafka-acls
+  kafka-cluster kafka-get-offsets kafka-metadata-quorum)
 
 link() { # TARGET PATH...
   for path in "${@:2}"; do
@@ -62,6 +63,7 @@ compatible() {
     install -D -m 664 -o $user /dev/null "$root$file"
   done
   mkdir -p "$root"{/etc/kafka/secrets,/mnt/shared/config}
+  install -d -m 775 -o $user "$root/opt/bitnami/kafka/config"
   # Testcontainers edits the scripts in place, and adds one to /opt/kafka.
   chown -hR $user:0 "$root"{/etc/kafka,/etc/confluent,/opt/kafka}
   chmod -R g+w "$root"{/etc/kafka,/etc/confluent,/opt/kafka}

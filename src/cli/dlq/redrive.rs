@@ -215,6 +215,7 @@ impl Redrive<'_> {
             codec: self.arguments.codec,
             acks: AcksName::All,
             batch_bytes_max: None,
+            sticky_bytes: 0,
         };
         let mut sender = Sender::new(self.cluster.fork(), &described, options).await?;
         let lines = (0..).zip(letters).map(|(number, letter)| Line {

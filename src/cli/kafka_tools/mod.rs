@@ -4,14 +4,18 @@
 //! These modules only parse options and format results. The requests are those of
 //! `kafka::client`, and the logic is that of `highwater group`, `produce` and `consume`.
 
+mod acls;
 mod api_versions;
 mod client_config;
+mod cluster;
 mod configs;
 mod console_consumer;
 mod console_producer;
 mod consumer_groups;
 mod failure;
 mod flags;
+mod get_offsets;
+mod metadata_quorum;
 mod storage;
 mod topics;
 
@@ -26,11 +30,15 @@ use self::failure::{Exception, Failure, to_stderr, warn};
 use self::flags::{Flag, Flags, write_help};
 
 const TOOLS: &[Tool] = &[
+    acls::TOOL,
     api_versions::TOOL,
+    cluster::TOOL,
     configs::TOOL,
     console_consumer::TOOL,
     console_producer::TOOL,
     consumer_groups::TOOL,
+    get_offsets::TOOL,
+    metadata_quorum::TOOL,
     storage::TOOL,
     topics::TOOL,
 ];

@@ -31,6 +31,7 @@ const REQUEST_BYTES: usize = 1024 * 1024;
 
 /// The maximum size of a record apart from its key, value and headers.
 const RECORD_OVERHEAD_MAX: usize = 32;
+const RECORD_OVERHEAD_MIN: usize = 7;
 
 /// The maximum size of a header apart from its name and value.
 const HEADER_OVERHEAD_MAX: usize = 10;
@@ -50,6 +51,8 @@ pub(crate) struct SenderOptions<'a> {
     pub acks: AcksName,
     /// Lowers the limit on the size of a batch.
     pub batch_bytes_max: Option<usize>,
+    /// Records without a key go to the next partition after this many bytes.
+    pub sticky_bytes: usize,
 }
 
 pub(crate) struct Sender<'a> {
@@ -59,6 +62,8 @@ pub(crate) struct Sender<'a> {
     partitions: Vec<PartitionIndex>,
     /// The index into `partitions` of the last record without a key.
     round_robin_index: usize,
+    /// What such records have added to that partition since it was chosen.
+    round_robin_bytes: usize,
     batch_bytes_max: usize,
     pub progress: Progress,
     /// After a failure, the first line that is not known to be written.
@@ -97,6 +102,7 @@ impl<'a> Sender<'a> {
             codec: arguments.codec,
             acks: arguments.acks,
             batch_bytes_max: None,
+            sticky_bytes: 0,
         };
         Self::new(cluster, &described, options).await
     }
@@ -117,6 +123,7 @@ impl<'a> Sender<'a> {
             producer: Producer::new(cluster, topic, options.acks.into()).await?,
             clock: SystemClock::default(),
             round_robin_index: SystemRandom.next_u64() as usize % partitions.len(),
+            round_robin_bytes: 0,
             partitions,
             batch_bytes_max: limit
                 .into_iter()
@@ -161,7 +168,11 @@ impl<'a> Sender<'a> {
                 if let Some((_, Some(id))) = headers.rfind(|(name, _)| name == SCHEDULE_ID) {
                     return partition_of(id, count);
                 }
-                self.round_robin_index = (self.round_robin_index + 1) % count;
+                if self.round_robin_bytes >= self.options.sticky_bytes {
+                    self.round_robin_index = (self.round_robin_index + 1) % count;
+                    self.round_robin_bytes = 0;
+                }
+                self.round_robin_bytes += RECORD_OVERHEAD_MIN + line.value.map_or(0, <[u8]>::len);
                 self.round_robin_index
             }
         }

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Prints what Apache Kafka's tools print for steps.txt: record.sh KAFKA_BIN BROKER NOBODY > printed.txt
+# Prints what Apache Kafka's tools print for steps.txt: record.sh KAFKA_BIN BROKER NOBODY [STEPS] > printed.txt
 # BROKER is an empty Kafka broker, NOBODY an address where nothing listens. Stack frames and
 # the tables of options are left out.
 set -u
-bin=$1 broker=$2 nobody=$3
+bin=$1 broker=$2 nobody=$3 steps=${4:-steps.txt}
 files=$(cd "$(dirname "$0")" && pwd)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -13,7 +13,7 @@ stream() {
   grep -vP '^\s+(at |\.\.\. )' "$2" | sed "/^Option  *Description/,\$d; s|$broker|BROKER|g; s|$nobody|NOBODY|g; s|$files|FILES|g; s|$work|WORK|g; s/^/$1|/"
 }
 
-grep '^[a-z]' "$files/steps.txt" | while read -r line; do
+grep '^[a-z]' "$files/$steps" | while read -r line; do
   head=${line%% : *} command=${line#* : } input=
   [[ $head == *in=* ]] && input="${head#*in=};"
   command=${command//BROKER/$broker} command=${command//NOBODY/$nobody} command=${command//FILES/$files}

@@ -23,6 +23,8 @@ pub(super) const TOOL: Tool = Tool {
     ..Tool::new("kafka-console-producer", "Produce the lines of standard input.", FLAGS, run)
 };
 
+const TUNING: &str = "Has no effect; it tunes Java's client.";
+
 const FLAGS: &[Flag] = &[
     flag("bootstrap-server|broker-list", "<host:port,...>", "The brokers to connect to."),
     flag("topic", "<topic>", "The topic to produce to."),
@@ -41,9 +43,16 @@ const FLAGS: &[Flag] = &[
     flag("batch-size|max-partition-memory-bytes", "<bytes>", "The maximum size of a batch."),
     flag("timeout", "<ms>", "The longest wait for a batch to fill; lines never wait."),
     flag("sync", "", "Send one record at a time."),
-    unsupported("line-reader|max-memory-bytes|message-send-max-retries|retry-backoff-ms"),
-    unsupported("metadata-expiry-ms|socket-buffer-size"),
+    flag("max-memory-bytes", "<bytes>", TUNING),
+    flag("message-send-max-retries", "<count>", TUNING),
+    flag("retry-backoff-ms", "<ms>", TUNING),
+    flag("metadata-expiry-ms", "<ms>", TUNING),
+    flag("socket-buffer-size", "<bytes>", TUNING),
+    unsupported("line-reader"),
 ];
+
+/// Kafka's default of `batch.size`, after which its partitioner chooses another partition.
+const DEFAULT_BATCH_BYTES: usize = 16_384;
 
 /// The options that stand for a producer property, which they override.
 const PROPERTY_FLAGS: [(&str, &str); 5] = [
@@ -96,13 +105,15 @@ fn sender_options<'a>(
     // Lines are sent as soon as they are read, which satisfies any limit on their delay.
     properties.take_millis("linger.ms")?;
     let acks = properties.take("acks").filter(|acks| acks.trim() != "-1");
+    let batch_bytes_max = properties.take_parsed("batch.size")?;
     Ok(SenderOptions {
         topic,
         partition: None,
         headers: &[],
         codec: named("compression.type", properties.take("compression.type"), CodecName::None)?,
         acks: named("acks", acks, AcksName::All)?,
-        batch_bytes_max: properties.take_parsed("batch.size")?,
+        batch_bytes_max,
+        sticky_bytes: batch_bytes_max.unwrap_or(DEFAULT_BATCH_BYTES),
     })
 }
 

@@ -170,3 +170,14 @@ impl Drop for Running {
         let _ = self.0.wait();
     }
 }
+
+/// Kafka's partitioner is sticky.
+#[test]
+fn a_small_file_without_keys_keeps_its_order() {
+    let tools = Installation::new();
+    let _broker = tools.start_broker();
+    let lines: String = (1..=6).map(|number| format!("{number}\n")).collect();
+    tools.run_with_input("kafka-console-producer --bootstrap-server BROKER --topic t", &lines);
+    let consume = "kafka-console-consumer --bootstrap-server BROKER --topic t --from-beginning";
+    assert_eq!(tools.succeed(&format!("{consume} --max-messages 6")), lines);
+}

@@ -20,6 +20,10 @@ const TOOLS: &[&str] = &[
     "kafka-topics",
 ];
 
+/// Those of `cluster-steps.txt`.
+const CLUSTER_TOOLS: &[&str] =
+    &["kafka-acls", "kafka-cluster", "kafka-get-offsets", "kafka-metadata-quorum"];
+
 const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/kafka-tools");
 
 /// A working directory with links to the binary, and an address for a broker.
@@ -39,7 +43,8 @@ struct Printed {
 impl Installation {
     fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
-        for name in TOOLS.iter().flat_map(|tool| [(*tool).to_owned(), format!("{tool}.sh")]) {
+        let tools = TOOLS.iter().chain(CLUSTER_TOOLS);
+        for name in tools.flat_map(|tool| [(*tool).to_owned(), format!("{tool}.sh")]) {
             let link = directory.path().join(name);
             std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_highwater"), link).unwrap();
         }
@@ -49,6 +54,10 @@ impl Installation {
     /// Starts a broker with the settings under which Kafka's output was recorded. The tools wait
     /// for it.
     fn start_broker(&self) -> BrokerProcess {
+        self.start_broker_with(&[])
+    }
+
+    fn start_broker_with(&self, more: &[&str]) -> BrokerProcess {
         let settings = [
             "node.id=0",
             "log.segment.delete.delay.ms=1000",
@@ -57,7 +66,8 @@ impl Installation {
             "offsets.topic.num.partitions=1",
         ];
         let data = self.directory.path().join("broker");
-        BrokerProcess::start(&data, &self.address, &settings.map(str::to_owned))
+        let settings = Vec::from_iter(settings.iter().chain(more).map(ToString::to_string));
+        BrokerProcess::start(&data, &self.address, &settings)
     }
 
     /// A command line as in `steps.txt`: single quotes group words.

@@ -134,8 +134,11 @@ const EXACT_RULES: &[(&str, &str)] = &[
     (r"  min\.insync\.replicas=1 .*\n|min\.insync\.replicas=1,", ""),
 ];
 
-fn recorded() -> HashMap<String, Printed> {
-    let text = format!("\n{}", read_to_string(format!("{GOLDEN}/printed.txt")).unwrap());
+const SHAPE_RULES: &[(&str, &str)] =
+    &[(r"[A-Za-z0-9_-]{22}", "UUID"), (r"[0-9]+ *", "N"), (r"CONTROLLER://[^\x22]*", "CONTROLLER")];
+
+fn recorded(file: &str) -> HashMap<String, Printed> {
+    let text = format!("\n{}", read_to_string(format!("{GOLDEN}/{file}")).unwrap());
     let parse = |section: &str| {
         let (name, code) = section.lines().next().unwrap().split_once(" rc=").unwrap();
         let stream = |prefix| {
@@ -151,7 +154,10 @@ fn recorded() -> HashMap<String, Printed> {
 
 fn comparable(step: &Step<'_>, printed: &Printed, rules: &Rules) -> Printed {
     let shape = |text: &str| {
-        let text = rules.apply(text);
+        let mut text = rules.apply(text);
+        if step.has("shape") {
+            text = Rules::new(SHAPE_RULES).apply(&text);
+        }
         let mut lines: Vec<&str> = text.split_inclusive('\n').collect();
         if step.has("sort") {
             lines.sort_unstable();
@@ -168,14 +174,27 @@ fn comparable(step: &Step<'_>, printed: &Printed, rules: &Rules) -> Printed {
 fn further_flags_print_the_same_bytes_to_the_same_streams_as_kafkas_tools() {
     let tools = Installation::new();
     let _broker = tools.start_broker();
-    let recorded = recorded();
-    let rules = Rules::new(EXACT_RULES);
+    replay(&tools, "", &Rules::new(EXACT_RULES));
+}
+
+#[test]
+fn the_tools_for_acls_offsets_and_the_cluster_print_what_kafkas_do() {
+    let tools = Installation::new();
+    let authorizer =
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let _broker = tools.start_broker_with(&[authorizer, "super.users=User:ANONYMOUS"]);
+    // The space precedes whichever entry comes first.
+    replay(&tools, "cluster-", &Rules::new(&[EXACT_RULES, &[(r"(?m)^ \t", "\t")]].concat()));
+}
+
+fn replay(tools: &Installation, prefix: &str, rules: &Rules) {
+    let recorded = recorded(&format!("{prefix}printed.txt"));
     let mut differences = Vec::new();
-    let steps = read_to_string(format!("{GOLDEN}/steps.txt")).unwrap();
+    let steps = read_to_string(format!("{GOLDEN}/{prefix}steps.txt")).unwrap();
     for step in Step::all(&steps) {
         let command = step.command.replace("NOBODY", &free_address()).replacen(' ', ".sh ", 1);
-        let found = comparable(&step, &tools.run_with_input(&command, &step.input()), &rules);
-        let expected = comparable(&step, &recorded[step.name], &rules);
+        let found = comparable(&step, &tools.run_with_input(&command, &step.input()), rules);
+        let expected = comparable(&step, &recorded[step.name], rules);
         if found != expected {
             differences.push(format!("{}:\n{found:?}\ninstead of\n{expected:?}", step.name));
         }

@@ -1,0 +1,77 @@
+//! `kafka-cluster`: prints the cluster id and the brokers, and unregisters one.
+
+use std::io::Write;
+
+use highwater_kafka_client::{Client, Cluster, Route, Topics};
+use highwater_types::BrokerId;
+
+use super::client_config::ClientConfig;
+use super::failure::Failure;
+use super::flags::{Flag, Flags, flag, unsupported};
+use super::{Tool, block_on};
+use crate::output::table::printable;
+
+const USAGE: &str = "usage: kafka-cluster {cluster-id,unregister,list-endpoints} ...";
+
+pub(super) const TOOL: Tool =
+    Tool { takes_operands: true, ..Tool::new("kafka-cluster", USAGE, FLAGS, run) };
+
+const FLAGS: &[Flag] = &[
+    flag("bootstrap-server|b", "<host:port,...>", "The brokers to connect to."),
+    flag("command-config|c|config", "<file>", "Client properties."),
+    flag("id|i", "<id>", "The broker to unregister."),
+    flag("include-fenced-brokers", "", "List the brokers that are not running too."),
+    unsupported("bootstrap-controller|C"),
+];
+
+fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
+    let id = flags.parsed("id")?.map(BrokerId::new);
+    let connect = async || Ok::<_, Failure>(ClientConfig::for_admin(flags)?.connect().await?);
+    block_on(async {
+        match (&flags.operands[..], id) {
+            ([command], None) if command == "cluster-id" => {
+                let id = connect().await?.describe(Topics::None).await?.cluster_id;
+                Ok(writeln!(out, "Cluster ID: {}", printable(id.as_deref().unwrap_or("null")))?)
+            }
+            ([command], None) if command == "list-endpoints" => {
+                list_endpoints(&mut connect().await?, flags, out).await
+            }
+            ([command], Some(id)) if command == "unregister" => {
+                let unregister = async |client: &mut Client| client.unregister_broker(id).await;
+                connect().await?.on(Route::Controller, unregister).await?;
+                Ok(writeln!(out, "Broker {id} is no longer registered.")?)
+            }
+            _ => Err(Failure::usage(format!("{USAGE}\nOnly unregister takes --id, and needs it."))),
+        }
+    })
+}
+
+async fn list_endpoints(
+    cluster: &mut Cluster,
+    flags: &Flags,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    let mut brokers =
+        cluster.on(Route::Any, async |client| client.registered_brokers().await).await?;
+    brokers.retain(|broker| !broker.is_fenced || flags.has("include-fenced-brokers"));
+    let host_width = brokers.iter().map(|broker| broker.address.host.len()).max().unwrap_or(0);
+    let racks = brokers.iter().filter_map(|broker| broker.address.rack.as_ref());
+    let rack_width = racks.map(String::len).max().unwrap_or(10);
+    let mut write_row = |[id, host, port, rack, state, kind]: [&str; 6]| {
+        let host = printable(host);
+        let rack = printable(rack);
+        writeln!(
+            out,
+            "{id:10} {host:host_width$} {port:10} {rack:rack_width$} {state:10} {kind:15}"
+        )
+    };
+    write_row(["ID", "HOST", "PORT", "RACK", "STATE", "ENDPOINT_TYPE"])?;
+    for broker in &brokers {
+        let address = &broker.address;
+        let [id, port] = [address.id, address.port].map(|number| number.to_string());
+        let rack = address.rack.as_deref().unwrap_or("null");
+        let state = if broker.is_fenced { "fenced" } else { "unfenced" };
+        write_row([&id, &address.host, &port, rack, state, "broker"])?;
+    }
+    Ok(())
+}
