@@ -1,5 +1,6 @@
 //! The command line: every subcommand, and the module that runs it.
 
+use std::ffi::OsString;
 use std::io::Write;
 use std::sync::Arc;
 
@@ -26,7 +27,7 @@ use super::trace::{self, TraceArguments};
 use super::user::{self, UserCommand};
 use super::{
     BrokerArguments, CommandError, backup, check, config, consume, dirs, dump, group, produce,
-    topic, txn,
+    tips, topic, txn,
 };
 
 pub(super) const EXAMPLES: &str = "\
@@ -97,73 +98,78 @@ struct Root {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Action {
-    /// Verify the log directories of a stopped node and report what startup would do; read-only
-    Check(check::CheckArguments),
-    /// List, explain and validate settings, and change those of a running broker
-    #[command(subcommand)]
-    Config(config::ConfigCommand),
+    // Trying it.
+    Dev(DevArguments),
+    /// Produce each line of standard input as a record
+    Produce(produce::ProduceArguments),
+    /// Print the records of a topic
+    Consume(consume::ConsumeArguments),
+    // Topics, groups and queues.
     /// Create, list, describe, alter and delete topics
     #[command(subcommand)]
     Topic(topic::TopicCommand),
     /// List, describe, reset and delete consumer groups
     #[command(subcommand)]
     Group(group::GroupCommand),
+    /// Receive from share groups, and list, describe, alter, reset and delete them
+    #[command(subcommand)]
+    Queue(QueueCommand),
+    /// List, redrive and purge the dead letters of a share group
+    #[command(subcommand)]
+    Dlq(DlqCommand),
+    /// List and cancel the records of schedule topics
+    #[command(subcommand)]
+    Schedule(ScheduleCommand),
+    Trace(TraceArguments),
     /// List, describe and abort transactions
     #[command(subcommand)]
     Txn(txn::TransactionCommand),
-    /// List and describe log directories, and move partitions between them
+    /// List, register, check and delete the schemas of the schema registry
+    #[cfg(feature = "gateway")]
     #[command(subcommand)]
-    Dirs(dirs::DirsCommand),
-    /// Produce each line of standard input as a record
-    Produce(produce::ProduceArguments),
-    /// Print the records of a topic
-    Consume(consume::ConsumeArguments),
-    /// Print and verify segments, indexes, snapshots and checkpoints
-    Dump(dump::DumpArguments),
-    /// Write a consistent snapshot of a node to an archive while the broker runs
-    Backup(backup::BackupArguments),
-    /// Restore log directories from an archive, optionally to a point in time
-    Restore(backup::restore::RestoreArguments),
-    Dev(DevArguments),
-    /// List, describe, reset and delete share groups
-    #[command(subcommand)]
-    Queue(QueueCommand),
-    /// List, create, delete and explain ACLs
-    #[command(subcommand)]
-    Acl(AclCommand),
+    Schema(SchemaCommand),
+    // Security.
     /// List, create, change and delete SCRAM users
     #[command(subcommand)]
     User(UserCommand),
+    /// List, create, delete and explain ACLs
+    #[command(subcommand)]
+    Acl(AclCommand),
     /// List, set, delete and explain client quotas
     #[command(subcommand)]
     Quota(QuotaCommand),
     /// Create, list, renew and expire delegation tokens
     #[command(subcommand)]
     Token(TokenCommand),
-    /// List and cancel the records of schedule topics
+    // Operations.
+    /// List, explain and validate settings, and change those of a running broker
     #[command(subcommand)]
-    Schedule(ScheduleCommand),
-    /// List, redrive and purge the dead letters of a share group
+    Config(config::ConfigCommand),
+    /// Try, show, rebalance or export a cluster, migrate a node to one, or recover its etcd
     #[command(subcommand)]
-    Dlq(DlqCommand),
-    /// List, register, check and delete the schemas of the schema registry
-    #[cfg(feature = "gateway")]
-    #[command(subcommand)]
-    Schema(SchemaCommand),
+    Cluster(ClusterCommand),
     /// Test an object store
     #[command(subcommand)]
     Store(StoreCommand),
     /// Make the tiered topics of a stopped node local again
     #[command(subcommand)]
     Tier(TierCommand),
-    /// Try, show, rebalance or export a cluster, migrate a node to one, or recover its etcd
+    /// List and describe log directories, and move partitions between them
     #[command(subcommand)]
-    Cluster(ClusterCommand),
-    Trace(TraceArguments),
+    Dirs(dirs::DirsCommand),
+    /// Write a consistent snapshot of a node to an archive while the broker runs
+    Backup(backup::BackupArguments),
+    /// Restore log directories from an archive, optionally to a point in time
+    Restore(backup::restore::RestoreArguments),
+    /// Verify the log directories of a stopped node and report what startup would do; read-only
+    Check(check::CheckArguments),
     Repair(RepairArguments),
+    /// Print and verify segments, indexes, snapshots and checkpoints
+    Dump(dump::DumpArguments),
     /// Measure produce and consume throughput
     #[command(subcommand)]
     Bench(BenchCommand),
+    // The shell.
     Completion(CompletionArguments),
     Man(ManArguments),
 }
@@ -171,12 +177,21 @@ pub(super) enum Action {
 impl CommandLine {
     /// Parses the arguments of the process. On `--help` or a usage error, prints it and exits.
     pub fn parse() -> Self {
-        Self::from_matches(&parser().get_matches()).unwrap_or_else(|error| error.exit())
+        let words = Vec::from_iter(std::env::args_os());
+        Self::try_parse(&words).unwrap_or_else(|error| error.exit())
     }
 
     /// Parses `words`, the first of which is the program name.
     pub fn try_parse_from(words: &[&str]) -> Result<Self, clap::Error> {
-        Self::from_matches(&parser().try_get_matches_from(words)?)
+        Self::try_parse(&Vec::from_iter(words.iter().map(OsString::from)))
+    }
+
+    fn try_parse(words: &[OsString]) -> Result<Self, clap::Error> {
+        let matches = parser().try_get_matches_from(words).map_err(|error| {
+            let texts = words.iter().skip(1).map(|word| word.to_str().unwrap_or_default());
+            tips::improve(error, &Vec::from_iter(texts))
+        })?;
+        Self::from_matches(&matches)
     }
 
     fn from_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {

@@ -44,6 +44,7 @@ mod store;
 #[cfg(test)]
 mod tests;
 mod tier;
+mod tips;
 mod token;
 mod topic;
 mod trace;

@@ -4,7 +4,7 @@
 use std::io::Write;
 
 use clap::Args;
-use highwater_config::without_unit;
+use highwater_config::{table, without_unit};
 use highwater_kafka_client::{Cluster, ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
 use serde_json::{Value, json};
 
@@ -173,7 +173,8 @@ pub(crate) async fn change(
         other => other.clone(),
     });
     let plain: Vec<_> = plain.collect();
-    cluster.alter_configs(resource, &plain).await?;
+    let altered = cluster.alter_configs(resource, &plain).await;
+    altered.map_err(|error| name_dynamic_synonym(error.into(), changes))?;
     for change in changes {
         let (verb, key) = match change {
             ConfigChange::Set(key, _) => ("set", key),
@@ -183,6 +184,19 @@ pub(crate) async fn change(
         writeln!(out, "{verb} {} for {resource}", printable(key))?;
     }
     Ok(())
+}
+
+/// Of the settings that differ only in their unit, the one in milliseconds is dynamic.
+fn name_dynamic_synonym(error: CommandError, changes: &[ConfigChange]) -> CommandError {
+    let in_milliseconds = |change: &ConfigChange| {
+        let ConfigChange::Set(key, _) = change else { return None };
+        let stem = key.strip_suffix(".hours").or_else(|| key.strip_suffix(".minutes"))?;
+        table::broker(&format!("{stem}.ms")).filter(|_| error.to_string().contains(key))
+    };
+    match changes.iter().find_map(in_milliseconds) {
+        Some(setting) => CommandError::Failed(format!("{error}; set {} instead", setting.name)),
+        None => error,
+    }
 }
 
 fn row(entry: &ConfigEntry) -> [String; 3] {

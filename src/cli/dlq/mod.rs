@@ -24,8 +24,8 @@ pub(super) enum DlqCommand {
     /// List the dead letters of a share group
     #[command(after_help = "\
 Examples:
-  highwater dlq list --group workers
-  highwater dlq list --group workers --cause delivery-limit --output json")]
+  highwater dlq list workers
+  highwater dlq list workers --cause delivery-limit --output json")]
     List(list::ListArguments),
     /// Produce the records of dead letters again, to their topic or another one
     #[command(after_help = "\
@@ -36,9 +36,9 @@ A run skips what earlier runs have redriven, and ends at the dead letters that
 existed when it started.
 
 Examples:
-  highwater dlq redrive --group workers --dry-run
-  highwater dlq redrive --group workers --header tenant=acme --rate 100
-  highwater dlq redrive --group workers --to jobs-retry")]
+  highwater dlq redrive workers --dry-run
+  highwater dlq redrive workers --header tenant=acme --rate 100
+  highwater dlq redrive workers --to jobs-retry")]
     Redrive(redrive::RedriveArguments),
     /// Delete the dead letters of a share group
     #[command(after_help = "\
@@ -46,16 +46,20 @@ Records can only be deleted from the start of a partition, so purging stops at
 the first record that must stay, such as a dead letter of another group.
 
 Examples:
-  highwater dlq purge --group workers --redriven
-  highwater dlq purge --group workers --dry-run")]
+  highwater dlq purge workers --redriven
+  highwater dlq purge workers --dry-run")]
     Purge(purge::PurgeArguments),
 }
 
 #[derive(Debug, Args)]
 struct GroupArguments {
     /// Share group
+    #[arg(value_name = "GROUP", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(required_unless_present = "group", conflicts_with = "group")]
+    name: Option<String>,
+    /// The same, as an option
     #[arg(long, short, value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    group: String,
+    group: Option<String>,
     /// Dead-letter topic (default: the group's errors.deadletterqueue.topic.name)
     #[arg(long, value_name = "TOPIC")]
     dlq: Option<String>,
@@ -107,7 +111,8 @@ impl Queue<'_> {
 impl GroupArguments {
     async fn open(&self) -> Result<(Cluster, Queue<'_>), CommandError> {
         let mut cluster = self.address.cluster().await?;
-        let group = self.group.as_str();
+        let group =
+            self.name.as_ref().or(self.group.as_ref()).expect("the parser requires one").as_str();
         let topic = match &self.dlq {
             Some(topic) => topic.clone(),
             None => topic_of(&mut cluster, group).await?.ok_or_else(|| {
