@@ -90,6 +90,11 @@ impl Router {
         (is_remote && self.peers.is_some()).then_some(state.leader)
     }
 
+    /// False for a broker that has lost its lease or its link, which precedes its fencing.
+    pub(crate) fn is_reachable(&self, broker: BrokerId) -> bool {
+        self.peers.as_ref().is_none_or(|peers| peers.is_reachable(broker))
+    }
+
     /// True if this run of the broker leads the partition. A later run has the same id.
     pub(crate) fn leads(&self, image: &Image, state: &PartitionState) -> bool {
         let is_own = |peers: &Arc<Peers>| {

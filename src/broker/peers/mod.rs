@@ -31,6 +31,7 @@ mod stream;
 mod tls;
 
 use std::io;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use highwater_env::{self as env, ByteBudget, Clock};
@@ -91,6 +92,10 @@ impl Peers {
     /// False for another run of this broker, which has the same id.
     pub(crate) fn is_own(&self, registration: &BrokerRegistration) -> bool {
         registration.wal() == self.network.incarnation.wal()
+    }
+
+    pub(crate) fn is_reachable(&self, broker: BrokerId) -> bool {
+        self.network.peer(broker).is_ok_and(|peer| !peer.is_link_down.load(Ordering::Relaxed))
     }
 
     /// Sends a request to a broker, which may be this one. The request is queued before this

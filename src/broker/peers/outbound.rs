@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use highwater_env::{self as env, Backoff};
@@ -79,6 +80,7 @@ impl Link<'_> {
         loop {
             match within(clock, HANDSHAKE_TIMEOUT, self.open()).await {
                 Ok(connection) => {
+                    peer.is_link_down.store(false, Ordering::Relaxed);
                     let error = self.exchange(connection, unsent).await.err();
                     debug!(broker = %peer.id, ?error, "the link to a broker has closed");
                     backoff = BACKOFF;
@@ -93,6 +95,7 @@ impl Link<'_> {
                     backoff.double();
                 }
             }
+            peer.is_link_down.store(true, Ordering::Relaxed);
             peer.fail_calls(unsent);
             clock.sleep(backoff.delay()).await;
         }

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use highwater_env::{ByteBudget, BytePermit, Mistake, Shutdown};
 use highwater_metadata::etcd::Member;
@@ -27,6 +28,8 @@ pub(super) struct Peer {
     pub(super) advertisement: Advertisement,
     /// Is requested when this incarnation or our own has ended.
     pub(super) gone: Shutdown,
+    /// From the loss of this broker's link to it, or a failed attempt, until the next link.
+    pub(super) is_link_down: AtomicBool,
     /// Held by the link from this peer whose requests are being started.
     pub(super) turn: tokio::sync::Mutex<()>,
     /// The sequence number of the newest link from this peer, and the signal that closes it.
@@ -59,6 +62,7 @@ impl Peer {
             member: member.clone(),
             advertisement: Advertisement::parse(&member.peer)?,
             gone: Shutdown::default(),
+            is_link_down: AtomicBool::new(false),
             turn: tokio::sync::Mutex::default(),
             newest_link: Mutex::default(),
             calls: Mutex::default(),

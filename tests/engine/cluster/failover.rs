@@ -281,6 +281,22 @@ fn the_log_stays_short_and_earlier_incarnations_are_deleted() {
 }
 
 #[test]
+fn a_broker_stands_in_for_a_controller_that_has_ended_before_that_is_fenced() {
+    let cluster = Cluster::new(&[]);
+    let mut first = cluster.start();
+    let second = cluster.start();
+    let request = kafka_protocol::messages::MetadataRequest::default();
+    let controller = || second.call(12, &request).controller_id.0;
+    assert_eq!(controller(), 1);
+    cluster.etcd.hold_next_write("state");
+    first.stop_without_summary();
+    cluster.etcd.wait_until_holding();
+    second.wait_until("it names itself", || controller() == 2);
+    assert_eq!(second.broker().metadata.image().controller().unwrap().get(), 1);
+    cluster.etcd.release();
+}
+
+#[test]
 fn other_files_outlast_the_log_in_whose_folder_they_are() {
     let cluster = Cluster::new(&[]);
     let mut first = cluster.start();

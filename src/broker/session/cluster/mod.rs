@@ -140,10 +140,13 @@ impl<'a> Topology<'a> {
     }
 
     /// Every broker serves the requests of a controller, so this one stands in for a controller
-    /// that the caller cannot reach.
+    /// that the caller cannot reach, or that seems to have died. librdkafka would wait for that one
+    /// until its request times out.
     pub fn controller(&self) -> BrokerId {
         let controller = self.cluster.and_then(Image::controller);
-        controller.filter(|id| self.node(*id).is_some()).unwrap_or(self.session.node_id())
+        let router = &self.session.broker().router;
+        let is_usable = |id: &BrokerId| self.node(*id).is_some() && router.is_reachable(*id);
+        controller.filter(is_usable).unwrap_or(self.session.node_id())
     }
 
     /// In a cluster, the controller, even while it is adopting the coordinators' partitions. Kafka
