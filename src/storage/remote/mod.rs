@@ -1,8 +1,9 @@
 //! An object store, as blocking code uses it (`docs/internals/decisions/26-tiered-storage.md`).
 //!
 //! - `objects` is the interface to a store, and `client` implements it with `object_store`.
-//!   `connector`, `retry`, `credentials` and `directory` adapt that crate. `mounted` guards a store
-//!   that is a directory, `overlay` adds objects to one, and `memory` is that of a test cluster.
+//!   `connector`, `retry`, `listing_check`, `credentials` and `directory` adapt that crate.
+//! - `mounted` guards a store that is a directory, `overlay` adds objects to one, and `memory` is
+//!   that of a test cluster.
 //! - `store` runs its requests on a separate runtime, and `writer` uploads an object in parts.
 //! - `cache` keeps downloaded blocks on disk, and `object` reads an object through it.
 //! - `marker` and `binding` tie a store to one node, and `check` tests its behaviour.
@@ -22,6 +23,8 @@ mod connector;
 mod credentials;
 #[cfg(feature = "store")]
 mod directory;
+#[cfg(feature = "store")]
+mod listing_check;
 mod marker;
 mod memory;
 #[cfg(feature = "store")]

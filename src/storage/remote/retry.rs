@@ -25,6 +25,7 @@ use object_store::client::{
 };
 use tokio::sync::Semaphore;
 
+use super::listing_check::ListingCheck;
 use super::objects::Patience;
 
 #[cfg(test)]
@@ -41,13 +42,6 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from
 /// Limits what an error quotes of a response.
 const QUOTED_BYTES_MAX: usize = 200;
 
-/// A document's root element begins within this many bytes.
-const PROLOG_BYTES_MAX: usize = 1_024;
-/// The root elements of the listings of S3 and of Azure.
-const LISTING_ROOTS: [&str; 2] = ["ListBucketResult", "EnumerationResults"];
-const LISTING_ENTRIES: [&str; 2] = ["Contents", "CommonPrefixes"];
-const FOREIGN_ROOTS: [&str; 4] = ["html", "head", "body", "error"];
-
 type Outcome = Result<HttpResponse, HttpError>;
 
 #[derive(Debug)]
@@ -57,6 +51,7 @@ pub(super) struct Retrying {
     clock: Arc<dyn Clock>,
     has_worked: AtomicBool,
     hedges: Semaphore,
+    listings: ListingCheck,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,7 +67,7 @@ enum Fault {
     #[error("HTTP 404 without an error code of the store, as from a proxy: {0}")]
     ForeignNotFound(String),
     /// The crate would take any other document for an empty listing.
-    #[error("a response that is no listing of the store, as from a proxy: {0}")]
+    #[error("a response that is not the requested listing, as from a proxy: {0}")]
     ForeignListing(String),
     /// S3 reports this with the status 400.
     #[error("the store has timed out while it received the request")]
@@ -112,7 +107,8 @@ impl Retrying {
     pub(super) fn new(client: HttpClient, patience: Patience) -> Self {
         let clock = Arc::clone(&patience.clock);
         let hedges = Semaphore::new(HEDGES_MAX);
-        Self { client, patience, clock, has_worked: AtomicBool::new(false), hedges }
+        let listings = ListingCheck::default();
+        Self { client, patience, clock, has_worked: AtomicBool::new(false), hedges, listings }
     }
 
     async fn send_hedged(&self, request: &HttpRequest) -> Outcome {
@@ -164,50 +160,25 @@ impl Retrying {
                 Bytes::from("<Code>NoSuchKey</Code>").into(),
             ));
         }
-        match Fault::in_response(request, head.status.as_u16(), &body) {
+        match self.fault_in(request, head.status.as_u16(), &body) {
             Some(fault) => Err(HttpError::new(HttpErrorKind::Unknown, fault)),
             None => Ok(HttpResponse::from_parts(head, body.into())),
         }
     }
-}
 
-impl Fault {
     /// Finds a transient failure that has the status of a final response.
-    fn in_response(request: &HttpRequest, status: u16, body: &[u8]) -> Option<Self> {
+    fn fault_in(&self, request: &HttpRequest, status: u16, body: &[u8]) -> Option<Fault> {
         let has = |text: &str| String::from_utf8_lossy(body).contains(text);
         let quote =
             || String::from_utf8_lossy(&body[..body.len().min(QUOTED_BYTES_MAX)]).trim().to_owned();
-        let mut parameters = request.uri().query().unwrap_or_default().split('&');
-        let is_listing = parameters.any(|pair| matches!(pair, "list-type=2" | "comp=list"));
+        let query = request.uri().query().unwrap_or_default();
         match status {
-            200..300 if is_listing && !may_be_listing(body) => Some(Self::ForeignListing(quote())),
-            400 if has("<Code>RequestTimeout</Code>") => Some(Self::RequestTimeout),
-            404 if !has("<Code>") => Some(Self::ForeignNotFound(quote())),
+            200..300 if self.listings.rejects(query, body) => Some(Fault::ForeignListing(quote())),
+            400 if has("<Code>RequestTimeout</Code>") => Some(Fault::RequestTimeout),
+            404 if !has("<Code>") => Some(Fault::ForeignNotFound(quote())),
             _ => None,
         }
     }
-}
-
-/// Emulators vary the name of a listing's root element, so another one passes if it begins with an
-/// entry of a listing, or if it is closed without any content.
-fn may_be_listing(body: &[u8]) -> bool {
-    let start = String::from_utf8_lossy(&body[..body.len().min(PROLOG_BYTES_MAX)]);
-    let Some(markup) = start.trim_start_matches('\u{feff}').trim_start().strip_prefix('<') else {
-        return false;
-    };
-    let mut tags = markup.split('<').filter(|tag| !tag.starts_with('?'));
-    let Some(root) = tags.next() else { return false };
-    let name = local_name(root);
-    let is_foreign = FOREIGN_ROOTS.iter().any(|foreign| name.eq_ignore_ascii_case(foreign));
-    let is_empty = |next: &str| next.starts_with('/') && root.trim_end().ends_with('>');
-    let is_listed = |next: &str| LISTING_ENTRIES.contains(&local_name(next)) || is_empty(next);
-    LISTING_ROOTS.contains(&name) || !is_foreign && tags.next().is_some_and(is_listed)
-}
-
-/// The name in a start tag, without its namespace prefix.
-fn local_name(tag: &str) -> &str {
-    let name = tag.split([' ', '\n', '\r', '\t', '/', '>']).next().unwrap_or_default();
-    name.rsplit_once(':').map_or(name, |(_, local)| local)
 }
 
 impl Verdict {

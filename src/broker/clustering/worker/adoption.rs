@@ -69,9 +69,9 @@ impl Worker {
         Ok(())
     }
 
-    /// Its stalled reads give way to the rest of `attempt`, and to any later takeover.
+    /// Its stalled reads give way to the rest of `attempt`, to any later takeover, and to joining.
     fn store_for_reading(&self, source_wal: WalId, attempt: &Adoptions) -> Store {
-        let planned = self.plan().adoptions.into_keys();
+        let planned = self.plan().adoptions.into_keys().filter(|_| self.has_joined);
         self.storage.store.with_interruption(Box::new(OtherTakeover {
             members: self.members.clone(),
             metadata: Arc::clone(&self.metadata),

@@ -95,6 +95,7 @@ pub(super) struct Worker {
     unused: mpsc::Sender<Unused>,
     released: Vec<ReleasedLog>,
     postponed: Postponed,
+    has_joined: bool,
     warnings: LogInterval<10>,
 }
 
@@ -124,6 +125,7 @@ impl Worker {
             unused,
             released: Vec::new(),
             postponed: Postponed::default(),
+            has_joined: false,
             warnings: LogInterval::new(),
         };
         let follower = worker.join()?;
@@ -170,6 +172,7 @@ impl Worker {
         self.metadata.register()?;
         self.retry_transient(Self::adopt_all)?;
         self.wal.start()?;
+        self.has_joined = true;
         let wal = Arc::clone(&self.wal);
         let metadata = Arc::clone(&self.metadata);
         let follow = move || {

@@ -6,7 +6,6 @@ use highwater_env::ManualClock;
 use highwater_types::Timestamp;
 use object_store::client::HttpRequestBody;
 use parking_lot::Mutex;
-use proptest::prelude::*;
 
 use super::*;
 
@@ -155,53 +154,11 @@ fn an_error_of_the_store_itself_is_not_repeated() {
 }
 
 #[test]
-fn only_the_listing_of_a_store_passes_for_one() {
-    for (query, document) in [
-        ("delimiter=%2F&list-type=2", "<?xml?><ListBucketResult></ListBucketResult>"),
-        ("list-type=2", "<s3:ListBucketResult xmlns:s3='x'></s3:ListBucketResult>"),
-        ("list-type=2", "<Result><Contents><Key>k</Key></Contents></Result>"),
-        ("list-type=2", "<Result></Result>"),
-        ("restype=container&comp=list", "\u{feff}<?xml?><EnumerationResults></EnumerationResults>"),
-    ] {
-        let foreign = [
-            "<HTML lang='en'>Sign in</HTML>",
-            "<!DOCTYPE html><title>Sign in</title>",
-            "<?xml?>\n<Error><Code>InternalError</Code></Error>",
-            "<status>ok</status>",
-            "<Response><Message>Sign in</Message></Response>",
-            "<ok/>",
-            "<html></html>",
-            "OK <3",
-            "",
-        ];
-        for (body, status) in
-            foreign.map(|body| (body, None)).into_iter().chain([(document, Some(200))])
-        {
-            let mut listing = request("GET", 0);
-            *listing.uri_mut() = format!("/bucket?{query}").parse().unwrap();
-            assert_eq!(Fixture::new(&[Reply::Status(200, body)]).send(listing), (status, 0));
-        }
-    }
-}
-
-proptest! {
-    #![proptest_config(ProptestConfig {
-        rng_seed: proptest::test_runner::RngSeed::Fixed(39),
-        ..ProptestConfig::default()
-    })]
-
-    #[test]
-    fn no_document_with_other_content_passes_for_a_listing(
-        root in "[a-z]{1,6}(:[a-z]{1,6})?( a='[a-z:/]{0,9}')?",
-        content in "[a-z]{1,9}|<[a-z!][a-z<>/?: ]{0,20}",
-        rest in prop::collection::vec(any::<u8>(), 0..2 * PROLOG_BYTES_MAX),
-    ) {
-        let end = format!("</{}>", root.split(' ').next().unwrap());
-        let document = [format!("<{root}>{content}{end}").as_bytes(), &rest].concat();
-        prop_assert!(!may_be_listing(&document));
-        prop_assert!(!may_be_listing(&rest));
-        let listing = [b"<?xml version='1.0'?>\n<ListBucketResult>", &rest[..]].concat();
-        prop_assert!(may_be_listing(&listing));
+fn another_document_than_the_listing_is_an_error() {
+    for (body, status) in [("<html>Sign in</html>", None), ("<ListBucketResult/>", Some(200))] {
+        let mut listing = request("GET", 0);
+        *listing.uri_mut() = "/bucket?list-type=2".parse().unwrap();
+        assert_eq!(Fixture::new(&[Reply::Status(200, body)]).send(listing), (status, 0));
     }
 }
 

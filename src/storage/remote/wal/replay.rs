@@ -42,6 +42,10 @@ pub fn replay(
     };
     let name = summary.to_string();
     let start = read_object(store, name.clone(), visit)?;
+    // Such a listing may also lack the objects that prove a loss.
+    if start.is_some() && !listed.contains(&name) {
+        return Err(StoreError::Unavailable(format!("{name} exists, but was not listed")).into());
+    }
     let end = log.read_from(start.or(log.listed.first().copied()).unwrap_or(0), visit)?;
     if start.is_none() {
         // Those objects may be older than the summary, so they prove nothing about it.
