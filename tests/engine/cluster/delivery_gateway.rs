@@ -63,6 +63,20 @@ fn a_broker_that_is_not_the_controller_validates_schema_ids() {
 }
 
 #[test]
+fn no_broker_accepts_an_id_after_the_deletion_of_the_registrys_topic() {
+    let mut cluster = start();
+    cluster.create_topic("t", &[2], &[("highwater.schema.validation.value", "id")]);
+    let id = register(&cluster, "t-value", "string");
+    assert_eq!(produce(&cluster, &[id]), 0);
+    let topic = crate::support::group_requests::text("_schemas").into();
+    let request = kafka_protocol::messages::DeleteTopicsRequest::default();
+    let response = cluster.connect(1).call(5, &request.with_topic_names(vec![topic])).unwrap();
+    assert_eq!(response.responses[0].error_code, 0);
+    cluster.settle();
+    assert_ne!(produce(&cluster, &[id]), 0);
+}
+
+#[test]
 fn the_gateway_counts_the_schedules_of_other_brokers() {
     let cluster = with_schedules();
     let pending = || http(&cluster, "GET", "/api/v1/schedules", "")["topics"][0]["pending"].clone();

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use highwater_env::{self as env, BytePermit, Clock, Pool};
+use highwater_metadata::Image;
 use highwater_types::BrokerId;
 use highwater_types::wire::wire_structs;
 use parking_lot::Mutex;
@@ -21,6 +22,8 @@ use crate::peers::{PeerRequest, Routes};
 use crate::router::Router;
 use crate::step::Step;
 
+/// Deleting it empties the registry.
+const SCHEMAS_TOPIC: &str = "_schemas";
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// The longest that a deleted schema is accepted by a broker that is cut off from the controller.
 const AGE_MAX: Duration = Duration::from_secs(60);
@@ -108,7 +111,15 @@ impl SchemaCache {
             generation: 0,
             memory,
         };
-        Some(Arc::new(Self { router, clock, state: Mutex::new(state) }))
+        let cache = Arc::new(Self { router, clock, state: Mutex::new(state) });
+        let subscribed = Arc::downgrade(&cache);
+        context.metadata.subscribe(Box::new(move |old, new| {
+            let id = |image: &Image| image.topic(SCHEMAS_TOPIC).map(|topic| topic.id);
+            if let Some(cache) = subscribed.upgrade().filter(|_| id(old) != id(new)) {
+                cache.state.lock().clear();
+            }
+        }));
+        Some(cache)
     }
 
     /// True if `key` was registered recently. Never waits.

@@ -48,7 +48,7 @@ impl Registry {
         let planned = self.work(|this| {
             plan(this).map(|(records, result)| {
                 let changes = records.iter().filter_map(Change::of).collect();
-                let has_deletion = records.iter().any(deletes_schema);
+                let has_deletion = records.iter().any(removes_schema);
                 Planned { records: this.encode(records), changes, has_deletion, result }
             })
         });
@@ -183,14 +183,7 @@ impl Registry {
     }
 }
 
-fn deletes_schema(record: &Record) -> bool {
-    match record {
-        Record::Schema(version) => version.is_deleted,
-        Record::RemoveSchema { .. }
-        | Record::DeleteSubject { .. }
-        | Record::ClearSubject { .. } => true,
-        Record::Config { .. } | Record::Mode { .. } | Record::ReserveId { .. } | Record::Noop => {
-            false
-        }
-    }
+/// A soft-deleted schema stays valid.
+fn removes_schema(record: &Record) -> bool {
+    matches!(record, Record::RemoveSchema { .. } | Record::ClearSubject { .. })
 }
