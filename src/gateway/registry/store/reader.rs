@@ -82,8 +82,11 @@ impl Registry {
             && end.offsets.is_none_or(|(last_stable, _)| last_stable <= progress.next_offset)
     }
 
+    /// False again once the topic has been deleted or replaced.
     pub(super) fn is_loaded(&self) -> bool {
-        self.progress.lock().is_loaded
+        let topic_id = self.session.log_end(TOPIC).map(|end| end.topic_id);
+        let progress = self.progress.lock();
+        progress.is_loaded && progress.topic_id == topic_id
     }
 
     pub(super) async fn read_to_end(
