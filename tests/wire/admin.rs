@@ -87,8 +87,8 @@ fn metadata_ids(version: i16, body: &Bytes) -> HashMap<String, [u8; 16]> {
 }
 
 /// Formats a response without the parts that may differ: element order (hash table order in Kafka,
-/// request order here), addresses, the cluster id, `highwater.*` configs, documentation text and
-/// disk space.
+/// request order here), addresses, the cluster id, `highwater.*` configs and advice to set one,
+/// documentation text and disk space.
 fn comparable(key: i16, version: i16, body: Bytes) -> String {
     match key {
         3 => format!("{:#?}", metadata(decoded(version, &body))),
@@ -140,8 +140,13 @@ fn is_highwater_config(name: &str) -> bool {
 }
 
 fn created(mut response: CreateTopicsResponse) -> CreateTopicsResponse {
+    const ADVICE: &str =
+        " To cap the factor at the number of brokers, set highwater.replication.factor.cap=true.";
     response.topics.sort_by_key(|topic| topic.name.clone());
     for topic in &mut response.topics {
+        if let Some(message) = &mut topic.error_message {
+            *message = StrBytes::from_string(message.replace(ADVICE, ""));
+        }
         topic
             .configs
             .iter_mut()
