@@ -2,6 +2,7 @@
 //! complete one. A missing name can make a log look shorter, or a segment look lost.
 
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// A document's root element begins within this many bytes.
 const PROLOG_BYTES_MAX: usize = 1_024;
@@ -10,10 +11,12 @@ const ROOTS: [(&str, &str); 2] =
     [("list-type=2", "ListBucketResult"), ("comp=list", "EnumerationResults")];
 const ENTRIES: [&str; 2] = ["Contents", "CommonPrefixes"];
 
-/// Emulators vary the name of the root element, so it is learned from a store's first listing.
+/// Emulators vary the name of the root element and omit the prefix, so both are learned from a
+/// store's earlier listings.
 #[derive(Debug, Default)]
 pub(super) struct ListingCheck {
     root: OnceLock<String>,
+    repeats_prefix: AtomicBool,
 }
 
 impl ListingCheck {
@@ -28,7 +31,21 @@ impl ListingCheck {
         // A store without version 2 of S3's listing continues in a way that the client ignores.
         let is_cut_short =
             text.contains("<IsTruncated>true<") && !text.contains("<NextContinuationToken>");
-        is_cut_short || has_other_prefix(query, &text) || !self.accepts_root(standard_root, &text)
+        is_cut_short
+            || !self.accepts_prefix(query, &text)
+            || !self.accepts_root(standard_root, &text)
+    }
+
+    /// The first such element repeats the requested prefix, or is a folder below it.
+    fn accepts_prefix(&self, query: &str, text: &str) -> bool {
+        let Some(requested) = requested_prefix(query) else { return true };
+        let Some((_, rest)) = text.split_once("<Prefix>") else {
+            return !self.repeats_prefix.load(Ordering::Relaxed);
+        };
+        let listed = rest.split_once("</Prefix>").map_or(rest, |(listed, _)| listed);
+        let listed = listed.replace("&#61;", "=").replace("&#47;", "/");
+        self.repeats_prefix.fetch_or(listed == requested, Ordering::Relaxed);
+        listed.starts_with(&requested)
     }
 
     fn accepts_root(&self, standard_root: &str, text: &str) -> bool {
@@ -44,17 +61,15 @@ impl ListingCheck {
         match self.root.get() {
             Some(known) => name == known,
             // An emulator's listing of a new store.
-            None => text == format!("<{name}></{name}>"),
+            None => text == format!("<{name}></{name}>") && !name.eq_ignore_ascii_case("html"),
         }
     }
 }
 
-/// The first such element repeats the requested prefix, or is a folder below it.
-fn has_other_prefix(query: &str, text: &str) -> bool {
-    let requested = query.split('&').find_map(|parameter| parameter.strip_prefix("prefix="));
+fn requested_prefix(query: &str) -> Option<String> {
+    let escaped = query.split('&').find_map(|parameter| parameter.strip_prefix("prefix="))?;
     // No other character of a name is escaped.
-    let requested = requested.unwrap_or_default().replace("%2F", "/").replace("%3D", "=");
-    text.split_once("<Prefix>").is_some_and(|(_, listed)| !listed.starts_with(&requested))
+    (!escaped.is_empty()).then(|| escaped.replace("%2F", "/").replace("%3D", "="))
 }
 
 /// The name in a start tag, without its namespace prefix.
@@ -81,6 +96,7 @@ mod tests {
             "<?xml?>\n<Error><Code>InternalError</Code></Error>",
             "<Response status='error'></Response>",
             "<ok/>",
+            "<html></html>",
             "OK <3",
             "",
             OF_AZURE,
@@ -91,6 +107,7 @@ mod tests {
         }
         for (query, listing) in [
             (OF_S3, EMPTY),
+            (OF_S3, "<ListBucketResult><Prefix>a&#61;1/wal/</Prefix></ListBucketResult>"),
             (OF_S3, "<s3:ListBucketResult xmlns:s3='x'></s3:ListBucketResult>"),
             ("restype=container&comp=list", OF_AZURE),
             ("uploads", "no listing"),
@@ -107,6 +124,17 @@ mod tests {
             assert!(listings.iter().all(|listing| !check.rejects(OF_S3, listing.as_bytes())));
             assert!(check.rejects(OF_S3, b"<Response></Response>"));
         }
+    }
+
+    #[test]
+    fn a_store_that_has_repeated_the_prefix_must_keep_doing_so() {
+        let bare = b"<ListBucketResult></ListBucketResult>";
+        let folder = "<ListBucketResult><CommonPrefixes><Prefix>a=1/wal/7/</Prefix>";
+        let check = ListingCheck::default();
+        assert!(!check.rejects(OF_S3, folder.as_bytes()) && !check.rejects(OF_S3, bare));
+        assert!(!check.rejects(OF_S3, EMPTY.as_bytes()));
+        assert!(check.rejects(OF_S3, bare));
+        assert!(!check.rejects("list-type=2", bare));
     }
 
     proptest! {
