@@ -17,6 +17,7 @@ use highwater_types::{PartitionIndex, TopicId};
 
 use super::Background;
 use super::tiering::TieringThreads;
+use crate::internal_topics::is_internal;
 use crate::log_dir::{CHECKPOINTS, LogDir};
 use crate::registry::{Lookup, remove_deleted_directory};
 use crate::scheduler::Job;
@@ -90,7 +91,9 @@ impl Background {
 
     fn run_job(&self, job: Job) {
         match job {
-            Job::Retention | Job::Clean(_) if self.partitions.delivery_context.is_recovering() => {
+            _ if deletes_users_records(&job)
+                && self.partitions.delivery_context.is_recovering() =>
+            {
                 self.scheduler.schedule(RECOVERY_WAIT_MS, job);
             }
             Job::StartFiring(partition) => self.schedules.start_partition(&partition),
@@ -264,6 +267,16 @@ impl Background {
             }
         }
         env::trim_heap();
+    }
+}
+
+fn deletes_users_records(job: &Job) -> bool {
+    match job {
+        Job::Retention => true,
+        Job::Clean(partition) => {
+            partition.upgrade().is_some_and(|log| !is_internal(log.topic().name.as_str()))
+        }
+        _ => false,
     }
 }
 

@@ -64,7 +64,7 @@ pub(super) enum Rejection {
 }
 
 impl OpenPartitionError {
-    fn io_source(&self) -> Option<&io::Error> {
+    pub(crate) fn io_source(&self) -> Option<&io::Error> {
         match self {
             Self::Log(OpenError::Io { source, .. } | OpenError::Sync { source, .. }) => {
                 Some(source)

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use highwater::env::SeededRandom;
 use highwater::log::scan::scan;
 
-use super::schedule::{begin, delete_records, end};
+use super::schedule::{begin, delete_records, delete_records_within, end};
 use super::{BEFORE_BACKUPS_MS, Fixture, HOUR_MS, MINUTE_MS, SCHEDULE, run, wait_until};
 use crate::support::scheduling::Message;
 use crate::support::simulated_disk::below;
@@ -67,6 +67,27 @@ fn an_index_file_that_is_lost_or_damaged_is_rebuilt_from_the_log() {
         damage(&index_files(fixture.broker.data_dir())[file]);
         fixture.broker.restart().unwrap();
         assert_fires_the_rest(&fixture);
+    }
+}
+
+#[test]
+fn no_copy_is_deleted_while_its_schedule_partition_cannot_be_read() {
+    const REQUEST_TIMED_OUT: i16 = 7;
+    let damages: [fn(&Fixture); 2] = [
+        |fixture| drop(damage_batches(fixture, [1])),
+        |fixture| fs::remove_dir_all(fixture.broker.data_dir().join("timers-0")).unwrap(),
+    ];
+    for damage in damages {
+        let fixture = Fixture::with_timers();
+        fixture.send("timers", &[Message::after(1, "a")]);
+        fixture.advance(1);
+        fixture.broker.stop().unwrap();
+        damage(&fixture);
+        fixture.broker.restart().unwrap();
+        assert_eq!(delete_records_within(&fixture, "orders", 1, 500), REQUEST_TIMED_OUT);
+        assert_eq!(fixture.values("orders"), ["a"]);
+        fixture.run("topic delete timers").unwrap();
+        assert_eq!(delete_records(&fixture, "orders", 1), 0);
     }
 }
 

@@ -323,10 +323,20 @@ fn a_missing_target_blocks_only_its_own_records_and_shows_in_health() {
 
 /// Returns the error code.
 pub(super) fn delete_records(fixture: &Fixture, topic: &str, before: i64) -> i16 {
+    delete_records_within(fixture, topic, before, 60_000)
+}
+
+pub(super) fn delete_records_within(
+    fixture: &Fixture,
+    topic: &str,
+    before: i64,
+    timeout_ms: i32,
+) -> i16 {
     let partition = DeleteRecordsPartition::default().with_offset(before);
     let topic =
         DeleteRecordsTopic::default().with_name(topic_name(topic)).with_partitions(vec![partition]);
-    let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
+    let request =
+        DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(timeout_ms);
     fixture.connect().call(2, &request).unwrap().topics[0].partitions[0].error_code
 }
 

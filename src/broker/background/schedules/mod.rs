@@ -3,6 +3,7 @@
 //!
 //! Each open schedule partition that this node leads has one task. Other partitions have nothing.
 //!
+//! - `opening` opens the logs of the schedule partitions, and starts their tasks.
 //! - `task`: the loop that waits for time, appends and syncs.
 //! - `scheduler`: what the task does in between, on the blocking pool. `term` is its index.
 //! - `round`: the records that are fired together. `firing` is those of one target, and `appends`
@@ -21,6 +22,7 @@ mod handlers;
 mod in_doubt;
 mod leaders;
 mod messages;
+mod opening;
 pub(crate) mod pending_ids;
 pub(crate) mod progress;
 mod round;
@@ -29,8 +31,8 @@ mod task;
 mod term;
 mod unclaimed_holds;
 
-use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::collections::{HashMap, HashSet};
 use std::convert::Infallible;
 use std::io;
 use std::sync::{Arc, Weak, mpsc};
@@ -39,8 +41,8 @@ use std::time::Duration;
 use highwater_config::Delivery;
 use highwater_env::{self as env, ByteBudget, Env, Shutdown, descriptor_limit};
 use highwater_metadata::{ConfigResource, MetadataStore, Topic};
-use highwater_observe::Health;
-use highwater_types::{Offset, PartitionIndex};
+use highwater_observe::{Health, warn};
+use highwater_types::Offset;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, Semaphore};
 
@@ -57,6 +59,9 @@ use crate::step::off_thread;
 const FIRING_THREADS_MAX: usize = 4;
 const CHECKPOINT_THREADS_MAX: usize = 2;
 
+/// The pause after an error.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
 /// The indexes keep at most this fraction of the process's descriptors.
 const DESCRIPTOR_FRACTION: usize = 16;
 
@@ -72,6 +77,8 @@ pub(super) struct Schedules {
     router: Arc<Router>,
     /// By [`task_key`].
     tasks: Mutex<HashMap<usize, Arc<Mailbox>>>,
+    /// The schedule partitions whose logs have failed to open, and are being retried.
+    unopened: Mutex<HashSet<PartitionRef>>,
     /// The logs with an unclaimed hold that its task has not taken yet; `None` without that task.
     unclaimed: Mutex<Option<Vec<Weak<Partition>>>>,
     /// Counts the files that the indexes keep open between two steps.
@@ -86,10 +93,17 @@ pub(super) struct Schedules {
 #[derive(Debug, Default)]
 struct Mailbox {
     /// Dropped once the firings in doubt have been looked at.
-    recovering: Mutex<Vec<Recovering>>,
+    recovering: Mutex<Option<Recovering>>,
     /// Dropped once nothing is left to do.
     idle: Mutex<Vec<mpsc::Sender<Infallible>>>,
     changed: Notify,
+}
+
+/// The log of a schedule partition that this broker leads.
+enum SourceLog {
+    Open(Arc<Partition>),
+    /// Nothing has been written to the partition.
+    Absent,
 }
 
 impl Schedules {
@@ -103,6 +117,7 @@ impl Schedules {
             shutdown: context.shutdown.clone(),
             router: Arc::clone(&context.router),
             tasks: Mutex::default(),
+            unopened: Mutex::default(),
             unclaimed: Mutex::default(),
             descriptors: ByteBudget::new(
                 descriptor_limit().unwrap_or(usize::MAX) / DESCRIPTOR_FRACTION,
@@ -111,27 +126,6 @@ impl Schedules {
             checkpoint_threads: Semaphore::new(CHECKPOINT_THREADS_MAX),
             working: RwLock::default(),
         })
-    }
-
-    /// Starts the schedulers of all schedule topics.
-    pub(super) fn start_all(self: &Arc<Self>) {
-        self.start_topics(&self.configured_topics());
-    }
-
-    /// Starts the schedulers of the schedule topics among `topics`. Their logs are opened in the
-    /// background; a partition without a log gets its scheduler when the log is created.
-    pub(super) fn start_topics(self: &Arc<Self>, topics: &[Arc<Topic>]) {
-        for lookup in self.stored_partitions(topics) {
-            let this = Arc::clone(self);
-            let recovering = self.context.begin_recovery();
-            drop(env::spawn(async move {
-                let _permit = this.firing_threads.acquire().await;
-                // The registry reports a log that cannot be opened.
-                if let Ok(partition) = off_thread(move || open(lookup)).await {
-                    this.start(&partition, |mailbox| mailbox.recovering.lock().push(recovering));
-                }
-            }));
-        }
     }
 
     /// Starts the scheduler of an open partition, or wakes it.
@@ -145,7 +139,8 @@ impl Schedules {
     pub(super) fn catch_up(self: &Arc<Self>, timeout: Duration) {
         let (sender, all_idle) = mpsc::channel();
         let stored = self.stored_partitions(&self.configured_topics());
-        for partition in stored.into_iter().filter_map(|lookup| open(lookup).ok()) {
+        let lookups = stored.into_iter().filter_map(|source| self.find_stored(source));
+        for partition in lookups.filter_map(|lookup| open(lookup).ok()) {
             self.start(&partition, |mailbox| mailbox.idle.lock().push(sender.clone()));
         }
         drop(sender);
@@ -168,32 +163,17 @@ impl Schedules {
         topics.collect()
     }
 
-    /// Opens nothing. Returns `None` for a log that is not open on this broker, and `Some(None)`
-    /// for a partition that has no log.
-    fn find_source(&self, source: PartitionRef) -> Option<Option<Arc<Partition>>> {
+    /// Opens nothing. Returns `None` for a log that is not open on this broker.
+    fn find_source(&self, source: PartitionRef) -> Option<SourceLog> {
         match self.partitions.find_by_id(source.topic_id, source.index) {
-            Lookup::Open(partition) => Some(Some(partition)),
+            Lookup::Open(partition) => Some(SourceLog::Open(partition)),
             Lookup::Closed(closed) => match closed.readable() {
-                Readable::Open(partition) => Some(Some(partition)),
-                Readable::NoLog(_) => Some(None),
+                Readable::Open(partition) => Some(SourceLog::Open(partition)),
+                Readable::NoLog(_) => Some(SourceLog::Absent),
                 Readable::OnDisk | Readable::Removed => None,
             },
             Lookup::Unknown => None,
         }
-    }
-
-    fn stored_partitions(&self, topics: &[Arc<Topic>]) -> Vec<Lookup> {
-        let image = self.metadata.image();
-        let mut lookups = Vec::new();
-        for topic in topics {
-            let overrides = image.overrides(&ConfigResource::Topic(topic.name.clone()));
-            if Delivery::of(&overrides).schedule().is_some() {
-                let indexes = (0..).map(PartitionIndex::new).take(topic.partitions.len());
-                let stored = indexes.filter(|index| self.partitions.holds(topic, *index));
-                lookups.extend(stored.map(|index| self.partitions.find(topic, index)));
-            }
-        }
-        lookups
     }
 
     fn start(self: &Arc<Self>, partition: &Arc<Partition>, post: impl FnOnce(&Mailbox)) {
@@ -253,6 +233,13 @@ impl Schedules {
 /// is a new one, and may need its task before the previous one has ended.
 fn task_key(partition: &Partition) -> usize {
     std::ptr::from_ref(partition).addr()
+}
+
+fn warn_of_suspended_deletions(cause: &str) {
+    warn!(
+        cause,
+        "a schedule partition cannot be read, so the topics that it may have fired into delete no records; repair it, or delete its topic"
+    );
 }
 
 /// Syncs the offsets below `end`, whatever the durability of the topic.

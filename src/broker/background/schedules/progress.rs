@@ -5,6 +5,7 @@ use std::sync::Arc;
 use highwater_types::wire::wire_structs;
 use highwater_types::{BrokerId, Offset};
 
+use super::SourceLog;
 use crate::Broker;
 use crate::peers::PeerRequest;
 use crate::router::PartitionRef;
@@ -32,7 +33,7 @@ impl PeerRequest for DescribeSchedules {
 impl PendingSchedules {
     /// Returns `None` if the partition has no scheduler on this broker that is ready.
     fn of(broker: &Broker, partition: PartitionRef) -> Option<Self> {
-        let Some(log) = broker.background.schedules.find_source(partition)? else {
+        let SourceLog::Open(log) = broker.background.schedules.find_source(partition)? else {
             return Some(Self { first_offset: Offset::ZERO, count: 0 });
         };
         let progress = log.schedule_progress()?;

@@ -9,10 +9,10 @@ use std::io;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use highwater_env as env;
+use highwater_env::{self as env, is_disk_full};
 use highwater_log::Isolation;
 use highwater_log::schedule::{CheckpointWork, WrittenRuns};
-use highwater_observe::error;
+use highwater_observe::{LogInterval, error};
 use highwater_types::Offset;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
@@ -20,11 +20,8 @@ use tokio::task::JoinHandle;
 use super::leaders::TargetLeaders;
 use super::round::Round;
 use super::scheduler::{Next, Scheduler};
-use super::{Mailbox, Schedules, sync_to};
+use super::{Mailbox, RETRY_INTERVAL, Schedules, sync_to, warn_of_suspended_deletions};
 use crate::partition::{DelayedFetch, Partition};
-
-/// The pause after an error.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 struct Task {
     schedules: Arc<Schedules>,
@@ -36,6 +33,7 @@ struct Task {
     checkpoint: Option<JoinHandle<io::Result<WrittenRuns>>>,
     /// The requests that the next idle moment answers.
     awaiting_idle: Vec<mpsc::Sender<Infallible>>,
+    warnings: LogInterval<300>,
 }
 
 pub(super) async fn run(
@@ -53,6 +51,7 @@ pub(super) async fn run(
         scheduler,
         checkpoint: None,
         awaiting_idle: Vec::new(),
+        warnings: LogInterval::new(),
     };
     loop {
         while task.schedules.is_responsible_for(&task.partition) {
@@ -81,7 +80,7 @@ impl Task {
             Next::AwaitCheckpoint => self.finish_checkpoint().await?,
             Next::Sync => sync(&self.partition).await?,
             Next::Fire(round) => {
-                self.mailbox.recovering.lock().clear();
+                *self.mailbox.recovering.lock() = None;
                 self.fire(round).await?;
             }
             Next::Search(intents) => {
@@ -90,7 +89,7 @@ impl Task {
             }
             Next::Release(holds) => self.leaders.release(holds).await,
             Next::Idle { position, until } => {
-                self.mailbox.recovering.lock().clear();
+                *self.mailbox.recovering.lock() = None;
                 self.idle(position, until).await?;
             }
         }
@@ -147,9 +146,15 @@ impl Task {
         if is_over || self.scheduler.lock().reset_after(error) {
             return;
         }
-        self.mailbox.recovering.lock().clear();
         self.awaiting_idle.clear();
         let clock = &self.schedules.env.clock;
+        // Only deletions make room on a full disk.
+        self.mailbox.recovering.lock().take_if(|_| is_disk_full(error));
+        if self.mailbox.recovering.lock().is_some()
+            && self.warnings.is_due(clock.monotonic().as_secs())
+        {
+            warn_of_suspended_deletions(&format!("{}: {error}", self.partition.name()));
+        }
         tokio::select! {
             () = clock.sleep_until(clock.monotonic() + RETRY_INTERVAL) => {}
             () = self.mailbox.changed.notified() => {}

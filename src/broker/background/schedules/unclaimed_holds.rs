@@ -16,7 +16,7 @@ use highwater_observe::warn;
 use highwater_types::wire::wire_structs;
 use highwater_types::{BrokerId, PartitionIndex, TopicPartition};
 
-use super::{Schedules, sync_to};
+use super::{Schedules, SourceLog, sync_to};
 use crate::Broker;
 use crate::partition::Partition;
 use crate::peers::PeerRequest;
@@ -128,7 +128,7 @@ impl Schedules {
     }
 
     async fn targets_in_doubt_of(&self, source: PartitionRef) -> Option<TargetsInDoubt> {
-        let Some(partition) = self.find_source(source)? else {
+        let SourceLog::Open(partition) = self.find_source(source)? else {
             return Some(TargetsInDoubt::default());
         };
         let query = |index: &ScheduleIndex| {

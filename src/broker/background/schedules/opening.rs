@@ -1,0 +1,105 @@
+//! Opens the logs of the schedule partitions, and starts their schedulers.
+//!
+//! Only a schedule partition knows which copies it has in doubt, and a copy that is deleted before
+//! its search fires again. So deletions wait for it, also while it cannot be opened.
+
+use std::sync::Arc;
+
+use highwater_config::Delivery;
+use highwater_env::{self as env, is_disk_full};
+use highwater_metadata::{ConfigResource, Image, Topic};
+use highwater_types::PartitionIndex;
+
+use super::{RETRY_INTERVAL, Schedules, open, warn_of_suspended_deletions};
+use crate::delivery_context::Recovering;
+use crate::partition::Partition;
+use crate::registry::{Lookup, OpenPartitionError};
+use crate::router::PartitionRef;
+use crate::step::off_thread;
+
+impl Schedules {
+    /// Starts the schedulers of all schedule topics.
+    pub(in crate::background) fn start_all(self: &Arc<Self>) {
+        self.start_topics(&self.configured_topics());
+    }
+
+    /// Starts the schedulers of the schedule topics among `topics`. Their logs are opened in the
+    /// background; a partition without a log gets its scheduler when the log is created.
+    pub(in crate::background) fn start_topics(self: &Arc<Self>, topics: &[Arc<Topic>]) {
+        for source in self.stored_partitions(topics) {
+            let recovering = self.context.begin_recovery();
+            // Detached: it ends when the log is open or gone, or at shutdown.
+            drop(env::spawn(Arc::clone(self).start_once_open(source, recovering)));
+        }
+    }
+
+    pub(super) fn stored_partitions(&self, topics: &[Arc<Topic>]) -> Vec<PartitionRef> {
+        let image = self.metadata.image();
+        let mut sources = Vec::new();
+        for topic in topics.iter().filter(|topic| is_schedule_topic(&image, topic)) {
+            let indexes = (0..).map(PartitionIndex::new).take(topic.partitions.len());
+            let stored = indexes.filter(|index| self.partitions.holds(topic, *index));
+            sources.extend(stored.map(|index| PartitionRef { topic_id: topic.id, index }));
+        }
+        sources
+    }
+
+    /// Returns `None` unless `source` is a schedule partition that this broker stores.
+    pub(super) fn find_stored(&self, source: PartitionRef) -> Option<Lookup> {
+        let image = self.metadata.image();
+        let topic = image.topic_by_id(source.topic_id)?;
+        let is_stored =
+            is_schedule_topic(&image, topic) && self.partitions.holds(topic, source.index);
+        is_stored.then(|| self.partitions.find(topic, source.index))
+    }
+
+    async fn start_once_open(self: Arc<Self>, source: PartitionRef, recovering: Recovering) {
+        let Err(cause) = self.try_start(source, &recovering).await else { return };
+        if !self.unopened.lock().insert(source) {
+            return;
+        }
+        warn_of_suspended_deletions(&cause);
+        let retry = async {
+            while self.try_start(source, &recovering).await.is_err() {
+                self.router.clock().sleep(RETRY_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            () = self.shutdown.requested() => {}
+            () = retry => {}
+        }
+        self.unopened.lock().remove(&source);
+    }
+
+    /// Fails with the reason why the log cannot be opened.
+    async fn try_start(
+        self: &Arc<Self>,
+        source: PartitionRef,
+        recovering: &Recovering,
+    ) -> Result<(), String> {
+        let _permit = self.firing_threads.acquire().await;
+        let Some(lookup) = self.find_stored(source) else { return Ok(()) };
+        let Some(partition) = off_thread(move || open_source(lookup)).await? else { return Ok(()) };
+        self.start(&partition, |mailbox| *mailbox.recovering.lock() = Some(recovering.clone()));
+        Ok(())
+    }
+}
+
+/// Returns `None` if deletions must not wait for the log. Blocks.
+fn open_source(lookup: Lookup) -> Result<Option<Arc<Partition>>, String> {
+    use OpenPartitionError::{NotLeader, Removed, Stopped};
+
+    let Lookup::Closed(closed) = lookup else { return open(lookup).map(Some) };
+    match closed.ensure_open() {
+        Ok(partition) => Ok(Some(partition)),
+        Err(NotLeader(_) | Removed | Stopped) => Ok(None),
+        // Only deletions make room. The registry opens the log again.
+        Err(error) if error.io_source().is_some_and(is_disk_full) => Ok(None),
+        Err(error) => Err(format!("{}: {error}", closed.name())),
+    }
+}
+
+fn is_schedule_topic(image: &Image, topic: &Topic) -> bool {
+    let overrides = image.overrides(&ConfigResource::Topic(topic.name.clone()));
+    Delivery::of(&overrides).schedule().is_some()
+}
