@@ -56,13 +56,13 @@ enum Server {
 
 /// The value of a key at a revision.
 #[derive(Debug)]
-pub(super) struct Found {
-    pub(super) value: Option<Vec<u8>>,
-    pub(super) revision: i64,
+pub struct Found {
+    pub value: Option<Vec<u8>>,
+    pub revision: i64,
 }
 
 /// Keys and their values.
-pub(super) type Pairs = Vec<(String, Vec<u8>)>;
+pub type Pairs = Vec<(String, Vec<u8>)>;
 
 impl Etcd {
     /// Sends no request. Blocks to read certificates.
@@ -130,7 +130,7 @@ impl Etcd {
     }
 
     /// A linearizable read.
-    pub(super) async fn get(&self, key: &str) -> Result<Found, EtcdError> {
+    pub async fn get(&self, key: &str) -> Result<Found, EtcdError> {
         match &self.server {
             Server::Gateway(gateway) => gateway.get(key).await,
             Server::Memory(memory) => memory.get(key),
@@ -138,7 +138,7 @@ impl Etcd {
     }
 
     /// A linearizable read of several keys at one revision.
-    pub(super) async fn get_each<const N: usize>(
+    pub async fn get_each<const N: usize>(
         &self,
         keys: [&str; N],
     ) -> Result<[Option<Vec<u8>>; N], EtcdError> {
@@ -149,7 +149,7 @@ impl Etcd {
     }
 
     /// A linearizable read of the whole prefix. Returns the keys without it, and the revision.
-    pub(super) async fn get_all(&self) -> Result<(Pairs, i64), EtcdError> {
+    pub async fn get_all(&self) -> Result<(Pairs, i64), EtcdError> {
         match &self.server {
             Server::Gateway(gateway) => gateway.get_all().await,
             Server::Memory(memory) => memory.get_all(),
@@ -158,7 +158,7 @@ impl Etcd {
 
     /// Sets or deletes `key` if its value is `old`, and returns its value afterwards. A lease of 0
     /// means none.
-    pub(super) async fn compare_and_swap(
+    pub async fn compare_and_swap(
         &self,
         key: &str,
         old: Option<&[u8]>,
@@ -172,7 +172,7 @@ impl Etcd {
     }
 
     /// Renews a lease, or creates it if it does not exist. Returns true if it existed.
-    pub(super) async fn renew(&self, lease: i64) -> Result<bool, EtcdError> {
+    pub async fn renew(&self, lease: i64) -> Result<bool, EtcdError> {
         match &self.server {
             Server::Gateway(gateway) => gateway.renew(lease).await,
             Server::Memory(memory) => memory.renew(lease),
@@ -180,7 +180,7 @@ impl Etcd {
     }
 
     /// Ends a lease, which deletes its keys. If this fails, the lease expires.
-    pub(super) async fn revoke(&self, lease: i64) {
+    pub async fn revoke(&self, lease: i64) {
         match &self.server {
             Server::Gateway(gateway) => gateway.revoke(lease).await,
             Server::Memory(memory) => memory.revoke(lease),
@@ -189,7 +189,7 @@ impl Etcd {
 
     /// Returns when any key may have changed after `revision`, and at the latest after one lease
     /// period, because a watch can stall silently.
-    pub(super) async fn watch(&self, revision: i64) {
+    pub async fn watch(&self, revision: i64) {
         let changed = async {
             match &self.server {
                 Server::Gateway(gateway) => gateway.watch(revision).await,

@@ -25,7 +25,7 @@ mod view;
 #[cfg(feature = "store")]
 mod watch;
 
-pub use self::client::{Etcd, EtcdError};
+pub use self::client::{Etcd, EtcdError, Found, Pairs};
 pub use self::incarnation::{Deposed, Incarnation};
 pub use self::join::{Candidacy, NodeChoice};
 pub(crate) use self::lock::Urgency;

@@ -1,26 +1,25 @@
-//! The fakes of etcd and S3 behave as the real servers do, as far as a broker depends on them.
+//! The etcd and the store of the simulation and of a test cluster behave as the real servers do, as
+//! far as a broker depends on them.
 
 use std::io::{BufRead, BufReader};
-use std::net::{SocketAddr, TcpListener};
+use std::net::TcpListener;
+use std::pin::pin;
 use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, mpsc};
 use std::thread;
+use std::time::Duration;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use highwater::env::{SeededRandom, Shutdown, SystemClock};
-use highwater_config::StoreUrl;
+use highwater_config::{EtcdSettings, StoreUrl};
+use highwater_metadata::etcd::{Etcd, EtcdError, MemoryEtcd};
 use highwater_storage::remote::{MemoryStore, Store, check};
-use serde_json::{Value, json};
 use tempfile::TempDir;
+use tokio::time::timeout;
 
 use crate::support::fake_etcd::FakeEtcd;
 use crate::support::fake_s3::FakeS3;
 use crate::support::http_server::Server;
-use crate::tiering::client::send;
 use crate::tiering::node::HANG_TIMEOUT;
-
-const NOT_FOUND: i64 = 5;
 
 /// `compat/run tiering` runs the same check on MinIO.
 #[test]
@@ -50,111 +49,70 @@ fn the_store_of_a_test_cluster_passes_the_check_of_stores() {
 /// With `ETCD_BIN`, as in `.ci/run`, this tests that program too.
 #[test]
 fn etcd_swaps_reads_watches_and_ends_leases() {
+    let settings = |url: String, prefix: &str| EtcdSettings {
+        endpoints: vec![url],
+        prefix: prefix.to_owned(),
+        login: None,
+        ca_file: None,
+        certificate_file: None,
+        lease: Duration::from_secs(600),
+    };
+    let clock = || Arc::new(SystemClock::default());
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let link = MemoryEtcd::default().link(Shutdown::default());
+    let in_memory = Etcd::in_memory(link, settings(String::new(), "/p"), clock()).unwrap();
+    runtime.block_on(check_etcd(&in_memory));
+
     let fake = FakeEtcd::start();
-    check_etcd(&Gateway(fake.url().trim_start_matches("http://").parse().unwrap()));
-    if let Ok(program) = std::env::var("ETCD_BIN") {
-        check_etcd(&RealEtcd::start(&program).gateway);
+    let real = std::env::var("ETCD_BIN").ok().map(|program| RealEtcd::start(&program));
+    for url in [fake.url()].into_iter().chain(real.as_ref().map(|real| real.url.clone())) {
+        let neighbor = Etcd::new(settings(url.clone(), "/p0"), clock()).unwrap();
+        runtime.block_on(swap(&neighbor, "a", None, Some("outside"), 0)).unwrap();
+        runtime.block_on(check_etcd(&Etcd::new(settings(url, "/p"), clock()).unwrap()));
     }
 }
 
-fn check_etcd(etcd: &Gateway) {
-    assert!(etcd.swap("/p/a", None, Some("1"), "0").is_ok());
-    assert_eq!(etcd.swap("/p/a", None, Some("2"), "0"), Err(Some("1".into())));
-    assert_eq!(etcd.swap("/p/a", Some("2"), Some("3"), "0"), Err(Some("1".into())));
-    assert_eq!(etcd.swap("/p/b", Some("1"), Some("3"), "0"), Err(None));
-    assert!(etcd.swap("/p/a", Some("1"), Some("2"), "0").is_ok());
-    assert!(etcd.swap("/p0", None, Some("outside"), "0").is_ok());
+async fn check_etcd(etcd: &Etcd) {
+    let value = |text: &str| Some(text.as_bytes().to_vec());
+    assert_eq!(swap(etcd, "a", None, Some("1"), 0).await, Ok(value("1")));
+    assert_eq!(swap(etcd, "a", None, Some("2"), 0).await, Ok(value("1")));
+    assert_eq!(swap(etcd, "a", Some("2"), Some("3"), 0).await, Ok(value("1")));
+    assert_eq!(swap(etcd, "b", Some("1"), Some("3"), 0).await, Ok(None));
+    assert_eq!(swap(etcd, "a", Some("1"), Some("2"), 0).await, Ok(value("2")));
+    assert_eq!(etcd.get("a").await.unwrap().value, value("2"));
 
-    let renew = || etcd.call("lease/keepalive", &json!({ "ID": "7" }))["result"]["TTL"].clone();
-    assert_eq!(renew(), Value::Null);
-    assert_eq!(etcd.call("kv/txn", &swap("/p/b", None, Some("held"), "7"))["code"], NOT_FOUND);
-    etcd.call("lease/grant", &json!({ "ID": "7", "TTL": "600" }));
-    assert!(renew().as_str().is_some_and(|seconds| seconds != "0"));
-    assert!(etcd.swap("/p/b", None, Some("held"), "7").is_ok());
-    let (values, revision) = etcd.read_prefix();
-    assert_eq!(values, ["2", "held"]);
+    assert!(matches!(swap(etcd, "b", None, Some("held"), 7).await, Err(EtcdError::Lease(_))));
+    assert_eq!([etcd.renew(7).await, etcd.renew(7).await], [Ok(false), Ok(true)]);
+    assert_eq!(swap(etcd, "b", None, Some("held"), 7).await, Ok(value("held")));
+    assert_eq!(etcd.get_each(["b", "c", "a"]).await, Ok([value("held"), None, value("2")]));
+    let (pairs, revision) = etcd.get_all().await.unwrap();
+    assert_eq!(pairs, [("a".into(), "2".into()), ("b".into(), "held".into())]);
 
-    etcd.call("lease/revoke", &json!({ "ID": "7" }));
-    assert_eq!(etcd.call("lease/revoke", &json!({ "ID": "7" }))["code"], NOT_FOUND);
-    let (values, later_revision) = etcd.read_prefix();
-    assert_eq!((values, later_revision > revision), (vec!["2".to_owned()], true));
-    etcd.wait_for_event(revision + 1);
-    assert!(etcd.swap("/p/a", Some("2"), None, "0").is_ok());
-    assert_eq!(etcd.read_prefix().0, [""; 0]);
+    // A watch that fails ends sooner than this.
+    let mut watch = pin!(etcd.watch(revision));
+    timeout(Duration::from_millis(300), &mut watch).await.unwrap_err();
+    etcd.revoke(7).await;
+    timeout(HANG_TIMEOUT, watch).await.unwrap();
+    timeout(HANG_TIMEOUT, etcd.watch(revision)).await.unwrap();
+    let found = etcd.get("b").await.unwrap();
+    assert_eq!((found.value, found.revision > revision), (None, true));
+    assert_eq!(etcd.renew(7).await, Ok(false));
+    assert_eq!(swap(etcd, "a", Some("2"), None, 0).await, Ok(None));
+    assert_eq!(etcd.get_all().await.unwrap().0, []);
 }
 
-/// The JSON gateway of an etcd.
-struct Gateway(SocketAddr);
-
-impl Gateway {
-    /// The error has the value that the key has instead of `old`.
-    fn swap(
-        &self,
-        key: &str,
-        old: Option<&str>,
-        new: Option<&str>,
-        lease: &str,
-    ) -> Result<(), Option<String>> {
-        let reply = self.call("kv/txn", &swap(key, old, new, lease));
-        let found = &reply["responses"][0]["response_range"]["kvs"][0];
-        if reply["succeeded"] == true {
-            Ok(())
-        } else {
-            Err(found.is_object().then(|| value_of(found)))
-        }
-    }
-
-    fn read_prefix(&self) -> (Vec<String>, i64) {
-        let reply = self.call("kv/range", &prefix());
-        let values = reply["kvs"].as_array().into_iter().flatten().map(value_of).collect();
-        (values, reply["header"]["revision"].as_str().unwrap().parse().unwrap())
-    }
-
-    fn wait_for_event(&self, revision: i64) {
-        let mut range = prefix();
-        range["start_revision"] = revision.to_string().into();
-        let mut messages = self.messages("watch", &json!({ "create_request": range }));
-        assert!(messages.any(|message| message["result"]["events"].is_array()));
-    }
-
-    fn call(&self, method: &str, request: &Value) -> Value {
-        self.messages(method, request).next().unwrap_or_default()
-    }
-
-    /// HTTP/1.0 keeps the response free of chunks.
-    fn messages(&self, method: &str, request: &Value) -> impl Iterator<Item = Value> + use<> {
-        let body = request.to_string();
-        let text =
-            format!("POST /v3/{method} HTTP/1.0\r\ncontent-length: {}\r\n\r\n{body}", body.len());
-        let mut response = BufReader::new(send(self.0, text.as_bytes()));
-        (&mut response).lines().map_while(Result::ok).find(String::is_empty);
-        serde_json::Deserializer::from_reader(response).into_iter().map_while(Result::ok)
-    }
-}
-
-fn swap(key: &str, old: Option<&str>, new: Option<&str>, lease: &str) -> Value {
-    let key = STANDARD.encode(key);
-    let compare = match old {
-        Some(old) => json!({ "key": key, "target": "VALUE", "value": STANDARD.encode(old) }),
-        None => json!({ "key": key, "target": "CREATE", "create_revision": "0" }),
-    };
-    let change = match new.map(|new| STANDARD.encode(new)) {
-        Some(value) => json!({ "request_put": { "key": key, "value": value, "lease": lease } }),
-        None => json!({ "request_delete_range": { "key": key } }),
-    };
-    json!({ "compare": [compare], "success": [change], "failure": [{ "request_range": { "key": key } }] })
-}
-
-fn prefix() -> Value {
-    json!({ "key": STANDARD.encode("/p/"), "range_end": STANDARD.encode("/p0") })
-}
-
-fn value_of(pair: &Value) -> String {
-    String::from_utf8(STANDARD.decode(pair["value"].as_str().unwrap()).unwrap()).unwrap()
+async fn swap(
+    etcd: &Etcd,
+    key: &str,
+    old: Option<&str>,
+    new: Option<&str>,
+    lease: i64,
+) -> Result<Option<Vec<u8>>, EtcdError> {
+    etcd.compare_and_swap(key, old.map(str::as_bytes), new.map(str::as_bytes), lease).await
 }
 
 struct RealEtcd {
-    gateway: Gateway,
+    url: String,
     process: Child,
     _data: TempDir,
 }
@@ -178,7 +136,7 @@ impl RealEtcd {
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
-        let mut etcd = Self { gateway: Gateway(client), process, _data: data };
+        let mut etcd = Self { url: format!("http://{client}"), process, _data: data };
         let log = BufReader::new(etcd.process.stdout.take().unwrap());
         let (ready, is_ready) = mpsc::channel();
         thread::spawn(move || {
