@@ -13,13 +13,16 @@ use super::records::RegisterBroker;
 
 pub const NO_LEADER: BrokerId = BrokerId::new(-1);
 
+/// The topic that stores the schema registry.
+pub const SCHEMAS_TOPIC: &str = "_schemas";
+
 /// The topics of the coordinators and of the gateway.
 const CONTROLLER_TOPICS: [&str; 5] = [
     "__consumer_offsets",
     "__transaction_state",
     "__share_group_state",
     "__gateway_transactions",
-    "_schemas",
+    SCHEMAS_TOPIC,
 ];
 
 /// True for a topic whose partitions the controller leads, whatever their replicas are.

@@ -38,6 +38,8 @@ use std::time::Duration;
 use highwater_env::Clock;
 use highwater_security::Principal;
 
+pub use highwater_metadata::leaders::SCHEMAS_TOPIC;
+
 pub use self::acls::{AclError, AclReader};
 pub use self::admin::topics::{GrowthError, TopicChanges, TopicGrowth};
 pub use self::cluster::{NoLeader, Node, PartitionView, Topology};

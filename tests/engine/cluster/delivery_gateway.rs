@@ -1,6 +1,6 @@
 //! The schema registry and the schedule routes, for partitions that the controller does not lead.
 
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 
 use highwater::log::builder::{BatchBuilder, BatchTemplate};
@@ -19,12 +19,20 @@ fn start() -> TestCluster {
 
 /// Calls the controller's gateway, and returns the body of a successful response.
 fn http(cluster: &TestCluster, method: &str, path: &str, body: &str) -> Value {
+    receive(send(cluster, method, path, body))
+}
+
+fn send(cluster: &TestCluster, method: &str, path: &str, body: &str) -> TcpStream {
     let address = cluster.running(cluster.controller()).gateway_address().unwrap();
     let mut socket = TcpStream::connect(address).unwrap();
     socket.set_read_timeout(Some(HANG_TIMEOUT)).unwrap();
     let headers = format!("Content-Type: application/json\r\nContent-Length: {}", body.len());
     let request = format!("{method} {path} HTTP/1.0\r\nHost: {address}\r\n{headers}\r\n\r\n{body}");
     socket.write_all(request.as_bytes()).unwrap();
+    socket
+}
+
+fn receive(mut socket: TcpStream) -> Value {
     let mut response = String::new();
     socket.read_to_string(&mut response).unwrap();
     assert_eq!(&response[9..12], "200", "{response}");
@@ -60,6 +68,24 @@ fn a_broker_that_is_not_the_controller_validates_schema_ids() {
     http(&cluster, "DELETE", "/subjects/t-value", "");
     http(&cluster, "DELETE", "/subjects/t-value?permanent=true", "");
     assert_eq!(produce(&cluster, &[id]), INVALID_RECORD);
+}
+
+#[test]
+fn a_deletion_waits_for_a_broker_that_cannot_be_told_until_it_is_fenced() {
+    let mut cluster = start();
+    register(&cluster, "t-value", "string");
+    http(&cluster, "DELETE", "/subjects/t-value", "");
+    cluster.kill(2);
+    let deletion = send(&cluster, "DELETE", "/subjects/t-value?permanent=true", "");
+    cluster.wait_until("the registry has applied it", || {
+        http(&cluster, "GET", "/subjects?deleted=true", "") == json!([])
+    });
+    register(&cluster, "other", "long");
+    deletion.set_nonblocking(true).unwrap();
+    assert_eq!(deletion.peek(&mut [0]).unwrap_err().kind(), ErrorKind::WouldBlock);
+    deletion.set_nonblocking(false).unwrap();
+    cluster.etcd.expire_lease_of(2);
+    assert_eq!(receive(deletion), json!([1]));
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! The schema ids that the controller has confirmed, on the other brokers of a cluster.
 //!
-//! Only registered ids are cached, so a new schema is accepted at once. A deletion empties the
-//! caches before it is acknowledged. In case that request is lost, a cache in use is also refreshed
-//! in the background. Its entries outlast a failover of the controller.
+//! Only registered ids are cached, so a new schema is accepted at once. A deletion is acknowledged
+//! when each cache has been emptied or has expired. A cache in use is refreshed in the background,
+//! and its entries outlast a failover of the controller.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,6 +11,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use highwater_env::{self as env, BytePermit, Clock, Pool};
 use highwater_metadata::Image;
+use highwater_metadata::leaders::SCHEMAS_TOPIC;
 use highwater_types::BrokerId;
 use highwater_types::wire::wire_structs;
 use parking_lot::Mutex;
@@ -22,10 +23,9 @@ use crate::peers::{PeerRequest, Routes};
 use crate::router::Router;
 use crate::step::Step;
 
-/// Deleting it empties the registry.
-const SCHEMAS_TOPIC: &str = "_schemas";
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
-/// The longest that a deleted schema is accepted by a broker that is cut off from the controller.
+const RETRY_BACKOFF: Duration = Duration::from_millis(250);
+/// The longest that a deletion waits for a broker that is cut off from the controller.
 const AGE_MAX: Duration = Duration::from_secs(60);
 /// Further ids are looked up for each request, until entries have expired.
 const ENTRIES_MAX: usize = 10_000;
@@ -66,11 +66,17 @@ pub(crate) fn add_schema_routes(routes: &mut Routes) {
     });
 }
 
-/// Returns once every broker that can be reached has emptied its cache.
+/// Returns once no broker can accept an id that it has cached before.
 pub(crate) async fn forget_schemas(broker: &Broker) {
-    let image = broker.metadata.image();
-    let live = image.brokers.values().filter(|registered| !registered.fenced);
-    join_all(live.map(|live| broker.router.call(live.broker_id, ForgetSchemas {}))).await;
+    let Some(cache) = &broker.data_plane.schema_cache else { return };
+    let is_live = |id| broker.metadata.image().broker(id).is_some_and(|found| !found.fenced);
+    let empty_cache_of = |id| async move {
+        while is_live(id) && broker.router.call(id, ForgetSchemas {}).await.is_err() {
+            cache.clock.sleep(RETRY_BACKOFF).await;
+        }
+    };
+    let brokers = Vec::from_iter(broker.metadata.image().brokers.keys().copied());
+    let _ = cache.clock.timeout(AGE_MAX, join_all(brokers.into_iter().map(empty_cache_of))).await;
 }
 
 fn look_up_schemas(broker: &Arc<Broker>, _: BrokerId, request: LookUpSchemas) -> Step<Vec<i8>> {

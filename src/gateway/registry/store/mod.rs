@@ -23,7 +23,7 @@ mod writer;
 use std::sync::{Arc, Weak};
 
 use highwater_broker::off_thread;
-use highwater_broker::session::{SchemaIds, Session};
+use highwater_broker::session::{SCHEMAS_TOPIC, SchemaIds, Session};
 use highwater_env::{self as env, Pool, Shutdown};
 use highwater_gateway_service::http::Context;
 use highwater_observe::warn;
@@ -35,7 +35,7 @@ pub(super) use self::cache::ParsedSchema;
 use self::reader::{Progress, Reader};
 use self::state::State;
 
-pub(super) const TOPIC: &str = "_schemas";
+pub(super) const TOPIC: &str = SCHEMAS_TOPIC;
 
 /// The most requests that parse or compare schemas at the same time.
 const WORKERS_MAX: usize = 2;

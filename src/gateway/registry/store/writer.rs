@@ -61,10 +61,10 @@ impl Registry {
         let this = Arc::clone(self);
         let caller = caller.clone();
         let appended = env::spawn(async move {
-            let _turn = turn;
             this.append(records).await?;
             changes.iter().for_each(|change| change.log(&caller));
             this.settle().await?;
+            drop(turn);
             if has_deletion {
                 this.session.forget_schema_ids().await;
             }
