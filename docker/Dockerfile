@@ -28,7 +28,8 @@ FROM ${BINARY:-compiled} AS binary
 
 FROM ${BASE_IMAGE} AS layout
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates
-COPY docker/layout.sh docker/scripts LICENSE NOTICE /source/
+# Only a release has THIRD-PARTY-LICENSES.
+COPY docker/layout.sh docker/scripts *LICENSE* NOTICE /source/
 COPY --from=binary /highwater /source/highwater
 RUN bash /source/layout.sh minimal /minimal && bash /source/layout.sh compatible /compatible
 

@@ -22,7 +22,7 @@ script() { # NAME PATH...
 
 common() {
   install -D "$source/highwater" "$root$binary"
-  install -D -m 644 -t "$root/usr/share/doc/highwater" "$source"/{LICENSE,NOTICE}
+  install -D -m 644 -t "$root/usr/share/doc/highwater" "$source"/{*LICENSE*,NOTICE}
   link $binary /usr/local/bin/highwater-{entrypoint,health} /usr/bin/{cub,ub}
   for tool in "${tools[@]}"; do
     link $binary "/usr/bin/$tool"{,.sh} {/opt/kafka,/opt/bitnami/kafka}"/bin/$tool.sh"

@@ -90,6 +90,10 @@ COMMANDS = {
         python=partial(python_environment, "opentelemetry-proto", OTLP_PACKAGES),
         has_help=False,
     ),
+    "packages": Command(
+        "compat/suites/packages.py",
+        "installs the files of a release, and passes a record through each",
+    ),
     "ping-pong": Command(
         "compat/suites/ping_pong.py",
         "Apache Kafka and Highwater take turns on one data directory",

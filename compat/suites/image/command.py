@@ -55,11 +55,15 @@ PROGRAMS = {
 }
 
 
-def prepare(names: list[str]) -> None:
-    """Does everything that needs the network."""
+def install_programs() -> None:
     for program, package in PROGRAMS.items():
         if problem := need_program(program, package):
             sys.exit(problem)
+
+
+def prepare(names: list[str]) -> None:
+    """Does everything that needs the network."""
+    install_programs()
     if not os.environ.get("HIGHWATER_BIN"):
         os.environ["HIGHWATER_BIN"] = str(podman.build_binary("dist"))
     podman.build_base()

@@ -1,0 +1,54 @@
+# Builds and checks the packages of a tag, and attaches them to a draft release.
+name: Release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+jobs:
+  build:
+    strategy:
+      matrix:
+        include:
+          - runner: ubuntu-24.04
+            target: x86_64-unknown-linux-gnu
+            checks: archives wheels deb images crates
+          - runner: ubuntu-24.04-arm
+            target: aarch64-unknown-linux-gnu
+            options: --without crates
+            checks: archives wheels deb images
+          - runner: macos-15
+            target: aarch64-apple-darwin
+            options: --without crates
+            checks: archives wheels
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup default 1.95
+      - name: The tag names the version
+        run: cargo tree --locked --package highwater --depth 0 | grep -F "highwater $GITHUB_REF_NAME "
+      - run: packaging/build-release --target ${{ matrix.target }} ${{ matrix.options }}
+      - run: sudo --preserve-env env "PATH=$PATH" compat/run packages target/packages --only ${{ matrix.checks }}
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.target }}
+          path: target/packages
+
+  draft:
+    needs: build
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          path: built
+      - run: sort --key=2 built/*/SHA256SUMS > SHA256SUMS && rm built/*/SHA256SUMS
+      - run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --generate-notes SHA256SUMS built/*/*
+        env:
+          GH_REPO: ${{ github.repository }}
+          GH_TOKEN: ${{ github.token }}
