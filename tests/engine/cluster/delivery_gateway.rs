@@ -1,7 +1,7 @@
 //! The schema registry and the schedule routes, for partitions that the controller does not lead.
 
 use std::io::{ErrorKind, Read, Write};
-use std::net::TcpStream;
+use std::net::{TcpListener, TcpStream};
 
 use highwater::log::builder::{BatchBuilder, BatchTemplate};
 use highwater::types::Timestamp;
@@ -72,10 +72,17 @@ fn a_broker_that_is_not_the_controller_validates_schema_ids() {
 
 #[test]
 fn a_deletion_waits_for_a_broker_that_cannot_be_told_until_it_is_fenced() {
-    let mut cluster = start();
+    let cluster = start();
     register(&cluster, "t-value", "string");
     http(&cluster, "DELETE", "/subjects/t-value", "");
-    cluster.kill(2);
+    // A port that refuses connections would get the broker fenced at once.
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut member: Value = serde_json::from_str(&cluster.etcd.get("live/2").unwrap()).unwrap();
+    let (_, identity) = member["peer"].as_str().unwrap().split_once(' ').unwrap();
+    member["peer"] = format!("{} {identity}", silent.local_addr().unwrap()).into();
+    cluster.etcd.put("live/2", &member.to_string());
+    // The other brokers have given up their links to the real port.
+    let _connections = [silent.accept().unwrap(), silent.accept().unwrap()];
     let deletion = send(&cluster, "DELETE", "/subjects/t-value?permanent=true", "");
     cluster.wait_until("the registry has applied it", || {
         http(&cluster, "GET", "/subjects?deleted=true", "") == json!([])
@@ -84,7 +91,7 @@ fn a_deletion_waits_for_a_broker_that_cannot_be_told_until_it_is_fenced() {
     deletion.set_nonblocking(true).unwrap();
     assert_eq!(deletion.peek(&mut [0]).unwrap_err().kind(), ErrorKind::WouldBlock);
     deletion.set_nonblocking(false).unwrap();
-    cluster.etcd.expire_lease_of(2);
+    cluster.etcd.delete("live/2");
     assert_eq!(receive(deletion), json!([1]));
 }
 
