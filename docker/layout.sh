@@ -7,7 +7,7 @@ binary=/usr/local/bin/highwater
 user=10001
 tools=(kafka-topics kafka-console-producer kafka-console-consumer kafka-consumer-groups
   kafka-configs kafka-broker-api-versions kafka-storage kafka-server-start kafka-acls
-  kafka-cluster kafka-get-offsets kafka-metadata-quorum)
+  kafka-cluster kafka-get-offsets kafka-metadata-quorum kafka-producer-perf-test)
 
 link() { # TARGET PATH...
   for path in "${@:2}"; do

@@ -119,9 +119,31 @@ fn probes_succeed_only_while_the_broker_runs() {
     assert_eq!(failure(&mut image.command("highwater-health")), (Some(0), String::new()));
     assert_eq!(ready("1").0, Some(0));
     assert!(ready("3").1.contains("expected 3 brokers but found 1"));
+    for words in ["zk-ready zk:2181 0", "kafka-ready -z zk:2181 1 0"] {
+        assert_eq!(failure(image.command("cub").args(words.split(' '))).0, Some(0), "{words}");
+    }
     drop(container);
     assert_eq!(failure(&mut image.command("highwater-health")).0, Some(1));
     assert_eq!(ready("1").0, Some(1));
+}
+
+#[test]
+fn a_daemon_outlives_its_start_script_and_logs_to_a_file() {
+    let image = Image::new();
+    fs::write(image.path("server.properties"), "").unwrap();
+    let address = crate::harness::free_address();
+    let listeners = format!("listeners=PLAINTEXT://{address}");
+    let mut start = image.command("kafka-server-start");
+    start.args(["-daemon", "server.properties", "--override", &listeners]);
+    let output = start.env("LOG_DIR", "logs").env("KAFKA_JMX_PORT", "1").output().unwrap();
+    let printed = String::from_utf8(output.stdout).unwrap();
+    let id = printed.split([' ', ';']).nth(2).unwrap().parse().unwrap();
+    let ready = failure(image.command("cub").args(["kafka-ready", "-b", &address, "1", "60"]));
+    // SAFETY: the call takes no pointer.
+    unsafe { libc::kill(id, libc::SIGKILL) };
+    assert_eq!(ready.0, Some(0), "{ready:?}");
+    let log = fs::read_to_string(image.path("logs/kafkaServer.out")).unwrap();
+    assert!(log.contains("KAFKA_JMX_PORT has no effect"), "{log}");
 }
 
 #[test]

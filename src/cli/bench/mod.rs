@@ -9,6 +9,7 @@ use std::io::Write;
 
 use clap::Subcommand;
 
+pub(crate) use self::produce::{Workload, run_workload};
 use crate::{CommandError, connect};
 
 /// Kafka's tools call this many bytes an MB.

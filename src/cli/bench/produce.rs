@@ -7,10 +7,10 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use clap::{Args, value_parser};
+use clap::{Args, Parser, value_parser};
 use futures_util::future::try_join_all;
 use highwater_env::{Clock, Random, SeededRandom, SystemClock};
-use highwater_kafka_client::Producer;
+use highwater_kafka_client::{Cluster, Producer};
 use highwater_types::PartitionIndex;
 
 use super::latencies::Latencies;
@@ -30,6 +30,14 @@ const RECORD_OVERHEAD: u32 = 12;
 
 #[derive(Debug, Args)]
 pub(crate) struct ProduceArguments {
+    #[command(flatten)]
+    workload: Workload,
+    #[command(flatten)]
+    address: ConnectionArguments,
+}
+
+#[derive(Debug, Parser)]
+pub(crate) struct Workload {
     /// Topic to write to; created if the broker creates topics automatically
     topic: String,
     /// Number of records
@@ -77,12 +85,10 @@ pub(crate) struct ProduceArguments {
     producers: u16,
     /// Compression codec
     #[arg(long, short, value_enum, default_value_t = CodecName::None)]
-    codec: CodecName,
+    pub(crate) codec: CodecName,
     /// Acknowledgement to wait for
     #[arg(long, short, value_enum, default_value_t = AcksName::All)]
-    acks: AcksName,
-    #[command(flatten)]
-    address: ConnectionArguments,
+    pub(crate) acks: AcksName,
 }
 
 fn throughput(text: &str) -> Result<i64, &'static str> {
@@ -91,7 +97,7 @@ fn throughput(text: &str) -> Result<i64, &'static str> {
 
 /// The state that the producers share.
 struct Run<'a> {
-    arguments: &'a ProduceArguments,
+    arguments: &'a Workload,
     partitions: Vec<PartitionIndex>,
     payload: Vec<u8>,
     /// Started with the run.
@@ -112,8 +118,15 @@ pub(super) async fn run(
     arguments: &ProduceArguments,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
+    run_workload(arguments.address.cluster().await?, &arguments.workload, out).await
+}
+
+pub(crate) async fn run_workload(
+    mut cluster: Cluster,
+    arguments: &Workload,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
     let topic = &arguments.topic;
-    let mut cluster = arguments.address.cluster().await?;
     let partitions =
         select_partitions(&describe_or_create(&mut cluster, topic).await?, topic, &[])?;
     let producers = (0..arguments.producers)
@@ -167,7 +180,7 @@ impl Run<'_> {
 
     /// Waits until records are due and takes up to a batch of them; `None` when all are taken.
     async fn take_records(&self) -> Option<Range<u64>> {
-        let ProduceArguments { records, record_size, batch_size, throughput, .. } = *self.arguments;
+        let Workload { records, record_size, batch_size, throughput, .. } = *self.arguments;
         let batch_records = u64::from(batch_size / (record_size + RECORD_OVERHEAD)).max(1);
         loop {
             let first = Some(self.next_record.get()).filter(|first| *first < records)?;

@@ -4,7 +4,7 @@
 //! next to a broker and on arbitrary input. Corruption is reported with its position, and the dump
 //! continues after it.
 
-mod decode;
+pub(crate) mod decode;
 mod entry;
 mod indexes;
 mod output;

@@ -5,19 +5,16 @@ use std::io::Write;
 
 use highwater_kafka_client::{Client, Topics};
 
-use super::client_config::ClientConfig;
+use super::client_config::{BOOTSTRAP_SERVER, COMMAND_CONFIG, ClientConfig};
 use super::failure::Failure;
-use super::flags::{Flag, Flags, flag};
+use super::flags::{Flag, Flags};
 use super::{Tool, block_on};
 use crate::output::table::printable;
 
 pub(super) const TOOL: Tool =
     Tool::new("kafka-broker-api-versions", "Print the API versions of each broker.", FLAGS, run);
 
-const FLAGS: &[Flag] = &[
-    flag("bootstrap-server", "<host:port,...>", "The brokers to connect to."),
-    flag("command-config", "<file>", "Client properties."),
-];
+const FLAGS: &[Flag] = &[BOOTSTRAP_SERVER, COMMAND_CONFIG];
 
 fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
     let config = ClientConfig::for_admin(flags)?;

@@ -7,14 +7,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_config::resolve_client_placeholders;
-use highwater_env::{self as env, Clock, SystemClock};
+use highwater_env::{self as env, Clock, Env, SystemClock};
 use highwater_kafka_client::{Backoff, ClientError, Cluster, ClusterOptions, REQUEST_TIMEOUT};
 use highwater_security::{ClientProperties, ClientSecurity};
 
 use super::failure::{Exception, Failure, warn};
-use super::flags::Flags;
+use super::flags::{Flag, Flags, flag};
 use crate::connect::{read_properties, unused_keys};
 use crate::output::table::printable;
+use crate::serve::container::broker_instead_of_zookeeper;
+
+pub(super) const BOOTSTRAP_SERVER: Flag =
+    flag("bootstrap-server", "<host:port,...>", "The brokers to connect to.");
+pub(super) const COMMAND_CONFIG: Flag = flag("command-config", "<file>", "Client properties.");
+pub(super) const ZOOKEEPER: Flag =
+    flag("zookeeper", "<host:port>", "Connect to the broker of this container instead.");
 
 /// Kafka's default for `default.api.timeout.ms` and `max.block.ms`.
 const WAIT_DEFAULT: Duration = Duration::from_secs(60);
@@ -48,6 +55,11 @@ impl Properties {
 
     pub(super) fn take(&mut self, key: &str) -> Option<String> {
         self.0.remove(key)
+    }
+
+    /// Leaves any other value to [`Self::finish`].
+    pub(super) fn take_if_equal(&mut self, key: &str, expected: &str) -> bool {
+        self.0.get(key).is_some_and(|value| value.trim() == expected) && self.take(key).is_some()
     }
 
     pub(super) fn take_parsed<T: FromStr>(&mut self, key: &str) -> Result<Option<T>, Failure> {
@@ -130,9 +142,21 @@ impl ClientConfig {
         properties: &mut Properties,
         client_id: &str,
     ) -> Result<Self, Failure> {
+        if names_zookeeper(flags) && !flags.has("bootstrap-server") {
+            let broker = broker_instead_of_zookeeper(&Env::system())?;
+            warn(&format!("ZooKeeper is not contacted; using the broker at {broker}"));
+            return Self::take_for(&broker, properties, client_id);
+        }
+        Self::take_for(flags.required("bootstrap-server")?, properties, client_id)
+    }
+
+    pub(super) fn take_for(
+        bootstrap: &str,
+        properties: &mut Properties,
+        client_id: &str,
+    ) -> Result<Self, Failure> {
         let security = Arc::new(properties.take_security()?);
         properties.take("bootstrap.servers");
-        let bootstrap = flags.required("bootstrap-server")?;
         check_addresses(bootstrap)?;
         let options = ClusterOptions {
             bootstrap: bootstrap.to_owned(),
@@ -180,6 +204,11 @@ impl ClientConfig {
             }
         }
     }
+}
+
+/// True for a command line of Kafka 2, whose tools wrote to ZooKeeper.
+pub(super) fn names_zookeeper(flags: &Flags) -> bool {
+    flags.has("zookeeper") || flags.has("authorizer-properties")
 }
 
 /// An address without a port would otherwise be retried until the timeout.

@@ -92,6 +92,10 @@ impl Flags {
         self.given.iter().any(|given| given.name == name)
     }
 
+    pub(super) fn has_spelling(&self, spelling: &str) -> bool {
+        self.given.iter().any(|given| given.spelling == spelling)
+    }
+
     /// Those of `names` that were given.
     pub(super) fn among<'n>(&self, names: &[&'n str]) -> Vec<&'n str> {
         names.iter().copied().filter(|name| self.has(name)).collect()
@@ -161,7 +165,7 @@ impl Flags {
         out: &mut dyn Write,
     ) -> io::Result<()> {
         for (old, new) in renamed {
-            if self.given.iter().any(|given| given.spelling == *old) {
+            if self.has_spelling(old) {
                 writeln!(
                     out,
                     "{lead} --{old} is deprecated and will be removed in a future version. Use --{new} instead."

@@ -9,7 +9,7 @@ use highwater_log::Isolation;
 use highwater_types::{Offset, PartitionIndex, Timestamp};
 use regex::Regex;
 
-use super::client_config::ClientConfig;
+use super::client_config::{COMMAND_CONFIG, ClientConfig};
 use super::failure::{Exception, Failure, to_stderr};
 use super::flags::{Flag, Flags, flag};
 use super::{Tool, block_on, topic_pattern};
@@ -21,7 +21,7 @@ pub(super) const TOOL: Tool = Tool {
 
 const FLAGS: &[Flag] = &[
     flag("bootstrap-server|broker-list", "<host:port,...>", "The brokers to connect to."),
-    flag("command-config", "<file>", "Client properties."),
+    COMMAND_CONFIG,
     flag("topic", "<pattern>", "The topics; all by default."),
     flag("partitions", "<index,...>", "The partitions; all by default."),
     flag("topic-partitions", "<pattern:range,...>", "Topics with partitions, such as a:0,b:2-5."),

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use highwater_kafka_client::{Quorum, QuorumReplica, Route, Topics};
 
-use super::client_config::ClientConfig;
+use super::client_config::{BOOTSTRAP_SERVER, COMMAND_CONFIG, ClientConfig};
 use super::failure::Failure;
 use super::flags::{Flag, Flags, flag, unsupported};
 use super::{Tool, block_on};
@@ -16,8 +16,8 @@ pub(super) const TOOL: Tool =
     Tool { takes_operands: true, ..Tool::new("kafka-metadata-quorum", USAGE, FLAGS, run) };
 
 const FLAGS: &[Flag] = &[
-    flag("bootstrap-server", "<host:port,...>", "The brokers to connect to."),
-    flag("command-config", "<file>", "Client properties."),
+    BOOTSTRAP_SERVER,
+    COMMAND_CONFIG,
     flag("status", "", "Print a summary."),
     flag("replication", "", "Print the state of each replica."),
     unsupported("bootstrap-controller|human-readable"),

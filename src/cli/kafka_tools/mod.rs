@@ -16,6 +16,7 @@ mod failure;
 mod flags;
 mod get_offsets;
 mod metadata_quorum;
+mod producer_perf_test;
 mod storage;
 mod topics;
 
@@ -39,6 +40,7 @@ const TOOLS: &[Tool] = &[
     consumer_groups::TOOL,
     get_offsets::TOOL,
     metadata_quorum::TOOL,
+    producer_perf_test::TOOL,
     storage::TOOL,
     topics::TOOL,
 ];

@@ -13,7 +13,7 @@ use highwater_security::sasl::scram::{ScramUser, parse_user};
 use highwater_storage::{FoundDirectory, MetaProperties};
 
 use super::Tool;
-use super::failure::{Exception, Failure};
+use super::failure::{Exception, Failure, warn};
 use super::flags::{Flag, Flags, flag, unsupported};
 use crate::broker_arguments::BrokerArguments;
 use crate::serve::container;
@@ -29,7 +29,8 @@ const FLAGS: &[Flag] = &[
     flag("ignore-formatted|g", "", "Skip directories that are already formatted."),
     flag("standalone|s", "", "Format for a quorum of this node alone, as is always done."),
     flag("add-scram|S", "<user>", "Create a user: SCRAM-SHA-256=[name=alice,password=secret]."),
-    unsupported("release-version|r|feature|f"),
+    flag("release-version|r", "<release>", "Has no effect; the broker chooses its levels."),
+    flag("feature|f", "<name=level>", "Likewise."),
     unsupported("no-initial-controllers|N|initial-controllers|I"),
 ];
 
@@ -90,6 +91,9 @@ fn format(env: &Env, flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> 
     let users = flags.values("add-scram").into_iter().map(|spec| parse_user(spec, &*env.random));
     let users: Result<Vec<_>, _> = users.collect();
     let users = users.map_err(|error| Failure::Message(format!("Invalid --add-scram: {error}")))?;
+    for name in flags.among(&["release-version", "feature"]) {
+        warn(&format!("--{name} has no effect; the broker chooses its feature levels"));
+    }
     // Every directory is checked before the first is written.
     let mut empty = Vec::new();
     for path in directories(&settings) {

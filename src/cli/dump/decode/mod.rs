@@ -27,7 +27,7 @@ use self::schema::{RecordType, Secrets};
 
 /// How to decode the records of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(super) enum Decoding {
+pub(crate) enum Decoding {
     /// Choose by the name of the partition directory
     Auto,
     /// Do not decode keys and values
@@ -59,7 +59,7 @@ impl Decoding {
 }
 
 /// A decoded record. The key or value is `None` if it could not be decoded.
-pub(super) struct Decoded {
+pub(crate) struct Decoded {
     pub key: Option<Value>,
     pub value: Option<Value>,
     /// The decoding error, if any.
@@ -67,7 +67,7 @@ pub(super) struct Decoded {
 }
 
 /// Decodes a record; `None` if `decoding` leaves keys and values as they are.
-pub(super) fn record(
+pub(crate) fn record(
     decoding: Decoding,
     key: Option<&[u8]>,
     value: Option<&[u8]>,

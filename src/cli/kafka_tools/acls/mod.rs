@@ -10,7 +10,7 @@ use highwater_kafka_client::{Cluster, Route};
 use highwater_security::acl::{Acl, AclFields};
 
 use self::selection::{Entry, Pattern, Selection};
-use super::client_config::ClientConfig;
+use super::client_config::{BOOTSTRAP_SERVER, COMMAND_CONFIG, ClientConfig};
 use super::failure::{Exception, Failure};
 use super::flags::{Flag, Flags, flag, unsupported};
 use super::{Tool, block_on};
@@ -19,8 +19,8 @@ pub(super) const TOOL: Tool =
     Tool { report, ..Tool::new("kafka-acls", "List, add and remove ACLs.", FLAGS, run) };
 
 const FLAGS: &[Flag] = &[
-    flag("bootstrap-server", "<host:port,...>", "The brokers to connect to."),
-    flag("command-config", "<file>", "Client properties."),
+    BOOTSTRAP_SERVER,
+    COMMAND_CONFIG,
     flag("list", "", "List the ACLs of the resources, or all."),
     flag("add", "", "Add ACLs."),
     flag("remove", "", "Remove ACLs; without a principal, all those of the resources."),
@@ -41,7 +41,9 @@ const FLAGS: &[Flag] = &[
     flag("producer", "", "The operations of a producer on its topics and transactional ids."),
     flag("idempotent", "", "With --producer, also IdempotentWrite on the cluster."),
     flag("consumer", "", "The operations of a consumer on its topics and groups."),
-    unsupported("bootstrap-controller|authorizer|authorizer-properties|zk-tls-config-file"),
+    flag("authorizer-properties", "<name=value>", "Connect to the broker of this container."),
+    flag("authorizer", "<class>", "Has no effect."),
+    unsupported("bootstrap-controller|zk-tls-config-file"),
 ];
 
 /// The code that matches every value of a field in a filter.

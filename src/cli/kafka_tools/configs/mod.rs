@@ -15,7 +15,7 @@ use highwater_kafka_client::{
 
 use self::entity::{Entity, Kind};
 use self::quotas::Selection;
-use super::client_config::{ClientConfig, Properties};
+use super::client_config::{BOOTSTRAP_SERVER, COMMAND_CONFIG, ClientConfig, Properties, ZOOKEEPER};
 use super::failure::{Exception, Failure, to_stderr};
 use super::flags::{Flag, Flags, flag, unsupported};
 use super::{Tool, block_on};
@@ -27,8 +27,9 @@ pub(super) const TOOL: Tool = Tool {
 };
 
 const FLAGS: &[Flag] = &[
-    flag("bootstrap-server", "<host:port,...>", "The brokers to connect to."),
-    flag("command-config", "<file>", "Client properties."),
+    BOOTSTRAP_SERVER,
+    COMMAND_CONFIG,
+    ZOOKEEPER,
     flag("describe", "", "List the dynamic configs of the entity."),
     flag("all", "", "With --describe, list static and default configs too."),
     flag("alter", "", "Change the configs of the entity."),

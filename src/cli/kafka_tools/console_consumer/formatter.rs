@@ -1,15 +1,13 @@
 //! Prints records as Kafka's `DefaultMessageFormatter` does.
 
-use std::io::{self, Write};
+use std::io::Write;
 
 use highwater_types::PartitionIndex;
 
+use super::deserializer::Deserializer;
 use crate::kafka_tools::client_config::Properties;
 use crate::kafka_tools::failure::Failure;
 use crate::record::Record;
-
-/// The only deserializer that prints text as it is stored.
-const STRING_DESERIALIZER: &str = "org.apache.kafka.common.serialization.StringDeserializer";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Field {
@@ -38,6 +36,9 @@ const FIELDS: [(&str, Field); 8] = [
 #[derive(Debug)]
 pub(super) struct Formatter {
     fields: Vec<Field>,
+    key: Deserializer,
+    value: Deserializer,
+    headers: Deserializer,
     field_separator: String,
     line_separator: String,
     headers_separator: String,
@@ -48,17 +49,19 @@ pub(super) struct Formatter {
 
 impl Formatter {
     pub(super) fn new(mut properties: Properties) -> Result<Self, Failure> {
-        for key in ["key.deserializer", "value.deserializer", "headers.deserializer"] {
-            if let Some(class) = properties.take(key).filter(|class| class != STRING_DESERIALIZER) {
-                return Err(Failure::unsupported(&format!("{key}={class}")));
-            }
-        }
+        let mut deserializer = |key| Deserializer::named(key, properties.take(key).as_deref());
+        let key = deserializer("key.deserializer")?;
+        let value = deserializer("value.deserializer")?;
+        let headers = deserializer("headers.deserializer")?;
         let mut fields = FIELDS.to_vec();
         fields.retain(|(key, field)| properties.take_bool(key).unwrap_or(*field == Field::Value));
         let mut text =
             |key, default: &str| properties.take(key).unwrap_or_else(|| default.to_owned());
         let formatter = Self {
             fields: fields.into_iter().map(|(_, field)| field).collect(),
+            key,
+            value,
+            headers,
             field_separator: text("key.separator", "\t"),
             line_separator: text("line.separator", "\n"),
             headers_separator: text("headers.separator", ","),
@@ -78,7 +81,7 @@ impl Formatter {
         partition: PartitionIndex,
         record: &Record,
         out: &mut dyn Write,
-    ) -> io::Result<()> {
+    ) -> Result<(), Failure> {
         for (index, field) in self.fields.iter().enumerate() {
             match field {
                 Field::Timestamp => {
@@ -90,8 +93,8 @@ impl Formatter {
                 Field::Delivery => write!(out, "Delivery:NOT_PRESENT")?,
                 Field::Epoch => write!(out, "Epoch:NOT_PRESENT")?,
                 Field::Headers => self.write_headers(record, out)?,
-                Field::Key => self.write_bytes(record.key.as_deref(), out)?,
-                Field::Value => self.write_bytes(record.value.as_deref(), out)?,
+                Field::Key => self.write_bytes(self.key, record.key.as_deref(), out)?,
+                Field::Value => self.write_bytes(self.value, record.value.as_deref(), out)?,
             }
             let is_last = index + 1 == self.fields.len();
             out.write_all(
@@ -101,18 +104,24 @@ impl Formatter {
         Ok(())
     }
 
-    fn write_headers(&self, record: &Record, out: &mut dyn Write) -> io::Result<()> {
+    fn write_headers(&self, record: &Record, out: &mut dyn Write) -> Result<(), Failure> {
         if record.headers.is_empty() {
-            return write!(out, "NO_HEADERS");
+            return Ok(write!(out, "NO_HEADERS")?);
         }
         for (index, (name, value)) in record.headers.iter().enumerate() {
             write!(out, "{}{name}:", if index == 0 { "" } else { &self.headers_separator })?;
-            self.write_bytes(value.as_deref(), out)?;
+            self.write_bytes(self.headers, value.as_deref(), out)?;
         }
         Ok(())
     }
 
-    fn write_bytes(&self, bytes: Option<&[u8]>, out: &mut dyn Write) -> io::Result<()> {
-        out.write_all(bytes.unwrap_or(self.null_literal.as_bytes()))
+    fn write_bytes(
+        &self,
+        deserializer: Deserializer,
+        bytes: Option<&[u8]>,
+        out: &mut dyn Write,
+    ) -> Result<(), Failure> {
+        let text = bytes.map(|bytes| deserializer.text(bytes)).transpose()?;
+        Ok(out.write_all(text.as_deref().unwrap_or(self.null_literal.as_bytes()))?)
     }
 }

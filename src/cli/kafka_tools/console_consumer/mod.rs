@@ -1,6 +1,8 @@
 //! `kafka-console-consumer`: prints records with the consumer of `highwater consume`.
 
+mod deserializer;
 mod formatter;
+mod offsets_formatter;
 mod options;
 
 use std::collections::HashMap;
@@ -9,20 +11,22 @@ use std::io::Write;
 use highwater_env::{Clock, SystemClock};
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{Cluster, ConfigResource, GroupType};
+use highwater_types::PartitionIndex;
 
 use self::formatter::Formatter;
 use self::options::{Options, Selection};
-use super::client_config::Properties;
+use super::client_config::{BOOTSTRAP_SERVER, Properties};
 use super::failure::{Exception, Failure, log, to_stderr};
 use super::flags::{Flag, Flags, flag, unsupported};
 use super::{Tool, block_on};
 use crate::consume::consumer::{Consumer, ConsumerOptions, OnSignal, Source, offset_ranges};
+use crate::record::Record;
 
 pub(super) const TOOL: Tool =
     Tool::new("kafka-console-consumer", "Print the records of topics.", FLAGS, run);
 
 const FLAGS: &[Flag] = &[
-    flag("bootstrap-server", "<host:port,...>", "The brokers to connect to."),
+    BOOTSTRAP_SERVER,
     flag("topic", "<topic>", "The topic to consume."),
     flag("include|whitelist", "<regex>", "The topics to consume."),
     flag("group", "<group>", "The group to join and commit offsets for."),
@@ -40,10 +44,11 @@ const FLAGS: &[Flag] = &[
         "<name=value>",
         "A property of the output format, such as print.key=true.",
     ),
-    flag("formatter", "<class>", "Only DefaultMessageFormatter."),
-    flag("key-deserializer", "<class>", "Only StringDeserializer."),
-    flag("value-deserializer", "<class>", "Only StringDeserializer."),
-    unsupported("skip-message-on-error|enable-systest-events"),
+    flag("formatter", "<class>", "DefaultMessageFormatter or OffsetsMessageFormatter."),
+    flag("key-deserializer", "<class>", "One of Kafka's, for text or numbers."),
+    flag("value-deserializer", "<class>", "One of Kafka's, for text or numbers."),
+    flag("skip-message-on-error", "", "Continue after a record that cannot be printed."),
+    unsupported("enable-systest-events"),
 ];
 
 const RENAMED: [(&str, &str); 3] = [
@@ -56,7 +61,7 @@ const LOGGER: &str = "org.apache.kafka.tools.consumer.ConsoleConsumer";
 
 fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
     let options = Options::parse(flags)?;
-    let formatter = formatter(flags)?;
+    let format = format(flags)?;
     flags.write_deprecations("Option", &RENAMED, out)?;
     if matches!(&options.selection, Selection::Group(group) if group.protocol == GroupType::Classic)
     {
@@ -66,8 +71,13 @@ fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
              https://kafka.apache.org/documentation/#consumer_rebalance_protocol",
         );
     }
-    let mut printer =
-        Printer { options: &options, formatter, timestamp_types: HashMap::new(), count: 0 };
+    let mut printer = Printer {
+        options: &options,
+        format,
+        timestamp_types: HashMap::new(),
+        count: 0,
+        unprintable: None,
+    };
     let result = block_on(printer.consume(out)).map_err(|failure| match failure {
         Failure::Thrown(exception) => {
             log_termination(&exception);
@@ -76,19 +86,24 @@ fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
         other => other,
     });
     to_stderr(format_args!("Processed a total of {} messages", printer.count));
-    result
+    let Some(exception) = printer.unprintable else { return result };
+    log("ERROR", "Unknown error when running consumer: ", LOGGER);
+    to_stderr(exception);
+    Err(Failure::Reported)
 }
 
-fn formatter(flags: &Flags) -> Result<Formatter, Failure> {
-    if let Some(class) =
-        flags.value("formatter")?.filter(|class| !class.ends_with(".DefaultMessageFormatter"))
-    {
-        return Err(Failure::unsupported(&format!("--formatter {class}")));
+fn format(flags: &Flags) -> Result<Format, Failure> {
+    match flags.value("formatter")? {
+        Some(class) if class.ends_with("OffsetsMessageFormatter") => return Ok(Format::Offsets),
+        Some(class) if !class.ends_with(".DefaultMessageFormatter") => {
+            return Err(Failure::unsupported(&format!("--formatter {class}")));
+        }
+        _ => {}
     }
     let mut properties = Properties::load(flags, "formatter-config", "formatter-property")?;
     properties.set("key.deserializer", flags.value("key-deserializer")?);
     properties.set("value.deserializer", flags.value("value-deserializer")?);
-    Formatter::new(properties)
+    Formatter::new(properties).map(Format::Fields)
 }
 
 fn log_termination(exception: &Exception) {
@@ -96,13 +111,20 @@ fn log_termination(exception: &Exception) {
     to_stderr(exception);
 }
 
+enum Format {
+    Fields(Formatter),
+    Offsets,
+}
+
 struct Printer<'a> {
     options: &'a Options,
-    formatter: Formatter,
+    format: Format,
     /// The `message.timestamp.type` of each topic.
     timestamp_types: HashMap<String, String>,
     /// The number of records printed.
     count: usize,
+    /// Why a record could not be printed, which ends the tool.
+    unprintable: Option<Exception>,
 }
 
 impl Printer<'_> {
@@ -138,32 +160,63 @@ impl Printer<'_> {
             };
             let Some(delivery) = next else { break };
             let (topic, partition) = &delivery.partition;
-            if self.formatter.prints_timestamps() {
-                self.formatter.timestamp_type = self.timestamp_type(cluster, topic).await;
+            if let Format::Fields(formatter) = &mut self.format
+                && formatter.prints_timestamps()
+            {
+                formatter.timestamp_type =
+                    timestamp_type(&mut self.timestamp_types, cluster, topic).await;
             }
-            let count = delivery.records.len().min(self.options.max_messages - self.count);
-            for record in &delivery.records[..count] {
-                self.formatter.write(*partition, record, out)?;
-            }
+            let start = self.count;
+            let mut records = delivery.records.iter().take(self.options.max_messages - start);
+            let printed = records.try_for_each(|record| self.print_record(*partition, record, out));
             out.flush()?;
-            self.count += count;
+            let count = self.count - start;
             delivery.confirm(count);
+            printed?;
         }
         Ok(())
     }
 
-    /// Assumes the default if the topic's configs cannot be read.
-    async fn timestamp_type(&mut self, cluster: &mut Cluster, topic: &str) -> String {
-        if let Some(known) = self.timestamp_types.get(topic) {
-            return known.clone();
+    fn print_record(
+        &mut self,
+        partition: PartitionIndex,
+        record: &Record,
+        out: &mut dyn Write,
+    ) -> Result<(), Failure> {
+        let printed = match &self.format {
+            Format::Fields(formatter) => formatter.write(partition, record, out),
+            Format::Offsets => offsets_formatter::write(record, out),
+        };
+        // As in Kafka, a record that cannot be printed counts as consumed.
+        self.count += usize::from(!matches!(printed, Err(Failure::Output(_))));
+        match printed {
+            Err(Failure::Thrown(exception)) if self.options.skips_errors => {
+                log("ERROR", "Error processing message, skipping this message: ", LOGGER);
+                to_stderr(exception);
+                Ok(())
+            }
+            Err(Failure::Thrown(exception)) => {
+                self.unprintable = Some(exception);
+                Err(Failure::Reported)
+            }
+            printed => printed,
         }
-        let configs =
-            cluster.describe_configs(ConfigResource::Topic(topic)).await.unwrap_or_default();
-        let config = configs.into_iter().find(|config| config.name == "message.timestamp.type");
-        let found =
-            config.and_then(|config| config.value).unwrap_or_else(|| "CreateTime".to_owned());
-        self.timestamp_types.entry(topic.to_owned()).or_insert(found).clone()
     }
+}
+
+/// Assumes the default if the topic's configs cannot be read.
+async fn timestamp_type(
+    known: &mut HashMap<String, String>,
+    cluster: &mut Cluster,
+    topic: &str,
+) -> String {
+    if let Some(known) = known.get(topic) {
+        return known.clone();
+    }
+    let configs = cluster.describe_configs(ConfigResource::Topic(topic)).await.unwrap_or_default();
+    let config = configs.into_iter().find(|config| config.name == "message.timestamp.type");
+    let found = config.and_then(|config| config.value).unwrap_or_else(|| "CreateTime".to_owned());
+    known.entry(topic.to_owned()).or_insert(found).clone()
 }
 
 async fn source(options: &Options, cluster: &mut Cluster) -> Result<Source, Failure> {

@@ -31,6 +31,7 @@ pub(super) struct Options {
     pub(super) isolation: Isolation,
     pub(super) max_messages: usize,
     pub(super) idle_timeout: Option<Duration>,
+    pub(super) skips_errors: bool,
 }
 
 #[derive(Debug)]
@@ -55,6 +56,7 @@ impl Options {
             isolation: properties.take_choice("isolation.level", &LEVELS)?,
             max_messages: limit("max-messages")?.map_or(usize::MAX, |count| count as usize),
             idle_timeout: limit("timeout-ms")?.map(|millis| Duration::from_millis(millis.into())),
+            skips_errors: flags.has("skip-message-on-error"),
         };
         properties.finish()?;
         Ok(options)

@@ -7,6 +7,7 @@ use std::io::{self, BufRead, BufReader, IsTerminal, Write};
 use std::process::ExitCode;
 
 use clap::ValueEnum;
+use highwater_types::PartitionIndex;
 
 use self::line_format::LineFormat;
 use super::client_config::{ClientConfig, Properties, invalid};
@@ -54,6 +55,8 @@ const FLAGS: &[Flag] = &[
 /// Kafka's default of `batch.size`, after which its partitioner chooses another partition.
 const DEFAULT_BATCH_BYTES: usize = 16_384;
 
+const ROUND_ROBIN: &str = "org.apache.kafka.clients.producer.RoundRobinPartitioner";
+
 /// The options that stand for a producer property, which they override.
 const PROPERTY_FLAGS: [(&str, &str); 5] = [
     ("request-required-acks", "acks"),
@@ -83,17 +86,20 @@ fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
     let mut config = ClientConfig::take(flags, &mut properties, "console-producer")?;
     config.wait = properties.take_millis("max.block.ms")?.unwrap_or(config.wait);
     let options = sender_options(topic, &mut properties)?;
+    let is_round_robin = properties.take_if_equal("partitioner.class", ROUND_ROBIN);
     properties.finish()?;
     block_on(async {
         let mut cluster = config.connect().await?;
         let described = cluster.auto_create_topic(topic).await?;
         let mut sender = Sender::new(cluster, &described, options).await?;
         let lines_per_request = if flags.has("sync") { 1 } else { usize::MAX };
-        send_input(&format, &mut sender, lines_per_request, out).await
+        let count = if is_round_robin { sender.partition_count() } else { 0 };
+        let partitions = (0..).map(PartitionIndex::new).take(count).cycle();
+        send_input(&format, &mut sender, lines_per_request, partitions, out).await
     })
 }
 
-fn sender_options<'a>(
+pub(super) fn sender_options<'a>(
     topic: &'a str,
     properties: &mut Properties,
 ) -> Result<SenderOptions<'a>, Failure> {
@@ -117,11 +123,12 @@ fn sender_options<'a>(
     })
 }
 
-/// The lines before an invalid one are still sent.
+/// The lines before an invalid one are still sent. If `partitions` is empty, the sender chooses.
 async fn send_input(
     format: &LineFormat,
     sender: &mut Sender<'_>,
     lines_per_request: usize,
+    mut partitions: impl Iterator<Item = PartitionIndex>,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let is_interactive = io::stdin().is_terminal() && io::stdout().is_terminal();
@@ -148,7 +155,7 @@ async fn send_input(
             value: fields.value,
             headers: &fields.headers,
             timestamp: None,
-            partition: None,
+            partition: partitions.next(),
         });
         for lines in lines.collect::<Vec<_>>().chunks(lines_per_request) {
             sender.send(lines).await?;

@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use highwater_kafka_client::{Cluster, ListedGroup};
 
 use self::table::{Table, Width};
-use super::client_config::ClientConfig;
+use super::client_config::{BOOTSTRAP_SERVER, COMMAND_CONFIG, ClientConfig};
 use super::failure::{Exception, Failure, to_stderr};
 use super::flags::{Flag, Flags, flag, unsupported};
 use super::{Tool, block_on};
@@ -28,8 +28,8 @@ pub(super) const TOOL: Tool = Tool {
 };
 
 const FLAGS: &[Flag] = &[
-    flag("bootstrap-server", "<host:port,...>", "The brokers to connect to."),
-    flag("command-config", "<file>", "Client properties."),
+    BOOTSTRAP_SERVER,
+    COMMAND_CONFIG,
     flag("timeout", "<ms>", "How long to wait for a broker and for each response."),
     flag("list", "", "List consumer groups."),
     flag("describe", "", "Describe groups."),

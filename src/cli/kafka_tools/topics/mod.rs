@@ -9,7 +9,9 @@ use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{Cluster, NewTopic, Route, TopicDescription, Topics};
 use highwater_types::Uuid;
 
-use super::client_config::ClientConfig;
+use super::client_config::{
+    BOOTSTRAP_SERVER, COMMAND_CONFIG, ClientConfig, ZOOKEEPER, names_zookeeper,
+};
 use super::failure::{Exception, Failure, log};
 use super::flags::{Flag, Flags, flag, unsupported};
 use super::{Tool, block_on, topic_pattern};
@@ -20,8 +22,9 @@ pub(super) const TOOL: Tool = Tool {
 };
 
 const FLAGS: &[Flag] = &[
-    flag("bootstrap-server", "<host:port,...>", "The brokers to connect to."),
-    flag("command-config", "<file>", "Client properties."),
+    BOOTSTRAP_SERVER,
+    COMMAND_CONFIG,
+    ZOOKEEPER,
     flag("list", "", "List topics."),
     flag("describe", "", "Describe topics."),
     flag("create", "", "Create a topic."),
@@ -45,7 +48,8 @@ const FLAGS: &[Flag] = &[
     flag("unavailable-partitions", "", "Describe only partitions without a leader."),
     flag("under-min-isr-partitions", "", "Describe only partitions below min.insync.replicas."),
     flag("at-min-isr-partitions", "", "Describe only partitions at min.insync.replicas."),
-    unsupported("delete-config|partition-size-limit-per-response"),
+    flag("partition-size-limit-per-response", "<count>", "Has no effect."),
+    unsupported("delete-config"),
 ];
 
 const ACTIONS: [&str; 5] = ["list", "describe", "create", "alter", "delete"];
@@ -96,7 +100,7 @@ fn check(flags: &Flags) -> Result<&'static str, Failure> {
             "Command must include exactly one action: --list, --describe, --create, --alter or --delete",
         ));
     };
-    if !flags.has("bootstrap-server") {
+    if !flags.has("bootstrap-server") && !names_zookeeper(flags) {
         return Err(Failure::usage("--bootstrap-server must be specified"));
     }
     if !matches!(action, "list" | "describe") {

@@ -5,7 +5,7 @@
 //! | `highwater-entrypoint` | runs the broker, a subcommand or another program |
 //! | `kafka-server-start[.sh]` | runs the broker with the arguments of Kafka's script |
 //! | `highwater-health` | the health check |
-//! | `cub`, `ub` | Confluent's `kafka-ready` |
+//! | `cub`, `ub` | Confluent's `kafka-ready` and `zk-ready` |
 //!
 //! A broker started here follows the conventions of the Apache, Confluent and Bitnami images
 //! (docs/start/containers.md). An ordinary start uses none of this module.
@@ -23,15 +23,18 @@ mod users;
 mod variables;
 
 use std::ffi::OsString;
+use std::fs::File;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode};
+use std::process::{Command, ExitCode, Stdio};
 
 use clap::{FromArgMatches, Parser};
 use highwater_env::Env;
 
+pub(crate) use self::probe::broker_instead_of_zookeeper;
 pub(crate) use self::start::load;
 use crate::broker_arguments::parse_key_value;
+use crate::serve::announce::write_line;
 use crate::{BrokerArguments, CommandError};
 
 /// Starts a broker with the arguments of Kafka's script of this name.
@@ -82,9 +85,28 @@ fn entrypoint(env: &Env, parser: clap::Command) -> Result<ExitCode, CommandError
 }
 
 fn server_start(env: &Env) -> Result<ExitCode, CommandError> {
+    let mut words = std::env::args_os();
+    if let (Some(program), Some(first)) = (words.next(), words.next())
+        && first == "-daemon"
+    {
+        return start_daemon(Command::new(std::env::current_exe()?).arg0(program).args(words));
+    }
     let ServerStart { file, overrides } = ServerStart::parse();
     let arguments = BrokerArguments { config: Some(file), set: overrides, ..Default::default() };
     start::run(env, arguments)
+}
+
+/// As with Kafka's script, this returns at once, and a failure of the broker is only in its log.
+fn start_daemon(command: &mut Command) -> Result<ExitCode, CommandError> {
+    let directory = std::env::var_os("LOG_DIR").map_or_else(std::env::temp_dir, PathBuf::from);
+    let path = directory.join("kafkaServer.out");
+    let failed = |error| CommandError::Failed(format!("cannot create {}: {error}", path.display()));
+    let log = std::fs::create_dir_all(&directory).and_then(|()| File::create(&path));
+    let log = log.map_err(failed)?;
+    command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).process_group(0);
+    let id = command.spawn()?.id();
+    write_line(std::io::stdout, format!("started process {id}; its log is {}", path.display()));
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Returns only if the program cannot be run.

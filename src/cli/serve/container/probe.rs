@@ -1,4 +1,4 @@
-//! The image's health check, and `cub kafka-ready` for init containers.
+//! The image's health check, and `cub` for init containers.
 //!
 //! The listeners may come from flags or from variables that a start script exported, and the health
 //! check sees neither. The broker therefore leaves its address in a file.
@@ -40,6 +40,13 @@ pub(super) struct AddressFile(Option<PathBuf>);
 enum Cub {
     /// Wait until the cluster has enough brokers
     KafkaReady(KafkaReady),
+    /// Succeed at once, because no ZooKeeper is needed
+    ZkReady {
+        /// ZooKeeper's address
+        address: String,
+        /// Timeout in seconds
+        timeout: u32,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -53,9 +60,13 @@ struct KafkaReady {
         short,
         long = "bootstrap_broker_list",
         visible_alias = "bootstrap-servers",
-        value_name = "ADDRESS"
+        value_name = "ADDRESS",
+        required_unless_present = "zookeeper"
     )]
-    bootstrap: String,
+    bootstrap: Option<String>,
+    /// Without addresses, wait for the broker of this container
+    #[arg(short, long = "zookeeper_connect", value_name = "ADDRESS")]
+    zookeeper: Option<String>,
     /// Security protocol of the listener
     #[arg(short, long = "security-protocol", value_name = "PROTOCOL")]
     security_protocol: Option<String>,
@@ -140,11 +151,35 @@ pub(super) fn health(env: &Env) -> Result<(), CommandError> {
     })
 }
 
+/// Returns the broker for a command that names only ZooKeeper. It is never guessed, because a
+/// change must not reach another cluster.
+pub(crate) fn broker_instead_of_zookeeper(env: &Env) -> Result<String, CommandError> {
+    let variables = Variables::new(env::variables());
+    let published = AddressFile::named_in(&variables).read(env.files.as_ref());
+    let cause = match variables.get("HIGHWATER_BROKER").or(published.as_deref()) {
+        None => "no broker runs in this container",
+        Some("") => "the broker of this container is starting",
+        Some(address) if address.starts_with(CONNECT_ONLY) => {
+            "the broker of this container has no plaintext listener"
+        }
+        Some(address) => return Ok(address.to_owned()),
+    };
+    Err(CommandError::Usage(format!(
+        "Highwater does not use ZooKeeper, and {cause}. Name a broker in place of ZooKeeper, or in \
+         HIGHWATER_BROKER. To create users before the first start, use `kafka-storage format \
+         --add-scram`"
+    )))
+}
+
 /// Runs `cub` with the arguments of the process.
 pub(super) fn cub(env: &Env) -> Result<(), CommandError> {
-    let Cub::KafkaReady(arguments) = Cub::parse();
+    let Cub::KafkaReady(arguments) = Cub::parse() else {
+        warn("ZooKeeper is not contacted, because Highwater does not use it");
+        return Ok(());
+    };
     let security = arguments.security().map_err(CommandError::Usage)?;
     let KafkaReady { brokers, timeout, bootstrap, .. } = arguments;
+    let bootstrap = bootstrap.map_or_else(|| broker_instead_of_zookeeper(env), Ok)?;
     let deadline = env.clock.monotonic() + Duration::from_secs(timeout.into());
     connect::run(async {
         let mut backoff = Backoff::default();

@@ -22,12 +22,20 @@ use crate::{BrokerArguments, CommandError};
 /// The variable by which the image sets its default for `log.dirs`.
 const DEFAULT_LOG_DIRS: &str = "HIGHWATER_DEFAULT_LOG_DIRS";
 
+const METRICS_ADVICE: &str = "highwater.http.listen serves metrics";
+const JVM_VARIABLES: [(&str, &str); 3] = [
+    ("JMX_PORT", METRICS_ADVICE),
+    ("KAFKA_JMX_PORT", METRICS_ADVICE),
+    ("KAFKA_HEAP_OPTS", "highwater.memory.bytes limits the memory"),
+];
+
 pub(super) fn run(env: &Env, mut arguments: BrokerArguments) -> Result<ExitCode, CommandError> {
     let files = env.files.as_ref();
     let root = Path::new("/");
     let mut variables = Variables::new(env::variables());
     let address_file = AddressFile::named_in(&variables);
     address_file.mark_starting(files);
+    warn_about_jvm(&variables);
     let expectations = Expectations::of(&variables);
     security::translate_secrets(files, root, &mut variables)?;
     security::translate_bitnami(files, root, &mut variables)?;
@@ -85,6 +93,14 @@ pub(crate) fn load(files: &dyn FileSystem, mut sources: Sources) -> Result<Loade
     // Of two variables with the same name, the later one applies.
     sources.variables.push((DEFAULT_LOG_DIRS.to_owned(), choice.path.to_owned()));
     load(&sources)
+}
+
+fn warn_about_jvm(variables: &Variables) {
+    for (name, replacement) in JVM_VARIABLES {
+        if variables.get(name).is_some() {
+            warn(&format!("{name} has no effect, because there is no JVM; {replacement}"));
+        }
+    }
 }
 
 /// Prints a warning regardless of the log level.

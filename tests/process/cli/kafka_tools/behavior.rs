@@ -73,7 +73,11 @@ fn unsupported_and_invalid_input_is_refused_by_name_before_connecting() {
         ("kafka-console-consumer --topic t --formatter a.B", "--formatter a.B is not supported"),
         ("kafka-console-consumer --topic t --key-deserializer a.B", "a.B is not supported"),
         ("kafka-console-consumer --include a)|(b", "invalid regex"),
-        ("kafka-storage format --feature x", "--feature is not supported"),
+        ("kafka-storage format -N", "--N is not supported"),
+        (
+            "kafka-producer-perf-test --topic t --num-records 0 --record-size 1 --throughput 1",
+            "'0'",
+        ),
     ] {
         let printed = tools.run(&format!("{line} --bootstrap-server BROKER"));
         assert!(printed.code == 1 && printed.stderr.contains(named), "{line}: {printed:?}");
@@ -83,12 +87,40 @@ fn unsupported_and_invalid_input_is_refused_by_name_before_connecting() {
 }
 
 #[test]
+fn a_command_line_for_zookeeper_reaches_only_a_broker_that_is_named() {
+    let tools = Installation::new();
+    let authorizer = "authorizer.class.name=kafka.security.auth.SimpleAclAuthorizer";
+    let _broker = tools.start_broker_with(&[authorizer, "super.users=User:ANONYMOUS"]);
+    tools.write("address", &tools.address);
+    for (change, listing, listed) in [
+        ("kafka-topics --zookeeper zk:2181 --create --topic old", "kafka-topics --list", "old"),
+        (
+            "kafka-configs --zookeeper zk:2181 --alter --user app --add-config SCRAM-SHA-512=[password=p]",
+            "kafka-configs --describe --user app",
+            "SCRAM-SHA-512",
+        ),
+        (
+            "kafka-acls --authorizer-properties zookeeper.connect=zk:2181 --add --allow-principal User:app --cluster",
+            "kafka-acls --list",
+            "User:app",
+        ),
+    ] {
+        let refused = tools.run(change);
+        assert!(refused.code == 1 && refused.stderr.contains("HIGHWATER_BROKER"), "{refused:?}");
+        let done = tools.command(change).env("HIGHWATER_ADDRESS_FILE", "address").output().unwrap();
+        assert!(done.status.success(), "{done:?}");
+        assert!(tools.succeed(&format!("{listing} --bootstrap-server BROKER")).contains(listed));
+    }
+}
+
+#[test]
 fn a_broker_starts_on_formatted_directories_and_keeps_their_identity() {
     let tools = Installation::new();
     let id = tools.succeed("kafka-storage random-uuid").trim().to_owned();
     let format = format!("kafka-storage format -t {id} -c server.properties");
     tools.write("server.properties", "node.id=0\nlog.dirs=broker\n");
-    tools.succeed(&format);
+    let printed = tools.run(&format!("{format} --feature group.version=1"));
+    assert!(printed.code == 0 && printed.stderr.contains("--feature has no effect"), "{printed:?}");
     let info = tools.succeed("kafka-storage info -c server.properties");
     assert!(info.contains(&format!("cluster.id={id},")), "{info}");
 

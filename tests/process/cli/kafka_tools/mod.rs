@@ -20,9 +20,14 @@ const TOOLS: &[&str] = &[
     "kafka-topics",
 ];
 
-/// Those of `cluster-steps.txt`.
-const CLUSTER_TOOLS: &[&str] =
-    &["kafka-acls", "kafka-cluster", "kafka-get-offsets", "kafka-metadata-quorum"];
+/// Those that only the golden files have steps for.
+const FURTHER_TOOLS: &[&str] = &[
+    "kafka-acls",
+    "kafka-cluster",
+    "kafka-get-offsets",
+    "kafka-metadata-quorum",
+    "kafka-producer-perf-test",
+];
 
 const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/kafka-tools");
 
@@ -43,7 +48,7 @@ struct Printed {
 impl Installation {
     fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let tools = TOOLS.iter().chain(CLUSTER_TOOLS);
+        let tools = TOOLS.iter().chain(FURTHER_TOOLS);
         for name in tools.flat_map(|tool| [(*tool).to_owned(), format!("{tool}.sh")]) {
             let link = directory.path().join(name);
             std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_highwater"), link).unwrap();

@@ -187,6 +187,14 @@ fn the_tools_for_acls_offsets_and_the_cluster_print_what_kafkas_do() {
     replay(&tools, "cluster-", &Rules::new(&[EXACT_RULES, &[(r"(?m)^ \t", "\t")]].concat()));
 }
 
+#[test]
+fn formatters_partitioners_and_the_performance_test_print_what_kafkas_do() {
+    let tools = Installation::new();
+    let _broker = tools.start_broker();
+    // The recording ends every stream with a line break.
+    replay(&tools, "format-", &Rules::new(&[EXACT_RULES, &[(r"\}\z", "}\n")]].concat()));
+}
+
 fn replay(tools: &Installation, prefix: &str, rules: &Rules) {
     let recorded = recorded(&format!("{prefix}printed.txt"));
     let mut differences = Vec::new();
