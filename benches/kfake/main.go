@@ -6,6 +6,7 @@ import (
 	"log"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 
 	"github.com/twmb/franz-go/pkg/kfake"
@@ -15,9 +16,13 @@ func main() {
 	port := flag.Int("port", 9092, "port to listen on, on the loopback interface")
 	data := flag.String("data-dir", "", "directory for the logs; by default they stay in memory")
 	sync := flag.Bool("sync", false, "sync every write")
+	brokers := flag.Int("brokers", 1, "number of brokers; several listen on free ports")
 	flag.Parse()
 
-	options := []kfake.Opt{kfake.NumBrokers(1), kfake.Ports(*port)}
+	options := []kfake.Opt{kfake.NumBrokers(*brokers)}
+	if *brokers == 1 {
+		options = append(options, kfake.Ports(*port))
+	}
 	if *data != "" {
 		options = append(options, kfake.DataDir(*data))
 	}
@@ -29,6 +34,7 @@ func main() {
 		log.Fatalf("starting kfake: %v", err)
 	}
 	defer cluster.Close()
+	log.Print(strings.Join(cluster.ListenAddrs(), ","))
 
 	stop := make(chan os.Signal, 1)
 	signal.Notify(stop, syscall.SIGTERM, os.Interrupt)

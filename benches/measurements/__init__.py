@@ -9,6 +9,10 @@ COMMANDS = {
         "Latency, CPU time and store requests of three brokers",
         python=python_environment,
     ),
+    "dev-cluster": Command(
+        "benches/measurements/dev_cluster.py",
+        "Startup, memory and controls of a test cluster, beside kfake and librdkafka's mock",
+    ),
     "gateway": Command(
         "benches/measurements/gateway.py",
         "CPU time for producing, schema look-ups and search through the gateway",

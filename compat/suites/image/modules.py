@@ -4,6 +4,7 @@ import os
 import shutil
 import subprocess
 import sys
+import tempfile
 import time
 from pathlib import Path
 
@@ -55,7 +56,14 @@ def go() -> None:
 
 
 def node() -> None:
-    run("node", HOME / "node/round-trip.mjs", IMAGE, OLD_TAG)
+    with tempfile.TemporaryDirectory() as name:
+        work = Path(name)
+        run("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=broker",
+            "-addext", "subjectAltName=IP:127.0.0.1,DNS:localhost",
+            "-keyout", "broker.key", "-out", "broker.pem", cwd=work)
+        run("openssl", "pkcs12", "-export", "-in", "broker.pem", "-inkey", "broker.key",
+            "-passout", "pass:changeit", "-out", "broker.p12", cwd=work)
+        run("node", HOME / "node/round-trip.mjs", IMAGE, OLD_TAG, cwd=work)
 
 
 def compose() -> None:

@@ -9,6 +9,7 @@ use rdkafka::producer::{FutureProducer, Producer};
 
 use super::{TIMEOUT, config, producer, send, values};
 use crate::support::raw::Connection;
+use crate::support::tier::short_or_long;
 
 fn with_orders() -> TestCluster {
     let orders = Topic::new("orders", 3).replication_factor(3);
@@ -32,6 +33,18 @@ fn the_partitions_of_a_new_topic_are_spread() {
     leaders.sort_unstable();
     assert_eq!((leaders, cluster.controller()), ([1, 2, 3], Some(1)));
     assert_eq!(cluster.bootstrap_servers().split(',').count(), 3);
+}
+
+#[tokio::test]
+async fn many_clusters_in_one_process_share_nothing() {
+    highwater::env::raise_descriptor_limit().unwrap();
+    let clusters = Vec::from_iter((0..short_or_long(2, 50)).map(|_| with_orders()));
+    for (number, cluster) in clusters.iter().enumerate() {
+        send(&producer(cluster.bootstrap_servers()), "orders", &number.to_string()).await.unwrap();
+    }
+    for (number, cluster) in clusters.iter().enumerate() {
+        assert_eq!(values(cluster.bootstrap_servers(), "orders"), [number.to_string()]);
+    }
 }
 
 #[tokio::test]
