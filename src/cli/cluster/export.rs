@@ -73,7 +73,8 @@ pub(super) fn run(
         restored.losses.iter().try_for_each(|loss| writeln!(out, "{loss}"))?;
         download(env, settings, &services, &restored).map_err(|error| match check {
             SegmentCheck::Size => failed(format_args!(
-                "{error}. If a segment is damaged, --skip-damaged exports the rest"
+                "{error}. If a broker runs, it may have deleted the segment: stop it, or raise \
+                 log.segment.delete.delay.ms. If a segment is damaged, --skip-damaged exports the rest"
             )),
             SegmentCheck::Checksum => error,
         })

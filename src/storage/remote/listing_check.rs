@@ -4,8 +4,10 @@
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// A document's root element begins within this many bytes.
-const PROLOG_BYTES_MAX: usize = 1_024;
+use quick_xml::Reader;
+use quick_xml::escape::unescape;
+use quick_xml::events::{BytesStart, Event};
+
 /// The parameter that requests a listing from S3 and from Azure, with the root of its response.
 const ROOTS: [(&str, &str); 2] =
     [("list-type=2", "ListBucketResult"), ("comp=list", "EnumerationResults")];
@@ -19,6 +21,14 @@ pub(super) struct ListingCheck {
     repeats_prefix: AtomicBool,
 }
 
+/// The names are without their namespace prefixes.
+struct Document<'a> {
+    text: &'a str,
+    root: String,
+    /// The name and the raw content of each element directly below the root.
+    children: Vec<(String, &'a str)>,
+}
+
 impl ListingCheck {
     /// True if `query` requests a listing, and `body` is not that listing.
     pub(super) fn rejects(&self, query: &str, body: &[u8]) -> bool {
@@ -28,41 +38,77 @@ impl ListingCheck {
             return false;
         };
         let text = String::from_utf8_lossy(body);
-        // A store without version 2 of S3's listing continues in a way that the client ignores.
-        let is_cut_short =
-            text.contains("<IsTruncated>true<") && !text.contains("<NextContinuationToken>");
-        is_cut_short
-            || !self.accepts_prefix(query, &text)
-            || !self.accepts_root(standard_root, &text)
+        Document::parse(&text).is_none_or(|document| {
+            document.is_cut_short()
+                || !self.accepts_prefix(query, &document)
+                || !self.accepts_root(standard_root, &document)
+        })
     }
 
-    /// The first such element repeats the requested prefix, or is a folder below it.
-    fn accepts_prefix(&self, query: &str, text: &str) -> bool {
+    fn accepts_prefix(&self, query: &str, document: &Document<'_>) -> bool {
         let Some(requested) = requested_prefix(query) else { return true };
-        let Some((_, rest)) = text.split_once("<Prefix>") else {
+        let Some(listed) = document.child("Prefix") else {
             return !self.repeats_prefix.load(Ordering::Relaxed);
         };
-        let listed = rest.split_once("</Prefix>").map_or(rest, |(listed, _)| listed);
-        let listed = listed.replace("&#61;", "=").replace("&#47;", "/");
-        self.repeats_prefix.fetch_or(listed == requested, Ordering::Relaxed);
-        listed.starts_with(&requested)
+        let is_repeated = unescape(listed).is_ok_and(|listed| listed == requested);
+        self.repeats_prefix.fetch_or(is_repeated, Ordering::Relaxed);
+        is_repeated
     }
 
-    fn accepts_root(&self, standard_root: &str, text: &str) -> bool {
-        let start = &text[..text.floor_char_boundary(PROLOG_BYTES_MAX)];
-        let markup = start.trim_start_matches('\u{feff}').trim_start().strip_prefix('<');
-        let mut tags = markup.unwrap_or_default().split('<').filter(|tag| !tag.starts_with('?'));
-        let root = tags.next().unwrap_or_default();
-        let name = local_name(root);
-        let next = tags.next().unwrap_or_default();
-        if name == standard_root || ENTRIES.contains(&local_name(next)) {
-            return name == self.root.get_or_init(|| name.to_owned());
+    fn accepts_root(&self, standard_root: &str, document: &Document<'_>) -> bool {
+        let Document { text, root, children } = document;
+        let has_entries = children.first().is_some_and(|(name, _)| ENTRIES.contains(&&**name));
+        if root == standard_root || has_entries {
+            return root == self.root.get_or_init(|| root.clone());
         }
         match self.root.get() {
-            Some(known) => name == known,
+            Some(known) => root == known,
             // An emulator's listing of a new store.
-            None => text == format!("<{name}></{name}>") && !name.eq_ignore_ascii_case("html"),
+            None => *text == format!("<{root}></{root}>") && !root.eq_ignore_ascii_case("html"),
         }
+    }
+}
+
+impl<'a> Document<'a> {
+    /// Returns `None` unless the root element is well-formed and complete.
+    fn parse(text: &'a str) -> Option<Self> {
+        let text = text.trim_start_matches('\u{feff}');
+        let mut reader = Reader::from_str(text);
+        let mut children = Vec::new();
+        let root = loop {
+            match reader.read_event().ok()? {
+                Event::Start(tag) => break name_of(&tag),
+                Event::Empty(tag) => return Some(Self { text, root: name_of(&tag), children }),
+                Event::Decl(_) | Event::PI(_) | Event::Comment(_) => {}
+                Event::Text(space) if space.trim_ascii().is_empty() => {}
+                _ => return None,
+            }
+        };
+        loop {
+            match reader.read_event().ok()? {
+                Event::Start(tag) => {
+                    let span = reader.read_to_end(tag.name()).ok()?;
+                    let content = text.get(span.start as usize..span.end as usize)?;
+                    children.push((name_of(&tag), content.trim()));
+                }
+                Event::End(_) => return Some(Self { text, root, children }),
+                Event::Eof => return None,
+                _ => {}
+            }
+        }
+    }
+
+    /// An empty element counts as none.
+    fn child(&self, name: &str) -> Option<&'a str> {
+        let found = self.children.iter().find(|(found, _)| found == name);
+        found.map(|(_, content)| *content).filter(|content| !content.is_empty())
+    }
+
+    /// The client takes a page without a token for the last. A store without version 2 of S3's
+    /// listing never sends one.
+    fn is_cut_short(&self) -> bool {
+        self.child("IsTruncated").is_some_and(|flag| !flag.eq_ignore_ascii_case("false"))
+            && self.child("NextContinuationToken").is_none()
     }
 }
 
@@ -72,10 +118,8 @@ fn requested_prefix(query: &str) -> Option<String> {
     (!escaped.is_empty()).then(|| escaped.replace("%2F", "/").replace("%3D", "="))
 }
 
-/// The name in a start tag, without its namespace prefix.
-fn local_name(tag: &str) -> &str {
-    let name = tag.split([' ', '\n', '\r', '\t', '/', '>']).next().unwrap_or_default();
-    name.rsplit_once(':').map_or(name, |(_, local)| local)
+fn name_of(tag: &BytesStart<'_>) -> String {
+    String::from_utf8_lossy(tag.local_name().as_ref()).into_owned()
 }
 
 #[cfg(test)]
@@ -101,9 +145,19 @@ mod tests {
             "",
             OF_AZURE,
             "<ListBucketResult><Prefix>other/</Prefix></ListBucketResult>",
-            "<ListBucketResult><IsTruncated>true</IsTruncated><NextMarker>a</NextMarker>",
+            "<ListBucketResult><Prefix>a=1/wal/</Prefix>",
         ] {
             assert!(ListingCheck::default().rejects(OF_S3, foreign.as_bytes()), "{foreign}");
+        }
+        for content in [
+            "<Prefix>a=1/wal/7/</Prefix>",
+            "<IsTruncated>true</IsTruncated><NextMarker>a</NextMarker>",
+            "<IsTruncated>true</IsTruncated><NextContinuationToken></NextContinuationToken>",
+            "<IsTruncated> true </IsTruncated><NextContinuationToken/>",
+            "<IsTruncated>1</IsTruncated><!--<NextContinuationToken>a</NextContinuationToken>-->",
+        ] {
+            let listing = format!("<ListBucketResult>{content}</ListBucketResult>");
+            assert!(ListingCheck::default().rejects(OF_S3, listing.as_bytes()), "{listing}");
         }
         for (query, listing) in [
             (OF_S3, EMPTY),
@@ -129,11 +183,12 @@ mod tests {
     #[test]
     fn a_store_that_has_repeated_the_prefix_must_keep_doing_so() {
         let bare = b"<ListBucketResult></ListBucketResult>";
-        let folder = "<ListBucketResult><CommonPrefixes><Prefix>a=1/wal/7/</Prefix>";
+        let folder = "<ListBucketResult><CommonPrefixes><Prefix>a=1/wal/7/</Prefix>\
+                      </CommonPrefixes></ListBucketResult>";
         let check = ListingCheck::default();
         assert!(!check.rejects(OF_S3, folder.as_bytes()) && !check.rejects(OF_S3, bare));
         assert!(!check.rejects(OF_S3, EMPTY.as_bytes()));
-        assert!(check.rejects(OF_S3, bare));
+        assert!(check.rejects(OF_S3, bare) && check.rejects(OF_S3, folder.as_bytes()));
         assert!(!check.rejects("list-type=2", bare));
     }
 
@@ -146,7 +201,7 @@ mod tests {
         #[test]
         fn no_other_document_passes_after_a_listing(
             start in "(<\\?xml\\?>)?<[a-z!:]{1,6}( a='.{0,9}')?/?>[a-z<>/?: ]{0,20}",
-            rest in prop::collection::vec(any::<u8>(), 0..2 * PROLOG_BYTES_MAX),
+            rest in prop::collection::vec(any::<u8>(), 0..2_048),
         ) {
             let check = ListingCheck::default();
             prop_assert!(!check.rejects(OF_S3, &[EMPTY.as_bytes(), &rest].concat()));

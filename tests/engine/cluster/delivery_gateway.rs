@@ -87,12 +87,16 @@ fn a_deletion_waits_for_a_broker_that_cannot_be_told_until_it_is_fenced() {
     cluster.wait_until("the registry has applied it", || {
         http(&cluster, "GET", "/subjects?deleted=true", "") == json!([])
     });
+    let repeated = send(&cluster, "DELETE", "/subjects/t-value?permanent=true", "");
     register(&cluster, "other", "long");
-    deletion.set_nonblocking(true).unwrap();
-    assert_eq!(deletion.peek(&mut [0]).unwrap_err().kind(), ErrorKind::WouldBlock);
-    deletion.set_nonblocking(false).unwrap();
+    for request in [&deletion, &repeated] {
+        request.set_nonblocking(true).unwrap();
+        assert_eq!(request.peek(&mut [0]).unwrap_err().kind(), ErrorKind::WouldBlock);
+        request.set_nonblocking(false).unwrap();
+    }
     cluster.etcd.delete("live/2");
     assert_eq!(receive(deletion), json!([1]));
+    assert!(std::io::read_to_string(repeated).unwrap().contains("40401"));
 }
 
 #[test]

@@ -238,7 +238,7 @@ fn task_key(partition: &Partition) -> usize {
 fn warn_of_suspended_deletions(cause: &str) {
     warn!(
         cause,
-        "a schedule partition cannot be read, so the topics that it may have fired into delete no records; repair it, or delete its topic"
+        "a schedule partition cannot be read, and may have fired into any topic, so no records are deleted; repair it, or delete its topic"
     );
 }
 

@@ -119,10 +119,11 @@ pub(super) async fn delete_subject(
 ) -> Result<Response, ApiError> {
     let subject = subject_name(&subject)?;
     rights::authorize(&session, Operation::Delete, &subject)?;
+    let deletion = query.deletion();
     let deleted = registry.write(&session, move |registry| {
-        changes::delete_subject(&registry.state(), &subject, query.deletion())
+        changes::delete_subject(&registry.state(), &subject, deletion)
     });
-    reply_with_numbers(&session, deleted.await?).await
+    reply_with_numbers(&session, query.finish(&session, deleted.await).await?).await
 }
 
 /// List the versions of a subject
@@ -282,12 +283,13 @@ pub(super) async fn delete_subject_version(
     let version = parse_version(&version)?;
     rights::authorize(&session, Operation::Delete, &subject)?;
     let viewer = session.clone();
+    let deletion = query.deletion();
     let deleted = registry.write(&session, move |registry| {
         let view = View { state: &registry.state(), session: &viewer };
         let old = view.version(&subject, version, Deleted::Included)?;
-        changes::delete_version(view.state, old, query.deletion())
+        changes::delete_version(view.state, old, deletion)
     });
-    Ok(reply::json(V1, &deleted.await?))
+    Ok(reply::json(V1, &query.finish(&session, deleted.await).await?))
 }
 
 async fn find(
@@ -304,5 +306,18 @@ async fn find(
 impl DeleteQuery {
     fn deletion(&self) -> Deletion {
         if is_set(self.permanent) { Deletion::Permanent } else { Deletion::Soft }
+    }
+
+    /// A client that repeats a deletion takes "not found" for success. So that response, too, waits
+    /// until no broker accepts the id.
+    async fn finish<T>(
+        &self,
+        session: &Session,
+        result: Result<T, ApiError>,
+    ) -> Result<T, ApiError> {
+        if result.is_err() && self.deletion() == Deletion::Permanent {
+            session.forget_schema_ids().await;
+        }
+        result
     }
 }
