@@ -25,8 +25,8 @@ pub(super) struct ListingCheck {
 struct Document<'a> {
     text: &'a str,
     root: String,
-    /// The name and the raw content of each element directly below the root.
-    children: Vec<(String, &'a str)>,
+    /// The name and the decoded text of each element directly below the root.
+    children: Vec<(String, String)>,
 }
 
 impl ListingCheck {
@@ -50,7 +50,7 @@ impl ListingCheck {
         let Some(listed) = document.child("Prefix") else {
             return !self.repeats_prefix.load(Ordering::Relaxed);
         };
-        let is_repeated = unescape(listed).is_ok_and(|listed| listed == requested);
+        let is_repeated = listed == requested;
         self.repeats_prefix.fetch_or(is_repeated, Ordering::Relaxed);
         is_repeated
     }
@@ -79,18 +79,14 @@ impl<'a> Document<'a> {
             match reader.read_event().ok()? {
                 Event::Start(tag) => break name_of(&tag),
                 Event::Empty(tag) => return Some(Self { text, root: name_of(&tag), children }),
-                Event::Decl(_) | Event::PI(_) | Event::Comment(_) => {}
+                Event::Decl(_) | Event::DocType(_) | Event::PI(_) | Event::Comment(_) => {}
                 Event::Text(space) if space.trim_ascii().is_empty() => {}
                 _ => return None,
             }
         };
         loop {
             match reader.read_event().ok()? {
-                Event::Start(tag) => {
-                    let span = reader.read_to_end(tag.name()).ok()?;
-                    let content = text.get(span.start as usize..span.end as usize)?;
-                    children.push((name_of(&tag), content.trim()));
-                }
+                Event::Start(tag) => children.push((name_of(&tag), read_text(&mut reader)?)),
                 Event::End(_) => return Some(Self { text, root, children }),
                 Event::Eof => return None,
                 _ => {}
@@ -99,15 +95,16 @@ impl<'a> Document<'a> {
     }
 
     /// An empty element counts as none.
-    fn child(&self, name: &str) -> Option<&'a str> {
+    fn child(&self, name: &str) -> Option<&str> {
         let found = self.children.iter().find(|(found, _)| found == name);
-        found.map(|(_, content)| *content).filter(|content| !content.is_empty())
+        found.map(|(_, text)| text.trim()).filter(|text| !text.is_empty())
     }
 
     /// The client takes a page without a token for the last. A store without version 2 of S3's
     /// listing never sends one.
     fn is_cut_short(&self) -> bool {
-        self.child("IsTruncated").is_some_and(|flag| !flag.eq_ignore_ascii_case("false"))
+        self.child("IsTruncated")
+            .is_some_and(|flag| flag != "0" && !flag.eq_ignore_ascii_case("false"))
             && self.child("NextContinuationToken").is_none()
     }
 }
@@ -116,6 +113,24 @@ fn requested_prefix(query: &str) -> Option<String> {
     let escaped = query.split('&').find_map(|parameter| parameter.strip_prefix("prefix="))?;
     // No other character of a name is escaped.
     (!escaped.is_empty()).then(|| escaped.replace("%2F", "/").replace("%3D", "="))
+}
+
+/// Reads to the end of the current element, and returns its own text as the client decodes it.
+fn read_text(reader: &mut Reader<&[u8]>) -> Option<String> {
+    let mut text = String::new();
+    loop {
+        match reader.read_event().ok()? {
+            Event::Text(part) => text += &part.decode().ok()?,
+            Event::CData(part) => text += &part.decode().ok()?,
+            Event::GeneralRef(name) => {
+                text += &unescape(&format!("&{};", name.decode().ok()?)).ok()?;
+            }
+            Event::Start(nested) => _ = reader.read_to_end(nested.name()).ok()?,
+            Event::End(_) => return Some(text),
+            Event::Eof => return None,
+            _ => {}
+        }
+    }
 }
 
 fn name_of(tag: &BytesStart<'_>) -> String {
@@ -152,7 +167,6 @@ mod tests {
         for content in [
             "<Prefix>a=1/wal/7/</Prefix>",
             "<IsTruncated>true</IsTruncated><NextMarker>a</NextMarker>",
-            "<IsTruncated>true</IsTruncated><NextContinuationToken></NextContinuationToken>",
             "<IsTruncated> true </IsTruncated><NextContinuationToken/>",
             "<IsTruncated>1</IsTruncated><!--<NextContinuationToken>a</NextContinuationToken>-->",
         ] {
@@ -161,12 +175,31 @@ mod tests {
         }
         for (query, listing) in [
             (OF_S3, EMPTY),
+            (OF_S3, "<ListBucketResult><Prefix><![CDATA[a=1/wal/]]></Prefix></ListBucketResult>"),
+            (OF_S3, "<ListBucketResult><IsTruncated>0</IsTruncated></ListBucketResult>"),
             (OF_S3, "<ListBucketResult><Prefix>a&#61;1/wal/</Prefix></ListBucketResult>"),
             (OF_S3, "<s3:ListBucketResult xmlns:s3='x'></s3:ListBucketResult>"),
             ("restype=container&comp=list", OF_AZURE),
             ("uploads", "no listing"),
         ] {
             assert!(!ListingCheck::default().rejects(query, listing.as_bytes()), "{listing}");
+        }
+    }
+
+    #[test]
+    fn a_truncated_listing_needs_a_token_that_has_text() {
+        let is_rejected = |token: &str| {
+            let listing = format!(
+                "<ListBucketResult><IsTruncated>true</IsTruncated>\
+                 <NextContinuationToken>{token}</NextContinuationToken></ListBucketResult>"
+            );
+            ListingCheck::default().rejects(OF_S3, listing.as_bytes())
+        };
+        for token in ["", " ", "&#32;", "<![CDATA[]]>", "<!-- a -->", "<?a?>", "<a>b</a>"] {
+            assert!(is_rejected(token), "{token}");
+        }
+        for token in ["a", "&amp;", "<![CDATA[a]]>"] {
+            assert!(!is_rejected(token), "{token}");
         }
     }
 
