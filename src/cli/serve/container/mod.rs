@@ -97,6 +97,7 @@ fn server_start(env: &Env) -> Result<ExitCode, CommandError> {
 }
 
 /// As with Kafka's script, this returns at once, and a failure of the broker is only in its log.
+#[expect(clippy::disallowed_methods, reason = "the child process needs a real descriptor")]
 fn start_daemon(command: &mut Command) -> Result<ExitCode, CommandError> {
     let directory = std::env::var_os("LOG_DIR").map_or_else(std::env::temp_dir, PathBuf::from);
     let path = directory.join("kafkaServer.out");
