@@ -57,9 +57,12 @@ fn a_log_that_would_not_open_is_not_adopted() {
     let cluster = Cluster::new(&[SHORT_LOG]);
     let first = leader_with_open_transaction(&cluster);
     let mut leader = cluster.replace(&first);
-    let topic = leader.broker().metadata.image().topic("t").unwrap().id.to_bytes();
+    let image = leader.broker().metadata.image();
+    let topic = image.topic("t").unwrap().id.to_bytes();
+    // The log of the first leader is swept at some time. This one must stay.
+    let wal = image.brokers.values().find(|broker| !broker.fenced).unwrap().wal();
     leader.stop();
-    let summaries = cluster.objects("wal/").into_iter().filter(|path| is_summary(path));
+    let summaries = cluster.objects(&wal.to_string()).into_iter().filter(|path| is_summary(path));
     let summaries =
         Vec::from_iter(summaries.filter_map(|path| Some((fs::read(&path).ok()?, path))));
     // The manifest starts after the log, three offsets and its own length.
