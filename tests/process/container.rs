@@ -128,21 +128,23 @@ fn probes_succeed_only_while_the_broker_runs() {
 }
 
 #[test]
-fn a_daemon_outlives_its_start_script_and_logs_to_a_file() {
+fn a_daemon_outlives_its_start_script_and_keeps_its_output() {
     let image = Image::new();
     fs::write(image.path("server.properties"), "").unwrap();
     let address = crate::harness::free_address();
     let listeners = format!("listeners=PLAINTEXT://{address}");
     let mut start = image.command("kafka-server-start");
     start.args(["-daemon", "server.properties", "--override", &listeners]);
-    let output = start.env("LOG_DIR", "logs").env("KAFKA_JMX_PORT", "1").output().unwrap();
-    let printed = String::from_utf8(output.stdout).unwrap();
-    let id = printed.split([' ', ';']).nth(2).unwrap().parse().unwrap();
+    let log = fs::File::options().create(true).append(true).open(image.path("log")).unwrap();
+    start.env("KAFKA_JMX_PORT", "1").stdout(log.try_clone().unwrap()).stderr(log);
+    assert!(start.status().unwrap().success());
+    let read_log = || fs::read_to_string(image.path("log")).unwrap();
+    let id = Regex::new(r"as process (\d+)").unwrap().captures(&read_log()).unwrap()[1].parse();
     let ready = failure(image.command("cub").args(["kafka-ready", "-b", &address, "1", "60"]));
     // SAFETY: the call takes no pointer.
-    unsafe { libc::kill(id, libc::SIGKILL) };
+    unsafe { libc::kill(id.unwrap(), libc::SIGKILL) };
     assert_eq!(ready.0, Some(0), "{ready:?}");
-    let log = fs::read_to_string(image.path("logs/kafkaServer.out")).unwrap();
+    let log = read_log();
     assert!(log.contains("KAFKA_JMX_PORT has no effect"), "{log}");
 }
 

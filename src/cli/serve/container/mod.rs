@@ -23,7 +23,6 @@ mod users;
 mod variables;
 
 use std::ffi::OsString;
-use std::fs::File;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
@@ -96,17 +95,10 @@ fn server_start(env: &Env) -> Result<ExitCode, CommandError> {
     start::run(env, arguments)
 }
 
-/// As with Kafka's script, this returns at once, and a failure of the broker is only in its log.
-#[expect(clippy::disallowed_methods, reason = "the child process needs a real descriptor")]
+/// As with Kafka's script, this returns at once. The broker's output stays in the container's log.
 fn start_daemon(command: &mut Command) -> Result<ExitCode, CommandError> {
-    let directory = std::env::var_os("LOG_DIR").map_or_else(std::env::temp_dir, PathBuf::from);
-    let path = directory.join("kafkaServer.out");
-    let failed = |error| CommandError::Failed(format!("cannot create {}: {error}", path.display()));
-    let log = std::fs::create_dir_all(&directory).and_then(|()| File::create(&path));
-    let log = log.map_err(failed)?;
-    command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).process_group(0);
-    let id = command.spawn()?.id();
-    write_line(std::io::stdout, format!("started process {id}; its log is {}", path.display()));
+    let id = command.stdin(Stdio::null()).process_group(0).spawn()?.id();
+    write_line(std::io::stdout, format!("started the broker as process {id}"));
     Ok(ExitCode::SUCCESS)
 }
 
