@@ -196,7 +196,7 @@ fn local_source(broker: &Broker, sender: BrokerId, source: PartitionRef) -> Weak
 fn open_target(schedules: &Schedules, target: PartitionRef) -> Result<Arc<Partition>, String> {
     match schedules.partitions.find_by_id(target.topic_id, target.index) {
         found if found.lacks_leader() => Err("the leader of the partition is changing".to_owned()),
-        found => open(found),
+        found => open(found).map_err(|error| error.to_string()),
     }
 }
 

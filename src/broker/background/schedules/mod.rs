@@ -34,15 +34,16 @@ mod unclaimed_holds;
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 use std::convert::Infallible;
+use std::fmt::Display;
 use std::io;
 use std::sync::{Arc, Weak, mpsc};
 use std::time::Duration;
 
 use highwater_config::Delivery;
-use highwater_env::{self as env, ByteBudget, Env, Shutdown, descriptor_limit};
+use highwater_env::{self as env, ByteBudget, Clock, Env, Shutdown, descriptor_limit};
 use highwater_metadata::{ConfigResource, MetadataStore, Topic};
-use highwater_observe::{Health, warn};
-use highwater_types::Offset;
+use highwater_observe::{Health, LogInterval, warn};
+use highwater_types::{Offset, TopicPartition};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, Semaphore};
 
@@ -50,7 +51,7 @@ pub(crate) use self::handlers::add_routes;
 use crate::context::Context;
 use crate::delivery_context::{DeliveryContext, Recovering};
 use crate::partition::Partition;
-use crate::registry::{Lookup, PartitionRegistry, Readable};
+use crate::registry::{Lookup, OpenPartitionError, PartitionRegistry, Readable};
 use crate::router::{PartitionRef, Router};
 use crate::step::off_thread;
 
@@ -105,6 +106,20 @@ enum SourceLog {
     /// Nothing has been written to the partition.
     Absent,
 }
+
+/// Why a log cannot be read or written.
+#[derive(Debug, thiserror::Error)]
+enum UnusableLog {
+    #[error("the partition does not exist")]
+    Unknown,
+    #[error("{0}: {1}")]
+    NotOpened(TopicPartition, OpenPartitionError),
+    #[error("{0} is offline")]
+    Offline(TopicPartition),
+}
+
+/// Repeats every five minutes that deletions wait for one schedule partition.
+struct SuspensionWarning(LogInterval<300>);
 
 impl Schedules {
     pub(super) fn new(context: &Context) -> Arc<Self> {
@@ -235,11 +250,19 @@ fn task_key(partition: &Partition) -> usize {
     std::ptr::from_ref(partition).addr()
 }
 
-fn warn_of_suspended_deletions(cause: &str) {
-    warn!(
-        cause,
-        "a schedule partition cannot be read, and may have fired into any topic, so no records are deleted; repair it, or delete its topic"
-    );
+impl SuspensionWarning {
+    fn new() -> Self {
+        Self(LogInterval::new())
+    }
+
+    fn log_if_due(&self, clock: &dyn Clock, cause: &dyn Display) {
+        if self.0.is_due(clock.monotonic().as_secs()) {
+            warn!(
+                %cause,
+                "a schedule partition cannot be read, and may have fired into any topic, so no records are deleted; repair it, or delete its topic"
+            );
+        }
+    }
 }
 
 /// Syncs the offsets below `end`, whatever the durability of the topic.
@@ -248,20 +271,16 @@ async fn sync_to(partition: &Arc<Partition>, end: Offset) -> io::Result<()> {
     is_synced.then_some(()).ok_or_else(|| io::Error::other("the log could not be synced"))
 }
 
-/// Returns the partition, or why it cannot be used. Blocks.
-fn open(lookup: Lookup) -> Result<Arc<Partition>, String> {
+/// Blocks.
+fn open(lookup: Lookup) -> Result<Arc<Partition>, UnusableLog> {
     let partition = match lookup {
         Lookup::Open(partition) => partition,
         Lookup::Closed(closed) => {
-            closed.ensure_open().map_err(|error| format!("{}: {error}", closed.name()))?
+            closed.ensure_open().map_err(|error| UnusableLog::NotOpened(closed.name(), error))?
         }
-        Lookup::Unknown => return Err("the partition does not exist".to_owned()),
+        Lookup::Unknown => return Err(UnusableLog::Unknown),
     };
-    if partition.is_offline() {
-        Err(format!("{} is offline", partition.name()))
-    } else {
-        Ok(partition)
-    }
+    if partition.is_offline() { Err(UnusableLog::Offline(partition.name())) } else { Ok(partition) }
 }
 
 #[cfg(test)]

@@ -10,9 +10,8 @@ use highwater_env::{self as env, is_disk_full};
 use highwater_metadata::{ConfigResource, Image, Topic};
 use highwater_types::PartitionIndex;
 
-use super::{RETRY_INTERVAL, Schedules, open, warn_of_suspended_deletions};
+use super::{RETRY_INTERVAL, Schedules, SuspensionWarning, UnusableLog, open};
 use crate::delivery_context::Recovering;
-use crate::partition::Partition;
 use crate::registry::{Lookup, OpenPartitionError};
 use crate::router::PartitionRef;
 use crate::step::off_thread;
@@ -54,13 +53,16 @@ impl Schedules {
     }
 
     async fn start_once_open(self: Arc<Self>, source: PartitionRef, recovering: Recovering) {
-        let Err(cause) = self.try_start(source, &recovering).await else { return };
+        let Err(mut cause) = self.try_start(source, &recovering).await else { return };
         if !self.unopened.lock().insert(source) {
             return;
         }
-        warn_of_suspended_deletions(&cause);
+        let warning = SuspensionWarning::new();
         let retry = async {
-            while self.try_start(source, &recovering).await.is_err() {
+            loop {
+                warning.log_if_due(self.env.clock.as_ref(), &cause);
+                let Err(next_cause) = self.try_start(source, &recovering).await else { return };
+                cause = next_cause;
                 self.router.clock().sleep(RETRY_INTERVAL).await;
             }
         };
@@ -71,31 +73,34 @@ impl Schedules {
         self.unopened.lock().remove(&source);
     }
 
-    /// Fails with the reason why the log cannot be opened.
+    /// Fails if deletions must go on waiting for the log.
     async fn try_start(
         self: &Arc<Self>,
         source: PartitionRef,
         recovering: &Recovering,
-    ) -> Result<(), String> {
+    ) -> Result<(), UnusableLog> {
         let _permit = self.firing_threads.acquire().await;
         let Some(lookup) = self.find_stored(source) else { return Ok(()) };
-        let Some(partition) = off_thread(move || open_source(lookup)).await? else { return Ok(()) };
-        self.start(&partition, |mailbox| *mailbox.recovering.lock() = Some(recovering.clone()));
-        Ok(())
+        match off_thread(move || open(lookup)).await {
+            Ok(partition) => {
+                self.start(&partition, |mailbox| {
+                    *mailbox.recovering.lock() = Some(recovering.clone());
+                });
+                Ok(())
+            }
+            Err(UnusableLog::NotOpened(_, error)) if !suspends_deletions(&error) => Ok(()),
+            Err(cause) => Err(cause),
+        }
     }
 }
 
-/// Returns `None` if deletions must not wait for the log. Blocks.
-fn open_source(lookup: Lookup) -> Result<Option<Arc<Partition>>, String> {
+fn suspends_deletions(error: &OpenPartitionError) -> bool {
     use OpenPartitionError::{NotLeader, Removed, Stopped};
 
-    let Lookup::Closed(closed) = lookup else { return open(lookup).map(Some) };
-    match closed.ensure_open() {
-        Ok(partition) => Ok(Some(partition)),
-        Err(NotLeader(_) | Removed | Stopped) => Ok(None),
-        // Only deletions make room. The registry opens the log again.
-        Err(error) if error.io_source().is_some_and(is_disk_full) => Ok(None),
-        Err(error) => Err(format!("{}: {error}", closed.name())),
+    match error {
+        NotLeader(_) | Removed | Stopped => false,
+        // Only deletions make room on a full disk. The registry opens the log again.
+        _ => !error.io_source().is_some_and(is_disk_full),
     }
 }
 

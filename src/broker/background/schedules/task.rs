@@ -12,7 +12,7 @@ use std::time::Duration;
 use highwater_env::{self as env, is_disk_full};
 use highwater_log::Isolation;
 use highwater_log::schedule::{CheckpointWork, WrittenRuns};
-use highwater_observe::{LogInterval, error};
+use highwater_observe::error;
 use highwater_types::Offset;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
@@ -20,7 +20,7 @@ use tokio::task::JoinHandle;
 use super::leaders::TargetLeaders;
 use super::round::Round;
 use super::scheduler::{Next, Scheduler};
-use super::{Mailbox, RETRY_INTERVAL, Schedules, sync_to, warn_of_suspended_deletions};
+use super::{Mailbox, RETRY_INTERVAL, Schedules, SuspensionWarning, sync_to};
 use crate::partition::{DelayedFetch, Partition};
 
 struct Task {
@@ -33,7 +33,7 @@ struct Task {
     checkpoint: Option<JoinHandle<io::Result<WrittenRuns>>>,
     /// The requests that the next idle moment answers.
     awaiting_idle: Vec<mpsc::Sender<Infallible>>,
-    warnings: LogInterval<300>,
+    warning: SuspensionWarning,
 }
 
 pub(super) async fn run(
@@ -51,7 +51,7 @@ pub(super) async fn run(
         scheduler,
         checkpoint: None,
         awaiting_idle: Vec::new(),
-        warnings: LogInterval::new(),
+        warning: SuspensionWarning::new(),
     };
     loop {
         while task.schedules.is_responsible_for(&task.partition) {
@@ -150,10 +150,9 @@ impl Task {
         let clock = &self.schedules.env.clock;
         // Only deletions make room on a full disk.
         self.mailbox.recovering.lock().take_if(|_| is_disk_full(error));
-        if self.mailbox.recovering.lock().is_some()
-            && self.warnings.is_due(clock.monotonic().as_secs())
-        {
-            warn_of_suspended_deletions(&format!("{}: {error}", self.partition.name()));
+        if self.mailbox.recovering.lock().is_some() {
+            let cause = format!("{}: {error}", self.partition.name());
+            self.warning.log_if_due(clock.as_ref(), &cause);
         }
         tokio::select! {
             () = clock.sleep_until(clock.monotonic() + RETRY_INTERVAL) => {}
