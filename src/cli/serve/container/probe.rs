@@ -34,6 +34,16 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(super) struct AddressFile(Option<PathBuf>);
 
+/// The broker of this container, according to its address file and `HIGHWATER_BROKER`.
+#[derive(Debug)]
+enum OwnBroker {
+    Unknown,
+    Starting,
+    Plaintext(String),
+    /// It has only listeners that need credentials.
+    Secure(String),
+}
+
 /// Waits for a Kafka cluster, like the Confluent utility of this name.
 #[derive(Debug, Parser)]
 #[command(name = "cub")]
@@ -130,21 +140,37 @@ impl AddressFile {
     }
 }
 
+impl OwnBroker {
+    fn find(env: &Env) -> Self {
+        let variables = Variables::new(env::variables());
+        let published = AddressFile::named_in(&variables).read(env.files.as_ref());
+        if published.as_deref() == Some("") {
+            return Self::Starting;
+        }
+        let Some(address) = variables.get("HIGHWATER_BROKER").or(published.as_deref()) else {
+            return Self::Unknown;
+        };
+        match address.strip_prefix(CONNECT_ONLY) {
+            Some(address) => Self::Secure(address.to_owned()),
+            None => Self::Plaintext(address.to_owned()),
+        }
+    }
+}
+
 /// Succeeds if the container's broker has started and responds to a Metadata request.
 pub(super) fn health(env: &Env) -> Result<(), CommandError> {
-    let variables = Variables::new(env::variables());
-    let published = AddressFile::named_in(&variables).read(env.files.as_ref());
-    if published.as_deref() == Some("") {
-        return Err(CommandError::Failed("the broker is starting".to_owned()));
-    }
-    let address =
-        variables.get("HIGHWATER_BROKER").or(published.as_deref()).unwrap_or(DEFAULT_ADDRESS);
-    if let Some(address) = address.strip_prefix(CONNECT_ONLY) {
-        let failed = |error| CommandError::Failed(format!("cannot connect to {address}: {error}"));
-        return TcpStream::connect(address).map(drop).map_err(failed);
-    }
+    let address = match OwnBroker::find(env) {
+        OwnBroker::Starting => return Err(CommandError::Failed("the broker is starting".into())),
+        OwnBroker::Secure(address) => {
+            let failed =
+                |error| CommandError::Failed(format!("cannot connect to {address}: {error}"));
+            return TcpStream::connect(&address).map(drop).map_err(failed);
+        }
+        OwnBroker::Plaintext(address) => address,
+        OwnBroker::Unknown => DEFAULT_ADDRESS.to_owned(),
+    };
     connect::run(async {
-        count_brokers(address, &ClientSecurity::default())
+        count_brokers(&address, &ClientSecurity::default())
             .await
             .map(drop)
             .map_err(|e| CommandError::Failed(e.to_string()))
@@ -154,15 +180,11 @@ pub(super) fn health(env: &Env) -> Result<(), CommandError> {
 /// Returns the broker for a command that names only ZooKeeper. It is never guessed, because a
 /// change must not reach another cluster.
 pub(crate) fn broker_instead_of_zookeeper(env: &Env) -> Result<String, CommandError> {
-    let variables = Variables::new(env::variables());
-    let published = AddressFile::named_in(&variables).read(env.files.as_ref());
-    let cause = match variables.get("HIGHWATER_BROKER").or(published.as_deref()) {
-        None => "no broker runs in this container",
-        Some("") => "the broker of this container is starting",
-        Some(address) if address.starts_with(CONNECT_ONLY) => {
-            "the broker of this container has no plaintext listener"
-        }
-        Some(address) => return Ok(address.to_owned()),
+    let cause = match OwnBroker::find(env) {
+        OwnBroker::Plaintext(address) => return Ok(address),
+        OwnBroker::Unknown => "no broker runs in this container",
+        OwnBroker::Starting => "the broker of this container is starting",
+        OwnBroker::Secure(_) => "the broker of this container has no plaintext listener",
     };
     Err(CommandError::Usage(format!(
         "Highwater does not use ZooKeeper, and {cause}. Name a broker in place of ZooKeeper, or in \
