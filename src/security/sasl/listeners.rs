@@ -10,7 +10,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::exchange::Exchange;
 use super::gssapi;
-use super::login_modules::{LoginModules, OAUTH_MODULE};
+use super::login_modules::{LoginModules, OAUTH_MODULE, no_plain_users};
 use super::mechanism::Mechanism;
 use super::oauth::{self, KeySource};
 use super::scram::ScramExchange;
@@ -163,7 +163,15 @@ impl SaslListener {
         let (mechanisms, mut warnings) = select_mechanisms(&settings)?;
         let mechanisms = mechanisms
             .into_iter()
-            .map(|mechanism| Enabled::load(layers, name, mechanism, &mut warnings));
+            .map(|mechanism| Enabled::load(layers, name, mechanism, &mut warnings))
+            .collect::<Result<Vec<_>, _>>()?;
+        if mechanisms.iter().any(Enabled::is_plain_without_users) {
+            let problem = no_plain_users(layers, name);
+            if mechanisms.len() == 1 {
+                return Err(problem);
+            }
+            warnings.push(format!("{}: {}", problem.key, problem.reason));
+        }
         Ok(Self {
             name: name.to_owned(),
             protocol,
@@ -172,7 +180,7 @@ impl SaslListener {
             failure_delay: Duration::from_millis(delay.unwrap_or(0)),
             counters: LoginCounters::default(),
             index,
-            mechanisms: mechanisms.collect::<Result<_, _>>()?,
+            mechanisms,
             warnings,
             audit_rate: LineRate::default(),
             blocking_steps: Arc::new(Semaphore::new(BLOCKING_STEPS_MAX)),
@@ -201,6 +209,10 @@ impl Enabled {
         };
         let lifetime_ms = settings.unsigned("connections.max.reauth.ms").filter(|ms| *ms > 0);
         Ok(Self { start, session_lifetime: lifetime_ms.map(Duration::from_millis) })
+    }
+
+    fn is_plain_without_users(&self) -> bool {
+        matches!(&self.start, Exchange::Plain(users) if users.is_empty())
     }
 }
 

@@ -5,9 +5,10 @@
 
 use std::path::Path;
 
-use highwater_config::{FILE_BYTES_MAX, read_text_file};
+use highwater_config::{FILE_BYTES_MAX, Layers, read_text_file};
 
 use super::jaas::{self, Entry};
+use super::mechanism::Mechanism;
 use super::plain::PlainUsers;
 use crate::{InvalidSetting, ListenerSettings, Lookup};
 
@@ -92,15 +93,18 @@ impl LoginModules {
             }
             users.add(user, password);
         }
-        if users.is_empty() {
-            let reason = format!(
-                "PLAIN has no users; set this to `{PLAIN_MODULE} required user_NAME=\"PASSWORD\";`, \
-                 or put that entry in the {SECTION} section of a JAAS file ({FILE})"
-            );
-            return Err(InvalidSetting { key: settings.most_specific_key(INLINE), reason });
-        }
         Ok(users)
     }
+}
+
+/// Says that PLAIN has no users, and how to add some.
+pub(super) fn no_plain_users(layers: Layers<'_>, listener: &str) -> InvalidSetting {
+    let settings = ListenerSettings::new(layers, listener, Some(Mechanism::Plain.name()));
+    let reason = format!(
+        "PLAIN has no users; set this to `{PLAIN_MODULE} required user_NAME=\"PASSWORD\";`, \
+         or put that entry in the {SECTION} section of a JAAS file ({FILE})"
+    );
+    InvalidSetting { key: settings.most_specific_key(INLINE), reason }
 }
 
 /// The options of one entry, such as a keytab or the TLS settings for a JWKS URL.

@@ -74,13 +74,25 @@ async fn what_cannot_be_honoured_stops_the_start_and_is_named() {
             ("sasl.enabled.mechanisms", "OAUTHBEARER"),
             "jwks.endpoint.url: OAUTHBEARER needs",
         ),
-        ("", none, "PLAIN has no users"),
+        ("", ("sasl.enabled.mechanisms", "PLAIN"), "PLAIN has no users"),
     ] {
         let (broker, directory) = try_start(file, &[setting]).await;
         let error = broker.map(drop).expect_err(named).to_string();
         assert!(error.contains(named) && !error.contains("hunter2"), "{error}");
         assert!(!directory.path().join("data/meta.properties").exists(), "{named}");
     }
+}
+
+/// Kafka's `PlainServerCallbackHandler` needs no user either.
+#[tokio::test(flavor = "multi_thread")]
+async fn plain_without_users_beside_another_mechanism_starts_and_admits_nobody() {
+    let (broker, _directory) = try_start("", &[]).await;
+    let broker = broker.unwrap();
+    for token in ["\0a\0hunter2", "\0a\0", "\0\0"] {
+        let mut peer = Peer::connect(broker.addresses()[1]).await;
+        assert_ne!(login(&mut peer, "PLAIN", token).await.error_code, 0, "{token:?}");
+    }
+    broker.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
