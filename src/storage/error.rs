@@ -10,10 +10,10 @@ use highwater_types::BrokerId;
 #[derive(Debug, thiserror::Error)]
 pub enum OpenDirectoryError {
     /// Another process holds the lock, or the lock file cannot be created.
-    #[error("the log directory {} {}: {source}", .directory.display(), lock_failure(.source))]
+    #[error("the log directory {} {}: {source}{}", .directory.display(), lock_failure(.source), lock_remedy(.source))]
     Lock { directory: PathBuf, source: LockError },
     /// An I/O error, including missing permissions.
-    #[error("{} cannot be read or written: {source}", .path.display())]
+    #[error("{} cannot be read or written: {source}{}", .path.display(), remedy(.source))]
     Io { path: PathBuf, source: io::Error },
     /// A required file is corrupt.
     #[error("{} is damaged: {reason}. Restore it from a backup, or rewrite it as docs/operations/repair.md describes", .path.display())]
@@ -77,5 +77,22 @@ fn lock_failure(error: &LockError) -> &'static str {
             ReadOnlyFilesystem => "is on a read-only file system",
             _ => "cannot be locked",
         },
+    }
+}
+
+fn lock_remedy(error: &LockError) -> &'static str {
+    match error {
+        LockError::Held { .. } => "",
+        LockError::Io { source, .. } => remedy(source),
+    }
+}
+
+fn remedy(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::PermissionDenied => {
+            "; run the broker as the owner of the directory (`user:` in a Compose file), or change \
+             its owner"
+        }
+        _ => "",
     }
 }
