@@ -1,7 +1,7 @@
 //! The routes of the gateway, and the middleware in front of them.
 
 use std::future::ready;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use axum::Extension;
 use axum::Router;
@@ -9,8 +9,9 @@ use axum::extract::Request;
 use axum::http::{HeaderValue, Version, header};
 use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use axum::routing::{MethodRouter, get};
 use bytes::Bytes;
+use highwater_broker::off_thread;
 use highwater_broker::session::Session;
 use highwater_env::Shutdown;
 use highwater_gateway_grpc as grpc;
@@ -24,48 +25,87 @@ use highwater_gateway_service::http::{Connection, Context, Routes, reply, scope}
 use highwater_gateway_service::transactions::Transactions;
 use highwater_monitoring::routes;
 use highwater_security::acl::{Operation, Resource};
+use tokio::sync::Mutex as AsyncMutex;
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{Info, OpenApi};
 
 use super::{console, request_spans};
 
-/// The APIs. Every request for them is authenticated.
-fn apis(context: &Arc<Context>) -> Routes {
-    let Context { sessions, stopping, tasks, .. } = &**context;
-    let transactions = Transactions::start(sessions, context.layers(), stopping, tasks);
-    let registry = Registry::start(context);
-    let consumers = Consumers::new(context.layers(), tasks, stopping);
-    let apis = [
-        rest::v2::routes(context, &consumers, &registry),
-        rest::v3::routes(context, &registry),
-        rest::admin::routes(context),
-        rest::extensions::routes(context, &registry),
-        console::routes(),
-        rest::queues::routes(context, &registry),
-        rest::transactions::routes(&transactions),
-        registry::routes(&registry),
-        grpc::routes(context, &consumers, &transactions),
-    ];
-    apis.into_iter().fold(Routes::new(), Routes::merge)
+/// What the APIs keep between requests, and their routes.
+pub(crate) struct Services {
+    context: Arc<Context>,
+    transactions: Arc<Transactions>,
+    registry: Arc<Registry>,
+    consumers: Arc<Consumers>,
+    metrics: MethodRouter,
+    /// Built for the first connection, because that takes longer than the startup of a broker.
+    router: OnceLock<Router>,
+    /// Lets only one blocking thread wait for `router`.
+    building: Arc<AsyncMutex<()>>,
 }
 
-/// A request passes the layers from the last to the first.
-pub(crate) fn router(context: &Arc<Context>) -> Router {
-    let (apis, description) = apis(context).split_for_parts();
-    let description = ([(header::CONTENT_TYPE, reply::JSON)], describe(description));
-    let metrics = routes::metrics_route(&**context.sessions.clock());
-    let authenticated = apis
-        .route("/openapi.json", get(move || ready(description.clone())))
-        .route("/metrics", metrics.layer(from_fn(may_monitor)))
-        .fallback(async || ApiError::new(404, "HTTP 404 Not Found"))
-        .method_not_allowed_fallback(async || ApiError::new(405, "HTTP 405 Method Not Allowed"))
-        .layer(from_fn_with_state(Arc::clone(context), scope::enter))
-        .layer(from_fn(request_spans::trace))
-        .layer(from_fn_with_state(Authenticator::new(context), authenticate));
-    let probes =
-        routes::probes().route_layer(from_fn(hide_causes)).merge(grpc::health_routes(context));
-    let public = routes::anonymously(probes, context.sessions.clone());
-    authenticated.merge(public).layer(from_fn_with_state(Policy::new(context), browsers::guard))
+impl Services {
+    pub(crate) fn start(context: &Arc<Context>) -> Arc<Self> {
+        let Context { sessions, stopping, tasks, .. } = &**context;
+        Arc::new(Self {
+            context: Arc::clone(context),
+            transactions: Transactions::start(sessions, context.layers(), stopping, tasks),
+            registry: Registry::start(context),
+            consumers: Consumers::new(context.layers(), tasks, stopping),
+            metrics: routes::metrics_route(&**sessions.clock()),
+            router: OnceLock::new(),
+            building: Arc::default(),
+        })
+    }
+
+    pub(crate) async fn router(self: &Arc<Self>) -> Router {
+        if let Some(router) = self.router.get() {
+            return router.clone();
+        }
+        let building = Arc::clone(&self.building).lock_owned().await;
+        let this = Arc::clone(self);
+        off_thread(move || {
+            let _building = building;
+            this.router.get_or_init(|| this.build_router()).clone()
+        })
+        .await
+    }
+
+    /// A request passes the layers from the last to the first.
+    fn build_router(&self) -> Router {
+        let context = &self.context;
+        let (apis, description) = self.apis().split_for_parts();
+        let description = ([(header::CONTENT_TYPE, reply::JSON)], describe(description));
+        let authenticated = apis
+            .route("/openapi.json", get(move || ready(description.clone())))
+            .route("/metrics", self.metrics.clone().layer(from_fn(may_monitor)))
+            .fallback(async || ApiError::new(404, "HTTP 404 Not Found"))
+            .method_not_allowed_fallback(async || ApiError::new(405, "HTTP 405 Method Not Allowed"))
+            .layer(from_fn_with_state(Arc::clone(context), scope::enter))
+            .layer(from_fn(request_spans::trace))
+            .layer(from_fn_with_state(Authenticator::new(context), authenticate));
+        let probes =
+            routes::probes().route_layer(from_fn(hide_causes)).merge(grpc::health_routes(context));
+        let public = routes::anonymously(probes, context.sessions.clone());
+        authenticated.merge(public).layer(from_fn_with_state(Policy::new(context), browsers::guard))
+    }
+
+    /// Every request for these routes is authenticated.
+    fn apis(&self) -> Routes {
+        let Self { context, transactions, registry, consumers, .. } = self;
+        let apis = [
+            rest::v2::routes(context, consumers, registry),
+            rest::v3::routes(context, registry),
+            rest::admin::routes(context),
+            rest::extensions::routes(context, registry),
+            console::routes(),
+            rest::queues::routes(context, registry),
+            rest::transactions::routes(transactions),
+            registry::routes(registry),
+            grpc::routes(context, consumers, transactions),
+        ];
+        apis.into_iter().fold(Routes::new(), Routes::merge)
+    }
 }
 
 /// The routes of a broker that reaches no controller: it is alive, and refuses all else. A request

@@ -29,7 +29,7 @@ use tokio::sync::mpsc;
 
 use super::preface::Origin;
 use super::security;
-use crate::router::router;
+use crate::router::Services;
 
 /// The limit on the headers of a request. Tokens can have many kilobytes.
 const HEADER_BYTES_MAX: u32 = 64 * 1024;
@@ -53,7 +53,7 @@ const KEEPALIVE_TIME: Duration = Duration::from_secs(60);
 /// What every connection needs.
 pub(super) struct Server {
     /// Set once the services run on this broker. Until then it forwards its connections.
-    pub(super) router: OnceLock<Router>,
+    pub(super) services: OnceLock<Arc<Services>>,
     pub(super) context: Arc<Context>,
     /// An index into the `listeners` setting.
     security_listener: usize,
@@ -101,7 +101,7 @@ impl Server {
         let security =
             format!("{}:{}", listener.name, context.settings.security_protocol(listener));
         Self {
-            router: OnceLock::new(),
+            services: OnceLock::new(),
             context,
             security_listener,
             security,
@@ -109,10 +109,9 @@ impl Server {
         }
     }
 
-    /// Starts the services, unless they are running, and returns their routes. This broker must be
-    /// the coordinator.
-    pub(super) fn start_services(&self) -> &Router {
-        self.router.get_or_init(|| router(&self.context))
+    /// Starts the services, unless they are running. This broker must be the coordinator.
+    pub(super) fn start_services(&self) -> &Arc<Services> {
+        self.services.get_or_init(|| Services::start(&self.context))
     }
 
     pub(super) async fn serve(self: Arc<Self>, socket: TcpStream, peer: Peer, tasks: Tasks) {
@@ -172,9 +171,10 @@ impl Server {
         peer: &Peer,
         tasks: Tasks,
     ) -> io::Result<()> {
-        let Some(router) = self.router.get().cloned() else {
+        let Some(services) = self.services.get() else {
             return Box::pin(self.forward(stream, origin, peer, tasks)).await;
         };
+        let router = services.router().await;
         let connection = self.connection(peer, origin);
         self.exchange(stream, connection, router, tasks, &Shutdown::default()).await
     }

@@ -60,7 +60,7 @@ impl Server {
                 let _in_progress = peer.begin_request();
                 return relay(client, *controller, &**clock).await;
             }
-            Controller::This => self.start_services().clone(),
+            Controller::This => self.start_services().router().await,
             Controller::Unavailable(why) => unavailable_router(&self.context, why, drain.clone()),
         };
         self.exchange(client, self.connection(peer, origin), router, tasks, &drain).await
@@ -68,7 +68,7 @@ impl Server {
 
     async fn find_controller(&self, origin: &Origin) -> Controller {
         let mut backoff = BACKOFF;
-        while self.router.get().is_none() {
+        while self.services.get().is_none() {
             match self.open_stream(Some(origin)).await {
                 Ok((stream, Verdict::Accepted)) => return Controller::Other(Box::new(stream)),
                 Ok((_, Verdict::OtherSecurity)) => return Controller::Unavailable(OTHER_SECURITY),
@@ -113,7 +113,7 @@ impl Server {
         let tasks = Tasks { close: peer.close.clone(), ..tasks };
         tasks.clone().spawn(async move {
             let connection = self.connection(&peer, origin);
-            let router = self.start_services().clone();
+            let router = self.start_services().router().await;
             let served = self.exchange(Box::new(stream), connection, router, tasks, &drain).await;
             Self::close(&peer, served);
         });

@@ -114,7 +114,7 @@ async fn accept_all(listener: ListeningSocket, server: Arc<Server>, tasks: Tasks
     let port = async {
         loop {
             let (stream, address) = accept(&listener, &**clock).await;
-            let connections = if server.router.get().is_some() { &served } else { &forwarding };
+            let connections = if server.services.get().is_some() { &served } else { &forwarding };
             let peer = connections.admit((address.ip().to_canonical(), address.port()).into());
             let tasks = Tasks { close: peer.close.clone(), ..tasks.clone() };
             tasks.spawn(Arc::clone(&server).serve(stream, peer, tasks.clone()));
@@ -129,7 +129,7 @@ async fn accept_all(listener: ListeningSocket, server: Arc<Server>, tasks: Tasks
         () = accept_forwarded(&server, &served, &tasks) => {}
         () = port => {}
     }
-    if server.router.get().is_none() {
+    if server.services.get().is_none() {
         tasks.spawn(Arc::clone(&server).announce_stop());
     }
     // The port must be free once `tasks` is dropped.
