@@ -4,12 +4,12 @@ use std::path::Path;
 
 use highwater_app::cluster::InMemoryServices;
 use highwater_app::{Blueprint, BrokerError, StartArgs, Topic};
-use highwater_config::{BrokerSettings, SecurityProtocol};
+use highwater_config::{BrokerSettings, Listener, SecurityProtocol};
 use highwater_env::Env;
 use tempfile::TempDir;
 
 use super::TestBroker;
-use super::cluster::{Launch, TestCluster};
+use super::cluster::{Launch, TestCluster, listeners};
 use super::security::{Security, SecurityFiles};
 
 /// The settings that differ from those of an ordinary start.
@@ -39,12 +39,16 @@ const BROKERS_MAX: u16 = 32;
 /// The settings that would put data outside the temporary directory.
 const DIRECTORY_SETTINGS: [&str; 3] = ["log.dir", "log.dirs", "metadata.log.dir"];
 
+const LISTENER_SETTINGS: [&str; 2] = ["listeners", "advertised.listeners"];
+
 /// Configures a [`TestBroker`], or each broker of a [`TestCluster`].
 #[derive(Clone, Debug, Default)]
 #[must_use]
 pub struct TestBrokerBuilder {
     blueprint: Blueprint,
     security: Security,
+    /// The `advertised.listeners` of each broker, if they are given separately.
+    advertised: Vec<String>,
 }
 
 impl TestCluster {
@@ -102,6 +106,13 @@ impl TestBrokerBuilder {
         self
     }
 
+    /// Adds a broker with these `advertised.listeners`, which listens on all addresses.
+    #[doc(hidden)]
+    pub fn advertise(mut self, listeners: &str) -> Self {
+        self.advertised.push(listeners.to_owned());
+        self
+    }
+
     /// Starts the broker. It accepts requests once this returns.
     ///
     /// # Errors
@@ -135,9 +146,12 @@ impl TestBrokerBuilder {
         let files = is_secure.then(SecurityFiles::new).transpose()?;
         let directory = files.as_ref().map_or(Path::new(""), SecurityFiles::path);
         let settings = self.with_security(directory)?.resolve(&self.defaults(brokers)?)?;
+        let brokers = brokers.map(|count| self.listeners_of_each(&settings, count)).transpose()?;
         if let Some(files) = &files {
             self.security.check(&settings)?;
-            files.write_for_broker(&self.security, &settings)?;
+            let all =
+                brokers.as_ref().map_or_else(|| settings.listeners.clone(), |all| all.concat());
+            files.write_for_broker(&self.security, &all)?;
         }
         let directory = TempDir::with_prefix("highwater-")
             .map_err(BrokerError::system("create a temporary directory"))?;
@@ -165,6 +179,27 @@ impl TestBrokerBuilder {
         Ok(self.with_security(Path::new(""))?.load(&self.defaults(brokers)?)?.settings)
     }
 
+    fn listeners_of_each(
+        &self,
+        first: &BrokerSettings,
+        count: u16,
+    ) -> Result<Vec<Vec<Listener>>, BrokerError> {
+        if self.advertised.is_empty() {
+            return listeners::consecutive(&first.listeners, count);
+        }
+        if let Some(key) = LISTENER_SETTINGS.into_iter().find(|key| self.is_set(key)) {
+            let reason = "it cannot be set if each broker has advertised listeners of its own";
+            return Err(BrokerError::setting(key, reason.to_owned()));
+        }
+        let of_broker = |list: &String| {
+            let builder =
+                LISTENER_SETTINGS.iter().fold(self.clone(), |all, key| all.set(key, list));
+            Ok(builder.settings(Some(count))?.listeners)
+        };
+        let each: Result<_, BrokerError> = self.advertised.iter().map(of_broker).collect();
+        listeners::on_one_host(each?)
+    }
+
     fn defaults(&self, brokers: Option<u16>) -> Result<Vec<(&str, &str)>, BrokerError> {
         let Some(brokers) = brokers else { return Ok(DEFAULTS.to_vec()) };
         if !(1..=BROKERS_MAX).contains(&brokers) {
@@ -181,12 +216,17 @@ impl TestBrokerBuilder {
         Ok([DEFAULTS, &CLUSTER_DEFAULTS, &InMemoryServices::SETTINGS].concat())
     }
 
-    /// Adds the defaults for TLS and SASL, whose files are in `directory`.
+    /// Adds the defaults for the listeners, and for TLS and SASL, whose files are in `directory`.
     fn with_security(&self, directory: &Path) -> Result<Blueprint, BrokerError> {
         let mut defaults = self.security.defaults(directory)?;
         let first_user =
             self.security.users.first().filter(|_| self.is_set("authorizer.class.name"));
         defaults.extend(first_user.map(|(name, _)| ("super.users", format!("User:{name}"))));
+        if let Some(first) = self.advertised.first() {
+            defaults.extend(LISTENER_SETTINGS.map(|key| (key, first.clone())));
+            let map = listeners::protocol_map(&self.advertised, self.protocol());
+            defaults.push(("listener.security.protocol.map", map));
+        }
         let defaults = defaults.into_iter().map(|(key, value)| (key.to_owned(), value));
         let settings = defaults.chain(self.blueprint.settings.iter().cloned()).collect();
         Ok(Blueprint { settings, topics: Vec::new() })

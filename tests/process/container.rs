@@ -183,7 +183,7 @@ fn one_of_several_brokers_is_refused_and_a_single_one_is_not() {
         [("KAFKA_PROCESS_ROLES", "broker"), ("KAFKA_CONTROLLER_QUORUM_VOTERS", "9@localhost:1")],
     ] {
         let (code, error) = failure(image.command("./run").envs(variables));
-        assert!(code == Some(2) && error.contains("dev --brokers N"), "{error}");
+        assert!(code == Some(2) && error.contains("`dev`, with an --advertise"), "{error}");
     }
     for variable in [ZOOKEEPER, ("KAFKA_DEFAULT_REPLICATION_FACTOR", "3")] {
         let _container = Container::start(image.command("./run").envs([variable]));

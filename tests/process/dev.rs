@@ -1,10 +1,11 @@
 //! `highwater dev`: its lifetime, its command and its HTTP controls.
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
+use std::net::{TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use highwater_testing::ReservedPorts;
 use kafka_protocol::messages::ApiVersionsRequest;
 use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
@@ -221,6 +222,37 @@ fn the_controls_of_a_cluster_move_leaders_and_name_the_cause_of_a_refusal() {
     dev.control("POST /restart", "");
     assert_eq!(Vec::from_iter(addresses.into_iter().map(probe)), [Some(0); 3]);
     assert_eq!(dev.wait(), Some(0));
+}
+
+#[test]
+fn brokers_keep_the_addresses_that_separate_containers_would_advertise() {
+    let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+    let addresses = listeners.map(|listener| listener.local_addr().unwrap());
+    let _reserved = ReservedPorts::bind_shared(addresses.iter());
+    let [first, second, shared] = addresses;
+    let advertise = |own| format!("--advertise=OUTSIDE://{own},INSIDE://{shared}");
+    let (one, two) = (advertise(first), advertise(second));
+    let dev = Dev::spawn(&["--ready-file=-", "--exit-on-stdin-close", "--topic=t", &one, &two]);
+    assert_eq!(dev.ready("bootstrap"), format!("{first},{second}"));
+    dev.control("POST /leaders", r#"{"topic": "t", "partition": 0, "broker": 2}"#);
+    run_command(&["produce", "t", "--broker", &shared.to_string()], "kept\n");
+    dev.control("POST /brokers/1/crash", "");
+    assert_eq!(run_command(&["consume", "t", "--broker", &second.to_string()], ""), "kept\n");
+}
+
+#[test]
+fn advertised_listeners_that_cannot_share_a_host_are_refused() {
+    for (second, cause) in [
+        ("--advertise=OUTSIDE://two:9092", "INSIDE and OUTSIDE both have the port 9092"),
+        ("--advertise=two:9093", "Unable to parse two:9093"),
+        ("--set=listeners=INSIDE://:9092", "advertised listeners of its own"),
+        ("--brokers=2", "cannot be used with"),
+    ] {
+        let arguments = ["--advertise=INSIDE://one:9092", second, "--", "true"];
+        let output = dev_command(&TempDir::new().unwrap(), &arguments).output().unwrap();
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(2) && error.contains(cause), "{error}");
+    }
 }
 
 #[test]

@@ -34,7 +34,10 @@ pub(crate) struct DevArguments {
     listen: String,
     /// Run a cluster of this many brokers, with the ids 1 to N, in place of a single node
     #[arg(long, value_name = "N")]
-    pub(super) brokers: Option<u16>,
+    brokers: Option<u16>,
+    /// Add a broker with these advertised listeners, which listens on all addresses; may be repeated
+    #[arg(long, value_name = "NAME://HOST:PORT,...", conflicts_with_all = ["listen", "brokers"])]
+    advertise: Vec<String>,
     /// Create a topic; may be repeated
     #[arg(long = "topic", value_name = "NAME[:PARTITIONS]", value_parser = parse_topic)]
     topics: Vec<Topic>,
@@ -72,6 +75,12 @@ pub(crate) struct DevArguments {
 }
 
 impl DevArguments {
+    /// Returns `None` for a single node.
+    pub(super) fn brokers(&self) -> Option<u16> {
+        let advertised = u16::try_from(self.advertise.len()).unwrap_or(u16::MAX);
+        self.brokers.or((advertised > 0).then_some(advertised))
+    }
+
     /// The broker that the options describe. `--set` comes last and so takes precedence.
     pub(super) fn broker(&self) -> TestBrokerBuilder {
         let mut builder =
@@ -79,12 +88,14 @@ impl DevArguments {
         for (name, password) in &self.users {
             builder = builder.user(name, &String::from_utf8_lossy(password.expose()));
         }
-        let prefix = if self.listen.contains("://") {
-            String::new()
-        } else {
-            format!("{}://", builder.protocol())
-        };
-        builder = builder.set("listeners", prefix + &self.listen);
+        if self.advertise.is_empty() {
+            let listener = match self.listen.contains("://") {
+                true => self.listen.clone(),
+                false => format!("{}://{}", builder.protocol(), self.listen),
+            };
+            builder = builder.set("listeners", listener);
+        }
+        builder = self.advertise.iter().fold(builder, |builder, list| builder.advertise(list));
         if let Some(release) = &self.as_version {
             builder = builder.as_version(release);
         }

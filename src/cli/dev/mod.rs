@@ -33,7 +33,7 @@ use super::serve::start_logging;
 
 /// Runs a throwaway broker until a signal arrives or its command exits.
 pub(super) fn run(arguments: &DevArguments) -> Result<ExitCode, CommandError> {
-    let settings = arguments.broker().settings(arguments.brokers)?;
+    let settings = arguments.broker().settings(arguments.brokers())?;
     let _logging = start_logging(&settings, io::stderr)?;
     observe::log_panics();
     // This runtime serves the controls and waits for signals. The broker has its own.
@@ -47,7 +47,7 @@ async fn serve(arguments: &DevArguments) -> Result<ExitCode, CommandError> {
     let path = arguments.ready_file.as_deref().filter(|path| !is_standard_output(path));
     let ready_file = path.map(ReadyFile::claim).transpose()?;
     let controls = bind_controls(&arguments.control).await?;
-    let cluster = Arc::new(arguments.broker().launch(arguments.brokers)?);
+    let cluster = Arc::new(arguments.broker().launch(arguments.brokers())?);
     let control_url = serve_controls(controls, Arc::clone(&cluster));
     if let Some(file) = &ready_file {
         let readers = cluster.command_config().map_or(Readers::Default, |_| Readers::Owner);

@@ -1,13 +1,12 @@
 //! Gives each broker its id, directory and ports, and starts it.
 
-use std::collections::HashSet;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::{Arc, Once};
 
 use highwater_app::cluster::InMemoryServices;
 use highwater_app::{BrokerError, StartArgs, Topic, create_topics};
-use highwater_config::BrokerSettings;
+use highwater_config::{BrokerSettings, Listener};
 use highwater_env::{self as env, Env};
 use highwater_kafka::faults::Faults;
 use highwater_observe::warn;
@@ -23,8 +22,8 @@ use crate::security::{ClientSettings, Security, SecurityFiles};
 /// What a builder has validated.
 pub(crate) struct Launch {
     pub(crate) args: StartArgs,
-    /// `None` for a single node.
-    pub(crate) brokers: Option<u16>,
+    /// The listeners of each broker; `None` for a single node.
+    pub(crate) brokers: Option<Vec<Vec<Listener>>>,
     pub(crate) topics: Vec<Topic>,
     /// Holds the log directory of `args`, unless the caller owns that.
     pub(crate) directory: Option<TempDir>,
@@ -38,7 +37,7 @@ impl Launch {
         let env = Env { clock: Arc::<AdvancingClock>::clone(&clock), ..env };
         let mut cluster = TestCluster {
             brokers: Vec::new(),
-            services: self.brokers.map(|_| InMemoryServices::new(settings.memory_bytes)),
+            services: self.brokers.as_ref().map(|_| InMemoryServices::new(settings.memory_bytes)),
             clock,
             faults: Faults::default(),
             changes: Mutex::default(),
@@ -49,7 +48,7 @@ impl Launch {
             _directory: self.directory,
         };
         let each = match self.brokers {
-            Some(count) => settings_of_each(&settings, count)?,
+            Some(listeners) => settings_of_each(&settings, listeners),
             None => vec![settings],
         };
         for settings in each {
@@ -87,33 +86,19 @@ impl TestCluster {
     }
 }
 
-/// Broker 1 gets the ports of `first`. The others get the next Kafka ports, and any free HTTP port.
-fn settings_of_each(
-    first: &BrokerSettings,
-    count: u16,
-) -> Result<Vec<BrokerSettings>, BrokerError> {
-    let bound = Vec::from_iter(first.listeners.iter().map(|listener| listener.port));
-    let advertised =
-        Vec::from_iter(first.listeners.iter().map(|listener| listener.advertised_port));
-    let stride = (1..=u16::MAX).find(|stride| {
-        [&bound, &advertised].iter().all(|ports| are_series_distinct(ports, *stride, count))
-    });
-    let reason = || format!("the ports leave no room for those of {count} brokers");
-    let stride = stride.ok_or_else(|| BrokerError::setting("listeners", reason()))?;
-    let of_broker = |index: u16| {
-        let mut settings = with_identity(first, index + 1, &first.metadata_log_dir);
-        for listener in &mut settings.listeners {
-            let ports = [&mut listener.port, &mut listener.advertised_port];
-            ports.into_iter().filter(|port| **port != 0).for_each(|port| *port += index * stride);
-        }
-        if index > 0 {
+/// Broker 1 gets the HTTP ports of `first`, and the others get any free ones.
+fn settings_of_each(first: &BrokerSettings, listeners: Vec<Vec<Listener>>) -> Vec<BrokerSettings> {
+    let of_broker = |(id, listeners)| {
+        let mut settings = with_identity(first, id, &first.metadata_log_dir);
+        settings.listeners = listeners;
+        if id > 1 {
             settings.http_listen =
                 first.http_listen.as_deref().map(|given| any_port(given).to_string());
             settings.set_gateway_address(first.gateway_listen().as_deref().map(any_port));
         }
         settings
     };
-    Ok((0..count).map(of_broker).collect())
+    (1..).zip(listeners).map(of_broker).collect()
 }
 
 fn with_identity(settings: &BrokerSettings, id: u16, root: &Path) -> BrokerSettings {
@@ -125,16 +110,6 @@ fn with_identity(settings: &BrokerSettings, id: u16, root: &Path) -> BrokerSetti
         metadata_log_dir: directory,
         ..settings.clone()
     }
-}
-
-/// True if each port but 0 can begin a series of `count` ports that are `stride` apart.
-fn are_series_distinct(ports: &[u16], stride: u16, count: u16) -> bool {
-    let firsts: HashSet<u16> = ports.iter().copied().filter(|port| *port != 0).collect();
-    let mut taken = HashSet::new();
-    firsts.into_iter().all(|first| {
-        let port = |index: u16| first.checked_add(index.checked_mul(stride)?);
-        (0..count).all(|index| port(index).is_some_and(|port| taken.insert(port)))
-    })
 }
 
 /// A host name becomes loopback.

@@ -1,11 +1,13 @@
 //! The handle of several throwaway brokers. A [`TestBroker`](super::TestBroker) wraps one that has
 //! a single node.
 //!
-//! - `launch` starts the brokers, and `members` stops, isolates and restarts them.
+//! - `listeners` chooses the ports, `launch` starts the brokers, and `members` stops, isolates and
+//!   restarts them.
 //! - `topics` moves and compacts partitions, and `groups` waits for consumers.
 
 mod groups;
 mod launch;
+pub(crate) mod listeners;
 mod members;
 mod topics;
 

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use highwater_app::BrokerError;
-use highwater_config::{BrokerSettings, SecurityProtocol};
+use highwater_config::{BrokerSettings, Listener, SecurityProtocol};
 use highwater_env::{Disk, FileSystem, OpenMode, SystemRandom, create_private};
 use highwater_security::Secret;
 use highwater_security::sasl::scram::{SaltedPassword, ScramMechanism};
@@ -134,11 +134,10 @@ impl SecurityFiles {
     pub(super) fn write_for_broker(
         &self,
         security: &Security,
-        settings: &BrokerSettings,
+        listeners: &[Listener],
     ) -> Result<(), BrokerError> {
         if security.tls {
-            let advertised =
-                settings.listeners.iter().map(|listener| listener.advertised_host.as_str());
+            let advertised = listeners.iter().map(|listener| listener.advertised_host.as_str());
             let hosts: BTreeSet<&str> =
                 advertised.chain(["localhost", "127.0.0.1", "::1"]).collect();
             let generated = Certificates::generate(hosts.into_iter().map(Into::into).collect());

@@ -20,9 +20,10 @@ pub(super) fn check(loaded: &Loaded) -> Result<(), CommandError> {
     };
     Err(CommandError::Usage(format!(
         "{evidence}, so this container is part of a Kafka cluster, but each container would be a \
-         separate cluster. For tests, replace them all with one that runs `dev --brokers N` \
-         (docs/start/containers.md). Otherwise remove that setting to run a single node, or set \
-         up a cluster as docs/operations/cluster.md describes"
+         separate cluster. For tests, replace them all with one that runs `dev`, with an \
+         --advertise for the advertised listeners of each (docs/start/containers.md). Otherwise \
+         remove that setting to run a single node, or set up a cluster as \
+         docs/operations/cluster.md describes"
     )))
 }
 
