@@ -166,7 +166,8 @@ impl SaslListener {
             .map(|mechanism| Enabled::load(layers, name, mechanism, &mut warnings))
             .collect::<Result<Vec<_>, _>>()?;
         if mechanisms.iter().any(Enabled::is_plain_without_users) {
-            let problem = no_plain_users(layers, name);
+            let of_plain = ListenerSettings::new(layers, name, Some(Mechanism::Plain.name()));
+            let problem = no_plain_users(&of_plain);
             if mechanisms.len() == 1 {
                 return Err(problem);
             }

@@ -5,10 +5,9 @@
 
 use std::path::Path;
 
-use highwater_config::{FILE_BYTES_MAX, Layers, read_text_file};
+use highwater_config::{FILE_BYTES_MAX, read_text_file};
 
 use super::jaas::{self, Entry};
-use super::mechanism::Mechanism;
 use super::plain::PlainUsers;
 use crate::{InvalidSetting, ListenerSettings, Lookup};
 
@@ -98,8 +97,7 @@ impl LoginModules {
 }
 
 /// Says that PLAIN has no users, and how to add some.
-pub(super) fn no_plain_users(layers: Layers<'_>, listener: &str) -> InvalidSetting {
-    let settings = ListenerSettings::new(layers, listener, Some(Mechanism::Plain.name()));
+pub(super) fn no_plain_users(settings: &ListenerSettings<'_>) -> InvalidSetting {
     let reason = format!(
         "PLAIN has no users; set this to `{PLAIN_MODULE} required user_NAME=\"PASSWORD\";`, \
          or put that entry in the {SECTION} section of a JAAS file ({FILE})"
