@@ -35,7 +35,7 @@ pub(crate) struct DevArguments {
     /// Run a cluster of this many brokers, with the ids 1 to N, in place of a single node
     #[arg(long, value_name = "N")]
     brokers: Option<u16>,
-    /// Add a broker with these advertised listeners, which listens on all addresses; may be repeated
+    /// Add a broker with these advertised listeners, bound to all addresses; may be repeated
     #[arg(long, value_name = "NAME://HOST:PORT,...", conflicts_with_all = ["listen", "brokers"])]
     advertise: Vec<String>,
     /// Create a topic; may be repeated
