@@ -12,7 +12,8 @@
 //! the client is not reading its responses, or a quota throttles it. Requests that have already
 //! been read then wait too.
 //!
-//! A client that half-closes the connection still receives its pending responses.
+//! A client that half-closes the connection still receives its pending responses, except those of
+//! delayed fetches and of requests that have long waited for a coordinator.
 
 use std::convert::Infallible;
 use std::future::{Future, poll_fn};
@@ -69,6 +70,10 @@ const WRITE_PROGRESS_BYTES_MIN: usize = 64 * 1024;
 /// How long a delayed fetch may keep waiting after the client has stopped sending. A client that
 /// has disconnected is indistinguishable from one that has half-closed.
 const HALF_CLOSED_POLL_MAX: Duration = Duration::from_secs(2);
+
+/// A client that disconnects while its request has waited this long for a coordinator may have timed
+/// out, and sent another one on a new connection.
+const HALF_CLOSED_WAIT_MAX: Duration = Duration::from_millis(100);
 
 /// Polling a connection completes only with the reason for closing it.
 type PollClose = Poll<Result<Infallible, CloseReason>>;
@@ -210,6 +215,10 @@ impl Connection {
     /// true if no complete request remains.
     fn poll_requests(&mut self, cx: &mut Context<'_>) -> bool {
         loop {
+            if self.is_request_abandoned() {
+                self.closing = Some(CloseReason::ClientClosed);
+                return true;
+            }
             let all_started = self.start_requests(cx);
             match self.responses.poll(&mut self.outbox, cx) {
                 Progress::Some if !all_started => {}
@@ -224,6 +233,15 @@ impl Connection {
                 }
             }
         }
+    }
+
+    /// True if a waiting request must not take effect, because that could follow its retry. An old
+    /// InitProducerId would then fence its own producer, and an old OffsetCommit undo a newer one.
+    fn is_request_abandoned(&self) -> bool {
+        self.responses.waits_for_coordinator_since().is_some_and(|since| {
+            self.broker.env.clock.monotonic() >= since + HALF_CLOSED_WAIT_MAX
+                && self.stream.is_closed_by_client()
+        })
     }
 
     /// True if a fetch is still waiting for data well after its client stopped sending.

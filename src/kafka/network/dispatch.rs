@@ -35,6 +35,7 @@ pub struct Started {
     /// When dispatch began, on the monotonic clock.
     pub read_at: Duration,
     pub outcome: Outcome,
+    pub is_for_coordinator: bool,
     /// Memory that the request holds outside the budget until its response is sent.
     pub uncounted_bytes: usize,
     /// If set, no other request is started, and the connection closes after the response.
@@ -120,6 +121,7 @@ impl Dispatch {
             head: response_head,
             read_at,
             outcome,
+            is_for_coordinator: route.confirms == Confirms::Coordinator,
             uncounted_bytes,
             then_close,
         };
@@ -243,5 +245,14 @@ fn start_handler(
 fn rejected(read_at: Duration, reason: String) -> Started {
     let head = ResponseHead { correlation_id: 0, tagged: false };
     let outcome = Outcome::Close(Disconnect(reason));
-    Started { api: None, version: -1, head, read_at, outcome, uncounted_bytes: 0, then_close: None }
+    Started {
+        api: None,
+        version: -1,
+        head,
+        read_at,
+        outcome,
+        is_for_coordinator: false,
+        uncounted_bytes: 0,
+        then_close: None,
+    }
 }

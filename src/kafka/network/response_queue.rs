@@ -64,7 +64,8 @@ struct Request {
     head: ResponseHead,
     bytes: usize,
     uncounted_bytes: usize,
-    /// When it was read, for the latency metric.
+    is_for_coordinator: bool,
+    /// When it was read, on the monotonic clock.
     read_at: Duration,
 }
 
@@ -131,6 +132,12 @@ impl ResponseQueue {
         self.waiting.front().is_some_and(|waiting| waiting.request.is_long_poll())
     }
 
+    /// If a request has not reached its coordinator yet, returns when it was read.
+    pub fn waits_for_coordinator_since(&self) -> Option<Duration> {
+        let (request, _) = self.effect.as_ref()?;
+        request.is_for_coordinator.then_some(request.read_at)
+    }
+
     /// Closes the connection after the responses queued so far.
     pub fn end(&mut self, end: CloseReason) {
         self.end = Some(end);
@@ -138,12 +145,12 @@ impl ResponseQueue {
 
     /// Queues the handler's outcome for a request of `bytes`.
     pub fn push(&mut self, started: Started, bytes: usize, outbox: &mut Outbox) {
-        let Started { api, version, head, read_at, outcome, uncounted_bytes, then_close } = started;
+        let Started { api, version, head, read_at, is_for_coordinator, .. } = started;
         self.metrics.record_request(api, version, bytes);
-        let uncounted_bytes = uncounted_bytes.max(PENDING_BYTES_MIN);
-        let request = Request { api, head, bytes, uncounted_bytes, read_at };
-        self.handle_outcome(request, outcome, outbox);
-        if let Some(error) = then_close {
+        let uncounted_bytes = started.uncounted_bytes.max(PENDING_BYTES_MIN);
+        let request = Request { api, head, bytes, uncounted_bytes, is_for_coordinator, read_at };
+        self.handle_outcome(request, started.outcome, outbox);
+        if let Some(error) = started.then_close {
             self.end(CloseReason::Sasl(error));
         }
     }

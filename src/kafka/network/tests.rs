@@ -11,7 +11,7 @@ use bytes::{Bytes, BytesMut};
 use highwater_app::{Running, StartArgs, start};
 use highwater_broker::Broker;
 use highwater_config::{BrokerSettings, Listener};
-use highwater_env::{Cached, Disk, Env, File, FileSystem, OpenMode, spawn};
+use highwater_env::{Cached, Disk, Env, File, FileSystem, ManualClock, OpenMode, spawn};
 use highwater_log::{Part, Slice};
 use highwater_types::Timestamp;
 use parking_lot::Mutex;
@@ -116,7 +116,7 @@ fn find(key: i16) -> Option<Route> {
         api,
         handler: *handler,
         sent_to: SentTo::AnyAddress,
-        confirms: Confirms::Nothing,
+        confirms: if key == SERIAL { Confirms::Coordinator } else { Confirms::Nothing },
     })
 }
 
@@ -174,6 +174,10 @@ impl TestBroker {
     }
 
     async fn start_with(settings: BrokerSettings) -> Self {
+        Self::start_in(Env::system(), settings).await
+    }
+
+    async fn start_in(env: Env, settings: BrokerSettings) -> Self {
         let directory = TempDir::new().expect("a directory");
         let settings = BrokerSettings {
             listeners: vec![Listener {
@@ -187,7 +191,7 @@ impl TestBroker {
             metadata_log_dir: directory.path().to_owned(),
             ..settings
         };
-        let running = start(StartArgs { env: Env::system(), settings }).await.expect("a broker");
+        let running = start(StartArgs { env, settings }).await.expect("a broker");
         Self { running, directory }
     }
 
@@ -287,6 +291,38 @@ async fn later_requests_start_while_a_response_is_pending() {
     release(b"first effect");
     assert_eq!(client.response().await, Some((0, b"first effect".to_vec())));
     assert_eq!(client.response().await, Some((1, b"second effect".to_vec())));
+}
+
+/// The request's retry, on another connection, may already have taken effect.
+#[tokio::test]
+async fn a_request_that_waits_for_its_coordinator_is_dropped_once_its_client_has_left() {
+    let clock = Arc::new(ManualClock::new(Timestamp::new(0)));
+    let env = Env { clock: Arc::<ManualClock>::clone(&clock), ..Env::system() };
+    let bench = TestBroker::start_in(env, BrokerSettings::default()).await;
+    for (body, waited_ms, leaves, is_executed) in [
+        (&b"timed out"[..], 5_000, true, false),
+        (b"still connected", 5_000, false, true),
+        (b"half-closed at once", 0, true, true),
+    ] {
+        let mut client = bench.connect().await;
+        expect_wait(body);
+        client.send(&[(SERIAL, body), (SILENT, b"")]).await;
+        while !is_started(body) {
+            tokio::task::yield_now().await;
+        }
+        clock.advance_ms(waited_ms);
+        if leaves {
+            client.peer.shutdown().await.expect("still open");
+        }
+        // The runtime has seen the end of the stream once it has served a later connection.
+        let mut later = bench.connect().await;
+        later.send(&[(READY, b"")]).await;
+        later.response().await;
+        if let Some(sender) = SIGNALS.lock().send.remove(body) {
+            let _ = sender.send(());
+        }
+        assert_eq!(client.response().await.is_some(), is_executed, "{}", body.escape_ascii());
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,11 +1,11 @@
 //! The byte stream of a connection: a socket, or TLS on top of one.
 
 use std::io::{self, IoSlice};
-use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, Waker};
 
 use tokio::io::AsyncWrite;
-use tokio::io::{AsyncRead, ReadBuf};
+use tokio::io::{AsyncRead, Interest, ReadBuf};
 use tokio::net::TcpStream;
 
 use super::tls::TlsStream;
@@ -29,6 +29,17 @@ impl Transport {
             Self::Plain(_) => 0,
             Self::Tls(stream) => stream.unsent_len(),
         }
+    }
+
+    /// True if the client sends no more, even if some of its bytes are unread.
+    pub fn is_closed_by_client(&self) -> bool {
+        let socket = match self {
+            Self::Plain(socket) => socket,
+            Self::Tls(stream) => stream.socket(),
+        };
+        let ready = pin!(socket.ready(Interest::READABLE));
+        let ready = ready.poll(&mut Context::from_waker(Waker::noop()));
+        matches!(ready, Poll::Ready(Ok(ready)) if ready.is_read_closed())
     }
 
     pub fn poll_read_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

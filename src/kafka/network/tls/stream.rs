@@ -51,6 +51,10 @@ impl TlsStream {
         self.records.outgoing.len()
     }
 
+    pub fn socket(&self) -> &TcpStream {
+        &self.socket
+    }
+
     pub fn poll_read_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.records.plaintext.is_empty() && !self.records.is_peer_closed {
             return self.socket.poll_read_ready(cx);
