@@ -107,7 +107,8 @@ impl Tier {
                 .map(|entry| entry.id),
         );
         drop(lock);
-        let foreign = names.iter().filter(|name| folder.id_in(name).is_none()).count();
+        let segments = names.iter().filter(|name| name.ends_with(".seg"));
+        let foreign = segments.filter(|name| folder.id_in(name).is_none()).count();
         if foreign > 0 {
             warn!(
                 folder = folder.path(),
