@@ -35,6 +35,7 @@ pub struct Salvaged {
     pub losses: BTreeMap<LogId, Vec<Loss>>,
     /// The position for a summary that replaces the whole write-ahead log.
     pub next_object: u64,
+    pub has_damaged_summary: bool,
 }
 
 /// What an operator's command has found outside the write-ahead log.
@@ -147,7 +148,7 @@ pub fn salvage_from(
         losses.insert(id, log.finish(&doubt, appended, emit)?);
     }
     losses.retain(|_, losses| !losses.is_empty());
-    Ok(Salvaged { losses, next_object })
+    Ok(Salvaged { losses, next_object, has_damaged_summary: doubt.is_in_summary })
 }
 
 struct Salvage {
@@ -160,6 +161,7 @@ struct Salvage {
 struct Doubt {
     count: u64,
     last_cause: Option<String>,
+    is_in_summary: bool,
 }
 
 impl Salvage {
@@ -187,6 +189,7 @@ impl Salvage {
             }
             _ => {
                 self.doubt.count += 1;
+                self.doubt.is_in_summary |= damage.is_in_summary();
                 self.doubt.last_cause = Some(damage.to_string());
                 Ok(())
             }

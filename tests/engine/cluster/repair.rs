@@ -427,6 +427,18 @@ fn a_lost_list_of_segments_is_rebuilt_from_the_store() {
 }
 
 #[test]
+fn a_lost_list_of_segments_is_reported_also_if_the_store_lists_none() {
+    let cluster = tiered_cluster();
+    damage_summaries(&cluster);
+    cluster.objects("log/").iter().for_each(|segment| fs::remove_file(segment).unwrap());
+    let report = cluster.run(&["repair"]).unwrap();
+    assert!(
+        report.contains("t-0: its list of segments is lost, and the store lists none"),
+        "{report}"
+    );
+}
+
+#[test]
 fn a_rebuilt_list_of_segments_keeps_their_open_transaction_hidden() {
     let cluster = Cluster::new(&[SHORT_LOG]);
     let mut leader = cluster.start();

@@ -32,6 +32,7 @@ use std::ops::Range;
 use highwater_types::wire::{Malformed, Reader};
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 
+use super::names::SummaryId;
 use crate::checksum::crc32c;
 
 const MAGIC: [u8; 4] = *b"HWAL";
@@ -71,6 +72,12 @@ pub struct Damage<'a> {
     pub(super) reason: &'static str,
     /// What the bytes say, if they are one section with a wrong checksum.
     pub unverified: Option<Section<'a>>,
+}
+
+impl Damage<'_> {
+    pub fn is_in_summary(&self) -> bool {
+        SummaryId::parse(self.object).is_some()
+    }
 }
 
 impl From<Damage<'_>> for io::Error {
