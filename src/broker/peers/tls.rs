@@ -53,8 +53,8 @@ impl Tls {
             reason = "ring has no post-quantum key exchange; see docs/security/tls.md"
         )]
         let provider = Arc::new(CryptoProvider {
-            // The default prefers P-384, which is several times slower.
-            kx_groups: vec![kx_group::X25519, kx_group::SECP384R1],
+            // If it is offered at all, rustls chooses P-384, which is several times slower.
+            kx_groups: vec![kx_group::X25519],
             ..rustls::crypto::ring::default_provider()
         });
         let verifier = Arc::new(KeyPossession(provider.signature_verification_algorithms));
