@@ -220,6 +220,8 @@ impl Server {
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
         let mut serving = std::pin::pin!(http.serve_connection(TokioIo::new(stream), service));
         tokio::select! {
+            // A request that has arrived before a stop is read first, and so gets its response.
+            biased;
             ended = serving.as_mut() => return ended.map_err(io::Error::other),
             () = self.context.stopping.requested() => {}
             () = drain.requested() => {}
