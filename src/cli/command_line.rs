@@ -26,8 +26,8 @@ use super::token::{self, TokenCommand};
 use super::trace::{self, TraceArguments};
 use super::user::{self, UserCommand};
 use super::{
-    BrokerArguments, CommandError, backup, check, config, consume, dirs, dump, group, produce,
-    tips, topic, txn,
+    BrokerArguments, CommandError, backup, check, config, consume, dirs, dump, group, help,
+    produce, tips, topic, txn,
 };
 
 pub(super) const EXAMPLES: &str = "\
@@ -96,15 +96,14 @@ struct Root {
     broker: BrokerArguments,
 }
 
+// In the order of the groups in `help`.
 #[derive(Debug, Subcommand)]
 pub(super) enum Action {
-    // Trying it.
     Dev(DevArguments),
     /// Produce each line of standard input as a record
     Produce(produce::ProduceArguments),
     /// Print the records of a topic
     Consume(consume::ConsumeArguments),
-    // Topics, groups and queues.
     /// Create, list, describe, alter and delete topics
     #[command(subcommand)]
     Topic(topic::TopicCommand),
@@ -128,7 +127,6 @@ pub(super) enum Action {
     #[cfg(feature = "gateway")]
     #[command(subcommand)]
     Schema(SchemaCommand),
-    // Security.
     /// List, create, change and delete SCRAM users
     #[command(subcommand)]
     User(UserCommand),
@@ -141,7 +139,6 @@ pub(super) enum Action {
     /// Create, list, renew and expire delegation tokens
     #[command(subcommand)]
     Token(TokenCommand),
-    // Operations.
     /// List, explain and validate settings, and change those of a running broker
     #[command(subcommand)]
     Config(config::ConfigCommand),
@@ -161,7 +158,7 @@ pub(super) enum Action {
     Backup(backup::BackupArguments),
     /// Restore log directories from an archive, optionally to a point in time
     Restore(backup::restore::RestoreArguments),
-    /// Verify the log directories of a stopped node and report what startup would do; read-only
+    /// Verify a stopped node's log directories and report what startup would do; read-only
     Check(check::CheckArguments),
     Repair(RepairArguments),
     /// Print and verify segments, indexes, snapshots and checkpoints
@@ -169,7 +166,6 @@ pub(super) enum Action {
     /// Measure produce and consume throughput
     #[command(subcommand)]
     Bench(BenchCommand),
-    // The shell.
     Completion(CompletionArguments),
     Man(ManArguments),
 }
@@ -271,5 +267,5 @@ impl AnyCommand {
 
 /// The definition of all commands and flags.
 pub(super) fn parser() -> clap::Command {
-    Root::command().arg(BrokerArguments::gateway_option())
+    help::with_grouped_commands(Root::command().arg(BrokerArguments::gateway_option()))
 }

@@ -25,6 +25,7 @@ mod dlq;
 mod dump;
 mod entry;
 mod group;
+mod help;
 mod kafka_tools;
 mod line_reader;
 mod output;
