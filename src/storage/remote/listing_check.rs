@@ -151,15 +151,17 @@ mod tests {
     use super::*;
 
     const OF_S3: &str = "delimiter=%2F&list-type=2&prefix=a%3D1%2Fwal%2F";
-    const EMPTY: &str = "<?xml?><ListBucketResult><Prefix>a=1/wal/</Prefix></ListBucketResult>";
-    const OF_AZURE: &str = "\u{feff}<?xml?><EnumerationResults><Blobs/></EnumerationResults>";
+    const EMPTY: &str =
+        "<?xml version='1.0'?><ListBucketResult><Prefix>a=1/wal/</Prefix></ListBucketResult>";
+    const OF_AZURE: &str =
+        "\u{feff}<?xml version='1.0'?><EnumerationResults><Blobs/></EnumerationResults>";
 
     #[test]
     fn only_the_requested_listing_passes() {
         for foreign in [
             "<HTML lang='en'>Sign in</HTML>",
             "<!DOCTYPE html><title>Sign in</title>",
-            "<?xml?>\n<Error><Code>InternalError</Code></Error>",
+            "<?xml version='1.0'?>\n<Error><Code>InternalError</Code></Error>",
             "<Response status='error'></Response>",
             "<ok/>",
             "<html></html>",
@@ -257,7 +259,7 @@ mod tests {
 
         #[test]
         fn no_other_document_passes_after_a_listing(
-            start in "(<\\?xml\\?>)?<[a-z!:]{1,6}( a='.{0,9}')?/?>[a-z<>/?: ]{0,20}",
+            start in "(<\\?xml version='1\\.0'\\?>)?<[a-z!:]{1,6}( a='.{0,9}')?/?>[a-z<>/?: ]{0,20}",
             rest in prop::collection::vec(any::<u8>(), 0..2_048),
         ) {
             let check = ListingCheck::default();
