@@ -2,6 +2,7 @@
 
     compat/run image                 all checks
     compat/run image java compose    selected checks
+    compat/run image --from-source   all checks, on an image that has compiled its binary
     compat/run image benchmark       time until ready, compared with Apache Kafka
 
 The default image holds the `dist` binary, or the one that HIGHWATER_BIN names. The minimal one
@@ -16,12 +17,13 @@ import os
 import subprocess
 import sys
 from collections.abc import Callable
+from pathlib import Path
 
 from harness import nginx
 from harness.expect import Failed
 from harness.tools import ROOT, highwater_binary, need_program
 
-from . import benchmark, modules, podman, runs, trust
+from . import benchmark, from_source, modules, podman, runs, trust
 
 CHECKS: dict[str, Callable[[], None]] = {
     "port": runs.published_port,
@@ -61,13 +63,17 @@ def install_programs() -> None:
             sys.exit(problem)
 
 
-def prepare(names: list[str]) -> None:
+def prepare(names: list[str], source_profile: str | None) -> None:
     """Does everything that needs the network."""
     install_programs()
-    if not os.environ.get("HIGHWATER_BIN"):
-        os.environ["HIGHWATER_BIN"] = str(podman.build_binary("dist"))
     podman.build_base()
-    podman.build_images()
+    if source_profile:
+        os.environ["HIGHWATER_BIN"] = str(from_source.build(source_profile))
+    else:
+        if not os.environ.get("HIGHWATER_BIN"):
+            os.environ["HIGHWATER_BIN"] = str(podman.build_binary("dist"))
+        podman.build_from_binary(Path(highwater_binary()), "-t", podman.IMAGE)
+    podman.build_other_images()
     for name in names:
         if name in INSTALLS:
             INSTALLS[name]()
@@ -89,6 +95,8 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__,
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("checks", nargs="*", help=", ".join(CHECKS))
+    parser.add_argument("--from-source", nargs="?", const="dist", metavar="PROFILE",
+                        help="compile inside the Dockerfile; put it after the checks")
     parser.add_argument("--in-namespace", action="store_true", help=argparse.SUPPRESS)
     arguments = parser.parse_args()
     names = arguments.checks or [name for name in CHECKS if name != "benchmark"]
@@ -96,7 +104,7 @@ def main() -> int:
         parser.error(f"unknown checks: {', '.join(sorted(unknown))}")
     podman.configure()
     if not arguments.in_namespace:
-        prepare(names)
+        prepare(names, arguments.from_source)
         return subprocess.call(["unshare", "--net", "env", f"HIGHWATER_BIN={highwater_binary()}",
                                 ROOT / "compat/run", "image", "--in-namespace", *names])
     podman.run("ip", "link", "set", "lo", "up")

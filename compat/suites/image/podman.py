@@ -21,6 +21,8 @@ MINIMAL = "localhost/highwater:minimal"
 # The small binary in MINIMAL has no clients for object stores. This image has the default binary.
 MINIMAL_WITH_STORE = "localhost/highwater:minimal-with-store"
 TIMEOUT_SECONDS = 180
+# The OCI format has no health check.
+BUILD = ["podman", "build", "--format", "docker", "--isolation", "chroot", "--pull=never"]
 
 # These need neither systemd nor the right to raise resource limits.
 CONTAINERS_CONF = f"""
@@ -90,20 +92,21 @@ def build_binary(profile: str, *options: str) -> Path:
     return Path(TARGET, profile, "highwater")
 
 
-def build_images() -> None:
+def build_from_binary(binary: Path, *options: str) -> None:
     with tempfile.TemporaryDirectory() as context:
         shutil.copytree(ROOT / "docker", Path(context, "docker"))
         for name in ["LICENSE", "NOTICE"]:
             shutil.copy(ROOT / name, context)
-        builds = [(highwater_binary(), ["-t", IMAGE, "-t", OLD_TAG]),
-                  (highwater_binary(), ["-t", MINIMAL_WITH_STORE, "--target", "minimal"]),
-                  (small_binary(), ["-t", MINIMAL, "--target", "minimal"])]
-        for binary, options in builds:
-            run("strip", "-o", Path(context, "highwater"), binary)
-            # The OCI format has no health check.
-            run("podman", "build", "--format", "docker", "--isolation", "chroot", "--pull=never",
-                "--build-arg", f"BASE_IMAGE={BASE}", "--build-arg", "BINARY=prebuilt",
-                "-f", Path(context, "docker/Dockerfile"), *options, context, timeout=900)
+        run("strip", "-o", Path(context, "highwater"), binary)
+        run(*BUILD, "--build-arg", f"BASE_IMAGE={BASE}", "--build-arg", "BINARY=prebuilt",
+            "-f", Path(context, "docker/Dockerfile"), *options, context, timeout=900)
+
+
+def build_other_images() -> None:
+    """The default image must exist."""
+    podman("tag", IMAGE, OLD_TAG)
+    build_from_binary(Path(highwater_binary()), "-t", MINIMAL_WITH_STORE, "--target", "minimal")
+    build_from_binary(small_binary(), "-t", MINIMAL, "--target", "minimal")
 
 
 @contextlib.contextmanager
