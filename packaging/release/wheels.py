@@ -50,6 +50,8 @@ def compile_wheel(tools: Path, target: str, profile: str, directory: Path) -> Pa
     path = [str(tools), os.environ["PATH"]]
     if "linux" in target:
         options += LINUX_OPTIONS
+    elif sys.platform == "linux":
+        options.append("--zig")
     if not Path(run("rustc", "--print", "target-libdir", "--target", target)).exists():
         path.insert(0, install_toolchain(target))
         options.append("--ignore-rust-version")
