@@ -29,7 +29,7 @@ use highwater_env::{ByteBudget, BytePermit, Pool, Sleep};
 
 use super::close_reason::CloseReason;
 use super::control::{ShutdownMode, ShutdownSignal};
-use super::dispatch::Dispatch;
+use super::dispatch::{CLIENT_TIMEOUT_MIN, Dispatch};
 use super::frame::{FrameLimits, FrameReader};
 use super::idle::{IdleAction, IdleTimer, WaitingFor};
 use super::metrics::RequestMetrics;
@@ -70,10 +70,6 @@ const WRITE_PROGRESS_BYTES_MIN: usize = 64 * 1024;
 /// How long a delayed fetch may keep waiting after the client has stopped sending. A client that
 /// has disconnected is indistinguishable from one that has half-closed.
 const HALF_CLOSED_POLL_MAX: Duration = Duration::from_secs(2);
-
-/// A client that disconnects while its request has waited this long for a coordinator may have timed
-/// out, and sent another one on a new connection.
-const HALF_CLOSED_WAIT_MAX: Duration = Duration::from_millis(100);
 
 /// Polling a connection completes only with the reason for closing it.
 type PollClose = Poll<Result<Infallible, CloseReason>>;
@@ -176,6 +172,7 @@ impl Connection {
                 && self.outbox.len() <= COALESCED_BYTES_MAX;
             let flushed = if coalesce { Poll::Ready(()) } else { self.poll_flush(cx)? };
             if self.closing.is_some() {
+                self.responses.cancel_effect();
                 return self.poll_closing(flushed, cx);
             }
             if !all_started {
@@ -235,11 +232,11 @@ impl Connection {
         }
     }
 
-    /// True if a waiting request must not take effect, because that could follow its retry. An old
-    /// InitProducerId would then fence its own producer, and an old OffsetCommit undo a newer one.
+    /// True if a waiting request must not take effect, because its client may have given up on it.
+    /// It would fence a producer that has started since, or leave a group with a dead member.
     fn is_request_abandoned(&self) -> bool {
         self.responses.waits_for_coordinator_since().is_some_and(|since| {
-            self.broker.env.clock.monotonic() >= since + HALF_CLOSED_WAIT_MAX
+            self.broker.env.clock.monotonic() >= since + CLIENT_TIMEOUT_MIN
                 && self.stream.is_closed_by_client()
         })
     }

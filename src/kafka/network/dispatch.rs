@@ -11,15 +11,20 @@ use highwater_env::{ByteBudget, Pool};
 use highwater_security::Principal;
 use highwater_types::wire::Malformed;
 
+use super::arrival_order::ArrivalOrder;
 use super::header::{RequestHead, ResponseHead};
 use super::sasl::{Gate, GatedRequest, LoginError, Reply};
 use super::throttle::Metered;
 use crate::admission::{self, Admitted};
 use crate::api_table::{self, API_VERSIONS, Api, Confirms, Route, SentTo};
 use crate::faults::Faults;
-use crate::handler::{Disconnect, Outcome};
+use crate::handler::{Disconnect, Effect, Outcome};
 use crate::removed_versions;
 use crate::request::RequestContext;
+
+/// The client of a request that has waited this long for a coordinator may have timed out, and sent
+/// another one on a new connection.
+pub const CLIENT_TIMEOUT_MIN: Duration = Duration::from_millis(100);
 
 /// Looks up an API key. Tests substitute their own table.
 pub type FindApi = fn(i16) -> Option<Route>;
@@ -55,13 +60,19 @@ pub struct Dispatch {
     client_id: (Vec<u8>, Arc<str>),
     /// A request has shown that the client can reach the advertised address.
     is_past_bootstrap: bool,
+    arrival_order: ArrivalOrder,
     /// `None` except in a test broker.
     pub(super) faults: Option<Arc<Faults>>,
 }
 
 impl Dispatch {
     /// Opens the session of `caller`.
-    pub fn new(broker: Arc<Broker>, caller: Caller, find: FindApi) -> Self {
+    pub fn new(
+        broker: Arc<Broker>,
+        caller: Caller,
+        find: FindApi,
+        arrival_order: ArrivalOrder,
+    ) -> Self {
         let session = Session::new(broker, caller);
         let decoded_requests = session.memory_pool(Pool::DecodedRequests);
         Self {
@@ -71,6 +82,7 @@ impl Dispatch {
             decoded_requests,
             client_id: (Vec::new(), Arc::from("")),
             is_past_bootstrap: false,
+            arrival_order,
             faults: None,
         }
     }
@@ -183,25 +195,50 @@ impl Dispatch {
     }
 
     fn admit(&self, route: Route, request: RequestContext) -> Admitted {
-        let faults = &self.faults;
-        let pool = &self.decoded_requests;
         let confirmed = match route.confirms {
             Confirms::Nothing => self.session.catch_up_if_outdated(),
             Confirms::Leadership => self.session.confirm_leadership(),
             Confirms::Coordinator => self.session.confirm_coordinator(),
         };
         let Some(confirmed) = confirmed else {
-            return start_handler(faults.as_ref(), route, request, pool);
+            return start_handler(self.faults.as_ref(), route, request, &self.decoded_requests);
         };
-        let faults = faults.clone();
-        let pool = Arc::clone(pool);
-        let effect = async move {
-            match confirmed.await {
-                Ok(()) => start_handler(faults.as_ref(), route, request, &pool).outcome,
-                Err(deposed) => Outcome::Close(Disconnect(deposed.to_string())),
+        let faults = self.faults.clone();
+        let pool = Arc::clone(&self.decoded_requests);
+        let wait =
+            async move { confirmed.await.map_err(|deposed| Disconnect(deposed.to_string())) };
+        let start = move |confirmed: Result<(), Disconnect>| match confirmed {
+            Ok(()) => start_handler(faults.as_ref(), route, request, &pool).outcome,
+            Err(disconnect) => Outcome::Close(disconnect),
+        };
+        let effect = match route.confirms {
+            Confirms::Coordinator => self.start_in_order(wait, start),
+            Confirms::Nothing | Confirms::Leadership => Box::pin(async move { start(wait.await) }),
+        };
+        Admitted { outcome: Outcome::Serial(effect), uncounted_bytes: 0 }
+    }
+
+    fn start_in_order<T: Send + 'static>(
+        &self,
+        wait: impl Future<Output = T> + Send + 'static,
+        start: impl FnOnce(T) -> Outcome + Send + 'static,
+    ) -> Effect {
+        let order = self.arrival_order.clone();
+        let clock = Arc::clone(self.session.clock());
+        let retry_at = clock.monotonic() + CLIENT_TIMEOUT_MIN;
+        // An injected delay must not hold up other requests.
+        let can_keep_turn = self.faults.is_none();
+        Box::pin(async move {
+            let (_turn, waited) = order.after(wait).await;
+            let mut outcome = start(waited);
+            // A retry must not overtake the request in a further wait, as for producer ids.
+            if can_keep_turn && clock.monotonic() >= retry_at {
+                while let Outcome::Serial(effect) = outcome {
+                    outcome = effect.await;
+                }
             }
-        };
-        Admitted { outcome: Outcome::Serial(Box::pin(effect)), uncounted_bytes: 0 }
+            outcome
+        })
     }
 
     fn request(

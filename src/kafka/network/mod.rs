@@ -6,6 +6,7 @@
 //! `connection` for the details. On a secured listener, `authentication` comes first.
 
 mod address_quota;
+mod arrival_order;
 mod authentication;
 mod close_reason;
 mod connection;

@@ -138,6 +138,11 @@ impl ResponseQueue {
         request.is_for_coordinator.then_some(request.read_at)
     }
 
+    /// An effect that is no longer polled must be dropped, because others may wait for its turn.
+    pub fn cancel_effect(&mut self) {
+        self.effect = None;
+    }
+
     /// Closes the connection after the responses queued so far.
     pub fn end(&mut self, end: CloseReason) {
         self.end = Some(end);

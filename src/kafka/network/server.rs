@@ -17,6 +17,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
 use super::address_quota::HeldConnections;
+use super::arrival_order::ArrivalOrder;
 use super::authentication::{Authenticator, Unauthenticated};
 use super::close_reason::CloseReason;
 use super::connection::Connection;
@@ -64,6 +65,7 @@ struct Connections {
     /// Notified whenever a connection closes.
     closed: Notify,
     faults: Option<Arc<Faults>>,
+    arrival_order: ArrivalOrder,
 }
 
 /// Accepts connections on `bound` and serves them with `broker`.
@@ -87,6 +89,7 @@ pub fn serve(bound: BoundListeners, broker: Arc<Broker>) -> Server {
         open: DashMap::new(),
         closed: Notify::new(),
         faults: bound.faults,
+        arrival_order: ArrivalOrder::default(),
         broker,
     });
     let stop = Shutdown::default();
@@ -222,7 +225,9 @@ impl Connections {
         let control = Arc::new(ShutdownSignal::default());
         let broker = Arc::clone(&self.broker);
         let shutdown = Arc::clone(&control);
-        let mut dispatch = Dispatch::new(Arc::clone(&broker), Caller::from(peer), Route::find);
+        let order = self.arrival_order.clone();
+        let mut dispatch =
+            Dispatch::new(Arc::clone(&broker), Caller::from(peer), Route::find, order);
         dispatch.faults = self.faults.clone();
         let Some(pending) = pending else {
             let connection = Connection::new(Transport::Plain(stream), dispatch, broker, shutdown);

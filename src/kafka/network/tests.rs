@@ -22,6 +22,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
+use super::arrival_order::ArrivalOrder;
 use super::close_reason::CloseReason;
 use super::connection::Connection;
 use super::control::{ShutdownMode, ShutdownSignal};
@@ -203,7 +204,12 @@ impl TestBroker {
         let control = Arc::new(ShutdownSignal::default());
         let broker: Arc<Broker> = Arc::clone(self.running.broker());
         let peer_of = Peer { address, listener: 0 };
-        let dispatch = super::dispatch::Dispatch::new(Arc::clone(&broker), (&peer_of).into(), find);
+        let dispatch = super::dispatch::Dispatch::new(
+            Arc::clone(&broker),
+            (&peer_of).into(),
+            find,
+            ArrivalOrder::default(),
+        );
         let connection = Connection::new(
             super::transport::Transport::Plain(stream),
             dispatch,

@@ -1,0 +1,56 @@
+//! Starts the coordinator requests of all connections in the order in which they were read.
+//!
+//! In a cluster these requests wait for etcd, and for a new controller's coordinators. A client
+//! that times out meanwhile sends another request on a new connection. If the old one took effect
+//! last, an InitProducerId would fence its own producer, and an OffsetCommit undo a newer one.
+//!
+//! A later request's wait does not end before an earlier one's, so the order delays nothing.
+
+use std::sync::Arc;
+
+use tokio::sync::{Mutex, OwnedMutexGuard};
+
+/// The lock is fair, and a request queues for it when it is first polled.
+#[derive(Clone, Debug, Default)]
+pub struct ArrivalOrder(Arc<Mutex<()>>);
+
+/// No later request starts while this exists.
+pub type Turn = OwnedMutexGuard<()>;
+
+impl ArrivalOrder {
+    /// Completes with `wait`, but not before all earlier requests have had their turns.
+    pub async fn after<T>(self, wait: impl Future<Output = T>) -> (Turn, T) {
+        tokio::join!(biased; self.0.lock_owned(), wait)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::{Context, Poll, Waker};
+
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    #[test]
+    fn waits_that_end_in_any_order_complete_in_the_order_of_arrival() {
+        let mut cx = Context::from_waker(Waker::noop());
+        let order = ArrivalOrder::default();
+        let (ends, waits): (Vec<_>, Vec<_>) = (0..4).map(|_| oneshot::channel::<()>()).unzip();
+        let requests = waits.into_iter().map(|wait| Box::pin(order.clone().after(wait)));
+        let mut requests = Vec::from_iter(requests.enumerate());
+        assert!(requests.iter_mut().all(|(_, next)| next.as_mut().poll(&mut cx).is_pending()));
+        // A request whose connection has closed holds up no other.
+        requests.remove(1);
+        drop(ends);
+        let mut completed = Vec::new();
+        for _ in 0..requests.len() {
+            for index in (0..requests.len()).rev() {
+                if let Poll::Ready(_turn) = requests[index].1.as_mut().poll(&mut cx) {
+                    completed.push(requests.remove(index).0);
+                }
+            }
+        }
+        assert_eq!(completed, [0, 2, 3]);
+    }
+}
