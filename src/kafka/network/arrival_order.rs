@@ -8,25 +8,28 @@
 
 use std::sync::Arc;
 
-use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::sync::Mutex;
 
 /// The lock is fair, and a request queues for it when it is first polled.
 #[derive(Clone, Debug, Default)]
 pub struct ArrivalOrder(Arc<Mutex<()>>);
 
-/// No later request starts while this exists.
-pub type Turn = OwnedMutexGuard<()>;
-
 impl ArrivalOrder {
-    /// Completes with `wait`, but not before all earlier requests have had their turns.
-    pub async fn after<T>(self, wait: impl Future<Output = T>) -> (Turn, T) {
-        tokio::join!(biased; self.0.lock_owned(), wait)
+    /// Calls `start` after `wait`, but not before all earlier requests have started. `start` cannot
+    /// wait, so a request that lacks memory holds up no other.
+    pub async fn start_after<T, R>(
+        self,
+        wait: impl Future<Output = T>,
+        start: impl FnOnce(T) -> R,
+    ) -> R {
+        let (_turn, waited) = tokio::join!(biased; self.0.lock(), wait);
+        start(waited)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::task::{Context, Poll, Waker};
+    use std::task::{Context, Waker};
 
     use tokio::sync::oneshot;
 
@@ -37,16 +40,17 @@ mod tests {
         let mut cx = Context::from_waker(Waker::noop());
         let order = ArrivalOrder::default();
         let (ends, waits): (Vec<_>, Vec<_>) = (0..4).map(|_| oneshot::channel::<()>()).unzip();
-        let requests = waits.into_iter().map(|wait| Box::pin(order.clone().after(wait)));
+        let requests =
+            waits.into_iter().map(|wait| Box::pin(order.clone().start_after(wait, drop)));
         let mut requests = Vec::from_iter(requests.enumerate());
         assert!(requests.iter_mut().all(|(_, next)| next.as_mut().poll(&mut cx).is_pending()));
         // A request whose connection has closed holds up no other.
-        requests.remove(1);
+        drop(requests.remove(1));
         drop(ends);
         let mut completed = Vec::new();
         for _ in 0..requests.len() {
             for index in (0..requests.len()).rev() {
-                if let Poll::Ready(_turn) = requests[index].1.as_mut().poll(&mut cx) {
+                if requests[index].1.as_mut().poll(&mut cx).is_ready() {
                     completed.push(requests.remove(index).0);
                 }
             }

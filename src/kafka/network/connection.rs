@@ -29,7 +29,7 @@ use highwater_env::{ByteBudget, BytePermit, Pool, Sleep};
 
 use super::close_reason::CloseReason;
 use super::control::{ShutdownMode, ShutdownSignal};
-use super::dispatch::{CLIENT_TIMEOUT_MIN, Dispatch};
+use super::dispatch::Dispatch;
 use super::frame::{FrameLimits, FrameReader};
 use super::idle::{IdleAction, IdleTimer, WaitingFor};
 use super::metrics::RequestMetrics;
@@ -70,6 +70,10 @@ const WRITE_PROGRESS_BYTES_MIN: usize = 64 * 1024;
 /// How long a delayed fetch may keep waiting after the client has stopped sending. A client that
 /// has disconnected is indistinguishable from one that has half-closed.
 const HALF_CLOSED_POLL_MAX: Duration = Duration::from_secs(2);
+
+/// A client that disconnects while its request has waited this long for a coordinator may have
+/// timed out.
+const CLIENT_TIMEOUT_MIN: Duration = Duration::from_millis(100);
 
 /// Polling a connection completes only with the reason for closing it.
 type PollClose = Poll<Result<Infallible, CloseReason>>;

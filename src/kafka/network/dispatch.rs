@@ -22,10 +22,6 @@ use crate::handler::{Disconnect, Effect, Outcome};
 use crate::removed_versions;
 use crate::request::RequestContext;
 
-/// The client of a request that has waited this long for a coordinator may have timed out, and sent
-/// another one on a new connection.
-pub const CLIENT_TIMEOUT_MIN: Duration = Duration::from_millis(100);
-
 /// Looks up an API key. Tests substitute their own table.
 pub type FindApi = fn(i16) -> Option<Route>;
 
@@ -205,40 +201,17 @@ impl Dispatch {
         };
         let faults = self.faults.clone();
         let pool = Arc::clone(&self.decoded_requests);
-        let wait =
-            async move { confirmed.await.map_err(|deposed| Disconnect(deposed.to_string())) };
         let start = move |confirmed: Result<(), Disconnect>| match confirmed {
             Ok(()) => start_handler(faults.as_ref(), route, request, &pool).outcome,
             Err(disconnect) => Outcome::Close(disconnect),
         };
-        let effect = match route.confirms {
-            Confirms::Coordinator => self.start_in_order(wait, start),
+        let wait =
+            async move { confirmed.await.map_err(|deposed| Disconnect(deposed.to_string())) };
+        let effect: Effect = match route.confirms {
+            Confirms::Coordinator => Box::pin(self.arrival_order.clone().start_after(wait, start)),
             Confirms::Nothing | Confirms::Leadership => Box::pin(async move { start(wait.await) }),
         };
         Admitted { outcome: Outcome::Serial(effect), uncounted_bytes: 0 }
-    }
-
-    fn start_in_order<T: Send + 'static>(
-        &self,
-        wait: impl Future<Output = T> + Send + 'static,
-        start: impl FnOnce(T) -> Outcome + Send + 'static,
-    ) -> Effect {
-        let order = self.arrival_order.clone();
-        let clock = Arc::clone(self.session.clock());
-        let retry_at = clock.monotonic() + CLIENT_TIMEOUT_MIN;
-        // An injected delay must not hold up other requests.
-        let can_keep_turn = self.faults.is_none();
-        Box::pin(async move {
-            let (_turn, waited) = order.after(wait).await;
-            let mut outcome = start(waited);
-            // A retry must not overtake the request in a further wait, as for producer ids.
-            if can_keep_turn && clock.monotonic() >= retry_at {
-                while let Outcome::Serial(effect) = outcome {
-                    outcome = effect.await;
-                }
-            }
-            outcome
-        })
     }
 
     fn request(
