@@ -248,10 +248,6 @@ impl ReadWal {
                 manifest.segments[0].base_offset,
                 manifest.tiered_end().plus(-1)
             ));
-        } else if self.salvaged.has_damaged_summary && !self.states.contains_key(&log) {
-            let text = "its list of segments is lost, and the store lists none. If it had some, \
-                        correct the store's listing first, because a repair deletes them";
-            lines.push(text.to_owned());
         }
         if self.earlier.as_ref().is_some_and(|(_, logs)| logs.contains(&log)) {
             let text = "it is read from before the newest summary, and may include deleted records";
@@ -259,6 +255,11 @@ impl ReadWal {
         }
         lines.extend(self.lost_segments(log).flat_map(describe));
         lines.extend(self.salvaged.losses.get(&log).into_iter().flatten().map(ToString::to_string));
+        if self.salvaged.has_damaged_summary && !self.states.contains_key(&log) {
+            let text = "its list of segments is lost, and the store lists none. If it had some, \
+                        correct the store's listing first, because a repair deletes them";
+            lines.push(text.to_owned());
+        }
         lines.extend(self.outcomes.get(&log).map(|Outcomes { records, .. }| {
             format!("records that are in their targets, and will not fire again: {records}")
         }));
