@@ -107,7 +107,7 @@ impl Tier {
                 .map(|entry| entry.id),
         );
         drop(lock);
-        let segments = names.iter().filter(|name| name.ends_with(".seg"));
+        let segments = names.iter().filter(|name| RemoteFolder::ids_in(name).is_some());
         let foreign = segments.filter(|name| folder.id_in(name).is_none()).count();
         if foreign > 0 {
             warn!(
