@@ -46,6 +46,12 @@ impl SecurityProtocol {
         find(&protocol_map(layers).ok()?, name)
     }
 
+    /// Returns the protocol with this name, which is in upper case.
+    #[doc(hidden)]
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|known| known.name() == name)
+    }
+
     #[doc(hidden)]
     pub fn with(uses_tls: bool, uses_sasl: bool) -> Self {
         match (uses_tls, uses_sasl) {
@@ -240,9 +246,7 @@ fn protocol_map(layers: Layers<'_>) -> Result<Vec<(String, SecurityProtocol)>, C
             return Err(conflict(KEY, &format!("`{entry}` is not a NAME:PROTOCOL pair")));
         };
         let protocol = protocol.trim().to_ascii_uppercase();
-        let Some(protocol) =
-            SecurityProtocol::ALL.into_iter().find(|known| known.name() == protocol)
-        else {
+        let Some(protocol) = SecurityProtocol::named(&protocol) else {
             return Err(conflict(
                 KEY,
                 &format!(

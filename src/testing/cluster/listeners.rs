@@ -71,9 +71,7 @@ pub(crate) fn protocol_map(advertised: &[String], default: SecurityProtocol) -> 
     let entries = advertised.iter().flat_map(|list| list.split(','));
     let names = entries.filter_map(|entry| Some(entry.split_once("://")?.0.trim()));
     let names = BTreeSet::from_iter(names.map(str::to_ascii_uppercase));
-    let pair = |name: &String| match name.as_str() {
-        "PLAINTEXT" | "SSL" | "SASL_PLAINTEXT" | "SASL_SSL" => format!("{name}:{name}"),
-        _ => format!("{name}:{default}"),
-    };
+    let pair =
+        |name: &String| format!("{name}:{}", SecurityProtocol::named(name).unwrap_or(default));
     Vec::from_iter(names.iter().map(pair)).join(",")
 }
