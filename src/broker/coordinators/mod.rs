@@ -88,13 +88,14 @@ pub struct Coordinators {
     share_state: ShareCoordinator,
     marker_writer: MarkerWriter,
     producer_ids: Arc<ProducerIds>,
+    latest_inits: transactions::LatestInits,
     router: Arc<Router>,
 }
 
 highwater_env::thread_safe! { Coordinators {
     env, settings, metadata, partitions, shutdown, topic_creator, groups, streams_rebalances,
     transactions, transaction_settings, transaction_gate, share_state, marker_writer, producer_ids,
-    router, offset_rewind,
+    latest_inits, router, offset_rewind,
 }}
 
 impl Coordinators {
@@ -138,6 +139,7 @@ impl Coordinators {
                 share_state,
                 marker_writer: MarkerWriter::default(),
                 producer_ids,
+                latest_inits: transactions::LatestInits::default(),
                 router: Arc::clone(&context.router),
             }
         })

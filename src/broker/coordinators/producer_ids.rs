@@ -94,10 +94,15 @@ fn take_first(block: &mut Option<ProducerIdBlock>) -> Option<ProducerId> {
 }
 
 impl Coordinators {
+    /// Returns true if the next producer id needs no new block.
+    pub(crate) fn has_producer_id(&self) -> bool {
+        self.producer_ids.has_id()
+    }
+
     /// Ensures that a producer id is available for the transaction coordinator, which cannot wait
     /// for an allocation.
     pub(crate) fn ensure_producer_ids(self: &Arc<Self>) -> Step<Result<(), MetadataError>> {
-        if self.producer_ids.has_id() {
+        if self.has_producer_id() {
             return Step::Now(Ok(()));
         }
         let ids = Arc::clone(&self.producer_ids);

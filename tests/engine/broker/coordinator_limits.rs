@@ -7,7 +7,9 @@ use highwater::broker::{CONSUMER_OFFSETS, CoordinatorError};
 use highwater::config::{BrokerSettings, Sources, load};
 use highwater::coordinator::groups::{GroupCommand, GroupReply};
 use highwater::coordinator::runtime::CallError;
-use highwater::coordinator::transactions::{InitProducer, TransactionCommand, TransactionReply};
+use highwater::coordinator::transactions::{
+    InitProducer, TransactionCommand, TransactionError, TransactionReply,
+};
 use highwater::gateway::BoundGateway;
 use highwater::observe::Phase;
 use highwater::types::{TransactionResult, TransactionVersion};
@@ -238,5 +240,28 @@ async fn concurrent_new_producers_beyond_one_id_block_are_all_admitted() {
         let reply = reply.await;
         assert!(matches!(reply, Ok(TransactionReply::InitProducer(Ok(_)))), "{reply:?}");
     }
+    run.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_init_that_waits_for_producer_ids_never_fences_a_later_one() {
+    let settings = settings(&[("transaction.state.log.num.partitions", "1")]);
+    let node = Node { settings, ..Node::with_manual_clock().0 };
+    let run = node.start();
+    run.broker.ensure_transaction_topic().finish().await.unwrap();
+    let init = |id: &str| {
+        let request = InitProducer { id: id.into(), timeout_ms: 60_000, current: None, version: 4 };
+        let reply = run.broker.transaction_call(id, TransactionCommand::InitProducer(request));
+        async move {
+            let TransactionReply::InitProducer(result) = reply.await.unwrap() else { panic!() };
+            result
+        }
+    };
+    // No block is reserved yet, and a request is sent again only while it is polled.
+    let (timed_out, unrelated, retry) = (init("a"), init("b"), init("a"));
+    let producer = retry.await.unwrap();
+    assert_eq!(timed_out.await, Err(TransactionError::NotAvailable));
+    assert_ne!(unrelated.await.unwrap().id, producer.id);
+    Producer::known("a", producer, TransactionVersion::V2).add(&run, &[("t", 0)]).await;
     run.stop().await;
 }

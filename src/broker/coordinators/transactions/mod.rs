@@ -1,5 +1,6 @@
 //! Starts the transaction coordinator, and routes requests to its shards.
 //!
+//! - `init_producer` gets InitProducerId a producer id, for which a shard cannot wait.
 //! - `marker_writer` completes transactions for the coordinator, with retries.
 //! - `markers` appends a transaction marker to partitions.
 //! - `marker_requests` and `verification_requests` connect it with the leaders of partitions.
@@ -12,6 +13,7 @@
 mod admin;
 mod fencing;
 mod gate;
+mod init_producer;
 mod marker_requests;
 mod marker_writer;
 mod markers;
@@ -31,6 +33,7 @@ use highwater_observe::CoordinatorOf;
 use highwater_types::{PartitionIndex, TransactionVersion};
 
 pub(crate) use self::gate::Gate;
+pub(crate) use self::init_producer::LatestInits;
 pub(crate) use self::marker_writer::MarkerWriter;
 pub use self::metrics::OpenTransactions;
 use super::Coordinators;
@@ -41,9 +44,6 @@ use crate::step::{BoxFuture, Step};
 pub use admin::{DescribeProducersError, WriteMarker};
 pub use highwater_coordinator::transactions::TRANSACTION_VERSION;
 pub use markers::WriteMarkerError;
-
-/// How often InitProducerId waits for a new block of producer ids before the client must retry.
-const PRODUCER_ID_RETRIES_MAX: usize = 8;
 
 impl Coordinated for TransactionShard {
     const TOPIC: &'static str = TRANSACTION_STATE;
@@ -92,35 +92,6 @@ impl Coordinators {
             TransactionCommand::InitProducer(_) => self.init_producer(id, request),
             _ => self.call_through_gate(id, request),
         }
-    }
-
-    /// A shard cannot wait for the next block of producer ids, so a request is sent again if the
-    /// requests queued before it have exhausted the block.
-    fn init_producer(
-        self: &Arc<Self>,
-        id: &str,
-        request: TransactionRequest,
-    ) -> BoxFuture<Result<TransactionReply, CoordinatorError>> {
-        let coordinators = Arc::clone(self);
-        let id = id.to_owned();
-        let send = move |coordinators: &Arc<Self>| {
-            coordinators.call_shard_of::<TransactionShard>(&id, request.clone())
-        };
-        let first = send(self);
-        Box::pin(async move {
-            let mut response = first.await?;
-            for _ in 0..PRODUCER_ID_RETRIES_MAX {
-                let ran_out_of_ids = matches!(
-                    response,
-                    TransactionReply::InitProducer(Err(TransactionError::NotAvailable))
-                );
-                if !ran_out_of_ids || coordinators.ensure_producer_ids().finish().await.is_err() {
-                    break;
-                }
-                response = send(&coordinators).await?;
-            }
-            Ok(response)
-        })
     }
 
     /// Sends a command to every transaction shard that has a log. Returns the responses in shard

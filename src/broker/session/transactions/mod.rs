@@ -172,16 +172,19 @@ impl Session {
         if let Err(denied) = self.authorize_producer(Some(init.id.as_str())) {
             return Step::Now(Err(TransactionRequestError::Denied(denied)));
         }
-        let session = self.clone();
-        let send = move |allocated: Result<(), MetadataError>| match allocated {
-            Ok(()) => Step::Later(session.send_init_producer(init, two_phase)),
-            Err(error) => Step::Now(Err(no_producer_ids(error))),
-        };
-        // The coordinator cannot wait for a block of producer ids, so one is allocated first.
-        match self.broker().coordinators.ensure_producer_ids() {
-            Step::Now(allocated) => send(allocated),
-            pending => Step::serial(async move { send(pending.finish().await) }),
+        let has_producer_id = self.broker().coordinators.has_producer_id();
+        let id = init.id.clone();
+        let request =
+            TransactionRequest { command: TransactionCommand::InitProducer(init), two_phase };
+        let result = self.send(&id, request, |reply| match reply {
+            TransactionReply::InitProducer(result) => result,
+            other => mismatched(&other),
+        });
+        if has_producer_id {
+            return Step::Later(result);
         }
+        // The request may take effect only after a block of producer ids has been reserved.
+        Step::serial(async move { Step::Now(result.await) })
     }
 
     pub fn add_partitions_to_txn(
@@ -306,20 +309,6 @@ impl Session {
         self.broker().coordinators.describe_producers(lookup).map_err(|error| {
             let has_moved = self.find(TopicRef::Name(topic), partition).lacks_leader();
             if has_moved { LeaderError::NotLeader } else { LeaderError::Failed(error) }
-        })
-    }
-
-    fn send_init_producer(
-        &self,
-        init: InitProducer,
-        two_phase: TwoPhase,
-    ) -> BoxFuture<TransactionRequestResult<ProducerIdAndEpoch>> {
-        let id = init.id.clone();
-        let request =
-            TransactionRequest { command: TransactionCommand::InitProducer(init), two_phase };
-        self.send(&id, request, |reply| match reply {
-            TransactionReply::InitProducer(result) => result,
-            other => mismatched(&other),
         })
     }
 
