@@ -258,7 +258,7 @@ impl SuspensionWarning {
     fn log_if_due(&self, clock: &dyn Clock, cause: &dyn Display) {
         if self.0.is_due(clock.monotonic().as_secs()) {
             warn!(
-                %cause,
+                cause = cause.to_string(),
                 "a schedule partition cannot be read, and may have fired into any topic, so no records are deleted; repair it, or delete its topic"
             );
         }
