@@ -143,15 +143,21 @@ impl AddressFile {
 impl OwnBroker {
     fn find(env: &Env) -> Self {
         let variables = Variables::new(env::variables());
-        let published = AddressFile::named_in(&variables).read(env.files.as_ref());
-        if published.as_deref() == Some("") {
-            return Self::Starting;
+        match variables.get("HIGHWATER_BROKER") {
+            Some(address) => Self::at(address),
+            None => Self::published(env),
         }
-        let Some(address) = variables.get("HIGHWATER_BROKER").or(published.as_deref()) else {
-            return Self::Unknown;
-        };
+    }
+
+    fn published(env: &Env) -> Self {
+        let file = AddressFile::named_in(&Variables::new(env::variables()));
+        file.read(env.files.as_ref()).as_deref().map_or(Self::Unknown, Self::at)
+    }
+
+    fn at(address: &str) -> Self {
         match address.strip_prefix(CONNECT_ONLY) {
             Some(address) => Self::Secure(address.to_owned()),
+            None if address.is_empty() => Self::Starting,
             None => Self::Plaintext(address.to_owned()),
         }
     }
@@ -159,7 +165,11 @@ impl OwnBroker {
 
 /// Succeeds if the container's broker has started and responds to a Metadata request.
 pub(super) fn health(env: &Env) -> Result<(), CommandError> {
-    let address = match OwnBroker::find(env) {
+    let broker = match OwnBroker::published(env) {
+        OwnBroker::Starting => OwnBroker::Starting,
+        _ => OwnBroker::find(env),
+    };
+    let address = match broker {
         OwnBroker::Starting => return Err(CommandError::Failed("the broker is starting".into())),
         OwnBroker::Secure(address) => {
             let failed =
