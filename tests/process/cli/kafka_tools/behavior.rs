@@ -111,6 +111,11 @@ fn a_command_line_for_zookeeper_reaches_only_a_broker_that_is_named() {
         assert!(done.status.success(), "{done:?}");
         assert!(tools.succeed(&format!("{listing} --bootstrap-server BROKER")).contains(listed));
     }
+    // The container's own broker is starting.
+    tools.write("address", "");
+    let mut list = tools.command("kafka-topics --zookeeper zk:2181 --list");
+    assert!(!list.env("HIGHWATER_ADDRESS_FILE", "address").output().unwrap().status.success());
+    assert_eq!(list.env("HIGHWATER_BROKER", &tools.address).output().unwrap().stdout, b"old\n");
 }
 
 #[test]
