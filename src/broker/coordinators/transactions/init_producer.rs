@@ -38,8 +38,11 @@ impl Coordinators {
         id: &str,
         request: TransactionRequest,
     ) -> Response {
-        let (id, request) = (TransactionalId::new(id), Arc::new(request));
-        let pending = PendingInit { coordinators: Arc::clone(self), id, request };
+        let pending = PendingInit {
+            coordinators: Arc::clone(self),
+            id: TransactionalId::new(id),
+            request: Arc::new(request),
+        };
         let first = pending.send_first();
         Box::pin(async move {
             let mut reply = first.await?;
