@@ -123,7 +123,8 @@ impl ShardLog for CoordinatorLog {
             if partition.synced_offset() >= written.end {
                 Ok(())
             } else {
-                Err(ShardLogError("the log directory went offline".to_owned()))
+                let cause = "the log directory went offline, or a cluster has fenced this broker";
+                Err(ShardLogError(cause.to_owned()))
             }
         }))
     }

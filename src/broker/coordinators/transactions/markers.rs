@@ -48,8 +48,8 @@ pub enum WriteMarkerError {
     /// UNKNOWN_SERVER_ERROR, as in Kafka: the producer id or epoch is invalid.
     #[error("the producer id is negative or the producer epoch is missing")]
     NoProducer,
-    /// KAFKA_STORAGE_ERROR: the log directory went offline before the marker was synced.
-    #[error("the log directory went offline")]
+    /// KAFKA_STORAGE_ERROR: the marker was appended, but will not be synced.
+    #[error("the log directory went offline, or a cluster has fenced this broker")]
     Offline,
     /// NOT_LEADER_OR_FOLLOWER.
     #[error("another broker leads the partition, or soon will")]
