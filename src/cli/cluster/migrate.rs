@@ -86,8 +86,9 @@ fn check_unused(services: &Services) -> Result<(), CommandError> {
         return Err(failed(format_args!("etcd at {etcd} already holds a cluster")));
     }
     if services.marker().map_err(failed)?.is_some_and(|marker| marker.is_of_cluster) {
-        let reason = "it already holds a cluster. To finish an interrupted migration, run \
-                      `highwater cluster recover`";
+        let reason = "it already holds a cluster. For a new cluster, name an empty prefix in \
+                      highwater.store. To finish an interrupted migration, run `highwater cluster \
+                      recover`";
         return Err(failed(services.refusal(reason.to_owned())));
     }
     Ok(())
