@@ -171,12 +171,14 @@ impl BrokerRun {
         let was_reconciled = is_reconciled();
         let broker = Arc::clone(&self.broker);
         let mut healthy = broker.partitions.directories().to_vec();
-        healthy.retain(|directory| !directory.is_offline() && !directory.needs_recovery());
+        healthy.retain(|directory| !directory.needs_recovery());
+        let closed = tokio::task::spawn_blocking(move || broker.close()).await.unwrap();
+        // A sync in the background can take a directory offline just before the shutdown begins.
+        healthy.retain(|directory| !directory.is_offline());
         let markers: Vec<_> = healthy
             .into_iter()
             .map(|directory| directory.path().join(".kafka_cleanshutdown"))
             .collect();
-        let closed = tokio::task::spawn_blocking(move || broker.close()).await.unwrap();
         if closed.is_ok() && was_reconciled && is_reconciled() {
             let is_missing = |mark: &&PathBuf| matches!(self.broker.env.files.stat(mark), Ok(None));
             assert_eq!(markers.iter().find(is_missing), None);

@@ -10,7 +10,7 @@ use crate::support::cluster::TestCluster;
 
 #[test]
 fn a_changed_quota_applies_on_every_broker() {
-    let mut cluster = TestCluster::start(2, &[]);
+    let cluster = TestCluster::start(2, &[]);
     let caller = Caller::anonymous(([127, 0, 0, 1], 1).into(), ListenerId::Kafka(0));
     for value in [Some(1e9), None] {
         let users = EntityData::default().with_entity_type("user".into()).with_entity_name(None);
@@ -20,11 +20,11 @@ fn a_changed_quota_applies_on_every_broker() {
         let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
         let response = cluster.connect(cluster.controller()).call(0, &request).unwrap();
         assert_eq!(response.entries[0].error_code, 0, "{response:?}");
-        cluster.settle();
         for broker in [1, 2] {
             let session =
                 Session::new(Arc::clone(cluster.running(broker).broker()), caller.clone());
-            assert_eq!(session.metered(&"client".into(), 0).is_some(), value.is_some(), "{broker}");
+            let applies = || session.metered(&"client".into(), 0).is_some() == value.is_some();
+            cluster.wait_until(&format!("broker {broker} has the quota {value:?}"), applies);
         }
     }
 }
