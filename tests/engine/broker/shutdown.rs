@@ -2,9 +2,10 @@
 //! possibly Kafka, can start immediately.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
-use highwater::broker::{Lookup, OpenPartitionError};
+use highwater::broker::{CloseError, Lookup, OpenPartitionError};
 
 use crate::support::broker::{BrokerRun, Node, RETENTION_CHECK_MS};
 use crate::support::gate::Gate;
@@ -81,4 +82,17 @@ async fn jobs_and_opens_after_shutdown_change_nothing() {
     broker.run_due_jobs();
     assert_eq!(node.names(""), left);
     assert!(matches!(closed.open(), Err(OpenPartitionError::Stopped)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sync_that_fails_during_shutdown_is_reported_and_leaves_no_marker() {
+    let (node, _clock) = Node::with_manual_clock();
+    let run = node.start();
+    run.create("t", 1, &[("highwater.durability", "os")]);
+    run.send_value("t", "not synced").await;
+    node.faults.sync_fails.store(true, SeqCst);
+    let closed = tokio::task::block_in_place(|| run.broker.close());
+    assert!(matches!(closed, Err(CloseError::Directory(_))), "{closed:?}");
+    run.crash().await;
+    assert!(node.names(".kafka_cleanshutdown").is_empty());
 }
