@@ -146,7 +146,7 @@ CHECKS: dict[str, tuple[str, Callable[[list[Path], Path], None]]] = {
     "archives": ("highwater-[0-9]*.tar.gz", check_archives),
     "wheels": ("*.whl", check_wheels),
     "deb": ("*.deb", check_debs),
-    "images": ("highwater-image-*.tar.gz", check_images),
+    "images": ("highwater-image-*.tar.xz", check_images),
     "crates": ("*.crate", check_crates),
 }
 

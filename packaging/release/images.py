@@ -1,6 +1,6 @@
 """Both images, as files for `docker load`."""
 
-import gzip
+import lzma
 import shutil
 import tempfile
 from pathlib import Path
@@ -27,9 +27,10 @@ def build(files: Path, engine: str, base_image: str | None, output: Path) -> Non
             run(engine, "build", *options, "-f", dockerfile, "--target", stage, "-t", name, context)
             saved = Path(work, f"{stage}.tar")
             run(engine, "save", "--output", saved, name)
-            compress(saved, output / f"highwater-image-{tag}-{architecture}.tar.gz")
+            compress(saved, output / f"highwater-image-{tag}-{architecture}.tar.xz")
 
 
 def compress(source: Path, destination: Path) -> None:
-    with source.open("rb") as plain, gzip.open(destination, "wb", compresslevel=6) as compressed:
+    """Podman 4.3 of Debian 12 cannot load an image that is compressed with gzip."""
+    with source.open("rb") as plain, lzma.open(destination, "wb", preset=1) as compressed:
         shutil.copyfileobj(plain, compressed)
