@@ -45,6 +45,10 @@ def install(store: str) -> Path:
     return install_from_conda(*PACKAGES[store])
 
 
+def compose_program() -> Path:
+    return install_from_conda("docker-compose", "5.5.1", "docker-compose")
+
+
 def install_from_conda(package: str, version: str, name: str) -> Path:
     """Returns the program `name` of a conda-forge package."""
     prefix = BUILT / f"{package}-{version}"

@@ -40,7 +40,7 @@ def install() -> None:
     etcd.install()
     stores.install(stores.DEFAULT)
     helm.install()
-    compose.install()
+    stores.compose_program()
 
 
 if __name__ == "__main__":

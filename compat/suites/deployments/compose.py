@@ -12,7 +12,7 @@ from typing import Any
 from harness import tools
 from harness.etcd import Etcd
 from harness.expect import TIMEOUT_SECONDS, expect, passed, wait_until
-from harness.stores import install_from_conda, unused_port
+from harness.stores import compose_program, unused_port
 
 from .container import Container, fail_over
 
@@ -39,13 +39,9 @@ def run(work: Path) -> None:
     passed("Compose: all brokers are healthy and ready, and records survive two failovers")
 
 
-def install() -> Path:
-    return install_from_conda("docker-compose", "5.5.1", "docker-compose")
-
-
 def load_services() -> Any:
     """Each published port is an unused one, so that a broker can listen on it directly."""
-    program = install()
+    program = compose_program()
     names = [f"{kind}_{number}_PORT" for kind in ("BROKER", "METRICS") for number in BROKERS]
     variables = os.environ | {name: str(unused_port()) for name in names}
     done = tools.run([program, "--file", FILE, "config", "--format=json"], env=variables)

@@ -44,6 +44,7 @@ CHECKS: dict[str, Callable[[], None]] = {
 }
 INSTALLS: dict[str, Callable[[], None]] = {
     "store": nginx.install_with_store,
+    "compose": modules.install_compose,
     "java": modules.install_java,
     "python": modules.install_python,
     "go": modules.install_go,

@@ -9,6 +9,7 @@ import time
 from pathlib import Path
 
 from harness.expect import expect
+from harness.stores import compose_program
 from harness.tools import maven_libraries
 
 from .podman import HOME, IMAGE, OLD_TAG, TIMEOUT_SECONDS, podman, run
@@ -23,6 +24,10 @@ def java_libraries() -> Path:
 
 def install_java() -> None:
     java_libraries()
+
+
+def install_compose() -> None:
+    compose_program()
 
 
 def install_python() -> None:
@@ -69,9 +74,8 @@ def node() -> None:
 def compose() -> None:
     """In each file, the service `client` waits for the broker and must consume `hello`."""
     os.environ["IMAGE"] = IMAGE
-    program = ["docker-compose"] if shutil.which("docker-compose") else ["docker", "compose"]
     for file in sorted((HERE / "compose").glob("*.yaml")):
-        command = [*program, "--file", str(file), "--project-name", file.stem]
+        command = [str(compose_program()), "--file", str(file), "--project-name", file.stem]
         with subprocess.Popen([*command, "up", "--detach"], stdout=subprocess.PIPE,
                               stderr=subprocess.STDOUT, text=True) as up:
             run_health_checks_during(up)
