@@ -36,6 +36,12 @@ pub(crate) trait Persistence: Debug + Send + Sync {
         false
     }
 
+    /// True while clients may not have noticed yet that this is a new run of the broker, which has
+    /// lost the partitions of the previous one.
+    fn has_just_joined(&self) -> bool {
+        false
+    }
+
     /// Returns a wait after which this broker's state includes everything that any broker
     /// acknowledged before the call, or `None` if it always does.
     fn confirm_leadership(&self) -> Option<BoxFuture<Result<(), Deposed>>> {

@@ -1,6 +1,7 @@
 //! Starts the group coordinator, and routes group and offset requests to its shards.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use highwater_config::Overrides;
@@ -152,7 +153,12 @@ impl Coordinators {
     /// Stops the group coordinator. Pending and future requests fail with NOT_COORDINATOR.
     /// Everything that was acknowledged is in the log.
     pub(crate) fn stop_groups(&self) {
+        self.has_stopped_groups.store(true, Ordering::Release);
         self.groups.close();
+    }
+
+    pub(crate) fn has_stopped_groups(&self) -> bool {
+        self.has_stopped_groups.load(Ordering::Acquire)
     }
 
     /// Returns true if the consumer protocol (KIP-848) is supported: the `group.version` feature is

@@ -29,6 +29,7 @@ mod streams_groups;
 mod transactions;
 
 use std::fmt::Debug;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 
 use highwater_config::{BrokerSettings, Layers};
@@ -80,6 +81,7 @@ pub struct Coordinators {
     shutdown: Shutdown,
     topic_creator: Box<dyn InternalTopicCreator>,
     groups: Arc<Coordinator<GroupShard>>,
+    has_stopped_groups: AtomicBool,
     offset_rewind: watch::Sender<OffsetRewind>,
     streams_rebalances: Arc<Counter>,
     transactions: Arc<Coordinator<TransactionShard>>,
@@ -95,7 +97,7 @@ pub struct Coordinators {
 highwater_env::thread_safe! { Coordinators {
     env, settings, metadata, partitions, shutdown, topic_creator, groups, streams_rebalances,
     transactions, transaction_settings, transaction_gate, share_state, marker_writer, producer_ids,
-    latest_inits, router, offset_rewind,
+    latest_inits, router, offset_rewind, has_stopped_groups,
 }}
 
 impl Coordinators {
@@ -131,6 +133,7 @@ impl Coordinators {
                 shutdown,
                 topic_creator,
                 groups,
+                has_stopped_groups: AtomicBool::new(false),
                 offset_rewind: watch::Sender::new(OffsetRewind::DONE),
                 streams_rebalances,
                 transactions,

@@ -2,6 +2,9 @@
 //!
 //! Results are in request order, except that unknown ids and denied topics come last, as in Kafka.
 //! A group, topic or partition that is listed twice is returned once.
+//!
+//! Deviation: around a restart, a broker of a cluster closes the connection where Kafka returns
+//! NOT_COORDINATOR. After that code, librdkafka does not ask again, and its partitions never start.
 
 use highwater_broker::BoxFuture;
 use highwater_broker::session::{MetadataView, Session, TopicRef};
@@ -23,7 +26,7 @@ use crate::request::{HandlerResult, RequestContext};
 use crate::responses::coordinators::{self, PendingResult};
 use crate::responses::describe_list::{self, Entries, EntrySize, ROW_BYTES};
 use crate::responses::oversized;
-use crate::{Disconnect, ErrorCode};
+use crate::{Disconnect, ErrorCode, Outcome};
 
 /// The first version with a group-level error code, and with null meaning all topics.
 const GROUP_ERROR_FROM: i16 = 2;
@@ -35,6 +38,31 @@ const BATCHED_FROM: i16 = 8;
 const GROUP_ROWS_MAX: usize = 262_144;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let session = request.session.clone();
+    Ok(close_on_former_coordinator(session, fetch(request)?))
+}
+
+/// Decides once the response is complete, because the coordinator may stop while it is pending.
+fn close_on_former_coordinator(session: Session, outcome: Outcome) -> Outcome {
+    let check = |session: Session, response| match session.is_former_coordinator() {
+        true => Err(Disconnect("this broker is not the coordinator of the group".to_owned())),
+        false => Ok(response),
+    };
+    match outcome {
+        Outcome::Ready(response) => check(session, response).into(),
+        Outcome::Later(pending) => {
+            Outcome::Later(Box::pin(async move { check(session, pending.await?) }))
+        }
+        Outcome::Serial(effect) => {
+            Outcome::Serial(Box::pin(
+                async move { close_on_former_coordinator(session, effect.await) },
+            ))
+        }
+        Outcome::NoReply | Outcome::Close(_) => outcome,
+    }
+}
+
+fn fetch(request: RequestContext) -> HandlerResult {
     let version = request.version;
     let body = offsets::fetch_request(request.body.clone(), version)?;
     let require_stable = body.require_stable;

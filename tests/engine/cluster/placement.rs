@@ -4,6 +4,7 @@
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::time::{Duration, Instant};
 
 use highwater::kafka::ErrorCode;
 use kafka_protocol::messages::alter_partition_reassignments_request::{
@@ -118,6 +119,28 @@ fn a_request_waits_while_the_new_controller_adopts_the_coordinators() {
     assert_eq!(cluster.connect(2).call(3, &find).unwrap().node_id.0, 2);
     cluster.etcd.release();
     assert_eq!(pending.receive::<OffsetFetchRequest>(7).unwrap().error_code, 0);
+}
+
+/// librdkafka's `rd_kafka_err_action` retries an OffsetFetch after a disconnection, and not after
+/// NOT_COORDINATOR.
+#[test]
+fn a_stopping_or_restarted_coordinator_makes_librdkafka_fetch_offsets_again() {
+    let mut cluster = TestCluster::start(2, &[]);
+    let fetch = OffsetFetchRequest::default().with_group_id(text("group").into());
+    let error_code = |cluster: &TestCluster, broker| {
+        cluster.connect(broker).call(7, &fetch).ok().map(|response| response.error_code)
+    };
+    cluster.wait_until("the coordinator serves", || error_code(&cluster, 1) == Some(0));
+    cluster.running(1).broker().stop_groups();
+    assert_eq!(error_code(&cluster, 1), None);
+    cluster.stop(1);
+    let restarted_at = Instant::now();
+    cluster.start_broker(1);
+    assert_eq!(error_code(&cluster, 2), Some(0));
+    cluster.wait_until("the former coordinator responds as Kafka does", || {
+        error_code(&cluster, 1) == Some(ErrorCode::NotCoordinator.number())
+    });
+    assert!(restarted_at.elapsed() >= Duration::from_secs(5), "librdkafka had no time to move");
 }
 
 #[test]

@@ -14,7 +14,7 @@ mod queue;
 mod writer;
 
 use std::io;
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, OnceLock, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -41,6 +41,7 @@ pub(super) struct Wal {
     memory: Arc<ByteBudget>,
     latencies: Mutex<writer::PutLatencies>,
     threads: Mutex<Vec<JoinHandle<()>>>,
+    started_at: OnceLock<Duration>,
 }
 
 impl Wal {
@@ -61,11 +62,13 @@ impl Wal {
             memory,
             latencies: Mutex::default(),
             threads: Mutex::default(),
+            started_at: OnceLock::new(),
         })
     }
 
     /// The first summary must be committed, or a successor would not read these objects.
     pub(super) fn start(self: &Arc<Self>) -> io::Result<()> {
+        self.started_at.get_or_init(|| self.incarnation.clock().monotonic());
         let (sender, receiver) = mpsc::channel();
         let writing = Arc::clone(self);
         let confirming = Arc::clone(self);

@@ -15,6 +15,9 @@ use crate::step::{BoxFuture, off_thread};
 /// A broker that stops does not wait longer than this for its last summary.
 const SUMMARY_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// librdkafka looks for another coordinator once a second while it cannot reach its own.
+const REDISCOVERY_TIME: Duration = Duration::from_secs(5);
+
 impl Persistence for Wal {
     fn request_sync(&self, partition: &Partition) {
         self.queue.push(partition.to_arc());
@@ -37,6 +40,11 @@ impl Persistence for Wal {
 
     fn can_be_deposed(&self) -> bool {
         true
+    }
+
+    fn has_just_joined(&self) -> bool {
+        let now = self.incarnation.clock().monotonic();
+        self.started_at.get().is_none_or(|started_at| now < *started_at + REDISCOVERY_TIME)
     }
 
     fn confirm_leadership(&self) -> Option<BoxFuture<Result<(), Deposed>>> {

@@ -48,6 +48,17 @@ impl Session {
         }))
     }
 
+    /// True in a cluster while this broker is no coordinator, but may have been one a moment ago:
+    /// at the end of its shutdown, and just after its start.
+    #[doc(hidden)]
+    pub fn is_former_coordinator(&self) -> bool {
+        let broker = self.broker();
+        if broker.coordinators.has_stopped_groups() {
+            return broker.persistence.can_be_deposed();
+        }
+        broker.persistence.has_just_joined() && !broker.partitions.is_coordinator()
+    }
+
     /// Delays a result that would move a consumer until the leadership is confirmed.
     pub(in crate::session) fn confirm_resets(&self, fetch: Step<FetchResult>) -> Step<FetchResult> {
         if !self.broker().persistence.can_be_deposed() {
