@@ -17,8 +17,10 @@ use super::{Client, ClientError};
 
 /// The last version that identifies topics by name.
 const OFFSET_FETCH_VERSION: i16 = 9;
-/// The first version that takes a list of groups, which is the only form used here.
-const OFFSET_FETCH_VERSION_MIN: i16 = 8;
+/// The first version that can ask for all topics.
+const OFFSET_FETCH_VERSION_MIN: i16 = 2;
+/// The first version that takes a list of groups.
+const GROUP_LIST_FROM: i16 = 8;
 /// The last version that identifies topics by name.
 const OFFSET_COMMIT_VERSION: i16 = 9;
 /// The first OffsetCommit version with leader epochs.
@@ -56,29 +58,55 @@ impl Client {
         if version < OFFSET_FETCH_VERSION_MIN {
             return Err(ClientError::Unsupported { api: "OffsetFetch" });
         }
-        let requested = OffsetFetchRequestGroup::default()
-            .with_group_id(group_id(group))
-            .with_member_id(None)
-            .with_member_epoch(-1)
-            .with_topics(None);
-        let request = OffsetFetchRequest::default().with_groups(vec![requested]);
-        let response = self.connection.call(&request, version).await?;
-        let Some(result) = response.groups.first() else {
-            return Err(self.connection.malformed("the response contains no group"));
+        let request = OffsetFetchRequest::default();
+        let request = if version >= GROUP_LIST_FROM {
+            let requested = OffsetFetchRequestGroup::default()
+                .with_group_id(group_id(group))
+                .with_member_id(None)
+                .with_member_epoch(-1)
+                .with_topics(None);
+            request.with_groups(vec![requested])
+        } else {
+            request.with_group_id(group_id(group)).with_topics(None)
         };
-        ClientError::check(result.error_code, None, || group_label(group))?;
+        let response = self.connection.call(&request, version).await?;
+        if version >= GROUP_LIST_FROM && response.groups.is_empty() {
+            return Err(self.connection.malformed("the response contains no group"));
+        }
+        let error_code =
+            response.groups.first().map_or(response.error_code, |result| result.error_code);
+        ClientError::check(error_code, None, || group_label(group))?;
         let mut committed = Vec::new();
-        for topic in &result.topics {
-            for partition in &topic.partitions {
-                let name = topic.name.to_string();
-                let index = partition.partition_index;
-                ClientError::check(partition.error_code, None, || format!("{name}-{index}"))?;
-                committed.push(CommittedOffset {
-                    topic: name,
-                    partition: PartitionIndex::new(index),
-                    offset: Offset::new(partition.committed_offset),
-                    leader_epoch: LeaderEpoch::new(partition.committed_leader_epoch),
-                });
+        let mut add = |topic: &str, index: i32, error_code, offset, leader_epoch| {
+            committed.push(CommittedOffset {
+                topic: topic.to_owned(),
+                partition: PartitionIndex::new(index),
+                offset: Offset::new(offset),
+                leader_epoch: LeaderEpoch::new(leader_epoch),
+            });
+            ClientError::check(error_code, None, || format!("{topic}-{index}"))
+        };
+        // Only one of the two lists exists in each version, and their types differ.
+        for topic in response.groups.iter().take(1).flat_map(|group| &group.topics) {
+            for row in &topic.partitions {
+                add(
+                    &topic.name,
+                    row.partition_index,
+                    row.error_code,
+                    row.committed_offset,
+                    row.committed_leader_epoch,
+                )?;
+            }
+        }
+        for topic in &response.topics {
+            for row in &topic.partitions {
+                add(
+                    &topic.name,
+                    row.partition_index,
+                    row.error_code,
+                    row.committed_offset,
+                    row.committed_leader_epoch,
+                )?;
             }
         }
         committed.retain(|entry| entry.offset > Offset::NONE);
