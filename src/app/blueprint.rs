@@ -94,7 +94,11 @@ pub fn create_topics(broker: &Broker, topics: Vec<Topic>) -> Result<(), BrokerEr
         match outcome.result {
             Ok(_) | Err(ChangeError::Failed(CreateTopicError::Exists(_))) => {}
             Err(error) => {
-                return Err(BrokerError::Topic { name: outcome.name, reason: error.to_string() });
+                let reason = match error {
+                    ChangeError::Failed(error) => error.message(broker.broker_count()),
+                    other => other.to_string(),
+                };
+                return Err(BrokerError::Topic { name: outcome.name, reason });
             }
         }
     }

@@ -8,7 +8,7 @@ use highwater_log::{BatchQuery, Isolation, ReadLimit};
 use highwater_types::{Offset, PartitionIndex};
 
 use crate::partition::Partition;
-use crate::{Broker, GroupLag};
+use crate::{Broker, GroupLag, PartitionLag, SharePartitionLag};
 
 const READ_BYTES: usize = 1 << 20;
 
@@ -22,10 +22,16 @@ pub struct SealedLog {
 
 #[doc(hidden)]
 impl Broker {
-    /// Returns `None` unless this broker coordinates such a group.
+    /// Returns `None` unless this broker coordinates such a group. The start offsets of a share
+    /// group stand for committed ones.
     pub async fn find_group(&self, group: &str) -> Option<GroupLag> {
-        let lags = self.coordinators.group_lags().await;
-        lags.groups.into_iter().find(|found| found.group.as_str() == group)
+        let (mut found, share) = self.coordinators.lag_of(group).await?;
+        let started = share.into_iter().flat_map(|share| share.partitions).filter_map(|entry| {
+            let SharePartitionLag { partition, start_offset, lag } = entry;
+            Some(PartitionLag { partition, committed: start_offset?, lag, waiting_since: None })
+        });
+        found.partitions.extend(started);
+        Some(found)
     }
 
     /// True if a partition that this broker leads has a record from `from` on, other than those of

@@ -21,6 +21,9 @@ pub enum ControlError {
     /// The broker is stopped or isolated.
     #[error("broker {0} is stopped or isolated")]
     NotRunning(i32),
+    /// The broker can be neither isolated nor healed.
+    #[error("broker {0} is stopped; restart it")]
+    Stopped(i32),
     /// All brokers are stopped or isolated.
     #[error("no broker is running")]
     NoneRunning,

@@ -101,6 +101,12 @@ impl ClusterBroker {
         self.gateway_url.as_deref()
     }
 
+    /// Returns its settings, and the bound address of each of their listeners.
+    #[doc(hidden)]
+    pub fn listeners(&self) -> (&BrokerSettings, &[SocketAddr]) {
+        (&self.settings, &self.addresses)
+    }
+
     /// Returns whether it serves requests.
     pub fn state(&self) -> BrokerState {
         match &self.state.lock().run {
@@ -113,6 +119,15 @@ impl ClusterBroker {
     /// Returns `None` unless the broker is running. No other control acts on it meanwhile.
     pub(super) fn with_run<T>(&self, work: impl FnOnce(&Run) -> T) -> Option<T> {
         self.state.lock().run.as_ref().filter(|run| !run.is_isolated()).map(work)
+    }
+
+    /// Its lease does not end with time, so it would go on serving what needs no other broker.
+    pub(super) fn isolate(&self) {
+        self.with_run(|run| {
+            self.faults.silence();
+            run.broker().health.set_offline("the broker", "a test has isolated it");
+            run.isolate();
+        });
     }
 
     /// Does nothing if the broker is stopped.

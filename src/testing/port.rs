@@ -1,7 +1,7 @@
 //! Keeps the ports of a stopped broker for its restart.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, ToSocketAddrs};
 
 use highwater_config::BrokerSettings;
 use socket2::{Domain, Socket, Type};
@@ -29,24 +29,27 @@ impl ReservedPorts {
         Self::bind(addresses.filter(|_| CAN_SHARE))
     }
 
-    /// Like [`Self::bind_shared`], for the IP addresses in `settings`, where it replaces port 0. A
+    /// Like [`Self::bind_shared`], for the addresses in `settings`, where it replaces port 0. A
     /// port that is reserved only once its listener has closed can be lost in between.
     pub(super) fn assign(settings: &mut BrokerSettings) -> Self {
         let mut ports = Self { sockets: Vec::new() };
         for listener in &mut settings.listeners {
-            let address = ports.add(&format!("{}:{}", listener.host, listener.port));
+            let host = if listener.host.is_empty() { "0.0.0.0" } else { &listener.host };
+            let address = ports.add((host, listener.port));
             listener.port = address.map_or(listener.port, |address| address.port());
         }
         if let Some(address) = settings.http_listen.as_deref().and_then(|text| ports.add(text)) {
             settings.http_listen = Some(address.to_string());
         }
-        let gateway = settings.gateway_listen().and_then(|text| ports.add(&text));
+        let gateway = settings.gateway_listen().and_then(|text| ports.add(text));
         settings.set_gateway_address(gateway);
         ports
     }
 
-    fn add(&mut self, address: &str) -> Option<SocketAddr> {
-        let socket = bind(address.parse().ok().filter(|_| CAN_SHARE)?).ok()?;
+    /// Like a listener, this prefers IPv4.
+    fn add(&mut self, address: impl ToSocketAddrs) -> Option<SocketAddr> {
+        let address = address.to_socket_addrs().ok()?.min_by_key(SocketAddr::is_ipv6);
+        let socket = bind(address.filter(|_| CAN_SHARE)?).ok()?;
         let bound = socket.local_addr().ok()?.as_socket();
         self.sockets.push(socket);
         bound

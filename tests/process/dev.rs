@@ -121,6 +121,34 @@ fn closing_standard_input_ends_the_broker_on_request() {
 }
 
 #[test]
+fn waits_are_limited_and_do_not_delay_the_exit() {
+    let dev = Dev::start();
+    let body = r#"{"group": "g", "members": 1, "timeout_ms": 3600000}"#;
+    let head =
+        format!("POST /wait/stable HTTP/1.1\r\nhost: localhost\r\ncontent-length: {}", body.len());
+    let is_refused = || dev.control("POST /wait/stable", &body.replace("3600000", "0")).0 == 409;
+    // Their clients have gone.
+    while !is_refused() {
+        let mut stream = TcpStream::connect(dev.control_address()).unwrap();
+        write!(stream, "{head}\r\n\r\n{body}").unwrap();
+        assert_eq!(dev.control("GET /status", "").0, 200);
+    }
+    dev.signal(Signal::TERM);
+    assert_eq!(dev.wait(), Some(0));
+}
+
+#[test]
+fn the_commands_list_the_offsets_of_groups_in_an_old_release() {
+    let dev = Dev::spawn(&["--ready-file=-", "--as-version=2.1", "--topic=orders"]);
+    let broker = ["--broker", &dev.ready("bootstrap")];
+    let run =
+        |words: &str, input| run_command(&Vec::from_iter(words.split(' ').chain(broker)), input);
+    run("produce orders", "a\n");
+    run("consume orders --group billing", "");
+    assert!(run("group describe billing", "").contains("orders"));
+}
+
+#[test]
 fn the_ready_file_exists_while_the_broker_does() {
     let directory = TempDir::new().unwrap();
     let path = directory.path().join("ready.json");

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping
 from datetime import timedelta
 from pathlib import Path
 from types import TracebackType
-from typing import Literal
+from typing import Any, Literal
 from urllib.parse import quote
 
 from ._controls import Controls, Fault
@@ -53,8 +53,8 @@ class TestBroker:
             raise
         self._controls = Controls(ready["control"], timeout)
         self.bootstrap_servers: str = ready["bootstrap"]
-        members = ready.get("brokers", [{"id": 1, "address": self.bootstrap_servers}])
-        self.addresses: dict[int, str] = {member["id"]: member["address"] for member in members}
+        members = ready.get("brokers", [{**ready, "id": 1, "address": self.bootstrap_servers}])
+        self.addresses: dict[int, str] = _by_id(members, "address")
         """The `host:port` of each broker, by its id."""
         self.data_dir: Path = Path(ready["data_dir"])
         self.pid: int = ready["pid"]
@@ -62,6 +62,10 @@ class TestBroker:
         """The URL of the metrics and health checks, if `highwater.http.listen` is set."""
         self.gateway_url: str | None = ready.get("gateway")
         """The URL of the REST API, gRPC, the schema registry and the console."""
+        self.gateway_urls: dict[int, str] = _by_id(members, "gateway")
+        """The `gateway_url` of each broker, by its id."""
+        self.http_urls: dict[int, str] = _by_id(members, "http")
+        """The `http_url` of each broker, by its id."""
         plaintext = {"bootstrap.servers": self.bootstrap_servers}
         client = ready.get("client", {})
         self.client_settings: dict[str, str] = dict(client.get("librdkafka", plaintext))
@@ -220,6 +224,10 @@ class TestBroker:
 
 def log_tail(broker: TestBroker) -> str:
     return "\n".join(broker.log().splitlines()[-LOG_TAIL_LINES:])
+
+
+def _by_id(members: Iterable[Mapping[str, Any]], key: str) -> dict[int, str]:
+    return {member["id"]: member[key] for member in members if key in member}
 
 
 def _options(topics: Topics, settings: Settings) -> list[str]:

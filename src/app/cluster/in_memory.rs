@@ -1,8 +1,13 @@
 //! The etcd and the object store of a test cluster, which its brokers reach without a socket.
 
+use std::path::PathBuf;
+
 use highwater_env::Shutdown;
 use highwater_metadata::etcd::MemoryEtcd;
 use highwater_storage::remote::MemoryStore;
+
+/// Further objects go to files.
+const STORE_MEMORY_BYTES: usize = 32 << 20;
 
 /// Its clones share the keys and the objects.
 #[derive(Clone, Debug)]
@@ -30,8 +35,9 @@ impl InMemoryServices {
         ("highwater.cluster.listen", "127.0.0.1:0"),
     ];
 
-    pub fn new(store_bytes_max: usize) -> Self {
-        Self { etcd: MemoryEtcd::default(), store: MemoryStore::new(store_bytes_max) }
+    /// `directory` takes the objects that do not fit into memory.
+    pub fn new(directory: PathBuf) -> Self {
+        Self { etcd: MemoryEtcd::default(), store: MemoryStore::new(STORE_MEMORY_BYTES, directory) }
     }
 
     pub fn link(&self) -> InMemoryLink {

@@ -6,7 +6,9 @@
 use std::sync::Arc;
 
 use highwater_coordinator::GroupId;
+use highwater_coordinator::group_shard::GroupShard;
 use highwater_coordinator::groups::{GroupCommand, GroupOverview, GroupReply};
+use highwater_coordinator::runtime::ShardView;
 use highwater_metadata::Image;
 use highwater_types::lag::between;
 use highwater_types::{Offset, Timestamp, TopicPartition};
@@ -73,6 +75,26 @@ impl Coordinators {
             (lags.groups, _) = coordinators.compute_lags(overviews, Vec::new()).await;
             lags
         })
+    }
+
+    /// Computes the lag of one group of any type.
+    pub(crate) async fn lag_of(
+        self: &Arc<Self>,
+        group: &str,
+    ) -> Option<(GroupLag, Option<ShareGroupLag>)> {
+        let id = group.to_owned();
+        let find = move |found: &mut Option<_>, shard: &ShardView<'_, GroupShard>| {
+            if let Some(summary) = shard.machine.summaries(shard.hard).find(|group| group.id == id)
+            {
+                let shared = Vec::from_iter(shard.hard.share.initialized_partitions(&id));
+                *found = Some((summary.to_overview(&shard.hard.groups), shared));
+            }
+        };
+        let (overview, shared) = self.fold_shards(None, find).await.0?;
+        let shared = (!shared.is_empty()).then(|| (group.into(), shared));
+        let positions = self.share_positions(shared.into_iter().collect()).await;
+        let (mut groups, mut shares) = self.compute_lags(vec![overview], positions).await;
+        Some((groups.pop()?, shares.pop()))
     }
 
     /// Compares the positions of groups with the high watermarks of their partitions.

@@ -8,10 +8,14 @@ use highwater_testing::{
     TestCluster, Timing,
 };
 use serde_json::{Value, json};
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::fields::{Fields, invalid, required};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Each wait takes a thread of the blocking pool, which the other controls need too.
+const WAITS_MAX: usize = 128;
 
 pub(super) fn execute(
     cluster: &TestCluster,
@@ -98,6 +102,7 @@ fn wait_until_stable(cluster: &TestCluster, body: &[u8]) -> Result<(), ControlEr
     let group = required("group", fields.text("group"))?;
     let members = required("members", fields.number("members"))?;
     let timeout = fields.duration("timeout_ms")?.unwrap_or(WAIT_TIMEOUT);
+    let _permit = admit_wait()?;
     cluster.wait_until_stable(&group, members, timeout).map_err(refusal)
 }
 
@@ -106,7 +111,14 @@ fn wait_until_consumed(cluster: &TestCluster, body: &[u8]) -> Result<(), Control
     let group = required("group", fields.text("group"))?;
     let topic = required("topic", fields.text("topic"))?;
     let timeout = fields.duration("timeout_ms")?.unwrap_or(WAIT_TIMEOUT);
+    let _permit = admit_wait()?;
     cluster.wait_until_consumed(&group, &topic, timeout).map_err(refusal)
+}
+
+fn admit_wait() -> Result<SemaphorePermit<'static>, ControlError> {
+    static WAITS: Semaphore = Semaphore::const_new(WAITS_MAX);
+    let full = |_| ControlError::Conflict(format!("{WAITS_MAX} waits are in progress already"));
+    WAITS.try_acquire().map_err(full)
 }
 
 fn refusal(error: testing::ControlError) -> ControlError {
@@ -116,9 +128,8 @@ fn refusal(error: testing::ControlError) -> ControlError {
         UnknownBroker(_) | UnknownTopic(_) | UnknownPartition(..) => {
             ControlError::NotFound(message)
         }
-        NotRunning(_) | NoneRunning | SingleNode | LedByController(_) | NotCompacted(_) => {
-            ControlError::Conflict(message)
-        }
+        NotRunning(_) | Stopped(_) | NoneRunning | SingleNode | LedByController(_)
+        | NotCompacted(_) => ControlError::Conflict(message),
         TimedOut { .. } => ControlError::TimedOut(message),
         _ => ControlError::Failed(message),
     }

@@ -51,6 +51,13 @@ impl Faults {
         mut request: RequestContext,
         pool: &Arc<ByteBudget>,
     ) -> Admitted {
+        if let Some(stopping) = self.silenced_until() {
+            let silence = async move {
+                stopping.requested().await;
+                Outcome::Close(Disconnect("the broker was isolated".to_owned()))
+            };
+            return Admitted { outcome: Outcome::Serial(Box::pin(silence)), uncounted_bytes: 0 };
+        }
         let rules = self.candidates(route.api.name, &request.client_id, request.session.node_id());
         if rules.is_empty() {
             return admission::start(route, request, pool);

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use highwater_env::Shutdown;
 use highwater_types::BrokerId;
@@ -40,6 +41,7 @@ pub struct Faults {
     rules: Arc<Mutex<Rules>>,
     /// Ends the delays of one broker.
     stopping: Mutex<Shutdown>,
+    is_silenced: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -64,7 +66,7 @@ impl Rule {
 impl Faults {
     /// The same list, for another broker.
     pub fn share(&self) -> Self {
-        Self { rules: Arc::clone(&self.rules), stopping: Mutex::default() }
+        Self { rules: Arc::clone(&self.rules), ..Self::default() }
     }
 
     pub fn add(&self, fault: Fault) -> Result<FaultId, InvalidFault> {
@@ -91,11 +93,23 @@ impl Faults {
         removed.inspect(|rule| rule.release.request()).map(|rule| rule.status).collect()
     }
 
+    /// This broker responds to no further request, until it is stopped.
+    #[doc(hidden)]
+    pub fn silence(&self) {
+        self.is_silenced.store(true, Ordering::Release);
+    }
+
+    /// While this broker is silenced, returns the signal of its shutdown.
+    pub(super) fn silenced_until(&self) -> Option<Shutdown> {
+        self.is_silenced.load(Ordering::Acquire).then(|| self.stopping.lock().clone())
+    }
+
     /// Runs `work` with this broker's delays suspended, so that they cannot hold up a shutdown.
     pub fn without_delays<T>(&self, work: impl FnOnce() -> T) -> T {
         self.stopping.lock().request();
         let result = work();
         *self.stopping.lock() = Shutdown::default();
+        self.is_silenced.store(false, Ordering::Release);
         result
     }
 

@@ -61,6 +61,9 @@ impl Mapping<'_> {
     /// batch. Blocks.
     pub(super) fn run(mut self) -> Result<Offset, CleanError> {
         let DirtyRange { from, to } = self.range;
+        if from >= to {
+            return Ok(from);
+        }
         let mut progress = Progress { end: from, transactions: CleanedTransactions::default() };
         for (segment, end) in self.source.segments_between(from, to) {
             if let Some(MapFull(full)) = self.map_segment(&segment, end, &mut progress)? {

@@ -1,12 +1,15 @@
-//! The object store of a test cluster, in the memory of its process.
+//! The object store of a test cluster, in the memory of its process. What exceeds its limit goes to
+//! temporary files: a broker whose store is full can neither delete anything nor stay a member.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::ops::Range;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_config::StoreUrl;
-use highwater_env::{Clock, Shutdown};
+use highwater_env::{self as env, Clock, Disk, FileSystem, OpenMode, Shutdown};
 use parking_lot::Mutex;
 
 use super::objects::{Listing, Objects, Patience, Request, StoreError, Upload};
@@ -18,9 +21,25 @@ pub struct MemoryStore(Arc<Mutex<Contents>>);
 
 #[derive(Debug)]
 struct Contents {
-    objects: BTreeMap<String, Bytes>,
+    objects: BTreeMap<String, Object>,
+    /// The size of the objects in memory.
     bytes: usize,
     bytes_max: usize,
+    directory: PathBuf,
+    files_created: u64,
+}
+
+#[derive(Clone, Debug)]
+enum Object {
+    Memory(Bytes),
+    File(Arc<OverflowFile>),
+}
+
+/// Dropping it removes the file, and so blocks.
+#[derive(Debug)]
+struct OverflowFile {
+    path: PathBuf,
+    len: u64,
 }
 
 /// One broker's connection.
@@ -38,9 +57,11 @@ struct Multipart {
 }
 
 impl MemoryStore {
-    /// A PUT that would exceed `bytes_max` fails.
-    pub fn new(bytes_max: usize) -> Self {
-        Self(Arc::new(Mutex::new(Contents { objects: BTreeMap::new(), bytes: 0, bytes_max })))
+    /// Keeps up to `bytes_max` in memory. `directory` is created for the rest.
+    pub fn new(bytes_max: usize, directory: PathBuf) -> Self {
+        let objects = BTreeMap::new();
+        let contents = Contents { objects, bytes: 0, bytes_max, directory, files_created: 0 };
+        Self(Arc::new(Mutex::new(contents)))
     }
 
     /// No request gets a response once `cut` is requested.
@@ -66,8 +87,33 @@ impl Link {
 
     /// Copies the parts, because their buffers may be much larger.
     fn put_parts(&self, name: String, parts: Vec<Bytes>) -> Request<()> {
-        self.request(move |contents| contents.insert(name, parts.concat().into()))
+        let link = self.clone();
+        Box::pin(async move {
+            let bytes = Bytes::from(parts.concat());
+            let path = link.store.0.lock().overflow_path(bytes.len());
+            let object = match path {
+                None => Object::Memory(bytes),
+                Some(path) => blocking(move || OverflowFile::write(path, &bytes)).await?,
+            };
+            let replaced = link.request(|contents| Ok(contents.insert(name, object))).await?;
+            discard(Vec::from_iter(replaced)).await
+        })
     }
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> Result<T, StoreError> {
+    let result = env::spawn_blocking(work).await.map_err(|_| StoreError::Closed)?;
+    result.map_err(|error| StoreError::Unavailable(format!("a temporary file failed: {error}")))
+}
+
+async fn discard(mut objects: Vec<Object>) -> Result<(), StoreError> {
+    objects.retain(|object| matches!(object, Object::File(_)));
+    if objects.is_empty() {
+        return Ok(());
+    }
+    env::spawn_blocking(move || drop(objects)).await.map_err(|_| StoreError::Closed)
 }
 
 impl Objects for Link {
@@ -82,11 +128,17 @@ impl Objects for Link {
 
     fn get(&self, name: &str, range: Range<u64>) -> Request<Bytes> {
         let name = name.to_owned();
-        self.request(move |contents| {
+        let found = self.request(move |contents| {
             let missing = || StoreError::NotFound(format!("{name} does not exist"));
-            let object = contents.objects.get(&name).ok_or_else(missing)?;
-            let within = |position: u64| position.min(object.len() as u64) as usize;
-            Ok(object.slice(within(range.start)..within(range.end)))
+            contents.objects.get(&name).cloned().ok_or_else(missing)
+        });
+        Box::pin(async move {
+            let object = found.await?;
+            let [start, end] = [range.start, range.end].map(|at| at.min(object.len()) as usize);
+            match object {
+                Object::Memory(bytes) => Ok(bytes.slice(start..end)),
+                Object::File(file) => blocking(move || file.read(start..end)).await,
+            }
         })
     }
 
@@ -97,10 +149,10 @@ impl Objects for Link {
 
     fn delete(&self, names: &[String]) -> Request<()> {
         let names = names.to_vec();
-        self.request(move |contents| {
-            names.iter().for_each(|name| contents.remove(name));
-            Ok(())
-        })
+        let removed = self.request(move |contents| {
+            Ok(names.iter().filter_map(|name| contents.remove(name)).collect())
+        });
+        Box::pin(async move { discard(removed.await?).await })
     }
 
     fn remove_unfinished(&self, _: &str) -> Request<()> {
@@ -123,23 +175,64 @@ impl Upload for Multipart {
     }
 }
 
-impl Contents {
-    fn insert(&mut self, name: String, object: Bytes) -> Result<(), StoreError> {
-        let replaced = self.objects.get(&name).map_or(0, Bytes::len);
-        let bytes = self.bytes - replaced + object.len();
-        if bytes > self.bytes_max {
-            return Err(StoreError::Unavailable(format!(
-                "the store of the test cluster is full at {} bytes; raise highwater.memory.bytes",
-                self.bytes_max
-            )));
+impl Object {
+    fn len(&self) -> u64 {
+        match self {
+            Self::Memory(bytes) => bytes.len() as u64,
+            Self::File(file) => file.len,
         }
-        self.bytes = bytes;
-        self.objects.insert(name, object);
-        Ok(())
     }
 
-    fn remove(&mut self, name: &str) {
-        self.bytes -= self.objects.remove(name).map_or(0, |object| object.len());
+    fn memory_bytes(&self) -> usize {
+        match self {
+            Self::Memory(bytes) => bytes.len(),
+            Self::File(_) => 0,
+        }
+    }
+}
+
+impl OverflowFile {
+    fn write(path: PathBuf, bytes: &[u8]) -> io::Result<Object> {
+        path.parent().map_or(Ok(()), |directory| Disk.create_dir_all(directory))?;
+        let file = Self { path, len: bytes.len() as u64 };
+        Disk.open(&file.path, OpenMode::CreateOrTruncate)?.write_all_at(bytes, 0)?;
+        Ok(Object::File(Arc::new(file)))
+    }
+
+    fn read(&self, range: Range<usize>) -> io::Result<Bytes> {
+        let mut bytes = vec![0; range.len()];
+        let file = Disk.open(&self.path, OpenMode::ReadOnly)?;
+        let is_whole = file.read_at(&mut bytes, range.start as u64)? == range.len();
+        is_whole.then(|| bytes.into()).ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+    }
+}
+
+impl Drop for OverflowFile {
+    fn drop(&mut self) {
+        // What remains is removed with the cluster's directory.
+        let _ = Disk.remove_file(&self.path);
+    }
+}
+
+impl Contents {
+    /// Returns a new path if `len` more bytes do not fit into memory.
+    fn overflow_path(&mut self, len: usize) -> Option<PathBuf> {
+        (self.bytes + len > self.bytes_max).then(|| {
+            self.files_created += 1;
+            self.directory.join(self.files_created.to_string())
+        })
+    }
+
+    /// Returns the object that had this name.
+    fn insert(&mut self, name: String, object: Object) -> Option<Object> {
+        let replaced = self.remove(&name);
+        self.bytes += object.memory_bytes();
+        self.objects.insert(name, object);
+        replaced
+    }
+
+    fn remove(&mut self, name: &str) -> Option<Object> {
+        self.objects.remove(name).inspect(|object| self.bytes -= object.memory_bytes())
     }
 
     fn list(&self, prefix: &str) -> Listing {
@@ -150,7 +243,7 @@ impl Contents {
                 listing.folders.push(format!("{prefix}{child}"));
             } else {
                 listing.objects.push(name.clone());
-                listing.sizes.push(object.len() as u64);
+                listing.sizes.push(object.len());
             }
         }
         listing.folders.dedup();

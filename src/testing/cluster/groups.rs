@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_broker::session::SessionFactory;
 use highwater_broker::{Broker, GroupLag};
 use highwater_metadata::Topic;
 use highwater_types::{Offset, PartitionIndex};
@@ -61,10 +60,11 @@ impl TestCluster {
     }
 
     fn consumption(&self, group: &str, topic: &Topic) -> Progress<()> {
-        let positions = self.positions(group, topic)?;
+        let mut positions = self.find_group(group)?.map_or_else(Vec::new, |found| found.partitions);
+        positions.retain(|position| position.partition.topic == topic.name);
         for (index, state) in (0..).map(PartitionIndex::new).zip(&topic.partitions) {
-            let position = positions.iter().find(|(partition, _)| *partition == index);
-            let from = position.map_or(Offset::ZERO, |(_, offset)| *offset);
+            let position = positions.iter().find(|position| position.partition.partition == index);
+            let from = position.map_or(Offset::ZERO, |position| position.committed);
             let name = topic.name.clone();
             let check = move |broker: Arc<Broker>| broker.has_records(name.as_str(), index, from);
             let lag = format!("the group {group:?} has lag in {}-{index}", topic.name);
@@ -75,29 +75,6 @@ impl TestCluster {
             }
         }
         Ok(Ok(()))
-    }
-
-    /// The committed offsets, or the start offsets of a share group.
-    fn positions(
-        &self,
-        group: &str,
-        topic: &Topic,
-    ) -> Result<Vec<(PartitionIndex, Offset)>, ControlError> {
-        let Some(found) = self.find_group(group)? else { return Ok(Vec::new()) };
-        let mut positions = Vec::from_iter(
-            found.partitions.into_iter().map(|entry| (entry.partition, Some(entry.committed))),
-        );
-        if found.group_type.eq_ignore_ascii_case("share") {
-            let stats = |broker| async move {
-                SessionFactory::new(broker).open_internal().group_stats().await.share_lags
-            };
-            let lags = self.with_run(self.coordinator()?, |run| run.call(stats))?.into_iter();
-            let entries =
-                lags.filter(|lag| lag.group == found.group).flat_map(|lag| lag.partitions);
-            positions.extend(entries.map(|entry| (entry.partition, entry.start_offset)));
-        }
-        let of_topic = positions.into_iter().filter(|(name, _)| name.topic == topic.name);
-        Ok(of_topic.filter_map(|(name, offset)| Some((name.partition, offset?))).collect())
     }
 
     fn find_group(&self, group: &str) -> Result<Option<GroupLag>, ControlError> {

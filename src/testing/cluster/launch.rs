@@ -35,9 +35,10 @@ impl Launch {
         let StartArgs { env, settings } = self.args;
         let clock = Arc::new(AdvancingClock::new(env.clock));
         let env = Env { clock: Arc::<AdvancingClock>::clone(&clock), ..env };
+        let store = settings.metadata_log_dir.join("store");
         let mut cluster = TestCluster {
             brokers: Vec::new(),
-            services: self.brokers.as_ref().map(|_| InMemoryServices::new(settings.memory_bytes)),
+            services: self.brokers.as_ref().map(|_| InMemoryServices::new(store)),
             clock,
             faults: Faults::default(),
             changes: Mutex::default(),

@@ -53,9 +53,10 @@ impl TestCluster {
         let _changes = self.changes.lock();
         let broker = self.broker(id)?;
         self.services.as_ref().ok_or(ControlError::SingleNode)?;
-        if broker.state() != BrokerState::Isolated {
-            self.with_run(id, Run::isolate)?;
+        if broker.state() == BrokerState::Stopped {
+            return Err(ControlError::Stopped(id));
         }
+        broker.isolate();
         self.settle()
     }
 
@@ -71,7 +72,7 @@ impl TestCluster {
         match broker.state() {
             BrokerState::Running => Ok(()),
             BrokerState::Isolated => self.start_again(broker),
-            BrokerState::Stopped => Err(ControlError::NotRunning(id)),
+            BrokerState::Stopped => Err(ControlError::Stopped(id)),
         }
     }
 

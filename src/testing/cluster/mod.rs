@@ -153,6 +153,18 @@ impl TestCluster {
         self.services.is_none()
     }
 
+    /// Ends all brokers, and so the waits of other threads.
+    #[doc(hidden)]
+    pub fn discard_brokers(&self) {
+        // All at once, so that none takes over from another.
+        self.brokers.iter().for_each(|broker| _ = broker.with_run(Run::isolate));
+        for broker in &self.brokers {
+            if let Err(error) = broker.end(Run::discard) {
+                warn!(%error, "failed to stop a test broker");
+            }
+        }
+    }
+
     fn catch_up(&self) {
         self.brokers.iter().for_each(|broker| _ = broker.with_run(Run::catch_up));
     }
@@ -169,13 +181,7 @@ impl TestCluster {
 
 impl Drop for TestCluster {
     fn drop(&mut self) {
-        // All at once, so that none takes over from another.
-        self.brokers.iter().for_each(|broker| _ = broker.with_run(Run::isolate));
-        for broker in &self.brokers {
-            if let Err(error) = broker.end(Run::discard) {
-                warn!(%error, "failed to stop a test broker");
-            }
-        }
+        self.discard_brokers();
     }
 }
 

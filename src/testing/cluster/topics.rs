@@ -51,8 +51,8 @@ impl TestCluster {
         self.settle()
     }
 
-    /// Compacts a topic now, including its active segments. As always, this leaves the records
-    /// within `min.compaction.lag.ms` and those from the first open transaction on.
+    /// Compacts a topic now, including its active segments. As always, this stops at the first
+    /// segment with an open transaction or a record within `min.compaction.lag.ms`.
     ///
     /// # Errors
     ///

@@ -35,15 +35,18 @@ fn the_fake_store_passes_the_check_of_stores() {
 
 #[test]
 fn the_store_of_a_test_cluster_passes_the_check_of_stores() {
-    let memory = MemoryStore::new(usize::MAX);
-    let store = memory.open(Shutdown::default(), Arc::new(SystemClock::default())).unwrap();
-    check::run(&store, &SeededRandom::new(1), |_, _| ()).unwrap();
-    let small =
-        MemoryStore::new(3).open(Shutdown::default(), Arc::new(SystemClock::default())).unwrap();
-    assert_eq!(
-        ["a", "a", "b"].map(|name| small.put(name, "12".into()).is_ok()),
-        [true, true, false]
-    );
+    let directory = tempfile::tempdir().unwrap();
+    let files = || std::fs::read_dir(&directory).unwrap().count();
+    let open = |bytes_max| {
+        let memory = MemoryStore::new(bytes_max, directory.path().to_owned());
+        memory.open(Shutdown::default(), Arc::new(SystemClock::default())).unwrap()
+    };
+    for bytes_max in [usize::MAX, 0] {
+        check::run(&open(bytes_max), &SeededRandom::new(1), |_, _| ()).unwrap();
+    }
+    let small = open(3);
+    let put = |name| small.put(name, "12".into()).map(|()| files()).unwrap();
+    assert_eq!(["a", "b", "b", "c"].map(put), [0, 1, 1, 2]);
 }
 
 /// With `ETCD_BIN`, as in `.ci/run`, this tests that program too.

@@ -4,7 +4,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use highwater::testing::{BrokerState, ControlError, ErrorCode, Fault, TestCluster, Topic};
-use kafka_protocol::messages::MetadataRequest;
+use kafka_protocol::messages::{FetchRequest, HeartbeatRequest, MetadataRequest};
 use rdkafka::producer::{FutureProducer, Producer};
 
 use super::{TIMEOUT, config, producer, send, values};
@@ -86,13 +86,18 @@ async fn a_cluster_returns_after_all_brokers_have_crashed() {
 }
 
 #[test]
-fn an_isolated_broker_accepts_connections_and_reports_no_old_metadata() {
+fn an_isolated_broker_accepts_connections_and_responds_to_nothing() {
     let cluster = with_orders();
     cluster.isolate(2).unwrap();
     let broker = cluster.broker(2).unwrap();
     assert_eq!(broker.state(), BrokerState::Isolated);
-    let mut connection = Connection::open(broker.address(), Duration::from_millis(200)).unwrap();
-    assert!(connection.call(9, &MetadataRequest::default()).is_err());
+    let connect = |timeout| Connection::open(broker.address(), timeout).unwrap();
+    let briefly = Duration::from_millis(200);
+    assert!(connect(briefly).call(9, &MetadataRequest::default()).is_err());
+    assert!(connect(briefly).call(11, &FetchRequest::default()).is_err());
+    assert!(connect(briefly).call(4, &HeartbeatRequest::default()).is_err());
+    cluster.heal(2).unwrap();
+    assert!(connect(TIMEOUT).call(11, &FetchRequest::default()).is_ok());
 }
 
 #[tokio::test]

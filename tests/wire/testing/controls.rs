@@ -2,15 +2,21 @@
 
 use std::time::Duration;
 
-use highwater::testing::{ControlError, TestBroker, TestBrokerBuilder, TestCluster, Topic};
+use highwater::testing::{
+    ControlError, ErrorCode, TestBroker, TestBrokerBuilder, TestCluster, Topic,
+};
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
-use kafka_protocol::messages::{ApiVersionsRequest, CreateTopicsRequest};
+use kafka_protocol::messages::{
+    ApiVersionsRequest, ConsumerGroupHeartbeatRequest, CreateTopicsRequest,
+    ShareGroupHeartbeatRequest,
+};
 use rdkafka::consumer::{CommitMode, Consumer, StreamConsumer};
 use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
 
 use super::{TIMEOUT, config, producer, send, values};
 use crate::support::group_requests::text;
 use crate::support::raw::Connection;
+use crate::support::share;
 
 fn node_and_cluster(builder: &TestBrokerBuilder) -> [TestCluster; 2] {
     [None, Some(2)].map(|brokers| builder.clone().launch(brokers).unwrap())
@@ -31,6 +37,12 @@ async fn compaction_includes_the_active_segment() {
             cluster.compact("prices").unwrap();
             assert_eq!(values(cluster.bootstrap_servers(), "prices"), expected);
         }
+        producer.send(FutureRecord::<_, ()>::to("prices").key("a"), TIMEOUT).await.unwrap();
+        producer.send(FutureRecord::to("prices").key("b").payload("5"), TIMEOUT).await.unwrap();
+        cluster.compact("prices").unwrap();
+        cluster.advance_clock(Duration::from_hours(25));
+        cluster.compact("prices").unwrap();
+        assert_eq!(values(cluster.bootstrap_servers(), "prices"), ["5"]);
         assert!(matches!(cluster.compact("plain"), Err(ControlError::NotCompacted(_))));
     }
 }
@@ -58,6 +70,46 @@ async fn a_group_has_lag_until_it_commits_and_markers_do_not_count() {
         assert!(lag.to_string().contains("lag in orders-0"), "{lag}");
         consumer.commit_message(&record, CommitMode::Async).unwrap();
         cluster.wait_until_consumed("g", "orders", TIMEOUT).unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_queue_has_lag_until_it_has_finished_every_record() {
+    for cluster in node_and_cluster(&TestBroker::builder().topic("jobs", 1)) {
+        send(&producer(cluster.bootstrap_servers()), "jobs", "a").await.unwrap();
+        assert!(cluster.wait_until_consumed("q", "jobs", Duration::ZERO).is_err());
+        let mut connection = Connection::open(cluster.brokers()[0].address(), TIMEOUT).unwrap();
+        assert_eq!(connection.call(0, &share::start_at("q", "jobs", 0, 1)).unwrap().error_code, 0);
+        cluster.wait_until_consumed("q", "jobs", TIMEOUT).unwrap();
+        let join = ShareGroupHeartbeatRequest::default()
+            .with_group_id(text("q").into())
+            .with_member_id(text("member"))
+            .with_subscribed_topic_names(Some(vec![text("jobs").into()]));
+        assert_eq!(connection.call(1, &join).unwrap().error_code, 0);
+        cluster.wait_until_stable("q", 1, TIMEOUT).unwrap();
+        assert!(cluster.wait_until_stable("q", 0, Duration::ZERO).is_err());
+    }
+}
+
+#[test]
+fn a_member_that_a_jump_of_the_clock_has_removed_is_told_to_join_again() {
+    let broker = TestBroker::builder().topic("orders", 1).start().unwrap();
+    let mut connection = Connection::open(broker.bootstrap_servers(), TIMEOUT).unwrap();
+    let heartbeat = ConsumerGroupHeartbeatRequest::default()
+        .with_group_id(text("g").into())
+        .with_member_id(text("member"));
+    let join = heartbeat
+        .clone()
+        .with_rebalance_timeout_ms(1000)
+        .with_subscribed_topic_names(Some(vec![text("orders").into()]))
+        .with_topic_partitions(Some(Vec::new()));
+    let heartbeat = heartbeat.with_member_epoch(connection.call(1, &join).unwrap().member_epoch);
+    for (seconds, expected) in [(60, ErrorCode::UnknownMemberId), (60, ErrorCode::GroupIdNotFound)]
+    {
+        broker.advance_clock(Duration::from_secs(seconds));
+        connection.call(1, &heartbeat).unwrap();
+        broker.advance_clock(Duration::from_secs(2));
+        assert_eq!(connection.call(1, &heartbeat).unwrap().error_code, expected.number());
     }
 }
 

@@ -20,7 +20,8 @@ fn the_ports_of_a_test_broker_are_not_free_at_any_moment_of_a_restart() {
     use highwater::testing::TestBroker;
 
     let builder = TestBroker::builder().set("highwater.http.listen", "127.0.0.1:0");
-    let broker = builder.set("highwater.gateway.listen", "127.0.0.1:0").start().unwrap();
+    let builder = builder.set("listeners", "PLAINTEXT://localhost:0");
+    let broker = builder.set("highwater.gateway.listen", "localhost:0").start().unwrap();
     let addresses =
         [broker.addresses()[0], broker.http_address().unwrap(), broker.gateway_address().unwrap()];
     std::thread::scope(|scope| {

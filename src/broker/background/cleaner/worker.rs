@@ -202,12 +202,13 @@ impl Worker {
         }
     }
 
-    /// Cleans everything that may be cleaned, whatever the dirty ratio.
+    /// Cleans everything that may be cleaned, whatever the dirty ratio. A log without new records
+    /// loses its expired tombstones.
     pub(super) fn clean_completely(&self, partition: &Arc<Partition>) -> Result<(), CleanError> {
         let end = cleanable_limit(partition);
         loop {
             let before = partition.cleaning().cleaned_to();
-            self.clean_round(partition, |assessment, _| assessment.cleanable_bytes > 0)?;
+            self.clean_round(partition, |found, _| found.clean_bytes + found.cleanable_bytes > 0)?;
             let after = partition.cleaning().cleaned_to();
             if after == before || after >= Some(end) {
                 return Ok(());
