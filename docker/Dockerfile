@@ -42,7 +42,7 @@ ENV HIGHWATER_DEFAULT_LISTENERS=PLAINTEXT://:9092 \
     HIGHWATER_DEFAULT_LOG_DIRS=/data \
     HIGHWATER_ADDRESS_FILE=/dev/shm/highwater.address
 # The instructions from here on, and the ENV above, are the same for both images.
-ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
+ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin KAFKA_HOME=/opt/kafka
 USER 10001
 VOLUME /data
 EXPOSE 9092
@@ -60,7 +60,7 @@ ENV HIGHWATER_DEFAULT_LISTENERS=PLAINTEXT://:9092 \
     HIGHWATER_DEFAULT_CONTROLLER_LISTENER_NAMES=CONTROLLER \
     HIGHWATER_DEFAULT_LOG_DIRS=/data \
     HIGHWATER_ADDRESS_FILE=/dev/shm/highwater.address
-ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
+ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin KAFKA_HOME=/opt/kafka
 USER 10001
 VOLUME /data
 EXPOSE 9092

@@ -30,7 +30,7 @@ common() {
   install -d -m 1777 "$root/tmp"
   # A new volume inherits the mode of its mount point, and the container may run as any user.
   install -d -m 777 -o $user "$root"{/data,/store,/var/lib/kafka{,/data},/bitnami{,/kafka{,/data}}} \
-    "$root"/backups "$root"/tmp/{kraft-combined-logs,kafka-logs}
+    "$root"/{backups,kafka{,/kafka-logs}} "$root"/tmp/{kraft-combined-logs,kafka-logs}
 }
 
 # There is no base system, so the image gets the binary's shared libraries, the public CA
@@ -51,7 +51,7 @@ compatible() {
     script configure $tree/{configure,ensure}
     script empty $tree/{bash-config,configureDefaults}
   done
-  script launch /opt/bitnami/scripts/kafka/run.sh
+  script launch /opt/bitnami/scripts/kafka/run.sh /usr/bin/start-kafka.sh
   script empty /opt/bitnami/scripts/kafka/setup.sh
   script exec /opt/bitnami/scripts/kafka/entrypoint.sh /__cacert_entrypoint.sh
   link /opt/bitnami/scripts/kafka/entrypoint.sh /entrypoint.sh
@@ -59,7 +59,7 @@ compatible() {
   script zookeeper-server-start /usr/bin/zookeeper-server-start
   # Start scripts pass these files to kafka-storage and kafka-server-start, or write to them.
   for file in /etc/kafka/{kafka,server}.properties /opt/kafka/config/{,kraft/}server.properties \
-    /zookeeper.properties; do
+    /opt/bitnami/kafka/config/server.properties /zookeeper.properties; do
     install -D -m 664 -o $user /dev/null "$root$file"
   done
   mkdir -p "$root"{/etc/kafka/secrets,/mnt/shared/config}

@@ -1,5 +1,5 @@
 //! Prepares SASL at startup: validates its settings before anything on disk has changed, and
-//! creates the first SCRAM users.
+//! creates the SCRAM users that they name.
 
 use std::io;
 use std::net::SocketAddr;
@@ -19,12 +19,14 @@ use tokio::task::JoinHandle;
 use super::{Preflight, StartError};
 
 const INITIAL_USERS: &str = "highwater.scram.initial.users";
+const USERS: &str = "highwater.scram.users";
 
 /// Validated settings that are not in effect yet.
 pub(super) struct Prepared {
     listeners: SaslListeners,
     /// Empty if the metadata already has users.
     initial_users: Vec<ScramUser>,
+    users: Vec<ScramUser>,
 }
 
 /// `addresses` are in the order of the listeners. Blocks.
@@ -47,13 +49,24 @@ pub(super) fn load(
         None => initial_users(env, settings).map_err(OpenMetadataError::Unusable)?,
         Some(_) => Vec::new(),
     };
-    Ok(Prepared { listeners, initial_users })
+    let users = users_of(USERS, env, settings).map_err(OpenMetadataError::Unusable)?;
+    Ok(Prepared { listeners, initial_users, users })
 }
 
 /// Parses the setting. Takes milliseconds for each user.
 pub fn initial_users(env: &Env, settings: &BrokerSettings) -> Result<Vec<ScramUser>, String> {
-    let text = Layers::from_statics(&settings.statics).text(INITIAL_USERS).unwrap_or_default();
-    parse_users(&text, &*env.random).map_err(|error| format!("{INITIAL_USERS}: {error}"))
+    users_of(INITIAL_USERS, env, settings)
+}
+
+/// Parses both settings that create users. Takes milliseconds for each user.
+#[doc(hidden)]
+pub fn check_users(env: &Env, settings: &BrokerSettings) -> Result<(), String> {
+    [INITIAL_USERS, USERS].iter().try_for_each(|key| users_of(key, env, settings).map(drop))
+}
+
+fn users_of(key: &str, env: &Env, settings: &BrokerSettings) -> Result<Vec<ScramUser>, String> {
+    let text = Layers::from_statics(&settings.statics).text(key).unwrap_or_default();
+    parse_users(&text, &*env.random).map_err(|error| format!("{key}: {error}"))
 }
 
 impl Prepared {
@@ -66,6 +79,11 @@ impl Prepared {
         {
             create_users(&broker.metadata, &self.initial_users)?;
             info!(users, "created the SCRAM credentials of {INITIAL_USERS}");
+        }
+        if !self.users.is_empty() {
+            let _changes = broker.metadata.lock_changes(&broker.changes);
+            create_users(&broker.metadata, &self.users)?;
+            info!(users = self.users.len(), "stored the SCRAM credentials of {USERS}");
         }
         self.listeners.log_warnings();
         let listeners = broker.sasl.get_or_init(|| self.listeners);

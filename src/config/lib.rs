@@ -72,6 +72,7 @@ pub use self::{
         DescribedConfig, Synonym, describe_broker, describe_cluster_default, describe_group,
         describe_topic, status_text,
     },
+    effective::unsupported::{SEVERAL_BROKERS, host_of, is_loopback},
     layers::{Layers, Overrides, Source},
     load::{accepted, environment::setting_of_variable, similar},
     overrides::{
@@ -86,7 +87,7 @@ pub use self::{
     page::settings_page,
     properties::{
         MalformedEscape, Property, parse as parse_properties,
-        parse_strict as parse_strict_properties,
+        parse_strict as parse_strict_properties, unescape_value,
     },
     setting::{
         Importance, Kind, Scope, Setting, Status, Update, valid::Valid, value::InvalidValue,

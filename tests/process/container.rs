@@ -31,7 +31,7 @@ struct Container {
 impl Image {
     fn new() -> Self {
         let image = Self(tempfile::tempdir().unwrap());
-        let tools = ["kafka-server-start", "kafka-storage", "cub"];
+        let tools = ["kafka-server-start", "kafka-storage", "kafka-topics", "cub"];
         for name in ["highwater-entrypoint", "highwater-health"].into_iter().chain(tools) {
             symlink(BINARY, image.path(name)).unwrap();
         }
@@ -176,18 +176,126 @@ fn unmet_requests_fail_the_start() {
 #[test]
 fn one_of_several_brokers_is_refused_and_a_single_one_is_not() {
     const ZOOKEEPER: (&str, &str) = ("KAFKA_ZOOKEEPER_CONNECT", "127.0.0.1:1");
+    const NODE_2: (&str, &str) = ("KAFKA_NODE_ID", "2");
+    const OWN_CONTROLLER: (&str, &str) =
+        ("KAFKA_LISTENERS", "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.2:1");
     let image = Image::new();
+    let run = || {
+        let mut run = image.command("./run");
+        run.env("KAFKA_CONTROLLER_LISTENER_NAMES", "CONTROLLER");
+        run
+    };
     for variables in [
         [ZOOKEEPER, ("KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR", "3")],
         [ZOOKEEPER, ("KAFKA_CFG_MIN_INSYNC_REPLICAS", "2")],
+        [ZOOKEEPER, ("KAFKA_CREATE_TOPICS", "a:1:1,b:3:3")],
         [("KAFKA_PROCESS_ROLES", "broker"), ("KAFKA_CONTROLLER_QUORUM_VOTERS", "9@localhost:1")],
+        [("KAFKA_PROCESS_ROLES", "controller"), NODE_2],
+        [("KAFKA_CONTROLLER_QUORUM_VOTERS", "1@localhost:1"), NODE_2],
+        [("KAFKA_CONTROLLER_QUORUM_VOTERS", "1@localhost:1,2@localhost:2"), NODE_2],
+        [("KAFKA_INITIAL_CONTROLLERS", "1@localhost:1:a,2@localhost:2:b"), NODE_2],
+        [("KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS", "127.0.0.3:1"), OWN_CONTROLLER],
     ] {
-        let (code, error) = failure(image.command("./run").envs(variables));
+        let (code, error) = failure(run().envs(variables));
         assert!(code == Some(2) && error.contains("`dev`, with an --advertise"), "{error}");
     }
-    for variable in [ZOOKEEPER, ("KAFKA_DEFAULT_REPLICATION_FACTOR", "3")] {
-        let _container = Container::start(image.command("./run").envs([variable]));
+    for variable in [
+        ZOOKEEPER,
+        ("KAFKA_DEFAULT_REPLICATION_FACTOR", "3"),
+        ("KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS", "127.0.0.2:1"),
+    ] {
+        let _container = Container::start(run().envs([variable, OWN_CONTROLLER]));
         run_command(&["produce", variable.0, "--broker", &image.address()], "created\n");
+    }
+}
+
+#[test]
+fn no_partition_is_below_its_capped_minimum_of_replicas() {
+    let image = Image::new();
+    let variables = [("KAFKA_MIN_INSYNC_REPLICAS", "2"), ("KAFKA_CREATE_TOPICS", "a:1:3")];
+    let _container = Container::start(image.command("./run").envs(variables));
+    let describe = |filter| {
+        let arguments = ["--describe", filter, "--bootstrap-server", &image.address()];
+        image.command("kafka-topics").args(arguments).output().unwrap().stdout
+    };
+    assert!(describe("--under-min-isr-partitions").is_empty());
+    assert!(!describe("--at-min-isr-partitions").is_empty());
+}
+
+#[test]
+fn what_has_no_effect_is_named_at_any_log_level() {
+    let image = Image::new();
+    let mut run = image.command("./run");
+    run.env("KAFKA_LOG4J_ROOT_LOGLEVEL", "OFF")
+        .stderr(fs::File::create(image.path("log")).unwrap());
+    let cases = [
+        ("HOSTNAME_COMMAND", "hostname", "HOSTNAME_COMMAND has no effect"),
+        ("EXTRA_ARGS", "-javaagent:exporter.jar", "-javaagent in EXTRA_ARGS has no effect"),
+        ("KAFKA_ZOOKEEPER_CONNECT", "127.0.0.1:1", "ZooKeeper is not contacted"),
+    ];
+    let _container = Container::start(run.envs(cases.map(|(name, text, _)| (name, text))));
+    let log = fs::read_to_string(image.path("log")).unwrap();
+    assert!(cases.iter().all(|(.., warning)| log.contains(warning)), "{log}");
+}
+
+#[test]
+fn a_script_changes_the_settings_of_the_same_start() {
+    let image = Image::new();
+    let mut run = image.command("./run");
+    run.env("KAFKA_MOUNTED_CONF_DIR", image.path(""));
+    let container =
+        Container::start(run.env("CUSTOM_INIT_SCRIPT", "echo node.id=7 > server.properties"));
+    assert!(container.output.contains("[KafkaServer id=7]"), "{}", container.output);
+}
+
+#[test]
+fn dev_has_the_cap_and_the_health_check_of_the_image_and_names_what_it_does_not_read() {
+    let image = Image::new();
+    let script = "highwater-health && kafka-topics --create --topic a --replication-factor 5 \
+                  --bootstrap-server $KAFKA_BOOTSTRAP_SERVERS";
+    let mut dev = image.command("highwater-entrypoint");
+    dev.args(["dev", "--brokers=2", "--", "env", "-u", "HIGHWATER_BROKER", "sh", "-c", script]);
+    let (code, log) = failure(dev.env("KAFKA_CLIENT_USERS", "app"));
+    assert!(code == Some(0) && log.contains("does not read KAFKA_CLIENT_USERS"), "{log}");
+}
+
+fn can_log_in(address: &str, mechanism: &str, user: &str, password: &str) -> bool {
+    let mut client = command_of(BINARY);
+    client.args(["topic", "list", "--broker", address, "--sasl-user", user]);
+    client.args(["--sasl-mechanism", mechanism]).env("HIGHWATER_SASL_PASSWORD", password);
+    client.output().unwrap().status.success()
+}
+
+/// `kafka_configure_server_jaas` and `kafka_zookeeper_create_sasl_scram_users` in Bitnami's image.
+#[test]
+fn users_follow_the_variables_and_the_inter_broker_user_stays_on_its_listener() {
+    let image = Image::new();
+    let [client, internal] = [(); 2].map(|()| crate::harness::free_address().to_string());
+    for (users, password, other) in [("app", "old", "new"), ("app,added", "new", "old")] {
+        let passwords = Vec::from_iter(users.split(',').map(|_| password)).join(",");
+        fs::write(image.path("passwords"), passwords + "\n").unwrap();
+        let _container = Container::start(image.command("./run").envs([
+            ("KAFKA_CFG_LISTENERS", &*format!("SASL_PLAINTEXT://{client},INTERNAL://{internal}")),
+            (
+                "KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP",
+                "SASL_PLAINTEXT:SASL_PLAINTEXT,INTERNAL:SASL_PLAINTEXT",
+            ),
+            (
+                "KAFKA_CFG_LISTENER_NAME_SASL_PLAINTEXT_SASL_ENABLED_MECHANISMS",
+                "PLAIN,SCRAM-SHA-512",
+            ),
+            ("KAFKA_CLIENT_USERS", users),
+            ("KAFKA_CLIENT_PASSWORDS_FILE", "passwords"),
+            ("KAFKA_INTER_BROKER_USER", "admin"),
+            ("KAFKA_INTER_BROKER_PASSWORD", "a,b"),
+        ]));
+        for mechanism in ["PLAIN", "SCRAM-SHA-512"] {
+            assert!(users.split(',').all(|user| can_log_in(&client, mechanism, user, password)));
+            assert!(!can_log_in(&client, mechanism, "app", other));
+            assert!(!can_log_in(&client, mechanism, "admin", "a,b"));
+        }
+        assert!(!can_log_in(&client, "SCRAM-SHA-256", "app", password));
+        assert!(can_log_in(&internal, "PLAIN", "admin", "a,b"));
     }
 }
 
@@ -195,7 +303,7 @@ fn one_of_several_brokers_is_refused_and_a_single_one_is_not() {
 fn the_users_of_each_image_can_log_in() {
     const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
     const PLAIN: (&str, &str) = ("KAFKA_SASL_ENABLED_MECHANISMS", "PLAIN");
-    let continued = format!("{MODULE} \\ user_app=\"se\\\\cret\";");
+    let continued = format!(r#"{MODULE} \ user_app="se\\\\cret";"#);
     let lists = [("KAFKA_CLIENT_USERS", "other,app"), ("KAFKA_CLIENT_PASSWORDS", "x,se\\cret")];
     let format = "kafka-storage format -t AAAAAAAAAAAAAAAAAAAAAg -c empty \
                   --add-scram 'SCRAM-SHA-512=[name=app,password=se\\cret]'";
@@ -203,6 +311,12 @@ fn the_users_of_each_image_can_log_in() {
     let listening = Regex::new(r"127\.0\.0\.1:\d+").unwrap();
     for (variables, appended, mechanism) in [
         (lists, "", "PLAIN"),
+        ([("KAFKA_BROKER_USER", "app"), ("KAFKA_BROKER_PASSWORD", "se\\cret")], "", "PLAIN"),
+        (
+            [("KAFKA_CFG_NODE_ID", "1"), ("KAFKA_CFG_NUM_PARTITIONS", "2")],
+            "export KAFKA_MOUNTED_CONF_DIR=$PWD",
+            "PLAIN",
+        ),
         (lists, "", "SCRAM-SHA-256"),
         ([PLAIN, ("KAFKA_LISTENER_NAME_MY-APP_PLAIN_SASL_JAAS_CONFIG", &continued)], "", "PLAIN"),
         ([PLAIN, ("EXTRA_ARGS", "-Xss1m -Djava.security.auth.login.config=jaas")], "", "PLAIN"),
@@ -210,7 +324,8 @@ fn the_users_of_each_image_can_log_in() {
     ] {
         let image = Image::new();
         let jaas = format!("KafkaServer {{ {MODULE} user_app=\"se\\\\cret\"; }};");
-        fs::write(image.path("jaas"), jaas).unwrap();
+        fs::write(image.path("jaas"), &jaas).unwrap();
+        fs::write(image.path("kafka_jaas.conf"), jaas).unwrap();
         fs::write(image.path("empty"), "").unwrap();
         let script = format!(". ./configure\n{appended}\nexec ./launch");
         let mut command = image.command("bash");
@@ -221,10 +336,6 @@ fn the_users_of_each_image_can_log_in() {
         command.env("KAFKA_LISTENER_SECURITY_PROTOCOL_MAP", "MY-APP:SASL_PLAINTEXT");
         let container = Container::start(&mut command);
         let address = listening.find(&container.output).unwrap();
-        let mut client = command_of(BINARY);
-        client.args(["topic", "list", "--broker", address.as_str(), "--sasl-user", "app"]);
-        client.args(["--sasl-mechanism", mechanism]).env("HIGHWATER_SASL_PASSWORD", "se\\cret");
-        let (code, error) = failure(&mut client);
-        assert_eq!(code, Some(0), "{variables:?}: {error}");
+        assert!(can_log_in(address.as_str(), mechanism, "app", "se\\cret"), "{variables:?}");
     }
 }

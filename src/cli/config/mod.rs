@@ -275,7 +275,7 @@ fn check(arguments: &BrokerArguments, out: &mut dyn Write) -> Result<(), Command
 fn check_security(settings: &BrokerSettings) -> Result<(), CommandError> {
     let env = Env::system();
     let layers = Layers::from_statics(&settings.statics);
-    app::sasl::initial_users(&env, settings).map_err(CommandError::Usage)?;
+    app::sasl::check_users(&env, settings).map_err(CommandError::Usage)?;
     let prepared = TlsListeners::new(settings, env.clock).prepare(layers, |_| true);
     prepared.and_then(|_| SaslListeners::load(settings, layers)).map(drop).map_err(
         |(index, error)| {

@@ -66,6 +66,9 @@ pub(crate) struct DevArguments {
     /// Write the addresses as JSON once the broker accepts requests; - for standard output
     #[arg(long, value_name = "FILE")]
     pub(super) ready_file: Option<PathBuf>,
+    /// Write the address for the health check of a container
+    #[arg(long, value_name = "FILE", hide = true)]
+    pub(super) address_file: Option<PathBuf>,
     /// Exit when standard input is closed, so that the broker cannot outlive its parent
     #[arg(long, conflicts_with = "command")]
     pub(super) exit_on_stdin_close: bool,

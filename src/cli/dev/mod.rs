@@ -15,7 +15,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use highwater_env::{self as env, Env};
+use highwater_env::{self as env, Disk, Env};
 use highwater_monitoring::BoundGateway;
 use highwater_observe as observe;
 use highwater_testing::{BrokerError, ClusterBroker, TestCluster};
@@ -29,6 +29,7 @@ use self::signals::ExitSignals;
 use super::CommandError;
 use super::output::table::printable;
 use super::serve::announce::write_line;
+use super::serve::container::AddressFile;
 use super::serve::start_logging;
 
 /// Runs a throwaway broker until a signal arrives or its command exits.
@@ -53,14 +54,28 @@ async fn serve(arguments: &DevArguments) -> Result<ExitCode, CommandError> {
         let readers = cluster.command_config().map_or(Readers::Default, |_| Readers::Owner);
         file.write(&describe(&cluster, &control_url), readers)?;
     }
+    let (settings, bound) = cluster.brokers()[0].listeners();
+    AddressFile(arguments.address_file.clone()).publish(&Disk, settings, bound);
     announce(arguments, &cluster, &control_url);
+    let code = wait_for_exit(arguments, &cluster, &control_url, &mut signals).await;
+    // The runtime would wait for the controls in progress.
+    cluster.discard_brokers();
+    code
+}
+
+async fn wait_for_exit(
+    arguments: &DevArguments,
+    cluster: &TestCluster,
+    control_url: &str,
+    signals: &mut ExitSignals,
+) -> Result<ExitCode, CommandError> {
     if let [program, rest @ ..] = arguments.command.as_slice() {
         let command_config = cluster.command_config().unwrap_or_default();
         let command_config = command_config.to_string_lossy();
         let gateway_url = cluster.brokers()[0].gateway_url().unwrap_or_default();
         let variables = [
             ("KAFKA_BOOTSTRAP_SERVERS", cluster.bootstrap_servers()),
-            ("HIGHWATER_CONTROL_URL", control_url.as_str()),
+            ("HIGHWATER_CONTROL_URL", control_url),
             ("HIGHWATER_GATEWAY_URL", gateway_url),
             // The default address of the other `highwater` commands.
             ("HIGHWATER_BROKER", cluster.bootstrap_servers()),
@@ -68,7 +83,7 @@ async fn serve(arguments: &DevArguments) -> Result<ExitCode, CommandError> {
             ("HIGHWATER_COMMAND_CONFIG", &*command_config),
             ("HIGHWATER_PROFILE", ""),
         ];
-        return child::run(program, rest, &variables, &mut signals).await;
+        return child::run(program, rest, &variables, signals).await;
     }
     tokio::select! {
         _ = signals.next() => {}

@@ -14,7 +14,7 @@ use crate::output::table::printable;
 const USAGE: &str = "usage: kafka-cluster {cluster-id,unregister,list-endpoints} ...";
 
 pub(super) const TOOL: Tool =
-    Tool { takes_operands: true, ..Tool::new("kafka-cluster", USAGE, FLAGS, run) };
+    Tool { uses_argparse: true, ..Tool::new("kafka-cluster", USAGE, FLAGS, run) };
 
 const FLAGS: &[Flag] = &[
     flag("bootstrap-server|b", "<host:port,...>", "The brokers to connect to."),

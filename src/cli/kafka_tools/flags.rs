@@ -190,6 +190,17 @@ fn without_dashes(argument: &str) -> Option<&str> {
     argument.strip_prefix("--").or(argument.strip_prefix('-')).filter(|name| !name.is_empty())
 }
 
+/// Completes the abbreviation of a long option, if only one begins with it.
+pub(super) fn expand(table: &'static [Flag], argument: &str) -> String {
+    let Some(option) = argument.strip_prefix("--") else { return argument.to_owned() };
+    let (name, value) = option.split_at(option.find('=').unwrap_or(option.len()));
+    let all = table.iter().chain(COMMON).flat_map(Flag::spellings);
+    match Vec::from_iter(all.filter(|known| known.starts_with(name)))[..] {
+        [only] => format!("--{only}{value}"),
+        _ => argument.to_owned(),
+    }
+}
+
 fn find(table: &'static [Flag], name: &str) -> Result<(&'static Flag, &'static str), Failure> {
     let mut all = table.iter().chain(COMMON);
     match all.find_map(|flag| Some((flag, flag.spellings().find(|known| *known == name)?))) {

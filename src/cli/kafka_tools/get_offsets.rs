@@ -54,9 +54,8 @@ fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
         let mut cluster = config.connect().await?;
         let mut topics = cluster.describe(Topics::All).await?.topics;
         topics.retain(|topic| !(topic.internal && flags.has("exclude-internal-topics")));
-        topics.sort_by(|a, b| a.name.cmp(&b.name));
-        let mut has_matched = false;
-        for topic in topics {
+        let mut rows = Vec::new();
+        for topic in &topics {
             let name = &topic.name;
             let is_selected = |index: &i32| {
                 rules
@@ -65,22 +64,26 @@ fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
             };
             let indexes = topic.partitions.iter().map(|partition| partition.index);
             let selected = Vec::from_iter(indexes.filter(is_selected).map(PartitionIndex::new));
-            has_matched |= !selected.is_empty();
-            let mut listed =
+            let listed =
                 cluster.list_offsets(name, &selected, at, Isolation::ReadUncommitted).await;
-            listed.sort_by_key(|(index, _)| *index);
-            for (index, result) in listed {
-                match result.map_err(Exception::from) {
-                    Ok(found) if found.offset == Offset::NONE => {}
-                    Ok(found) => writeln!(out, "{name}:{index}:{}", found.offset)?,
-                    Err(error) => to_stderr(format_args!(
-                        "Skip getting offsets for topic-partition {name}-{index} due to error: {error}"
-                    )),
-                }
+            rows.extend(listed.into_iter().map(|(index, result)| (name, index, result)));
+        }
+        if rows.is_empty() {
+            let none = "Could not match any topic-partitions with the specified filters";
+            return Err(Failure::illegal_argument(none));
+        }
+        // Kafka sorts the partitions as text.
+        rows.sort_by_cached_key(|(name, index, _)| format!("{name}-{index}"));
+        for (name, index, result) in rows {
+            match result.map_err(Exception::from) {
+                Ok(found) if found.offset == Offset::NONE => {}
+                Ok(found) => writeln!(out, "{name}:{index}:{}", found.offset)?,
+                Err(error) => to_stderr(format_args!(
+                    "Skip getting offsets for topic-partition {name}-{index} due to error: {error}"
+                )),
             }
         }
-        let none = "Could not match any topic-partitions with the specified filters";
-        has_matched.then_some(()).ok_or_else(|| Failure::illegal_argument(none))
+        Ok(())
     })
 }
 

@@ -13,7 +13,7 @@ use crate::output::table::printable;
 const USAGE: &str = "usage: kafka-metadata-quorum --bootstrap-server ADDRESS describe ...";
 
 pub(super) const TOOL: Tool =
-    Tool { takes_operands: true, ..Tool::new("kafka-metadata-quorum", USAGE, FLAGS, run) };
+    Tool { uses_argparse: true, ..Tool::new("kafka-metadata-quorum", USAGE, FLAGS, run) };
 
 const FLAGS: &[Flag] = &[
     BOOTSTRAP_SERVER,

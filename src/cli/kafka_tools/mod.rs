@@ -57,7 +57,8 @@ struct Tool {
     /// The first line of the help.
     about: &'static str,
     flags: &'static [Flag],
-    takes_operands: bool,
+    /// Kafka parses its arguments with argparse4j, which has operands and abbreviated options.
+    uses_argparse: bool,
     run: Run,
     report: Report,
 }
@@ -93,7 +94,7 @@ impl Tool {
         flags: &'static [Flag],
         run: Run,
     ) -> Self {
-        Self { name, about, flags, takes_operands: false, run, report: report_uncaught }
+        Self { name, about, flags, uses_argparse: false, run, report: report_uncaught }
     }
 
     fn main(&self, arguments: &[String], out: &mut dyn Write) -> io::Result<ExitCode> {
@@ -118,14 +119,18 @@ impl Tool {
     }
 
     fn parse_and_run(&self, arguments: &[String], out: &mut dyn Write) -> Result<(), Failure> {
-        let flags = Flags::parse(self.flags, arguments)?;
+        let expand = |argument: &String| match self.uses_argparse {
+            true => flags::expand(self.flags, argument),
+            false => argument.clone(),
+        };
+        let flags = Flags::parse(self.flags, &Vec::from_iter(arguments.iter().map(expand)))?;
         if arguments.is_empty() || flags.has("help") {
             return Err(Failure::usage(self.about));
         }
         if flags.has("version") {
             return Ok(writeln!(out, "{} (Highwater)", env!("CARGO_PKG_VERSION"))?);
         }
-        if !self.takes_operands && !flags.operands.is_empty() {
+        if !self.uses_argparse && !flags.operands.is_empty() {
             // Kafka's tools accept them, so scripts have them.
             warn(&format!("Ignoring arguments without an option: {}", flags.operands.join(" ")));
         }

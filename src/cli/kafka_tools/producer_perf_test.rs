@@ -12,7 +12,7 @@ use super::{Tool, block_on};
 use crate::bench::{Workload, run_workload};
 
 pub(super) const TOOL: Tool = Tool {
-    takes_operands: true,
+    uses_argparse: true,
     ..Tool::new("kafka-producer-perf-test", "Measure the throughput of a producer.", FLAGS, run)
 };
 

@@ -19,7 +19,7 @@ use crate::broker_arguments::BrokerArguments;
 use crate::serve::container;
 
 pub(super) const TOOL: Tool = Tool {
-    takes_operands: true,
+    uses_argparse: true,
     ..Tool::new("kafka-storage", "usage: kafka-storage {info,format,random-uuid} ...", FLAGS, run)
 };
 
@@ -61,9 +61,7 @@ fn usage(message: &str) -> Failure {
 fn settings(env: &Env, flags: &Flags) -> Result<BrokerSettings, Failure> {
     let file = flags.value("config")?.ok_or_else(|| usage("argument --config/-c is required"))?;
     let arguments = BrokerArguments { config: Some(file.into()), ..Default::default() };
-    let files = env.files.as_ref();
-    let sources = arguments.sources(files).map_err(|error| Failure::Message(error.to_string()))?;
-    let loaded = container::load(files, sources);
+    let loaded = container::load_for_tool(env.files.as_ref(), arguments);
     Ok(loaded.map_err(|error| Failure::Message(error.to_string()))?.settings)
 }
 

@@ -338,7 +338,10 @@ fn check_roles(layers: Layers<'_>) -> Result<(), Conflict> {
     }
     Err(conflict(
         "process.roles",
-        "controller-only nodes are not supported: the broker manages the metadata itself",
+        &format!(
+            "controller-only nodes are not supported: the broker manages the metadata itself. {}",
+            super::unsupported::SEVERAL_BROKERS
+        ),
     ))
 }
 

@@ -22,6 +22,11 @@ const JAAS: &str = "sasl.jaas.config";
 const VOTERS: &str = "controller.quorum.voters";
 const BOOTSTRAP_SERVERS: &str = "controller.quorum.bootstrap.servers";
 
+/// What replaces a Kafka cluster of several nodes.
+pub const SEVERAL_BROKERS: &str = "For tests, replace all nodes with one that runs `dev`, with an \
+    --advertise for the advertised listeners of each (docs/start/containers.md). Otherwise set up a \
+    cluster as docs/operations/cluster.md describes";
+
 /// A client chooses the keys of dynamic configs; longer ones are truncated in warnings.
 const LOGGED_KEY_CHARS_MAX: usize = 200;
 
@@ -44,8 +49,7 @@ pub(crate) fn check_single_node(
     let refuse = |key, found: String| {
         let reason = format!(
             "{found}, but Highwater has no controller quorum: each node would accept records as a \
-             separate cluster. Remove this setting to run a single node, or set up a cluster as \
-             docs/operations/cluster.md describes"
+             separate cluster. If this is the only node, remove the setting. {SEVERAL_BROKERS}"
         );
         Err(Conflict { key, reason })
     };
@@ -257,12 +261,13 @@ fn is_this_host(address: &str, listeners: &[Listener]) -> bool {
     is_loopback(host) || listeners.iter().any(|own| own.host == host || own.advertised_host == host)
 }
 
-fn is_loopback(host: &str) -> bool {
+/// True for the usual spellings of this machine.
+pub fn is_loopback(host: &str) -> bool {
     matches!(host, "localhost" | "127.0.0.1" | "::1")
 }
 
 /// The host of `host:port` or `id@host:port`.
-fn host_of(address: &str) -> &str {
+pub fn host_of(address: &str) -> &str {
     let address = address.split_once('@').map_or(address, |(_, address)| address);
     address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']'])
 }

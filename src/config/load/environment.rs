@@ -142,6 +142,15 @@ pub fn setting_of_variable(variable: &str) -> Option<String> {
     if matches!(variable, "CLUSTER_ID" | "KAFKA_CLUSTER_ID" | "KAFKA_KRAFT_CLUSTER_ID") {
         return Some("highwater.cluster.id".to_owned());
     }
+    // Bitnami's image keeps the underscore in these two names of listeners.
+    let of_listener = variable.strip_prefix("KAFKA_CFG_LISTENER_NAME_").unwrap_or_default();
+    for listener in ["SASL_PLAINTEXT", "SASL_SSL"] {
+        if let Some(rest) =
+            of_listener.strip_prefix(listener).and_then(|rest| rest.strip_prefix('_'))
+        {
+            return Some(format!("listener.name.{}.{}", listener.to_lowercase(), to_key(rest)));
+        }
+    }
     if let Some(rest) = variable.strip_prefix("KAFKA_CFG_").or(variable.strip_prefix("KAFKA_")) {
         return Some(to_key(rest)).filter(|key| !key.is_empty());
     }

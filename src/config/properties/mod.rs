@@ -73,6 +73,20 @@ pub fn parse_strict(text: &str) -> Option<Vec<(String, String)>> {
     lines.iter().map(|(_, line)| entry(line, Syntax::Strict).ok()).collect()
 }
 
+/// Resolves the escapes and continued lines of one value. Unlike in a file, other line breaks are
+/// part of the value. Returns `None` for a malformed escape.
+pub fn unescape_value(text: &str) -> Option<String> {
+    let mut joined = String::with_capacity(text.len());
+    let mut is_continued = false;
+    for line in natural_lines(text) {
+        let line = if is_continued { line.trim_start_matches(is_blank) } else { line };
+        is_continued = continued(line).is_some();
+        joined.extend(continued(line).map_or([line, "\n"], |head| [head, ""]));
+    }
+    let value = joined.strip_suffix('\n').unwrap_or(&joined);
+    unescape_until(&mut value.chars().peekable(), Syntax::Tolerant, |_| false)
+}
+
 /// Like [`parse`], for decoded text. An error includes the key if it could be read.
 pub(super) fn entries(
     text: &str,

@@ -67,9 +67,11 @@ pub(super) const ROWS: &[Setting] = settings! {
     "highwater.oauthbearer.allow.unsigned": Boolean = "false", ANY, Low, read_only, supported
         => "Accepts unsigned OAUTHBEARER tokens on listeners without a JWKS URL. Anyone can then log in as any user, so it is only for tests.";
     "highwater.replication.factor.cap": Boolean = "false", ANY, Low, read_only, supported
-        => "Gives a new topic one replica on each broker if it asks for more, instead of refusing it. The container images turn this on.";
+        => "Gives a new topic one replica on each broker if it asks for more, instead of refusing it, and reports min.insync.replicas as at most the number of brokers. The container images turn this on.";
     "highwater.scram.initial.users": Password = null, ANY, Medium, read_only, supported
         => "SCRAM users to create at startup if the metadata has none, separated by semicolons: SCRAM-SHA-256=[name=admin,password=secret].";
+    "highwater.scram.users": Password = null, ANY, Medium, read_only, supported
+        => "SCRAM users to create, or to give this password, at every startup; written as in highwater.scram.initial.users. Other users stay as they are.";
     "highwater.ssl.reload.interval.ms": Millis = "5s", at_least(0), Low, read_only, supported
         => "How often the files of key and trust stores are checked for changes and reloaded. With 0 they are reloaded only by AlterConfigs, as in Kafka.";
     "highwater.store": String = "", ANY, High, read_only, supported

@@ -72,8 +72,6 @@ fn zookeeper_era_file_loads_with_warnings() {
 #[test]
 fn controller_only_node_is_rejected() {
     let error = from_file(include_str!("stock/controller.properties")).unwrap_err().to_string();
-    assert_eq!(
-        error,
-        "server.properties line 2: process.roles: controller-only nodes are not supported: the broker manages the metadata itself"
-    );
+    let cause = "server.properties line 2: process.roles: controller-only nodes are not supported";
+    assert!(error.starts_with(cause) && error.contains("--advertise"), "{error}");
 }

@@ -74,7 +74,7 @@ fn a_node_that_expects_other_nodes_is_refused() {
     ] {
         let refused = load_error(text);
         assert!(refused.contains(&format!(": controller.quorum.{key}: ")), "{refused}");
-        assert!(refused.contains("single node"), "{refused}");
+        assert!(refused.contains("only node") && refused.contains("--advertise"), "{refused}");
     }
 }
 

@@ -9,13 +9,11 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use highwater_app::BrokerError;
 use highwater_config::{BrokerSettings, Listener, SecurityProtocol};
 use highwater_env::{Disk, FileSystem, OpenMode, SystemRandom, create_private};
 use highwater_security::Secret;
-use highwater_security::sasl::scram::{SaltedPassword, ScramMechanism};
+use highwater_security::sasl::scram::{ScramMechanism, write_user};
 use tempfile::TempDir;
 
 use self::certificates::Certificates;
@@ -78,7 +76,7 @@ impl Security {
         Err(BrokerError::setting("listeners", format!("no listener uses {}", self.protocol())))
     }
 
-    /// Writes the users as `highwater.scram.initial.users`. Salting lets a password have a comma.
+    /// Writes the users as `highwater.scram.initial.users`.
     fn scram_users(&self) -> Result<String, BrokerError> {
         let mut text = String::new();
         let mut names = BTreeSet::new();
@@ -91,16 +89,7 @@ impl Security {
             if password.expose().is_empty() {
                 return Err(BrokerError::setting("user", "the password is empty".to_owned()));
             }
-            for mechanism in ScramMechanism::ALL {
-                let iterations = SaltedPassword::DEFAULT_ITERATIONS;
-                let salted = SaltedPassword::new(mechanism, password, iterations, &SystemRandom);
-                let salt = STANDARD.encode(salted.salt);
-                let salted = STANDARD.encode(salted.salted.expose());
-                text += &format!(
-                    "{}=[name={name},salt={salt},saltedpassword={salted}];",
-                    mechanism.name()
-                );
-            }
+            text += &write_user(name, password, &ScramMechanism::ALL, &SystemRandom);
         }
         Ok(text)
     }

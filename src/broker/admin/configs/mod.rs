@@ -36,6 +36,7 @@ pub struct BrokerConfigs {
     settings: Arc<BrokerSettings>,
     broker_overrides: Arc<Overrides>,
     cluster_overrides: Arc<Overrides>,
+    brokers: usize,
 }
 
 impl BrokerConfigs {
@@ -45,6 +46,7 @@ impl BrokerConfigs {
             settings: Arc::clone(settings),
             broker_overrides: image.overrides(&ConfigResource::Broker(settings.node_id)),
             cluster_overrides: image.overrides(&ConfigResource::ClusterDefault),
+            brokers: image.brokers.len().max(1),
         }
     }
 
@@ -55,7 +57,7 @@ impl BrokerConfigs {
 
     /// Describes all configs of a topic with these overrides, ordered by name.
     pub fn of_topic(&self, overrides: &BTreeMap<String, String>) -> Vec<DescribedConfig> {
-        describe_topic(self.layers(), overrides)
+        self.with_capped_min_isr(describe_topic(self.layers(), overrides))
     }
 
     /// As [`Self::of_topic`], but Kafka's configs have the text that was given, as in its response.
@@ -63,11 +65,23 @@ impl BrokerConfigs {
         &self,
         overrides: &BTreeMap<String, String>,
     ) -> Vec<DescribedConfig> {
-        let mut configs = self.of_topic(overrides);
+        let mut configs = describe_topic(self.layers(), overrides);
         for config in configs.iter_mut().filter(|config| !config.name.starts_with("highwater.")) {
             if let Some(given) = overrides.get(&*config.name) {
                 config.value = Some(given.clone());
             }
+        }
+        self.with_capped_min_isr(configs)
+    }
+
+    /// Tools compare the value with the replicas in sync, which the same setting has capped.
+    fn with_capped_min_isr(&self, mut configs: Vec<DescribedConfig>) -> Vec<DescribedConfig> {
+        let min_isr = configs.iter_mut().find(|config| config.name == "min.insync.replicas");
+        if let Some(value) = min_isr.and_then(|config| config.value.as_mut())
+            && value.trim().parse().is_ok_and(|replicas: usize| replicas > self.brokers)
+            && self.settings.caps_replication_factor()
+        {
+            *value = self.brokers.to_string();
         }
         configs
     }

@@ -437,7 +437,7 @@ fn cap_factor(requested: i16, placer: &ReplicaPlacer) -> i16 {
     let brokers = i16::try_from(placer.broker_count()).unwrap_or(i16::MAX);
     if requested > brokers {
         LOGGED.call_once(|| {
-            warn!(requested, brokers, "capping replication factors at the number of brokers, as highwater.replication.factor.cap says; min.insync.replicas rejects no write");
+            warn!(requested, brokers, "capping replication factors and min.insync.replicas at the number of brokers, as highwater.replication.factor.cap says");
         });
     }
     requested.min(brokers)

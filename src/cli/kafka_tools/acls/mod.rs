@@ -14,6 +14,7 @@ use super::client_config::{BOOTSTRAP_SERVER, COMMAND_CONFIG, ClientConfig};
 use super::failure::{Exception, Failure};
 use super::flags::{Flag, Flags, flag, unsupported};
 use super::{Tool, block_on};
+use crate::output::table::printable;
 
 pub(super) const TOOL: Tool =
     Tool { report, ..Tool::new("kafka-acls", "List, add and remove ACLs.", FLAGS, run) };
@@ -86,7 +87,7 @@ async fn list(
         return Ok(write_current(acls.iter(), out)?);
     }
     for principal in principals.iter().map(|principal| principal.trim()) {
-        writeln!(out, "ACLs for principal `{}`", principal.escape_debug())?;
+        writeln!(out, "ACLs for principal `{}`", printable(principal))?;
         write_current(acls.iter().filter(|acl| *acl.principal == *principal), out)?;
     }
     Ok(())

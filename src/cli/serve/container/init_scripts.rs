@@ -1,5 +1,5 @@
-//! Runs the scripts in `/docker-entrypoint-initdb.d` before the first start, as Bitnami's image
-//! does.
+//! Runs the user's scripts before the settings are read, as the images of Bitnami and wurstmeister
+//! do.
 
 use std::io;
 use std::path::Path;
@@ -8,6 +8,7 @@ use std::process::Command;
 use highwater_env::{FileSystem, OpenMode};
 
 use super::paths::below;
+use super::variables::Variables;
 use crate::CommandError;
 
 const SCRIPTS_DIR: &str = "/docker-entrypoint-initdb.d";
@@ -29,14 +30,22 @@ pub(super) fn run_once(files: &dyn FileSystem, root: &Path) -> Result<(), Comman
     if names.is_empty() || matches!(files.stat(&marker), Ok(Some(_))) {
         return Ok(());
     }
-    names.iter().try_for_each(|name| run(&directory.join(name)))?;
+    for script in names.iter().map(|name| directory.join(name)) {
+        run(&script, Command::new("bash").arg(&script))?;
+    }
     let created = files.open(&marker, OpenMode::CreateOrKeep);
     created.map(drop).map_err(|error| failure("create", &marker, &error))
 }
 
-fn run(script: &Path) -> Result<(), CommandError> {
-    let status = Command::new("bash").arg(script).status();
-    match status.map_err(|error| failure("start bash for", script, &error))? {
+/// Runs the commands in `CUSTOM_INIT_SCRIPT`, at every start.
+pub(super) fn run_custom(variables: &Variables) -> Result<(), CommandError> {
+    const NAME: &str = "CUSTOM_INIT_SCRIPT";
+    let Some(commands) = variables.get(NAME) else { return Ok(()) };
+    run(Path::new(NAME), Command::new("bash").args(["-ec", commands]))
+}
+
+fn run(script: &Path, bash: &mut Command) -> Result<(), CommandError> {
+    match bash.status().map_err(|error| failure("start bash for", script, &error))? {
         status if status.success() => Ok(()),
         status => Err(CommandError::Failed(format!("{} failed: {status}", script.display()))),
     }

@@ -10,6 +10,7 @@
 //! A broker started here follows the conventions of the Apache, Confluent and Bitnami images
 //! (docs/start/containers.md). An ordinary start uses none of this module.
 
+mod dev;
 mod init_scripts;
 mod paths;
 mod probe;
@@ -19,6 +20,7 @@ mod start;
 #[cfg(test)]
 mod tests;
 mod topics;
+mod unused;
 mod users;
 mod variables;
 
@@ -30,8 +32,8 @@ use std::process::{Command, ExitCode, Stdio};
 use clap::{FromArgMatches, Parser};
 use highwater_env::Env;
 
-pub(crate) use self::probe::broker_instead_of_zookeeper;
-pub(crate) use self::start::load;
+pub(crate) use self::probe::{AddressFile, broker_instead_of_zookeeper};
+pub(crate) use self::start::load_for_tool;
 use crate::broker_arguments::parse_key_value;
 use crate::serve::announce::write_line;
 use crate::{BrokerArguments, CommandError};
@@ -69,6 +71,10 @@ fn entrypoint(env: &Env, parser: clap::Command) -> Result<ExitCode, CommandError
     let words: Vec<OsString> = std::env::args_os().skip(1).collect();
     let is_flag = |word: &OsString| word.as_encoded_bytes().starts_with(b"-");
     match words.split_first() {
+        Some((first, rest)) if first == "dev" => {
+            let mut command = Command::new(std::env::current_exe()?);
+            Err(replace_process(command.arg(first).args(dev::prepare(env)).args(rest)))
+        }
         Some((first, _)) if first == "help" || parser.find_subcommand(first).is_some() => {
             Err(replace_process(Command::new(std::env::current_exe()?).args(&words)))
         }

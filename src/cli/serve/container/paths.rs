@@ -14,28 +14,25 @@ use crate::CommandError;
 pub(super) const DEFAULT_DATA_DIR: &str = "/data";
 
 /// The data directories of Kafka's images, each with the mount points that would hold it.
-const KAFKA_DATA_DIRS: [(&str, &[&str]); 4] = [
+const KAFKA_DATA_DIRS: [(&str, &[&str]); 5] = [
     ("/var/lib/kafka/data", &["/var/lib/kafka/data", "/var/lib/kafka"]),
     ("/bitnami/kafka/data", &["/bitnami/kafka/data", "/bitnami/kafka", "/bitnami"]),
     ("/tmp/kraft-combined-logs", &["/tmp/kraft-combined-logs"]),
     ("/tmp/kafka-logs", &["/tmp/kafka-logs"]),
+    ("/kafka/kafka-logs", &["/kafka/kafka-logs", "/kafka"]),
 ];
 
-/// Ours, and those that the Apache, Confluent and Bitnami images start Kafka with or read.
-const CONFIG_FILES: [&str; 9] = [
-    "/etc/highwater/server.properties",
-    "/mnt/shared/config/server.properties",
-    "/etc/kafka/docker/server.properties",
-    "/etc/kafka/kafka.properties",
-    "/etc/kafka/server.properties",
-    "/opt/kafka/config/server.properties",
-    "/opt/kafka/config/kraft/server.properties",
-    "/opt/bitnami/kafka/config/server.properties",
-    "/opt/bitnami/kafka/config/kraft/server.properties",
+/// Ours, and those from which the Apache and Confluent images read `server.properties`.
+const CONFIG_DIRS: [&str; 5] = [
+    "/etc/highwater",
+    "/mnt/shared/config",
+    "/etc/kafka/docker",
+    "/etc/kafka",
+    "/opt/kafka/config",
 ];
 
-/// The default of `KAFKA_MOUNTED_CONF_DIR`.
-pub(super) const BITNAMI_CONFIG_DIR: &str = "/bitnami/kafka/config";
+/// The file that Confluent's image starts Kafka with.
+const CONFLUENT_CONFIG: &str = "/etc/kafka/kafka.properties";
 
 /// The size limit for the mount table.
 const MOUNT_TABLE_BYTES_MAX: u64 = 16 << 20;
@@ -48,21 +45,53 @@ pub(super) struct DataDirChoice {
     pub(super) warning: Option<String>,
 }
 
-/// Returns the configuration file that has been mounted or written. The image has empty ones.
-pub(super) fn mounted_config(
+/// The directories of Bitnami's image for settings, certificates and the JAAS file. Its images of
+/// Kafka 2 have `conf`.
+pub(super) fn bitnami_dirs(root: &Path, variables: &Variables) -> [PathBuf; 4] {
+    let mounted = variables.get("KAFKA_MOUNTED_CONF_DIR").unwrap_or("/bitnami/kafka/config");
+    [mounted, "/opt/bitnami/kafka/config", "/bitnami/kafka/conf", "/opt/bitnami/kafka/conf"]
+        .map(|directory| below(root, directory))
+}
+
+/// The configuration files that have been mounted or written. The image has empty ones.
+pub(super) fn config_files(
     files: &dyn FileSystem,
     root: &Path,
     variables: &Variables,
+) -> Vec<PathBuf> {
+    let mut paths = config_paths(root, variables);
+    paths.retain(|path| has_content(files, path));
+    paths
+}
+
+fn config_paths(root: &Path, variables: &Variables) -> Vec<PathBuf> {
+    let directories = CONFIG_DIRS.map(|directory| below(root, directory));
+    let directories = directories.into_iter().chain(bitnami_dirs(root, variables));
+    let names = ["server.properties", "kraft/server.properties"];
+    let paths = directories.flat_map(|directory| names.map(|name| directory.join(name)));
+    paths.chain([below(root, CONFLUENT_CONFIG)]).collect()
+}
+
+/// A file that may exist but cannot be examined must fail startup rather than be skipped.
+fn has_content(files: &dyn FileSystem, path: &Path) -> bool {
+    files.stat(path).map_or(true, |stat| stat.is_some_and(|stat| stat.len_bytes > 0))
+}
+
+/// Returns the configuration file to read. Kafka's images copy a mounted file to the path that
+/// start scripts name, so an empty file that is `given` at such a path stands for the mounted one.
+pub(super) fn choose_config(
+    files: &dyn FileSystem,
+    root: &Path,
+    variables: &Variables,
+    given: Option<PathBuf>,
 ) -> Result<Option<PathBuf>, CommandError> {
-    let bitnami = variables.get("KAFKA_MOUNTED_CONF_DIR").unwrap_or(BITNAMI_CONFIG_DIR);
-    let of_bitnami = ["server.properties", "kraft/server.properties"];
-    let mut paths = Vec::from_iter(CONFIG_FILES.map(|path| below(root, path)));
-    paths.extend(of_bitnami.map(|name| below(root, bitnami).join(name)));
-    // A file that may exist but cannot be examined must fail startup rather than be skipped.
-    paths.retain(|path| {
-        files.stat(path).map_or(true, |stat| stat.is_some_and(|stat| stat.len_bytes > 0))
-    });
-    let Some((first, others)) = paths.split_first() else { return Ok(None) };
+    let is_placeholder =
+        |path: &PathBuf| config_paths(root, variables).contains(path) && !has_content(files, path);
+    if !given.as_ref().is_none_or(is_placeholder) {
+        return Ok(given);
+    }
+    let paths = config_files(files, root, variables);
+    let Some((first, others)) = paths.split_first() else { return Ok(given) };
     let content = |path: &Path| files.read_stream(path, FILE_BYTES_MAX).ok();
     match others.iter().find(|other| content(other) != content(first)) {
         None => Ok(Some(first.clone())),
@@ -81,6 +110,14 @@ pub(super) fn mount_table(files: &dyn FileSystem) -> String {
     String::from_utf8_lossy(&table.ok().flatten().unwrap_or_default()).into_owned()
 }
 
+/// The data directories of Kafka's images that are on a volume.
+pub(super) fn mounted_data_dirs(mount_table: &str) -> Vec<&'static str> {
+    let mount_points = mount_table.lines().filter_map(|line| line.split(' ').nth(1));
+    let is_mounted = |points: &[&str]| mount_points.clone().any(|point| points.contains(&point));
+    let directories = KAFKA_DATA_DIRS.into_iter();
+    directories.filter_map(|(path, points)| is_mounted(points).then_some(path)).collect()
+}
+
 /// Chooses the directory that holds a node's data, else the first mounted directory of Kafka's
 /// images, else the image's own.
 pub(super) fn choose_data_dir(
@@ -88,12 +125,7 @@ pub(super) fn choose_data_dir(
     root: &Path,
     mount_table: &str,
 ) -> Result<DataDirChoice, CommandError> {
-    let mount_points = mount_table.lines().filter_map(|line| line.split(' ').nth(1));
-    let is_mounted = |points: &[&str]| mount_points.clone().any(|point| points.contains(&point));
-    let mounted: Vec<&str> = KAFKA_DATA_DIRS
-        .into_iter()
-        .filter_map(|(path, points)| is_mounted(points).then_some(path))
-        .collect();
+    let mounted = mounted_data_dirs(mount_table);
     let has_data =
         |path: &&str| !matches!(files.stat(&below(root, path).join("meta.properties")), Ok(None));
     let with_data: Vec<&str> =

@@ -3,13 +3,12 @@
 //! The listeners may come from flags or from variables that a start script exported, and the health
 //! check sees neither. The broker therefore leaves its address in a file.
 
-use std::net::{Ipv4Addr, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser};
-use highwater_app::Running;
-use highwater_config::resolve_client_placeholders;
+use highwater_config::{BrokerSettings, resolve_client_placeholders};
 use highwater_env::{self as env, Env, FileSystem, OpenMode};
 use highwater_kafka_client::{Backoff, Client, ClientError, Connect, Topics};
 use highwater_security::{ClientProperties, ClientSecurity};
@@ -32,7 +31,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The file named by `HIGHWATER_ADDRESS_FILE`. It is empty while the broker starts, and then holds
 /// `host:port`.
 #[derive(Debug)]
-pub(super) struct AddressFile(Option<PathBuf>);
+pub(crate) struct AddressFile(pub(crate) Option<PathBuf>);
 
 /// The broker of this container, according to its address file and `HIGHWATER_BROKER`.
 #[derive(Debug)]
@@ -109,11 +108,15 @@ impl AddressFile {
     }
 
     /// Records the address at which this host reaches the first plaintext listener, or else the
-    /// first listener.
-    pub(super) fn publish(&self, files: &dyn FileSystem, running: &Running) {
-        let settings = &running.broker().settings;
+    /// first listener. `bound` has the address of each listener.
+    pub(crate) fn publish(
+        &self,
+        files: &dyn FileSystem,
+        settings: &BrokerSettings,
+        bound: &[SocketAddr],
+    ) {
         let plaintext = settings.listeners.iter().position(|one| is_plaintext(settings, one));
-        let Some(mut address) = running.addresses().get(plaintext.unwrap_or(0)).copied() else {
+        let Some(mut address) = bound.get(plaintext.unwrap_or(0)).copied() else {
             return;
         };
         if address.ip().is_unspecified() {
@@ -142,11 +145,11 @@ impl AddressFile {
 
 impl OwnBroker {
     fn find(env: &Env) -> Self {
-        let variables = Variables::new(env::variables());
-        match variables.get("HIGHWATER_BROKER") {
-            Some(address) => Self::at(address),
-            None => Self::published(env),
-        }
+        Self::named().unwrap_or_else(|| Self::published(env))
+    }
+
+    fn named() -> Option<Self> {
+        Variables::new(env::variables()).get("HIGHWATER_BROKER").map(Self::at)
     }
 
     fn published(env: &Env) -> Self {
@@ -167,7 +170,7 @@ impl OwnBroker {
 pub(super) fn health(env: &Env) -> Result<(), CommandError> {
     let broker = match OwnBroker::published(env) {
         OwnBroker::Starting => OwnBroker::Starting,
-        _ => OwnBroker::find(env),
+        published => OwnBroker::named().unwrap_or(published),
     };
     let address = match broker {
         OwnBroker::Starting => return Err(CommandError::Failed("the broker is starting".into())),

@@ -6,16 +6,26 @@ use std::path::Path;
 use highwater_config::{BrokerSettings, FILE_BYTES_MAX, Listener, SecurityProtocol};
 use highwater_env::FileSystem;
 
-use super::paths::below;
+use super::paths::{below, bitnami_dirs};
 use super::variables::Variables;
 use crate::CommandError;
 
 /// Where the Apache and Confluent images look for stores and password files.
 const SECRETS_DIR: &str = "/etc/kafka/secrets";
 
-/// Where Bitnami's image looks for stores.
-const BITNAMI_CERTS_DIRS: [&str; 2] =
-    ["/bitnami/kafka/config/certs", "/opt/bitnami/kafka/config/certs"];
+/// Bitnami's variables that have a twin with `_FILE`, which names a file with the value.
+const READ_FROM_FILES: [&str; 10] = [
+    "KAFKA_CERTIFICATE_PASSWORD",
+    "KAFKA_CFG_SASL_ENABLED_MECHANISMS",
+    "KAFKA_CLIENT_PASSWORDS",
+    "KAFKA_CLIENT_USERS",
+    "KAFKA_INTER_BROKER_PASSWORD",
+    "KAFKA_INTER_BROKER_USER",
+    "KAFKA_KRAFT_CLUSTER_ID",
+    "KAFKA_OPTS",
+    "KAFKA_TLS_CLIENT_AUTH",
+    "KAFKA_TLS_TYPE",
+];
 
 /// Parts of the names of variables that configure TLS or SASL.
 const SECURITY_MARKERS: &[&str] =
@@ -105,14 +115,30 @@ pub(super) fn translate_secrets(
     Ok(())
 }
 
+/// Gives each of [`READ_FROM_FILES`] the content of its file, if one is named.
+pub(super) fn read_variable_files(
+    files: &dyn FileSystem,
+    variables: &mut Variables,
+) -> Result<(), CommandError> {
+    for name in READ_FROM_FILES {
+        if let Some(path) = variables.take(&format!("{name}_FILE")) {
+            let text = read_text(files, Path::new(&path))
+                .map_err(|reason| CommandError::Usage(format!("{name}_FILE: {reason}")))?;
+            variables.set(name, text.trim_end_matches(['\r', '\n']).to_owned());
+        }
+    }
+    Ok(())
+}
+
 /// Turns Bitnami's certificate files and TLS variables into defaults.
 pub(super) fn translate_bitnami(
     files: &dyn FileSystem,
     root: &Path,
     variables: &mut Variables,
 ) -> Result<(), CommandError> {
+    let directories = bitnami_dirs(root, variables);
     let find = |name: &str| {
-        let mut paths = BITNAMI_CERTS_DIRS.into_iter().map(|dir| below(root, dir).join(name));
+        let mut paths = directories.iter().map(|directory| directory.join("certs").join(name));
         paths.find(|path| matches!(files.stat(path), Ok(Some(_))))
     };
     let kind = variables.take("KAFKA_TLS_TYPE").unwrap_or_else(|| "JKS".into()).to_uppercase();

@@ -1,8 +1,11 @@
 //! Refuses a container whose settings show that it is one of several brokers. Each would accept
 //! records as a cluster of its own, and consumers would get some of them without any error.
 
-use highwater_config::{Layers, Loaded, Note};
+use highwater_broker::topics::TopicSpec;
+use highwater_config::{Layers, Loaded, Note, SEVERAL_BROKERS, host_of, is_loopback};
 
+use super::start::warn;
+use super::variables::Variables;
 use crate::CommandError;
 
 /// With a value above 1, a single Kafka broker does not work either.
@@ -14,32 +17,89 @@ const REPLICA_COUNTS: [&str; 5] = [
     "transaction.state.log.min.isr",
 ];
 
-pub(super) fn check(loaded: &Loaded) -> Result<(), CommandError> {
-    let Some(evidence) = evidence(loaded).filter(|_| loaded.settings.etcd().is_none()) else {
-        return Ok(());
-    };
-    Err(CommandError::Usage(format!(
-        "{evidence}, so this container is part of a Kafka cluster, but each container would be a \
-         separate cluster. For tests, replace them all with one that runs `dev`, with an \
-         --advertise for the advertised listeners of each (docs/start/containers.md). Otherwise \
-         remove that setting to run a single node, or set up a cluster as \
-         docs/operations/cluster.md describes"
-    )))
+const VOTERS: &str = "controller.quorum.voters";
+const BOOTSTRAP_SERVERS: &str = "controller.quorum.bootstrap.servers";
+
+/// Bitnami's list for `kafka-storage format --initial-controllers`.
+const INITIAL_CONTROLLERS: &str = "KAFKA_INITIAL_CONTROLLERS";
+
+/// What the variables that are no settings say about other brokers.
+#[derive(Debug)]
+pub(super) struct Siblings {
+    initial_controllers: usize,
 }
 
-fn evidence(loaded: &Loaded) -> Option<String> {
+impl Siblings {
+    pub(super) fn take_from(variables: &mut Variables) -> Self {
+        let list = variables.take(INITIAL_CONTROLLERS).unwrap_or_default();
+        Self { initial_controllers: list.matches('@').count() }
+    }
+
+    /// `topics` are those to create at startup.
+    pub(super) fn check(&self, loaded: &Loaded, topics: &[TopicSpec]) -> Result<(), CommandError> {
+        if loaded.settings.etcd().is_some() {
+            return Ok(());
+        }
+        let layers = Layers::from_statics(&loaded.settings.statics);
+        let is_zookeeper =
+            |note: &Note| matches!(note, Note::Unknown { key, .. } if key == "zookeeper.connect");
+        let has_zookeeper = loaded.notes.iter().any(is_zookeeper);
+        let replicas = replicas(loaded, topics).filter(|_| has_zookeeper);
+        let replicas = replicas.map(|replicas| format!("zookeeper.connect is set, and {replicas}"));
+        if let Some(evidence) = self.other_controller(layers).or(replicas) {
+            return Err(CommandError::Usage(format!(
+                "{evidence}, so this container is part of a Kafka cluster, but each container \
+                 would be a separate cluster. If this is the only one, change that setting. \
+                 {SEVERAL_BROKERS}"
+            )));
+        }
+        if has_zookeeper {
+            warn(&format!(
+                "ZooKeeper is not contacted, so other brokers that use it would be separate \
+                 clusters. {SEVERAL_BROKERS}"
+            ));
+        }
+        Ok(())
+    }
+
+    fn other_controller(&self, layers: Layers<'_>) -> Option<String> {
+        if self.initial_controllers > 1 {
+            return Some(format!("{INITIAL_CONTROLLERS} has {} entries", self.initial_controllers));
+        }
+        let key =
+            [VOTERS, BOOTSTRAP_SERVERS].into_iter().find(|key| !layers.list(key).is_empty())?;
+        let is_separate = layers.list("process.roles") == ["broker"]
+            || key == BOOTSTRAP_SERVERS
+                && layers.list(key).iter().any(|server| is_other_host(layers, server));
+        is_separate.then(|| format!("{key} names a separate controller"))
+    }
+}
+
+/// A node can tell only if its own controller listener has a host name.
+fn is_other_host(layers: Layers<'_>, controller: &str) -> bool {
+    let entries = [layers.list("listeners"), layers.list("advertised.listeners")].concat();
+    let own = entries.iter().filter_map(|entry| entry.split_once("://"));
+    let own = Vec::from_iter(own.map(|(name, address)| (name, host_of(address))));
+    let is_name = |host: &str| !is_loopback(host) && !matches!(host, "" | "0.0.0.0" | "::");
+    let controller_listeners = layers.list("controller.listener.names");
+    let is_controller =
+        |name| controller_listeners.iter().any(|known| known.eq_ignore_ascii_case(name));
+    let host = host_of(controller);
+    is_name(host)
+        && own.iter().any(|(name, own)| is_controller(name) && is_name(own))
+        && own.iter().all(|(_, own)| !own.eq_ignore_ascii_case(host))
+}
+
+fn replicas(loaded: &Loaded, topics: &[TopicSpec]) -> Option<String> {
     let statics = &loaded.settings.statics;
     let layers = Layers::from_statics(statics);
-    let controllers = ["controller.quorum.voters", "controller.quorum.bootstrap.servers"];
-    if let Some(key) = controllers.into_iter().find(|key| !layers.list(key).is_empty())
-        && layers.list("process.roles") == ["broker"]
-    {
-        return Some(format!("{key} names a separate controller"));
-    }
-    let is_zookeeper =
-        |note: &Note| matches!(note, Note::Unknown { key, .. } if key == "zookeeper.connect");
     let has_replicas = |key: &&str| statics.get(key).is_some() && layers.number(key) > 1;
-    let key = REPLICA_COUNTS.into_iter().find(has_replicas)?;
-    let has_zookeeper = loaded.notes.iter().any(is_zookeeper);
-    has_zookeeper.then(|| format!("zookeeper.connect is set, and {key} is {}", layers.number(key)))
+    if let Some(key) = REPLICA_COUNTS.into_iter().find(has_replicas) {
+        return Some(format!("{key} is {}", layers.number(key)));
+    }
+    let topic = topics.iter().find(|topic| topic.replication_factor > 1)?;
+    Some(format!(
+        "KAFKA_CREATE_TOPICS gives {:?} {} replicas",
+        topic.name, topic.replication_factor
+    ))
 }

@@ -11,9 +11,10 @@ use highwater_types::{BrokerId, Timestamp};
 use super::paths::{self, DEFAULT_DATA_DIR};
 use super::probe::AddressFile;
 use super::security::{self, Expectations};
-use super::users::{self, BitnamiUsers};
+use super::siblings::Siblings;
+use super::users::BitnamiUsers;
 use super::variables::Variables;
-use super::{init_scripts, siblings, topics};
+use super::{init_scripts, topics, unused};
 use crate::datetime::format_timestamp;
 use crate::serve::announce::{announce, write_line};
 use crate::serve::run_loaded;
@@ -22,57 +23,67 @@ use crate::{BrokerArguments, CommandError};
 /// The variable by which the image sets its default for `log.dirs`.
 const DEFAULT_LOG_DIRS: &str = "HIGHWATER_DEFAULT_LOG_DIRS";
 
-const METRICS_ADVICE: &str = "highwater.http.listen serves metrics";
-const JVM_VARIABLES: [(&str, &str); 3] = [
-    ("JMX_PORT", METRICS_ADVICE),
-    ("KAFKA_JMX_PORT", METRICS_ADVICE),
-    ("KAFKA_HEAP_OPTS", "highwater.memory.bytes limits the memory"),
-];
-
-pub(super) fn run(env: &Env, mut arguments: BrokerArguments) -> Result<ExitCode, CommandError> {
+pub(super) fn run(env: &Env, arguments: BrokerArguments) -> Result<ExitCode, CommandError> {
     let files = env.files.as_ref();
     let root = Path::new("/");
     let mut variables = Variables::new(env::variables());
     let address_file = AddressFile::named_in(&variables);
     address_file.mark_starting(files);
-    warn_about_jvm(&variables);
+    init_scripts::run_once(files, root)?;
+    init_scripts::run_custom(&variables)?;
+    security::read_variable_files(files, &mut variables)?;
+    unused::warn_about(&variables);
     let expectations = Expectations::of(&variables);
     security::translate_secrets(files, root, &mut variables)?;
     security::translate_bitnami(files, root, &mut variables)?;
     variables.set_default("HIGHWATER_REPLICATION_FACTOR_CAP", true.to_string());
-    users::find_jaas_file(files, root, &mut variables);
-    let users = BitnamiUsers::take_from(&mut variables)?;
+    let users = BitnamiUsers::take_from(files, root, &mut variables)?;
     let topics = topics::take_from(&mut variables)?;
-    if arguments.config.is_none() {
-        arguments.config = paths::mounted_config(files, root, &variables)?;
-    }
-    let sources = arguments.sources(files).map_err(|e| CommandError::Usage(e.to_string()))?;
-    let mut sources = Sources { variables: variables.into_settings(), ..sources };
+    let siblings = Siblings::take_from(&mut variables);
+    let mut sources = sources(files, arguments, variables)?;
     let mut loaded = load(files, sources.clone())?;
     // The defaults for the users depend on the listeners.
-    if let defaults @ [_, ..] = &users.defaults(&loaded.settings)[..] {
+    if let defaults @ [_, ..] = &users.defaults(&loaded.settings, &*env.random)[..] {
         sources.variables.extend_from_slice(defaults);
         loaded = load(files, sources)?;
     }
-    siblings::check(&loaded)?;
+    siblings.check(&loaded, &topics)?;
     if let Some(warning) = expectations.check(&loaded.settings)? {
         warn(&warning);
     }
-    init_scripts::run_once(files, root)?;
 
     let durability = loaded.settings.topic_defaults.durability;
     run_loaded(env, loaded, async |running| {
         topics::create(running.broker(), topics).await?;
-        address_file.publish(files, running);
+        address_file.publish(files, &running.broker().settings, running.addresses());
         announce(env, running, durability);
         write_line(io::stdout, ready_lines(env.clock.wall(), running.broker().settings.node_id));
         Ok(())
     })
 }
 
+/// Loads the settings that say where the broker keeps its data.
+pub(crate) fn load_for_tool(
+    files: &dyn FileSystem,
+    arguments: BrokerArguments,
+) -> Result<Loaded, CommandError> {
+    load(files, sources(files, arguments, Variables::new(env::variables()))?)
+}
+
+fn sources(
+    files: &dyn FileSystem,
+    mut arguments: BrokerArguments,
+    mut variables: Variables,
+) -> Result<Sources, CommandError> {
+    arguments.config = paths::choose_config(files, Path::new("/"), &variables, arguments.config)?;
+    let sources = arguments.sources(files).map_err(|e| CommandError::Usage(e.to_string()))?;
+    variables.resolve_escapes()?;
+    Ok(Sources { variables: variables.into_settings(), ..sources })
+}
+
 /// Loads the settings. Unless the operator chose a data directory, looks for one at the paths of
 /// Kafka's images.
-pub(crate) fn load(files: &dyn FileSystem, mut sources: Sources) -> Result<Loaded, CommandError> {
+fn load(files: &dyn FileSystem, mut sources: Sources) -> Result<Loaded, CommandError> {
     let load = |sources: &Sources| {
         BrokerArguments::load_sources(sources).map_err(|e| CommandError::Usage(e.to_string()))
     };
@@ -93,14 +104,6 @@ pub(crate) fn load(files: &dyn FileSystem, mut sources: Sources) -> Result<Loade
     // Of two variables with the same name, the later one applies.
     sources.variables.push((DEFAULT_LOG_DIRS.to_owned(), choice.path.to_owned()));
     load(&sources)
-}
-
-fn warn_about_jvm(variables: &Variables) {
-    for (name, replacement) in JVM_VARIABLES {
-        if variables.get(name).is_some() {
-            warn(&format!("{name} has no effect, because there is no JVM; {replacement}"));
-        }
-    }
 }
 
 /// Prints a warning regardless of the log level.

@@ -6,12 +6,12 @@
 use std::fs;
 use std::path::Path;
 
-use highwater_config::{BrokerSettings, Layers, Sources, load};
+use highwater_config::{BrokerSettings, Layers, Sources, load, parse_properties, unescape_value};
 use highwater_env::Disk;
 use proptest::prelude::*;
 use tempfile::TempDir;
 
-use super::paths::{below, choose_data_dir, mounted_config};
+use super::paths::{below, choose_config, choose_data_dir};
 use super::security::{self, Expectations};
 use super::variables::Variables;
 use super::{init_scripts, topics};
@@ -45,6 +45,7 @@ fn data_goes_to_the_volume_that_is_mounted_for_kafka() {
         ("/bitnami", "/bitnami/kafka/data"),
         ("/bitnami/kafka", "/bitnami/kafka/data"),
         ("/tmp/kraft-combined-logs", "/tmp/kraft-combined-logs"),
+        ("/kafka", "/kafka/kafka-logs"),
     ] {
         let choice = choose_data_dir(&Disk, root.path(), &mount_table(&[point])).unwrap();
         assert_eq!((choice.path, choice.warning), (expected, None), "{point}");
@@ -66,13 +67,14 @@ fn existing_data_is_never_abandoned_for_an_empty_volume() {
 
 #[test]
 fn a_mounted_file_is_found_at_the_path_of_each_image() {
-    let found = |root: &Path, pairs| mounted_config(&Disk, root, &variables(pairs)).unwrap();
+    let found = |root: &Path, pairs| choose_config(&Disk, root, &variables(pairs), None).unwrap();
     assert_eq!(found(root_with(&[]).path(), &[]), None);
     for (path, pairs) in [
         ("/mnt/shared/config/server.properties", &[][..]),
         ("/bitnami/kafka/config/server.properties", &[]),
         ("/opt/bitnami/kafka/config/server.properties", &[]),
         ("/bitnami/kafka/config/kraft/server.properties", &[]),
+        ("/opt/bitnami/kafka/conf/server.properties", &[]),
         ("/etc/kafka/kafka.properties", &[]),
         ("/etc/kafka/docker/server.properties", &[]),
         ("/opt/kafka/config/server.properties", &[]),
@@ -80,10 +82,13 @@ fn a_mounted_file_is_found_at_the_path_of_each_image() {
     ] {
         let root = root_with(&[("/etc/kafka/server.properties", ""), (path, "node.id=2")]);
         assert_eq!(found(root.path(), pairs), Some(below(root.path(), path)));
+        let placeholder = Some(below(root.path(), "/etc/kafka/server.properties"));
+        let chosen = choose_config(&Disk, root.path(), &variables(pairs), placeholder);
+        assert_eq!(chosen.unwrap(), Some(below(root.path(), path)));
     }
     let both =
         [("/mnt/shared/config/server.properties", "a=1"), ("/etc/kafka/kafka.properties", "b=2")];
-    let refused = mounted_config(&Disk, root_with(&both).path(), &variables(&[])).unwrap_err();
+    let refused = choose_config(&Disk, root_with(&both).path(), &variables(&[]), None).unwrap_err();
     assert!(both.iter().all(|(path, _)| refused.to_string().contains(path)), "{refused}");
 }
 
@@ -105,20 +110,42 @@ fn init_scripts_run_in_order_until_all_have_succeeded() {
 
 #[test]
 fn the_advertised_host_and_port_of_old_versions_apply() {
-    let variables = variables(&[
-        ("KAFKA_ADVERTISED_HOST_NAME", "kafka"),
-        ("KAFKA_ADVERTISED_PORT", "29092"),
-        ("KAFKA_PORT", "tcp://10.0.0.1:9092"),
-        ("KAFKA_LISTENERS", ""),
-    ]);
-    let sources = Sources { variables: variables.into_settings(), ..Sources::default() };
-    let loaded = load(sources).unwrap();
-    let listener = &loaded.settings.listeners[0];
-    assert_eq!(
-        (&*listener.host, listener.port, &*listener.advertised_host, listener.advertised_port),
-        ("", 9092, "kafka", 29092)
-    );
-    assert_eq!(loaded.all_warnings(), [""; 0]);
+    for listeners in ["", "PLAINTEXT://:9092"] {
+        let variables = variables(&[
+            ("KAFKA_ADVERTISED_HOST_NAME", "kafka"),
+            ("KAFKA_ADVERTISED_PORT", "29092"),
+            ("KAFKA_PORT", "tcp://10.0.0.1:9092"),
+            ("KAFKA_LISTENERS", listeners),
+        ]);
+        let sources = Sources { variables: variables.into_settings(), ..Sources::default() };
+        let loaded = load(sources).unwrap();
+        let listener = &loaded.settings.listeners[0];
+        assert_eq!(
+            (&*listener.host, listener.port, &*listener.advertised_host, listener.advertised_port),
+            ("", 9092, "kafka", 29092)
+        );
+        assert_eq!(loaded.all_warnings(), [""; 0]);
+    }
+}
+
+/// The expected values are those of `java.util.Properties`, but for a plain line break.
+#[test]
+fn the_escapes_of_a_properties_file_apply_to_settings_only() {
+    let resolved = |name, text| {
+        let mut variables = variables(&[(name, text)]);
+        variables.resolve_escapes().ok().and_then(|()| variables.take(name))
+    };
+    for (text, expected) in [
+        (r"RULE:^CN=(\\w+)$/$1/", Some(r"RULE:^CN=(\w+)$/$1/")),
+        ("a;\\\n  b \\ c", Some("a;b  c")),
+        ("a\\n\\\nb\nc", Some("a\nb\nc")),
+        (r"\u00e", None),
+    ] {
+        assert_eq!(resolved("KAFKA_CFG_SUPER_USERS", text).as_deref(), expected);
+        for name in ["KAFKA_OPTS", "HIGHWATER_ETCD_PASSWORD"] {
+            assert_eq!(resolved(name, text).as_deref(), Some(text));
+        }
+    }
 }
 
 fn security_warning(pairs: &[(&str, &str)]) -> Option<String> {
@@ -150,6 +177,11 @@ fn stores_are_found_as_in_each_image() {
     assert_eq!(
         tls_settings(&[(store, "")], &[("KAFKA_CERTIFICATE_PASSWORD", "secret")], &keys),
         [store, "secret", "required"]
+    );
+    let store = "/conf/certs/kafka.keystore.jks";
+    assert_eq!(
+        tls_settings(&[(store, "")], &[("KAFKA_MOUNTED_CONF_DIR", "/conf")], &keys)[0],
+        store
     );
 }
 
@@ -202,6 +234,12 @@ fn topic_lists_are_parsed() {
 }
 
 proptest! {
+    #[test]
+    fn a_value_on_one_line_is_unescaped_as_in_a_file(text in r"a[\\unt0 é=#]{0,12}") {
+        let in_file = parse_properties(format!("key={text}").as_bytes()).ok();
+        prop_assert_eq!(unescape_value(&text), in_file.map(|mut entries| entries.remove(0).value));
+    }
+
     #[test]
     fn any_topic_list_gives_topics_or_a_printable_error(list in "[a1:, \n\u{1b}é-]{0,24}") {
         match topics_of(&list, "") {

@@ -1,24 +1,34 @@
-//! The ways in which Kafka's images create SASL users.
+//! The ways in which Bitnami's image creates SASL users.
 
 use std::path::Path;
 
-use highwater_config::{BrokerSettings, Layers};
-use highwater_env::FileSystem;
+use highwater_config::{BrokerSettings, Layers, Listener};
+use highwater_env::{FileSystem, Random};
+use highwater_security::sasl::scram::{ScramMechanism, write_user};
 
-use super::paths::{BITNAMI_CONFIG_DIR, below};
+use super::paths::bitnami_dirs;
+use super::start::warn;
 use super::variables::Variables;
 use crate::CommandError;
 
-/// Bitnami's variables with the names of users, each with the one that has their passwords.
-const USER_VARIABLES: [(&str, &str); 3] = [
+/// The variables with the names of clients, each with the one that has their passwords.
+const CLIENT_VARIABLES: [(&str, &str); 3] = [
     ("KAFKA_CLIENT_USERS", "KAFKA_CLIENT_PASSWORDS"),
     ("KAFKA_CLIENT_USER", "KAFKA_CLIENT_PASSWORD"),
-    ("KAFKA_INTER_BROKER_USER", "KAFKA_INTER_BROKER_PASSWORD"),
+    ("KAFKA_BROKER_USER", "KAFKA_BROKER_PASSWORD"),
 ];
-const SCRAM_MECHANISMS: [&str; 2] = ["SCRAM-SHA-256", "SCRAM-SHA-512"];
+
+/// The user of a password without a name. Unlike in Bitnami's image, there is no default password.
+const DEFAULT_NAME: &str = "user";
 
 /// The users of Bitnami's variables.
-pub(super) struct BitnamiUsers(Vec<User>);
+pub(super) struct BitnamiUsers {
+    clients: Vec<User>,
+    /// No broker needs it, but scripts use it as the administrator.
+    inter_broker: Option<User>,
+    /// There are users in Bitnami's JAAS file or in a JAAS variable with its prefix.
+    has_jaas: bool,
+}
 
 struct User {
     name: String,
@@ -26,66 +36,95 @@ struct User {
 }
 
 impl BitnamiUsers {
-    /// Unlike Bitnami's image, this has no default user and no default password.
-    pub(super) fn take_from(variables: &mut Variables) -> Result<Self, CommandError> {
-        let mut users: Vec<User> = Vec::new();
-        for (of_names, of_passwords) in USER_VARIABLES {
-            let names = split(variables.take(of_names));
-            let passwords = split(variables.take(of_passwords));
-            if names.len() != passwords.len() {
-                return Err(CommandError::Usage(format!(
-                    "{of_names} has {} entries and {of_passwords} has {}; give each user a password",
-                    names.len(),
-                    passwords.len()
-                )));
-            }
-            for (name, password) in names.into_iter().zip(passwords) {
-                if users.iter().all(|user| user.name != name) {
-                    users.push(User { name, password });
-                }
-            }
-        }
-        Ok(Self(users))
+    pub(super) fn take_from(
+        files: &dyn FileSystem,
+        root: &Path,
+        variables: &mut Variables,
+    ) -> Result<Self, CommandError> {
+        let is_jaas = |name: &str| name.starts_with("KAFKA_CFG_") && name.ends_with("_JAAS_CONFIG");
+        let has_jaas_file = find_jaas_file(files, root, variables);
+        Ok(Self {
+            clients: take_clients(variables)?,
+            inter_broker: take_inter_broker(variables),
+            has_jaas: has_jaas_file || variables.iter().any(|(name, _)| is_jaas(name)),
+        })
     }
 
     /// Returns the variables that create the users on the SASL listeners of `settings`. A JAAS file
     /// has its own users for PLAIN.
-    pub(super) fn defaults(&self, settings: &BrokerSettings) -> Vec<(String, String)> {
-        let uses_sasl = |listener: &_| settings.security_protocol(listener).uses_sasl();
-        let mut defaults = Variables::new(Vec::new());
-        if self.0.is_empty() || !settings.listeners.iter().any(uses_sasl) {
+    pub(super) fn defaults(
+        &self,
+        settings: &BrokerSettings,
+        random: &dyn Random,
+    ) -> Vec<(String, String)> {
+        let layers = Layers::from_statics(&settings.statics);
+        let uses_sasl = |listener: &&Listener| settings.security_protocol(listener).uses_sasl();
+        let listeners = Vec::from_iter(settings.listeners.iter().filter(uses_sasl));
+        let has_users = !self.clients.is_empty() || self.inter_broker.is_some() || self.has_jaas;
+        if !has_users || listeners.is_empty() {
             return Vec::new();
         }
-        let mechanisms = format!("PLAIN,{}", SCRAM_MECHANISMS.join(","));
-        defaults.set_default("SASL_ENABLED_MECHANISMS", mechanisms);
-        defaults.set_default("HIGHWATER_SCRAM_INITIAL_USERS", self.scram_users());
-        if Layers::from_statics(&settings.statics).text("highwater.jaas.file").is_none() {
-            for listener in settings.listeners.iter().filter(|listener| uses_sasl(listener)) {
+        let mut defaults = Variables::new(Vec::new());
+        defaults.set_default("SASL_ENABLED_MECHANISMS", "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512".into());
+        defaults.set_default("HIGHWATER_SCRAM_USERS", self.scram_users(layers, random));
+        for listener in
+            listeners.into_iter().filter(|_| layers.text("highwater.jaas.file").is_none())
+        {
+            let inter_broker =
+                self.inter_broker.iter().filter(|_| is_inter_broker(layers, listener));
+            let users = Vec::from_iter(self.clients.iter().chain(inter_broker));
+            if !users.is_empty() {
                 let name = listener.name.replace('_', "__");
                 let setting = format!("LISTENER_NAME_{name}_PLAIN_SASL_JAAS_CONFIG");
-                defaults.set_default(&setting, self.plain_module());
+                defaults.set_default(&setting, plain_module(&users));
             }
         }
         defaults.into_settings()
     }
 
-    fn scram_users(&self) -> String {
-        let entries = self.0.iter().flat_map(|User { name, password }| {
-            SCRAM_MECHANISMS
-                .map(|kind| format!("{kind}=[name=\"{name}\",password=\"{password}\"];"))
-        });
-        entries.collect()
-    }
-
-    fn plain_module(&self) -> String {
-        let quoted =
-            |text: &str| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""));
-        let option = |user: &User| {
-            format!(" {}={}", quoted(&format!("user_{}", user.name)), quoted(&user.password))
+    /// SCRAM credentials are valid on every listener, so the inter-broker user gets them only if
+    /// brokers would log in with SCRAM.
+    fn scram_users(&self, layers: Layers<'_>, random: &dyn Random) -> String {
+        let mechanism = layers.text("sasl.mechanism.inter.broker.protocol").unwrap_or_default();
+        let inter_broker = self.inter_broker.iter().filter(|_| mechanism.starts_with("SCRAM"));
+        let write = |User { name, password }: &User| {
+            write_user(name, &password.clone().into(), &ScramMechanism::ALL, random)
         };
-        let options: String = self.0.iter().map(option).collect();
-        format!("org.apache.kafka.common.security.plain.PlainLoginModule required{options};")
+        self.clients.iter().chain(inter_broker).map(write).collect()
     }
+}
+
+fn take_clients(variables: &mut Variables) -> Result<Vec<User>, CommandError> {
+    let mut users: Vec<User> = Vec::new();
+    for (of_names, of_passwords) in CLIENT_VARIABLES {
+        let passwords = split(variables.take(of_passwords));
+        let default = (!passwords.is_empty()).then(|| DEFAULT_NAME.to_owned());
+        let names = split(variables.take(of_names).or(default));
+        if names.len() != passwords.len() {
+            return Err(CommandError::Usage(format!(
+                "{of_names} has {} entries and {of_passwords} has {}; give each user a password",
+                names.len(),
+                passwords.len()
+            )));
+        }
+        for (name, password) in names.into_iter().zip(passwords) {
+            if users.iter().any(|user| user.name == name && user.password != password) {
+                warn(&format!("{of_names}: {name:?} is listed again, and gets its last password"));
+            }
+            users.retain(|user| user.name != name);
+            users.push(User { name, password });
+        }
+    }
+    Ok(users)
+}
+
+fn take_inter_broker(variables: &mut Variables) -> Option<User> {
+    let name = variables.take("KAFKA_INTER_BROKER_USER");
+    let password = variables.take("KAFKA_INTER_BROKER_PASSWORD");
+    if name.is_some() && password.is_none() {
+        warn("KAFKA_INTER_BROKER_USER is not created without KAFKA_INTER_BROKER_PASSWORD");
+    }
+    Some(User { name: name.unwrap_or_else(|| DEFAULT_NAME.to_owned()), password: password? })
 }
 
 /// Bitnami's lists have commas, semicolons or spaces.
@@ -94,15 +133,36 @@ fn split(list: Option<String>) -> Vec<String> {
     entries.filter(|entry| !entry.is_empty()).map(str::to_owned).collect()
 }
 
-/// Makes Bitnami's `kafka_jaas.conf` the default JAAS file, unless a JVM option names another.
-pub(super) fn find_jaas_file(files: &dyn FileSystem, root: &Path, variables: &mut Variables) {
-    let mounted = variables.get("KAFKA_MOUNTED_CONF_DIR").unwrap_or(BITNAMI_CONFIG_DIR);
-    let paths =
-        [mounted, "/opt/bitnami/kafka/config"].map(|dir| below(root, dir).join("kafka_jaas.conf"));
+fn is_inter_broker(layers: Layers<'_>, listener: &Listener) -> bool {
+    let is_named = |name: &str| name.eq_ignore_ascii_case(&listener.name);
+    match layers.text("inter.broker.listener.name") {
+        Some(name) => is_named(&name),
+        None => {
+            is_named("INTERNAL")
+                || layers.text("security.inter.broker.protocol").is_some_and(|name| is_named(&name))
+        }
+    }
+}
+
+/// Of two users with one name, the last applies.
+fn plain_module(users: &[&User]) -> String {
+    let quoted = |text: &str| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""));
+    let option = |user: &&User| {
+        format!(" {}={}", quoted(&format!("user_{}", user.name)), quoted(&user.password))
+    };
+    let options: String = users.iter().map(option).collect();
+    format!("org.apache.kafka.common.security.plain.PlainLoginModule required{options};")
+}
+
+/// Makes `kafka_jaas.conf` the default JAAS file, unless a JVM option names another. Returns
+/// whether it exists.
+fn find_jaas_file(files: &dyn FileSystem, root: &Path, variables: &mut Variables) -> bool {
+    let paths = bitnami_dirs(root, variables).map(|directory| directory.join("kafka_jaas.conf"));
     let found = paths.iter().find(|path| !matches!(files.stat(path), Ok(None)));
     let is_named =
         variables.iter().any(|(_, text)| text.contains("-Djava.security.auth.login.config="));
     if let Some(path) = found.filter(|_| !is_named) {
         variables.set_default("HIGHWATER_JAAS_FILE", path.display().to_string());
     }
+    found.is_some()
 }

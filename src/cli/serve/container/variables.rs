@@ -2,6 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use highwater_config::{setting_of_variable, unescape_value};
+
+use crate::CommandError;
+
 /// The environment of the container. As in Kafka's images, an empty variable counts as unset.
 #[derive(Debug)]
 pub(super) struct Variables(BTreeMap<String, String>);
@@ -24,10 +28,29 @@ impl Variables {
         self.0.iter().map(|(name, text)| (name.as_str(), text.as_str()))
     }
 
+    pub(super) fn set(&mut self, name: &str, text: String) {
+        self.0.insert(name.to_owned(), text);
+    }
+
     /// Sets a default, which a file or another variable overrides. `setting` is written as in a
     /// variable's name.
     pub(super) fn set_default(&mut self, setting: &str, text: String) {
-        self.0.insert(format!("HIGHWATER_DEFAULT_{setting}"), text);
+        self.set(&format!("HIGHWATER_DEFAULT_{setting}"), text);
+    }
+
+    /// Kafka's images write their variables into a properties file, so its escapes apply.
+    pub(super) fn resolve_escapes(&mut self) -> Result<(), CommandError> {
+        let is_setting =
+            |name: &str| name.starts_with("KAFKA_") && setting_of_variable(name).is_some();
+        for (name, text) in self.0.iter_mut().filter(|(name, _)| is_setting(name)) {
+            *text = unescape_value(text).ok_or_else(|| {
+                CommandError::Usage(format!(
+                    "{}: malformed \\uXXXX escape; a backslash in a value is written \\\\",
+                    name.escape_debug()
+                ))
+            })?;
+        }
+        Ok(())
     }
 
     /// Returns the variables from which the settings are loaded.
@@ -38,18 +61,20 @@ impl Variables {
                 self.take(name);
             }
         }
-        for (_, jaas) in self.0.iter_mut().filter(|(name, _)| name.ends_with("_SASL_JAAS_CONFIG")) {
-            *jaas = without_continuations(jaas);
-        }
         self.0.into_iter().collect()
     }
 
     /// Before Kafka 3.0, a host name and ports could stand in for the listener settings. They
-    /// replace the image's defaults here.
+    /// describe one plaintext listener.
     fn translate_advertised_host(&mut self) {
-        if self.get("KAFKA_LISTENERS").or(self.get("KAFKA_CFG_LISTENERS")).is_some() {
-            return;
-        }
+        let get =
+            |name| self.get(&format!("KAFKA_CFG_{name}")).or(self.get(&format!("KAFKA_{name}")));
+        let is_plain = |list: &str| list.starts_with("PLAINTEXT://") && !list.contains(',');
+        let has_listeners = match get("LISTENERS") {
+            None => false,
+            Some(list) if is_plain(list) && get("ADVERTISED_LISTENERS").is_none() => true,
+            Some(_) => return,
+        };
         let mut take = |name: &str| {
             let plain = self.take(&format!("KAFKA_{name}"));
             self.take(&format!("KAFKA_CFG_{name}")).or(plain)
@@ -59,30 +84,12 @@ impl Variables {
         let port = take("PORT").filter(|port| port.parse::<u16>().is_ok());
         let port = port.unwrap_or_else(|| "9092".to_owned());
         let advertised_port = take("ADVERTISED_PORT").unwrap_or_else(|| port.clone());
-        self.set_default("LISTENERS", format!("PLAINTEXT://:{port}"));
-        self.set_default("ADVERTISED_LISTENERS", format!("PLAINTEXT://{host}:{advertised_port}"));
-    }
-}
-
-/// The images write their variables into a properties file, whose parser drops the backslashes
-/// that continue a JAAS value in YAML. Those in quotes are left to the JAAS parser.
-fn without_continuations(jaas: &str) -> String {
-    let mut text = String::with_capacity(jaas.len());
-    let mut quote = None;
-    let mut characters = jaas.chars();
-    while let Some(character) = characters.next() {
-        match (character, quote) {
-            ('\\', None) => continue,
-            ('\\', Some(_)) => {
-                text.push(character);
-                text.extend(characters.next());
-                continue;
-            }
-            ('"' | '\'', None) => quote = Some(character),
-            _ if quote == Some(character) => quote = None,
-            _ => {}
+        let advertised = format!("PLAINTEXT://{host}:{advertised_port}");
+        if has_listeners {
+            self.set("KAFKA_ADVERTISED_LISTENERS", advertised);
+        } else {
+            self.set_default("LISTENERS", format!("PLAINTEXT://:{port}"));
+            self.set_default("ADVERTISED_LISTENERS", advertised);
         }
-        text.push(character);
     }
-    text
 }

@@ -66,6 +66,24 @@ pub fn parse_user(spec: &str, random: &dyn Random) -> Result<ScramUser, InvalidU
     Ok(ScramUser::new(name, mechanism as i8, &salt, salted.expose(), iterations)?)
 }
 
+/// Writes a user with a credential for each of `mechanisms`, as [`parse_users`] reads it. Salting
+/// lets the password have any character. Takes milliseconds.
+#[doc(hidden)]
+pub fn write_user(
+    name: &str,
+    password: &Secret,
+    mechanisms: &[ScramMechanism],
+    random: &dyn Random,
+) -> String {
+    let entry = |mechanism: &ScramMechanism| {
+        let salt = random_text(random);
+        let salted = mechanism.salt_password(password.expose(), salt.as_bytes(), ITERATIONS_MIN);
+        let [salt, salted] = [salt.as_bytes(), salted.expose()].map(|bytes| STANDARD.encode(bytes));
+        format!("{}=[name=\"{name}\",salt={salt},saltedpassword={salted}];", mechanism.name())
+    };
+    mechanisms.iter().map(entry).collect()
+}
+
 fn parse_fields(text: &str) -> Result<HashMap<&str, &str>, InvalidUserSpec> {
     let mut fields = HashMap::new();
     for field in text.split(',') {

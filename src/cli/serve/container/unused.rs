@@ -1,0 +1,42 @@
+//! Warns about the variables of Kafka's images that are no settings and have no effect here.
+
+use super::start::warn;
+use super::variables::Variables;
+
+const METRICS: &str = "there is no JVM; highwater.http.listen serves metrics";
+const NODE_ID: &str = "commands are not run; set KAFKA_NODE_ID";
+const LISTENERS: &str = "commands are not run; write the address into KAFKA_ADVERTISED_LISTENERS";
+
+/// Each with the reason and the replacement.
+const VARIABLES: [(&str, &str); 11] = [
+    ("JMX_PORT", METRICS),
+    ("KAFKA_JMX_PORT", METRICS),
+    ("KAFKA_HEAP_OPTS", "there is no JVM; highwater.memory.bytes limits the memory"),
+    ("HOSTNAME_COMMAND", LISTENERS),
+    ("PORT_COMMAND", LISTENERS),
+    ("BROKER_ID_COMMAND", NODE_ID),
+    ("KAFKA_BROKER_ID_COMMAND", NODE_ID),
+    ("KAFKA_NODE_ID_COMMAND", NODE_ID),
+    ("RACK_COMMAND", "commands are not run; set KAFKA_BROKER_RACK"),
+    (
+        "KAFKA_CONTROLLER_QUORUM_VOTERS_COMMAND",
+        "commands are not run, and each container is a cluster of its own",
+    ),
+    ("KAFKA_CLIENT_LISTENER_NAME", "producer.properties and consumer.properties are not written"),
+];
+
+/// The options of the JVM that export metrics.
+const JVM_OPTIONS: [&str; 2] = ["-javaagent", "-Dcom.sun.management.jmxremote.port"];
+
+pub(super) fn warn_about(variables: &Variables) {
+    for (name, reason) in VARIABLES {
+        if variables.get(name).is_some() {
+            warn(&format!("{name} has no effect, because {reason}"));
+        }
+    }
+    for (name, text) in variables.iter() {
+        if let Some(option) = JVM_OPTIONS.into_iter().find(|option| text.contains(option)) {
+            warn(&format!("{option} in {} has no effect, because {METRICS}", name.escape_debug()));
+        }
+    }
+}
