@@ -10,9 +10,9 @@ from pathlib import Path
 
 from harness import tools
 from harness.expect import TIMEOUT_SECONDS, expect, passed, wait_until
-from harness.stores import unused_port
+from harness.stores import compose_program, unused_port
 
-from .compose import HTTP_PORT, install
+from .compose import HTTP_PORT
 from .container import KAFKA_PORT, Container
 
 FILE = tools.ROOT / "docker/compose.yaml"
@@ -22,7 +22,8 @@ NEWEST = r"^highwater_backup_newest_timestamp_seconds (\S+)$"
 
 def run(work: Path) -> None:
     variables = os.environ | {"BACKUP_KEEP": str(KEEP), "BACKUP_EVERY": "1s"}
-    done = tools.run([install(), "--file", FILE, "config", "--format=json"], env=variables)
+    command = [compose_program(), "--file", FILE, "config", "--format=json"]
+    done = tools.run(command, env=variables)
     services = json.loads(done.stdout)["services"]
     broker, backup = services["highwater"], services["backup"]
     volumes = {volume["target"]: work / volume["source"] for volume in backup["volumes"]}
