@@ -52,6 +52,10 @@ impl Clock for AdvancingClock {
         self.base.sleep(duration)
     }
 
+    fn is_ahead_of_clients(&self) -> bool {
+        !self.offset().is_zero()
+    }
+
     fn sleep_until(&self, deadline: Duration) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
         let mut offset = self.offset.subscribe();
         Box::pin(async move {

@@ -18,21 +18,6 @@ pub(crate) fn timed_out_member(
     consumer_group(turn.hard(), group.as_str())?.member(id.as_str()).is_some().then_some(id)
 }
 
-/// Keeps a group whose last member has timed out for one more session. If that member is alive, it
-/// is then told to join again; GROUP_ID_NOT_FOUND would be fatal to it.
-pub(crate) fn start_grace(shard: &mut Groups, turn: &mut GroupTurn<'_>, group: &GroupId) {
-    let state = consumer_group(turn.hard(), group.as_str());
-    if state.is_some_and(|state| state.members().next().is_none()) {
-        let session_ms = timeouts_of(shard, turn, group).session_timeout_ms;
-        turn.set_timer(grace_timer(group), i64::from(session_ms));
-    }
-}
-
-/// The session of no member, since their ids are not empty.
-pub(crate) fn grace_timer(group: &GroupId) -> GroupTimer {
-    GroupTimer::Consumer(group.clone(), ConsumerTimer::Session("".into()))
-}
-
 fn must_revoke(turn: &GroupTurn<'_>, group: &GroupId, id: &MemberId) -> bool {
     let state = consumer_group(turn.hard(), group.as_str());
     state.and_then(|group| group.member(id.as_str())).is_some_and(|member| {

@@ -157,9 +157,6 @@ impl Machine for Groups {
                 with_group(self, turn, group.as_str(), |shard, turn| {
                     let member = consumer::timers::timed_out_member(turn, &group, timer);
                     migration::remove_members(shard, turn, &group, member.as_slice());
-                    if member.is_some() {
-                        consumer::timers::start_grace(shard, turn, &group);
-                    }
                 });
             }
             GroupTimer::OffsetExpiry => offsets::expire(self, turn),

@@ -12,7 +12,6 @@ use super::delete_group::delete_group_metadata;
 use super::producer_expiry;
 use crate::GroupId;
 use crate::classic::{self, OffsetExpiry};
-use crate::consumer::timers::grace_timer;
 use crate::group_state::offsets::cleanup::ExpiryRound;
 use crate::group_state::offsets::committed::CommittedOffset;
 use crate::group_state::{
@@ -121,7 +120,7 @@ fn expire_group(
         turn.write(tombstone(group, &topic, partition));
         shard.metrics.group_offset_expirations.increment();
     }
-    if !turn.hard().offsets.has_group(group.as_str()) && !turn.has_timer(&grace_timer(group)) {
+    if !turn.hard().offsets.has_group(group.as_str()) {
         // A group with members is not deleted, which is not an error here.
         let _ = delete_group_metadata(shard, turn, kind, group);
     }

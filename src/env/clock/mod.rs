@@ -48,6 +48,12 @@ pub trait Clock: Send + Sync + Debug {
     fn blocking_step(&self, remaining: Duration) -> Duration {
         remaining
     }
+
+    /// Whether a test has made this clock skip time that has not passed for the clients.
+    #[doc(hidden)]
+    fn is_ahead_of_clients(&self) -> bool {
+        false
+    }
 }
 
 impl dyn Clock + '_ {

@@ -11,9 +11,15 @@ use crate::responses::coordinators;
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: ConsumerGroupHeartbeatRequest = request.decode()?;
     let group = body.group_id.clone();
+    let epoch = body.member_epoch;
     let command = GroupCommand::ConsumerHeartbeat(groups::call(&request, body));
     let pending = groups::send(&request.session, &group, command);
-    Ok(coordinators::later(request.version, async move { pending.await.unwrap_or_else(failed) }))
+    let RequestContext { session, version, .. } = request;
+    Ok(coordinators::later(version, async move {
+        let mut response = pending.await.unwrap_or_else(failed);
+        response.error_code = groups::heartbeat_error(&session, epoch, response.error_code);
+        response
+    }))
 }
 
 fn failed(code: ErrorCode) -> ConsumerGroupHeartbeatResponse {

@@ -15,13 +15,15 @@ use crate::responses::coordinators;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: HeartbeatRequest = declared::decode(&request.body, request.version)?;
+    let epoch = body.member_epoch;
     let pending = request.session.streams_heartbeat(groups::call(&request, body));
     let RequestContext { session, version, .. } = request;
     Ok(Outcome::Later(Box::pin(async move {
-        let response = async { pending?.await }.await.unwrap_or_else(|error| {
+        let mut response = async { pending?.await }.await.unwrap_or_else(|error| {
             let (code, message) = streams_groups::failure(&error);
             HeartbeatResponse::failed(code, message)
         });
+        response.error_code = groups::heartbeat_error(&session, epoch, response.error_code);
         // With the partitions of all endpoints, the response grows with the group.
         let bytes = response.heap_bytes();
         coordinators::encode_measured(&session, bytes, move || declared::encode(&response, version))

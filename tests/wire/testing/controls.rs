@@ -104,13 +104,16 @@ fn a_member_that_a_jump_of_the_clock_has_removed_is_told_to_join_again() {
         .with_subscribed_topic_names(Some(vec![text("orders").into()]))
         .with_topic_partitions(Some(Vec::new()));
     let heartbeat = heartbeat.with_member_epoch(connection.call(1, &join).unwrap().member_epoch);
-    for (seconds, expected) in [(60, ErrorCode::UnknownMemberId), (60, ErrorCode::GroupIdNotFound)]
-    {
-        broker.advance_clock(Duration::from_secs(seconds));
-        connection.call(1, &heartbeat).unwrap();
-        broker.advance_clock(Duration::from_secs(2));
-        assert_eq!(connection.call(1, &heartbeat).unwrap().error_code, expected.number());
+    let stranger = heartbeat.clone().with_group_id(text("unknown").into());
+    let not_found = ErrorCode::GroupIdNotFound.number();
+    assert_eq!(connection.call(1, &stranger).unwrap().error_code, not_found);
+    // The first jump ends the session, and the second one deletes the empty group.
+    for _ in 0..3 {
+        broker.advance_clock(Duration::from_hours(1));
+        let response = connection.call(1, &heartbeat).unwrap();
+        assert_eq!(response.error_code, ErrorCode::UnknownMemberId.number());
     }
+    assert_eq!(connection.call(1, &join).unwrap().error_code, 0);
 }
 
 /// The versions are those of Kafka's protocol guide for each release.

@@ -82,6 +82,17 @@ fn expect_response<A: GroupResponse>(reply: GroupReply) -> A {
     A::from_reply(reply).expect("the group coordinator's reply matches the command")
 }
 
+/// Returns the error code for the heartbeat of a member with this epoch. When a test skips time,
+/// a group can expire between two heartbeats. Its members are then told to join again, because
+/// GROUP_ID_NOT_FOUND is fatal to them.
+pub fn heartbeat_error(session: &Session, member_epoch: i32, error_code: i16) -> i16 {
+    let has_lost_group = member_epoch > 0 && error_code == ErrorCode::GroupIdNotFound.number();
+    if has_lost_group && session.clock().is_ahead_of_clients() {
+        return ErrorCode::UnknownMemberId.number();
+    }
+    error_code
+}
+
 /// Adds the version and the client's identity to `body`, as the coordinator expects it.
 pub fn call<R>(request: &RequestContext, body: R) -> Call<R> {
     let client = Client {
