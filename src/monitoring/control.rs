@@ -6,7 +6,7 @@
 //! name that could have been rebound to it.
 
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use axum::Router;
 use axum::extract::rejection::PathRejection;
@@ -67,8 +67,20 @@ pub enum ControlError {
     Failed(String),
 }
 
+/// The client of a request that is being executed.
+#[derive(Debug)]
+pub struct ControlClient(Weak<()>);
+
+impl ControlClient {
+    /// False once it has closed its connection.
+    pub fn is_waiting(&self) -> bool {
+        self.0.strong_count() > 0
+    }
+}
+
 /// Executes a request and returns the JSON response. It may block.
-pub type Controls = Arc<dyn Fn(ControlRequest) -> Result<Value, ControlError> + Send + Sync>;
+pub type Controls =
+    Arc<dyn Fn(ControlRequest, ControlClient) -> Result<Value, ControlError> + Send + Sync>;
 
 /// `bound` is the address of the listener.
 pub(crate) fn router(controls: Controls, bound: IpAddr) -> Router {
@@ -121,7 +133,10 @@ async fn call_at<T>(
 }
 
 async fn call(State(controls): State<Controls>, request: ControlRequest) -> Response {
-    let error = match off_thread(move || controls(request)).await {
+    // The server drops this future when the connection closes.
+    let waiting = Arc::new(());
+    let client = ControlClient(Arc::downgrade(&waiting));
+    let error = match off_thread(move || controls(request, client)).await {
         Ok(body) => return respond(StatusCode::OK, &body),
         Err(error) => error,
     };

@@ -31,7 +31,7 @@ mod tls;
 mod topics;
 mod transactions;
 
-pub use control::{BrokerControl, ControlError, ControlRequest};
+pub use control::{BrokerControl, ControlClient, ControlError, ControlRequest};
 #[cfg(feature = "otlp")]
 pub use otlp::{OtlpExport, OtlpSettings};
 pub use server::{BoundGateway, Gateway, StartupProbes};

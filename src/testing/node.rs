@@ -10,6 +10,7 @@ use highwater_env::Env;
 use highwater_kafka::faults::Faults;
 use parking_lot::Mutex;
 
+use super::error::ControlError;
 use super::port::ReservedPorts;
 use super::run::Run;
 
@@ -49,6 +50,8 @@ struct State {
     run: Option<Run>,
     /// While there is no run, also the ports that [`ReservedPorts::assign`] could not keep.
     reserved: Option<ReservedPorts>,
+    /// The cluster is ending, so a restart that is in progress must not start another run.
+    is_discarded: bool,
 }
 
 impl ClusterBroker {
@@ -77,7 +80,7 @@ impl ClusterBroker {
             http_address: running.http_address(),
             gateway_url: running.gateway_url(),
             _ports: ports,
-            state: Mutex::new(State { run: Some(run), reserved: None }),
+            state: Mutex::new(State { run: Some(run), reserved: None, is_discarded: false }),
         })
     }
 
@@ -140,9 +143,17 @@ impl ClusterBroker {
         ended
     }
 
+    pub(super) fn discard(&self) -> Result<(), BrokerError> {
+        self.state.lock().is_discarded = true;
+        self.end(Run::discard)
+    }
+
     /// The broker must be stopped.
-    pub(super) fn start_again(&self) -> Result<(), BrokerError> {
+    pub(super) fn start_again(&self) -> Result<(), ControlError> {
         let mut state = self.state.lock();
+        if state.is_discarded {
+            return Err(ControlError::Failed("the brokers are shutting down".to_owned()));
+        }
         state.reserved = None;
         let run = Run::start(&self.env, &self.settings, &self.faults, self.services.as_ref())?;
         state.run = Some(run);

@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use highwater_testing::ReservedPorts;
 use kafka_protocol::messages::ApiVersionsRequest;
@@ -59,6 +59,14 @@ impl Dev {
     fn control(&self, request: &str, body: &str) -> (u16, Value) {
         let (status, body) = http(&self.control_address(), request, "host: localhost", body);
         (status, serde_json::from_str(&body).expect(&body))
+    }
+
+    /// Sends a request without waiting for its response.
+    fn begin(&self, request: &str, body: &str) -> TcpStream {
+        let mut stream = TcpStream::connect(self.control_address()).unwrap();
+        let headers = format!("host: localhost\r\ncontent-length: {}", body.len());
+        write!(stream, "{request} HTTP/1.1\r\n{headers}\r\n\r\n{body}").unwrap();
+        stream
     }
 
     fn signal(&self, signal: Signal) {
@@ -121,20 +129,33 @@ fn closing_standard_input_ends_the_broker_on_request() {
 }
 
 #[test]
-fn waits_are_limited_and_do_not_delay_the_exit() {
+fn waits_are_limited_and_end_with_their_clients() {
     let dev = Dev::start();
-    let body = r#"{"group": "g", "members": 1, "timeout_ms": 3600000}"#;
-    let head =
-        format!("POST /wait/stable HTTP/1.1\r\nhost: localhost\r\ncontent-length: {}", body.len());
-    let is_refused = || dev.control("POST /wait/stable", &body.replace("3600000", "0")).0 == 409;
-    // Their clients have gone.
+    let is_refused = || dev.control("POST /wait/stable", &wait_body(0)).0 == 409;
+    let mut clients = Vec::new();
     while !is_refused() {
-        let mut stream = TcpStream::connect(dev.control_address()).unwrap();
-        write!(stream, "{head}\r\n\r\n{body}").unwrap();
+        clients.push(dev.begin("POST /wait/stable", &wait_body(3_600_000)));
         assert_eq!(dev.control("GET /status", "").0, 200);
     }
+    drop(clients);
+    let deadline = Instant::now() + TIMEOUT;
+    while is_refused() {
+        assert!(Instant::now() < deadline, "the waits have outlasted their clients");
+    }
+}
+
+#[test]
+fn controls_in_progress_do_not_delay_the_exit() {
+    let dev = Dev::spawn(&["--ready-file=-", "--brokers=3"]);
+    let _waiting = dev.begin("POST /wait/stable", &wait_body(3_600_000));
+    let _restarting = [(); 8].map(|()| dev.begin("POST /restart", ""));
+    assert_eq!(dev.control("GET /status", "").0, 200);
     dev.signal(Signal::TERM);
     assert_eq!(dev.wait(), Some(0));
+}
+
+fn wait_body(timeout_ms: u32) -> String {
+    json!({ "group": "g", "members": 1, "timeout_ms": timeout_ms }).to_string()
 }
 
 #[test]

@@ -2,24 +2,20 @@
 
 use std::time::Duration;
 
-use highwater_monitoring::{BrokerControl, ControlError, ControlRequest};
+use highwater_monitoring::{BrokerControl, ControlClient, ControlError, ControlRequest};
 use highwater_testing::{
     self as testing, Action, BrokerState, ClusterBroker, ErrorCode, Fault, FaultId, FaultStatus,
     TestCluster, Timing,
 };
 use serde_json::{Value, json};
-use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::fields::{Fields, invalid, required};
-
-const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Each wait takes a thread of the blocking pool, which the other controls need too.
-const WAITS_MAX: usize = 128;
+use super::waits;
 
 pub(super) fn execute(
     cluster: &TestCluster,
     request: ControlRequest,
+    client: &ControlClient,
 ) -> Result<Value, ControlError> {
     let one = |id, found: Option<FaultStatus>| {
         let unknown = || ControlError::NotFound(format!("there is no fault with id {id}"));
@@ -38,8 +34,8 @@ pub(super) fn execute(
             let topic = required("topic", Fields::parse(&body, &["topic"])?.text("topic"))?;
             cluster.compact(&topic).map_err(refusal)?;
         }
-        ControlRequest::WaitUntilStable(body) => wait_until_stable(cluster, &body)?,
-        ControlRequest::WaitUntilConsumed(body) => wait_until_consumed(cluster, &body)?,
+        ControlRequest::WaitUntilStable(body) => waits::until_stable(cluster, &body, client)?,
+        ControlRequest::WaitUntilConsumed(body) => waits::until_consumed(cluster, &body, client)?,
         ControlRequest::AdvanceClock(body) => cluster.advance_clock(parse_step(&body)?),
         ControlRequest::ListFaults => return all(cluster.faults()),
         ControlRequest::ClearFaults => return all(cluster.clear_faults()),
@@ -97,31 +93,7 @@ fn leader(cluster: &TestCluster, topic: &str, partition: i32) -> Result<Value, C
     Ok(json!({ "topic": topic, "partition": partition, "broker": broker }))
 }
 
-fn wait_until_stable(cluster: &TestCluster, body: &[u8]) -> Result<(), ControlError> {
-    let fields = Fields::parse(body, &["group", "members", "timeout_ms"])?;
-    let group = required("group", fields.text("group"))?;
-    let members = required("members", fields.number("members"))?;
-    let timeout = fields.duration("timeout_ms")?.unwrap_or(WAIT_TIMEOUT);
-    let _permit = admit_wait()?;
-    cluster.wait_until_stable(&group, members, timeout).map_err(refusal)
-}
-
-fn wait_until_consumed(cluster: &TestCluster, body: &[u8]) -> Result<(), ControlError> {
-    let fields = Fields::parse(body, &["group", "topic", "timeout_ms"])?;
-    let group = required("group", fields.text("group"))?;
-    let topic = required("topic", fields.text("topic"))?;
-    let timeout = fields.duration("timeout_ms")?.unwrap_or(WAIT_TIMEOUT);
-    let _permit = admit_wait()?;
-    cluster.wait_until_consumed(&group, &topic, timeout).map_err(refusal)
-}
-
-fn admit_wait() -> Result<SemaphorePermit<'static>, ControlError> {
-    static WAITS: Semaphore = Semaphore::const_new(WAITS_MAX);
-    let full = |_| ControlError::Conflict(format!("{WAITS_MAX} waits are in progress already"));
-    WAITS.try_acquire().map_err(full)
-}
-
-fn refusal(error: testing::ControlError) -> ControlError {
+pub(super) fn refusal(error: testing::ControlError) -> ControlError {
     use testing::ControlError::*;
     let message = error.to_string();
     match error {

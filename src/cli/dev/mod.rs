@@ -8,6 +8,7 @@ mod controls;
 mod fields;
 mod ready_file;
 mod signals;
+mod waits;
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -100,7 +101,7 @@ async fn bind_controls(address: &str) -> Result<BoundGateway, CommandError> {
 
 /// Serves the controls until the runtime is dropped, and returns their URL.
 fn serve_controls(bound: BoundGateway, cluster: Arc<TestCluster>) -> String {
-    let execute = Arc::new(move |request| controls::execute(&cluster, request));
+    let execute = Arc::new(move |request, client| controls::execute(&cluster, request, &client));
     url(bound.serve_controls(execute, Env::system().clock).address())
 }
 

@@ -159,7 +159,7 @@ impl TestCluster {
         // All at once, so that none takes over from another.
         self.brokers.iter().for_each(|broker| _ = broker.with_run(Run::isolate));
         for broker in &self.brokers {
-            if let Err(error) = broker.end(Run::discard) {
+            if let Err(error) = broker.discard() {
                 warn!(%error, "failed to stop a test broker");
             }
         }
