@@ -64,6 +64,7 @@ compatible() {
   done
   mkdir -p "$root"{/etc/kafka/secrets,/mnt/shared/config}
   install -d -m 775 -o $user "$root/opt/bitnami/kafka/config"
+  link config /opt/bitnami/kafka/conf
   # Testcontainers edits the scripts in place, and adds one to /opt/kafka.
   chown -hR $user:0 "$root"{/etc/kafka,/etc/confluent,/opt/kafka}
   chmod -R g+w "$root"{/etc/kafka,/etc/confluent,/opt/kafka}

@@ -159,6 +159,14 @@ fn the_entry_point_runs_subcommands_and_other_programs() {
 }
 
 #[test]
+fn the_command_highwater_starts_the_broker_of_the_image() {
+    let image = Image::new();
+    let mut command = image.command("highwater-entrypoint");
+    let container = Container::start(command.args(["highwater", "--set", "node.id=7"]));
+    assert!(container.output.contains("[KafkaServer id=7]"), "{}", container.output);
+}
+
+#[test]
 fn unmet_requests_fail_the_start() {
     let image = Image::new();
     for (variable, text, expected) in [
@@ -195,6 +203,8 @@ fn one_of_several_brokers_is_refused_and_a_single_one_is_not() {
         [("KAFKA_CONTROLLER_QUORUM_VOTERS", "1@localhost:1,2@localhost:2"), NODE_2],
         [("KAFKA_INITIAL_CONTROLLERS", "1@localhost:1:a,2@localhost:2:b"), NODE_2],
         [("KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS", "127.0.0.3:1"), OWN_CONTROLLER],
+        [("KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS", "127.0.0.2:2"), OWN_CONTROLLER],
+        [("KAFKA_INITIAL_CONTROLLERS", "1@localhost:1:a"), NODE_2],
     ] {
         let (code, error) = failure(run().envs(variables));
         assert!(code == Some(2) && error.contains("`dev`, with an --advertise"), "{error}");
@@ -202,6 +212,7 @@ fn one_of_several_brokers_is_refused_and_a_single_one_is_not() {
     for variable in [
         ZOOKEEPER,
         ("KAFKA_DEFAULT_REPLICATION_FACTOR", "3"),
+        ("KAFKA_INITIAL_CONTROLLERS", "1@localhost:1:a"),
         ("KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS", "127.0.0.2:1"),
     ] {
         let _container = Container::start(run().envs([variable, OWN_CONTROLLER]));
@@ -232,7 +243,10 @@ fn what_has_no_effect_is_named_at_any_log_level() {
         ("HOSTNAME_COMMAND", "hostname", "HOSTNAME_COMMAND has no effect"),
         ("EXTRA_ARGS", "-javaagent:exporter.jar", "-javaagent in EXTRA_ARGS has no effect"),
         ("KAFKA_ZOOKEEPER_CONNECT", "127.0.0.1:1", "ZooKeeper is not contacted"),
+        ("KAFKA_MOUNTED_CONF_DIR", image.0.path().to_str().unwrap(), "log4j2.yaml\" has no effect"),
+        ("CUSTOM_INIT_SCRIPT", "export KAFKA_NODE_ID=2", "exports does not reach the broker"),
     ];
+    fs::write(image.path("log4j2.yaml"), "Configuration:").unwrap();
     let _container = Container::start(run.envs(cases.map(|(name, text, _)| (name, text))));
     let log = fs::read_to_string(image.path("log")).unwrap();
     assert!(cases.iter().all(|(.., warning)| log.contains(warning)), "{log}");
@@ -304,7 +318,7 @@ fn the_users_of_each_image_can_log_in() {
     const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
     const PLAIN: (&str, &str) = ("KAFKA_SASL_ENABLED_MECHANISMS", "PLAIN");
     let continued = format!(r#"{MODULE} \ user_app="se\\\\cret";"#);
-    let lists = [("KAFKA_CLIENT_USERS", "other,app"), ("KAFKA_CLIENT_PASSWORDS", "x,se\\cret")];
+    let lists = [("KAFKA_CLIENT_USERS", "other,app"), ("KAFKA_CLIENT_PASSWORDS", "x,se\\cret\n")];
     let format = "kafka-storage format -t AAAAAAAAAAAAAAAAAAAAAg -c empty \
                   --add-scram 'SCRAM-SHA-512=[name=app,password=se\\cret]'";
     let scram = ("KAFKA_SASL_ENABLED_MECHANISMS", "SCRAM-SHA-512");
@@ -318,6 +332,7 @@ fn the_users_of_each_image_can_log_in() {
             "PLAIN",
         ),
         (lists, "", "SCRAM-SHA-256"),
+        (lists, "export KAFKA_OPTS=-Djava.security.auth.login.config=zookeeper_jaas", "PLAIN"),
         ([PLAIN, ("KAFKA_LISTENER_NAME_MY-APP_PLAIN_SASL_JAAS_CONFIG", &continued)], "", "PLAIN"),
         ([PLAIN, ("EXTRA_ARGS", "-Xss1m -Djava.security.auth.login.config=jaas")], "", "PLAIN"),
         ([scram, ("CLUSTER_ID", "AAECAwQFBgcICQoLDA0ODw")], format, "SCRAM-SHA-512"),
@@ -325,6 +340,7 @@ fn the_users_of_each_image_can_log_in() {
         let image = Image::new();
         let jaas = format!("KafkaServer {{ {MODULE} user_app=\"se\\\\cret\"; }};");
         fs::write(image.path("jaas"), &jaas).unwrap();
+        fs::write(image.path("zookeeper_jaas"), format!("Client {{ {MODULE}; }};")).unwrap();
         fs::write(image.path("kafka_jaas.conf"), jaas).unwrap();
         fs::write(image.path("empty"), "").unwrap();
         let script = format!(". ./configure\n{appended}\nexec ./launch");

@@ -122,6 +122,11 @@ impl Lookup for ModuleOptions<'_> {
     }
 }
 
+/// Whether a JAAS file has login modules for `listener`, or is invalid. Blocks.
+pub fn has_server_section(path: &Path, listener: &str) -> bool {
+    read_section(path, listener).map_or(true, |entries| !entries.is_empty())
+}
+
 /// Returns the listener's own section, or else the common one.
 fn read_section(path: &Path, listener: &str) -> Result<Vec<Entry>, String> {
     let text = read_text_file(path, FILE_BYTES_MAX).map_err(|error| error.to_string())?;

@@ -21,5 +21,6 @@ pub use self::client::Login;
 pub use self::delegation::{DelegationToken, HmacDigest, TokenKey};
 pub use self::exchange::Exchange;
 pub use self::listeners::{SaslListener, SaslListeners};
+pub use self::login_modules::has_server_section;
 pub use self::mechanism::Mechanism;
 pub use self::step::{Context, INVALID_TOKEN, Rejection, RejectionCause, Step};

@@ -1,5 +1,6 @@
 //! `highwater dev` as the command of a container, where it replaces the brokers of a Compose file.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use highwater_config::setting_of_variable;
@@ -11,6 +12,10 @@ use super::probe::AddressFile;
 use super::start::warn;
 use super::variables::Variables;
 
+/// The variables that affect a broker of the image and are no settings.
+const OTHER_VARIABLES: [&str; 4] =
+    ["ALLOW_PLAINTEXT_LISTENER", "CUSTOM_INIT_SCRIPT", "EXTRA_ARGS", "KAFKA_OPTS"];
+
 /// Warns about what the replaced service has left behind, and returns the image's options. Those of
 /// the user follow them, and so take precedence.
 pub(super) fn prepare(env: &Env) -> Vec<String> {
@@ -19,10 +24,11 @@ pub(super) fn prepare(env: &Env) -> Vec<String> {
     let variables = Variables::new(env::variables());
     let names = variables.iter().map(|(name, _)| name);
     let settings =
-        names.filter(|name| setting_of_variable(name).is_some() || *name == "KAFKA_OPTS");
+        names.filter(|name| setting_of_variable(name).is_some() || OTHER_VARIABLES.contains(name));
     let mut unread = Vec::from_iter(settings.map(|name| name.escape_debug().to_string()));
-    let configs = paths::config_files(files, root, &variables);
-    unread.extend(configs.iter().map(|path| path.display().to_string()));
+    let configs = paths::config_files(files, root, &variables).into_iter();
+    let mounted = BTreeSet::from_iter(configs.chain(paths::mounted_files(files, root, &variables)));
+    unread.extend(mounted.iter().map(|path| format!("{path:?}")));
     if !unread.is_empty() {
         warn(&format!(
             "`dev` does not read {}; use --set, --topic, --tls and --user",

@@ -5,16 +5,21 @@ use std::io;
 use std::path::Path;
 use std::process::Command;
 
+use highwater_config::FILE_BYTES_MAX;
 use highwater_env::{FileSystem, OpenMode};
 
-use super::paths::below;
+use super::paths::{SCRIPTS_DIR, below};
+use super::start::warn;
 use super::variables::Variables;
 use crate::CommandError;
 
-const SCRIPTS_DIR: &str = "/docker-entrypoint-initdb.d";
-
 /// Bitnami's record, on its volume, that the scripts have run.
 const DONE_MARKER: &str = "/bitnami/kafka/.user_scripts_initialized";
+
+/// A missing program, or a function of another image's library, may have been meant to secure the
+/// broker. Bash calls this handler in a child process, so the handler ends the script by a signal.
+const FAIL_IF_NOT_FOUND: &str =
+    r#"command_not_found_handle() { echo "$0: $1: command not found" >&2; kill -KILL $$; }"#;
 
 /// Runs each `*.sh` with bash, in order of their names. A failure stops the start.
 pub(super) fn run_once(files: &dyn FileSystem, root: &Path) -> Result<(), CommandError> {
@@ -31,7 +36,9 @@ pub(super) fn run_once(files: &dyn FileSystem, root: &Path) -> Result<(), Comman
         return Ok(());
     }
     for script in names.iter().map(|name| directory.join(name)) {
-        run(&script, Command::new("bash").arg(&script))?;
+        let text = files.read_stream(&script, FILE_BYTES_MAX).ok().flatten().unwrap_or_default();
+        warn_about_lost_changes(&script, &String::from_utf8_lossy(&text));
+        run(&script, r#". "$0""#)?;
     }
     let created = files.open(&marker, OpenMode::CreateOrKeep);
     created.map(drop).map_err(|error| failure("create", &marker, &error))
@@ -41,10 +48,27 @@ pub(super) fn run_once(files: &dyn FileSystem, root: &Path) -> Result<(), Comman
 pub(super) fn run_custom(variables: &Variables) -> Result<(), CommandError> {
     const NAME: &str = "CUSTOM_INIT_SCRIPT";
     let Some(commands) = variables.get(NAME) else { return Ok(()) };
-    run(Path::new(NAME), Command::new("bash").args(["-ec", commands]))
+    warn_about_lost_changes(Path::new(NAME), commands);
+    run(Path::new(NAME), &format!("set -e\n{commands}"))
 }
 
-fn run(script: &Path, bash: &mut Command) -> Result<(), CommandError> {
+fn warn_about_lost_changes(script: &Path, text: &str) {
+    let script = script.display();
+    let has_word = |word| text.split([' ', '\t', '\n', ';', '&', '(']).any(|found| found == word);
+    if has_word("export") {
+        warn(&format!("what {script} exports does not reach the broker; set it on the container"));
+    }
+    if has_word("sed") && text.contains(".properties") {
+        warn(&format!(
+            "{script} uses sed, but the image writes no settings into server.properties; append \
+             the setting, or set its variable"
+        ));
+    }
+}
+
+fn run(script: &Path, commands: &str) -> Result<(), CommandError> {
+    let mut bash = Command::new("bash");
+    bash.arg("-c").arg(format!("{FAIL_IF_NOT_FOUND}; {commands}")).arg(script);
     match bash.status().map_err(|error| failure("start bash for", script, &error))? {
         status if status.success() => Ok(()),
         status => Err(CommandError::Failed(format!("{} failed: {status}", script.display()))),

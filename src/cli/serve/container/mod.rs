@@ -66,11 +66,15 @@ pub(crate) fn run_by_name(
 }
 
 /// Kafka's images have no entry point, so their users pass whole commands such as `bash -c ...`.
-/// Ours also takes the flags and subcommands of `highwater`.
+/// Ours also takes the flags and subcommands of `highwater`, with or without that name.
 fn entrypoint(env: &Env, parser: clap::Command) -> Result<ExitCode, CommandError> {
     let words: Vec<OsString> = std::env::args_os().skip(1).collect();
     let is_flag = |word: &OsString| word.as_encoded_bytes().starts_with(b"-");
     match words.split_first() {
+        Some((first, rest)) if Path::new(first).ends_with("highwater") => {
+            let mut command = Command::new(std::env::current_exe()?);
+            Err(replace_process(command.arg0("highwater-entrypoint").args(rest)))
+        }
         Some((first, rest)) if first == "dev" => {
             let mut command = Command::new(std::env::current_exe()?);
             Err(replace_process(command.arg(first).args(dev::prepare(env)).args(rest)))

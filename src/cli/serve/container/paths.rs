@@ -2,6 +2,7 @@
 //!
 //! `root` is the root of the container's file system; tests pass another directory.
 
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use highwater_config::FILE_BYTES_MAX;
@@ -23,16 +24,20 @@ const KAFKA_DATA_DIRS: [(&str, &[&str]); 5] = [
 ];
 
 /// Ours, and those from which the Apache and Confluent images read `server.properties`.
-const CONFIG_DIRS: [&str; 5] = [
-    "/etc/highwater",
-    "/mnt/shared/config",
-    "/etc/kafka/docker",
-    "/etc/kafka",
-    "/opt/kafka/config",
-];
+const CONFIG_DIRS: [&str; 5] =
+    ["/etc/highwater", "/mnt/shared/config", OWN_SCRIPTS, "/etc/kafka", "/opt/kafka/config"];
+
+/// The start scripts of Apache's image, and its default `server.properties`.
+const OWN_SCRIPTS: &str = "/etc/kafka/docker";
+
+/// The user's scripts for Bitnami's image.
+pub(super) const SCRIPTS_DIR: &str = "/docker-entrypoint-initdb.d";
 
 /// The file that Confluent's image starts Kafka with.
 const CONFLUENT_CONFIG: &str = "/etc/kafka/kafka.properties";
+
+/// Where the Apache and Confluent images look for stores and password files.
+pub(super) const SECRETS_DIR: &str = "/etc/kafka/secrets";
 
 /// The size limit for the mount table.
 const MOUNT_TABLE_BYTES_MAX: u64 = 16 << 20;
@@ -64,9 +69,49 @@ pub(super) fn config_files(
     paths
 }
 
-fn config_paths(root: &Path, variables: &Variables) -> Vec<PathBuf> {
+/// The files that have been mounted or written in the directories for settings and secrets.
+pub(super) fn mounted_files(
+    files: &dyn FileSystem,
+    root: &Path,
+    variables: &Variables,
+) -> Vec<PathBuf> {
+    let certificates = bitnami_dirs(root, variables).map(|directory| directory.join("certs"));
+    let others = [SECRETS_DIR, SCRIPTS_DIR].map(|directory| below(root, directory));
+    let directories = config_dirs(root, variables).chain(certificates).chain(others);
+    let mut paths = Vec::from_iter(directories.flat_map(|directory| entries(files, &directory)));
+    paths.retain(|path| files.list(path).is_err() && has_content(files, path));
+    // The image's own scripts are in one of these directories.
+    paths.retain(|path| path.extension().is_some() || !path.starts_with(below(root, OWN_SCRIPTS)));
+    paths
+}
+
+/// Settings can name a mounted file by the path to which Kafka's images copy it. If no link can be
+/// made, as in a read-only container, the error of that setting names the missing file.
+pub(super) fn link_mounted_files(files: &dyn FileSystem, root: &Path, variables: &Variables) {
+    let [mounted, copied, mounted_by_2, _] = bitnami_dirs(root, variables);
+    let apache = (below(root, "/mnt/shared/config"), below(root, "/opt/kafka/config"));
+    for (from, to) in [(mounted, copied.clone()), (mounted_by_2, copied), apache] {
+        for entry in files.list(&from).unwrap_or_default() {
+            let _ = symlink(from.join(&entry.name), to.join(&entry.name));
+        }
+    }
+}
+
+/// The paths in `directory`, in order; none if it cannot be listed.
+fn entries(files: &dyn FileSystem, directory: &Path) -> Vec<PathBuf> {
+    let entries = files.list(directory).unwrap_or_default();
+    let mut paths = Vec::from_iter(entries.iter().map(|entry| directory.join(&entry.name)));
+    paths.sort();
+    paths
+}
+
+fn config_dirs(root: &Path, variables: &Variables) -> impl Iterator<Item = PathBuf> {
     let directories = CONFIG_DIRS.map(|directory| below(root, directory));
-    let directories = directories.into_iter().chain(bitnami_dirs(root, variables));
+    directories.into_iter().chain(bitnami_dirs(root, variables))
+}
+
+fn config_paths(root: &Path, variables: &Variables) -> Vec<PathBuf> {
+    let directories = config_dirs(root, variables);
     let names = ["server.properties", "kraft/server.properties"];
     let paths = directories.flat_map(|directory| names.map(|name| directory.join(name)));
     paths.chain([below(root, CONFLUENT_CONFIG)]).collect()
@@ -137,7 +182,13 @@ pub(super) fn choose_data_dir(
         )));
     }
     let path = with_data.first().or(mounted.first()).copied().unwrap_or(DEFAULT_DATA_DIR);
-    let unused: Vec<&str> = mounted.into_iter().filter(|other| *other != path).collect();
+    let of_hosts = entries(files, &below(root, "/kafka")).into_iter().filter_map(|directory| {
+        // wurstmeister's image names its directory after the host.
+        let name = directory.file_name()?.to_str()?;
+        name.starts_with("kafka-logs-").then(|| format!("/kafka/{}", name.escape_debug()))
+    });
+    let unused = mounted.into_iter().filter(|other| *other != path).map(str::to_owned);
+    let unused = Vec::from_iter(unused.chain(of_hosts));
     let warning = (!unused.is_empty()).then(|| {
         format!(
             "storing data in {path}, not in the mounted {}; set KAFKA_LOG_DIRS to choose",

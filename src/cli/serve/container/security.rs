@@ -6,12 +6,9 @@ use std::path::Path;
 use highwater_config::{BrokerSettings, FILE_BYTES_MAX, Listener, SecurityProtocol};
 use highwater_env::FileSystem;
 
-use super::paths::{below, bitnami_dirs};
+use super::paths::{SECRETS_DIR, below, bitnami_dirs};
 use super::variables::Variables;
 use crate::CommandError;
-
-/// Where the Apache and Confluent images look for stores and password files.
-const SECRETS_DIR: &str = "/etc/kafka/secrets";
 
 /// Bitnami's variables that have a twin with `_FILE`, which names a file with the value.
 const READ_FROM_FILES: [&str; 10] = [

@@ -26,13 +26,15 @@ const INITIAL_CONTROLLERS: &str = "KAFKA_INITIAL_CONTROLLERS";
 /// What the variables that are no settings say about other brokers.
 #[derive(Debug)]
 pub(super) struct Siblings {
-    initial_controllers: usize,
+    /// The node ids, as they are written.
+    initial_controllers: Vec<String>,
 }
 
 impl Siblings {
     pub(super) fn take_from(variables: &mut Variables) -> Self {
         let list = variables.take(INITIAL_CONTROLLERS).unwrap_or_default();
-        Self { initial_controllers: list.matches('@').count() }
+        let entries = list.split([',', ';', ' ', '\n']).filter_map(|entry| entry.split_once('@'));
+        Self { initial_controllers: entries.map(|(id, _)| id.to_owned()).collect() }
     }
 
     /// `topics` are those to create at startup.
@@ -40,13 +42,12 @@ impl Siblings {
         if loaded.settings.etcd().is_some() {
             return Ok(());
         }
-        let layers = Layers::from_statics(&loaded.settings.statics);
         let is_zookeeper =
             |note: &Note| matches!(note, Note::Unknown { key, .. } if key == "zookeeper.connect");
         let has_zookeeper = loaded.notes.iter().any(is_zookeeper);
         let replicas = replicas(loaded, topics).filter(|_| has_zookeeper);
         let replicas = replicas.map(|replicas| format!("zookeeper.connect is set, and {replicas}"));
-        if let Some(evidence) = self.other_controller(layers).or(replicas) {
+        if let Some(evidence) = self.other_controller(loaded).or(replicas) {
             return Err(CommandError::Usage(format!(
                 "{evidence}, so this container is part of a Kafka cluster, but each container \
                  would be a separate cluster. If this is the only one, change that setting. \
@@ -62,32 +63,44 @@ impl Siblings {
         Ok(())
     }
 
-    fn other_controller(&self, layers: Layers<'_>) -> Option<String> {
-        if self.initial_controllers > 1 {
-            return Some(format!("{INITIAL_CONTROLLERS} has {} entries", self.initial_controllers));
+    fn other_controller(&self, loaded: &Loaded) -> Option<String> {
+        let layers = Layers::from_statics(&loaded.settings.statics);
+        let own_id = loaded.settings.node_id.to_string();
+        if let Some(id) = self.initial_controllers.iter().find(|id| **id != own_id) {
+            let id = id.escape_debug();
+            return Some(format!(
+                "{INITIAL_CONTROLLERS} names node {id} and this is node {own_id}"
+            ));
         }
         let key =
             [VOTERS, BOOTSTRAP_SERVERS].into_iter().find(|key| !layers.list(key).is_empty())?;
         let is_separate = layers.list("process.roles") == ["broker"]
             || key == BOOTSTRAP_SERVERS
-                && layers.list(key).iter().any(|server| is_other_host(layers, server));
+                && layers.list(key).iter().any(|server| is_other_node(layers, server));
         is_separate.then(|| format!("{key} names a separate controller"))
     }
 }
 
-/// A node can tell only if its own controller listener has a host name.
-fn is_other_host(layers: Layers<'_>, controller: &str) -> bool {
+/// A node can tell by the port of its own controller listener, and by its host if that is a name.
+fn is_other_node(layers: Layers<'_>, controller: &str) -> bool {
     let entries = [layers.list("listeners"), layers.list("advertised.listeners")].concat();
-    let own = entries.iter().filter_map(|entry| entry.split_once("://"));
-    let own = Vec::from_iter(own.map(|(name, address)| (name, host_of(address))));
+    let own = Vec::from_iter(entries.iter().filter_map(|entry| entry.split_once("://")));
+    let names = layers.list("controller.listener.names");
+    let is_controller = |name: &str| names.iter().any(|known| known.eq_ignore_ascii_case(name));
+    let own_controllers = own.iter().filter(|(name, _)| is_controller(name));
+    let own_controllers = Vec::from_iter(own_controllers.map(|(_, address)| *address));
+    let has_other_port = !own_controllers.is_empty()
+        && own_controllers.iter().all(|address| port_of(address) != port_of(controller));
     let is_name = |host: &str| !is_loopback(host) && !matches!(host, "" | "0.0.0.0" | "::");
-    let controller_listeners = layers.list("controller.listener.names");
-    let is_controller =
-        |name| controller_listeners.iter().any(|known| known.eq_ignore_ascii_case(name));
     let host = host_of(controller);
-    is_name(host)
-        && own.iter().any(|(name, own)| is_controller(name) && is_name(own))
-        && own.iter().all(|(_, own)| !own.eq_ignore_ascii_case(host))
+    let has_other_host = is_name(host)
+        && own_controllers.iter().any(|address| is_name(host_of(address)))
+        && own.iter().all(|(_, address)| !host_of(address).eq_ignore_ascii_case(host));
+    has_other_port || has_other_host
+}
+
+fn port_of(address: &str) -> Option<&str> {
+    address.rsplit_once(':').map(|(_, port)| port.trim())
 }
 
 fn replicas(loaded: &Loaded, topics: &[TopicSpec]) -> Option<String> {

@@ -29,10 +29,11 @@ pub(super) fn run(env: &Env, arguments: BrokerArguments) -> Result<ExitCode, Com
     let mut variables = Variables::new(env::variables());
     let address_file = AddressFile::named_in(&variables);
     address_file.mark_starting(files);
+    unused::warn_about(&variables, &paths::mounted_files(files, root, &variables));
+    paths::link_mounted_files(files, root, &variables);
     init_scripts::run_once(files, root)?;
     init_scripts::run_custom(&variables)?;
     security::read_variable_files(files, &mut variables)?;
-    unused::warn_about(&variables);
     let expectations = Expectations::of(&variables);
     security::translate_secrets(files, root, &mut variables)?;
     security::translate_bitnami(files, root, &mut variables)?;
@@ -78,6 +79,7 @@ fn sources(
     arguments.config = paths::choose_config(files, Path::new("/"), &variables, arguments.config)?;
     let sources = arguments.sources(files).map_err(|e| CommandError::Usage(e.to_string()))?;
     variables.resolve_escapes()?;
+    variables.translate_advertised_host(&sources);
     Ok(Sources { variables: variables.into_settings(), ..sources })
 }
 

@@ -3,15 +3,18 @@
 
 #![allow(clippy::disallowed_methods, reason = "tests use real files")]
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use highwater_config::{BrokerSettings, Layers, Sources, load, parse_properties, unescape_value};
+use highwater_config::{
+    BrokerSettings, Layers, PropertiesFile, Sources, load, parse_properties, unescape_value,
+};
 use highwater_env::Disk;
 use proptest::prelude::*;
 use tempfile::TempDir;
 
-use super::paths::{below, choose_config, choose_data_dir};
+use super::paths::{self, below, choose_config, choose_data_dir};
 use super::security::{self, Expectations};
 use super::variables::Variables;
 use super::{init_scripts, topics};
@@ -66,6 +69,42 @@ fn existing_data_is_never_abandoned_for_an_empty_volume() {
 }
 
 #[test]
+fn data_under_the_name_of_a_host_is_named() {
+    let root = root_with(&[("/kafka/kafka-logs-3f2a/meta.properties", "")]);
+    let choice = choose_data_dir(&Disk, root.path(), &mount_table(&["/kafka"])).unwrap();
+    assert!(choice.warning.unwrap().contains("/kafka/kafka-logs-3f2a"));
+}
+
+#[test]
+fn mounted_files_are_listed_and_appear_where_each_image_copies_them() {
+    let copies = [
+        ("/mnt/shared/config/jaas.conf", "/opt/kafka/config/jaas.conf"),
+        ("/bitnami/kafka/config/certs/a.jks", "/opt/bitnami/kafka/config/certs/a.jks"),
+        ("/bitnami/kafka/conf/kafka_jaas.conf", "/opt/bitnami/kafka/config/kafka_jaas.conf"),
+    ];
+    let of_image = [
+        ("/opt/kafka/config/server.properties", ""),
+        ("/opt/bitnami/kafka/config/server.properties", ""),
+        ("/etc/kafka/docker/run", "#!/bin/bash"),
+    ];
+    let root = root_with(&[copies.map(|(mounted, _)| (mounted, mounted)), of_image].concat());
+    let listed = BTreeSet::from_iter(paths::mounted_files(&Disk, root.path(), &variables(&[])));
+    assert_eq!(listed, copies.map(|(mounted, _)| below(root.path(), mounted)).into());
+    paths::link_mounted_files(&Disk, root.path(), &variables(&[]));
+    for (mounted, copy) in copies {
+        assert_eq!(fs::read_to_string(below(root.path(), copy)).unwrap(), mounted);
+    }
+}
+
+#[test]
+fn a_missing_command_fails_a_script_that_ignores_errors() {
+    let script = ". /no/libkafka.sh\nkafka_server_conf_set a b || true\necho done";
+    let root = root_with(&[("/docker-entrypoint-initdb.d/1.sh", script)]);
+    let failed = init_scripts::run_once(&Disk, root.path()).unwrap_err().to_string();
+    assert!(failed.contains("1.sh failed"), "{failed}");
+}
+
+#[test]
 fn a_mounted_file_is_found_at_the_path_of_each_image() {
     let found = |root: &Path, pairs| choose_config(&Disk, root, &variables(pairs), None).unwrap();
     assert_eq!(found(root_with(&[]).path(), &[]), None);
@@ -111,12 +150,13 @@ fn init_scripts_run_in_order_until_all_have_succeeded() {
 #[test]
 fn the_advertised_host_and_port_of_old_versions_apply() {
     for listeners in ["", "PLAINTEXT://:9092"] {
-        let variables = variables(&[
+        let mut variables = variables(&[
             ("KAFKA_ADVERTISED_HOST_NAME", "kafka"),
             ("KAFKA_ADVERTISED_PORT", "29092"),
             ("KAFKA_PORT", "tcp://10.0.0.1:9092"),
             ("KAFKA_LISTENERS", listeners),
         ]);
+        variables.translate_advertised_host(&Sources::default());
         let sources = Sources { variables: variables.into_settings(), ..Sources::default() };
         let loaded = load(sources).unwrap();
         let listener = &loaded.settings.listeners[0];
@@ -125,6 +165,21 @@ fn the_advertised_host_and_port_of_old_versions_apply() {
             ("", 9092, "kafka", 29092)
         );
         assert_eq!(loaded.all_warnings(), [""; 0]);
+    }
+}
+
+/// Kafka 2 reads `advertised.host.name` only without `advertised.listeners`.
+#[test]
+fn the_advertised_listeners_of_a_file_precede_the_advertised_host() {
+    let bytes = b"advertised.listeners=PLAINTEXT://in-file:9092".to_vec();
+    let file = Some(PropertiesFile { path: "server.properties".into(), bytes });
+    let sources = Sources { file, ..Sources::default() };
+    for listeners in ["", "PLAINTEXT://:9092"] {
+        let mut variables =
+            variables(&[("KAFKA_ADVERTISED_HOST_NAME", "kafka"), ("KAFKA_LISTENERS", listeners)]);
+        variables.translate_advertised_host(&sources);
+        let loaded = load(Sources { variables: variables.into_settings(), ..sources.clone() });
+        assert_eq!(loaded.unwrap().settings.listeners[0].advertised_host, "in-file");
     }
 }
 

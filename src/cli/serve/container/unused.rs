@@ -1,16 +1,21 @@
-//! Warns about the variables of Kafka's images that are no settings and have no effect here.
+//! Warns about the variables and files of Kafka's images that are no settings and have no effect.
+
+use std::path::PathBuf;
 
 use super::start::warn;
 use super::variables::Variables;
 
 const METRICS: &str = "there is no JVM; highwater.http.listen serves metrics";
+const LOGGING: &str = "there is no Log4j; set KAFKA_LOG4J_ROOT_LOGLEVEL or highwater.log.level";
 const NODE_ID: &str = "commands are not run; set KAFKA_NODE_ID";
 const LISTENERS: &str = "commands are not run; write the address into KAFKA_ADVERTISED_LISTENERS";
 
 /// Each with the reason and the replacement.
-const VARIABLES: [(&str, &str); 11] = [
+const VARIABLES: [(&str, &str); 13] = [
     ("JMX_PORT", METRICS),
     ("KAFKA_JMX_PORT", METRICS),
+    ("KAFKA_LOG4J_OPTS", LOGGING),
+    ("KAFKA_JVM_PERFORMANCE_OPTS", "there is no JVM"),
     ("KAFKA_HEAP_OPTS", "there is no JVM; highwater.memory.bytes limits the memory"),
     ("HOSTNAME_COMMAND", LISTENERS),
     ("PORT_COMMAND", LISTENERS),
@@ -28,7 +33,13 @@ const VARIABLES: [(&str, &str); 11] = [
 /// The options of the JVM that export metrics.
 const JVM_OPTIONS: [&str; 2] = ["-javaagent", "-Dcom.sun.management.jmxremote.port"];
 
-pub(super) fn warn_about(variables: &Variables) {
+pub(super) fn warn_about(variables: &Variables, mounted_files: &[PathBuf]) {
+    let is_log4j = |path: &&PathBuf| {
+        path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"log4j"))
+    };
+    for path in mounted_files.iter().filter(is_log4j) {
+        warn(&format!("{path:?} has no effect, because {LOGGING}"));
+    }
     for (name, reason) in VARIABLES {
         if variables.get(name).is_some() {
             warn(&format!("{name} has no effect, because {reason}"));

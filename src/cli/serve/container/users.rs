@@ -4,6 +4,7 @@ use std::path::Path;
 
 use highwater_config::{BrokerSettings, Layers, Listener};
 use highwater_env::{FileSystem, Random};
+use highwater_security::sasl::has_server_section;
 use highwater_security::sasl::scram::{ScramMechanism, write_user};
 
 use super::paths::bitnami_dirs;
@@ -51,7 +52,7 @@ impl BitnamiUsers {
     }
 
     /// Returns the variables that create the users on the SASL listeners of `settings`. A JAAS file
-    /// has its own users for PLAIN.
+    /// with a section for the listener has its own users for PLAIN.
     pub(super) fn defaults(
         &self,
         settings: &BrokerSettings,
@@ -67,9 +68,11 @@ impl BitnamiUsers {
         let mut defaults = Variables::new(Vec::new());
         defaults.set_default("SASL_ENABLED_MECHANISMS", "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512".into());
         defaults.set_default("HIGHWATER_SCRAM_USERS", self.scram_users(layers, random));
-        for listener in
-            listeners.into_iter().filter(|_| layers.text("highwater.jaas.file").is_none())
-        {
+        let jaas_file = layers.text("highwater.jaas.file");
+        let is_in_file = |listener: &Listener| {
+            jaas_file.iter().any(|path| has_server_section(Path::new(path), &listener.name))
+        };
+        for listener in listeners.into_iter().filter(|listener| !is_in_file(listener)) {
             let inter_broker =
                 self.inter_broker.iter().filter(|_| is_inter_broker(layers, listener));
             let users = Vec::from_iter(self.clients.iter().chain(inter_broker));
@@ -124,12 +127,14 @@ fn take_inter_broker(variables: &mut Variables) -> Option<User> {
     if name.is_some() && password.is_none() {
         warn("KAFKA_INTER_BROKER_USER is not created without KAFKA_INTER_BROKER_PASSWORD");
     }
-    Some(User { name: name.unwrap_or_else(|| DEFAULT_NAME.to_owned()), password: password? })
+    // A block scalar of YAML ends with a line break.
+    let line = |text: &str| text.trim_end_matches('\n').to_owned();
+    Some(User { name: line(name.as_deref().unwrap_or(DEFAULT_NAME)), password: line(&password?) })
 }
 
-/// Bitnami's lists have commas, semicolons or spaces.
+/// Bitnami's lists have commas, semicolons or white space.
 fn split(list: Option<String>) -> Vec<String> {
-    let entries = list.iter().flat_map(|list| list.split([',', ';', ' ']));
+    let entries = list.iter().flat_map(|list| list.split([',', ';', ' ', '\t', '\n']));
     entries.filter(|entry| !entry.is_empty()).map(str::to_owned).collect()
 }
 

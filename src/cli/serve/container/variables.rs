@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_config::{setting_of_variable, unescape_value};
+use highwater_config::{Sources, parse_properties, setting_of_variable, unescape_value};
 
 use crate::CommandError;
 
@@ -55,7 +55,6 @@ impl Variables {
 
     /// Returns the variables from which the settings are loaded.
     pub(super) fn into_settings(mut self) -> Vec<(String, String)> {
-        self.translate_advertised_host();
         for name in ["KAFKA_LISTENERS", "KAFKA_ADVERTISED_LISTENERS", "KAFKA_LOG_DIRS"] {
             if self.get(name).is_none() {
                 self.take(name);
@@ -65,14 +64,15 @@ impl Variables {
     }
 
     /// Before Kafka 3.0, a host name and ports could stand in for the listener settings. They
-    /// describe one plaintext listener.
-    fn translate_advertised_host(&mut self) {
+    /// describe one plaintext listener, unless `advertised.listeners` is set here or in `others`.
+    pub(super) fn translate_advertised_host(&mut self, others: &Sources) {
         let get =
             |name| self.get(&format!("KAFKA_CFG_{name}")).or(self.get(&format!("KAFKA_{name}")));
         let is_plain = |list: &str| list.starts_with("PLAINTEXT://") && !list.contains(',');
+        let is_advertised = get("ADVERTISED_LISTENERS").is_some() || advertises(others);
         let has_listeners = match get("LISTENERS") {
             None => false,
-            Some(list) if is_plain(list) && get("ADVERTISED_LISTENERS").is_none() => true,
+            Some(list) if is_plain(list) && !is_advertised => true,
             Some(_) => return,
         };
         let mut take = |name: &str| {
@@ -92,4 +92,11 @@ impl Variables {
             self.set_default("ADVERTISED_LISTENERS", advertised);
         }
     }
+}
+
+/// Whether the file or a flag sets `advertised.listeners`.
+fn advertises(sources: &Sources) -> bool {
+    let in_file = sources.file.iter().flat_map(|file| parse_properties(&file.bytes)).flatten();
+    let in_flags = sources.flags.iter().map(|(key, _)| key.clone());
+    in_file.map(|entry| entry.key).chain(in_flags).any(|key| key == "advertised.listeners")
 }
