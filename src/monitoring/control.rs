@@ -5,12 +5,13 @@
 //! send: requests with `Origin` or `Sec-Fetch-Site`, and on loopback those whose `Host` is a DNS
 //! name that could have been rebound to it.
 
-use std::net::IpAddr;
+use std::io;
+use std::net::{IpAddr, TcpStream};
 use std::sync::{Arc, Weak};
 
 use axum::Router;
 use axum::extract::rejection::PathRejection;
-use axum::extract::{DefaultBodyLimit, Path, Request, State};
+use axum::extract::{DefaultBodyLimit, Extension, Path, Request, State};
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::{self, Next};
@@ -27,13 +28,13 @@ const BODY_BYTES_MAX: usize = 64 * 1024;
 #[derive(Debug)]
 pub enum ControlRequest {
     Status,
-    /// For the broker with this id, or for all of them.
-    Broker(Option<i32>, BrokerControl),
+    Broker(i32, BrokerControl),
+    AllBrokers(BrokerControl, Bytes),
     MoveLeader(Bytes),
     GetLeader(String, i32),
     Compact(Bytes),
-    WaitUntilStable(Bytes),
-    WaitUntilConsumed(Bytes),
+    WaitUntilStable(Bytes, ControlClient),
+    WaitUntilConsumed(Bytes, ControlClient),
     AdvanceClock(Bytes),
     ListFaults,
     AddFault(Bytes),
@@ -67,20 +68,29 @@ pub enum ControlError {
     Failed(String),
 }
 
-/// The client of a request that is being executed.
-#[derive(Debug)]
-pub struct ControlClient(Weak<()>);
+/// The client of a request that is being executed; `None` if its socket could not be duplicated.
+#[derive(Clone, Debug)]
+pub struct ControlClient(Option<Weak<TcpStream>>);
 
 impl ControlClient {
-    /// False once it has closed its connection.
+    /// `socket` does not block, and is dropped with the connection.
+    pub(crate) fn of(socket: Option<&Arc<TcpStream>>) -> Self {
+        Self(socket.map(Arc::downgrade))
+    }
+
+    /// False once it has closed its connection, or only the sending half. The server does not
+    /// notice that by itself, because it still responds in the second case.
     pub fn is_waiting(&self) -> bool {
-        self.0.strong_count() > 0
+        let Some(socket) = &self.0 else { return true };
+        socket.upgrade().is_some_and(|socket| match socket.peek(&mut [0]) {
+            Ok(bytes) => bytes > 0,
+            Err(error) => error.kind() == io::ErrorKind::WouldBlock,
+        })
     }
 }
 
 /// Executes a request and returns the JSON response. It may block.
-pub type Controls =
-    Arc<dyn Fn(ControlRequest, ControlClient) -> Result<Value, ControlError> + Send + Sync>;
+pub type Controls = Arc<dyn Fn(ControlRequest) -> Result<Value, ControlError> + Send + Sync>;
 
 /// `bound` is the address of the listener.
 pub(crate) fn router(controls: Controls, bound: IpAddr) -> Router {
@@ -90,9 +100,11 @@ pub(crate) fn router(controls: Controls, bound: IpAddr) -> Router {
         .delete(|to| call(to, ClearFaults));
     let fault = get(|to, path| call_at(to, path, GetFault))
         .delete(|to, path| call_at(to, path, RemoveFault));
-    let all = |control| post(move |to| call(to, Broker(None, control)));
-    let one =
-        |control| post(move |to, path| call_at(to, path, move |id| Broker(Some(id), control)));
+    let all = |control| post(move |to, body| call(to, AllBrokers(control, body)));
+    let one = |control| post(move |to, path| call_at(to, path, move |id| Broker(id, control)));
+    let wait = |request: fn(Bytes, ControlClient) -> ControlRequest| {
+        post(move |to, Extension(client), body| call(to, request(body, client)))
+    };
     let leader = get(|to, path| call_at(to, path, |(topic, index)| GetLeader(topic, index)));
     Router::new()
         .route("/status", get(|to| call(to, Status)))
@@ -107,8 +119,8 @@ pub(crate) fn router(controls: Controls, bound: IpAddr) -> Router {
         .route("/leaders", post(|to, body| call(to, MoveLeader(body))))
         .route("/leaders/{topic}/{partition}", leader)
         .route("/compact", post(|to, body| call(to, Compact(body))))
-        .route("/wait/stable", post(|to, body| call(to, WaitUntilStable(body))))
-        .route("/wait/consumed", post(|to, body| call(to, WaitUntilConsumed(body))))
+        .route("/wait/stable", wait(WaitUntilStable))
+        .route("/wait/consumed", wait(WaitUntilConsumed))
         .route("/clock/advance", post(|to, body| call(to, AdvanceClock(body))))
         .route("/faults", faults)
         .route("/faults/{id}", fault)
@@ -133,10 +145,7 @@ async fn call_at<T>(
 }
 
 async fn call(State(controls): State<Controls>, request: ControlRequest) -> Response {
-    // The server drops this future when the connection closes.
-    let waiting = Arc::new(());
-    let client = ControlClient(Arc::downgrade(&waiting));
-    let error = match off_thread(move || controls(request, client)).await {
+    let error = match off_thread(move || controls(request)).await {
         Ok(body) => return respond(StatusCode::OK, &body),
         Err(error) => error,
     };

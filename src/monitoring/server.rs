@@ -20,7 +20,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::task::JoinHandle;
 
 use super::connections::{Connections, Peer};
-use super::control;
+use super::control::{self, ControlClient};
 use super::routes;
 
 /// The name under which users select the events of this module.
@@ -42,6 +42,8 @@ struct Limits {
     max_lifetime: Duration,
     /// The time allowed for sending a response in progress, after that lifetime or at shutdown.
     drain_timeout: Duration,
+    /// Whether requests get a [`ControlClient`], which takes a second descriptor per connection.
+    watches_clients: bool,
 }
 
 const LIMITS: Limits = Limits {
@@ -49,7 +51,12 @@ const LIMITS: Limits = Limits {
     header_timeout: Duration::from_secs(30),
     max_lifetime: Duration::from_secs(300),
     drain_timeout: Duration::from_secs(10),
+    watches_clients: false,
 };
+
+/// Each wait of a test keeps its connection for as long as the test has asked.
+const CONTROL_LIMITS: Limits =
+    Limits { connections: 512, max_lifetime: Duration::MAX, watches_clients: true, ..LIMITS };
 
 /// The maximum size of a request's headers. This is the lowest limit that hyper accepts.
 const HEADER_BYTES_MAX: usize = 8 * 1024;
@@ -104,7 +111,7 @@ impl BoundGateway {
     /// Starts accepting connections to the controls of `highwater dev`.
     pub fn serve_controls(self, controls: control::Controls, clock: Arc<dyn Clock>) -> Gateway {
         let router = control::router(controls, self.address.ip());
-        self.serve_routes(router, LIMITS, clock)
+        self.serve_routes(router, CONTROL_LIMITS, clock)
     }
 
     fn serve_routes(self, router: Router, limits: Limits, clock: Arc<dyn Clock>) -> Gateway {
@@ -208,9 +215,14 @@ pub async fn accept(listener: &TcpListener, clock: &dyn Clock) -> (TcpStream, So
 async fn serve(stream: TcpStream, shared: Shared, peer: Peer) {
     let Shared { router, limits, clock, stop } = shared;
     let routes = TowerToHyperService::new(router);
+    let watched = limits.watches_clients.then(|| SockRef::from(&stream).try_clone().ok());
+    let watched = watched.flatten().map(|socket| Arc::new(socket.into()));
     let service = service_fn(move |mut request: hyper::Request<Incoming>| {
         peer.touch();
         request.extensions_mut().insert(peer.clone());
+        if limits.watches_clients {
+            request.extensions_mut().insert(ControlClient::of(watched.as_ref()));
+        }
         routes.call(request)
     });
     let mut http = http1::Builder::new();

@@ -20,7 +20,7 @@ pub(super) struct AdvancingClock {
 
 impl AdvancingClock {
     /// The limit of the offset, a thousand years, which keeps timestamps far from overflow.
-    const OFFSET_MAX: Duration = Duration::from_hours(1000 * 365 * 24);
+    pub(super) const OFFSET_MAX: Duration = Duration::from_hours(1000 * 365 * 24);
 
     pub(super) fn new(base: Arc<dyn Clock>) -> Self {
         Self { base, offset: watch::Sender::new(Duration::ZERO) }

@@ -1,6 +1,6 @@
 //! `highwater dev`: its lifetime, its command and its HTTP controls.
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -132,11 +132,14 @@ fn closing_standard_input_ends_the_broker_on_request() {
 fn waits_are_limited_and_end_with_their_clients() {
     let dev = Dev::start();
     let is_refused = || dev.control("POST /wait/stable", &wait_body(0)).0 == 409;
-    let mut clients = Vec::new();
+    let begin = || dev.begin("POST /wait/stable", &wait_body(3_600_000));
+    let mut clients = Vec::from_iter((0..127).map(|_| begin()));
     while !is_refused() {
-        clients.push(dev.begin("POST /wait/stable", &wait_body(3_600_000)));
-        assert_eq!(dev.control("GET /status", "").0, 200);
+        clients.push(begin());
     }
+    clients[0].set_nonblocking(true).unwrap();
+    let unanswered = clients[0].peek(&mut [0]).unwrap_err();
+    assert_eq!(unanswered.kind(), ErrorKind::WouldBlock, "the oldest wait goes on");
     drop(clients);
     let deadline = Instant::now() + TIMEOUT;
     while is_refused() {
@@ -332,6 +335,8 @@ fn invalid_control_requests_get_an_explanation() {
         ("POST /faults", r#"{"error": 6, "delay_ms": 1}"#, "exactly one of"),
         ("POST /faults", r#"{"error": 6, "api": "Publish"}"#, "unknown API"),
         ("POST /clock/advance", r#"{"ms": -1}"#, "0 or more"),
+        ("POST /clock/advance", r#"{"ms": 1000000000000000}"#, "1,000 years"),
+        ("POST /crash", r#"{"broker": 2}"#, "/brokers/ID/"),
     ] {
         let (status, response) = dev.control(request, body);
         assert!(

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use highwater_monitoring::{BrokerControl, ControlClient, ControlError, ControlRequest};
+use highwater_monitoring::{BrokerControl, ControlError, ControlRequest};
 use highwater_testing::{
     self as testing, Action, BrokerState, ClusterBroker, ErrorCode, Fault, FaultId, FaultStatus,
     TestCluster, Timing,
 };
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::fields::{Fields, invalid, required};
 use super::waits;
@@ -15,7 +15,6 @@ use super::waits;
 pub(super) fn execute(
     cluster: &TestCluster,
     request: ControlRequest,
-    client: &ControlClient,
 ) -> Result<Value, ControlError> {
     let one = |id, found: Option<FaultStatus>| {
         let unknown = || ControlError::NotFound(format!("there is no fault with id {id}"));
@@ -24,19 +23,21 @@ pub(super) fn execute(
     let all = |faults: Vec<FaultStatus>| Ok(faults.iter().map(describe).collect());
     match request {
         ControlRequest::Status => {}
-        ControlRequest::Broker(Some(id), control) => apply(cluster, id, control)?,
-        ControlRequest::Broker(None, control) => {
-            cluster.brokers().iter().try_for_each(|broker| apply(cluster, broker.id(), control))?;
-        }
+        ControlRequest::Broker(id, control) => apply(cluster, id, control)?,
+        ControlRequest::AllBrokers(control, body) => apply_to_all(cluster, control, &body)?,
         ControlRequest::MoveLeader(body) => return move_leader(cluster, &body),
         ControlRequest::GetLeader(topic, partition) => return leader(cluster, &topic, partition),
         ControlRequest::Compact(body) => {
             let topic = required("topic", Fields::parse(&body, &["topic"])?.text("topic"))?;
             cluster.compact(&topic).map_err(refusal)?;
         }
-        ControlRequest::WaitUntilStable(body) => waits::until_stable(cluster, &body, client)?,
-        ControlRequest::WaitUntilConsumed(body) => waits::until_consumed(cluster, &body, client)?,
-        ControlRequest::AdvanceClock(body) => cluster.advance_clock(parse_step(&body)?),
+        ControlRequest::WaitUntilStable(body, client) => {
+            waits::until_stable(cluster, &body, &client)?
+        }
+        ControlRequest::WaitUntilConsumed(body, client) => {
+            waits::until_consumed(cluster, &body, &client)?
+        }
+        ControlRequest::AdvanceClock(body) => advance_clock(cluster, &body)?,
         ControlRequest::ListFaults => return all(cluster.faults()),
         ControlRequest::ClearFaults => return all(cluster.clear_faults()),
         ControlRequest::GetFault(id) => return one(id, cluster.fault(FaultId(id))),
@@ -47,6 +48,17 @@ pub(super) fn execute(
         }
     }
     Ok(status(cluster))
+}
+
+fn apply_to_all(
+    cluster: &TestCluster,
+    control: BrokerControl,
+    body: &[u8],
+) -> Result<(), ControlError> {
+    if serde_json::from_slice::<Map<_, _>>(body).is_ok_and(|fields| !fields.is_empty()) {
+        return Err(invalid("this route has no fields; for one broker, use /brokers/ID/..."));
+    }
+    cluster.brokers().iter().try_for_each(|broker| apply(cluster, broker.id(), control))
 }
 
 fn apply(cluster: &TestCluster, id: i32, control: BrokerControl) -> Result<(), ControlError> {
@@ -107,9 +119,14 @@ pub(super) fn refusal(error: testing::ControlError) -> ControlError {
     }
 }
 
-fn parse_step(body: &[u8]) -> Result<Duration, ControlError> {
-    let fields = Fields::parse(body, &["ms"])?;
-    fields.duration("ms")?.ok_or_else(|| invalid("expected a duration, such as {\"ms\": 60000}"))
+fn advance_clock(cluster: &TestCluster, body: &[u8]) -> Result<(), ControlError> {
+    let step = Fields::parse(body, &["ms"])?.duration("ms")?;
+    let step = step.ok_or_else(|| invalid("expected a duration, such as {\"ms\": 60000}"))?;
+    if cluster.clock_offset().saturating_add(step) > TestCluster::CLOCK_OFFSET_MAX {
+        return Err(invalid("ms: the clock can be at most 1,000 years ahead"));
+    }
+    cluster.advance_clock(step);
+    Ok(())
 }
 
 fn parse_fault(body: &[u8]) -> Result<Fault, ControlError> {

@@ -101,7 +101,7 @@ async fn bind_controls(address: &str) -> Result<BoundGateway, CommandError> {
 
 /// Serves the controls until the runtime is dropped, and returns their URL.
 fn serve_controls(bound: BoundGateway, cluster: Arc<TestCluster>) -> String {
-    let execute = Arc::new(move |request, client| controls::execute(&cluster, request, &client));
+    let execute = Arc::new(move |request| controls::execute(&cluster, request));
     url(bound.serve_controls(execute, Env::system().clock).address())
 }
 

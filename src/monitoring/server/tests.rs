@@ -13,8 +13,13 @@ const SHORT: Duration = Duration::from_millis(300);
 /// Longer than any test runs.
 const LONG: Duration = Duration::from_secs(600);
 
-const NO_TIMEOUTS: Limits =
-    Limits { connections: 2, header_timeout: LONG, max_lifetime: LONG, drain_timeout: LONG };
+const NO_TIMEOUTS: Limits = Limits {
+    connections: 2,
+    header_timeout: LONG,
+    max_lifetime: LONG,
+    drain_timeout: LONG,
+    ..LIMITS
+};
 
 /// More than the socket buffers hold.
 const LARGE: usize = 64 << 20;

@@ -60,6 +60,9 @@ pub struct TestCluster {
 type Progress<T> = Result<Result<T, String>, ControlError>;
 
 impl TestCluster {
+    #[doc(hidden)]
+    pub const CLOCK_OFFSET_MAX: Duration = AdvancingClock::OFFSET_MAX;
+
     /// Returns the value for a client's `bootstrap.servers`, which lists every broker.
     pub fn bootstrap_servers(&self) -> &str {
         &self.bootstrap_servers
