@@ -63,7 +63,9 @@ compatible() {
     install -D -m 664 -o $user /dev/null "$root$file"
   done
   mkdir -p "$root"{/etc/kafka/secrets,/mnt/shared/config}
-  install -d -m 775 -o $user "$root/opt/bitnami/kafka/config"
+  # The broker may run as any user. It links mounted files here, and init scripts append settings.
+  install -d -m 777 -o $user "$root"/opt{,/bitnami}/kafka/config
+  chmod 666 "$root"/opt{,/bitnami}/kafka/config/server.properties
   link config /opt/bitnami/kafka/conf
   # Testcontainers edits the scripts in place, and adds one to /opt/kafka.
   chown -hR $user:0 "$root"{/etc/kafka,/etc/confluent,/opt/kafka}

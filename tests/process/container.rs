@@ -253,6 +253,17 @@ fn what_has_no_effect_is_named_at_any_log_level() {
 }
 
 #[test]
+fn a_variable_that_misses_its_listener_is_named_with_the_right_spelling() {
+    let image = Image::new();
+    let (_, log) = failure(image.command("./run").envs([
+        ("KAFKA_LISTENERS", "SASL_PLAINTEXT://127.0.0.1:0"),
+        ("KAFKA_SASL_ENABLED_MECHANISMS", "PLAIN"),
+        ("KAFKA_LISTENER_NAME_SASL_PLAINTEXT_PLAIN_SASL_JAAS_CONFIG", "unread"),
+    ]));
+    assert!(log.contains("write its name as SASL__PLAINTEXT"), "{log}");
+}
+
+#[test]
 fn a_script_changes_the_settings_of_the_same_start() {
     let image = Image::new();
     let mut run = image.command("./run");

@@ -82,8 +82,13 @@ def mounted_file() -> None:
         file = Path(work, "server.properties")
         file.write_text("listeners=PLAINTEXT://:7777\nlog.dirs=/tmp/from-file\n")
         file.chmod(0o644)
-        for directory in ["/mnt/shared/config", "/bitnami/kafka/config"]:
-            container = start("-v", f"{file}:{directory}/server.properties:ro", IMAGE)
+        copies = {"/mnt/shared/config": "/opt/kafka/config",
+                  "/bitnami/kafka/config": "/opt/bitnami/kafka/conf"}
+        for directory, copy in copies.items():
+            mounts = [f"--volume={file}:{directory}/{name}:ro" for name in [file.name, "other"]]
+            container = start(*mounts, "--user=1000:1000", IMAGE)
+            linked = podman("exec", container, "cat", f"{copy}/other")
+            expect(linked == file.read_text().strip(), f"{copy}/other has {linked!r}")
             log = podman("logs", container)
             expect(":7777, data in /tmp/from-file" in log, log)
 

@@ -63,8 +63,11 @@ impl LoginModules {
             (None, None) => (Vec::new(), INLINE),
         };
         if let Some(entry) = entries.iter().find(|entry| !MODULES.contains(&&*entry.module)) {
-            let reason =
-                format!("the login module {} cannot be loaded", entry.module.escape_debug());
+            let reason = format!(
+                "the login module {} cannot be loaded; use one of {}",
+                entry.module.escape_debug(),
+                MODULES.join(", ")
+            );
             return Err(settings.invalid(source, reason));
         }
         Ok(Self { entries, source })

@@ -16,10 +16,21 @@ use crate::CommandError;
 /// Bitnami's record, on its volume, that the scripts have run.
 const DONE_MARKER: &str = "/bitnami/kafka/.user_scripts_initialized";
 
-/// A missing program, or a function of another image's library, may have been meant to secure the
-/// broker. Bash calls this handler in a child process, so the handler ends the script by a signal.
-const FAIL_IF_NOT_FOUND: &str =
-    r#"command_not_found_handle() { echo "$0: $1: command not found" >&2; kill -KILL $$; }"#;
+/// A missing tool of Kafka, or a function of another image's library, may have been meant to secure
+/// the broker. Bash calls the handler in a child process, so only a signal can end the script.
+const FAIL_IF_NOT_FOUND: &str = concat!(
+    r#"trap 'echo "$0: the image lacks a Kafka tool or a function" >&2; exit 127' USR1; "#,
+    r#"command_not_found_handle() { echo "$0: $1: command not found" >&2; "#,
+    r#"[[ $1 != *_* && $1 != kafka* ]] || kill -USR1 $$; return 127; }"#,
+);
+
+/// Bitnami's image exports these paths.
+const SCRIPT_VARIABLES: [(&str, &str); 4] = [
+    ("KAFKA_BASE_DIR", "/opt/bitnami/kafka"),
+    ("KAFKA_CONF_DIR", "/opt/bitnami/kafka/config"),
+    ("KAFKA_CONF_FILE", "/opt/bitnami/kafka/config/server.properties"),
+    ("KAFKA_VOLUME_DIR", "/bitnami/kafka"),
+];
 
 /// Runs each `*.sh` with bash, in order of their names. A failure stops the start.
 pub(super) fn run_once(files: &dyn FileSystem, root: &Path) -> Result<(), CommandError> {
@@ -54,11 +65,13 @@ pub(super) fn run_custom(variables: &Variables) -> Result<(), CommandError> {
 
 fn warn_about_lost_changes(script: &Path, text: &str) {
     let script = script.display();
-    let has_word = |word| text.split([' ', '\t', '\n', ';', '&', '(']).any(|found| found == word);
+    let has_word =
+        |word| text.split([' ', '\t', '\n', ';', '&', '(', '/']).any(|found| found == word);
     if has_word("export") {
         warn(&format!("what {script} exports does not reach the broker; set it on the container"));
     }
-    if has_word("sed") && text.contains(".properties") {
+    if has_word("sed") && [".properties", "KAFKA_CONF_FILE"].iter().any(|name| text.contains(name))
+    {
         warn(&format!(
             "{script} uses sed, but the image writes no settings into server.properties; append \
              the setting, or set its variable"
@@ -69,6 +82,7 @@ fn warn_about_lost_changes(script: &Path, text: &str) {
 fn run(script: &Path, commands: &str) -> Result<(), CommandError> {
     let mut bash = Command::new("bash");
     bash.arg("-c").arg(format!("{FAIL_IF_NOT_FOUND}; {commands}")).arg(script);
+    bash.envs(SCRIPT_VARIABLES);
     match bash.status().map_err(|error| failure("start bash for", script, &error))? {
         status if status.success() => Ok(()),
         status => Err(CommandError::Failed(format!("{} failed: {status}", script.display()))),

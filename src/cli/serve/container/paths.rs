@@ -2,7 +2,7 @@
 //!
 //! `root` is the root of the container's file system; tests pass another directory.
 
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 
 use highwater_config::FILE_BYTES_MAX;
@@ -196,6 +196,21 @@ pub(super) fn choose_data_dir(
         )
     });
     Ok(DataDirChoice { path, warning })
+}
+
+/// Explains why `user` may not write to the directory of another one. Docker creates the missing
+/// directory of a bind mount as root.
+pub(super) fn ownership_remedy(directory: &Path, user: u32) -> Option<String> {
+    let metadata = directory.metadata().ok()?;
+    let owner = metadata.uid();
+    let is_for_owner_only = metadata.mode() & 0o022 == 0;
+    (is_for_owner_only && user != owner && user != 0).then(|| {
+        format!(
+            "{} belongs to user {owner}, and the broker runs as user {user}; set `user: \"{owner}\"` \
+             in the Compose file, or run `chown -R {user}` on the mounted directory",
+            directory.display()
+        )
+    })
 }
 
 pub(super) fn below(root: &Path, path: &str) -> PathBuf {

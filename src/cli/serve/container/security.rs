@@ -29,7 +29,7 @@ const SECURITY_MARKERS: &[&str] =
     &["_SSL_", "_SASL_", "_TLS_", "_PASSWORD", "_CLIENT_USER", "_BROKER_USER"];
 
 /// The JVM property that names a JAAS file.
-const JAAS_PROPERTY: &str = "java.security.auth.login.config";
+pub(super) const JAAS_PROPERTY: &str = "java.security.auth.login.config";
 
 /// What the variables say about security.
 #[derive(Debug)]

@@ -43,6 +43,10 @@ pub(super) fn run(env: &Env, arguments: BrokerArguments) -> Result<ExitCode, Com
     let siblings = Siblings::take_from(&mut variables);
     let mut sources = sources(files, arguments, variables)?;
     let mut loaded = load(files, sources.clone())?;
+    unused::warn_about_listener_names(&sources.variables, &loaded.settings.listeners);
+    let directories = loaded.settings.log_dirs.iter();
+    let user = rustix::process::geteuid().as_raw();
+    directories.filter_map(|path| paths::ownership_remedy(path, user)).for_each(|text| warn(&text));
     // The defaults for the users depend on the listeners.
     if let defaults @ [_, ..] = &users.defaults(&loaded.settings, &*env.random)[..] {
         sources.variables.extend_from_slice(defaults);

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 
 use highwater_config::{
@@ -69,6 +70,17 @@ fn existing_data_is_never_abandoned_for_an_empty_volume() {
 }
 
 #[test]
+fn a_directory_of_another_user_is_explained_with_both_ids() {
+    let root = root_with(&[]);
+    fs::set_permissions(root.path(), fs::Permissions::from_mode(0o755)).unwrap();
+    let owner = root.path().metadata().unwrap().uid();
+    assert_eq!(paths::ownership_remedy(root.path(), owner), None);
+    let remedy = paths::ownership_remedy(root.path(), owner + 1).unwrap();
+    assert!(remedy.contains(&format!("user: \"{owner}\"")), "{remedy}");
+    assert!(remedy.contains(&format!("chown -R {}", owner + 1)), "{remedy}");
+}
+
+#[test]
 fn data_under_the_name_of_a_host_is_named() {
     let root = root_with(&[("/kafka/kafka-logs-3f2a/meta.properties", "")]);
     let choice = choose_data_dir(&Disk, root.path(), &mount_table(&["/kafka"])).unwrap();
@@ -97,7 +109,12 @@ fn mounted_files_are_listed_and_appear_where_each_image_copies_them() {
 }
 
 #[test]
-fn a_missing_command_fails_a_script_that_ignores_errors() {
+fn a_missing_function_fails_a_script_that_ignores_errors() {
+    let optional = "no-such-program || test \"${KAFKA_CONF_FILE##*/}\" = server.properties";
+    let root =
+        root_with(&[("/docker-entrypoint-initdb.d/1.sh", optional), ("/bitnami/kafka/a", "")]);
+    init_scripts::run_once(&Disk, root.path()).unwrap();
+
     let script = ". /no/libkafka.sh\nkafka_server_conf_set a b || true\necho done";
     let root = root_with(&[("/docker-entrypoint-initdb.d/1.sh", script)]);
     let failed = init_scripts::run_once(&Disk, root.path()).unwrap_err().to_string();

@@ -2,6 +2,9 @@
 
 use std::path::PathBuf;
 
+use highwater_config::Listener;
+
+use super::security::JAAS_PROPERTY;
 use super::start::warn;
 use super::variables::Variables;
 
@@ -11,9 +14,12 @@ const NODE_ID: &str = "commands are not run; set KAFKA_NODE_ID";
 const LISTENERS: &str = "commands are not run; write the address into KAFKA_ADVERTISED_LISTENERS";
 
 /// Each with the reason and the replacement.
-const VARIABLES: [(&str, &str); 13] = [
+const VARIABLES: [(&str, &str); 16] = [
     ("JMX_PORT", METRICS),
     ("KAFKA_JMX_PORT", METRICS),
+    ("KAFKA_JMX_HOSTNAME", METRICS),
+    ("KAFKA_JMX_OPTS", METRICS),
+    ("ZOOKEEPER_SASL_ENABLED", "ZooKeeper is not contacted"),
     ("KAFKA_LOG4J_OPTS", LOGGING),
     ("KAFKA_JVM_PERFORMANCE_OPTS", "there is no JVM"),
     ("KAFKA_HEAP_OPTS", "there is no JVM; highwater.memory.bytes limits the memory"),
@@ -41,13 +47,32 @@ pub(super) fn warn_about(variables: &Variables, mounted_files: &[PathBuf]) {
         warn(&format!("{path:?} has no effect, because {LOGGING}"));
     }
     for (name, reason) in VARIABLES {
-        if variables.get(name).is_some() {
+        if variables.get(name).is_some_and(|text| !text.contains(JAAS_PROPERTY)) {
             warn(&format!("{name} has no effect, because {reason}"));
         }
     }
     for (name, text) in variables.iter() {
         if let Some(option) = JVM_OPTIONS.into_iter().find(|option| text.contains(option)) {
             warn(&format!("{option} in {} has no effect, because {METRICS}", name.escape_debug()));
+        }
+    }
+}
+
+/// An underscore in a variable stands for a dot, also within the name of a listener.
+pub(super) fn warn_about_listener_names(variables: &[(String, String)], listeners: &[Listener]) {
+    let is_listener = |name: &str| listeners.iter().any(|listener| listener.name == name);
+    for Listener { name, .. } in listeners {
+        if name.split_once('_').is_none_or(|(start, _)| is_listener(start)) {
+            continue;
+        }
+        let prefix = format!("KAFKA_LISTENER_NAME_{name}_");
+        for (variable, _) in variables.iter().filter(|(variable, _)| variable.starts_with(&prefix))
+        {
+            warn(&format!(
+                "{} does not apply to the listener {name}; write its name as {}",
+                variable.escape_debug(),
+                name.replace('_', "__")
+            ));
         }
     }
 }
