@@ -2,19 +2,24 @@
 //! do.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use highwater_config::FILE_BYTES_MAX;
 use highwater_env::{FileSystem, OpenMode};
 
-use super::paths::{SCRIPTS_DIR, below};
+use super::paths::{SCRIPTS_DIR, below, mounted_files};
 use super::start::warn;
 use super::variables::Variables;
 use crate::CommandError;
 
 /// Bitnami's record, on its volume, that the scripts have run.
 const DONE_MARKER: &str = "/bitnami/kafka/.user_scripts_initialized";
+
+/// Replaces [`DONE_MARKER`] if the scripts have changed settings that end with the container.
+const CONTAINER_MARKER: &str = "/opt/bitnami/kafka/config/.user_scripts_initialized";
+
+const VOLUME: &str = "/bitnami";
 
 /// A missing tool of Kafka, or a function of another image's library, may have been meant to secure
 /// the broker. Bash calls the handler in a child process, so only a signal can end the script.
@@ -43,16 +48,36 @@ pub(super) fn run_once(files: &dyn FileSystem, root: &Path) -> Result<(), Comman
     let mut names: Vec<String> = entries.into_iter().map(|entry| entry.name).collect();
     names.retain(|name| name.ends_with(".sh"));
     names.sort();
-    if names.is_empty() || matches!(files.stat(&marker), Ok(Some(_))) {
+    let container_marker = below(root, CONTAINER_MARKER);
+    let exists = |path: &Path| matches!(files.stat(path), Ok(Some(_)));
+    if names.is_empty() || exists(&marker) || exists(&container_marker) {
         return Ok(());
     }
+    let before = settings_in_container(files, root);
     for script in names.iter().map(|name| directory.join(name)) {
         let text = files.read_stream(&script, FILE_BYTES_MAX).ok().flatten().unwrap_or_default();
         warn_about_lost_changes(&script, &String::from_utf8_lossy(&text));
         run(&script, r#". "$0""#)?;
     }
-    let created = files.open(&marker, OpenMode::CreateOrKeep);
-    created.map(drop).map_err(|error| failure("create", &marker, &error))
+    let create = |path: &Path| files.open(path, OpenMode::CreateOrKeep).map(drop);
+    // In a read-only container, the scripts can only have changed files on other volumes.
+    if settings_in_container(files, root) != before && create(&container_marker).is_ok() {
+        return Ok(());
+    }
+    create(&marker).map_err(|error| failure("create", &marker, &error))
+}
+
+/// The files with settings or secrets outside Bitnami's volume, each with its content.
+fn settings_in_container(files: &dyn FileSystem, root: &Path) -> Vec<(PathBuf, Option<Vec<u8>>)> {
+    let mut paths = mounted_files(files, root, &Variables::new(Vec::new()));
+    paths.retain(|path| {
+        ![VOLUME, SCRIPTS_DIR].iter().any(|kept| path.starts_with(below(root, kept)))
+    });
+    let with_content = |path: PathBuf| {
+        let content = files.read_stream(&path, FILE_BYTES_MAX).ok().flatten();
+        (path, content)
+    };
+    paths.into_iter().map(with_content).collect()
 }
 
 /// Runs the commands in `CUSTOM_INIT_SCRIPT`, at every start.

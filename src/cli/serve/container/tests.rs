@@ -165,6 +165,21 @@ fn init_scripts_run_in_order_until_all_have_succeeded() {
 }
 
 #[test]
+fn settings_from_an_init_script_apply_once_in_every_container() {
+    const FILE: &str = "/opt/bitnami/kafka/config/server.properties";
+    let script = format!("echo node.id=7 >> \"${{0%/*}}/..{FILE}\"");
+    let volume = root_with(&[("/kafka/other", "")]);
+    for _container in 0..2 {
+        let root = root_with(&[("/docker-entrypoint-initdb.d/1.sh", &script), (FILE, "")]);
+        std::os::unix::fs::symlink(volume.path(), root.path().join("bitnami")).unwrap();
+        for _start in 0..2 {
+            init_scripts::run_once(&Disk, root.path()).unwrap();
+            assert_eq!(fs::read_to_string(below(root.path(), FILE)).unwrap(), "node.id=7\n");
+        }
+    }
+}
+
+#[test]
 fn the_advertised_host_and_port_of_old_versions_apply() {
     for listeners in ["", "PLAINTEXT://:9092"] {
         let mut variables = variables(&[
