@@ -3,8 +3,8 @@
 //! A new connection never waits, so probes get a response whatever other clients do. When the table
 //! is full, the connection with the oldest last request is closed. Connections with a scrape in
 //! progress are exempt, but at most half of the connections may scrape at a time, and only a few
-//! may hold a response. On the gateway, connections with an authenticated request in progress are
-//! exempt too; if all have one, the new connection is closed.
+//! may hold a response. Connections with an authenticated request of the gateway in progress, or
+//! with a wait of the controls, are exempt too; if all are exempt, the new connection is closed.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;

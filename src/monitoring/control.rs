@@ -11,7 +11,7 @@ use std::sync::{Arc, Weak};
 
 use axum::Router;
 use axum::extract::rejection::PathRejection;
-use axum::extract::{DefaultBodyLimit, Extension, Path, Request, State};
+use axum::extract::{DefaultBodyLimit, Extension, FromRequest, Path, Request, State};
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::{self, Next};
@@ -19,17 +19,21 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use bytes::Bytes;
 use highwater_broker::off_thread;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
+
+use super::connections::Peer;
 
 /// The size limit of a request body.
 const BODY_BYTES_MAX: usize = 64 * 1024;
+
+const ID_IN_PATH: &str = "the path selects one broker or fault: /brokers/ID/crash, /faults/ID";
 
 /// A request to the controls, with its unparsed JSON body.
 #[derive(Debug)]
 pub enum ControlRequest {
     Status,
     Broker(i32, BrokerControl),
-    AllBrokers(BrokerControl, Bytes),
+    AllBrokers(BrokerControl),
     MoveLeader(Bytes),
     GetLeader(String, i32),
     Compact(Bytes),
@@ -97,13 +101,14 @@ pub(crate) fn router(controls: Controls, bound: IpAddr) -> Router {
     use ControlRequest::*;
     let faults = get(|to| call(to, ListFaults))
         .post(|to, body| call(to, AddFault(body)))
-        .delete(|to| call(to, ClearFaults));
+        .delete(|to, NoFields| call(to, ClearFaults));
     let fault = get(|to, path| call_at(to, path, GetFault))
-        .delete(|to, path| call_at(to, path, RemoveFault));
-    let all = |control| post(move |to, body| call(to, AllBrokers(control, body)));
-    let one = |control| post(move |to, path| call_at(to, path, move |id| Broker(id, control)));
+        .delete(|to, path, NoFields| call_at(to, path, RemoveFault));
+    let all = |control| post(move |to, NoFields| call(to, AllBrokers(control)));
+    let one =
+        |control| post(move |to, path, NoFields| call_at(to, path, move |id| Broker(id, control)));
     let wait = |request: fn(Bytes, ControlClient) -> ControlRequest| {
-        post(move |to, Extension(client), body| call(to, request(body, client)))
+        post(move |to, Extension(client), peer, body| wait(to, peer, request(body, client)))
     };
     let leader = get(|to, path| call_at(to, path, |(topic, index)| GetLeader(topic, index)));
     Router::new()
@@ -129,8 +134,37 @@ pub(crate) fn router(controls: Controls, bound: IpAddr) -> Router {
             failure(StatusCode::METHOD_NOT_ALLOWED, "the route does not have this method")
         })
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
+        .layer(middleware::from_fn(refuse_queries))
         .layer(middleware::from_fn_with_state(bound, refuse_browsers))
         .with_state(controls)
+}
+
+/// The body of a route that takes no fields. If they were ignored, a request that was meant for one
+/// broker or fault would affect another, or all.
+struct NoFields;
+
+impl<S: Sync + Send> FromRequest<S> for NoFields {
+    type Rejection = Response;
+
+    async fn from_request(request: Request, state: &S) -> Result<Self, Response> {
+        let body =
+            Bytes::from_request(request, state).await.map_err(IntoResponse::into_response)?;
+        let is_empty = |fields: Option<Map<_, _>>| fields.is_none_or(|fields| fields.is_empty());
+        if body.trim_ascii().is_empty() || serde_json::from_slice(&body).is_ok_and(is_empty) {
+            return Ok(Self);
+        }
+        Err(failure(StatusCode::BAD_REQUEST, &format!("this route takes no body; {ID_IN_PATH}")))
+    }
+}
+
+/// A connection with a wait is not closed to make room for a new one.
+async fn wait(
+    controls: State<Controls>,
+    peer: Extension<Peer>,
+    request: ControlRequest,
+) -> Response {
+    let _in_progress = peer.begin_request();
+    call(controls, request).await
 }
 
 async fn call_at<T>(
@@ -157,6 +191,15 @@ async fn call(State(controls): State<Controls>, request: ControlRequest) -> Resp
         ControlError::Failed(_) => StatusCode::INTERNAL_SERVER_ERROR,
     };
     failure(status, &error.to_string())
+}
+
+async fn refuse_queries(request: Request, next: Next) -> Response {
+    if !request.method().is_safe() && request.uri().query().is_some_and(|query| !query.is_empty()) {
+        let message =
+            format!("no route takes a query; fields go into a JSON body, and {ID_IN_PATH}");
+        return failure(StatusCode::BAD_REQUEST, &message);
+    }
+    next.run(request).await
 }
 
 async fn refuse_browsers(State(bound): State<IpAddr>, request: Request, next: Next) -> Response {

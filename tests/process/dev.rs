@@ -337,6 +337,11 @@ fn invalid_control_requests_get_an_explanation() {
         ("POST /clock/advance", r#"{"ms": -1}"#, "0 or more"),
         ("POST /clock/advance", r#"{"ms": 1000000000000000}"#, "1,000 years"),
         ("POST /crash", r#"{"broker": 2}"#, "/brokers/ID/"),
+        ("POST /crash", "broker=2", "/brokers/ID/"),
+        ("POST /crash?broker=2", "", "/brokers/ID/"),
+        ("POST /brokers/1/crash", r#"{"broker": 2}"#, "takes no body"),
+        ("DELETE /faults?id=2", "", "/faults/ID"),
+        ("DELETE /faults", r#"{"id": 2}"#, "/faults/ID"),
     ] {
         let (status, response) = dev.control(request, body);
         assert!(
@@ -344,6 +349,8 @@ fn invalid_control_requests_get_an_explanation() {
             "{response}"
         );
     }
+    assert_eq!(dev.control("GET /status", "").1["running"], true);
+    assert_eq!(dev.control("DELETE /faults", "{ }\n").0, 200);
     let field = "\"(error|delay_ms|disconnect|count|broker|api|topic|times|ms)\": \
                  (true|null|-?[0-9]{1,21}|\"\\PC{0,9}\")";
     let bodies =

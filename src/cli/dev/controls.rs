@@ -7,7 +7,7 @@ use highwater_testing::{
     self as testing, Action, BrokerState, ClusterBroker, ErrorCode, Fault, FaultId, FaultStatus,
     TestCluster, Timing,
 };
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::fields::{Fields, invalid, required};
 use super::waits;
@@ -24,7 +24,9 @@ pub(super) fn execute(
     match request {
         ControlRequest::Status => {}
         ControlRequest::Broker(id, control) => apply(cluster, id, control)?,
-        ControlRequest::AllBrokers(control, body) => apply_to_all(cluster, control, &body)?,
+        ControlRequest::AllBrokers(control) => {
+            cluster.brokers().iter().try_for_each(|broker| apply(cluster, broker.id(), control))?
+        }
         ControlRequest::MoveLeader(body) => return move_leader(cluster, &body),
         ControlRequest::GetLeader(topic, partition) => return leader(cluster, &topic, partition),
         ControlRequest::Compact(body) => {
@@ -48,17 +50,6 @@ pub(super) fn execute(
         }
     }
     Ok(status(cluster))
-}
-
-fn apply_to_all(
-    cluster: &TestCluster,
-    control: BrokerControl,
-    body: &[u8],
-) -> Result<(), ControlError> {
-    if serde_json::from_slice::<Map<_, _>>(body).is_ok_and(|fields| !fields.is_empty()) {
-        return Err(invalid("this route has no fields; for one broker, use /brokers/ID/..."));
-    }
-    cluster.brokers().iter().try_for_each(|broker| apply(cluster, broker.id(), control))
 }
 
 fn apply(cluster: &TestCluster, id: i32, control: BrokerControl) -> Result<(), ControlError> {

@@ -149,6 +149,36 @@ async fn the_oldest_idle_connection_is_evicted_first() {
 }
 
 #[tokio::test]
+async fn a_wait_of_the_controls_is_not_evicted() {
+    let barrier = Arc::new(std::sync::Barrier::new(2));
+    let in_wait = Arc::clone(&barrier);
+    let controls: control::Controls = Arc::new(move |request| {
+        if matches!(request, control::ControlRequest::WaitUntilStable(..)) {
+            in_wait.wait();
+            in_wait.wait();
+        }
+        Ok("done".into())
+    });
+    let meet = || {
+        let barrier = Arc::clone(&barrier);
+        highwater_broker::off_thread(move || barrier.wait())
+    };
+    let bound = BoundGateway::bind("127.0.0.1:0").await.expect("a free port");
+    let router = control::router(controls, bound.address.ip());
+    let limits = Limits { watches_clients: true, ..NO_TIMEOUTS };
+    let gateway = bound.serve_routes(router, limits, Arc::new(SystemClock::default()));
+    let waiting = send(&gateway, b"POST /wait/stable HTTP/1.0\r\n\r\n").await;
+    meet().await;
+    let idle = send(&gateway, b"GET / HT").await;
+    let status = read_to_close(send(&gateway, b"GET /status HTTP/1.0\r\n\r\n").await).await;
+    meet().await;
+    assert!(status.contains("done"), "{status}");
+    assert!(read_to_close(waiting).await.contains("done"));
+    assert_eq!(read_to_close(idle).await, "");
+    gateway.stop().await;
+}
+
+#[tokio::test]
 async fn unread_scrapes_block_neither_probes_nor_the_next_scrape() {
     const SCRAPE: &[u8] = b"GET /scrape HTTP/1.1\r\nhost: t\r\nconnection: close\r\n\r\n";
     for (connections, next_bytes) in [(4, 0..1_000), (6, LARGE..usize::MAX)] {
