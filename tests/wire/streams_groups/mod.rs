@@ -104,6 +104,22 @@ async fn an_internal_topic_is_created_with_its_configs_or_the_status_says_why_no
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_a_jump_of_the_clock_has_removed_is_told_to_join_again() {
+    const UNKNOWN_MEMBER_ID: i16 = 25;
+    let broker = highwater::testing::TestBroker::builder().topic("in", 1).start().unwrap();
+    let mut peer = Peer::connect(broker.bootstrap_servers().parse().unwrap()).await;
+    let epoch = join(&mut peer, "app", &["in"], json!([])).await["MemberEpoch"].take();
+    assert_eq!(heartbeat(&mut peer, "unknown", &epoch).await["ErrorCode"], GROUP_ID_NOT_FOUND);
+    // The first jump ends the session, and the second one deletes the empty group.
+    for _ in 0..3 {
+        broker.advance_clock(Duration::from_hours(1));
+        assert_eq!(heartbeat(&mut peer, "app", &epoch).await["ErrorCode"], UNKNOWN_MEMBER_ID);
+    }
+    assert_eq!(describe(&mut peer, "app").await["ErrorCode"], GROUP_ID_NOT_FOUND);
+    assert_eq!(join(&mut peer, "app", &["in"], json!([])).await["ErrorCode"], 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn internal_topics_beyond_the_limit_of_one_request_are_created_in_batches() {
     let mut session = Session::with(TestBroker::start_with_flags(&[NO_DELAY]).await).await;
     session.create("in", 6_000, &[]).await;
