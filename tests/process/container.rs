@@ -241,7 +241,14 @@ fn what_has_no_effect_is_named_at_any_log_level() {
         .stderr(fs::File::create(image.path("log")).unwrap());
     let cases = [
         ("HOSTNAME_COMMAND", "hostname", "HOSTNAME_COMMAND has no effect"),
-        ("EXTRA_ARGS", "-javaagent:exporter.jar", "-javaagent in EXTRA_ARGS has no effect"),
+        ("EXTRA_ARGS", "-javaagent:exporter.jar", "exporter.jar in EXTRA_ARGS has no effect"),
+        (
+            "KAFKA_OPTS",
+            "-Da.password=hunter2 '-Db'",
+            " -Da.password -Db in KAFKA_OPTS has no effect",
+        ),
+        ("KAFKA_HEAP_OPTS", "-Xmx1G", "highwater.memory.bytes limits the memory"),
+        ("KAFKA_ENABLE_KRAFT", "no", "KAFKA_ENABLE_KRAFT has no effect"),
         ("KAFKA_ZOOKEEPER_CONNECT", "127.0.0.1:1", "ZooKeeper is not contacted"),
         ("KAFKA_MOUNTED_CONF_DIR", image.0.path().to_str().unwrap(), "log4j2.yaml\" has no effect"),
         ("CUSTOM_INIT_SCRIPT", "export KAFKA_NODE_ID=2", "exports does not reach the broker"),
@@ -250,6 +257,7 @@ fn what_has_no_effect_is_named_at_any_log_level() {
     let _container = Container::start(run.envs(cases.map(|(name, text, _)| (name, text))));
     let log = fs::read_to_string(image.path("log")).unwrap();
     assert!(cases.iter().all(|(.., warning)| log.contains(warning)), "{log}");
+    assert!(!log.contains("hunter2"), "{log}");
 }
 
 #[test]

@@ -10,11 +10,11 @@ use highwater_env::{self as env, Env};
 use super::paths;
 use super::probe::AddressFile;
 use super::start::warn;
+use super::unused::has_jvm_options;
 use super::variables::Variables;
 
 /// The variables that affect a broker of the image and are no settings.
-const OTHER_VARIABLES: [&str; 4] =
-    ["ALLOW_PLAINTEXT_LISTENER", "CUSTOM_INIT_SCRIPT", "EXTRA_ARGS", "KAFKA_OPTS"];
+const OTHER_VARIABLES: [&str; 2] = ["ALLOW_PLAINTEXT_LISTENER", "CUSTOM_INIT_SCRIPT"];
 
 /// Warns about what the replaced service has left behind, and returns the image's options. Those of
 /// the user follow them, and so take precedence.
@@ -23,8 +23,11 @@ pub(super) fn prepare(env: &Env) -> Vec<String> {
     let root = Path::new("/");
     let variables = Variables::new(env::variables());
     let names = variables.iter().map(|(name, _)| name);
-    let settings =
-        names.filter(|name| setting_of_variable(name).is_some() || OTHER_VARIABLES.contains(name));
+    let settings = names.filter(|name| {
+        setting_of_variable(name).is_some()
+            || has_jvm_options(name)
+            || OTHER_VARIABLES.contains(name)
+    });
     let mut unread = Vec::from_iter(settings.map(|name| name.escape_debug().to_string()));
     let configs = paths::config_files(files, root, &variables).into_iter();
     let mounted = BTreeSet::from_iter(configs.chain(paths::mounted_files(files, root, &variables)));

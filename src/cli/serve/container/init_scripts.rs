@@ -8,15 +8,15 @@ use std::process::Command;
 use highwater_config::FILE_BYTES_MAX;
 use highwater_env::{FileSystem, OpenMode};
 
-use super::paths::{SCRIPTS_DIR, below, mounted_files};
+use super::paths::{SCRIPTS_DIR, below, config_files, mounted_files};
 use super::start::warn;
 use super::variables::Variables;
 use crate::CommandError;
 
-/// Bitnami's record, on its volume, that the scripts have run.
-const DONE_MARKER: &str = "/bitnami/kafka/.user_scripts_initialized";
+/// Bitnami's record that the scripts have run, which outlasts the container on its volume.
+const VOLUME_MARKER: &str = "/bitnami/kafka/.user_scripts_initialized";
 
-/// Replaces [`DONE_MARKER`] if the scripts have changed settings that end with the container.
+/// The record that the scripts have run in this container.
 const CONTAINER_MARKER: &str = "/opt/bitnami/kafka/config/.user_scripts_initialized";
 
 const VOLUME: &str = "/bitnami";
@@ -24,7 +24,8 @@ const VOLUME: &str = "/bitnami";
 /// A missing tool of Kafka, or a function of another image's library, may have been meant to secure
 /// the broker. Bash calls the handler in a child process, so only a signal can end the script.
 const FAIL_IF_NOT_FOUND: &str = concat!(
-    r#"trap 'echo "$0: the image lacks a Kafka tool or a function" >&2; exit 127' USR1; "#,
+    r#"trap 'echo "$0: the image lacks that Kafka tool or function; for a setting, set its "#,
+    r#"variable, or append it to $KAFKA_CONF_FILE" >&2; exit 127' USR1; "#,
     r#"command_not_found_handle() { echo "$0: $1: command not found" >&2; "#,
     r#"[[ $1 != *_* && $1 != kafka* ]] || kill -USR1 $$; return 127; }"#,
 );
@@ -37,39 +38,63 @@ const SCRIPT_VARIABLES: [(&str, &str); 4] = [
     ("KAFKA_VOLUME_DIR", "/bitnami/kafka"),
 ];
 
-/// Runs each `*.sh` with bash, in order of their names. A failure stops the start.
-pub(super) fn run_once(files: &dyn FileSystem, root: &Path) -> Result<(), CommandError> {
-    let directory = below(root, SCRIPTS_DIR);
-    let marker = below(root, DONE_MARKER);
-    let entries = match files.list(&directory) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        entries => entries.map_err(|error| failure("list", &directory, &error))?,
-    };
-    let mut names: Vec<String> = entries.into_iter().map(|entry| entry.name).collect();
-    names.retain(|name| name.ends_with(".sh"));
-    names.sort();
+/// Runs each `*.sh` with bash, in order of their names. A failure stops the start. `config` is the
+/// configuration file on the command line. Returns a warning if an earlier container has run them.
+pub(super) fn run_once(
+    files: &dyn FileSystem,
+    root: &Path,
+    config: Option<&Path>,
+) -> Result<Option<String>, CommandError> {
+    let scripts = list_scripts(files, &below(root, SCRIPTS_DIR))?;
+    let volume_marker = below(root, VOLUME_MARKER);
     let container_marker = below(root, CONTAINER_MARKER);
     let exists = |path: &Path| matches!(files.stat(path), Ok(Some(_)));
-    if names.is_empty() || exists(&marker) || exists(&container_marker) {
-        return Ok(());
+    if scripts.is_empty() || exists(&container_marker) {
+        return Ok(None);
     }
-    let before = settings_in_container(files, root);
-    for script in names.iter().map(|name| directory.join(name)) {
-        let text = files.read_stream(&script, FILE_BYTES_MAX).ok().flatten().unwrap_or_default();
-        warn_about_lost_changes(&script, &String::from_utf8_lossy(&text));
-        run(&script, r#". "$0""#)?;
+    if exists(&volume_marker) {
+        return Ok(Some(format!(
+            "the scripts in {SCRIPTS_DIR} have run before, so what they change outside a volume is \
+             missing in this container; remove {VOLUME_MARKER} to run them again"
+        )));
     }
+    let before = settings_in_container(files, root, config);
+    for script in &scripts {
+        let text = files.read_stream(script, FILE_BYTES_MAX).ok().flatten().unwrap_or_default();
+        warn_about_lost_changes(script, &String::from_utf8_lossy(&text));
+        run(script, r#". "$0""#)?;
+    }
+    let changes_container = settings_in_container(files, root, config) != before;
     let create = |path: &Path| files.open(path, OpenMode::CreateOrKeep).map(drop);
-    // In a read-only container, the scripts can only have changed files on other volumes.
-    if settings_in_container(files, root) != before && create(&container_marker).is_ok() {
-        return Ok(());
+    // In a read-only container, the scripts can only have changed files on volumes.
+    let is_writable = create(&container_marker).is_ok();
+    if !(is_writable && changes_container) {
+        create(&volume_marker).map_err(|error| failure("create", &volume_marker, &error))?;
     }
-    create(&marker).map_err(|error| failure("create", &marker, &error))
+    Ok(None)
+}
+
+fn list_scripts(files: &dyn FileSystem, directory: &Path) -> Result<Vec<PathBuf>, CommandError> {
+    let entries = match files.list(directory) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        entries => entries.map_err(|error| failure("list", directory, &error))?,
+    };
+    let scripts = entries.iter().filter(|entry| entry.name.ends_with(".sh"));
+    let mut scripts = Vec::from_iter(scripts.map(|entry| directory.join(&entry.name)));
+    scripts.sort();
+    Ok(scripts)
 }
 
 /// The files with settings or secrets outside Bitnami's volume, each with its content.
-fn settings_in_container(files: &dyn FileSystem, root: &Path) -> Vec<(PathBuf, Option<Vec<u8>>)> {
-    let mut paths = mounted_files(files, root, &Variables::new(Vec::new()));
+fn settings_in_container(
+    files: &dyn FileSystem,
+    root: &Path,
+    config: Option<&Path>,
+) -> Vec<(PathBuf, Option<Vec<u8>>)> {
+    let variables = Variables::new(Vec::new());
+    let mut paths = mounted_files(files, root, &variables);
+    paths.extend(config_files(files, root, &variables));
+    paths.extend(config.map(Path::to_owned));
     paths.retain(|path| {
         ![VOLUME, SCRIPTS_DIR].iter().any(|kept| path.starts_with(below(root, kept)))
     });

@@ -31,7 +31,9 @@ pub(super) fn run(env: &Env, arguments: BrokerArguments) -> Result<ExitCode, Com
     address_file.mark_starting(files);
     unused::warn_about(&variables, &paths::mounted_files(files, root, &variables));
     paths::link_mounted_files(files, root, &variables);
-    init_scripts::run_once(files, root)?;
+    if let Some(warning) = init_scripts::run_once(files, root, arguments.config.as_deref())? {
+        warn(&warning);
+    }
     init_scripts::run_custom(&variables)?;
     security::read_variable_files(files, &mut variables)?;
     let expectations = Expectations::of(&variables);

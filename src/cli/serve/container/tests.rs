@@ -113,11 +113,11 @@ fn a_missing_function_fails_a_script_that_ignores_errors() {
     let optional = "no-such-program || test \"${KAFKA_CONF_FILE##*/}\" = server.properties";
     let root =
         root_with(&[("/docker-entrypoint-initdb.d/1.sh", optional), ("/bitnami/kafka/a", "")]);
-    init_scripts::run_once(&Disk, root.path()).unwrap();
+    init_scripts::run_once(&Disk, root.path(), None).unwrap();
 
     let script = ". /no/libkafka.sh\nkafka_server_conf_set a b || true\necho done";
     let root = root_with(&[("/docker-entrypoint-initdb.d/1.sh", script)]);
-    let failed = init_scripts::run_once(&Disk, root.path()).unwrap_err().to_string();
+    let failed = init_scripts::run_once(&Disk, root.path(), None).unwrap_err().to_string();
     assert!(failed.contains("1.sh failed"), "{failed}");
 }
 
@@ -156,27 +156,56 @@ fn init_scripts_run_in_order_until_all_have_succeeded() {
         ("/bitnami/kafka/other", ""),
     ]);
     let scripts = root.path().join("docker-entrypoint-initdb.d");
-    let failed = init_scripts::run_once(&Disk, root.path()).unwrap_err().to_string();
+    let failed = init_scripts::run_once(&Disk, root.path(), None).unwrap_err().to_string();
     assert!(failed.contains("2.sh failed"), "{failed}");
     fs::write(scripts.join("ok"), "").unwrap();
-    init_scripts::run_once(&Disk, root.path()).unwrap();
-    init_scripts::run_once(&Disk, root.path()).unwrap();
+    init_scripts::run_once(&Disk, root.path(), None).unwrap();
+    init_scripts::run_once(&Disk, root.path(), None).unwrap();
     assert_eq!(fs::read_to_string(scripts.join("ran")).unwrap(), "1\n2\n1\n2\n");
+}
+
+/// A container with one init script, an empty `server.properties`, and `volume` at `/bitnami`.
+fn container_with_script(volume: &TempDir, script: &str) -> TempDir {
+    let script = format!("cd \"${{0%/*}}/..\"; {script}");
+    let root = root_with(&[
+        ("/docker-entrypoint-initdb.d/1.sh", &script),
+        ("/opt/bitnami/kafka/config/server.properties", ""),
+        ("/opt/kafka/config/kraft/server.properties", ""),
+    ]);
+    std::os::unix::fs::symlink(volume.path(), root.path().join("bitnami")).unwrap();
+    root
 }
 
 #[test]
 fn settings_from_an_init_script_apply_once_in_every_container() {
-    const FILE: &str = "/opt/bitnami/kafka/config/server.properties";
-    let script = format!("echo node.id=7 >> \"${{0%/*}}/..{FILE}\"");
-    let volume = root_with(&[("/kafka/other", "")]);
-    for _container in 0..2 {
-        let root = root_with(&[("/docker-entrypoint-initdb.d/1.sh", &script), (FILE, "")]);
-        std::os::unix::fs::symlink(volume.path(), root.path().join("bitnami")).unwrap();
-        for _start in 0..2 {
-            init_scripts::run_once(&Disk, root.path()).unwrap();
-            assert_eq!(fs::read_to_string(below(root.path(), FILE)).unwrap(), "node.id=7\n");
+    for file in [
+        "opt/bitnami/kafka/config/server.properties",
+        "opt/kafka/config/kraft/server.properties",
+        "given.properties",
+    ] {
+        let volume = root_with(&[("/kafka/other", "")]);
+        for _container in 0..2 {
+            let root = container_with_script(&volume, &format!("echo node.id=7 >> {file}"));
+            let given = root.path().join("given.properties");
+            for _start in 0..2 {
+                assert_eq!(init_scripts::run_once(&Disk, root.path(), Some(&given)).unwrap(), None);
+                assert_eq!(fs::read_to_string(root.path().join(file)).unwrap(), "node.id=7\n");
+            }
         }
     }
+}
+
+#[test]
+fn other_init_scripts_run_once_for_a_volume_and_a_new_container_says_so() {
+    let volume = root_with(&[("/kafka/other", "")]);
+    for is_first in [true, false] {
+        let root = container_with_script(&volume, "echo ran >> bitnami/kafka/other");
+        for _start in 0..2 {
+            let warning = init_scripts::run_once(&Disk, root.path(), None).unwrap();
+            assert_eq!(warning.is_none(), is_first, "{warning:?}");
+        }
+    }
+    assert_eq!(fs::read_to_string(volume.path().join("kafka/other")).unwrap(), "ran\n");
 }
 
 #[test]

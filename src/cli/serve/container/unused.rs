@@ -1,5 +1,6 @@
 //! Warns about the variables and files of Kafka's images that are no settings and have no effect.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use highwater_config::Listener;
@@ -8,21 +9,22 @@ use super::security::JAAS_PROPERTY;
 use super::start::warn;
 use super::variables::Variables;
 
+const NO_JVM: &str = "there is no JVM";
 const METRICS: &str = "there is no JVM; highwater.http.listen serves metrics";
 const LOGGING: &str = "there is no Log4j; set KAFKA_LOG4J_ROOT_LOGLEVEL or highwater.log.level";
+const ZOOKEEPER: &str = "ZooKeeper is not contacted";
 const NODE_ID: &str = "commands are not run; set KAFKA_NODE_ID";
 const LISTENERS: &str = "commands are not run; write the address into KAFKA_ADVERTISED_LISTENERS";
 
 /// Each with the reason and the replacement.
-const VARIABLES: [(&str, &str); 16] = [
+const VARIABLES: [(&str, &str); 15] = [
     ("JMX_PORT", METRICS),
     ("KAFKA_JMX_PORT", METRICS),
     ("KAFKA_JMX_HOSTNAME", METRICS),
-    ("KAFKA_JMX_OPTS", METRICS),
-    ("ZOOKEEPER_SASL_ENABLED", "ZooKeeper is not contacted"),
-    ("KAFKA_LOG4J_OPTS", LOGGING),
-    ("KAFKA_JVM_PERFORMANCE_OPTS", "there is no JVM"),
-    ("KAFKA_HEAP_OPTS", "there is no JVM; highwater.memory.bytes limits the memory"),
+    ("ZOOKEEPER_SASL_ENABLED", ZOOKEEPER),
+    ("KAFKA_ENABLE_KRAFT", "the broker always keeps its own metadata"),
+    ("KAFKA_SKIP_KRAFT_STORAGE_INIT", "an empty data directory is always formatted"),
+    ("KAFKA_TOOLS_LOG4J_LOGLEVEL", "the tools have no Log4j"),
     ("HOSTNAME_COMMAND", LISTENERS),
     ("PORT_COMMAND", LISTENERS),
     ("BROKER_ID_COMMAND", NODE_ID),
@@ -36,8 +38,15 @@ const VARIABLES: [(&str, &str); 16] = [
     ("KAFKA_CLIENT_LISTENER_NAME", "producer.properties and consumer.properties are not written"),
 ];
 
-/// The options of the JVM that export metrics.
-const JVM_OPTIONS: [&str; 2] = ["-javaagent", "-Dcom.sun.management.jmxremote.port"];
+/// The beginnings of the JVM options for which there is more to say than [`NO_JVM`].
+const JVM_OPTIONS: [(&str, &str); 6] = [
+    ("-javaagent", METRICS),
+    ("-Dcom.sun.management", METRICS),
+    ("-Dlog4j", LOGGING),
+    ("-Dzookeeper", ZOOKEEPER),
+    ("-Djava.security.krb5.conf", "there is no JVM; set KRB5_CONFIG"),
+    ("-Xm", "there is no JVM; highwater.memory.bytes limits the memory"),
+];
 
 pub(super) fn warn_about(variables: &Variables, mounted_files: &[PathBuf]) {
     let is_log4j = |path: &&PathBuf| {
@@ -47,15 +56,35 @@ pub(super) fn warn_about(variables: &Variables, mounted_files: &[PathBuf]) {
         warn(&format!("{path:?} has no effect, because {LOGGING}"));
     }
     for (name, reason) in VARIABLES {
-        if variables.get(name).is_some_and(|text| !text.contains(JAAS_PROPERTY)) {
+        if variables.get(name).is_some() {
             warn(&format!("{name} has no effect, because {reason}"));
         }
     }
-    for (name, text) in variables.iter() {
-        if let Some(option) = JVM_OPTIONS.into_iter().find(|option| text.contains(option)) {
-            warn(&format!("{option} in {} has no effect, because {METRICS}", name.escape_debug()));
+    for (name, text) in variables.iter().filter(|(name, _)| has_jvm_options(name)) {
+        for (reason, options) in unused_jvm_options(text) {
+            let options = options.join(" ");
+            let subject = format!("{} in {}", options.escape_debug(), name.escape_debug());
+            warn(&format!("{subject} has no effect, because {reason}"));
         }
     }
+}
+
+/// Whether this is a variable such as `KAFKA_OPTS` or `JAVA_TOOL_OPTIONS`.
+pub(super) fn has_jvm_options(name: &str) -> bool {
+    let is_for_java = name.starts_with("KAFKA_") || name.contains("JAVA_");
+    name == "EXTRA_ARGS" || is_for_java && (name.ends_with("_OPTS") || name.ends_with("_OPTIONS"))
+}
+
+/// The names of the options by the reason why they have no effect. Their values may be passwords.
+fn unused_jvm_options(text: &str) -> BTreeMap<&'static str, Vec<&str>> {
+    let words = text.split_whitespace().map(|word| word.trim_matches(['"', '\'']));
+    let names = words.filter_map(|word| word.split('=').next());
+    let mut by_reason = BTreeMap::<_, Vec<_>>::new();
+    for name in names.filter(|name| name.starts_with('-') && !name.ends_with(JAAS_PROPERTY)) {
+        let known = JVM_OPTIONS.iter().find(|(start, _)| name.starts_with(start));
+        by_reason.entry(known.map_or(NO_JVM, |(_, reason)| reason)).or_default().push(name);
+    }
+    by_reason
 }
 
 /// An underscore in a variable stands for a dot, also within the name of a listener.
