@@ -183,11 +183,12 @@ pub struct Broker {
     persistence: Arc<dyn persistence::Persistence>,
     /// Ends the incarnation of a broker that is dropped without being closed.
     wal: OnceLock<clustering::StopOnDrop>,
+    outgoing: OnceLock<Arc<clustering::Outgoing>>,
 }
 
 highwater_env::thread_safe! { Broker {
     env, settings, in_force, metadata, budget, answer_memory, coordinator_memory, metrics, health,
     changes, admin_turns, partitions, fetch_sessions, moves, shutdown, tls, sasl, router, quotas,
     telemetry, tokens, bootstrap_loops, data_plane, coordinators, dead_letters, share_delivery,
-    background, sync_threads, persistence, wal,
+    background, sync_threads, persistence, wal, outgoing,
 }}

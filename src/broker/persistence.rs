@@ -31,6 +31,12 @@ pub(crate) trait Persistence: Debug + Send + Sync {
         None
     }
 
+    /// Returns a wait after which a partition may have finished moving, or `None` if moves have
+    /// taken too long for a request to wait.
+    fn progress_of_moves(&self) -> Option<BoxFuture<()>> {
+        None
+    }
+
     /// True if another broker can take over this one's partitions before this one notices.
     fn can_be_deposed(&self) -> bool {
         false
@@ -51,11 +57,6 @@ pub(crate) trait Persistence: Debug + Send + Sync {
     /// True while the metadata is known to lack a change.
     fn is_outdated(&self) -> bool {
         false
-    }
-
-    /// See [`crate::Broker::prepare_handover`].
-    fn prepare_handover(self: Arc<Self>) -> Option<BoxFuture<()>> {
-        None
     }
 
     /// Completes the requested syncs, and lets other brokers take over. Blocks.

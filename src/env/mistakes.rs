@@ -34,15 +34,16 @@ pub enum Mistake {
     ExitWhenJoiningAgain,
     TakeStoreWithoutMarker,
 
-    // Release.
+    // Hand-over.
     ReleaseWithoutRefusing,
-    ReleaseWithoutSummary,
     DropReleasedLogEarly,
-    KeepReleasedLog,
     ChangeReleasedLog,
+    ResumeOldEpoch,
 
     // Adoption.
-    AdoptWithoutSummary,
+    AdoptWithoutStoring,
+    CommitUnconfirmedAdoption,
+    AdoptBesideEarlierCopy,
     AdoptWithoutEpochCheck,
     OpenLostLog,
     CreateLogInTransit,

@@ -11,6 +11,7 @@ use std::ops::RangeInclusive;
 
 use highwater_types::BrokerId;
 
+use super::cluster_version;
 use super::image::Image;
 use super::records::{
     FORMAT_LEVEL, FeatureLevel, METADATA_VERSION, OLDEST_LEVEL, directories_supported,
@@ -109,7 +110,10 @@ impl FeatureRules<'_> {
         &self,
         updates: &BTreeMap<&str, FeatureUpdate>,
     ) -> Result<Vec<FeatureLevel>, InvalidUpdate> {
-        let finalized = self.image.effective_features();
+        let mut finalized = self.image.effective_features();
+        if self.has_cluster_version() {
+            finalized.insert(cluster_version::FEATURE.to_owned(), cluster_version::of(self.image));
+        }
         let mut records = Vec::new();
         for (&feature, &update) in updates {
             let current = finalized.get(feature).copied().unwrap_or(0);
@@ -135,7 +139,10 @@ impl FeatureRules<'_> {
     fn check(&self, feature: &str, current: i16, update: FeatureUpdate) -> Result<(), String> {
         let FeatureUpdate { level, kind } = update;
         let kind = kind.ok_or("The controller does not support the given upgrade type.")?;
-        self.check_supported(feature, current, level)?;
+        match feature == cluster_version::FEATURE && self.has_cluster_version() {
+            true => cluster_version::check_change(self.image, level)?,
+            false => self.check_supported(feature, current, level)?,
+        }
         let reason = match kind {
             UpgradeType::Upgrade if level < current => {
                 "Can't downgrade the version of this feature without setting the upgrade type to \
@@ -157,6 +164,11 @@ impl FeatureRules<'_> {
             _ => return Ok(()),
         };
         Err(reason.to_owned())
+    }
+
+    fn has_cluster_version(&self) -> bool {
+        let own = self.image.broker(self.node);
+        own.is_some_and(|broker| cluster_version::supported_by(broker).is_some())
     }
 
     fn check_supported(&self, feature: &str, current: i16, level: i16) -> Result<(), String> {

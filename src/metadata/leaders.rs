@@ -1,7 +1,7 @@
 //! Which broker of a cluster should lead a partition (`docs/internals/decisions/27-cluster.md`).
 //! These are pure functions of the image, so all brokers agree without an election.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use highwater_storage::remote::wal::WalId;
@@ -34,6 +34,8 @@ pub fn is_led_by_controller(topic: &str) -> bool {
 #[derive(Clone, Debug, Default)]
 pub struct LiveBrokers {
     brokers: BTreeMap<BrokerId, Arc<RegisterBroker>>,
+    /// Those that are not stopping, or else all.
+    candidates: BTreeSet<BrokerId>,
     controller: Option<BrokerId>,
 }
 
@@ -41,11 +43,12 @@ impl LiveBrokers {
     pub fn of(image: &Image) -> Self {
         let mut brokers = image.brokers.as_ref().clone();
         brokers.retain(|_, broker| !broker.fenced);
-        Self { brokers, controller: image.controller() }
-    }
-
-    pub(crate) fn contains(&self, id: BrokerId) -> bool {
-        self.brokers.contains_key(&id)
+        let staying = brokers.values().filter(|broker| !broker.in_controlled_shutdown);
+        let mut candidates = BTreeSet::from_iter(staying.map(|broker| broker.broker_id));
+        if candidates.is_empty() {
+            candidates.extend(brokers.keys());
+        }
+        Self { brokers, candidates, controller: image.controller() }
     }
 
     /// Ordered by id.
@@ -63,7 +66,7 @@ impl LiveBrokers {
         if is_led_by_controller(topic) {
             return self.controller;
         }
-        let replica = replicas.iter().copied().find(|id| self.contains(*id));
+        let replica = replicas.iter().copied().find(|id| self.candidates.contains(id));
         // Rendezvous hashing, so that a change of the brokers moves few of these partitions.
         let weight = |id: &BrokerId| {
             let seed = u64::from(id.get().cast_unsigned()) << 32;
@@ -72,7 +75,7 @@ impl LiveBrokers {
                 topic.as_bytes(),
             )
         };
-        replica.or_else(|| self.brokers.keys().copied().max_by_key(weight))
+        replica.or_else(|| self.candidates.iter().copied().max_by_key(weight))
     }
 }
 

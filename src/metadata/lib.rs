@@ -9,6 +9,7 @@
 mod acls;
 mod apply;
 mod change;
+pub mod cluster_version;
 mod collisions;
 mod compat;
 mod compatibility;

@@ -14,6 +14,7 @@ use highwater_types::Timestamp;
 use parking_lot::Mutex;
 
 use super::apply::Replay;
+use super::cluster_version;
 use super::etcd::{Deposed, EtcdError, Incarnation, Urgency};
 use super::image::Image;
 use super::journal::{BatchWriter, encode_snapshot, replay_snapshot};
@@ -142,7 +143,9 @@ impl SharedLog {
         if let [&only] = after(head).collect::<Vec<_>>()[..]
             && Entry::read(&self.store, only)?.previous == head
         {
-            self.incarnation.advance_head(head, only).map_err(io::Error::other)?;
+            // If the entry raises the version, etcd gets it with this broker's registration.
+            let version = self.incarnation.cluster_version();
+            self.incarnation.advance_head(head, only, version).map_err(io::Error::other)?;
         }
         Ok(())
     }
@@ -220,7 +223,7 @@ impl SharedLog {
             snapshot: has_snapshot.then(|| (new.end_offset, snapshot(new, self.env.clock.wall()))),
         };
         self.retry_transient(|| Ok(entry.write(&self.store, id)?))?;
-        self.incarnation.advance_head(previous, id)?;
+        self.incarnation.advance_head(previous, id, cluster_version::of(new))?;
         *self.locked_head.lock() = Ok(id);
         if has_snapshot {
             self.deletable_below.store(id.sequence.saturating_sub(ENTRIES_KEPT), Ordering::Relaxed);

@@ -1,16 +1,22 @@
 //! The records with which brokers join and leave a cluster, and partitions change their leaders
 //! (`docs/internals/decisions/27-cluster.md`). These are pure functions of the image.
 
+use std::sync::Arc;
+
 use highwater_env::Mistake;
 use highwater_storage::remote::wal::{LogId, WalId};
 use highwater_types::{BrokerId, DirectoryId, LeaderEpoch, Offset, PartitionIndex};
 
 use super::apply::ImageBuilder;
+use super::cluster_version;
 use super::image::{Image, PartitionState, Topic};
 use super::leaders::NO_LEADER;
 use super::lifecycle::{self, Node, partitions};
 use super::rebalance::give_share;
-use super::records::{FencedChange, MetadataRecord, PartitionChange, directories_supported};
+use super::records::{
+    BrokerRegistrationChange, FencedChange, MetadataRecord, PartitionChange, RegisterBroker,
+    directories_supported,
+};
 
 #[cfg(test)]
 mod tests;
@@ -42,7 +48,11 @@ pub(super) fn register(image: &Image, node: &Node, wal: WalId) -> Vec<MetadataRe
     let mut records = fence(image, to_fence.as_slice());
     let broker_id = node.id;
     let broker_epoch = image.end_offset.get();
-    records.push(node.registration(image, wal.into(), broker_epoch));
+    let mut registration = node.registration(image, wal.into(), broker_epoch);
+    if let MetadataRecord::RegisterBroker(broker) = &mut registration {
+        cluster_version::declare(broker);
+    }
+    records.push(registration);
     records.push(MetadataRecord::Fence(FencedChange { broker_id, broker_epoch, fenced: false }));
     if predecessor.is_none() {
         records.extend(give_share(&applied(image, &records), node.id));
@@ -50,24 +60,28 @@ pub(super) fn register(image: &Image, node: &Node, wal: WalId) -> Vec<MetadataRe
     records
 }
 
-/// Gives up those of `logs` that still exist. The summary of `wal` must hold them.
-pub fn release(image: &Image, wal: WalId, logs: &[LogId]) -> Vec<MetadataRecord> {
-    let Some(node) = live_node(image, wal) else { return Vec::new() };
-    let found = logs.iter().filter_map(|log| find(image, *log));
-    found
-        .filter(|partition| partition.2.leader == node)
-        .map(|partition| change(partition, NO_LEADER, wal.into()))
-        .collect()
+/// Makes the other brokers take the partitions of the owner of `wal`.
+pub fn begin_shutdown(image: &Image, wal: WalId) -> Vec<MetadataRecord> {
+    let change = |broker: &Arc<RegisterBroker>| {
+        MetadataRecord::BrokerRegistrationChange(BrokerRegistrationChange {
+            broker_id: broker.broker_id,
+            broker_epoch: broker.broker_epoch,
+            in_controlled_shutdown: true,
+            ..BrokerRegistrationChange::default()
+        })
+    };
+    Vec::from_iter(live_broker(image, wal).map(change))
 }
 
 /// Makes the owner of `wal` the leader of those `logs` that have not changed hands since they were
-/// read in the given epoch. Its summary must hold them.
+/// read in the given epoch. `wal` must hold them.
 pub fn adopt(
     image: &Image,
     wal: WalId,
     logs: impl Iterator<Item = (LogId, LeaderEpoch)>,
 ) -> Vec<MetadataRecord> {
-    let Some(node) = live_node(image, wal) else { return Vec::new() };
+    let Some(broker) = live_broker(image, wal) else { return Vec::new() };
+    let node = broker.broker_id;
     let is_checked = !Mistake::AdoptWithoutEpochCheck.is_planted();
     let unchanged = |(log, epoch)| {
         find(image, log).filter(|partition| partition.2.leader_epoch == epoch || !is_checked)
@@ -78,6 +92,14 @@ pub fn adopt(
 /// The metadata of a new cluster.
 pub fn empty_cluster() -> Image {
     applied(&Image::default(), &lifecycle::bootstrap(&Image::default()))
+}
+
+/// For the first entry of a cluster's metadata log.
+pub fn with_cluster_version(image: Image, version: i16) -> Image {
+    match version > cluster_version::OLDEST {
+        true => applied(&image, &[cluster_version::record(version)]),
+        false => image,
+    }
 }
 
 /// Turns the metadata of a single node into that of a cluster, in which `source_wal` holds all
@@ -134,6 +156,7 @@ pub fn into_single_node(image: &Image, directory: DirectoryId) -> (BrokerId, Ima
             ..PartitionChange::default()
         })
     });
+    let image = &applied(image, &[cluster_version::record(0)]);
     let registration = node.registration(image, directory, image.end_offset.get());
     let records: Vec<_> = unregistered.chain([registration]).chain(moved).collect();
     let image = applied(image, &records);
@@ -145,13 +168,9 @@ pub fn into_single_node(image: &Image, directory: DirectoryId) -> (BrokerId, Ima
     (id, builder.finish(end).expect("no topic has changed"))
 }
 
-/// The node id of the incarnation `wal`, unless it has been fenced.
-fn live_node(image: &Image, wal: WalId) -> Option<BrokerId> {
-    image
-        .brokers
-        .values()
-        .find(|broker| !broker.fenced && broker.wal() == wal)
-        .map(|broker| broker.broker_id)
+/// The registration of the incarnation `wal`, unless it has been fenced.
+pub fn live_broker(image: &Image, wal: WalId) -> Option<&Arc<RegisterBroker>> {
+    image.brokers.values().find(|broker| !broker.fenced && broker.wal() == wal)
 }
 
 type Found<'a> = (&'a Topic, PartitionIndex, &'a PartitionState);

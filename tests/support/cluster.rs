@@ -6,11 +6,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use highwater::app::{self, Running, StartArgs};
+use highwater::app::{Running, StartArgs};
 use highwater::config::{Sources, load};
 use highwater::env::Env;
 use highwater::log::builder::BatchTemplate;
 use highwater::metadata::{Image, PartitionState};
+use highwater_app::cluster::{Join, JoinState, Network, join};
+use highwater_metadata::cluster_version;
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
@@ -54,11 +56,16 @@ pub struct TestCluster {
     /// For the brokers that start from now on.
     pub settings: Vec<(String, String)>,
     last_controller: i32,
+    first_version: i16,
 }
 
 impl TestCluster {
     /// Starts the brokers 1 to `count`. The first one is the controller.
     pub fn start(count: i32, settings: &[(&str, &str)]) -> Self {
+        Self::with_version(cluster_version::NEWEST, count, settings)
+    }
+
+    pub fn with_version(first_version: i16, count: i32, settings: &[(&str, &str)]) -> Self {
         let settings = SETTINGS
             .iter()
             .chain(settings)
@@ -69,6 +76,7 @@ impl TestCluster {
             root: TempDir::new().expect("a temporary directory"),
             settings: settings.collect(),
             last_controller: 1,
+            first_version,
         };
         std::fs::create_dir(cluster.store()).expect("a directory");
         (1..=count).for_each(|id| cluster.start_broker(id));
@@ -95,7 +103,9 @@ impl TestCluster {
         let settings = load(Sources { flags, ..Sources::default() }).expect("valid").settings;
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let runtime = builder.worker_threads(1).enable_all().build().expect("a runtime");
-        let running = finish(&runtime, app::start(StartArgs { env: Env::system(), settings }));
+        let args = StartArgs { env: Env::system(), settings };
+        let network = Network { new_cluster_version: self.first_version, ..Network::default() };
+        let running = finish(&runtime, join(args, network, Join::First, JoinState::default()));
         self.brokers.insert(id, (runtime, running.expect("the broker starts")));
         self.settle();
     }
@@ -199,15 +209,22 @@ impl TestCluster {
         self.set_replicas(topic, partition, &[leader]);
     }
 
-    /// Waits until the old leader has released the partition, and etcd holds the summary that
-    /// `leader` needs to adopt it. Other brokers may write summaries at any time.
-    pub fn hold_adoption(&self, topic: &str, partition: i32, leader: i32) {
-        let member = self.etcd.get(&format!("live/{leader}")).expect("a live broker");
-        let member: serde_json::Value = serde_json::from_str(&member).expect("JSON");
-        self.etcd.hold_next_write(member["wal"].as_str().expect("the key of its log"));
-        self.begin_reassignment(topic, partition, leader);
-        self.wait_until("it is released", || self.leader(topic, partition) == -1);
+    /// Waits until the old leader has stopped serving the partition, and etcd holds a write that
+    /// `adopter` needs to take it. The old leader takes it back after some seconds.
+    pub fn hold_adoption(&self, topic: &str, partition: i32, adopter: i32) {
+        let wal = self.wal_of(adopter);
+        self.etcd.hold_writes(move |key, value| key == wal && value.contains(r#""open":true"#));
+        self.begin_reassignment(topic, partition, adopter);
+        let leader = self.leader(topic, partition);
+        self.wait_until("it is withheld", || !self.serves(leader, topic, partition));
         self.etcd.wait_until_holding();
+    }
+
+    /// The name of a broker's write-ahead log, in etcd and in the store.
+    pub fn wal_of(&self, id: i32) -> String {
+        let member = self.etcd.get(&format!("live/{id}")).expect("a live broker");
+        let member: serde_json::Value = serde_json::from_str(&member).expect("JSON");
+        member["wal"].as_str().expect("the key of its log").to_owned()
     }
 
     /// Does not wait for the leader to move.
@@ -286,6 +303,12 @@ impl TestCluster {
             true => Some(self.controller()),
             false => state.replicas.iter().map(|id| id.get()).find(is_running),
         };
+        is_running(&leader)
+            && expected.is_none_or(|expected| expected == leader)
+            && self.serves(leader, topic, index)
+    }
+
+    pub fn serves(&self, id: i32, topic: &str, index: i32) -> bool {
         let partition =
             ListOffsetsPartition::default().with_partition_index(index).with_timestamp(-1);
         let topic = ListOffsetsTopic::default()
@@ -293,12 +316,8 @@ impl TestCluster {
             .with_partitions(vec![partition]);
         let request =
             ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
-        is_running(&leader)
-            && expected.is_none_or(|expected| expected == leader)
-            && self
-                .connect(leader)
-                .call(7, &request)
-                .is_ok_and(|response| response.topics[0].partitions[0].error_code == 0)
+        let response = self.connect(id).call(7, &request);
+        response.is_ok_and(|response| response.topics[0].partitions[0].error_code == 0)
     }
 }
 

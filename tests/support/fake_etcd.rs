@@ -18,6 +18,9 @@ const PREFIX: &str = "/highwater/";
 /// Keys without the prefix, and their values.
 pub type Keys = BTreeMap<String, String>;
 
+/// Selects writes by their key and value.
+type WriteFilter = Box<dyn Fn(&str, &str) -> bool + Send>;
+
 /// A server on a loopback port. Dropping it closes the port.
 pub struct FakeEtcd {
     server: Server,
@@ -42,6 +45,8 @@ struct State {
     /// The operation and the start of the key of the next transaction that is held.
     hold: Option<(&'static str, String)>,
     is_holding: bool,
+    held_writes: Option<WriteFilter>,
+    waiting_writes: usize,
     /// Refuses puts, as under the alarm NOSPACE.
     is_full: bool,
     is_closed: bool,
@@ -77,6 +82,7 @@ impl FakeEtcd {
         self.change(|state| {
             state.is_closed = true;
             state.is_holding = false;
+            state.held_writes = None;
         });
     }
 
@@ -153,16 +159,24 @@ impl FakeEtcd {
         self.change(|state| state.hold = Some(("request_put", key.to_owned())));
     }
 
+    /// Delays all writes whose key and value are selected, until [`Self::release`].
+    pub fn hold_writes(&self, select: impl Fn(&str, &str) -> bool + Send + 'static) {
+        self.change(|state| state.held_writes = Some(Box::new(select)));
+    }
+
     pub fn set_full(&self, is_full: bool) {
         self.change(|state| state.is_full = is_full);
     }
 
     pub fn wait_until_holding(&self) {
-        self.wait_until(|state| state.is_holding);
+        self.wait_until(|state| state.is_holding || state.waiting_writes > 0);
     }
 
     pub fn release(&self) {
-        self.change(|state| state.is_holding = false);
+        self.change(|state| {
+            state.is_holding = false;
+            state.held_writes = None;
+        });
     }
 
     fn change(&self, change: impl FnOnce(&mut State)) {
@@ -201,6 +215,12 @@ impl Shared {
             state.is_holding = true;
             self.changed.notify_all();
             self.changed.wait_while(&mut state, |state| state.is_holding);
+        }
+        if state.is_held_write(request) {
+            state.waiting_writes += 1;
+            self.changed.notify_all();
+            self.changed.wait_while(&mut state, |state| state.is_held_write(request));
+            state.waiting_writes -= 1;
         }
         let lease = text(&request["ID"]);
         let is_write =
@@ -248,6 +268,13 @@ impl Shared {
 }
 
 impl State {
+    fn is_held_write(&self, request: &Value) -> bool {
+        let Some(put) = request["success"][0].get("request_put") else { return false };
+        let key = decoded(&put["key"]);
+        let key = key.trim_start_matches(PREFIX);
+        self.held_writes.as_ref().is_some_and(|select| select(key, &decoded(&put["value"])))
+    }
+
     fn changes_only_an_end(&self, request: &Value) -> bool {
         let Some(put) = request["success"][0].get("request_put") else { return false };
         let Some((old, _)) = self.keys.get(&decoded(&put["key"])) else { return false };

@@ -1,11 +1,12 @@
 """The steps of an upgrade, under the load and the checker of the suite `cluster`."""
 
+import os
 import random
 from collections.abc import Callable
 from contextlib import ExitStack, closing
 from pathlib import Path
 
-from harness.expect import Tasks, expect, passed, wait_until
+from harness.expect import TIMEOUT_SECONDS, Tasks, expect, passed, wait_until
 from harness.s3 import Bucket
 from harness.tools import highwater_binary
 
@@ -13,6 +14,7 @@ from suites.cluster.brokers import Brokers
 from suites.cluster.failover import SETTINGS, Failover
 from suites.cluster.load import Load
 from suites.cluster.member import PREFIX, Routes
+from suites.tiering.node import run_program
 
 
 class Upgrade:
@@ -20,6 +22,7 @@ class Upgrade:
 
     def __init__(self, stack: ExitStack, work: Path, bucket: Bucket, old_binary: Path) -> None:
         self.work = work
+        self.old_binary = old_binary
         self.brokers = Brokers(stack, work, bucket, SETTINGS, Routes.DIRECT, old_binary)
         load = Load(self.brokers, stack.enter_context(closing(Tasks())))
         self.failover = Failover(self.brokers, load, random.Random(0))
@@ -36,14 +39,38 @@ class Upgrade:
         """Returns when the cluster has settled and every client has made progress."""
         self.failover.inject(self.restart_with_new_binary, node)
 
+    def go_back(self, node: int) -> None:
+        self.failover.inject(self.restart_with_old_binary, node)
+
     def crash(self, node: int) -> None:
         """The broker keeps its release."""
         self.failover.inject(self.failover.faults.kill_and_lose_disk, node)
 
     def restart_with_new_binary(self, node: int) -> None:
+        self.restart(node, highwater_binary())
+
+    def restart_with_old_binary(self, node: int) -> None:
+        self.restart(node, self.old_binary)
+
+    def restart(self, node: int, binary: Path) -> None:
         """The log directory stays, as it does on an operator's machine."""
         member = self.brokers.members[node]
         member.terminate()
+        member.binary = binary
+        member.launch()
+
+    def raise_version(self) -> str:
+        """Returns the output of `cluster upgrade`, whether or not that succeeds."""
+        command = [str(highwater_binary()), "cluster", "upgrade", "--broker", self.brokers.servers]
+        return str(run_program(command, dict(os.environ), TIMEOUT_SECONDS).stdout)
+
+    def expect_old_release_to_be_refused(self, node: int) -> None:
+        member = self.brokers.members[node]
+        self.restart_with_old_binary(node)
+        process = member.process
+        wait_until("the old release has exited", lambda: process and process.poll() is not None)
+        log = (member.work / "broker.log").read_text()
+        expect("a newer release" in log, "the old release has not named the cause")
         member.binary = highwater_binary()
         member.launch()
 
@@ -62,6 +89,26 @@ def rolling(test: Upgrade) -> None:
     test.upgrade(test.brokers.others(test.controller())[0])
     for _ in range(len(test.old_brokers())):
         test.upgrade(test.controller())
+    output = test.raise_version()
+    expect("from 2 to 3" in output, output)
+    test.failover.inject(test.expect_old_release_to_be_refused, test.controller())
+    for node in test.brokers.members:
+        test.upgrade(node)
+
+
+def back(test: Upgrade) -> None:
+    """The version cannot be raised beside an old broker, and until then the others can go back."""
+    first = test.controller()
+    last, second = test.brokers.others(first)
+    test.upgrade(second)
+    test.upgrade(first)
+    output = test.raise_version()
+    expect("release without" in output, output)
+    test.upgrade(last)
+    for node in test.brokers.members:
+        test.go_back(node)
+    for node in test.brokers.members:
+        test.upgrade(node)
 
 
 def crashes(test: Upgrade) -> None:
@@ -76,4 +123,8 @@ def crashes(test: Upgrade) -> None:
     test.upgrade(last)
 
 
-SCENARIOS: dict[str, Callable[[Upgrade], None]] = {"rolling": rolling, "crashes": crashes}
+SCENARIOS: dict[str, Callable[[Upgrade], None]] = {
+    "rolling": rolling,
+    "back": back,
+    "crashes": crashes,
+}

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use highwater_broker::peers::Detour;
 use highwater_config::{BrokerSettings, ETCD, STORE};
 use highwater_env::{Clock, Mistake, Random, SystemClock};
+use highwater_metadata::cluster_version;
 use highwater_metadata::etcd::{ClusterState, Etcd, EtcdError, MetadataRoot, Stored, View};
 use highwater_storage::remote::wal::Entry;
 use highwater_storage::remote::{Marker, Store, StoreError, check, find_other_owner, wal};
@@ -46,12 +47,19 @@ pub struct Network {
     pub peer_detour: Option<Arc<dyn Detour>>,
     /// Replaces etcd and the store.
     pub in_memory: Option<InMemoryLink>,
+    /// The version of a cluster that this broker creates.
+    pub new_cluster_version: i16,
 }
 
 impl Default for Network {
     fn default() -> Self {
-        let clock = Arc::new(SystemClock::default());
-        Self { clock, s3_endpoint: None, peer_detour: None, in_memory: None }
+        Self {
+            clock: Arc::new(SystemClock::default()),
+            s3_endpoint: None,
+            peer_detour: None,
+            in_memory: None,
+            new_cluster_version: cluster_version::NEWEST,
+        }
     }
 }
 

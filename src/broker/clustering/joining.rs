@@ -8,6 +8,7 @@ use highwater_metadata::etcd::Incarnation;
 use highwater_storage::OpenDirectoryError;
 use highwater_storage::remote::{RemoteStorage, StoreError};
 
+use super::outgoing::{self, Outgoing};
 use super::wal::{StopOnDrop, Wal};
 use super::worker::Worker;
 use crate::Broker;
@@ -45,7 +46,9 @@ impl Broker {
         broker.stop_when_deposed(Arc::clone(&wal));
         // No request is served before that, because the predecessor's partitions would look empty.
         let joined = broker.join(&context, &wal, &storage);
-        if let Err(source) = joined.and_then(|()| broker.router.start(&broker, routes())) {
+        let mut routes = routes();
+        outgoing::add_routes(&mut routes);
+        if let Err(source) = joined.and_then(|()| broker.router.start(&broker, routes)) {
             // The directory is a cache, and the cause is already known.
             let _ = broker.close();
             return Err(OpenDirectoryError::Io { path, source });
@@ -57,7 +60,12 @@ impl Broker {
     /// True if this broker serves the partitions that it should by its image, and no others.
     #[doc(hidden)]
     pub fn is_settled(&self) -> bool {
-        Worker::has_nothing_to_do(&self.metadata.image(), self.settings.node_id, &self.partitions)
+        self.outgoing.get().is_none_or(|outgoing| outgoing.is_empty())
+            && Worker::has_nothing_to_do(
+                &self.metadata.image(),
+                self.settings.node_id,
+                &self.partitions,
+            )
     }
 
     /// Ends every wait for etcd and the store, and tells neither. Does nothing on a single node.
@@ -83,7 +91,10 @@ impl Broker {
         let coordinators = Arc::downgrade(&self.coordinators);
         let load_shards =
             move || drop(coordinators.upgrade().inspect(|coordinators| coordinators.load_shards()));
-        let threads = Worker::start(context, wal, storage, tiering.queue(), Box::new(load_shards))?;
+        let tiering = tiering.queue();
+        let outgoing = self.outgoing.get_or_init(|| Outgoing::new(context, wal, storage, tiering));
+        let threads =
+            Worker::start(context, wal, storage, tiering, outgoing, Box::new(load_shards))?;
         self.background.join_at_close(threads);
         self.background.start_tiering()
     }

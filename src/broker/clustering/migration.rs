@@ -89,7 +89,9 @@ impl Broker {
             let mut writer = SummaryWriter::new(storage, id, 0);
             let EncodedSnapshot { end, epoch, bytes } = metadata.snapshot();
             writer.add(&Section::MetadataSnapshot { end, epoch, bytes: &bytes })?;
-            write_logs(&mut writer, registry.open_partitions(), metadata)?;
+            write_logs(registry.open_partitions(), metadata, &mut |section| {
+                Ok(writer.add(section)?)
+            })?;
             writer.finish()?;
             if records() == before {
                 return Ok(());

@@ -1,23 +1,25 @@
-//! Writes logs into a summary: of each its state and its untiered batches.
+//! Writes the state and the untiered batches of logs, for a summary or for their next leader.
 
 use std::io;
 use std::sync::Arc;
 
 use highwater_metadata::MetadataStore;
 use highwater_storage::remote::is_store_error;
-use highwater_storage::remote::wal::{Section, SummaryWriter};
+use highwater_storage::remote::wal::Section;
 
 use crate::partition::Partition;
 
+pub(super) type Write<'a> = &'a mut dyn FnMut(&Section<'_>) -> io::Result<()>;
+
 /// Blocks.
 pub(super) fn write_logs(
-    writer: &mut SummaryWriter,
     partitions: impl IntoIterator<Item = Arc<Partition>>,
     metadata: &MetadataStore,
+    write: Write<'_>,
 ) -> io::Result<()> {
     for partition in partitions {
         let is_deleted = || metadata.image().topic_by_id(partition.topic().id).is_none();
-        match write_log(&partition, writer) {
+        match write_log(&partition, write) {
             // A replay ignores the log of a deleted topic. Any other must not be left out.
             Err(error) if !is_store_error(&error) && is_deleted() => {}
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
@@ -29,7 +31,7 @@ pub(super) fn write_logs(
     Ok(())
 }
 
-fn write_log(partition: &Partition, writer: &mut SummaryWriter) -> io::Result<()> {
+fn write_log(partition: &Partition, write: Write<'_>) -> io::Result<()> {
     // The cleaner's offset is read first, so that it is never ahead of the manifest.
     let cleaned_to = partition.cleaning().cleaned_to();
     let appender = partition.lock();
@@ -38,6 +40,5 @@ fn write_log(partition: &Partition, writer: &mut SummaryWriter) -> io::Result<()
     }
     let export = appender.log.export()?;
     drop(appender);
-    export
-        .read(partition.log_id(), cleaned_to, &mut |section: &Section<'_>| Ok(writer.add(section)?))
+    export.read(partition.log_id(), cleaned_to, write)
 }

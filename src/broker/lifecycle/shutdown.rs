@@ -32,16 +32,6 @@ pub enum CloseError {
 }
 
 impl Broker {
-    /// In a cluster, replaces the write-ahead log with a summary while clients are still served.
-    /// The next leaders then have less to replay, and need no object that has been damaged while
-    /// this broker had the only good copy of its records.
-    #[doc(hidden)]
-    pub async fn prepare_handover(&self) {
-        if let Some(summary) = Arc::clone(&self.persistence).prepare_handover() {
-            summary.await;
-        }
-    }
-
     /// Lets the dead letters in progress finish for at most `timeout`, so that the next start does
     /// not repeat them, and begins no others.
     pub async fn stop_dead_letters(&self, timeout: Duration) {

@@ -162,6 +162,7 @@ impl Broker {
             sync_threads,
             router: context.router,
             wal: OnceLock::new(),
+            outgoing: OnceLock::new(),
             persistence: context.persistence,
         }
     }

@@ -24,11 +24,21 @@ impl PartitionRegistry {
 }
 
 impl ClosedPartition {
+    /// True if the metadata names this broker, which is handing the partition over or adopting it.
+    pub(crate) fn is_moving(&self) -> bool {
+        self.slot.is_withheld.load(Ordering::Acquire) && {
+            let image = self.registry.metadata.image();
+            let topic = image.topic_by_id(self.topic.id);
+            let state = topic.and_then(|topic| topic.partition(self.slot.index));
+            state.is_some_and(|state| state.leader == self.registry.settings.node_id)
+        }
+    }
+
     /// True if the partition has changed hands since it was looked up, or is doing so now. That it
     /// has no log here then says nothing.
     pub(super) fn has_moved(&self) -> bool {
         let metadata = &self.registry.metadata;
-        // A release clears the flag only after it has changed the image.
+        // A hand-over clears the flag only after it has changed the image.
         self.registry.deployment.leaders_can_move()
             && (self.slot.is_withheld.load(Ordering::Acquire) || {
                 let image = metadata.image();

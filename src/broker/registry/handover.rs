@@ -1,8 +1,7 @@
-//! Takes logs into and out of a running broker of a cluster. One thread does this, and everything
-//! here blocks.
+//! Takes logs into and out of a running broker of a cluster. Everything here blocks.
 //!
 //! A partition is *withheld* from before the metadata names this broker until its log is open, and
-//! from when its log is closed until the metadata names this broker no more. It would otherwise
+//! from the start of its hand-over until the metadata names this broker no more. It would otherwise
 //! look empty.
 
 use std::io;
@@ -20,18 +19,11 @@ use super::{ClosedPartition, PartitionRegistry};
 use crate::partition::Partition;
 use crate::scheduler::Job;
 
-/// The subdirectory with the logs that were released and not yet adopted.
+/// The subdirectory with the logs that were handed over, until their deletion.
 const RELEASED_DIRECTORY: &str = "released";
 
-/// A log that this broker no longer leads, but must keep in its summaries.
-#[derive(Debug)]
-pub(crate) struct ReleasedLog {
-    pub(crate) partition: Arc<Partition>,
-    path: Arc<Path>,
-}
-
 impl PartitionRegistry {
-    /// Returns `None` if the topic has been deleted.
+    /// Returns `None` if the partition is withheld already, or its topic has been deleted.
     pub(crate) fn withhold(
         self: &Arc<Self>,
         topic: &Topic,
@@ -44,16 +36,12 @@ impl PartitionRegistry {
         }
         let slot = partitions.slot(index)?;
         let state = slot.lock();
-        slot.is_withheld.store(!Mistake::CreateLogInTransit.is_planted(), Ordering::Release);
+        if slot.is_withheld.swap(!Mistake::CreateLogInTransit.is_planted(), Ordering::AcqRel) {
+            return None;
+        }
         drop(state);
         let registry = Arc::clone(self);
         Some(ClosedPartition { registry, topic: partitions, slot, leader_epoch, rejection: None })
-    }
-
-    /// Deletes the files of a released log, once the fetches in flight have finished.
-    pub(crate) fn discard(&self, log: &ReleasedLog) {
-        let delay_ms = log.partition.topic().policy().settings.file_delete_delay_ms;
-        self.scheduler.schedule(delay_ms, Job::RemoveDirectory(log.path.to_path_buf()));
     }
 }
 
@@ -110,9 +98,9 @@ impl ClosedPartition {
         Ok(())
     }
 
-    /// Takes a released and retired log out of its slot, and moves its directory aside. Returns
-    /// `None` if there is no log.
-    pub(crate) fn detach(&self) -> io::Result<Option<ReleasedLog>> {
+    /// Takes a released and retired log, if there is one, out of its slot. Its files are deleted
+    /// once the fetches in flight have finished.
+    pub(crate) fn discard(&self) -> io::Result<()> {
         let _in_use = self.registry.enter().ok_or(io::ErrorKind::Interrupted)?;
         let mut state = self.slot.lock();
         let Some(partition) = self.slot.partition() else {
@@ -121,7 +109,7 @@ impl ClosedPartition {
                 Some(_) if !state.removed => {
                     Err(io::Error::other(format!("{} has no usable log", self.name())))
                 }
-                _ => Ok(None),
+                _ => Ok(()),
             };
         };
         self.registry.vacated.add(&partition);
@@ -135,6 +123,8 @@ impl ClosedPartition {
         self.slot.set_partition(None);
         *state = Default::default();
         self.registry.forget(&self.name());
-        Ok(Some(ReleasedLog { partition, path }))
+        let delay_ms = partition.topic().policy().settings.file_delete_delay_ms;
+        self.registry.scheduler.schedule(delay_ms, Job::RemoveDirectory(path.to_path_buf()));
+        Ok(())
     }
 }

@@ -56,7 +56,6 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tokio::sync::{Notify, watch};
 
 pub(super) use self::closed_size::size_on_disk;
-pub(super) use self::handover::ReleasedLog;
 pub use self::missing::MissingLog;
 pub use self::no_log::Readable;
 pub use self::open::OpenPartitionError;

@@ -12,6 +12,7 @@ mod schedules;
 mod source_wals;
 mod status;
 mod unregister;
+mod upgrade;
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -64,6 +65,14 @@ Its partitions get other replicas, and stay with the brokers that lead them now.
 Example:
   highwater cluster unregister 4")]
     Unregister(unregister::UnregisterArguments),
+    /// Use the formats of this release, once all brokers run it
+    #[command(after_help = "\
+Until then, brokers can go back to the earlier release. Afterwards that release cannot join, and \
+the command cannot be undone. It is refused while a broker of an earlier release runs.
+
+Example:
+  highwater cluster upgrade --broker broker-1:9092")]
+    Upgrade(upgrade::UpgradeArguments),
     /// Turn a stopped single node into a cluster
     #[command(after_help = "\
 Uploads all records and the metadata to highwater.store, and registers the cluster in \
@@ -152,6 +161,7 @@ pub(super) fn run(
         ClusterCommand::Status(arguments) => connect::run(status::run(arguments, out)),
         ClusterCommand::Rebalance(arguments) => connect::run(rebalance::run(arguments, out)),
         ClusterCommand::Unregister(arguments) => connect::run(unregister::run(arguments, out)),
+        ClusterCommand::Upgrade(arguments) => connect::run(upgrade::run(arguments, out)),
         ClusterCommand::Migrate(node) => migrate::run(&env, node, out),
         ClusterCommand::Export(arguments) => {
             export::run(&env, arguments.cluster.load(&env)?, network, arguments, out)

@@ -7,6 +7,7 @@ use highwater_app::cluster::{Network, Services};
 use highwater_config::{BrokerSettings, ETCD};
 use highwater_env::Mistake;
 use highwater_log::tiering::SegmentCheck;
+use highwater_metadata::cluster_version;
 use highwater_metadata::etcd::{ClusterState, MetadataRoot};
 use highwater_storage::remote::wal::{Entry, EntryId};
 
@@ -34,11 +35,12 @@ pub(super) fn run(
     }
     let mut state = ClusterState::unconverted(marker, None);
     let committed = view.state.as_ref().and_then(|state| state.value.head());
-    if let Some(head) = newest_entry(&services, entries, committed)? {
-        state.metadata = MetadataRoot::Entry(head);
-    }
+    let head = newest_entry(&services, entries, committed)?;
+    let root = |version| head.map(|head| MetadataRoot::Entry { head, version });
+    state.metadata = root(cluster_version::OLDEST).unwrap_or(state.metadata);
     // Everything is read, so that a store that cannot be used changes nothing.
     let read = services.read_image(&state, settings.memory_bytes).and_then(|image| {
+        state.metadata = root(cluster_version::of(&image)).unwrap_or(state.metadata);
         source_wals::read_all(&services.store, &image, &view, settings, SegmentCheck::Size)
     });
     let read = read.map_err(|error| failed(services.restore_error(error)))?;

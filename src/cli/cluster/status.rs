@@ -4,6 +4,7 @@ use std::io::Write;
 
 use clap::Args;
 use highwater_kafka_client::{Client, ClusterDescription, RegisteredBroker, Route, Topics};
+use highwater_metadata::cluster_version::{FEATURE, NEWEST};
 use highwater_metadata::leaders::is_led_by_controller;
 use serde_json::{Value, json};
 
@@ -28,6 +29,8 @@ pub(super) async fn run(
     let mut cluster = arguments.address.cluster().await?;
     let brokers = cluster.on(Route::Any, Client::registered_brokers).await?;
     let described = cluster.describe(Topics::All).await?;
+    let read_version = async |client: &mut Client| client.feature_level(FEATURE).await;
+    let version = cluster.on(Route::Any, read_version).await?;
     let rows: Vec<_> = brokers.iter().map(|broker| Row::of(broker, &described)).collect();
     let mut table = Table::new(["broker", "state", "address", "rack", "leaders", "preferred"]);
     rows.iter().for_each(|row| table.push(row.fields()));
@@ -37,6 +40,12 @@ pub(super) async fn run(
         table.write(out)?;
         if leaderless > 0 {
             writeln!(out, "{} without a leader", format_count(leaderless, "partition"))?;
+        }
+        if let Some(version @ ..NEWEST) = version {
+            writeln!(
+                out,
+                "The cluster has version {version}; see `highwater cluster upgrade --help`."
+            )?;
         }
         Ok(())
     };

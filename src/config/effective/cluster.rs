@@ -97,6 +97,11 @@ impl BrokerSettings {
     }
 
     #[doc(hidden)]
+    pub fn has_controlled_shutdown(&self) -> bool {
+        Layers::from_statics(&self.statics).flag("controlled.shutdown.enable")
+    }
+
+    #[doc(hidden)]
     pub fn wal(&self) -> WalSettings {
         let layers = Layers::from_statics(&self.statics);
         WalSettings {

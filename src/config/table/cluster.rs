@@ -31,8 +31,8 @@ pub(super) const ROWS: &[Setting] = settings! {
     "config.providers": List = "", ANY, Low, cluster_wide, supported
         => "Names of the providers that replace ${provider:path:key} in values at startup. Kafka's FileConfigProvider, \
             DirectoryConfigProvider and EnvVarConfigProvider are built in. Dynamic configs are not resolved.";
-    "controlled.shutdown.enable": Boolean = "true", ANY, Medium, read_only, ignored
-        => "Moves leadership before shutdown in Kafka. A broker of a Highwater cluster always does.";
+    "controlled.shutdown.enable": Boolean = "true", ANY, Medium, read_only, supported
+        => "In a cluster, a broker that is stopped first hands its partitions over, and serves each until it moves.";
     "controller.quorum.append.linger.ms": Int = "25", at_least(0), Medium, read_only, ignored
         => QUORUM;
     "controller.quorum.auto.join.enable": Boolean = "false", ANY, Low, read_only, ignored

@@ -5,6 +5,7 @@
 //! any level.
 
 use highwater_broker::session::Session;
+use highwater_metadata::cluster_version;
 use highwater_metadata::features::{IMPLEMENTED_FEATURES, supported_levels};
 use highwater_types::BrokerId;
 use kafka_protocol::messages::api_versions_response::{
@@ -105,6 +106,15 @@ fn with_features(response: ApiVersionsResponse, request: &RequestContext) -> Api
             response.supported_features.push(supported.with_min_version(min).with_max_version(max));
         }
         response.finalized_features.extend(level.map(|level| at_level(name, level)));
+    }
+    if let Some(version) = request.session.cluster_version() {
+        let name = StrBytes::from_static_str(cluster_version::FEATURE);
+        let supported = SupportedFeatureKey::default()
+            .with_name(name)
+            .with_min_version(cluster_version::OLDEST)
+            .with_max_version(cluster_version::NEWEST);
+        response.supported_features.push(supported);
+        response.finalized_features.push(at_level(cluster_version::FEATURE, version));
     }
     response
 }

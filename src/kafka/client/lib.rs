@@ -17,6 +17,7 @@ mod connection;
 mod coordinator;
 mod data;
 mod error;
+mod features;
 mod group_member;
 mod group_offsets;
 mod groups;

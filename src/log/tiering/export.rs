@@ -123,6 +123,11 @@ impl LogView {
         segments.map(|(number, _)| self.segment_len(number)).sum()
     }
 
+    /// The part of [`Self::export_bytes`] that only a roll would let tiering upload.
+    pub fn active_bytes(&self) -> u64 {
+        self.active_len
+    }
+
     /// Calls `visit` with sections that together cover `from` up to the log end offset. Every
     /// batch is verified, so that local damage cannot replace a good copy. Blocks.
     pub fn export_batches(&self, log: LogId, from: Offset, visit: Visit<'_>) -> io::Result<()> {

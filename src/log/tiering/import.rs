@@ -54,9 +54,7 @@ impl<'a> LogImports<'a> {
                 import.log_start = import.log_start.max(*log_start);
                 import.append(files, offsets.clone(), bytes)
             }
-            Section::Identity(_) | Section::MetadataSnapshot { .. } | Section::Metadata { .. } => {
-                Ok(())
-            }
+            _ => Ok(()),
         }
     }
 

@@ -40,7 +40,7 @@ pub use self::lost::{
     DamagedSegment, Inspection, LogContents, RebuiltManifest, ReplacementSegment, SegmentCheck,
     damaged_segments, give_up, rebuild_manifest, update_outdated_copy, with_replacements,
 };
-pub use self::salvage::{Findings, Loss, Salvaged, salvage, salvage_from};
+pub use self::salvage::{Findings, Loss, Salvaged, salvage, salvage_adopted, salvage_from};
 pub use self::sweep::delete_unknown_topics;
 pub use self::upload::{Uploaded, Uploader};
 use super::read::view::LogView;

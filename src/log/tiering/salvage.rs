@@ -5,8 +5,8 @@
 //! proven whole; only an operator's command may use the others.
 //!
 //! - Damage inside the batches of a section belongs to that section's log.
-//! - Any other damage may have held records of any log. A log is whole only if a later section
-//!   continues it without a gap.
+//! - Any other damage may have held records of any log, or in an object with adopted logs, of any
+//!   of those. A log is whole only if a later section continues it without a gap.
 //!
 //! What recovery would reject or truncate is a loss too. A broker opens a log only after it has
 //! become the leader, and must leave the cluster if that fails, so one such log would otherwise
@@ -20,7 +20,9 @@ use std::{fmt, io};
 
 use highwater_records::scan::{StoredBatch, scan};
 use highwater_storage::remote::Store;
-use highwater_storage::remote::wal::{Damage, Extent, LogId, LogState, Section, SourceWal};
+use highwater_storage::remote::wal::{
+    AdoptedId, Adoption, Damage, Extent, LogId, LogState, Section, SourceWal, WalId, read_adopted,
+};
 use highwater_types::{Offset, ProducerId};
 
 use self::joined_log::JoinedLog;
@@ -107,6 +109,18 @@ pub fn salvage(
     salvage_from(store, source, extent, wanted, &Findings::default(), emit)
 }
 
+/// As [`salvage`], for one object with adopted logs.
+pub fn salvage_adopted(
+    store: &Store,
+    id: AdoptedId,
+    wanted: &HashSet<LogId>,
+    emit: Emit<'_>,
+) -> io::Result<BTreeMap<LogId, Vec<Loss>>> {
+    let mut salvage = Salvage::new(store, id.wal, wanted);
+    salvage.add_adopted(id, wanted, emit)?;
+    salvage.finish(&HashMap::new(), emit)
+}
+
 /// As [`salvage`], with earlier `findings`.
 pub fn salvage_from(
     store: &Store,
@@ -116,8 +130,7 @@ pub fn salvage_from(
     findings: &Findings<'_>,
     emit: Emit<'_>,
 ) -> io::Result<Salvaged> {
-    let logs = wanted.iter().map(|log| (*log, JoinedLog::new(*log))).collect();
-    let mut salvage = Salvage { logs, doubt: Doubt::default() };
+    let mut salvage = Salvage::new(store, source.0.wal, wanted);
     for RebuiltManifest { manifest, producers, .. } in &findings.rebuilt {
         let state = LogState {
             untiered_start: manifest.tiered_end(),
@@ -134,24 +147,25 @@ pub fn salvage_from(
             Ok(section) if section.log().is_some_and(|log| logs.contains(&log)) => {
                 salvage.add(&section, emit)
             }
+            Ok(Section::Adoption(mut adoption)) => {
+                adoption.logs.retain(|log| logs.contains(log));
+                salvage.add(&Section::Adoption(adoption), emit)
+            }
             Ok(_) | Err(_) => Ok(()),
         })?;
     }
     let next_object = source.read(store, extent, &mut |found| match found {
         Ok(section) => salvage.add(&section, emit),
-        Err(damage) => salvage.add_damage(&damage, emit),
+        Err(damage) => salvage.add_damage(&damage, None, emit),
     })?;
-    let Salvage { logs, doubt } = salvage;
-    let mut losses = BTreeMap::new();
-    for (id, log) in logs {
-        let appended = findings.appended.get(&id).copied().unwrap_or_default();
-        losses.insert(id, log.finish(&doubt, appended, emit)?);
-    }
-    losses.retain(|_, losses| !losses.is_empty());
-    Ok(Salvaged { losses, next_object, has_damaged_summary: doubt.is_in_summary })
+    let has_damaged_summary = salvage.doubt.is_in_summary;
+    let losses = salvage.finish(&findings.appended, emit)?;
+    Ok(Salvaged { losses, next_object, has_damaged_summary })
 }
 
-struct Salvage {
+struct Salvage<'a> {
+    store: &'a Store,
+    wal: WalId,
     logs: HashMap<LogId, JoinedLog>,
     doubt: Doubt,
 }
@@ -164,36 +178,91 @@ struct Doubt {
     is_in_summary: bool,
 }
 
-impl Salvage {
+impl<'a> Salvage<'a> {
+    fn new(store: &'a Store, wal: WalId, wanted: &HashSet<LogId>) -> Self {
+        let logs = wanted.iter().map(|log| (*log, JoinedLog::new(*log))).collect();
+        Self { store, wal, logs, doubt: Doubt::default() }
+    }
+
     fn add(&mut self, section: &Section<'_>, emit: Emit<'_>) -> io::Result<()> {
-        let Some(log) = section.log().and_then(|id| self.logs.get_mut(&id)) else { return Ok(()) };
-        match section {
-            Section::LogState(state) => log.start(state, emit),
-            Section::Batches { offsets, log_start, bytes, .. } => {
+        let log = section.log().and_then(|id| self.logs.get_mut(&id));
+        match (section, log) {
+            (Section::LogState(state), Some(log)) => log.start(state, emit),
+            (Section::Batches { offsets, log_start, bytes, .. }, Some(log)) => {
                 log.skip_to(offsets.start, &self.doubt, emit)?;
                 log.raise_log_start(*log_start, emit)?;
                 log.append(offsets.end, bytes, "a batch was invalid when it was stored", emit)
             }
-            Section::Identity(_) | Section::MetadataSnapshot { .. } | Section::Metadata { .. } => {
-                Ok(())
+            (Section::Adoption(Adoption { sequence, logs }), _) => {
+                let wanted = logs.iter().copied().filter(|log| self.logs.contains_key(log));
+                let id = AdoptedId { wal: self.wal, sequence: *sequence };
+                self.add_adopted(id, &wanted.collect(), emit)
             }
+            _ => Ok(()),
         }
     }
 
-    fn add_damage(&mut self, damage: &Damage<'_>, emit: Emit<'_>) -> io::Result<()> {
+    /// The object may have further logs, which were not whole.
+    fn add_adopted(
+        &mut self,
+        id: AdoptedId,
+        logs: &HashSet<LogId>,
+        emit: Emit<'_>,
+    ) -> io::Result<()> {
+        if logs.is_empty() {
+            return Ok(());
+        }
+        read_adopted(self.store, id, &mut |found| match found {
+            Ok(section) if section.log().is_some_and(|log| logs.contains(&log)) => {
+                self.add(&section, emit)
+            }
+            Ok(_) => Ok(()),
+            Err(damage) => self.add_damage(&damage, Some(logs), emit),
+        })
+    }
+
+    /// `adopted` are the logs that the damaged object stands for, unless it may have had any.
+    fn add_damage(
+        &mut self,
+        damage: &Damage<'_>,
+        adopted: Option<&HashSet<LogId>>,
+        emit: Emit<'_>,
+    ) -> io::Result<()> {
+        let concerns = |log: &LogId| adopted.is_none_or(|adopted| adopted.contains(log));
         match &damage.unverified {
             Some(Section::Batches { log, offsets, bytes, .. }) if is_in_batches(offsets, bytes) => {
-                let Some(log) = self.logs.get_mut(log) else { return Ok(()) };
+                let Some(log) = self.logs.get_mut(log).filter(|_| concerns(log)) else {
+                    return Ok(());
+                };
                 log.skip_to(offsets.start, &self.doubt, emit)?;
-                log.append(offsets.end, bytes, &damage.to_string(), emit)
+                return log.append(offsets.end, bytes, &damage.to_string(), emit);
+            }
+            _ if adopted.is_some() => {
+                let concerned = self.logs.iter_mut().filter(|(id, _)| concerns(id));
+                concerned.for_each(|(_, log)| log.own_doubt = Some(damage.to_string()));
             }
             _ => {
                 self.doubt.count += 1;
                 self.doubt.is_in_summary |= damage.is_in_summary();
                 self.doubt.last_cause = Some(damage.to_string());
-                Ok(())
             }
         }
+        Ok(())
+    }
+
+    /// Returns the losses of the logs that have any.
+    fn finish(
+        self,
+        appended: &HashMap<LogId, &[Vec<u8>]>,
+        emit: Emit<'_>,
+    ) -> io::Result<BTreeMap<LogId, Vec<Loss>>> {
+        let mut losses = BTreeMap::new();
+        for (id, log) in self.logs {
+            let appended = appended.get(&id).copied().unwrap_or_default();
+            losses.insert(id, log.finish(&self.doubt, appended, emit)?);
+        }
+        losses.retain(|_, losses| !losses.is_empty());
+        Ok(losses)
     }
 }
 

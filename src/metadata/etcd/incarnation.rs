@@ -27,6 +27,7 @@ use super::lock::{Claim, Urgency};
 use super::members::{Member, Members};
 use super::state::{self, ClusterState, MetadataRoot, Stored, WalState};
 use super::view::View;
+use crate::cluster_version;
 
 /// A broker that cannot reach etcd gives up after this many lease periods. Its clients would
 /// otherwise keep polling it while others lead its partitions.
@@ -122,6 +123,11 @@ impl Incarnation {
         self.0.confirmed_end.send_replace(confirmed_end);
     }
 
+    /// As [`Self::record_end`], and waits until etcd has it.
+    pub fn record_end_now(&self, confirmed_end: u64) -> Result<(), Deposed> {
+        self.call(|etcd| etcd.raise_end(self.wal(), confirmed_end))
+    }
+
     /// Records the end now, for an incarnation that has ended. Does not wait for an unavailable
     /// etcd. Blocks.
     pub fn record_final_end(&self, confirmed_end: u64) {
@@ -190,14 +196,29 @@ impl Incarnation {
         self.0.head()
     }
 
+    /// The cluster version as of [`Self::head`].
+    pub(crate) fn cluster_version(&self) -> i16 {
+        match self.0.state.borrow().as_ref().map(|state| state.value.metadata) {
+            Some(MetadataRoot::Entry { version, .. }) => version,
+            _ => cluster_version::OLDEST,
+        }
+    }
+
     /// Commits the entry `new` after `previous`. A conflict ends the incarnation: its lease has
-    /// lapsed, and it cannot tell whether an earlier attempt had succeeded.
-    pub(crate) fn advance_head(&self, previous: EntryId, new: EntryId) -> Result<(), Deposed> {
+    /// lapsed, and it cannot tell whether an earlier attempt had succeeded. `version` is the
+    /// cluster version after the entry.
+    pub(crate) fn advance_head(
+        &self,
+        previous: EntryId,
+        new: EntryId,
+        version: i16,
+    ) -> Result<(), Deposed> {
         let conflict = || self.0.end(&"another broker has changed the metadata at the same time");
         let found =
             self.0.state.borrow().clone().filter(|state| state.value.head() == Some(previous));
         let found = found.ok_or_else(conflict)?;
-        let state = ClusterState { metadata: MetadataRoot::Entry(new), ..found.value.clone() };
+        let metadata = MetadataRoot::Entry { head: new, version };
+        let state = ClusterState { metadata, ..found.value.clone() };
         let committed = self.call(|etcd| etcd.replace(state::KEY, Some(&found), state.clone()))?;
         self.0.saw(Some(&committed.ok_or_else(conflict)?));
         Ok(())

@@ -1,13 +1,16 @@
 //! The keys on which safety depends. They change only by compare-and-swap.
 //!
-//! - `state` has `format`, `clusterId` and `storeId`. Format 2 adds `metadata`, and format 1 adds
-//!   `wal` and `summary`.
+//! - `state` has `format`, `clusterId` and `storeId`. Format 1 adds `wal` and `summary`, and the
+//!   later ones add `metadata`. Their number is the cluster version, which keeps out the brokers of
+//!   a release without it.
 //! - `wal/TERM-RANDOM` has `open` and `summary`. Its format 2 adds `format` and `confirmedEnd`.
 //!   Earlier releases ignore both, and write format 1.
 
 use highwater_storage::remote::Marker;
 use highwater_storage::remote::wal::{EntryId, SummaryId, WalId};
 use serde_json::{Value, json};
+
+use crate::cluster_version::{NEWEST, OLDEST};
 
 pub(super) const KEY: &str = "state";
 
@@ -46,8 +49,8 @@ pub struct ClusterState {
 /// Where the metadata is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MetadataRoot {
-    /// Format 2: the newest entry of the metadata log.
-    Entry(EntryId),
+    /// The newest entry of the metadata log, and the cluster version as of that entry.
+    Entry { head: EntryId, version: i16 },
     /// Format 1: one summary and its write-ahead log hold the metadata and all logs. Only `wal` may
     /// be written. A new cluster starts here, without a summary.
     Summary { wal: WalId, summary: Option<SummaryId> },
@@ -73,7 +76,7 @@ impl ClusterState {
     /// `None` in format 1.
     pub fn head(&self) -> Option<EntryId> {
         match self.metadata {
-            MetadataRoot::Entry(head) => Some(head),
+            MetadataRoot::Entry { head, .. } => Some(head),
             MetadataRoot::Summary { .. } => None,
         }
     }
@@ -82,7 +85,9 @@ impl ClusterState {
 impl Json for ClusterState {
     fn to_json(&self) -> Value {
         let mut value = match self.metadata {
-            MetadataRoot::Entry(head) => json!({ "format": 2, "metadata": head.to_string() }),
+            MetadataRoot::Entry { head, version } => {
+                json!({ "format": version, "metadata": head.to_string() })
+            }
             MetadataRoot::Summary { wal, summary } => {
                 let summary = summary.map(|summary| summary.to_string());
                 json!({ "format": 1, "wal": wal.to_string(), "summary": summary })
@@ -94,12 +99,14 @@ impl Json for ClusterState {
     }
 
     fn from_json(value: &Value) -> Option<Self> {
-        let metadata = match value["format"].as_u64()? {
+        let metadata = match i16::try_from(value["format"].as_u64()?).ok()? {
             1 => {
                 let wal = WalId::parse(value["wal"].as_str()?)?;
                 MetadataRoot::Summary { wal, summary: summary_in(value)? }
             }
-            2 => MetadataRoot::Entry(EntryId::parse(value["metadata"].as_str()?)?),
+            version @ OLDEST..=NEWEST => {
+                MetadataRoot::Entry { head: EntryId::parse(value["metadata"].as_str()?)?, version }
+            }
             _ => return None,
         };
         let text = |name: &str| value[name].as_str().map(str::to_owned);
@@ -168,16 +175,16 @@ mod tests {
     const MEMBER: &str = r#"{"wal":"wal/0000000000000002-00000000000000aa","lease":5,"peer":"p"}"#;
 
     #[test]
-    fn versions_1_and_2_are_read_and_later_ones_are_not() {
+    fn versions_1_to_3_are_read_and_later_ones_are_not() {
         let read = |text: &str| Some(Stored::<ClusterState>::decode(text.into())?.value.metadata);
         let summary = Some(SummaryId { wal: WalId { term: 1, random: 0xbb }, sequence: 3 });
         let wal = WalId { term: 2, random: 0xaa };
         assert_eq!(read(VERSION_1), Some(MetadataRoot::Summary { wal, summary }));
-        assert_eq!(
-            read(VERSION_2),
-            Some(MetadataRoot::Entry(EntryId { sequence: 7, random: 0xcc }))
-        );
-        assert_eq!(read(&VERSION_2.replace(":2,", ":3,")), None);
+        let head = EntryId { sequence: 7, random: 0xcc };
+        assert_eq!(read(VERSION_2), Some(MetadataRoot::Entry { head, version: 2 }));
+        let version_3 = VERSION_2.replace(":2,", ":3,");
+        assert_eq!(read(&version_3), Some(MetadataRoot::Entry { head, version: 3 }));
+        assert_eq!(read(&VERSION_2.replace(":2,", ":4,")), None);
     }
 
     #[test]

@@ -50,28 +50,21 @@ fn with_topics(image: &Image, count: u128) -> Image {
     applied(image, &records)
 }
 
-/// Lets the brokers release and then adopt what they should. Returns the number of adoptions too.
+/// Lets the brokers adopt what they should. Returns the number of adoptions too.
 fn converge(image: Image) -> (Image, usize) {
     let live = LiveBrokers::of(&image);
-    let wal_of = |id| image.broker(id).unwrap().wal();
-    let mut releases = BTreeMap::<_, Vec<_>>::new();
     let mut adoptions = BTreeMap::<_, Vec<_>>::new();
     for (topic, index, state) in partitions(&image) {
         let desired = live.desired_leader(topic.name.as_str(), index, &state.replicas).unwrap();
         if state.leader != desired {
-            releases.entry(state.leader).or_default().push((topic.id, index));
-            adoptions.entry(desired).or_default().push((topic.id, index));
+            adoptions.entry(desired).or_default().push(((topic.id, index), state.leader_epoch));
         }
     }
-    releases.remove(&NO_LEADER);
-    let records = releases.iter().flat_map(|(id, logs)| release(&image, wal_of(*id), logs));
-    let released = applied(&image, &Vec::from_iter(records));
-    let with_epoch = |log: &LogId| (*log, find(&released, *log).unwrap().2.leader_epoch);
-    let records = adoptions
-        .iter()
-        .flat_map(|(id, logs)| adopt(&released, wal_of(*id), logs.iter().map(with_epoch)));
+    let wal_of = |id| image.broker(id).unwrap().wal();
+    let records =
+        adoptions.into_iter().flat_map(|(id, logs)| adopt(&image, wal_of(id), logs.into_iter()));
     let records = Vec::from_iter(records);
-    (applied(&released, &records), records.len())
+    (applied(&image, &records), records.len())
 }
 
 fn leader_counts(image: &Image) -> BTreeMap<BrokerId, usize> {
@@ -103,4 +96,36 @@ fn a_failure_among_a_hundred_brokers_moves_only_its_partitions_and_spreads_them(
 
     let (returned, moves) = converge(join(&adopted, 1, 2));
     assert_eq!((moves, leader_counts(&returned)), (share, even));
+}
+
+#[test]
+fn a_broker_that_stops_keeps_partitions_only_if_all_others_stop_too() {
+    let brokers = (1..=3).fold(empty_cluster(), |image, id| join(&image, id, 1));
+    let stop = |image: &Image, id| {
+        applied(image, &begin_shutdown(image, image.broker(BrokerId::new(id)).unwrap().wal()))
+    };
+    let leaders = |image: &Image| Vec::from_iter(leader_counts(image).keys().map(|id| id.get()));
+    let (image, _) = converge(stop(&with_topics(&brokers, 1), 1));
+    assert_eq!((leaders(&image), image.controller()), (vec![2, 3], Some(BrokerId::new(1))));
+    let (image, _) = converge(stop(&image, 2));
+    assert_eq!(leaders(&image), [3]);
+    let (image, _) = converge(stop(&image, 3));
+    assert_eq!(leaders(&image), [1, 2, 3]);
+}
+
+#[test]
+fn the_cluster_version_is_raised_only_if_all_running_brokers_support_it() {
+    let mut image = (1..=3).fold(empty_cluster(), |image, id| join(&image, id, 1));
+    assert_eq!(cluster_version::check_change(&image, 3), Ok(()));
+    assert!(cluster_version::check_change(&image, 4).unwrap_err().contains("1, 2, 3"));
+    let old = Arc::make_mut(&mut image.brokers).get_mut(&BrokerId::new(2)).unwrap();
+    Arc::make_mut(old).features.clear();
+    let wal = old.wal();
+    assert!(cluster_version::check_change(&image, 3).unwrap_err().contains("version: 2."));
+    let image = applied(&image, &fence(&image, &[wal]));
+    assert_eq!(cluster_version::check_change(&image, 3), Ok(()));
+    let image = with_cluster_version(image, 3);
+    assert!(cluster_version::check_change(&image, 2).is_err());
+    let (_, exported) = into_single_node(&image, DirectoryId::ZERO);
+    assert!(!exported.features.contains_key(cluster_version::FEATURE));
 }

@@ -95,13 +95,19 @@ fn the_hold_on_a_remote_target_ends_with_the_outcome() {
 
 #[test]
 fn the_new_leader_of_a_target_deletes_nothing_until_the_schedule_partitions_have_responded() {
-    let mut cluster = start(2, 1);
+    let mut cluster = start(2, 3);
     cluster.produce("timers", 0, &[Message::after(0, "a")]);
     wait_for_records(&cluster, "out", 1);
-    cluster.hold_adoption("timers", 0, 3);
-    cluster.begin_reassignment("out", 0, 2);
+    // Neither broker can take the schedule partition.
+    let wals = [2, 3].map(|id| cluster.wal_of(id));
+    cluster
+        .etcd
+        .hold_writes(move |key, value| key == "lock" && wals.iter().any(|wal| value.contains(wal)));
+    cluster.begin_reassignment("timers", 0, 3);
+    cluster.wait_until("it is withheld", || !cluster.serves(2, "timers", 0));
+    cluster.begin_reassignment("out", 0, 1);
     cluster.wait_until("the target has moved", || {
-        cluster.leader("out", 0) == 2 && delete_fired(&cluster, 100) != Err(NOT_LEADER_OR_FOLLOWER)
+        cluster.leader("out", 0) == 1 && delete_fired(&cluster, 100) != Err(NOT_LEADER_OR_FOLLOWER)
     });
     assert_eq!(delete_fired(&cluster, 100), Err(REQUEST_TIMED_OUT));
     cluster.etcd.release();

@@ -137,7 +137,9 @@ fn due_records_appear_once_the_store_has_their_append_times_again() {
     leader.produce(16);
     leader.settle();
     assert!(super::force_summary(&leader));
-    let [segments, away] = ["store/log", "away"].map(|name| cluster.root.path().join(name));
+    let topic_id = leader.broker().metadata.image().topic("t").unwrap().id;
+    let segments = cluster.store().join(format!("log/{topic_id}"));
+    let away = cluster.root.path().join("away");
     fs::rename(&segments, &away).unwrap();
     cluster.etcd.expire_leases();
     let mut successor = super::empty_node();
@@ -339,13 +341,16 @@ fn version_1_is_taken_over_and_extended() {
     assert_taken_over_and_extended(&cluster);
 }
 
-/// The fixture is the store and the etcd keys after [`produce_transactions`] and 70 topics.
+/// The fixtures are the store and the etcd keys after [`produce_transactions`]. Version 2 has 70
+/// more topics. In version 3, a second broker has then adopted the log.
 #[test]
-fn version_2_is_taken_over_and_extended() {
-    let cluster = Cluster::at(golden::unpack("cluster-v2", "data.tar.gz"), &[]);
-    let keys = std::fs::read(cluster.root.path().join("etcd-keys.json")).unwrap();
-    cluster.etcd.restore(&serde_json::from_slice(&keys).unwrap());
-    assert_taken_over_and_extended(&cluster);
+fn versions_2_and_3_are_taken_over_and_extended() {
+    for fixture in ["cluster-v2", "cluster-v3"] {
+        let cluster = Cluster::at(golden::unpack(fixture, "data.tar.gz"), &[]);
+        let keys = std::fs::read(cluster.root.path().join("etcd-keys.json")).unwrap();
+        cluster.etcd.restore(&serde_json::from_slice(&keys).unwrap());
+        assert_taken_over_and_extended(&cluster);
+    }
 }
 
 fn assert_taken_over_and_extended(cluster: &Cluster) {

@@ -21,12 +21,12 @@ pub(super) const NOT_LEADER: i16 = 6;
 
 const TOPIC_ALREADY_EXISTS: i16 = 36;
 
-fn numbers(range: std::ops::Range<usize>) -> Vec<Message> {
+pub(super) fn numbers(range: std::ops::Range<usize>) -> Vec<Message> {
     range.map(|number| Message::new(format!("{number:0200}"))).collect()
 }
 
 #[track_caller]
-fn assert_has_numbers(cluster: &TestCluster, partition: i32, count: usize) {
+pub(super) fn assert_has_numbers(cluster: &TestCluster, partition: i32, count: usize) {
     let values =
         |messages: Vec<Message>| Vec::from_iter(messages.into_iter().map(|message| message.value));
     assert_eq!(values(cluster.read_all("t", partition)), values(numbers(0..count)));
@@ -45,8 +45,9 @@ fn partitions_keep_their_records_however_they_change_leaders() {
         |cluster| cluster.start_broker(1),
         |cluster| cluster.stop(2),
     ];
-    for settings in [&[][..], &[SHORT_LOG, ("log.segment.delete.delay.ms", "0")]] {
-        let mut cluster = TestCluster::start(3, settings);
+    let short = [SHORT_LOG, ("log.segment.delete.delay.ms", "0")];
+    for (version, settings) in [(3, &[][..]), (3, &short), (2, &short)] {
+        let mut cluster = TestCluster::with_version(version, 3, settings);
         cluster.create_topic("t", &[1, 2, 3, 2], &[]);
         for (round, change) in changes.into_iter().enumerate() {
             for (partition, message) in (0..3).flat_map(|partition| {
@@ -112,7 +113,7 @@ fn an_idempotent_producer_has_no_gap_or_duplicate_while_its_partition_moves() {
 }
 
 #[test]
-fn a_released_partition_survives_the_crash_of_its_source_wal_and_of_its_adopter() {
+fn a_withheld_partition_survives_the_crash_of_its_leader_and_of_its_adopter() {
     for victim in [2, 3] {
         let mut cluster = TestCluster::start(3, &[]);
         cluster.create_topic("t", &[2], &[]);

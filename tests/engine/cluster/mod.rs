@@ -17,6 +17,7 @@ mod lost_firings;
 mod outdated;
 mod peers;
 mod placement;
+mod planned_moves;
 #[cfg(feature = "gateway")]
 mod queues;
 mod quotas;
@@ -27,6 +28,7 @@ mod share_groups;
 mod space;
 mod transactions;
 mod unreadable;
+mod versions;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -115,7 +117,10 @@ impl Cluster {
 
     /// The numbered objects of the write-ahead logs, sorted.
     fn log_objects(&self) -> Vec<PathBuf> {
-        self.objects("wal/").into_iter().filter(|path| !is_summary(path)).collect()
+        self.objects("wal/")
+            .into_iter()
+            .filter(|path| !is_summary(path) && !is_adopted(path))
+            .collect()
     }
 }
 
@@ -147,6 +152,10 @@ fn files_below(directory: PathBuf) -> Vec<PathBuf> {
 
 fn empty_node() -> Node {
     Node::stopped(TempDir::new().unwrap(), None)
+}
+
+fn is_adopted(path: &Path) -> bool {
+    crate::tiering::node::name_of(path).starts_with("adopted-")
 }
 
 fn is_summary(path: &Path) -> bool {

@@ -107,12 +107,9 @@ fn a_request_waits_while_the_new_controller_adopts_the_coordinators() {
     let cluster = TestCluster::start(2, &[]);
     let find = FindCoordinatorRequest::default().with_key(text("group"));
     assert_eq!(cluster.connect(2).call(3, &find).unwrap().node_id.0, 1);
-    // The first write closes the controller's log, and the second commits the adoption's summary.
-    cluster.etcd.hold_next_write("wal/");
+    let wal = cluster.wal_of(2);
+    cluster.etcd.hold_writes(move |key, _| key == wal);
     cluster.etcd.expire_lease_of(1);
-    cluster.etcd.wait_until_holding();
-    cluster.etcd.hold_next_write("wal/");
-    cluster.etcd.release();
     cluster.etcd.wait_until_holding();
     let mut pending = cluster.connect(2);
     pending.send(7, &OffsetFetchRequest::default().with_group_id(text("group").into())).unwrap();

@@ -250,7 +250,7 @@ fn an_open_transaction_ends_after_its_partitions_or_its_coordinator_have_moved()
 }
 
 #[test]
-fn markers_wait_for_a_partition_without_a_leader_and_outlive_their_coordinator() {
+fn markers_wait_for_a_partition_that_is_being_handed_over_and_outlive_their_coordinator() {
     for (version, is_coordinator_lost) in
         [(Version::One, false), (Version::One, true), (Version::Two, true)]
     {

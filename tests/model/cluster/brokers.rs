@@ -10,6 +10,7 @@ use highwater::config::BrokerSettings;
 use highwater::env::{Env, ManualClock, Random, SeededRandom};
 use highwater::metadata::Image;
 use highwater::types::PartitionIndex;
+use highwater_metadata::cluster_version::{NEWEST, OLDEST};
 use highwater_metadata::leaders::LiveBrokers;
 use kafka_protocol::messages::{ApiKey, DescribeGroupsRequest};
 use parking_lot::Mutex;
@@ -69,6 +70,7 @@ pub struct Brokers {
     pub writers: Option<Writers>,
     /// The node ids are 1 to this.
     pub count: i32,
+    first_version: i16,
     pub processes: BTreeMap<i32, Process>,
     /// Who gets the requests that any broker can serve.
     pub default_recipient: Recipient,
@@ -87,7 +89,10 @@ impl Brokers {
         let random = SeededRandom::new(seed.rotate_left(9));
         let replay_bytes = ["4096", "4096", "512MiB"][below(&random, 3)];
         let count = 3 + below(&random, 3) as i32;
-        trace::line(format!("{count} brokers, highwater.wal.replay.bytes={replay_bytes}"));
+        let first_version = if seed % 4 == 3 { OLDEST } else { NEWEST };
+        trace::line(format!(
+            "{count} brokers, version {first_version}, highwater.wal.replay.bytes={replay_bytes}"
+        ));
         let own = settings::owned([
             ("highwater.etcd.lease.ms", &*LEASE_MS.to_string()),
             ("highwater.wal.interval.ms", "1"),
@@ -108,6 +113,7 @@ impl Brokers {
             directory: Directory::default(),
             writers: None,
             count,
+            first_version,
             processes: BTreeMap::new(),
             default_recipient: Recipient::Any,
             ended: Vec::new(),
@@ -146,7 +152,7 @@ impl Brokers {
             let more = settings::owned(more.iter().copied());
             settings::parse([self.flags.clone(), own.to_vec(), more].concat())
         };
-        Process::start(&self.outside, env, settings)
+        Process::start(&self.outside, env, self.first_version, settings)
     }
 
     /// Does not wait for the process to end.

@@ -30,6 +30,7 @@ pub enum Call {
 pub enum Object {
     OfWal,
     Summary,
+    Adopted,
     MetadataEntry,
     Segment,
 }
@@ -73,6 +74,7 @@ impl Object {
     fn of(path: &str) -> Option<Self> {
         let kinds = [
             ("/summary-", Self::Summary),
+            ("/adopted-", Self::Adopted),
             ("/wal/", Self::OfWal),
             ("/meta/", Self::MetadataEntry),
             ("/log/", Self::Segment),

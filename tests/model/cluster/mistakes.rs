@@ -18,7 +18,6 @@ const COMMON: &[Mistake] = &[
     AcknowledgeWithoutConfirmation,
     ReadWithoutConfirmation,
     FenceWithoutClosing,
-    DropReleasedLogEarly,
     CreateLogInTransit,
     TakeAny404ForTheEnd,
 ];
@@ -39,16 +38,10 @@ const RARE: &[(&str, &[Mistake])] = &[
         ],
     ),
     ("summary_of_a_fenced_broker", &[CommitSummaryWhenClosed]),
-    (
-        "slow_release",
-        &[
-            ReleaseWithoutRefusing,
-            ReleaseWithoutSummary,
-            KeepReleasedLog,
-            AdoptWithoutSummary,
-            SnapshotOneBatch,
-        ],
-    ),
+    ("slow_release", &[ReleaseWithoutRefusing, AdoptWithoutStoring, SnapshotOneBatch]),
+    ("late_adopter", &[DropReleasedLogEarly, ResumeOldEpoch]),
+    ("slow_reference", &[CommitUnconfirmedAdoption]),
+    ("return_before_a_summary", &[AdoptBesideEarlierCopy]),
     ("two_adopters", &[AdoptWithoutEpochCheck, OpenLostLog]),
     ("restart_before_fencing", &[RegisterWithoutFencing]),
     ("retry_of_a_backfill", &[ExpireProducersAtAdoption]),

@@ -56,6 +56,8 @@ pub enum Step {
     ExpireLease(Rank),
     /// Gives one of all partitions another preferred leader.
     Reassign,
+    /// Raises the cluster version, which one case in four needs.
+    Upgrade,
     /// Lets this many milliseconds of the network pass.
     Wait(i64),
     /// Starts the absent brokers, and ends all trouble.
@@ -136,7 +138,7 @@ fn draw_fault(random: &SeededRandom) -> Vec<Step> {
     let end = Step::End(rank, [Ending::Kill, Ending::Kill, Ending::Stop][draw(3)]);
     let wait = Step::Wait(duration_ms / 2);
     let object =
-        [Object::OfWal, Object::OfWal, Object::Summary, Object::MetadataEntry, Object::Segment]
+        [Object::OfWal, Object::Adopted, Object::Summary, Object::MetadataEntry, Object::Segment]
             [draw(5)];
     let refusal_of_read = [refusal, Refusal::NotFound][draw(2)];
     match draw(26) {
@@ -161,7 +163,8 @@ fn draw_fault(random: &SeededRandom) -> Vec<Step> {
         19 => vec![end],
         20 => vec![end, Step::Start],
         21 => vec![Step::ExpireLease(rank), Step::Start],
-        22 | 23 => vec![Step::Reassign, Step::Reassign],
+        22 => vec![Step::Reassign, Step::Reassign],
+        23 => vec![Step::Reassign, Step::Upgrade, Step::Reassign],
         24 => vec![Step::Reassign, Step::Wait([20, 100, 500][draw(3)]), end],
         _ => vec![
             [
@@ -193,6 +196,9 @@ pub fn apply(world: &mut World, step: Step) -> Option<()> {
             brokers.outside.etcd.expire_lease_of(ranked(brokers, rank)?);
         }
         Step::Reassign => reassign(world)?,
+        Step::Upgrade => {
+            world.request("UpdateFeatures", |world| admin::upgrade(&mut world.node))?
+        }
         Step::Wait(duration_ms) => {
             brokers
                 .is_disturbed()

@@ -24,12 +24,16 @@ use highwater_metadata::etcd::{Deposed, Incarnation};
 use highwater_observe::error;
 use highwater_storage::remote::Store;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
 pub(super) use self::queue::WalQueue;
 use crate::partition::Partition;
 
 /// How long a shutdown waits for the appends that no response has waited for.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A request that waits for a moving partition delays the others of its connection too.
+const MOVE_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The write-ahead log of one incarnation.
 #[derive(Debug)]
@@ -42,6 +46,8 @@ pub(super) struct Wal {
     latencies: Mutex<writer::PutLatencies>,
     threads: Mutex<Vec<JoinHandle<()>>>,
     started_at: OnceLock<Duration>,
+    /// Until when requests wait for moving partitions. It is notified when one may have moved.
+    moves: watch::Sender<Duration>,
 }
 
 impl Wal {
@@ -63,6 +69,7 @@ impl Wal {
             latencies: Mutex::default(),
             threads: Mutex::default(),
             started_at: OnceLock::new(),
+            moves: watch::Sender::default(),
         })
     }
 
@@ -82,6 +89,16 @@ impl Wal {
     pub(super) fn flush(&self, partitions: Vec<Arc<Partition>>) -> Result<(), Deposed> {
         let group = self.queue.push_awaited(|group| group.partitions.extend(partitions));
         self.queue.wait_for_group(group, None)
+    }
+
+    /// Lets requests wait, for a short time, for the partitions that are about to move.
+    pub(super) fn begin_moves(&self) {
+        self.moves.send_replace(self.incarnation.clock().monotonic() + MOVE_WAIT_MAX);
+    }
+
+    /// Makes the requests that wait for moving partitions check them again.
+    pub(super) fn note_moves(&self) {
+        self.moves.send_modify(|_| ());
     }
 
     /// Ends the incarnation and releases all waiters, without waiting for the threads.

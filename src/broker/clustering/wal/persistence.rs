@@ -10,10 +10,7 @@ use super::Wal;
 use crate::partition::Partition;
 use crate::persistence::{Persistence, StoreFailure};
 use crate::registry::PartitionRegistry;
-use crate::step::{BoxFuture, off_thread};
-
-/// A broker that stops does not wait longer than this for its last summary.
-const SUMMARY_TIMEOUT: Duration = Duration::from_secs(10);
+use crate::step::BoxFuture;
 
 /// librdkafka looks for another coordinator once a second while it cannot reach its own.
 const REDISCOVERY_TIME: Duration = Duration::from_secs(5);
@@ -38,6 +35,14 @@ impl Persistence for Wal {
         Some(Box::pin(self.queue.backpressure()?))
     }
 
+    fn progress_of_moves(&self) -> Option<BoxFuture<()>> {
+        let clock = Arc::clone(self.incarnation.clock());
+        let mut moves = self.moves.subscribe();
+        let remaining = moves.borrow().saturating_sub(clock.monotonic());
+        let progress = async move { drop(clock.timeout(remaining, moves.changed()).await) };
+        (!remaining.is_zero()).then(|| Box::pin(progress) as _)
+    }
+
     fn can_be_deposed(&self) -> bool {
         true
     }
@@ -56,10 +61,6 @@ impl Persistence for Wal {
 
     fn is_outdated(&self) -> bool {
         self.incarnation.is_outdated() && !Mistake::ServeUnderOutdatedMetadata.is_planted()
-    }
-
-    fn prepare_handover(self: Arc<Self>) -> Option<BoxFuture<()>> {
-        Some(Box::pin(off_thread(move || self.queue.summarize_now(SUMMARY_TIMEOUT))))
     }
 
     fn hand_over(&self) {

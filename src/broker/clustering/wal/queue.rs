@@ -7,7 +7,7 @@ use std::time::Duration;
 use highwater_env::Clock;
 use highwater_metadata::etcd::Deposed;
 use highwater_observe::StoreMetrics;
-use highwater_storage::remote::wal::IN_FLIGHT_MAX;
+use highwater_storage::remote::wal::{Adoption, IN_FLIGHT_MAX};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::watch;
 
@@ -15,6 +15,8 @@ use crate::partition::Partition;
 
 /// A summary is due after this many objects, because a successor reads each of them.
 const REPLAY_OBJECTS_MAX: u64 = 1_024;
+/// An object with adopted logs counts as this many, because a successor does not read those ahead.
+const OBJECTS_PER_ADOPTION: u64 = 32;
 /// Producers wait while a replay would read this many times `highwater.wal.replay.bytes`.
 const REPLAY_FACTOR_MAX: u64 = 4;
 
@@ -22,6 +24,7 @@ const REPLAY_FACTOR_MAX: u64 = 4;
 #[derive(Debug, Default)]
 pub(crate) struct Group {
     pub(super) partitions: Vec<Arc<Partition>>,
+    pub(super) adoptions: Vec<Adoption>,
     is_pending: bool,
 }
 
@@ -53,6 +56,8 @@ struct State {
     /// What the committed summary has replaced, and the size of the batches in it.
     summarized: Position,
     summary_bytes: u64,
+    /// The objects with adopted logs since that summary.
+    adoptions: u64,
     /// See [`WalQueue::summarize_now`].
     is_summary_requested: bool,
     /// The writer has had to wait for an upload since it took its group.
@@ -86,6 +91,17 @@ impl WalQueue {
         self.push_awaited(|group| group.partitions.push(partition));
     }
 
+    /// Adds an adoption whose object has `bytes` of batches to the next group, and returns its
+    /// number.
+    pub(crate) fn push_adoption(&self, adoption: Adoption, bytes: u64) -> u64 {
+        let mut state = self.state.lock();
+        state.adoptions += 1;
+        state.confirmed.bytes += bytes;
+        self.publish(&state);
+        drop(state);
+        self.push_awaited(|group| group.adoptions.push(adoption))
+    }
+
     /// Adds to the next group, and returns its number.
     pub(super) fn push_awaited(&self, add: impl FnOnce(&mut Group)) -> u64 {
         let mut state = self.state.lock();
@@ -99,7 +115,7 @@ impl WalQueue {
     }
 
     /// Waits until a group is confirmed. Blocks.
-    pub(super) fn wait_for_group(
+    pub(crate) fn wait_for_group(
         &self,
         group: u64,
         limit: Option<Duration>,
@@ -172,6 +188,7 @@ impl WalQueue {
         );
         state.summarized = position;
         state.summary_bytes = bytes;
+        state.adoptions = 0;
         state.is_summary_requested = false;
         self.publish(&state);
         self.confirmed.notify_all();
@@ -251,9 +268,10 @@ impl WalQueue {
     }
 
     fn is_summary_due(&self, state: &State) -> bool {
+        let objects = state.confirmed.objects - state.summarized.objects;
         state.is_summary_requested
             || state.confirmed.bytes - state.summarized.bytes >= self.replay_bytes
-            || state.confirmed.objects - state.summarized.objects >= REPLAY_OBJECTS_MAX
+            || objects + state.adoptions * OBJECTS_PER_ADOPTION >= REPLAY_OBJECTS_MAX
             || self.is_replay_too_long(state)
     }
 

@@ -60,6 +60,9 @@ struct Writer<'a> {
 
 impl Writer<'_> {
     fn write(&mut self, group: Group) -> io::Result<()> {
+        for adoption in group.adoptions {
+            self.add(&Section::Adoption(adoption))?;
+        }
         for partition in group.partitions {
             let changes = partition.take_unlogged();
             let written = match partition.is_offline() {

@@ -2,21 +2,25 @@
 //! the metadata. One decides what is in this broker's summaries, so these steps never overlap:
 //!
 //! - `summaries` bounds the write-ahead log.
-//! - `plan` compares the partitions that this broker leads with those that it should lead.
-//!   `adoption` takes the missing ones, and `release` gives up the others. `obstacles` has those
-//!   that must wait.
+//! - `plan` finds the partitions that this broker should lead, and does not. `failover` gets those
+//!   without a leader, unless `obstacles` make them wait, and `hand_over` gets the others. Both end
+//!   in an `adoption`.
+//! - `release` drops or takes back the logs that other brokers have requested.
 //!
 //! The third is in `cleanup`. It deletes what a summary has replaced and, by `sweep`, the
 //! write-ahead logs of earlier incarnations.
 
 mod adoption;
 mod cleanup;
+mod failover;
+mod hand_over;
 mod obstacles;
 mod plan;
 mod release;
 mod summaries;
 mod sweep;
 
+use std::collections::HashSet;
 use std::io;
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
@@ -26,17 +30,22 @@ use highwater_env::{Env, Mistake, is_resource_exhausted, spawn_thread};
 use highwater_metadata::etcd::Members;
 use highwater_metadata::{Image, MetadataStore, Topic};
 use highwater_observe::{LogInterval, info, warn};
+use highwater_storage::remote::wal::{LogId, WalId};
 use highwater_storage::remote::{RemoteStorage, is_store_error};
 use highwater_types::{BrokerId, PartitionIndex};
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use self::cleanup::{Cleanup, Unused};
-use self::obstacles::Postponed;
+use self::hand_over::Leaders;
+use self::obstacles::{OtherTakeover, Postponed};
 use self::plan::Plan;
+use super::outgoing::Outgoing;
 use super::wal::{StopOnDrop, Wal};
 use crate::background::tiering::TaskQueue;
 use crate::context::Context;
-use crate::registry::{PartitionRegistry, ReleasedLog};
+use crate::registry::{Lookup, PartitionRegistry};
+use crate::router::Router;
 
 /// How often the partitions, the disk space and the due deletions are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -84,16 +93,21 @@ pub(super) struct Worker {
     registry: Arc<PartitionRegistry>,
     metadata: Arc<MetadataStore>,
     tiering: Arc<TaskQueue>,
+    router: Arc<Router>,
+    runtime: Handle,
+    outgoing: Arc<Outgoing>,
     on_coordinator: OnCoordinator,
     /// Marked as seen whenever the brokers without a lease are fenced.
     members: watch::Receiver<Arc<Members>>,
     replay_bytes: u64,
     /// The memory for reading a source WAL.
     download_bytes: usize,
-    /// The number of the last attempt to write a summary.
+    /// The number of the last attempt to write a summary or to adopt logs.
     sequence: u64,
     unused: mpsc::Sender<Unused>,
-    released: Vec<ReleasedLog>,
+    /// See [`Self::note_unused`].
+    unused_logs: HashSet<LogId>,
+    leaders: Leaders,
     postponed: Postponed,
     has_joined: bool,
     warnings: LogInterval<10>,
@@ -101,12 +115,13 @@ pub(super) struct Worker {
 
 impl Worker {
     /// Registers the broker, adopts what waits for it, and starts its write-ahead log and the
-    /// threads.
+    /// threads. Must be called inside the async runtime.
     pub(super) fn start(
         context: &Context,
         wal: &Arc<Wal>,
         storage: &Arc<RemoteStorage>,
         tiering: &Arc<TaskQueue>,
+        outgoing: &Arc<Outgoing>,
         on_coordinator: OnCoordinator,
     ) -> io::Result<Vec<JoinHandle<()>>> {
         let (unused, reports) = mpsc::channel();
@@ -117,13 +132,17 @@ impl Worker {
             registry: Arc::clone(&context.partitions),
             metadata: Arc::clone(&context.metadata),
             tiering: Arc::clone(tiering),
+            router: Arc::clone(&context.router),
+            runtime: Handle::current(),
+            outgoing: Arc::clone(outgoing),
             on_coordinator,
             members: wal.incarnation.members(),
             replay_bytes: context.settings.wal().replay_bytes,
             download_bytes: context.settings.memory_bytes / 4,
             sequence: 0,
             unused,
-            released: Vec::new(),
+            unused_logs: HashSet::new(),
+            leaders: Leaders::default(),
             postponed: Postponed::default(),
             has_joined: false,
             warnings: LogInterval::new(),
@@ -146,10 +165,13 @@ impl Worker {
         let is_served = |topic: &Arc<Topic>| {
             let states = (0..).map(PartitionIndex::new).zip(&topic.partitions);
             let mut led = states.filter(|(_, state)| state.leader == node);
-            led.all(|(index, _)| !registry.find(topic, index).lacks_leader())
+            led.all(|(index, _)| match registry.find(topic, index) {
+                Lookup::Open(partition) => !partition.is_released(),
+                other => !other.lacks_leader(),
+            })
         };
         plan.adoptions.is_empty()
-            && plan.releases.is_empty()
+            && plan.hand_overs.is_empty()
             && plan.is_coordinator == registry.is_coordinator()
             && image.topics.values().all(is_served)
     }
@@ -160,7 +182,10 @@ impl Worker {
         self.metadata.subscribe(Box::new(move |old, new| {
             let is_same =
                 Arc::ptr_eq(&old.topics, &new.topics) && Arc::ptr_eq(&old.brokers, &new.brokers);
-            wal.upgrade().filter(|_| !is_same).inspect(|wal| wal.queue.wake());
+            if let Some(wal) = wal.upgrade().filter(|_| !is_same) {
+                wal.queue.wake();
+                wal.note_moves();
+            }
         }));
         let members = self.wal.incarnation.members();
         // With this, a source WAL without a summary has lost it, and is never taken for an empty
@@ -196,9 +221,11 @@ impl Worker {
         let clock = Arc::clone(self.wal.incarnation.clock());
         let mut next_cleanup = Duration::ZERO;
         loop {
-            let Ok(is_due) = self.wal.queue.wait_for_summary(CHECK_INTERVAL) else { return };
+            let next_round = self.leaders.next_round().unwrap_or(Duration::MAX);
+            let limit = next_round.saturating_sub(clock.monotonic()).min(CHECK_INTERVAL);
+            let Ok(is_due) = self.wal.queue.wait_for_summary(limit) else { return };
             let now = clock.monotonic();
-            if self.postponed.expire(now) {
+            if self.postponed.expire(now) || next_round <= now {
                 self.wal.queue.wake();
             }
             let is_short_of_space = self.check_space();
@@ -224,6 +251,7 @@ impl Worker {
         if self.wal.queue.take_woken() {
             self.reconcile()?;
         }
+        self.end_hand_overs()?;
         if needs_summary {
             self.retry_transient(|this| {
                 this.tier_largest()?;
@@ -238,10 +266,7 @@ impl Worker {
         self.metadata.fence_abandoned()?;
         self.metadata.admit_joining()?;
         self.retry_transient(Self::adopt_all)?;
-        let releases = self.plan().releases;
-        if !releases.is_empty() {
-            self.release(&releases)?;
-        }
+        self.request_hand_over()?;
         self.report_unused(Unused::Wals { since: self.env.clock.monotonic() });
         Ok(())
     }
@@ -252,11 +277,10 @@ impl Worker {
         if is_more_due {
             self.wal.queue.wake();
         }
-        // This follows the plan, so that a log that is adopted again has no old copy.
-        self.forget_adopted();
         if !adoptions.is_empty() {
-            self.adopt(&adoptions)?;
-            self.forget_adopted();
+            // This follows the plan, so that a log that comes back has no old copy in its slot.
+            self.end_hand_overs()?;
+            self.adopt_leaderless(&adoptions)?;
         }
         if self.plan().is_coordinator && self.registry.become_coordinator() {
             info!("this broker is the controller, and has the coordinators");
@@ -267,6 +291,16 @@ impl Worker {
 
     fn plan(&self) -> Plan {
         Plan::of(&self.metadata.image(), self.wal.incarnation.node_id())
+    }
+
+    /// For a stalled read or call, which must give way to any takeover but those from `known` WALs.
+    fn other_takeover(&self, known: HashSet<WalId>) -> OtherTakeover {
+        OtherTakeover {
+            members: self.members.clone(),
+            metadata: Arc::clone(&self.metadata),
+            node: self.wal.incarnation.node_id(),
+            known,
+        }
     }
 
     /// Retries an attempt for as long as its failure is transient.

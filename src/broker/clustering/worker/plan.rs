@@ -1,12 +1,12 @@
 //! What a broker must do so that its partitions are those that it should lead. This is a pure
 //! function of the image.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use highwater_metadata::leaders::{LiveBrokers, is_led_by_controller};
 use highwater_metadata::{Image, Topic};
-use highwater_storage::remote::wal::WalId;
+use highwater_storage::remote::wal::{LogId, WalId};
 use highwater_types::{BrokerId, PartitionIndex};
 
 pub(super) type Partitions = Vec<(Arc<Topic>, PartitionIndex)>;
@@ -16,7 +16,8 @@ pub(super) type Adoptions = BTreeMap<WalId, Partitions>;
 #[derive(Debug, Default)]
 pub(super) struct Plan {
     pub(super) adoptions: Adoptions,
-    pub(super) releases: Partitions,
+    /// The partitions to request from running brokers, by the write-ahead logs of those.
+    pub(super) hand_overs: Adoptions,
     /// This broker is the controller, and leads all partitions of the coordinators.
     pub(super) is_coordinator: bool,
 }
@@ -25,21 +26,28 @@ impl Plan {
     pub(super) fn of(image: &Image, node: BrokerId) -> Self {
         let live = LiveBrokers::of(image);
         let mut plan = Self { is_coordinator: image.controller() == Some(node), ..Self::default() };
+        let is_staying = image.broker(node).is_some_and(|broker| !broker.in_controlled_shutdown);
         for topic in image.topics.values() {
             let name = topic.name.as_str();
             for (index, state) in (0..).map(PartitionIndex::new).zip(&topic.partitions) {
                 let should_lead = live.desired_leader(name, index, &state.replicas) == Some(node);
                 let partition = || (Arc::clone(topic), index);
-                match state.source_wal() {
-                    Some(source_wal) if should_lead => {
-                        plan.adoptions.entry(source_wal).or_default().push(partition())
-                    }
-                    None if state.leader == node && !should_lead => plan.releases.push(partition()),
-                    _ => {}
+                let other_leader = || image.broker(state.leader).filter(|_| state.leader != node);
+                if should_lead && let Some(source_wal) = state.source_wal() {
+                    plan.adoptions.entry(source_wal).or_default().push(partition());
+                } else if should_lead
+                    && is_staying
+                    && let Some(leader) = other_leader()
+                {
+                    plan.hand_overs.entry(leader.wal()).or_default().push(partition());
                 }
                 plan.is_coordinator &= state.leader == node || !is_led_by_controller(name);
             }
         }
         plan
     }
+}
+
+pub(super) fn log_ids(partitions: &Partitions) -> HashSet<LogId> {
+    partitions.iter().map(|(topic, index)| (topic.id, *index)).collect()
 }

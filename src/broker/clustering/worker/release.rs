@@ -1,73 +1,63 @@
-//! Gives up partitions that another broker should lead. Their logs stay in this broker's summaries
-//! until that broker has adopted them.
+//! Ends this broker's part in the hand-overs that `outgoing` has begun: drops the logs that have
+//! another leader, and takes the others back in a new epoch.
 
 use std::io;
 use std::sync::Arc;
 
-use highwater_env::Mistake;
-use highwater_metadata::transitions;
-use highwater_observe::info;
+use highwater_observe::warn;
 
-use super::plan::Partitions;
 use super::{WorkError, Worker};
-use crate::registry::{ClosedPartition, ReleasedLog};
+use crate::clustering::outgoing::Ended;
+use crate::clustering::summary::write_logs;
+use crate::partition::Partition;
+use crate::registry::ClosedPartition;
 
 impl Worker {
-    /// An error must end the incarnation, because the partitions stay unavailable.
-    pub(super) fn release(&mut self, partitions: &Partitions) -> Result<(), WorkError> {
-        // This shortens the pause, which begins below.
-        self.retry_transient(|this| Ok(this.tier_largest()?))?;
-        let withheld: Vec<_> = partitions
-            .iter()
-            .filter_map(|(topic, index)| self.registry.withhold(topic, *index))
-            .collect();
-        if Mistake::ReleaseWithoutRefusing.is_planted() {
-            self.summarize(|_, _| Ok(()))?;
-            self.close_logs(&withheld)?;
-        } else if self.close_logs(&withheld)? && !Mistake::ReleaseWithoutSummary.is_planted() {
-            self.retry_transient(|this| this.summarize(|_, _| Ok(())))?;
+    /// An error has ended the incarnation, because the partitions would stay unavailable.
+    pub(super) fn end_hand_overs(&mut self) -> Result<(), WorkError> {
+        let Ended { moved, expired } = self.outgoing.take_ended();
+        let ended = self.take_back(expired).and_then(|()| Ok(self.drop_logs(&moved)?));
+        ended.inspect_err(|error| self.wal.incarnation.step_down(error))
+    }
+
+    fn drop_logs(&mut self, moved: &[ClosedPartition]) -> io::Result<()> {
+        let logs = self.retire(moved)?;
+        self.note_unused(logs.iter().map(|log| log.log_id()));
+        for partition in moved {
+            partition.discard()?;
+            partition.stop_withholding();
         }
-        let wal = self.wal.incarnation.wal();
-        let logs = Vec::from_iter(withheld.iter().map(|partition| partition.log_id()));
-        let released =
-            self.metadata.change_leaders(|image| transitions::release(image, wal, &logs));
-        released.map_err(io::Error::other)?;
-        withheld.iter().for_each(ClosedPartition::stop_withholding);
-        info!(partitions = logs.len(), "released partitions");
         Ok(())
     }
 
-    /// Returns false if none of the partitions has a log.
-    fn close_logs(&mut self, withheld: &[ClosedPartition]) -> io::Result<bool> {
-        let open: Vec<_> = withheld.iter().filter_map(ClosedPartition::open_partition).collect();
-        open.iter().for_each(|partition| partition.begin_release());
-        self.wal.flush(open.clone()).map_err(io::Error::other)?;
-        open.iter().for_each(|partition| partition.retire());
-        // DeleteRecords may have raised a log start offset in between.
-        self.wal.flush(open.iter().map(Arc::clone).collect()).map_err(io::Error::other)?;
-        for partition in withheld {
-            self.released.extend(partition.detach()?);
+    /// This is an adoption from this broker itself, whose write-ahead log has the logs already.
+    fn take_back(&mut self, expired: Vec<ClosedPartition>) -> Result<(), WorkError> {
+        if expired.is_empty() {
+            return Ok(());
         }
-        Ok(!open.is_empty())
+        warn!(
+            partitions = expired.len(),
+            "another broker has requested partitions, and has not adopted them; taking them back"
+        );
+        let logs = self.retire(&expired)?;
+        let adopted = self.adopt(|this, imports| {
+            write_logs(logs, &this.metadata, &mut |section| imports.add(section))?;
+            Ok(expired)
+        });
+        adopted.map(drop)
     }
 
-    /// Drops the released logs of which this is no longer the source WAL.
-    pub(super) fn forget_adopted(&mut self) {
-        if Mistake::KeepReleasedLog.is_planted() {
-            return;
+    /// Returns the logs, of which nothing more will be written to the write-ahead log.
+    fn retire(&self, withheld: &[ClosedPartition]) -> io::Result<Vec<Arc<Partition>>> {
+        let logs = Vec::from_iter(withheld.iter().filter_map(ClosedPartition::open_partition));
+        if !logs.is_empty() {
+            logs.iter().for_each(|log| log.begin_release());
+            // Producers get their responses first.
+            self.wal.flush(logs.clone()).map_err(io::Error::other)?;
+            logs.iter().for_each(|log| log.retire());
+            // Retention may have raised a log start offset in between.
+            self.wal.flush(logs.clone()).map_err(io::Error::other)?;
         }
-        let image = self.metadata.image();
-        let wal = self.wal.incarnation.wal();
-        let is_adopted = |log: &mut ReleasedLog| {
-            let (topic, index) = log.partition.log_id();
-            let state = image.topic_by_id(topic).and_then(|topic| topic.partition(index));
-            state.and_then(|state| state.source_wal()) != Some(wal)
-                || Mistake::DropReleasedLogEarly.is_planted()
-        };
-        for log in self.released.extract_if(.., is_adopted) {
-            self.registry.discard(&log);
-            // Its next leader may delete records that the last summary of this broker has.
-            self.storage.note_deleted_records();
-        }
+        Ok(logs)
     }
 }

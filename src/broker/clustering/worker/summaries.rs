@@ -18,6 +18,7 @@ use highwater_observe::warn;
 use highwater_storage::remote::wal::{SummaryId, SummaryWriter, delete_replaced};
 
 use super::cleanup::{Replaced, Unused};
+use super::plan::Plan;
 use super::{WorkError, Worker};
 use crate::background::tiering::Task;
 use crate::clustering::summary::write_logs;
@@ -94,14 +95,17 @@ impl Worker {
     fn wait_for_uploads(&self) {
         self.wal.incarnation.clock().block_for(UPLOAD_TIMEOUT, |step| {
             let is_idle = self.tiering.wait_until_idle_for(step.min(UPLOAD_CHECK_INTERVAL));
-            let due = || self.postponed.due(self.plan().adoptions);
-            let has_adoptions = || self.wal.queue.is_woken() && !due().is_empty();
-            (is_idle || self.members.has_changed().unwrap_or(true) || has_adoptions()).then_some(())
+            let has_moves = || {
+                let Plan { adoptions, hand_overs, .. } = self.plan();
+                !self.postponed.due(adoptions).is_empty() || !hand_overs.is_empty()
+            };
+            let is_needed = self.members.has_changed().unwrap_or(true)
+                || self.wal.queue.is_woken() && (has_moves() || !self.outgoing.is_empty());
+            (is_idle || is_needed).then_some(())
         });
     }
 
-    /// Writes and commits a summary with the open and the released logs, and with whatever `extend`
-    /// adds.
+    /// Writes and commits a summary with the open logs, and with whatever `extend` adds.
     pub(super) fn summarize<T>(
         &mut self,
         extend: impl FnOnce(&Self, &mut SummaryWriter) -> Result<T, WorkError>,
@@ -116,9 +120,9 @@ impl Worker {
         let write = || {
             let mut writer = SummaryWriter::new(&self.storage, summary, position.objects);
             let extended = extend(self, &mut writer)?;
-            let released = self.released.iter().map(|log| Arc::clone(&log.partition));
-            let logs = self.registry.open_partitions().into_iter().chain(released);
-            write_logs(&mut writer, logs, &self.metadata)?;
+            let mut logs = self.registry.open_partitions();
+            logs.retain(|log| !(Mistake::DropReleasedLogEarly.is_planted() && log.is_released()));
+            write_logs(logs, &self.metadata, &mut |section| Ok(writer.add(section)?))?;
             let carried = writer.finish().map_err(io::Error::from)?;
             self.wal.incarnation.commit(summary).map_err(io::Error::other)?;
             self.wal.queue.summarized(position, carried);
@@ -130,6 +134,7 @@ impl Worker {
             self.storage.note_deleted_records();
             return written;
         }
+        self.unused_logs.clear();
         self.storage.store.metrics.wal.summaries.increment();
         let committed_at = self.env.clock.monotonic();
         let mut next_object = position.objects;

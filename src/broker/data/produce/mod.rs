@@ -11,6 +11,7 @@
 
 mod error;
 mod lookups;
+mod moving;
 mod refusals;
 mod removals;
 mod schedule;
@@ -158,6 +159,12 @@ impl DataPlane {
                 backpressure.await;
                 this.produce(request)
             });
+        }
+        if self.partitions.deployment.leaders_can_move() && request.has_moving_partition() {
+            match self.produce_after_move(request) {
+                Ok(step) => return step,
+                Err(unchanged) => request = unchanged,
+            }
         }
         match request.transaction.take() {
             None => self.produce_admitted(request),

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 
 use highwater_metadata::etcd::Deposed;
 use highwater_metadata::leaders::{NO_LEADER, is_led_by_controller};
-use highwater_metadata::{BrokerRegistration, Image, PartitionState, Topic};
+use highwater_metadata::{BrokerRegistration, Image, PartitionState, Topic, cluster_version};
 use highwater_types::{BrokerId, PartitionIndex};
 
 use super::{ListenerId, MetadataView, Session, TopicRef};
@@ -65,6 +65,12 @@ impl Session {
     #[doc(hidden)]
     pub fn disk_is_cache(&self) -> bool {
         self.deployment().disk_is_cache()
+    }
+
+    /// `None` on a single node.
+    #[doc(hidden)]
+    pub fn cluster_version(&self) -> Option<i16> {
+        self.deployment().members(&self.broker().metadata.image()).map(cluster_version::of)
     }
 
     pub(super) fn deployment(&self) -> Deployment {

@@ -27,6 +27,8 @@ pub(super) struct JoinedLog {
     open_transactions: BTreeSet<ProducerId>,
     /// The count of [`Doubt`] at the last section.
     doubts_cleared: u64,
+    /// The cause of damage since the last section that only some logs can have.
+    pub(super) own_doubt: Option<String>,
     invalid_state: Option<String>,
     losses: Vec<Loss>,
 }
@@ -48,6 +50,7 @@ impl JoinedLog {
             epoch: LeaderEpoch::new(0),
             open_transactions: BTreeSet::new(),
             doubts_cleared: 0,
+            own_doubt: None,
             invalid_state: None,
             losses: Vec::new(),
         }
@@ -83,10 +86,11 @@ impl JoinedLog {
         emit: Emit<'_>,
     ) -> io::Result<()> {
         self.doubts_cleared = doubt.count;
+        let own_doubt = self.own_doubt.take();
         if start <= self.end {
             return Ok(());
         }
-        let cause = self.invalid_state.take().or_else(|| doubt.last_cause.clone());
+        let cause = self.invalid_state.take().or(own_doubt).or_else(|| doubt.last_cause.clone());
         self.lose(start, cause.as_deref().unwrap_or("no object has them"), Markers::Possible, emit)
     }
 
@@ -134,8 +138,9 @@ impl JoinedLog {
         appended: &[Vec<u8>],
         emit: Emit<'_>,
     ) -> io::Result<Vec<Loss>> {
-        if let Some(cause) = doubt.last_cause.as_ref().filter(|_| self.may_be_longer(doubt)) {
-            self.add_loss(None, cause, Markers::Possible);
+        let common_doubt = doubt.last_cause.clone().filter(|_| self.may_be_longer(doubt));
+        if let Some(cause) = self.own_doubt.take().or(common_doubt) {
+            self.add_loss(None, &cause, Markers::Possible);
             self.leave_out(SKIPPED_OFFSETS, emit)?;
         }
         for mut batch in appended.iter().cloned() {

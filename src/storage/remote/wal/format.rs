@@ -1,7 +1,7 @@
 //! The format of write-ahead log objects and of summaries. All numbers are big-endian.
 //!
 //! ```text
-//! object   "HWAL" · version u32 (1) · header section · other sections · end section
+//! object   "HWAL" · version u32 · header section · other sections · end section
 //! section  kind u8 · length of the body u32 · body · CRC-32C u32 of those three
 //! log      topic id uuid · partition i32
 //!
@@ -14,12 +14,16 @@
 //!                      cleaner offset i64 (-1 for none) · tier manifest, leader epoch checkpoint
 //!                      and producer snapshot, each after its length u32 (0 for none)
 //! 6 batches            log · first offset i64 · end offset i64 · log start offset i64 · batches
+//! 7 adoption           sequence u64 of an object with adopted logs · each log that it stands for
 //! ```
+//!
+//! An object has version 2 if it has a section of kind 7, and otherwise version 1.
 //!
 //! | object | kinds | the number in its header |
 //! |---|---|---|
 //! | summary | 5 and 6 | the log object with which a replay continues |
-//! | log object | 6 | version u8 (1) · how many objects were confirmed before its upload u56 |
+//! | adopted logs | 5 and 6 | 0 |
+//! | log object | 6 and 7 | version u8 (1) · how many objects were confirmed before its upload u56 |
 //! | entry of the metadata log | 4, 3 or both | the random part of the previous entry's name |
 //!
 //! With version 1 of the state in etcd, a summary also has 3 and perhaps 2, and a log object 4.
@@ -37,6 +41,7 @@ use crate::checksum::crc32c;
 
 const MAGIC: [u8; 4] = *b"HWAL";
 const VERSION: u32 = 1;
+const VERSION_WITH_ADOPTIONS: u32 = 2;
 /// The version of a log object's number, and the bits that follow it.
 const NUMBER_VERSION: u64 = 1;
 const NUMBER_BITS: u32 = 56;
@@ -51,6 +56,7 @@ const METADATA_SNAPSHOT: u8 = 3;
 const METADATA: u8 = 4;
 const LOG_STATE: u8 = 5;
 const BATCHES: u8 = 6;
+const ADOPTION: u8 = 7;
 
 /// The log of one partition.
 pub type LogId = (TopicId, PartitionIndex);
@@ -62,6 +68,15 @@ pub enum Section<'a> {
     Metadata { offsets: Range<Offset>, bytes: &'a [u8] },
     LogState(LogState<'a>),
     Batches { log: LogId, offsets: Range<Offset>, log_start: Offset, bytes: &'a [u8] },
+    Adoption(Adoption),
+}
+
+/// The logs begin here, with their sections in the object `adopted-SEQUENCE`. The write-ahead log
+/// has nothing else of them since its last summary.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Adoption {
+    pub sequence: u64,
+    pub logs: Vec<LogId>,
 }
 
 /// A part of a write-ahead log that is lost or cannot be read.
@@ -127,6 +142,11 @@ pub(super) fn begin(name: &str, number: u64, out: &mut Vec<u8>) {
     });
 }
 
+/// Marks the object in `out` as one that readers of version 1 must not interpret.
+pub(super) fn allow_adoptions(out: &mut [u8]) {
+    out[MAGIC.len()..][..4].copy_from_slice(&VERSION_WITH_ADOPTIONS.to_be_bytes());
+}
+
 /// Returns the number for the header of a log object.
 pub(super) fn encode_confirmed_end(end: u64) -> u64 {
     assert!(end >> NUMBER_BITS == 0, "a log has fewer than 2^56 objects");
@@ -142,11 +162,14 @@ pub(super) fn end(out: &mut Vec<u8>) {
 }
 
 impl Section<'_> {
-    /// The log that the section belongs to, if any.
+    /// The one log that the section belongs to, if any.
     pub fn log(&self) -> Option<LogId> {
         match self {
             Self::LogState(LogState { log, .. }) | Self::Batches { log, .. } => Some(*log),
-            Self::Identity(_) | Self::MetadataSnapshot { .. } | Self::Metadata { .. } => None,
+            Self::Identity(_)
+            | Self::MetadataSnapshot { .. }
+            | Self::Metadata { .. }
+            | Self::Adoption(_) => None,
         }
     }
 
@@ -175,6 +198,10 @@ impl Section<'_> {
                 put_log(out, *log);
                 put_offsets(out, &[offsets.start, offsets.end, *log_start]);
                 out.extend_from_slice(bytes);
+            }),
+            Self::Adoption(Adoption { sequence, logs }) => frame(ADOPTION, out, |out| {
+                out.extend(sequence.to_be_bytes());
+                logs.iter().for_each(|log| put_log(out, *log));
             }),
         }
     }
@@ -258,8 +285,9 @@ impl Decoder<'_> {
     fn read_header(&mut self) -> Result<u64, Stop> {
         let name = self.name;
         self.read(MAGIC.len() + 4)?;
+        let known = [VERSION, VERSION_WITH_ADOPTIONS].map(u32::to_be_bytes);
         match self.buffer.strip_prefix(&MAGIC) {
-            Some(version) if version == VERSION.to_be_bytes() => {}
+            Some(version) if known.iter().any(|known| known == version) => {}
             Some(_) => return Err(Stop::Damaged("it is from a newer release")),
             None => return Err(Stop::Damaged("it is not part of a write-ahead log")),
         }
@@ -324,6 +352,11 @@ fn parse<'a>(kind: u8, from: &mut Reader<'a>) -> Result<Option<Section<'a>>, Mal
             log_start: offset(from)?,
             bytes: rest(from)?,
         },
+        ADOPTION => {
+            let sequence = from.int64()?.cast_unsigned();
+            let logs = std::iter::from_fn(|| (from.remaining() > 0).then(|| log(from)));
+            Section::Adoption(Adoption { sequence, logs: logs.collect::<Result<_, _>>()? })
+        }
         _ => return Ok(None),
     };
     Ok((from.remaining() == 0).then_some(section))
@@ -356,6 +389,7 @@ mod tests {
                 ..LogState::empty(LOG)
             }),
             Section::Batches { log: LOG, offsets: at(20)..at(22), log_start: at(6), bytes: b"b" },
+            Section::Adoption(Adoption { sequence: 4, logs: vec![LOG, LOG] }),
         ]
     }
 
@@ -375,9 +409,10 @@ mod tests {
                 ),
             ),
             (6, format!("{log} {:016x} {:016x} {:016x} 62", 20, 22, 6)),
+            (7, format!("0000000000000004 {log} {log}")),
             (0, String::new()),
         ];
-        let mut object = b"HWAL\0\0\0\x01".to_vec();
+        let mut object = b"HWAL\0\0\0\x02".to_vec();
         for (kind, body) in bodies {
             let digits = body.replace(' ', "");
             let byte = |at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap();
@@ -407,6 +442,7 @@ mod tests {
         begin("n", 7, &mut written);
         sections().iter().for_each(|section| section.encode(&mut written));
         end(&mut written);
+        allow_adoptions(&mut written);
         assert_eq!(written, example());
         let expected = sections().iter().map(|section| format!("{section:?}")).collect();
         assert_eq!(decoded("n", &example()).unwrap(), (Some(7), expected));
@@ -434,7 +470,7 @@ mod tests {
 
         #[test]
         fn any_section_with_a_valid_checksum_is_rejected_or_read_as_it_is(
-            kind in 1..8_u8,
+            kind in 1..9_u8,
             body in prop::collection::vec(prop_oneof![4 => Just(0), 1 => any::<u8>()], 0..80),
         ) {
             if let Ok(Some(section)) = parse(kind, &mut Reader::new(&body, false)) {

@@ -1,7 +1,8 @@
 //! The write-ahead log of a cluster in the object store (`docs/internals/decisions/27-cluster.md`).
 //!
 //! Each incarnation of a broker writes numbered objects, and from time to time a summary that
-//! replaces all objects below a number. A name has one writer and one content, so any PUT may be
+//! replaces all objects below a number. The logs that it adopts in between are in objects of their
+//! own, which a log object names. A name has one writer and one content, so any PUT may be
 //! repeated.
 //!
 //! - `names` and `format` define the objects.
@@ -19,9 +20,9 @@ mod write;
 use highwater_env::Mistake;
 
 pub use self::entry::Entry;
-pub use self::format::{Damage, LogId, LogState, Section};
-pub use self::names::{EntryId, SummaryId, WalId};
-pub use self::replay::replay;
+pub use self::format::{Adoption, Damage, LogId, LogState, Section};
+pub use self::names::{AdoptedId, EntryId, SummaryId, WalId};
+pub use self::replay::{read_adopted, replay};
 pub use self::source::{Extent, SourceWal, newest_summary};
 pub use self::write::{LogObject, PendingPut, SummaryWriter};
 use super::{Store, StoreError};
@@ -44,12 +45,13 @@ pub fn has_summary(store: &Store, summary: SummaryId) -> Result<bool, StoreError
     Ok(objects.iter().any(|name| SummaryId::parse(name) == Some(summary)))
 }
 
-/// Deletes what a committed summary has replaced: the older summaries of its log, and the objects
-/// below `next`. Blocks.
+/// Deletes what a committed summary has replaced: the older summaries and adopted logs, and the log
+/// objects below `next`. Blocks.
 pub fn delete_replaced(store: &Store, summary: SummaryId, next: u64) -> Result<(), StoreError> {
-    delete_if(store, summary.wal, |name| match SummaryId::parse(name) {
-        Some(other) => other < summary,
-        None => names::number_of(name).is_some_and(|number| number < next),
+    delete_if(store, summary.wal, |name| {
+        SummaryId::parse(name).is_some_and(|other| other < summary)
+            || AdoptedId::parse(name).is_some_and(|adopted| adopted.sequence < summary.sequence)
+            || names::number_of(name).is_some_and(|number| number < next)
     })
 }
 
@@ -65,7 +67,9 @@ pub fn delete(store: &Store, wal: WalId) -> Result<(), StoreError> {
 }
 
 fn is_own(name: &str) -> bool {
-    SummaryId::parse(name).is_some() || names::number_of(name).is_some()
+    SummaryId::parse(name).is_some()
+        || AdoptedId::parse(name).is_some()
+        || names::number_of(name).is_some()
 }
 
 fn delete_if(store: &Store, wal: WalId, is_due: impl Fn(&str) -> bool) -> Result<(), StoreError> {

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | log object | `wal/TERM-RANDOM/NUMBER` |
 //! | summary | `wal/TERM-RANDOM/summary-SEQUENCE` |
+//! | adopted logs | `wal/TERM-RANDOM/adopted-SEQUENCE` |
 //! | metadata entry | `meta/SEQUENCE-RANDOM` |
 
 use std::fmt;
@@ -13,6 +14,7 @@ use highwater_types::Uuid;
 pub(super) const ROOT: &str = "wal";
 pub(super) const METADATA_ROOT: &str = "meta";
 const SUMMARY: &str = "summary-";
+const ADOPTED: &str = "adopted-";
 
 /// Identifies a write-ahead log, and so one incarnation of a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -33,6 +35,14 @@ pub struct EntryId {
 /// Identifies one attempt to write a summary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SummaryId {
+    pub wal: WalId,
+    pub sequence: u64,
+}
+
+/// Identifies the object with the logs of one attempt to adopt partitions. Its sequence is that of
+/// the summaries, so a later summary replaces it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AdoptedId {
     pub wal: WalId,
     pub sequence: u64,
 }
@@ -77,6 +87,19 @@ impl SummaryId {
 impl fmt::Display for SummaryId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{SUMMARY}{:016x}", self.wal, self.sequence)
+    }
+}
+
+impl AdoptedId {
+    pub fn parse(name: &str) -> Option<Self> {
+        let (folder, file) = name.rsplit_once('/')?;
+        Some(Self { wal: WalId::parse(folder)?, sequence: number(file.strip_prefix(ADOPTED)?)? })
+    }
+}
+
+impl fmt::Display for AdoptedId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{ADOPTED}{:016x}", self.wal, self.sequence)
     }
 }
 

@@ -11,7 +11,7 @@ use highwater_observe::{StoreOperation, warn};
 
 use super::IN_FLIGHT_MAX;
 use super::format::{self, Visit, damaged};
-use super::names::{self, SummaryId, WalId};
+use super::names::{self, AdoptedId, SummaryId, WalId};
 use crate::remote::store::Pending;
 use crate::remote::{Store, StoreError};
 
@@ -52,6 +52,11 @@ pub fn replay(
         visit(Err(damaged(&name, "it does not exist, or its header is damaged")))?;
     }
     Ok(end.max(confirmed_end).saturating_add(2 * IN_FLIGHT_MAX))
+}
+
+/// Calls `visit` for every section and all damage of an object that must exist. Blocks.
+pub fn read_adopted(store: &Store, id: AdoptedId, visit: Visit<'_>) -> io::Result<()> {
+    read_object(store, id.to_string(), visit).map(drop)
 }
 
 struct ListedLog<'a> {

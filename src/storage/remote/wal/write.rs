@@ -8,7 +8,7 @@ use highwater_env::{ByteBudget, BytePermit, Shutdown};
 use highwater_observe::{LogInterval, StoreOperation, warn};
 
 use super::format::{self, Section};
-use super::names::{SummaryId, WalId};
+use super::names::{AdoptedId, SummaryId, WalId};
 use crate::remote::store::Pending;
 use crate::remote::{ObjectWriter, RemoteStorage, Store, StoreError};
 
@@ -20,6 +20,7 @@ pub struct LogObject {
     name: String,
     bytes: Vec<u8>,
     header_len: usize,
+    has_adoption: bool,
     memory: BytePermit,
 }
 
@@ -28,10 +29,11 @@ impl LogObject {
         let name = wal.object(number);
         let mut bytes = Vec::new();
         format::begin(&name, 0, &mut bytes);
-        Self { name, header_len: bytes.len(), bytes, memory }
+        Self { name, header_len: bytes.len(), bytes, has_adoption: false, memory }
     }
 
     pub fn add(&mut self, section: &Section<'_>) {
+        self.has_adoption |= matches!(section, Section::Adoption(_));
         section.encode(&mut self.bytes);
         self.memory.resize(self.bytes.len());
     }
@@ -51,10 +53,13 @@ impl LogObject {
         hedge_after: Duration,
         stop: Shutdown,
     ) -> PendingPut {
-        let Self { name, mut bytes, header_len, memory } = self;
+        let Self { name, mut bytes, header_len, has_adoption, memory } = self;
         let mut header = Vec::with_capacity(header_len);
         format::begin(&name, format::encode_confirmed_end(confirmed_end), &mut header);
         bytes[..header_len].copy_from_slice(&header);
+        if has_adoption {
+            format::allow_adoptions(&mut bytes);
+        }
         format::end(&mut bytes);
         let target = Arc::clone(store);
         let upload = async move {
@@ -109,7 +114,7 @@ impl PendingPut {
     }
 }
 
-/// A summary that is being uploaded. Its methods block.
+/// A summary, or an object with adopted logs, that is being uploaded. Its methods block.
 #[derive(Debug)]
 pub struct SummaryWriter {
     writer: ObjectWriter,
@@ -130,9 +135,16 @@ impl SummaryWriter {
         id: SummaryId,
         next: u64,
     ) -> Self {
-        let name = id.to_string();
+        Self::begin(store, memory, id.to_string(), next)
+    }
+
+    pub fn of_adopted(storage: &RemoteStorage, id: AdoptedId) -> Self {
+        Self::begin(&storage.store, &storage.memory, id.to_string(), 0)
+    }
+
+    fn begin(store: &Arc<Store>, memory: &Arc<ByteBudget>, name: String, number: u64) -> Self {
         let mut buffer = Vec::new();
-        format::begin(&name, next, &mut buffer);
+        format::begin(&name, number, &mut buffer);
         let writer = ObjectWriter::new(Arc::clone(store), name, memory.empty_permit());
         Self { writer, buffer, batch_bytes: 0 }
     }
@@ -145,7 +157,7 @@ impl SummaryWriter {
         self.flush()
     }
 
-    /// Returns the size of the batches in the summary.
+    /// Returns the size of the batches in the object.
     pub fn finish(mut self) -> Result<u64, StoreError> {
         format::end(&mut self.buffer);
         self.flush()?;

@@ -1,4 +1,4 @@
-//! Races in the release, the adoption and the fencing.
+//! Races in the hand-over, the adoption and the fencing.
 
 use highwater::log::builder::BatchTemplate;
 use highwater::types::{ProducerEpoch, ProducerId};
@@ -14,18 +14,18 @@ use crate::cluster::writers::PLAIN;
 use crate::support::scheduling::Message;
 use crate::support::simulated_disk::SimulatedDisk;
 
-/// A partition goes back and forth, and its producer continues while each release is summarized.
+/// A partition goes back and forth, and its producer continues while each leader uploads it.
 pub fn slow_release(stage: &mut Stage<'_>) -> Option<()> {
     stage.gather(stage.controller)?;
     let mut brokers = [stage.first, stage.second];
     stage.move_to(PLAIN, brokers[0])?;
     for _ in 0..3 {
         stage.until_written(3)?;
-        let summary = stage.trap_next(brokers[0], Call::Put(Object::Summary));
+        let upload = stage.trap_next(brokers[0], Call::Put(Object::Adopted));
         stage.assign(PLAIN, brokers[1])?;
-        stage.until_caught(summary)?;
+        stage.until_caught(upload)?;
         stage.pass(300);
-        stage.open(summary);
+        stage.open(upload);
         brokers.reverse();
     }
     stage.until_written(3)
@@ -35,14 +35,65 @@ pub fn slow_release(stage: &mut Stage<'_>) -> Option<()> {
 pub fn two_adopters(stage: &mut Stage<'_>) -> Option<()> {
     let slow = stage.first;
     stage.gather(stage.controller)?;
-    let summary = stage.trap_next(slow, Call::Put(Object::Summary));
+    let read = stage.trap_next(slow, Call::Read(Object::Adopted));
     stage.assign(PLAIN, slow)?;
-    stage.until_caught(summary)?;
+    stage.until_caught(read)?;
     stage.move_to(PLAIN, stage.second)?;
     stage.until_written(3)?;
-    stage.open(summary);
+    stage.open(read);
     stage.pass(300);
     stage.move_to(PLAIN, slow)?;
+    stage.until_written(3)
+}
+
+/// An adopter commits after the leader has written summaries, and has taken the partition back.
+pub fn late_adopter(stage: &mut Stage<'_>) -> Option<()> {
+    stage.gather(stage.controller)?;
+    let commit = stage.trap_all(stage.first, Call::TakeLock);
+    stage.assign(PLAIN, stage.first)?;
+    stage.until_caught(commit)?;
+    stage.pass(500);
+    stage.skip(4_500);
+    assert!(stage.until_written(3).is_some(), "a partition waits for its adopter");
+    stage.open(commit);
+    stage.move_to(PLAIN, stage.first)?;
+    stage.until_written(1)
+}
+
+/// The log object that refers to the adopted logs is slow.
+pub fn slow_reference(stage: &mut Stage<'_>) -> Option<()> {
+    stage.retry(admin::upgrade)?;
+    stage.gather(stage.controller)?;
+    // Its summary for the partitions that it has given up makes the next adoption an ordinary one.
+    stage.skip(12_000);
+    let reference = stage.trap_all(stage.first, Call::Put(Object::OfWal));
+    stage.assign(PLAIN, stage.first)?;
+    stage.until_caught(reference)?;
+    stage.pass(300);
+    stage.open(reference);
+    stage.until_written(1)
+}
+
+/// A partition returns to a broker whose write-ahead log still has it, and has been tiered since.
+pub fn return_before_a_summary(stage: &mut Stage<'_>) -> Option<()> {
+    stage.gather(stage.controller)?;
+    for next in [stage.first, stage.second].repeat(3) {
+        stage.move_to(PLAIN, next)?;
+        stage.until_written(20)?;
+    }
+    Some(())
+}
+
+/// A broker dies while a stopping one hands its partitions over.
+pub fn crash_during_a_planned_stop(stage: &mut Stage<'_>) -> Option<()> {
+    stage.retry(admin::upgrade)?;
+    stage.gather(stage.first)?;
+    let upload = stage.trap_next(stage.first, Call::Put(Object::Adopted));
+    let stopping = stage.first;
+    stage.brokers().end(stopping, Ending::Stop);
+    stage.until_caught(upload)?;
+    stage.crash(stage.second);
+    stage.open(upload);
     stage.until_written(3)
 }
 
@@ -71,14 +122,15 @@ pub fn retry_of_a_backfill(stage: &mut Stage<'_>) -> Option<()> {
             base_sequence: 0,
             ..BatchTemplate::default()
         };
-        // Too large to be carried in a summary.
-        let batch = [Message { timestamp: 1, ..Message::new("x".repeat(1_000)) }];
+        // It makes a summary due, and is too large to be carried in that.
+        let batch = [Message { timestamp: 1, ..Message::new("x".repeat(5_000)) }];
         messages::produce(&mut stage.world.node, at, &batch, template).ok()
     };
     stage.assign(at, stage.first)?;
     stage.settle();
     let offset = produce(stage)?;
     let produced_ms = stage.world.node.now_ms();
+    stage.until_tiered(at)?;
     stage.assign(at, stage.second)?;
     stage.settle();
     // As in Kafka, the periodic check would expire the producer.

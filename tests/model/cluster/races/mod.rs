@@ -71,6 +71,10 @@ const ALL: &[Race] = races! {
     outages::move_behind_uploads,
     commands::export_through_an_outage,
     outages::failover_behind_a_stalled_log,
+    handover::late_adopter,
+    handover::slow_reference,
+    handover::return_before_a_summary,
+    handover::crash_during_a_planned_stop,
 };
 
 impl Race {

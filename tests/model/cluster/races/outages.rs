@@ -62,7 +62,7 @@ pub fn failover_behind_a_stalled_log(stage: &mut Stage<'_>) -> Option<()> {
     Some(())
 }
 
-/// A released partition does not wait for the uploads of its adopter.
+/// A move does not wait for the uploads of its adopter.
 pub fn move_behind_uploads(stage: &mut Stage<'_>) -> Option<()> {
     stage.gather(stage.second)?;
     stage.move_to(PLAIN, stage.first)?;
@@ -91,11 +91,12 @@ pub fn unreadable_delay_topic(stage: &mut Stage<'_>) -> Option<()> {
     admin::create_topic(&mut stage.world.node, at.topic, 1, &configs).unwrap();
     stage.assign(at, stage.first)?;
     stage.settle();
-    // Too large to be carried in a summary.
+    // It makes a summary due, and is too large to be carried in that.
     let timestamp = stage.world.node.now_ms();
-    let batch = [Message { timestamp, ..Message::new("x".repeat(1_000)) }];
+    let batch = [Message { timestamp, ..Message::new("x".repeat(5_000)) }];
     for _ in 0..2 {
         messages::produce(&mut stage.world.node, at, &batch, BatchTemplate::default()).ok()?;
+        stage.until_tiered(at)?;
         stage.world.advance_clock(HOUR_MS * 2 / 3);
     }
     let scope = Scope { sender: None, service: Some(Service::Store) };

@@ -168,6 +168,17 @@ impl<'a> Stage<'a> {
         })
     }
 
+    /// Waits until the leader has uploaded all records of a partition.
+    #[track_caller]
+    pub fn until_tiered(&mut self, at: TopicPartition) -> Option<()> {
+        self.until(|stage| {
+            let leader = stage.brokers().choose(Recipient::NewestLeader(at));
+            let logs = leader.iter().flat_map(|leader| leader.broker.partitions.open_partitions());
+            let mut logs = logs.filter(|log| log.name().topic.as_str() == at.topic);
+            logs.any(|log| log.index().get() == at.index && log.offsets().view.export_bytes() == 0)
+        })
+    }
+
     pub fn pause_writers(&mut self, is_paused: bool) {
         let writers = self.brokers().writers.as_ref().expect("they run");
         writers.is_paused.store(is_paused, Ordering::Release);

@@ -49,10 +49,12 @@ pub fn registration_during_a_sweep(stage: &mut Stage<'_>) -> Option<()> {
 pub fn sweep_during_an_adoption(stage: &mut Stage<'_>) -> Option<()> {
     stage.gather(stage.first)?;
     let read = stage.trap_all(stage.second, Call::Read(Object::Summary));
+    let upload = stage.trap_all(stage.first, Call::Put(Object::Adopted));
     stage.assign(PLAIN, stage.second)?;
-    stage.until_caught(read)?;
+    stage.until_caught(upload)?;
     let listing = stage.trap_next(stage.controller, Call::List(Folder::Wals));
     stage.crash(stage.first);
+    stage.until_caught(read)?;
     stage.until_caught(listing)?;
     stage.pass(300);
     stage.open(listing);

@@ -1,0 +1,48 @@
+//! Holds a request back while one of its partitions is moving to or from this broker. It is then
+//! served, or told the new leader (KIP-951), instead of backing off after an error that names none.
+
+use std::sync::Arc;
+
+use super::{DataPlane, Produce, Produced};
+use crate::registry::Lookup;
+use crate::step::Step;
+
+impl Produce {
+    pub(super) fn has_moving_partition(&self) -> bool {
+        self.batches.iter().any(|batch| match &batch.partition {
+            Lookup::Open(partition) => partition.is_released(),
+            Lookup::Closed(closed) => closed.is_moving(),
+            Lookup::Unknown => false,
+        })
+    }
+}
+
+impl DataPlane {
+    /// Returns the request if a move has taken too long to wait for it.
+    pub(super) fn produce_after_move(
+        self: &Arc<Self>,
+        mut request: Produce,
+    ) -> Result<Step<Produced>, Produce> {
+        let Some(progress) = self.persistence.progress_of_moves() else { return Err(request) };
+        let this = Arc::clone(self);
+        Ok(Step::serial(async move {
+            this.look_up_again(&mut request);
+            if request.has_moving_partition() {
+                progress.await;
+                this.look_up_again(&mut request);
+            }
+            this.produce(request)
+        }))
+    }
+
+    fn look_up_again(&self, request: &mut Produce) {
+        for batch in &mut request.batches {
+            let (topic, index) = match &batch.partition {
+                Lookup::Open(partition) => partition.log_id(),
+                Lookup::Closed(closed) => closed.log_id(),
+                Lookup::Unknown => continue,
+            };
+            batch.partition = self.partitions.find_by_id(topic, index);
+        }
+    }
+}
