@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use highwater_config::StoreUrl;
@@ -14,6 +14,9 @@ use parking_lot::Mutex;
 
 use super::objects::{Listing, Objects, Patience, Request, StoreError, Upload};
 use super::store::Store;
+
+/// Objects share a file up to this size, because removing many small files can take minutes.
+const FILE_BYTES_MAX: u64 = 8 << 20;
 
 /// Its clones share the objects.
 #[derive(Clone, Debug)]
@@ -27,19 +30,27 @@ struct Contents {
     bytes_max: usize,
     directory: PathBuf,
     files_created: u64,
+    /// The file for the next object, and the position in it.
+    tail: (Weak<OverflowFile>, u64),
 }
 
 #[derive(Clone, Debug)]
 enum Object {
     Memory(Bytes),
-    File(Arc<OverflowFile>),
+    File(FileRange),
+}
+
+#[derive(Clone, Debug)]
+struct FileRange {
+    file: Arc<OverflowFile>,
+    position: u64,
+    len: u64,
 }
 
 /// Dropping it removes the file, and so blocks.
 #[derive(Debug)]
 struct OverflowFile {
     path: PathBuf,
-    len: u64,
 }
 
 /// One broker's connection.
@@ -59,8 +70,14 @@ struct Multipart {
 impl MemoryStore {
     /// Keeps up to `bytes_max` in memory. `directory` is created for the rest.
     pub fn new(bytes_max: usize, directory: PathBuf) -> Self {
-        let objects = BTreeMap::new();
-        let contents = Contents { objects, bytes: 0, bytes_max, directory, files_created: 0 };
+        let contents = Contents {
+            objects: BTreeMap::new(),
+            bytes: 0,
+            bytes_max,
+            directory,
+            files_created: 0,
+            tail: Default::default(),
+        };
         Self(Arc::new(Mutex::new(contents)))
     }
 
@@ -90,10 +107,10 @@ impl Link {
         let link = self.clone();
         Box::pin(async move {
             let bytes = Bytes::from(parts.concat());
-            let path = link.store.0.lock().overflow_path(bytes.len());
-            let object = match path {
+            let range = link.store.0.lock().overflow_range(bytes.len());
+            let object = match range {
                 None => Object::Memory(bytes),
-                Some(path) => blocking(move || OverflowFile::write(path, &bytes)).await?,
+                Some(range) => blocking(move || range.write(&bytes)).await?,
             };
             let replaced = link.request(|contents| Ok(contents.insert(name, object))).await?;
             discard(Vec::from_iter(replaced)).await
@@ -191,18 +208,18 @@ impl Object {
     }
 }
 
-impl OverflowFile {
-    fn write(path: PathBuf, bytes: &[u8]) -> io::Result<Object> {
+impl FileRange {
+    fn write(self, bytes: &[u8]) -> io::Result<Object> {
+        let path = &self.file.path;
         path.parent().map_or(Ok(()), |directory| Disk.create_dir_all(directory))?;
-        let file = Self { path, len: bytes.len() as u64 };
-        Disk.open(&file.path, OpenMode::CreateOrTruncate)?.write_all_at(bytes, 0)?;
-        Ok(Object::File(Arc::new(file)))
+        Disk.open(path, OpenMode::CreateOrKeep)?.write_all_at(bytes, self.position)?;
+        Ok(Object::File(self))
     }
 
     fn read(&self, range: Range<usize>) -> io::Result<Bytes> {
         let mut bytes = vec![0; range.len()];
-        let file = Disk.open(&self.path, OpenMode::ReadOnly)?;
-        let is_whole = file.read_at(&mut bytes, range.start as u64)? == range.len();
+        let file = Disk.open(&self.file.path, OpenMode::ReadOnly)?;
+        let is_whole = file.read_at(&mut bytes, self.position + range.start as u64)? == range.len();
         is_whole.then(|| bytes.into()).ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
     }
 }
@@ -215,12 +232,24 @@ impl Drop for OverflowFile {
 }
 
 impl Contents {
-    /// Returns a new path if `len` more bytes do not fit into memory.
-    fn overflow_path(&mut self, len: usize) -> Option<PathBuf> {
-        (self.bytes + len > self.bytes_max).then(|| {
-            self.files_created += 1;
-            self.directory.join(self.files_created.to_string())
-        })
+    /// Reserves a part of a file if `len` more bytes do not fit into memory.
+    fn overflow_range(&mut self, len: usize) -> Option<FileRange> {
+        if self.bytes + len <= self.bytes_max {
+            return None;
+        }
+        let len = len as u64;
+        let (tail, end) = &self.tail;
+        let shared = (end + len <= FILE_BYTES_MAX).then(|| tail.upgrade()).flatten();
+        let range = match shared {
+            Some(file) => FileRange { file, position: *end, len },
+            None => {
+                self.files_created += 1;
+                let path = self.directory.join(self.files_created.to_string());
+                FileRange { file: Arc::new(OverflowFile { path }), position: 0, len }
+            }
+        };
+        self.tail = (Arc::downgrade(&range.file), range.position + len);
+        Some(range)
     }
 
     /// Returns the object that had this name.
@@ -248,5 +277,31 @@ impl Contents {
         }
         listing.folders.dedup();
         listing
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_env::SystemClock;
+    use highwater_observe::StoreOperation;
+
+    use super::*;
+
+    #[test]
+    fn small_objects_share_a_file_until_the_last_is_deleted() {
+        let directory = tempfile::tempdir().unwrap();
+        let memory = MemoryStore::new(0, directory.path().to_owned());
+        let store = memory.open(Shutdown::default(), Arc::new(SystemClock::default())).unwrap();
+        let names = Vec::from_iter((0..100).map(|number| format!("object-{number}")));
+        names.iter().for_each(|name| store.put(name, name.clone().into()).unwrap());
+        let count_files = || Disk.list(directory.path()).unwrap().len();
+        assert_eq!(count_files(), 1);
+        store.delete(&names[1..99]).unwrap();
+        for name in [&names[0], &names[99]] {
+            let read = store.start(StoreOperation::Get, store.objects.get(name, 1..100)).wait();
+            assert_eq!(read.unwrap(), name[1..]);
+        }
+        store.delete(&names).unwrap();
+        assert_eq!(count_files(), 0);
     }
 }

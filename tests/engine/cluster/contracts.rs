@@ -46,7 +46,7 @@ fn the_store_of_a_test_cluster_passes_the_check_of_stores() {
     }
     let small = open(3);
     let put = |name| small.put(name, "12".into()).map(|()| files()).unwrap();
-    assert_eq!(["a", "b", "b", "c"].map(put), [0, 1, 1, 2]);
+    assert_eq!(["a", "b", "b", "c"].map(put), [0, 1, 1, 1]);
 }
 
 /// With `ETCD_BIN`, as in `.ci/run`, this tests that program too.
