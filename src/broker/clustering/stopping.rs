@@ -29,10 +29,11 @@ impl Broker {
             && cluster_version::of(&image) >= cluster_version::HAND_OVER
             && self.count_movable(&image) > 0
         {
-            let handed_over = self.hand_over_partitions(wal);
+            let clock = wal.incarnation.clock();
             tokio::select! {
-                () = wal.incarnation.ended().requested() => {}
-                _ = wal.incarnation.clock().timeout(HAND_OVER_TIMEOUT, handed_over) => {}
+                biased;
+                () = wal.incarnation.ended().requested() => return,
+                _ = clock.timeout(HAND_OVER_TIMEOUT, self.hand_over_partitions(wal)) => {}
             }
             if let partitions @ 1.. = self.count_movable(&self.metadata.image()) {
                 warn!(
