@@ -134,6 +134,7 @@ pub(crate) fn router(controls: Controls, bound: IpAddr) -> Router {
             failure(StatusCode::METHOD_NOT_ALLOWED, "the route does not have this method")
         })
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
+        .layer(middleware::map_response(explain_body_limit))
         .layer(middleware::from_fn(refuse_queries))
         .layer(middleware::from_fn_with_state(bound, refuse_browsers))
         .with_state(controls)
@@ -200,6 +201,14 @@ async fn refuse_queries(request: Request, next: Next) -> Response {
         return failure(StatusCode::BAD_REQUEST, &message);
     }
     next.run(request).await
+}
+
+/// The framework's own response is not JSON.
+async fn explain_body_limit(response: Response) -> Response {
+    if response.status() != StatusCode::PAYLOAD_TOO_LARGE {
+        return response;
+    }
+    failure(response.status(), &format!("the body has more than {BODY_BYTES_MAX} bytes"))
 }
 
 async fn refuse_browsers(State(bound): State<IpAddr>, request: Request, next: Next) -> Response {

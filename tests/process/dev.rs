@@ -351,6 +351,7 @@ fn invalid_control_requests_get_an_explanation() {
     }
     assert_eq!(dev.control("GET /status", "").1["running"], true);
     assert_eq!(dev.control("DELETE /faults", "{ }\n").0, 200);
+    assert_eq!(dev.control("POST /crash", &" ".repeat(65_537)).0, 413);
     let field = "\"(error|delay_ms|disconnect|count|broker|api|topic|times|ms)\": \
                  (true|null|-?[0-9]{1,21}|\"\\PC{0,9}\")";
     let bodies =
