@@ -241,12 +241,8 @@ fn what_has_no_effect_is_named_at_any_log_level() {
         .stderr(fs::File::create(image.path("log")).unwrap());
     let cases = [
         ("HOSTNAME_COMMAND", "hostname", "HOSTNAME_COMMAND has no effect"),
-        ("EXTRA_ARGS", "-javaagent:exporter.jar", "exporter.jar in EXTRA_ARGS has no effect"),
-        (
-            "KAFKA_OPTS",
-            "-Da.password=hunter2 '-Db'",
-            " -Da.password -Db in KAFKA_OPTS has no effect",
-        ),
+        ("EXTRA_ARGS", "-javaagent:exporter.jar", "-javaagent in EXTRA_ARGS has no effect"),
+        ("KAFKA_OPTS", "-Da=hunter2 '-Db=c -hunter2'", "a JVM option in KAFKA_OPTS has no effect"),
         ("KAFKA_HEAP_OPTS", "-Xmx1G", "highwater.memory.bytes limits the memory"),
         ("KAFKA_ENABLE_KRAFT", "no", "KAFKA_ENABLE_KRAFT has no effect"),
         ("KAFKA_ZOOKEEPER_CONNECT", "127.0.0.1:1", "ZooKeeper is not contacted"),

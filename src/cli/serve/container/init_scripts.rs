@@ -1,25 +1,26 @@
 //! Runs the user's scripts before the settings are read, as the images of Bitnami and wurstmeister
 //! do.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use highwater_config::FILE_BYTES_MAX;
-use highwater_env::{FileSystem, OpenMode};
+use highwater_env::{FileSystem, write_atomically};
+use highwater_storage::checksum::crc32c;
 
-use super::paths::{SCRIPTS_DIR, below, config_files, mounted_files};
+use super::paths::{
+    SCRIPTS_DIR, below, choose_config, config_files, mounted_files, unread_config_files,
+};
 use super::start::warn;
 use super::variables::Variables;
 use crate::CommandError;
 
-/// Bitnami's record that the scripts have run, which outlasts the container on its volume.
-const VOLUME_MARKER: &str = "/bitnami/kafka/.user_scripts_initialized";
-
-/// The record that the scripts have run in this container.
-const CONTAINER_MARKER: &str = "/opt/bitnami/kafka/config/.user_scripts_initialized";
-
-const VOLUME: &str = "/bitnami";
+/// Records that the scripts have run. Bitnami's image leaves it empty. Ours has [`MARKER_HEADER`],
+/// and then a [`fingerprint`] for each file with settings that they have changed.
+const MARKER: &str = "/bitnami/kafka/.user_scripts_initialized";
+const MARKER_HEADER: &str = "highwater 1";
 
 /// A missing tool of Kafka, or a function of another image's library, may have been meant to secure
 /// the broker. Bash calls the handler in a child process, so only a signal can end the script.
@@ -38,40 +39,113 @@ const SCRIPT_VARIABLES: [(&str, &str); 4] = [
     ("KAFKA_VOLUME_DIR", "/bitnami/kafka"),
 ];
 
-/// Runs each `*.sh` with bash, in order of their names. A failure stops the start. `config` is the
-/// configuration file on the command line. Returns a warning if an earlier container has run them.
-pub(super) fn run_once(
-    files: &dyn FileSystem,
-    root: &Path,
-    config: Option<&Path>,
-) -> Result<Option<String>, CommandError> {
-    let scripts = list_scripts(files, &below(root, SCRIPTS_DIR))?;
-    let volume_marker = below(root, VOLUME_MARKER);
-    let container_marker = below(root, CONTAINER_MARKER);
-    let exists = |path: &Path| matches!(files.stat(path), Ok(Some(_)));
-    if scripts.is_empty() || exists(&container_marker) {
-        return Ok(None);
+/// The files with settings or secrets, and their contents.
+type Contents = BTreeMap<PathBuf, Vec<u8>>;
+
+pub(super) struct InitScripts<'a> {
+    pub(super) files: &'a dyn FileSystem,
+    pub(super) root: &'a Path,
+    pub(super) variables: &'a Variables,
+    /// The configuration file on the command line.
+    pub(super) given_config: Option<&'a Path>,
+}
+
+impl InitScripts<'_> {
+    /// Runs each `*.sh` with bash, in order of their names, unless they have run and the settings
+    /// that they wrote are still there. A failure stops the start. Returns a warning if that is
+    /// unknown.
+    pub(super) fn run_once(&self) -> Result<Option<String>, CommandError> {
+        let scripts = list_scripts(self.files, &below(self.root, SCRIPTS_DIR))?;
+        let marker = below(self.root, MARKER);
+        match self.read(&marker).map(String::from_utf8) {
+            _ if scripts.is_empty() => return Ok(None),
+            Some(Ok(text)) if text.is_empty() => {
+                return Ok(Some(format!(
+                    "the scripts in {SCRIPTS_DIR} have run in another image, so what they change \
+                     outside a volume is missing; remove {MARKER} to run them again"
+                )));
+            }
+            Some(Ok(text)) if self.are_changes_intact(&text) => return Ok(None),
+            _ => {}
+        }
+        let changed = self.changes_of(|| {
+            scripts.iter().try_for_each(|script| {
+                let text = self.read(script).unwrap_or_default();
+                warn_about_lost_changes(script, &String::from_utf8_lossy(&text));
+                run(script, r#". "$0""#)
+            })
+        })?;
+        let lines = changed.iter().map(|(path, content)| fingerprint(path, content));
+        let text = Vec::from_iter([MARKER_HEADER.to_owned()].into_iter().chain(lines)).join("\n");
+        let written = write_atomically(self.files, &marker, text.as_bytes());
+        written.map(|()| None).map_err(|error| failure("write", &marker, &error))
     }
-    if exists(&volume_marker) {
-        return Ok(Some(format!(
-            "the scripts in {SCRIPTS_DIR} have run before, so what they change outside a volume is \
-             missing in this container; remove {VOLUME_MARKER} to run them again"
-        )));
+
+    /// Runs the commands in `CUSTOM_INIT_SCRIPT`, at every start.
+    pub(super) fn run_custom(&self) -> Result<(), CommandError> {
+        const NAME: &str = "CUSTOM_INIT_SCRIPT";
+        let Some(commands) = self.variables.get(NAME) else { return Ok(()) };
+        warn_about_lost_changes(Path::new(NAME), commands);
+        self.changes_of(|| run(Path::new(NAME), &format!("set -e\n{commands}"))).map(drop)
     }
-    let before = settings_in_container(files, root, config);
-    for script in &scripts {
-        let text = files.read_stream(script, FILE_BYTES_MAX).ok().flatten().unwrap_or_default();
-        warn_about_lost_changes(script, &String::from_utf8_lossy(&text));
-        run(script, r#". "$0""#)?;
+
+    /// True if each file in the marker still begins with what the scripts left in it.
+    fn are_changes_intact(&self, marker: &str) -> bool {
+        let current = |line: &str| {
+            let (len, rest) = line.split_once(' ')?;
+            let path = Path::new(rest.split_once(' ')?.1);
+            Some(fingerprint(path, self.read(path)?.get(..len.parse().ok()?)?))
+        };
+        let mut lines = marker.lines();
+        lines.next() == Some(MARKER_HEADER)
+            && lines.all(|line| current(line).as_deref() == Some(line))
     }
-    let changes_container = settings_in_container(files, root, config) != before;
-    let create = |path: &Path| files.open(path, OpenMode::CreateOrKeep).map(drop);
-    // In a read-only container, the scripts can only have changed files on volumes.
-    let is_writable = create(&container_marker).is_ok();
-    if !(is_writable && changes_container) {
-        create(&volume_marker).map_err(|error| failure("create", &volume_marker, &error))?;
+
+    /// Returns the files that `scripts` change. Fails if one is a configuration file that the
+    /// broker does not read, because its settings may have been meant to secure it.
+    fn changes_of(
+        &self,
+        scripts: impl FnOnce() -> Result<(), CommandError>,
+    ) -> Result<Contents, CommandError> {
+        let Self { files, root, variables, given_config } = *self;
+        // A script may write what a failed start has left there already.
+        let modified = |path: &Path| files.stat(path).ok().flatten().map(|stat| stat.modified);
+        let with_time = |(path, content): (PathBuf, _)| (modified(&path), path, content);
+        let before = BTreeSet::from_iter(self.contents().into_iter().map(with_time));
+        scripts()?;
+        let mut changed = self.contents();
+        changed
+            .retain(|path, content| !before.contains(&with_time((path.clone(), content.clone()))));
+        let chosen = choose_config(files, root, variables, given_config.map(Path::to_owned))?;
+        let Some(chosen) = chosen else { return Ok(changed) };
+        let unread = unread_config_files(files, root, variables, &chosen);
+        match unread.iter().find(|path| changed.contains_key(*path)) {
+            None => Ok(changed),
+            Some(unread) => Err(CommandError::Usage(format!(
+                "an init script has written settings to {}, but the broker reads only {}; put \
+                 them there",
+                unread.display(),
+                chosen.display()
+            ))),
+        }
     }
-    Ok(None)
+
+    fn contents(&self) -> Contents {
+        let mut paths = mounted_files(self.files, self.root, self.variables);
+        paths.retain(|path| !path.starts_with(below(self.root, SCRIPTS_DIR)));
+        paths.extend(config_files(self.files, self.root, self.variables));
+        paths.extend(self.given_config.filter(|path| path.is_file()).map(Path::to_owned));
+        paths.into_iter().filter_map(|path| Some((path.clone(), self.read(&path)?))).collect()
+    }
+
+    fn read(&self, path: &Path) -> Option<Vec<u8>> {
+        self.files.read_stream(path, FILE_BYTES_MAX).ok().flatten()
+    }
+}
+
+/// The size, the CRC-32C and the path, with spaces.
+fn fingerprint(path: &Path, content: &[u8]) -> String {
+    format!("{} {:08x} {}", content.len(), crc32c(content), path.display())
 }
 
 fn list_scripts(files: &dyn FileSystem, directory: &Path) -> Result<Vec<PathBuf>, CommandError> {
@@ -83,34 +157,6 @@ fn list_scripts(files: &dyn FileSystem, directory: &Path) -> Result<Vec<PathBuf>
     let mut scripts = Vec::from_iter(scripts.map(|entry| directory.join(&entry.name)));
     scripts.sort();
     Ok(scripts)
-}
-
-/// The files with settings or secrets outside Bitnami's volume, each with its content.
-fn settings_in_container(
-    files: &dyn FileSystem,
-    root: &Path,
-    config: Option<&Path>,
-) -> Vec<(PathBuf, Option<Vec<u8>>)> {
-    let variables = Variables::new(Vec::new());
-    let mut paths = mounted_files(files, root, &variables);
-    paths.extend(config_files(files, root, &variables));
-    paths.extend(config.map(Path::to_owned));
-    paths.retain(|path| {
-        ![VOLUME, SCRIPTS_DIR].iter().any(|kept| path.starts_with(below(root, kept)))
-    });
-    let with_content = |path: PathBuf| {
-        let content = files.read_stream(&path, FILE_BYTES_MAX).ok().flatten();
-        (path, content)
-    };
-    paths.into_iter().map(with_content).collect()
-}
-
-/// Runs the commands in `CUSTOM_INIT_SCRIPT`, at every start.
-pub(super) fn run_custom(variables: &Variables) -> Result<(), CommandError> {
-    const NAME: &str = "CUSTOM_INIT_SCRIPT";
-    let Some(commands) = variables.get(NAME) else { return Ok(()) };
-    warn_about_lost_changes(Path::new(NAME), commands);
-    run(Path::new(NAME), &format!("set -e\n{commands}"))
 }
 
 fn warn_about_lost_changes(script: &Path, text: &str) {

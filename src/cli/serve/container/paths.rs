@@ -149,6 +149,21 @@ pub(super) fn choose_config(
     }
 }
 
+/// The configuration files whose settings differ from those of the `chosen` one.
+pub(super) fn unread_config_files(
+    files: &dyn FileSystem,
+    root: &Path,
+    variables: &Variables,
+    chosen: &Path,
+) -> Vec<PathBuf> {
+    // A pipe can be read only once.
+    let content =
+        |path: &Path| path.is_file().then(|| files.read_stream(path, FILE_BYTES_MAX).ok());
+    let mut paths = config_files(files, root, variables);
+    paths.retain(|path| content(path) != content(chosen));
+    paths
+}
+
 /// Returns the process's mounts in the format of fstab(5); empty where `/proc` is missing.
 pub(super) fn mount_table(files: &dyn FileSystem) -> String {
     let table = files.read_stream(Path::new("/proc/self/mounts"), MOUNT_TABLE_BYTES_MAX);

@@ -8,13 +8,14 @@ use highwater_config::{Loaded, Origin, Sources};
 use highwater_env::{self as env, Env, FileSystem};
 use highwater_types::{BrokerId, Timestamp};
 
+use super::init_scripts::InitScripts;
 use super::paths::{self, DEFAULT_DATA_DIR};
 use super::probe::AddressFile;
 use super::security::{self, Expectations};
 use super::siblings::Siblings;
 use super::users::BitnamiUsers;
 use super::variables::Variables;
-use super::{init_scripts, topics, unused};
+use super::{topics, unused};
 use crate::datetime::format_timestamp;
 use crate::serve::announce::{announce, write_line};
 use crate::serve::run_loaded;
@@ -31,10 +32,10 @@ pub(super) fn run(env: &Env, arguments: BrokerArguments) -> Result<ExitCode, Com
     address_file.mark_starting(files);
     unused::warn_about(&variables, &paths::mounted_files(files, root, &variables));
     paths::link_mounted_files(files, root, &variables);
-    if let Some(warning) = init_scripts::run_once(files, root, arguments.config.as_deref())? {
-        warn(&warning);
-    }
-    init_scripts::run_custom(&variables)?;
+    let given_config = arguments.config.as_deref();
+    let scripts = InitScripts { files, root, variables: &variables, given_config };
+    scripts.run_once()?.inspect(|warning| warn(warning));
+    scripts.run_custom()?;
     security::read_variable_files(files, &mut variables)?;
     let expectations = Expectations::of(&variables);
     security::translate_secrets(files, root, &mut variables)?;
@@ -83,6 +84,12 @@ fn sources(
     mut variables: Variables,
 ) -> Result<Sources, CommandError> {
     arguments.config = paths::choose_config(files, Path::new("/"), &variables, arguments.config)?;
+    if let Some(chosen) = &arguments.config {
+        let unread = paths::unread_config_files(files, Path::new("/"), &variables, chosen);
+        unread
+            .iter()
+            .for_each(|path| warn(&format!("{path:?} is not read, because {chosen:?} is")));
+    }
     let sources = arguments.sources(files).map_err(|e| CommandError::Usage(e.to_string()))?;
     variables.resolve_escapes()?;
     variables.translate_advertised_host(&sources);

@@ -15,10 +15,11 @@ use highwater_env::Disk;
 use proptest::prelude::*;
 use tempfile::TempDir;
 
+use super::init_scripts::InitScripts;
 use super::paths::{self, below, choose_config, choose_data_dir};
 use super::security::{self, Expectations};
+use super::topics;
 use super::variables::Variables;
-use super::{init_scripts, topics};
 
 fn variables(pairs: &[(&str, &str)]) -> Variables {
     Variables::new(pairs.iter().map(|&(name, text)| (name.into(), text.into())).collect())
@@ -108,16 +109,23 @@ fn mounted_files_are_listed_and_appear_where_each_image_copies_them() {
     }
 }
 
+fn run_scripts(root: &TempDir, given: Option<&str>) -> Result<Option<String>, crate::CommandError> {
+    let root = root.path();
+    let given = given.map(|path| root.join(path));
+    InitScripts { files: &Disk, root, variables: &variables(&[]), given_config: given.as_deref() }
+        .run_once()
+}
+
 #[test]
 fn a_missing_function_fails_a_script_that_ignores_errors() {
     let optional = "no-such-program || test \"${KAFKA_CONF_FILE##*/}\" = server.properties";
     let root =
         root_with(&[("/docker-entrypoint-initdb.d/1.sh", optional), ("/bitnami/kafka/a", "")]);
-    init_scripts::run_once(&Disk, root.path(), None).unwrap();
+    run_scripts(&root, None).unwrap();
 
     let script = ". /no/libkafka.sh\nkafka_server_conf_set a b || true\necho done";
     let root = root_with(&[("/docker-entrypoint-initdb.d/1.sh", script)]);
-    let failed = init_scripts::run_once(&Disk, root.path(), None).unwrap_err().to_string();
+    let failed = run_scripts(&root, None).unwrap_err().to_string();
     assert!(failed.contains("1.sh failed"), "{failed}");
 }
 
@@ -156,56 +164,82 @@ fn init_scripts_run_in_order_until_all_have_succeeded() {
         ("/bitnami/kafka/other", ""),
     ]);
     let scripts = root.path().join("docker-entrypoint-initdb.d");
-    let failed = init_scripts::run_once(&Disk, root.path(), None).unwrap_err().to_string();
+    let failed = run_scripts(&root, None).unwrap_err().to_string();
     assert!(failed.contains("2.sh failed"), "{failed}");
     fs::write(scripts.join("ok"), "").unwrap();
-    init_scripts::run_once(&Disk, root.path(), None).unwrap();
-    init_scripts::run_once(&Disk, root.path(), None).unwrap();
+    run_scripts(&root, None).unwrap();
+    run_scripts(&root, None).unwrap();
     assert_eq!(fs::read_to_string(scripts.join("ran")).unwrap(), "1\n2\n1\n2\n");
 }
 
-/// A container with one init script, an empty `server.properties`, and `volume` at `/bitnami`.
-fn container_with_script(volume: &TempDir, script: &str) -> TempDir {
+const CONF_FILE: &str = "opt/bitnami/kafka/config/server.properties";
+
+/// `script` runs in the root of the container.
+fn container_with_script(script: &str) -> TempDir {
     let script = format!("cd \"${{0%/*}}/..\"; {script}");
-    let root = root_with(&[
+    root_with(&[
         ("/docker-entrypoint-initdb.d/1.sh", &script),
-        ("/opt/bitnami/kafka/config/server.properties", ""),
+        (CONF_FILE, ""),
         ("/opt/kafka/config/kraft/server.properties", ""),
-    ]);
-    std::os::unix::fs::symlink(volume.path(), root.path().join("bitnami")).unwrap();
-    root
+        ("/bitnami/kafka/config/server.properties", ""),
+        ("/etc/kafka/secrets/jaas.conf", ""),
+    ])
 }
 
 #[test]
-fn settings_from_an_init_script_apply_once_in_every_container() {
-    for file in [
-        "opt/bitnami/kafka/config/server.properties",
-        "opt/kafka/config/kraft/server.properties",
-        "given.properties",
+fn init_scripts_run_again_whenever_their_settings_are_gone() {
+    for (file, given) in [
+        (CONF_FILE, None),
+        ("opt/kafka/config/kraft/server.properties", None),
+        ("bitnami/kafka/config/server.properties", None),
+        ("etc/kafka/secrets/jaas.conf", None),
+        ("given file", Some("given file")),
     ] {
-        let volume = root_with(&[("/kafka/other", "")]);
-        for _container in 0..2 {
-            let root = container_with_script(&volume, &format!("echo node.id=7 >> {file}"));
-            let given = root.path().join("given.properties");
-            for _start in 0..2 {
-                assert_eq!(init_scripts::run_once(&Disk, root.path(), Some(&given)).unwrap(), None);
-                assert_eq!(fs::read_to_string(root.path().join(file)).unwrap(), "node.id=7\n");
-            }
+        let root = container_with_script(&format!("echo node.id=7 >> '{file}'"));
+        let path = root.path().join(file);
+        for (before, after) in [
+            ("", "node.id=7\n"),
+            ("node.id=7\n", "node.id=7\n"),
+            ("node.id=7\nlater=1\n", "node.id=7\nlater=1\n"),
+            ("", "node.id=7\n"),
+            ("node.id=8\n", "node.id=8\nnode.id=7\n"),
+        ] {
+            fs::write(&path, before).unwrap();
+            assert_eq!(run_scripts(&root, given).unwrap(), None);
+            assert_eq!(fs::read_to_string(&path).unwrap(), after, "{file}");
         }
     }
 }
 
+/// The checksum is the check value of CRC-32C.
 #[test]
-fn other_init_scripts_run_once_for_a_volume_and_a_new_container_says_so() {
-    let volume = root_with(&[("/kafka/other", "")]);
-    for is_first in [true, false] {
-        let root = container_with_script(&volume, "echo ran >> bitnami/kafka/other");
-        for _start in 0..2 {
-            let warning = init_scripts::run_once(&Disk, root.path(), None).unwrap();
-            assert_eq!(warning.is_none(), is_first, "{warning:?}");
-        }
+fn only_an_intact_marker_or_bitnamis_skips_the_init_scripts() {
+    let root = container_with_script("echo -n x >> runs");
+    let file = root.path().join(CONF_FILE);
+    fs::write(&file, "123456789").unwrap();
+    let intact = format!("highwater 1\n9 e3069283 {}", file.display());
+    let run_with = |marker: &str| {
+        fs::write(root.path().join("bitnami/kafka/.user_scripts_initialized"), marker).unwrap();
+        fs::write(root.path().join("runs"), "").unwrap();
+        let warning = run_scripts(&root, None).unwrap();
+        (fs::read(root.path().join("runs")).unwrap().len(), warning.is_some())
+    };
+    assert_eq!([&intact, "highwater 1", ""].map(run_with), [(0, false), (0, false), (0, true)]);
+    for at in 0..24 {
+        let mut damaged = intact.clone();
+        damaged.replace_range(at..=at, "7");
+        assert_eq!(run_with(&damaged), (1, false), "{damaged}");
     }
-    assert_eq!(fs::read_to_string(volume.path().join("kafka/other")).unwrap(), "ran\n");
+}
+
+#[test]
+fn settings_that_an_init_script_writes_to_an_unread_file_fail_every_start() {
+    let root = container_with_script(&format!("echo node.id=7 >> {CONF_FILE}"));
+    fs::write(root.path().join("given"), "num.partitions=2").unwrap();
+    for _start in 0..2 {
+        let refusal = run_scripts(&root, Some("given")).unwrap_err().to_string();
+        assert!(refusal.contains(CONF_FILE) && refusal.contains("reads only"), "{refusal}");
+    }
 }
 
 #[test]

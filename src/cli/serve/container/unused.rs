@@ -1,6 +1,6 @@
 //! Warns about the variables and files of Kafka's images that are no settings and have no effect.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use highwater_config::Listener;
@@ -9,7 +9,6 @@ use super::security::JAAS_PROPERTY;
 use super::start::warn;
 use super::variables::Variables;
 
-const NO_JVM: &str = "there is no JVM";
 const METRICS: &str = "there is no JVM; highwater.http.listen serves metrics";
 const LOGGING: &str = "there is no Log4j; set KAFKA_LOG4J_ROOT_LOGLEVEL or highwater.log.level";
 const ZOOKEEPER: &str = "ZooKeeper is not contacted";
@@ -38,14 +37,14 @@ const VARIABLES: [(&str, &str); 15] = [
     ("KAFKA_CLIENT_LISTENER_NAME", "producer.properties and consumer.properties are not written"),
 ];
 
-/// The beginnings of the JVM options for which there is more to say than [`NO_JVM`].
+/// The beginnings of the JVM options that have a replacement or a reason of their own.
 const JVM_OPTIONS: [(&str, &str); 6] = [
     ("-javaagent", METRICS),
     ("-Dcom.sun.management", METRICS),
     ("-Dlog4j", LOGGING),
     ("-Dzookeeper", ZOOKEEPER),
     ("-Djava.security.krb5.conf", "there is no JVM; set KRB5_CONFIG"),
-    ("-Xm", "there is no JVM; highwater.memory.bytes limits the memory"),
+    ("-Xmx", "there is no JVM; highwater.memory.bytes limits the memory"),
 ];
 
 pub(super) fn warn_about(variables: &Variables, mounted_files: &[PathBuf]) {
@@ -61,10 +60,8 @@ pub(super) fn warn_about(variables: &Variables, mounted_files: &[PathBuf]) {
         }
     }
     for (name, text) in variables.iter().filter(|(name, _)| has_jvm_options(name)) {
-        for (reason, options) in unused_jvm_options(text) {
-            let options = options.join(" ");
-            let subject = format!("{} in {}", options.escape_debug(), name.escape_debug());
-            warn(&format!("{subject} has no effect, because {reason}"));
+        for (subject, reason) in unused_jvm_options(text) {
+            warn(&format!("{subject} in {} has no effect, because {reason}", name.escape_debug()));
         }
     }
 }
@@ -75,16 +72,16 @@ pub(super) fn has_jvm_options(name: &str) -> bool {
     name == "EXTRA_ARGS" || is_for_java && (name.ends_with("_OPTS") || name.ends_with("_OPTIONS"))
 }
 
-/// The names of the options by the reason why they have no effect. Their values may be passwords.
-fn unused_jvm_options(text: &str) -> BTreeMap<&'static str, Vec<&str>> {
+/// The kinds of options, each with the reason why it has no effect. No part of `text` is repeated,
+/// because it may have passwords.
+fn unused_jvm_options(text: &str) -> BTreeSet<(&'static str, &'static str)> {
     let words = text.split_whitespace().map(|word| word.trim_matches(['"', '\'']));
-    let names = words.filter_map(|word| word.split('=').next());
-    let mut by_reason = BTreeMap::<_, Vec<_>>::new();
-    for name in names.filter(|name| name.starts_with('-') && !name.ends_with(JAAS_PROPERTY)) {
-        let known = JVM_OPTIONS.iter().find(|(start, _)| name.starts_with(start));
-        by_reason.entry(known.map_or(NO_JVM, |(_, reason)| reason)).or_default().push(name);
-    }
-    by_reason
+    let options = words.filter(|word| word.starts_with('-') && !word.contains(JAAS_PROPERTY));
+    let explain = |option: &str| {
+        let known = JVM_OPTIONS.into_iter().find(|(start, _)| option.starts_with(start));
+        known.unwrap_or(("a JVM option", "there is no JVM, and only the JAAS file is read"))
+    };
+    options.map(explain).collect()
 }
 
 /// An underscore in a variable stands for a dot, also within the name of a listener.
