@@ -1,8 +1,9 @@
 """Measures how long the partitions of a broker accept no record when they change their leader.
 
-One broker leads all of them. Rounds of raw requests write to every partition, so no timeout or
-backoff of a client library counts. A pause lasts from a partition's last acknowledgement by the
-old leader to its first by a new one, and so includes one round. The store adds no delay.
+One broker leads all of them. Rounds of raw requests offer a record for a sample of the partitions
+to every broker, so no timeout or backoff of a client library counts. A pause lasts from a
+partition's last acknowledgement by the old leader to its first by a new one, and so includes one
+round. The store adds no delay.
 """
 
 import random
@@ -31,6 +32,9 @@ from .member import Routes
 # One request cannot create 10,000 partitions, as in Kafka.
 TOPIC_PARTITIONS_MAX = 1000
 FILL_ROUNDS = 16
+# A round over all partitions would take longer than a hand-over.
+PROBES = 50
+ROUND_GAP_SECONDS = 0.005
 VICTIM = IDS[0]
 
 
@@ -56,8 +60,9 @@ class Pauses:
     def __init__(self, brokers: Brokers, partitions: int, untiered_bytes: int) -> None:
         numbers = (divmod(number, TOPIC_PARTITIONS_MAX) for number in range(partitions))
         self.partitions = [(f"wide-{topic}", index) for topic, index in numbers]
+        self.probes = self.partitions[:: max(1, partitions // PROBES)]
         self.untiered_bytes = untiered_bytes
-        self.brokers, self.witness = brokers, brokers.others(VICTIM)[0]
+        self.brokers = brokers
         self.small = wire.record_batch(b"probe")
         self.last_by_victim: dict[Partition, float] = {}
         self.pauses: dict[Partition, float] = {}
@@ -70,10 +75,14 @@ class Pauses:
         began = time.monotonic()
         self.write_round(skip_victim=False)
         usual = time.monotonic() - began
-        expect(len(self.last_by_victim) == len(self.partitions), "the victim does not lead all")
+        expect(len(self.last_by_victim) == len(self.probes), "the victim does not lead all")
         with ThreadPoolExecutor() as executor:
             happened = executor.submit(event)
-            wait_until("all partitions have moved", lambda: self.write_round(is_silent))
+            wait_until(
+                "all partitions have moved",
+                lambda: self.write_round(is_silent),
+                interval=ROUND_GAP_SECONDS,
+            )
             happened.result()
         median, longest = statistics.median(self.pauses.values()), max(self.pauses.values())
         return name, f"{median:.2f} s", f"{longest:.2f} s", f"{usual:.2f} s"
@@ -107,18 +116,14 @@ class Pauses:
             expect(not errors, f"a reassignment was refused: {errors[:3]}")
 
     def write_round(self, skip_victim: bool) -> bool:
-        """Returns whether all partitions have been acknowledged by a new leader."""
-        leaders = self.brokers.metadata(self.witness).partitions
-        pending = [it for it in self.partitions if it not in self.pauses]
+        """Returns whether all probes have been acknowledged by a new leader."""
+        pending = [probe for probe in self.probes if probe not in self.pauses]
+        nodes = self.brokers.others(VICTIM) if skip_victim else IDS
         with ThreadPoolExecutor() as executor:
-            nodes = self.brokers.others(VICTIM) if skip_victim else IDS
-            led = [[it for it in pending if leaders[it].leader == node] for node in nodes]
-            list(executor.map(self.write, nodes, led))
-        return len(self.pauses) == len(self.partitions)
+            list(executor.map(partial(self.write, pending), nodes))
+        return len(self.pauses) == len(self.probes)
 
-    def write(self, node: int, partitions: list[Partition]) -> None:
-        if not partitions:
-            return
+    def write(self, partitions: list[Partition], node: int) -> None:
         with suppress(OSError):
             acknowledged = wire.produce(self.brokers.members[node].address, partitions, self.small)
             now = time.monotonic()
