@@ -4,9 +4,11 @@
 use std::collections::HashMap;
 use std::fmt::Debug;
 use std::sync::Arc;
+use std::time::Duration;
 
 use highwater_env::is_resource_exhausted;
 use highwater_metadata::etcd::Deposed;
+use tokio::sync::watch;
 
 use crate::log_dir::LogDir;
 use crate::partition::Partition;
@@ -31,9 +33,8 @@ pub(crate) trait Persistence: Debug + Send + Sync {
         None
     }
 
-    /// Returns a wait after which a partition may have finished moving, or `None` if moves have
-    /// taken too long for a request to wait.
-    fn progress_of_moves(&self) -> Option<BoxFuture<()>> {
+    /// Returns `None` if no partition has begun to move recently enough for a request to wait.
+    fn watch_moves(&self) -> Option<Moves> {
         None
     }
 
@@ -61,6 +62,13 @@ pub(crate) trait Persistence: Debug + Send + Sync {
 
     /// Completes the requested syncs, and lets other brokers take over. Blocks.
     fn hand_over(&self) {}
+}
+
+/// What a request needs to wait for moving partitions.
+pub(crate) struct Moves {
+    /// Changes whenever one may have moved.
+    pub(crate) progress: watch::Receiver<Duration>,
+    pub(crate) timeout: BoxFuture<()>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -112,6 +112,12 @@ impl Outgoing {
         self.withheld.lock().is_empty()
     }
 
+    /// True if partitions are waiting to be taken back.
+    pub(super) fn has_expired(&self) -> bool {
+        let now = self.wal.incarnation.clock().monotonic();
+        self.withheld.lock().values().any(|entry| entry.deadline <= now)
+    }
+
     /// The partitions stay withheld, which keeps further requests from getting them.
     pub(super) fn take_ended(&self) -> Ended {
         let mut withheld = self.withheld.lock();
@@ -160,8 +166,6 @@ impl Outgoing {
         cancelled > 0
     }
 
-    /// The image is read under the lock, so that a partition cannot have been withheld, taken back
-    /// and opened again since.
     fn withhold(&self, sender: BrokerId, request: &HandOver) -> Round {
         let mut withheld = self.withheld.lock();
         let image = self.context.metadata.image();
@@ -182,7 +186,7 @@ impl Outgoing {
             if round.partitions.is_empty() {
                 self.wal.begin_moves();
             }
-            if let Some(partition) = self.context.partitions.withhold(topic, index) {
+            if let Some(partition) = self.withhold_in_epoch(topic, requested) {
                 let adopter = request.wal.into();
                 withheld.insert(requested.log_id(), Withheld { partition, adopter, deadline });
             }
@@ -196,6 +200,27 @@ impl Outgoing {
             round.logs.iter().for_each(|log| log.begin_release());
         }
         round
+    }
+
+    /// The summary thread may have taken the partition back since `topic` was read. It cannot once
+    /// the partition is withheld, so the epoch is checked again then. The next take-back would
+    /// otherwise name an old epoch, and leave the current one for an adopter to win.
+    fn withhold_in_epoch(
+        &self,
+        topic: &Topic,
+        requested: &LedPartition,
+    ) -> Option<ClosedPartition> {
+        let index = requested.partition.index;
+        let partition = self.context.partitions.withhold(topic, index)?;
+        let image = self.context.metadata.image();
+        let state = image.topic_by_id(topic.id).and_then(|topic| topic.partition(index));
+        if state.is_none_or(|state| state.leader_epoch != requested.leader_epoch) {
+            partition.stop_withholding();
+            self.wal.note_moves();
+            self.wal.queue.wake();
+            return None;
+        }
+        Some(partition)
     }
 
     /// Returns the topic if this broker leads the partition in the requested epoch, and `sender`

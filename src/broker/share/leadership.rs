@@ -12,6 +12,7 @@ use highwater_metadata::{Image, PartitionState};
 use tokio::sync::Notify;
 
 use super::{ShareDelivery, SharePartitionError, TopicIdPartition};
+use crate::registry::Lookup;
 
 /// The delay before an incomplete search for dead letters is repeated.
 const SEARCH_BACKOFF: Duration = Duration::from_millis(500);
@@ -43,7 +44,10 @@ impl ShareDelivery {
     /// it. Always false on a single node.
     pub(super) fn has_moved(&self, id: TopicIdPartition) -> bool {
         self.persistence.can_be_deposed()
-            && self.partitions.find_by_id(id.topic_id, id.partition).lacks_leader()
+            && match self.partitions.find_by_id(id.topic_id, id.partition) {
+                Lookup::Open(log) => log.is_released(),
+                other => other.lacks_leader(),
+            }
     }
 
     /// Returns the cause of `error`. A log that has moved away looks deleted or unreadable.

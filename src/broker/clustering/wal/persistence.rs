@@ -8,7 +8,7 @@ use highwater_metadata::etcd::Deposed;
 
 use super::Wal;
 use crate::partition::Partition;
-use crate::persistence::{Persistence, StoreFailure};
+use crate::persistence::{Moves, Persistence, StoreFailure};
 use crate::registry::PartitionRegistry;
 use crate::step::BoxFuture;
 
@@ -35,12 +35,12 @@ impl Persistence for Wal {
         Some(Box::pin(self.queue.backpressure()?))
     }
 
-    fn progress_of_moves(&self) -> Option<BoxFuture<()>> {
+    fn watch_moves(&self) -> Option<Moves> {
         let clock = Arc::clone(self.incarnation.clock());
-        let mut moves = self.moves.subscribe();
-        let remaining = moves.borrow().saturating_sub(clock.monotonic());
-        let progress = async move { drop(clock.timeout(remaining, moves.changed()).await) };
-        (!remaining.is_zero()).then(|| Box::pin(progress) as _)
+        let progress = self.moves.subscribe();
+        let remaining = progress.borrow().saturating_sub(clock.monotonic());
+        let timeout = async move { clock.sleep(remaining).await };
+        (!remaining.is_zero()).then(|| Moves { progress, timeout: Box::pin(timeout) })
     }
 
     fn can_be_deposed(&self) -> bool {

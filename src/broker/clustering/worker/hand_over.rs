@@ -59,7 +59,7 @@ enum Outcome {
     /// The leader has not started the request. One of an earlier release gives up partitions by
     /// itself.
     NotStarted,
-    /// A takeover needs this thread.
+    /// Other partitions need this thread.
     Interrupted,
     TooLate,
     Failed(String),
@@ -70,7 +70,7 @@ impl Outcome {
     fn failure(&self) -> Option<&str> {
         match self {
             Self::Moved | Self::NothingReady | Self::NotStarted => None,
-            Self::Interrupted => Some("the leader is slow, and other partitions have no leader"),
+            Self::Interrupted => Some("the leader is slow, and other partitions are waiting"),
             Self::TooLate => Some("it took too long, or another broker was faster"),
             Self::Failed(cause) => Some(cause),
         }
@@ -227,7 +227,7 @@ impl Worker {
         }
     }
 
-    /// Returns `None` if the response is slow, and a takeover waits.
+    /// Returns `None` if the response is slow, and other partitions wait for this thread.
     fn call_leader(
         &self,
         node: BrokerId,
@@ -248,6 +248,7 @@ impl Worker {
             let received = clock.block_for(CHECK_INTERVAL, receive);
             if received.is_some()
                 || takeover.is_due()
+                || self.outgoing.has_expired()
                 || self.wal.incarnation.ended().is_requested()
             {
                 return received;

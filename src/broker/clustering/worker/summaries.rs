@@ -100,7 +100,8 @@ impl Worker {
                 !self.postponed.due(adoptions).is_empty() || !hand_overs.is_empty()
             };
             let is_needed = self.members.has_changed().unwrap_or(true)
-                || self.wal.queue.is_woken() && (has_moves() || !self.outgoing.is_empty());
+                || self.outgoing.has_expired()
+                || self.wal.queue.is_woken() && has_moves();
             (is_idle || is_needed).then_some(())
         });
     }

@@ -152,7 +152,7 @@ pub type Produced = Vec<Result<Appended, ProduceError>>;
 
 impl DataPlane {
     /// Validates batches and appends them to their partitions.
-    pub(crate) fn produce(self: &Arc<Self>, mut request: Produce) -> Step<Produced> {
+    pub(crate) fn produce(self: &Arc<Self>, request: Produce) -> Step<Produced> {
         if let Some(backpressure) = self.persistence.backpressure() {
             let this = Arc::clone(self);
             return Step::serial(async move {
@@ -161,11 +161,12 @@ impl DataPlane {
             });
         }
         if self.partitions.deployment.leaders_can_move() && request.has_moving_partition() {
-            match self.produce_after_move(request) {
-                Ok(step) => return step,
-                Err(unchanged) => request = unchanged,
-            }
+            return self.produce_after_move(request);
         }
+        self.produce_now(request)
+    }
+
+    fn produce_now(self: &Arc<Self>, mut request: Produce) -> Step<Produced> {
         match request.transaction.take() {
             None => self.produce_admitted(request),
             Some(transaction) => self.produce_in_transaction(request, transaction),

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use super::{DataPlane, Produce, Produced};
+use crate::persistence::Moves;
 use crate::registry::Lookup;
 use crate::step::Step;
 
@@ -18,21 +19,21 @@ impl Produce {
 }
 
 impl DataPlane {
-    /// Returns the request if a move has taken too long to wait for it.
-    pub(super) fn produce_after_move(
-        self: &Arc<Self>,
-        mut request: Produce,
-    ) -> Result<Step<Produced>, Produce> {
-        let Some(progress) = self.persistence.progress_of_moves() else { return Err(request) };
+    pub(super) fn produce_after_move(self: &Arc<Self>, mut request: Produce) -> Step<Produced> {
+        let Some(Moves { mut progress, mut timeout }) = self.persistence.watch_moves() else {
+            return self.produce_now(request);
+        };
         let this = Arc::clone(self);
-        Ok(Step::serial(async move {
+        Step::serial(async move {
             this.look_up_again(&mut request);
-            if request.has_moving_partition() {
-                progress.await;
-                this.look_up_again(&mut request);
+            while request.has_moving_partition() {
+                tokio::select! {
+                    Ok(()) = progress.changed() => this.look_up_again(&mut request),
+                    () = &mut timeout => break,
+                }
             }
-            this.produce(request)
-        }))
+            this.produce_now(request)
+        })
     }
 
     fn look_up_again(&self, request: &mut Produce) {
