@@ -52,7 +52,8 @@ compatible() {
     script empty $tree/{bash-config,configureDefaults}
   done
   script launch /opt/bitnami/scripts/kafka/run.sh /usr/bin/start-kafka.sh
-  script empty /opt/bitnami/scripts/kafka/setup.sh
+  script setup /opt/bitnami/scripts/kafka/setup.sh
+  link $binary /usr/local/bin/highwater-setup
   script exec /opt/bitnami/scripts/kafka/entrypoint.sh /__cacert_entrypoint.sh
   link /opt/bitnami/scripts/kafka/entrypoint.sh /entrypoint.sh
   link /opt/bitnami/scripts/kafka/run.sh /run.sh

@@ -30,6 +30,7 @@ CHECKS: dict[str, Callable[[], None]] = {
     "volumes": runs.volumes_and_users,
     "format": runs.format_and_start,
     "file": runs.mounted_file,
+    "setup": runs.setup_script,
     "arguments": runs.arguments,
     "sasl": runs.sasl_is_refused,
     "roots": trust.public_roots,

@@ -93,6 +93,23 @@ def mounted_file() -> None:
             expect(":7777, data in /tmp/from-file" in log, log)
 
 
+def setup_script() -> None:
+    """Bitnami's setup.sh runs the init scripts, so a command can use what they write."""
+    command = ("echo num.partitions=2 > /tmp/draft.properties; /opt/bitnami/scripts/kafka/setup.sh;"
+               "cp /tmp/draft.properties /tmp/final; exec kafka-server-start.sh /tmp/final")
+    with tempfile.TemporaryDirectory() as work:
+        script = Path(work, "init.sh")
+        script.write_text("echo node.id=7 >> /tmp/draft.properties\n")
+        script.chmod(0o644)
+        mounts = [f"--volume={script}:/docker-entrypoint-initdb.d/init.sh:ro",
+                  "--volume=setup:/bitnami/kafka"]
+        for _ in range(2):
+            container = start(*mounts, IMAGE, "bash", "-c", command)
+            log = podman("logs", container)
+            expect("[KafkaServer id=7]" in log, log)
+            stop(container)
+
+
 def arguments() -> None:
     """Arguments are flags of the broker, a subcommand, or another program."""
     for image in [IMAGE, MINIMAL]:

@@ -10,9 +10,7 @@ use highwater_config::FILE_BYTES_MAX;
 use highwater_env::{FileSystem, write_atomically};
 use highwater_storage::checksum::crc32c;
 
-use super::paths::{
-    SCRIPTS_DIR, below, choose_config, config_files, mounted_files, unread_config_files,
-};
+use super::paths::{SCRIPTS_DIR, below, choose_config, config_files, mounted_files};
 use super::start::warn;
 use super::variables::Variables;
 use crate::CommandError;
@@ -21,6 +19,9 @@ use crate::CommandError;
 /// and then a [`fingerprint`] for each file with settings that they have changed.
 const MARKER: &str = "/bitnami/kafka/.user_scripts_initialized";
 const MARKER_HEADER: &str = "highwater 1";
+
+/// The variable with commands for wurstmeister's image.
+const CUSTOM: &str = "CUSTOM_INIT_SCRIPT";
 
 /// A missing tool of Kafka, or a function of another image's library, may have been meant to secure
 /// the broker. Bash calls the handler in a child process, so only a signal can end the script.
@@ -51,22 +52,32 @@ pub(super) struct InitScripts<'a> {
 }
 
 impl InitScripts<'_> {
+    /// Runs what is due before the broker starts. Returns warnings.
+    pub(super) fn run_all(&self) -> Result<Vec<String>, CommandError> {
+        let mut warnings = Vec::from_iter(self.run_once()?);
+        let written = self.intact_changes().unwrap_or_default();
+        let mut changed = BTreeSet::from_iter(self.run_custom()?.into_keys());
+        if !written.is_empty() && self.intact_changes().is_none() {
+            warnings.push(format!("{CUSTOM} has replaced what the scripts in {SCRIPTS_DIR} wrote"));
+        }
+        changed.extend(written);
+        self.check_settings_are_read(&changed).map(|()| warnings)
+    }
+
     /// Runs each `*.sh` with bash, in order of their names, unless they have run and the settings
     /// that they wrote are still there. A failure stops the start. Returns a warning if that is
     /// unknown.
     pub(super) fn run_once(&self) -> Result<Option<String>, CommandError> {
-        let scripts = list_scripts(self.files, &below(self.root, SCRIPTS_DIR))?;
+        let scripts = self.scripts()?;
         let marker = below(self.root, MARKER);
-        match self.read(&marker).map(String::from_utf8) {
-            _ if scripts.is_empty() => return Ok(None),
-            Some(Ok(text)) if text.is_empty() => {
-                return Ok(Some(format!(
-                    "the scripts in {SCRIPTS_DIR} have run in another image, so what they change \
-                     outside a volume is missing; remove {MARKER} to run them again"
-                )));
-            }
-            Some(Ok(text)) if self.are_changes_intact(&text) => return Ok(None),
-            _ => {}
+        if scripts.is_empty() || self.intact_changes().is_some() {
+            return Ok(None);
+        }
+        if self.read(&marker).is_some_and(|text| text.is_empty()) {
+            return Ok(Some(format!(
+                "the scripts in {SCRIPTS_DIR} have run in another image, so what they change \
+                 outside a volume is missing; remove {MARKER} to run them again"
+            )));
         }
         let changed = self.changes_of(|| {
             scripts.iter().try_for_each(|script| {
@@ -81,46 +92,58 @@ impl InitScripts<'_> {
         written.map(|()| None).map_err(|error| failure("write", &marker, &error))
     }
 
-    /// Runs the commands in `CUSTOM_INIT_SCRIPT`, at every start.
-    pub(super) fn run_custom(&self) -> Result<(), CommandError> {
-        const NAME: &str = "CUSTOM_INIT_SCRIPT";
-        let Some(commands) = self.variables.get(NAME) else { return Ok(()) };
-        warn_about_lost_changes(Path::new(NAME), commands);
-        self.changes_of(|| run(Path::new(NAME), &format!("set -e\n{commands}"))).map(drop)
+    /// Runs the commands in [`CUSTOM`], at every start.
+    fn run_custom(&self) -> Result<Contents, CommandError> {
+        let Some(commands) = self.variables.get(CUSTOM) else { return Ok(Contents::new()) };
+        warn_about_lost_changes(Path::new(CUSTOM), commands);
+        self.changes_of(|| run(Path::new(CUSTOM), &format!("set -e\n{commands}")))
     }
 
-    /// True if each file in the marker still begins with what the scripts left in it.
-    fn are_changes_intact(&self, marker: &str) -> bool {
-        let current = |line: &str| {
+    /// The files in the marker, if each still begins with what the scripts left in it.
+    fn intact_changes(&self) -> Option<Vec<PathBuf>> {
+        let marker = String::from_utf8(self.read(&below(self.root, MARKER))?).ok()?;
+        let if_intact = |line: &str| {
             let (len, rest) = line.split_once(' ')?;
             let path = Path::new(rest.split_once(' ')?.1);
-            Some(fingerprint(path, self.read(path)?.get(..len.parse().ok()?)?))
+            let current = fingerprint(path, self.read(path)?.get(..len.parse().ok()?)?);
+            (current == line).then(|| path.to_owned())
         };
         let mut lines = marker.lines();
-        lines.next() == Some(MARKER_HEADER)
-            && lines.all(|line| current(line).as_deref() == Some(line))
+        lines.next().filter(|header| *header == MARKER_HEADER)?;
+        lines.map(if_intact).collect()
     }
 
-    /// Returns the files that `scripts` change. Fails if one is a configuration file that the
-    /// broker does not read, because its settings may have been meant to secure it.
+    /// Returns the files that `scripts` change.
     fn changes_of(
         &self,
         scripts: impl FnOnce() -> Result<(), CommandError>,
     ) -> Result<Contents, CommandError> {
-        let Self { files, root, variables, given_config } = *self;
         // A script may write what a failed start has left there already.
-        let modified = |path: &Path| files.stat(path).ok().flatten().map(|stat| stat.modified);
+        let modified = |path: &Path| self.files.stat(path).ok().flatten().map(|stat| stat.modified);
         let with_time = |(path, content): (PathBuf, _)| (modified(&path), path, content);
-        let before = BTreeSet::from_iter(self.contents().into_iter().map(with_time));
+        let before = BTreeSet::from_iter(self.contents()?.into_iter().map(with_time));
         scripts()?;
-        let mut changed = self.contents();
+        let mut changed = self.contents()?;
         changed
             .retain(|path, content| !before.contains(&with_time((path.clone(), content.clone()))));
+        Ok(changed)
+    }
+
+    /// Fails if a `changed` configuration file has a line that the broker does not read, because
+    /// it may have been meant to secure it.
+    fn check_settings_are_read(&self, changed: &BTreeSet<PathBuf>) -> Result<(), CommandError> {
+        let Self { files, root, variables, given_config } = *self;
         let chosen = choose_config(files, root, variables, given_config.map(Path::to_owned))?;
-        let Some(chosen) = chosen else { return Ok(changed) };
-        let unread = unread_config_files(files, root, variables, &chosen);
-        match unread.iter().find(|path| changed.contains_key(*path)) {
-            None => Ok(changed),
+        let Some(chosen) = chosen else { return Ok(()) };
+        let lines = |path: &Path| {
+            // A pipe can be read only once.
+            let content = path.is_file().then(|| self.read(path)).flatten().unwrap_or_default();
+            BTreeSet::from_iter(String::from_utf8_lossy(&content).lines().map(str::to_owned))
+        };
+        let is_lost =
+            |path: &PathBuf| changed.contains(path) && !lines(path).is_subset(&lines(&chosen));
+        match config_files(files, root, variables).into_iter().find(is_lost) {
+            None => Ok(()),
             Some(unread) => Err(CommandError::Usage(format!(
                 "an init script has written settings to {}, but the broker reads only {}; put \
                  them there",
@@ -130,12 +153,29 @@ impl InitScripts<'_> {
         }
     }
 
-    fn contents(&self) -> Contents {
+    fn contents(&self) -> Result<Contents, CommandError> {
         let mut paths = mounted_files(self.files, self.root, self.variables);
         paths.retain(|path| !path.starts_with(below(self.root, SCRIPTS_DIR)));
         paths.extend(config_files(self.files, self.root, self.variables));
-        paths.extend(self.given_config.filter(|path| path.is_file()).map(Path::to_owned));
-        paths.into_iter().filter_map(|path| Some((path.clone(), self.read(&path)?))).collect()
+        let mut named = Vec::from_iter(self.given_config.map(Path::to_owned));
+        for script in self.scripts()? {
+            let text = self.read(&script).unwrap_or_default();
+            named.extend(properties_files_in(&String::from_utf8_lossy(&text)));
+        }
+        paths.extend(named.into_iter().filter(|path| path.is_file()));
+        Ok(paths.into_iter().filter_map(|path| Some((path.clone(), self.read(&path)?))).collect())
+    }
+
+    fn scripts(&self) -> Result<Vec<PathBuf>, CommandError> {
+        let directory = below(self.root, SCRIPTS_DIR);
+        let entries = match self.files.list(&directory) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            entries => entries.map_err(|error| failure("list", &directory, &error))?,
+        };
+        let scripts = entries.iter().filter(|entry| entry.name.ends_with(".sh"));
+        let mut scripts = Vec::from_iter(scripts.map(|entry| directory.join(&entry.name)));
+        scripts.sort();
+        Ok(scripts)
     }
 
     fn read(&self, path: &Path) -> Option<Vec<u8>> {
@@ -148,15 +188,10 @@ fn fingerprint(path: &Path, content: &[u8]) -> String {
     format!("{} {:08x} {}", content.len(), crc32c(content), path.display())
 }
 
-fn list_scripts(files: &dyn FileSystem, directory: &Path) -> Result<Vec<PathBuf>, CommandError> {
-    let entries = match files.list(directory) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-        entries => entries.map_err(|error| failure("list", directory, &error))?,
-    };
-    let scripts = entries.iter().filter(|entry| entry.name.ends_with(".sh"));
-    let mut scripts = Vec::from_iter(scripts.map(|entry| directory.join(&entry.name)));
-    scripts.sort();
-    Ok(scripts)
+/// The `*.properties` that a script names. A command may derive the broker's file from any of them.
+fn properties_files_in(script: &str) -> impl Iterator<Item = PathBuf> {
+    let words = script.split(|char: char| char.is_whitespace() || "\"'<>=;&|()".contains(char));
+    words.filter(|word| word.ends_with(".properties")).map(PathBuf::from)
 }
 
 fn warn_about_lost_changes(script: &Path, text: &str) {

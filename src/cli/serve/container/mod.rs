@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `highwater-entrypoint` | runs the broker, a subcommand or another program |
 //! | `kafka-server-start[.sh]` | runs the broker with the arguments of Kafka's script |
+//! | `highwater-setup` | runs the init scripts, for Bitnami's `setup.sh` |
 //! | `highwater-health` | the health check |
 //! | `cub`, `ub` | Confluent's `kafka-ready` and `zk-ready` |
 //!
@@ -59,6 +60,7 @@ pub(crate) fn run_by_name(
     Some(match Path::new(&program).file_name()?.to_str()? {
         "highwater-entrypoint" => entrypoint(env, parser()),
         "kafka-server-start" | "kafka-server-start.sh" => server_start(env),
+        "highwater-setup" => start::set_up(env).map(|()| ExitCode::SUCCESS),
         "highwater-health" => probe::health(env).map(|()| ExitCode::SUCCESS),
         "cub" | "ub" => probe::cub(env).map(|()| ExitCode::SUCCESS),
         _ => return None,

@@ -34,8 +34,7 @@ pub(super) fn run(env: &Env, arguments: BrokerArguments) -> Result<ExitCode, Com
     paths::link_mounted_files(files, root, &variables);
     let given_config = arguments.config.as_deref();
     let scripts = InitScripts { files, root, variables: &variables, given_config };
-    scripts.run_once()?.inspect(|warning| warn(warning));
-    scripts.run_custom()?;
+    scripts.run_all()?.iter().for_each(|warning| warn(warning));
     security::read_variable_files(files, &mut variables)?;
     let expectations = Expectations::of(&variables);
     security::translate_secrets(files, root, &mut variables)?;
@@ -68,6 +67,18 @@ pub(super) fn run(env: &Env, arguments: BrokerArguments) -> Result<ExitCode, Com
         write_line(io::stdout, ready_lines(env.clock.wall(), running.broker().settings.node_id));
         Ok(())
     })
+}
+
+/// Runs the init scripts ahead of the start, for a command that goes on to use what they write.
+pub(super) fn set_up(env: &Env) -> Result<(), CommandError> {
+    let files = env.files.as_ref();
+    let root = Path::new("/");
+    let variables = &Variables::new(env::variables());
+    paths::link_mounted_files(files, root, variables);
+    InitScripts { files, root, variables, given_config: None }
+        .run_once()?
+        .inspect(|text| warn(text));
+    Ok(())
 }
 
 /// Loads the settings that say where the broker keeps its data.

@@ -113,7 +113,15 @@ fn run_scripts(root: &TempDir, given: Option<&str>) -> Result<Option<String>, cr
     let root = root.path();
     let given = given.map(|path| root.join(path));
     InitScripts { files: &Disk, root, variables: &variables(&[]), given_config: given.as_deref() }
-        .run_once()
+        .run_all()
+        .map(|mut warnings| warnings.pop())
+}
+
+fn run_setup(root: &TempDir) {
+    let root = root.path();
+    let scripts =
+        InitScripts { files: &Disk, root, variables: &variables(&[]), given_config: None };
+    assert_eq!(scripts.run_once().unwrap(), None);
 }
 
 #[test]
@@ -239,6 +247,42 @@ fn settings_that_an_init_script_writes_to_an_unread_file_fail_every_start() {
     for _start in 0..2 {
         let refusal = run_scripts(&root, Some("given")).unwrap_err().to_string();
         assert!(refusal.contains(CONF_FILE) && refusal.contains("reads only"), "{refusal}");
+    }
+}
+
+#[test]
+fn settings_that_an_init_script_wrote_earlier_must_be_in_the_file_that_is_read() {
+    let root = container_with_script(&format!("echo node.id=7 >> {CONF_FILE}"));
+    run_setup(&root);
+    fs::write(root.path().join("given"), "num.partitions=2").unwrap();
+    let refusal = run_scripts(&root, Some("given")).unwrap_err().to_string();
+    assert!(refusal.contains("reads only"), "{refusal}");
+    fs::write(root.path().join("given"), "num.partitions=2\nnode.id=7").unwrap();
+    assert_eq!(run_scripts(&root, Some("given")).unwrap(), None);
+}
+
+#[test]
+fn init_scripts_run_again_when_a_command_replaces_a_file_that_they_name() {
+    let elsewhere = tempfile::tempdir().unwrap();
+    let file = elsewhere.path().join("my.properties");
+    let root = container_with_script(&format!("F='{}'; echo node.id=7 >>$F", file.display()));
+    for _start in 0..2 {
+        fs::write(&file, "num.partitions=2\n").unwrap();
+        run_setup(&root);
+        run_scripts(&root, None).unwrap();
+        assert_eq!(fs::read_to_string(&file).unwrap(), "num.partitions=2\nnode.id=7\n");
+    }
+}
+
+#[test]
+fn custom_commands_that_replace_the_settings_of_init_scripts_cause_a_warning() {
+    for (operator, warning_count) in [(">>", 0), (">", 1)] {
+        let root = container_with_script(&format!("echo node.id=7 >> {CONF_FILE}"));
+        let root = root.path();
+        let commands = format!("echo a=1 {operator} '{}'", root.join(CONF_FILE).display());
+        let variables = &variables(&[("CUSTOM_INIT_SCRIPT", &commands)]);
+        let scripts = InitScripts { files: &Disk, root, variables, given_config: None };
+        assert_eq!(scripts.run_all().unwrap().len(), warning_count);
     }
 }
 
