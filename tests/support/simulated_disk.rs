@@ -48,6 +48,7 @@ struct State {
     fault: Option<Fault>,
     /// How often each kind of [`DiskOp`] occurred.
     counts: [usize; 4],
+    handles_max: usize,
     /// The inode whose next sync fails.
     failing_sync: Option<usize>,
     power_cut_at: Option<usize>,
@@ -184,6 +185,7 @@ impl SimulatedDisk {
             operations_left: None,
             fault: None,
             counts: [0; 4],
+            handles_max: 0,
             failing_sync: None,
             power_cut_at: None,
             denied: None,
@@ -222,6 +224,11 @@ impl SimulatedDisk {
     /// The number of open files, plus that of the clones of this disk.
     pub fn handles(&self) -> usize {
         Arc::strong_count(&self.0)
+    }
+
+    /// The most [`Self::handles`] at any open since the last call.
+    pub fn take_handles_max(&self) -> usize {
+        std::mem::take(&mut self.state().handles_max)
     }
 
     /// From the `count`th write or sync on, all of them fail.
@@ -498,6 +505,7 @@ impl FileSystem for SimulatedDisk {
         let mut state = self.state();
         let (parent, name) = split(path);
         state.begin_op(DiskOp::Open)?;
+        state.handles_max = state.handles_max.max(self.handles());
         if state.denied.as_deref() == Some(path) {
             return Err(io::ErrorKind::PermissionDenied.into());
         }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_env::Mistake;
-use highwater_log::tiering::{LogOwner, TierError};
+use highwater_log::tiering::TierError;
 use highwater_metadata::leaders::LiveBrokers;
 use highwater_metadata::{Image, Topic, transitions};
 use highwater_storage::remote::RemoteStorage;
@@ -64,6 +64,8 @@ struct Round {
     partitions: Vec<PartitionRef>,
     logs: Vec<Arc<Partition>>,
     bytes: u64,
+    /// The requested logs that must be tiered first.
+    too_large: Vec<Arc<Partition>>,
 }
 
 /// Withheld partitions whose hand-over has ended.
@@ -137,7 +139,8 @@ impl Outgoing {
 
     fn hand_over(&self, sender: BrokerId, request: &HandOver) -> HandedOver {
         let Ok(_round) = self.rounds.try_acquire() else { return HandedOver::default() };
-        let Round { partitions, logs, .. } = self.withhold(sender, request);
+        let Round { partitions, logs, too_large, .. } = self.withhold(sender, request);
+        too_large.into_iter().for_each(|log| self.tier(log));
         if partitions.is_empty() {
             return HandedOver::default();
         }
@@ -176,7 +179,10 @@ impl Outgoing {
             let Some(topic) = self.topic_if_due(&image, &live, sender, requested) else { continue };
             let index = requested.partition.index;
             let bytes = match self.context.partitions.find(topic, index) {
-                Lookup::Open(log) if request.may_tier_first && self.tier_if_large(&log) => continue,
+                Lookup::Open(log) if request.may_tier_first && is_too_large(&log) => {
+                    round.too_large.push(log);
+                    continue;
+                }
                 Lookup::Open(log) => log.offsets().view.export_bytes(),
                 Lookup::Closed(_) | Lookup::Unknown => 0,
             };
@@ -241,20 +247,15 @@ impl Outgoing {
         is_due.then_some(topic.as_ref())
     }
 
-    /// Returns true if the log is too large for a round, and is being tiered while it is served.
-    fn tier_if_large(&self, log: &Arc<Partition>) -> bool {
-        let view = log.offsets().view;
-        if view.export_bytes() <= ROUND_BYTES_MAX || log.is_released() {
-            return false;
-        }
-        if view.active_bytes() > ROUND_BYTES_MAX {
-            let now = self.context.env.clock.wall();
-            if let Some(Err(error)) = log.with_log(|log| log.roll_for_upload(now)) {
+    /// Starts the upload of a log that is served meanwhile.
+    fn tier(&self, log: Arc<Partition>) {
+        if log.offsets().view.active_bytes() > ROUND_BYTES_MAX {
+            if let Err(error) = log.roll_cached_log(self.context.env.clock.wall()) {
                 log.check_tier_error(&TierError::Disk(error));
             }
+            log.queue_sync();
         }
-        self.tiering.add(Task::Partition(Arc::clone(log)));
-        true
+        self.tiering.add(Task::Partition(log));
     }
 
     /// The appends that are not confirmed yet are included, so this need not wait for them.
@@ -263,4 +264,8 @@ impl Outgoing {
         write_logs(logs, &self.context.metadata, &mut |section| Ok(writer.add(section)?))?;
         Ok(writer.finish()?)
     }
+}
+
+fn is_too_large(log: &Partition) -> bool {
+    log.offsets().view.export_bytes() > ROUND_BYTES_MAX && !log.is_released()
 }

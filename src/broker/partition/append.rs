@@ -18,7 +18,6 @@ use highwater_types::{
 use parking_lot::MutexGuard;
 
 use super::{Appender, Partition, PartitionEvent, TopicPartitions};
-use crate::log_dir::open_logs::WRITER_DESCRIPTORS;
 
 /// Larger batches are appended on the blocking pool, because writing them takes a large part of a
 /// millisecond even in the best case.
@@ -111,9 +110,7 @@ impl Partition {
         }
         let first_unsynced = appender.appended_bytes == appender.sync_taken_bytes;
         appender.appended_bytes += batch.bytes.len() as u64;
-        if std::mem::take(&mut appender.is_idle) {
-            self.hold_descriptors(WRITER_DESCRIPTORS);
-        }
+        self.count_writer_descriptors(&mut appender);
         self.delay_append(appended.base_offset);
         self.publish(&appender);
         if durability == Durability::Fsync {

@@ -9,7 +9,7 @@ use highwater_env::is_out_of_descriptors;
 use parking_lot::MutexGuard;
 
 use super::{Appender, Partition, PartitionEvent};
-use crate::log_dir::open_logs::{DescriptorHolder, READER_DESCRIPTORS};
+use crate::log_dir::open_logs::{DescriptorHolder, READER_DESCRIPTORS, WRITER_DESCRIPTORS};
 
 impl Partition {
     /// Records that a read may have opened files. The next idle check closes them.
@@ -23,6 +23,13 @@ impl Partition {
     pub(crate) fn count_read_descriptors(&self) {
         self.hold_descriptors(READER_DESCRIPTORS);
         self.directory().open_logs().trim();
+    }
+
+    /// Accounts for the active segment, which an append or a roll has opened.
+    pub(super) fn count_writer_descriptors(&self, appender: &mut Appender) {
+        if std::mem::take(&mut appender.is_idle) {
+            self.hold_descriptors(WRITER_DESCRIPTORS);
+        }
     }
 
     /// Waits briefly if file descriptors are scarce. Called before an append that may open files.

@@ -1,12 +1,13 @@
 //! The state of tiered storage for one partition.
 
+use std::io;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use highwater_config::Tiering;
 use highwater_env::{Mistake, is_resource_exhausted};
 use highwater_log::tiering::{LogOwner, ManifestLock, Tier, TierError};
 use highwater_log::{Isolation, Log};
-use highwater_types::Offset;
+use highwater_types::{Offset, Timestamp};
 
 use super::{Partition, PartitionEvent};
 
@@ -49,6 +50,22 @@ impl Partition {
         let next_pass_ms = &self.tiering.get_or_init(Box::default).next_pass_ms;
         let earlier = |known: i64| (known <= now_ms || at_ms < known).then_some(at_ms);
         next_pass_ms.fetch_update(Ordering::AcqRel, Ordering::Acquire, earlier).is_ok()
+    }
+
+    /// Seals the active segment of a log whose disk is a cache, so that it can be uploaded once the
+    /// write-ahead log has confirmed it. Blocks.
+    pub(crate) fn roll_cached_log(&self, now: Timestamp) -> io::Result<()> {
+        self.wait_for_descriptors();
+        let mut appender = self.lock();
+        if self.check_open().is_err() {
+            return Ok(());
+        }
+        let rolled = appender.log.roll_for_upload(now);
+        // This closes the files of the sealed segment, which are never synced.
+        appender.log.skip_sync();
+        self.publish(&appender);
+        self.count_writer_descriptors(&mut appender);
+        rolled
     }
 
     /// The offset below which retention may delete segments. Open transactions keep their records,

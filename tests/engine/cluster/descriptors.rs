@@ -1,10 +1,12 @@
 //! The file descriptors of a leader, whose write-ahead log reads back what was appended.
 
 use highwater::log::builder::BatchTemplate;
-use kafka_protocol::messages::ProduceRequest;
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::{MetadataRequest, ProduceRequest};
 use tempfile::TempDir;
 
 use super::Cluster;
+use crate::support::group_requests::text;
 use crate::support::requests::produce_batch;
 use crate::support::scheduling::{Message, encode};
 use crate::support::simulated_disk::{DiskOp, Fault, SimulatedDisk};
@@ -60,4 +62,32 @@ fn a_leader_that_briefly_has_no_descriptor_stays_in_the_cluster() {
     let response = connection.receive::<ProduceRequest>(11).unwrap();
     assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
     assert_eq!(cluster.replace(&leader).messages().len(), leader.produced.len() + 1);
+}
+
+#[test]
+fn adopting_and_uploading_many_logs_takes_one_descriptor_for_each() {
+    const LOGS: usize = 200;
+    let cluster =
+        Cluster::new(&[("num.partitions", "200"), ("highwater.wal.replay.bytes", "300000")]);
+    let first = cluster.start();
+    let topic = MetadataRequestTopic::default().with_name(Some(text("t").into()));
+    first.call(12, &MetadataRequest::default().with_topics(Some(vec![topic])));
+    let produce_to_all = |leader: &Node| {
+        let mut connection = leader.connect();
+        for index in 0..LOGS as i32 {
+            let batch = encode(&[Message::new("x".repeat(1_000))], BatchTemplate::default());
+            let response = connection.call(11, &produce_batch("t", index, batch)).unwrap();
+            assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+        }
+    };
+    produce_to_all(&first);
+    cluster.etcd.expire_leases();
+    let mut second = Node::stopped(TempDir::new().unwrap(), Some(SimulatedDisk::new()));
+    cluster.try_start(&mut second).unwrap();
+    let adopting = second.disk().take_handles_max();
+    produce_to_all(&second);
+    produce_to_all(&second);
+    second.wait_until("most logs are uploaded", || cluster.objects("log/").len() > LOGS / 2);
+    let uploading = second.disk().take_handles_max();
+    assert!(adopting.max(uploading) < LOGS + LOGS / 2, "{adopting} and {uploading} descriptors");
 }
