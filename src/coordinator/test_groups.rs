@@ -69,8 +69,10 @@ impl TestGroups {
 
     /// A new state machine with the same settings.
     fn fresh(&self) -> Groups {
-        let Groups { settings, metrics, .. } = &self.machine;
-        Groups::new(Arc::clone(settings), Arc::clone(metrics))
+        let Groups { settings, metrics, expiry, .. } = &self.machine;
+        let mut groups = Groups::new(Arc::clone(settings), Arc::clone(metrics));
+        groups.expiry.commit_refresh_ms = expiry.commit_refresh_ms;
+        groups
     }
 
     /// The shard's estimated memory use.

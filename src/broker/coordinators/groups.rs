@@ -50,10 +50,16 @@ pub(super) fn start(
     let authorizer = parts.context.metadata.authorizer().cloned();
     let share_settings = Arc::new(BrokerShareSettings(Arc::clone(&parts.context.settings)));
     let streams_settings = Arc::new(BrokerStreamsSettings(Arc::clone(&parts.context.settings)));
+    // Consumers commit even when they are idle, and a store bills each write.
+    let commit_refresh_ms = match parts.context.partitions.deployment.disk_is_cache() {
+        true => settings.offsets_retention_check_interval_ms,
+        false => 0,
+    };
     parts.start(
         CoordinatorOf::Groups,
         move || {
             let mut groups = Groups::new(Arc::clone(&settings), Arc::clone(&metrics));
+            groups.expiry.commit_refresh_ms = commit_refresh_ms;
             if let Some(authorizer) = &authorizer {
                 let visibility = DescribableTopics(Arc::clone(authorizer));
                 groups.consumer_topics.visibility = Some(Box::new(visibility));

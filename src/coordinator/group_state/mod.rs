@@ -24,7 +24,7 @@ use highwater_observe::Metrics;
 use self::classic::group::ClassicGroup;
 use self::consumer::group::{ConsumerGroup, ConsumerSoftState};
 use self::consumer::seen_topics::SeenTopics;
-use self::offsets::cleanup::{Deletions, ExpiryRound};
+use self::offsets::cleanup::{Deletions, Expiry};
 use self::offsets::committed::CommittedOffsets;
 use self::offsets::producer_state::ShardProducerState;
 use self::offsets::verifications::Verifications;
@@ -66,8 +66,7 @@ pub struct Groups {
     pub consumer: HashMap<GroupId, ConsumerSoftState>,
     /// The topics that consumer groups were last checked against.
     pub consumer_topics: SeenTopics,
-    /// The progress of the current offset expiration round.
-    pub expiry: ExpiryRound,
+    pub expiry: Expiry,
     /// Deletions that span several turns.
     pub deletions: Deletions,
     /// The estimated memory used by `classic`.
@@ -87,7 +86,7 @@ impl Groups {
             classic: HashMap::new(),
             consumer: HashMap::new(),
             consumer_topics: SeenTopics::default(),
-            expiry: ExpiryRound::default(),
+            expiry: Expiry::default(),
             deletions: Deletions::default(),
             footprint: Footprint::default(),
             producers: ShardProducerState::default(),

@@ -34,7 +34,12 @@ pub(crate) fn commit(
     let allowed = check(shard, turn, call)
         .and_then(|()| commit_size::admit(turn, &call.request.group_id, offsets));
     let group = GroupId::new(&call.request.group_id);
+    let is_repeated = allowed.is_ok() && changes_nothing(shard, turn, &call.request);
     let topics = call.request.topics.iter().map(|topic| match allowed {
+        Ok(()) if is_repeated => {
+            shard.metrics.group_offset_commits.add(topic.partitions.len() as u64);
+            topic_response(topic, |_| Ok(()))
+        }
         Ok(()) => commit_topic(shard, turn, &group, call.request.retention_time_ms, topic),
         Err(error) => topic_response(topic, |_| Err(error)),
     });
@@ -63,6 +68,31 @@ fn check(
         Some(GroupKind::Simple) => Ok(()),
         Some(GroupKind::Classic) | None => classic::check_commit(shard, turn, call),
     }
+}
+
+/// True if a recent commit has stored every offset of `request`. The response still waits until
+/// that commit is durable.
+fn changes_nothing(shard: &Groups, turn: &GroupTurn<'_>, request: &OffsetCommitRequest) -> bool {
+    let offsets = &turn.hard().offsets;
+    let group = request.group_id.as_str();
+    let is_stored = |topic: &OffsetCommitRequestTopic, partition: &OffsetCommitRequestPartition| {
+        let index = PartitionIndex::new(partition.partition_index);
+        let Some(stored) = offsets.get(group, &topic.name, index) else { return false };
+        let requested_id = Uuid::from_bytes(topic.topic_id.into_bytes());
+        let age_ms = turn.now.wall.get().saturating_sub(stored.commit_timestamp.get());
+        (0..shard.expiry.commit_refresh_ms).contains(&age_ms)
+            && turn.image.topic(&topic.name).is_some_and(|known| known.id == stored.topic_id)
+            && (requested_id.is_zero() || requested_id == stored.topic_id)
+            && stored.offset.get() == partition.committed_offset
+            && stored.leader_epoch.get() == partition.committed_leader_epoch
+            && stored.metadata == partition.committed_metadata.as_deref().unwrap_or("")
+            && stored.expire_timestamp.is_none()
+            // A commit supersedes the offset of an open transaction.
+            && !offsets.pending().is_unstable(group, &topic.name, index)
+    };
+    shard.expiry.commit_refresh_ms > 0
+        && request.retention_time_ms == DEFAULT_RETENTION
+        && request.topics.iter().all(|topic| topic.partitions.iter().all(|at| is_stored(topic, at)))
 }
 
 fn commit_topic(

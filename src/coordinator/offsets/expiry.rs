@@ -39,7 +39,7 @@ pub(crate) fn loaded(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
 
 /// Runs one turn of an expiration round, starting a new round if none is in progress.
 pub(crate) fn expire(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
-    let mut round = std::mem::take(&mut shard.expiry);
+    let mut round = std::mem::take(&mut shard.expiry.round);
     if round.is_finished() {
         let hard = turn.hard();
         let simple =
@@ -65,7 +65,7 @@ pub(crate) fn expire(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
         true => shard.settings.offsets_retention_check_interval_ms,
         false => TURN_GAP_MS,
     };
-    shard.expiry = round;
+    shard.expiry.round = round;
     turn.set_timer(GroupTimer::OffsetExpiry, delay_ms);
 }
 
@@ -86,7 +86,7 @@ fn scan_packed(
         groups.map(|(id, packed)| (id, expiry_of_idle(IdleGroup::of(packed)))).collect()
     };
     for &(id, expiry) in &groups {
-        let is_due = |at| is_expired(&at, expiry, now, shard.settings.offsets_retention_ms);
+        let is_due = |at| is_expired(&at, expiry, now, shard);
         if !hard.offsets.has_group(id) || hard.offsets.of_group(id).any(is_due) {
             round.groups.push(id.into());
         }
@@ -144,7 +144,7 @@ fn expired(
     let to_expire = hard.offsets.of_group(group.as_str()).filter(|committed| {
         let topic = committed.topic.as_str();
         let partition = committed.partition;
-        is_expired(committed, expiry, turn.now.wall, shard.settings.offsets_retention_ms)
+        is_expired(committed, expiry, turn.now.wall, shard)
             && !is_subscribed(committed.topic)
             && !hard.offsets.pending().is_unstable(group.as_str(), topic, partition)
     });
@@ -158,16 +158,18 @@ fn is_expired(
     committed: &CommittedOffset<'_>,
     expiry: OffsetExpiry,
     now: Timestamp,
-    retention_ms: i64,
+    shard: &Groups,
 ) -> bool {
     let since = match expiry {
         OffsetExpiry::Never => return false,
-        OffsetExpiry::Committed => committed.commit_timestamp,
-        OffsetExpiry::Since(since) => since,
+        OffsetExpiry::Committed => {
+            committed.commit_timestamp.get().saturating_add(shard.expiry.commit_refresh_ms)
+        }
+        OffsetExpiry::Since(since) => since.get(),
     };
     match committed.expire_timestamp {
         Some(expires) => now >= expires,
-        None => now.get().saturating_sub(since.get()) >= retention_ms,
+        None => now.get().saturating_sub(since) >= shard.settings.offsets_retention_ms,
     }
 }
 

@@ -15,6 +15,7 @@
 //! - A simple group disappears with its last offset rather than at the next cleanup. It has no
 //!   record of its own, so no group tombstone is written.
 //! - Offsets of topics that were deleted while the shard was not loaded are deleted when it loads.
+//! - In a cluster, a commit that repeats a recent one is not written.
 //! - Offsets beyond the end of a log that a power failure has shortened are lowered (`rewind`).
 
 mod bulk_delete;

@@ -49,9 +49,19 @@ impl Deletions {
     }
 }
 
+/// The state of offset expiration.
+#[derive(Debug, Default)]
+pub struct Expiry {
+    pub(crate) round: ExpiryRound,
+    /// A commit that changes nothing is written only if the stored one is this old. Offsets expire
+    /// that much later, so that none expires early.
+    #[doc(hidden)]
+    pub commit_refresh_ms: i64,
+}
+
 /// The groups that the current expiration round has yet to check.
 #[derive(Debug, Default)]
-pub struct ExpiryRound {
+pub(crate) struct ExpiryRound {
     pub(crate) groups: Vec<GroupId>,
     pub(crate) idle_groups: ScanCursor,
     pub(crate) packed_offsets: ScanCursor,

@@ -8,6 +8,7 @@ mod metrics;
 mod model;
 mod pending;
 mod recreated;
+mod repeated;
 mod sizes;
 mod transactional;
 
