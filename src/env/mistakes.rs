@@ -68,6 +68,9 @@ pub enum Mistake {
     // Commands.
     RecoverByName,
     ExportWithoutSecondRead,
+    CutAfterConfirmation,
+    ExportFromNewestSummary,
+    DeleteDuringExport,
 
     // The ownership of a single node's store (decision 26).
     KeepClaimAfterUpload,

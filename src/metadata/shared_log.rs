@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 
 use super::apply::Replay;
 use super::cluster_version;
-use super::etcd::{Deposed, EtcdError, Incarnation, Urgency};
+use super::etcd::{Deposed, EtcdError, Incarnation, Kept, Urgency};
 use super::image::Image;
 use super::journal::{BatchWriter, encode_snapshot, replay_snapshot};
 
@@ -235,6 +235,10 @@ impl SharedLog {
     pub(super) fn delete_old_entries(&self) -> Result<(), StoreError> {
         let first_kept = self.deletable_below.swap(0, Ordering::Relaxed);
         if first_kept == 0 {
+            return Ok(());
+        }
+        if !matches!(self.incarnation.kept_for_export(), Ok(Kept::Nothing | Kept::Segments)) {
+            self.deletable_below.fetch_max(first_kept, Ordering::Relaxed);
             return Ok(());
         }
         Entry::delete_below(&self.store, first_kept).inspect_err(|_| {

@@ -8,7 +8,7 @@ use highwater_app::cluster::{Network, Services};
 use highwater_config::BrokerSettings;
 use highwater_log::tiering::SegmentCheck;
 use highwater_metadata::Image;
-use highwater_metadata::etcd::View;
+use highwater_metadata::etcd::{Cuts, View};
 
 use super::source_wals::{self, ReadWal};
 use super::{ClusterArguments, READ_ATTEMPTS_MAX, changes_too_fast, failed};
@@ -69,7 +69,14 @@ impl Survey {
             };
             let image = services.read_image(&state.value, settings.memory_bytes);
             let survey = image.and_then(|image| {
-                let wals = source_wals::read_all(&services.store, &image, &view, settings, check)?;
+                let wals = source_wals::read_all(
+                    &services.store,
+                    &image,
+                    &view,
+                    &Cuts::new(),
+                    settings,
+                    check,
+                )?;
                 Ok(Self { view: view.clone(), image, wals })
             });
             let later = services.read_view().map_err(failed)?;

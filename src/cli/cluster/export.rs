@@ -1,5 +1,6 @@
 //! `highwater cluster export`: reads all logs as an adoption would, but fences nobody, and then
-//! downloads all remote segments. The directory gets its name only when it is complete and synced.
+//! downloads all remote segments. With several running brokers, it reads each log up to its cut.
+//! The directory gets its name only when it is complete and synced.
 
 use std::collections::HashMap;
 use std::io::{self, Write};
@@ -12,9 +13,9 @@ use highwater_broker::{Broker, Recall};
 use highwater_config::BrokerSettings;
 use highwater_env::{EntryKind, Env, FileSystem, Mistake, OpenMode, write_atomically};
 use highwater_log::tiering::{LogImports, SegmentCheck, with_replacements};
-use highwater_metadata::etcd::View;
+use highwater_metadata::etcd::{Cuts, Export, MetadataRoot, View};
 use highwater_metadata::journal::{self, SnapshotId};
-use highwater_metadata::{Image, shared_log, transitions};
+use highwater_metadata::{Image, cluster_version, shared_log, transitions};
 use highwater_storage::checkpoint_file::encode_offsets;
 use highwater_storage::remote::wal::{self, Entry, LogId};
 use highwater_storage::{Checkpoint, METADATA_DIRECTORY, MetaProperties, OffsetCheckpoint};
@@ -34,6 +35,8 @@ struct Restored {
     log_ends: HashMap<LogId, Offset>,
     wals: Vec<ReadWal>,
     losses: Vec<String>,
+    /// Keeps the running brokers from deleting the segments.
+    export: Option<Export>,
 }
 
 pub(super) fn run(
@@ -73,8 +76,12 @@ pub(super) fn run(
         restored.losses.iter().try_for_each(|loss| writeln!(out, "{loss}"))?;
         download(env, settings, &services, &restored).map_err(|error| match check {
             SegmentCheck::Size => failed(format_args!(
-                "{error}. If a broker runs, it may have deleted the segment: stop it, or raise \
-                 log.segment.delete.delay.ms. If a segment is damaged, --skip-damaged exports the rest"
+                "{error}. {}. If a segment is damaged, --skip-damaged exports the rest",
+                match restored.export {
+                    Some(_) => "If etcd was out of reach, a broker may have deleted the segment: try again",
+                    None => "If a broker runs, it may have deleted the segment: stop it, or raise \
+                             log.segment.delete.delay.ms",
+                }
             )),
             SegmentCheck::Checksum => error,
         })
@@ -117,18 +124,13 @@ fn restore_latest(
     let inspect = || services.inspect().map_err(failed);
     for _ in 0..READ_ATTEMPTS_MAX {
         let view = inspect()?;
-        if view.members.len() > 1 {
-            return Err(failed(format_args!(
-                "{} brokers are running, and their logs would not be from one moment; stop all but one",
-                view.members.len()
-            )));
-        }
         let Some(state) = &view.state else {
             return Err(failed(services.refusal("it holds no cluster".to_owned())));
         };
-        let image = services.read_image(&state.value, settings.memory_bytes);
-        let restored =
-            image.and_then(|image| restore(env, settings, services, &image, &view, check));
+        if view.members.len() > 1 {
+            return restore_at_cuts(env, settings, services, state.value.metadata, check);
+        }
+        let restored = restore(env, settings, services, &view, &Cuts::new(), check);
         let after = inspect()?;
         let is_valid = match &restored {
             // A summary is deleted before its log, so this proves that the log was whole.
@@ -146,21 +148,45 @@ fn restore_latest(
     Err(changes_too_fast())
 }
 
+/// The logs of several running brokers are from one moment only up to their cuts.
+fn restore_at_cuts(
+    env: &Env,
+    settings: &BrokerSettings,
+    services: &Services,
+    metadata: MetadataRoot,
+    check: SegmentCheck,
+) -> Result<Restored, CommandError> {
+    if !matches!(metadata, MetadataRoot::Entry { version: cluster_version::HAND_OVER.., .. }) {
+        return Err(failed(
+            "several brokers are running, and the cluster's version is too old to export them from \
+             one moment; run `highwater cluster upgrade`, or stop all but one",
+        ));
+    }
+    let mut export =
+        Export::begin(&services.etcd, &services.store, &*env.random).map_err(failed)?;
+    let restored = restore(env, settings, services, &export.view, &export.cuts, check);
+    export.finish_reading_logs().map_err(failed)?;
+    let restored = restored.map_err(|error| failed(services.restore_error(error)))?;
+    Ok(Restored { export: Some(export), ..restored })
+}
+
 /// Writes a log directory that a single node opens as it would after a crash.
 fn restore(
     env: &Env,
     settings: &BrokerSettings,
     services: &Services,
-    image: &Image,
     view: &View,
+    cuts: &Cuts,
     check: SegmentCheck,
 ) -> io::Result<Restored> {
+    let state = view.state.as_ref().ok_or_else(|| io::Error::other("etcd has lost its keys"))?;
+    let image = &services.read_image(&state.value, settings.memory_bytes)?;
     let files = env.files.as_ref();
     let directory = settings.metadata_log_dir.as_path();
     let staging = directory.join(STAGING_DIRECTORY);
     files.create_dir_all(&staging)?;
     let mut imports = LogImports::new(files, staging.clone());
-    let mut wals = source_wals::read_all(&services.store, image, view, settings, check)?;
+    let mut wals = source_wals::read_all(&services.store, image, view, cuts, settings, check)?;
     find_lost_firings(&services.store, image, &mut wals)?;
     for wal in &wals {
         wal.copy_with_same_losses(&services.store, &mut |section| imports.add(section))?;
@@ -186,7 +212,7 @@ fn restore(
     }
     write_metadata(env, directory, image)?;
     let losses = wals.iter().flat_map(|wal| wal.losses(image)).collect();
-    Ok(Restored { log_ends, wals, losses })
+    Ok(Restored { log_ends, wals, losses, export: None })
 }
 
 fn write_metadata(env: &Env, directory: &Path, image: &Image) -> io::Result<()> {

@@ -8,7 +8,7 @@ use highwater_config::{BrokerSettings, ETCD};
 use highwater_env::Mistake;
 use highwater_log::tiering::SegmentCheck;
 use highwater_metadata::cluster_version;
-use highwater_metadata::etcd::{ClusterState, MetadataRoot};
+use highwater_metadata::etcd::{ClusterState, Cuts, MetadataRoot};
 use highwater_storage::remote::wal::{Entry, EntryId};
 
 use super::{failed, source_wals};
@@ -41,7 +41,14 @@ pub(super) fn run(
     // Everything is read, so that a store that cannot be used changes nothing.
     let read = services.read_image(&state, settings.memory_bytes).and_then(|image| {
         state.metadata = root(cluster_version::of(&image)).unwrap_or(state.metadata);
-        source_wals::read_all(&services.store, &image, &view, settings, SegmentCheck::Size)
+        source_wals::read_all(
+            &services.store,
+            &image,
+            &view,
+            &Cuts::new(),
+            settings,
+            SegmentCheck::Size,
+        )
     });
     let read = read.map_err(|error| failed(services.restore_error(error)))?;
     for wal in view.wals.keys() {

@@ -7,14 +7,15 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use highwater_config::BrokerSettings;
+use highwater_env::Mistake;
 use highwater_log::tiering::{
     DamagedSegment, Findings, Inspection, Loss, RebuiltManifest, ReplacementSegment, Salvaged,
     SegmentCheck, damaged_segments, give_up, rebuild_manifest, salvage_from,
 };
 use highwater_metadata::Image;
-use highwater_metadata::etcd::View;
+use highwater_metadata::etcd::{Cuts, View};
 use highwater_storage::remote::Store;
-use highwater_storage::remote::wal::{Extent, LogId, LogState, Section, SourceWal, WalId};
+use highwater_storage::remote::wal::{Cut, Extent, LogId, LogState, Section, SourceWal, WalId};
 use highwater_types::{Offset, PartitionIndex};
 
 type Visit<'a> = &'a mut dyn FnMut(&Section<'_>) -> io::Result<()>;
@@ -51,11 +52,12 @@ struct FoundState {
 /// What one read has found out about some logs.
 type Reading = (Salvaged, HashMap<LogId, FoundState>);
 
-/// Blocks.
+/// Reads a log that is among `cuts` as of its cut, and any other to its end. Blocks.
 pub(super) fn read_all(
     store: &Arc<Store>,
     image: &Image,
     view: &View,
+    cuts: &Cuts,
     settings: &BrokerSettings,
     check: SegmentCheck,
 ) -> io::Result<Vec<ReadWal>> {
@@ -71,6 +73,14 @@ pub(super) fn read_all(
     }
     let read = |(wal, logs): (WalId, HashSet<LogId>)| {
         let key = view.wal(wal);
+        if let Some(&Cut { summary, confirmed_end, end }) = cuts.get(&wal) {
+            let source = match Mistake::ExportFromNewestSummary.is_planted() {
+                true => SourceWal::find(store, wal, key.summary)?,
+                false => SourceWal(summary),
+            };
+            let extent = Extent::Below { confirmed_end, end, memory_bytes };
+            return ReadWal::read(store, source, extent, logs, inspection);
+        }
         let source = SourceWal::find(store, wal, key.summary)?;
         let extent = Extent::WholeLog { confirmed_end: key.confirmed_end, memory_bytes };
         ReadWal::read(store, source, extent, logs, inspection)

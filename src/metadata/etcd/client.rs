@@ -173,8 +173,13 @@ impl Etcd {
 
     /// Renews a lease, or creates it if it does not exist. Returns true if it existed.
     pub async fn renew(&self, lease: i64) -> Result<bool, EtcdError> {
+        self.renew_for(lease, self.settings.lease).await
+    }
+
+    /// As [`Self::renew`]. A new lease lasts for `period`.
+    pub(super) async fn renew_for(&self, lease: i64, period: Duration) -> Result<bool, EtcdError> {
         match &self.server {
-            Server::Gateway(gateway) => gateway.renew(lease).await,
+            Server::Gateway(gateway) => gateway.renew(lease, period).await,
             Server::Memory(memory) => memory.renew(lease),
         }
     }

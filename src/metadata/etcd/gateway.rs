@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -106,13 +107,13 @@ impl Gateway {
         if reply["succeeded"] == true { Ok(new.map(<[u8]>::to_vec)) } else { value_read(&reply, 0) }
     }
 
-    pub(super) async fn renew(&self, lease: i64) -> Result<bool, EtcdError> {
+    pub(super) async fn renew(&self, lease: i64, period: Duration) -> Result<bool, EtcdError> {
         let id = lease.to_string();
         let reply = self.call("lease/keepalive", json!({ "ID": id })).await?;
         if integer(&reply["result"]["TTL"]) > Some(0) {
             return Ok(true);
         }
-        let seconds = self.settings.lease.as_millis().div_ceil(1_000).to_string();
+        let seconds = period.as_millis().div_ceil(1_000).to_string();
         self.call("lease/grant", json!({ "ID": id, "TTL": seconds })).await.map(|_| false)
     }
 

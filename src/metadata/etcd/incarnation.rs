@@ -23,6 +23,7 @@ use highwater_types::BrokerId;
 use tokio::sync::{Notify, watch};
 
 use super::client::{Etcd, EtcdError};
+use super::export::{self, CutState, Kept};
 use super::lock::{Claim, Urgency};
 use super::members::{Member, Members};
 use super::state::{self, ClusterState, MetadataRoot, Stored, WalState};
@@ -53,6 +54,10 @@ struct Shared {
     member: Member,
     /// The number of confirmed objects in the log, which its key follows.
     confirmed_end: watch::Sender<u64>,
+    /// The number of objects that are stored, and may be confirmed by the next read.
+    stored_end: AtomicU64,
+    /// For the newest export that a confirmation has found.
+    cut: watch::Sender<Option<CutState>>,
     ended: Shutdown,
     was_lost: AtomicBool,
     read_requested: Notify,
@@ -78,6 +83,8 @@ impl Incarnation {
             node,
             member,
             confirmed_end: watch::Sender::new(0),
+            stored_end: AtomicU64::new(0),
+            cut: watch::Sender::new(None),
             ended: Shutdown::default(),
             was_lost: AtomicBool::new(false),
             read_requested: Notify::new(),
@@ -158,6 +165,19 @@ impl Incarnation {
     /// As [`Self::confirm`], without waiting for the image. `Self::head` is then current.
     pub fn confirm_blocking(&self) -> Result<(), Deposed> {
         self.0.etcd.runtime.block_on(self.0.confirm_open())
+    }
+
+    /// As [`Self::confirm_blocking`], before the objects below `end` are acknowledged.
+    pub fn confirm_objects(&self, end: u64) -> Result<(), Deposed> {
+        self.0.stored_end.store(end, Ordering::SeqCst);
+        self.confirm_blocking()
+    }
+
+    /// What an export needs now. One that begins later needs nothing that was unused before this
+    /// call.
+    pub fn kept_for_export(&self) -> Result<Kept, Deposed> {
+        let found = self.call(|etcd| etcd.get(export::KEY))?.value;
+        Ok(Kept::of(found.filter(|_| !Mistake::DeleteDuringExport.is_planted())))
     }
 
     /// The running brokers, as last read from etcd.

@@ -167,11 +167,14 @@ mod tests {
 
     use super::*;
     use crate::etcd::Member;
+    use crate::etcd::export::{CutState, ExportState};
 
     const VERSION_1: &str = r#"{"format":1,"clusterId":"c","storeId":"s","wal":"wal/0000000000000002-00000000000000aa","summary":"wal/0000000000000001-00000000000000bb/summary-0000000000000003"}"#;
     const VERSION_2: &str = r#"{"format":2,"clusterId":"c","storeId":"s","metadata":"meta/0000000000000007-00000000000000cc"}"#;
     const WAL: &str = r#"{"open":true,"summary":"wal/0000000000000001-00000000000000bb/summary-0000000000000003"}"#;
     const WAL_2: &str = r#"{"format":2,"open":false,"summary":null,"confirmedEnd":12}"#;
+    const EXPORT: &str = r#"{"format":1,"id":5,"hasReadLogs":false}"#;
+    const CUT: &str = r#"{"format":1,"export":5,"end":12}"#;
     const MEMBER: &str = r#"{"wal":"wal/0000000000000002-00000000000000aa","lease":5,"peer":"p"}"#;
 
     #[test]
@@ -216,6 +219,8 @@ mod tests {
             assert_rejected_or_kept::<ClusterState>(VERSION_2, &changes);
             assert_rejected_or_kept::<WalState>(WAL, &changes);
             assert_rejected_or_kept::<Member>(MEMBER, &changes);
+            assert_rejected_or_kept::<ExportState>(EXPORT, &changes);
+            assert_rejected_or_kept::<CutState>(CUT, &changes);
         }
     }
 }

@@ -7,6 +7,7 @@ use highwater_storage::remote::wal::{EntryId, WalId};
 use highwater_types::BrokerId;
 
 use super::client::{Etcd, EtcdError};
+use super::export::{self, CutState};
 use super::members::{self, Members};
 use super::state::{self, ClusterState, Json, Stored, WalState};
 
@@ -16,6 +17,8 @@ pub struct View {
     pub state: Option<Stored<ClusterState>>,
     pub wals: BTreeMap<WalId, Stored<WalState>>,
     pub members: Members,
+    pub(super) export: Option<Vec<u8>>,
+    pub(super) cuts: BTreeMap<WalId, CutState>,
     pub(super) revision: i64,
 }
 
@@ -104,6 +107,10 @@ impl Etcd {
             let node = key.strip_prefix(members::FOLDER).and_then(|id| id.parse().ok());
             if key == state::KEY {
                 view.state = decode(&key, Some(bytes))?;
+            } else if key == export::KEY {
+                view.export = Some(bytes);
+            } else if let Some(id) = key.strip_prefix(export::CUT_FOLDER).and_then(WalId::parse) {
+                view.cuts.extend(Stored::decode(bytes).map(|cut| (id, cut.value)));
             } else if let Some(id) = WalId::parse(&key) {
                 view.wals.extend(decode(&key, Some(bytes))?.map(|decoded| (id, decoded)));
             } else if let Some(id) = node.map(BrokerId::new) {

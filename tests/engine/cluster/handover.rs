@@ -202,9 +202,6 @@ fn several_stopped_brokers_are_exported_and_recovered() {
     let command =
         |words: &[&str]| run(&[&["cluster"], words, &[&settings[0], &settings[1]]].concat());
     let mut node = super::empty_node();
-    let refusal = command(&["export", word(&node.data())]).unwrap_err();
-    assert!(refusal.contains("stop all but one"), "{refusal}");
-
     cluster.crash_all();
     command(&["export", word(&node.data())]).unwrap();
     node.start_with(&[]).unwrap();

@@ -20,10 +20,12 @@ use kafka_protocol::protocol::Encodable;
 
 use crate::support::cluster::{HANG_TIMEOUT, TestCluster};
 use crate::support::group_requests::{commit_request, offset_of, text};
+use crate::support::raw::Connection;
 use crate::support::requests::produce_batch;
 use crate::support::scheduling::{Message, decode, encode, fetch_at};
 use crate::support::share::start_at;
 use crate::tiering::client::send;
+use crate::tiering::node::Node;
 
 const NOT_LEADER: i16 = 6;
 const NOT_COORDINATOR: i16 = 16;
@@ -33,20 +35,20 @@ const TRANSACTION_ABORTABLE: i16 = 120;
 const RETRIABLE: [i16; 4] = [14, 15, 19, 51];
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Version {
+pub(super) enum Version {
     One,
     Two,
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum Outcome {
+pub(super) enum Outcome {
     Commit,
     Abort,
 }
 
 /// Writes to the first three partitions of `t`.
 #[derive(Clone)]
-struct Producer {
+pub(super) struct Producer {
     version: Version,
     id: i64,
     epoch: i16,
@@ -63,7 +65,7 @@ fn retry_transient(cluster: &TestCluster, mut request: impl FnMut() -> i16) -> i
     code
 }
 
-fn start(settings: &[(&str, &str)]) -> TestCluster {
+pub(super) fn start(settings: &[(&str, &str)]) -> TestCluster {
     let mut cluster = TestCluster::start(3, settings);
     cluster.create_topic("t", &[1, 2, 3], &[]);
     for key_type in [0, 1] {
@@ -82,13 +84,20 @@ fn init_request() -> InitProducerIdRequest {
     request.with_transactional_id(Some(text("id").into()))
 }
 
+/// A new instance of the producer ends its open transaction.
+pub(super) fn abort_open(node: &Node) {
+    node.wait_until("the producer is initialized", || {
+        node.call(4, &init_request()).error_code == 0
+    });
+}
+
 fn partitions(indexes: &[i32]) -> Vec<AddPartitionsToTxnTopic> {
     let topic = AddPartitionsToTxnTopic::default().with_name(text("t").into());
     vec![topic.with_partitions(indexes.to_vec())]
 }
 
 impl Producer {
-    fn init(cluster: &TestCluster, version: Version) -> Self {
+    pub(super) fn init(cluster: &TestCluster, version: Version) -> Self {
         let mut producer = Self { version, id: -1, epoch: -1, sequences: [0; 3] };
         let code = retry_transient(cluster, || {
             let response = cluster.connect(cluster.controller()).call(4, &init_request()).unwrap();
@@ -151,14 +160,14 @@ impl Producer {
         code
     }
 
-    fn write(&mut self, cluster: &TestCluster, value: &str) {
+    pub(super) fn write(&mut self, cluster: &TestCluster, value: &str) {
         if self.version == Version::One {
             self.add(cluster, &[0, 1, 2]);
         }
         assert_eq!([0, 1, 2].map(|partition| self.send(cluster, partition, value)), [0; 3]);
     }
 
-    fn end(&mut self, cluster: &TestCluster, outcome: Outcome) {
+    pub(super) fn end(&mut self, cluster: &TestCluster, outcome: Outcome) {
         let request = EndTxnRequest::default()
             .with_transactional_id(text("id").into())
             .with_producer_id(self.id.into())
@@ -181,7 +190,10 @@ impl Producer {
 /// What a read_committed consumer gets, or `None` while a transaction is open. Each transaction has
 /// one record in the partition.
 fn committed(cluster: &TestCluster, partition: i32) -> Option<Vec<String>> {
-    let mut connection = cluster.connect_to_leader("t", partition);
+    committed_through(cluster.connect_to_leader("t", partition), partition)
+}
+
+pub(super) fn committed_through(mut connection: Connection, partition: i32) -> Option<Vec<String>> {
     let mut values = Vec::new();
     let mut offset = 0;
     loop {

@@ -46,7 +46,8 @@ pub(super) fn run(wal: &Arc<Wal>, uploads: &Receiver<InFlight>) {
                 false => next = Some(upload),
             }
         }
-        if stored.iter().any(|upload| upload.put.is_some()) && !confirm(wal) {
+        let last = stored.iter().rfind(|upload| upload.put.is_some());
+        if last.is_some_and(|last| !confirm(wal, last.number + 1)) {
             return;
         }
         complete(wal, stored);
@@ -63,13 +64,13 @@ fn is_stored(wal: &Wal, upload: &InFlight, timeout: Duration) -> bool {
     true
 }
 
-fn confirm(wal: &Wal) -> bool {
+fn confirm(wal: &Wal, end: u64) -> bool {
     if Mistake::AcknowledgeWithoutConfirmation.is_planted() {
         return true;
     }
     let clock = wal.incarnation.clock();
     let started = clock.monotonic();
-    let confirmed = wal.incarnation.confirm_blocking();
+    let confirmed = wal.incarnation.confirm_objects(end);
     wal.store.metrics.wal.confirmations.observe(clock.monotonic().saturating_sub(started));
     confirmed.is_ok()
 }

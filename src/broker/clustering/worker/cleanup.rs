@@ -1,7 +1,7 @@
 //! The thread that deletes unused objects, so that no takeover waits for a deletion.
 //!
-//! Everything is deleted only after a delay, so that an export can finish reading from an earlier
-//! summary. What an incarnation leaves is deleted by the next leaders and by the controller.
+//! Everything is deleted only after a delay, so that a command can finish reading from an earlier
+//! summary, and not while an export needs it. What an incarnation leaves is deleted by the next leaders and by the controller.
 
 use std::collections::VecDeque;
 use std::io;
@@ -11,14 +11,19 @@ use std::time::Duration;
 
 use highwater_env::Clock;
 use highwater_metadata::MetadataStore;
+use highwater_metadata::etcd::Kept;
 use highwater_observe::{LogInterval, warn};
+use highwater_storage::remote::RemoteStorage;
 use highwater_storage::remote::wal::{self, SummaryId};
-use highwater_storage::remote::{RemoteStorage, StoreError};
 
-use super::{CHECK_INTERVAL, Worker, sweep};
+use super::sweep::{self, Sweep};
+use super::{CHECK_INTERVAL, Worker};
 use crate::clustering::wal::{StopOnDrop, Wal};
 use crate::dynamic_config::DynamicConfig;
 use crate::registry::PartitionRegistry;
+
+/// The most segments whose names are kept during an export.
+const POSTPONED_MAX: usize = 100_000;
 
 /// What the summary thread reports. Times are on the broker's monotonic clock.
 #[derive(Debug)]
@@ -51,6 +56,8 @@ pub(super) struct Cleanup {
     dynamic_config: Arc<DynamicConfig>,
     /// Oldest first.
     replaced: VecDeque<Replaced>,
+    /// The write-ahead log before this summary has been deleted.
+    deleted_before: Option<SummaryId>,
     /// The first change of partitions since the last sweep.
     unswept_since: Option<Duration>,
 }
@@ -65,6 +72,7 @@ impl Cleanup {
             metadata: Arc::clone(&worker.metadata),
             dynamic_config,
             replaced: VecDeque::new(),
+            deleted_before: None,
             unswept_since: None,
         }
     }
@@ -101,25 +109,43 @@ impl Cleanup {
         let now = self.clock.monotonic();
         let is_due = |since: Duration| now.saturating_sub(since) >= delay;
         let due = self.replaced.partition_point(|replaced| is_due(replaced.committed_at));
-        let mut result = self.delete_replaced(due).map_err(io::Error::from);
+        let mut result = self.delete_replaced(due);
         if self.registry.is_coordinator() && self.unswept_since.is_some_and(is_due) {
             let store = &self.storage.store;
             let swept = sweep::delete_unused_wals(store, &self.wal.incarnation, &self.metadata);
-            self.unswept_since.take_if(|_| swept.is_ok());
-            result = result.and(swept);
+            self.unswept_since.take_if(|_| matches!(swept, Ok(Sweep::Done)));
+            result = result.and(swept.map(drop));
         }
         result.and(self.metadata.delete_old_entries())
     }
 
     /// Deletes what the oldest `count` summaries have replaced. A failed call can be repeated.
-    fn delete_replaced(&mut self, count: usize) -> Result<(), StoreError> {
+    fn delete_replaced(&mut self, count: usize) -> io::Result<()> {
         let Some(newest) = self.replaced.range(..count).next_back() else { return Ok(()) };
+        let kept = self.wal.incarnation.kept_for_export().map_err(io::Error::other)?;
         // Summaries go before segments, so that every summary in the store is complete.
-        wal::delete_replaced(&self.storage.store, newest.summary, newest.next_object)?;
+        if kept != Kept::Everything && self.deleted_before < Some(newest.summary) {
+            wal::delete_replaced(&self.storage.store, newest.summary, newest.next_object)?;
+            self.deleted_before = Some(newest.summary);
+        }
+        if kept != Kept::Nothing {
+            self.postpone(count);
+            return Ok(());
+        }
         for _ in 0..count {
             self.storage.delete_now(&self.replaced[0].segments)?;
             self.replaced.pop_front();
         }
         Ok(())
+    }
+
+    /// Joins the oldest `count` entries. Segments beyond the limit are left to the daily sweeps.
+    fn postpone(&mut self, count: usize) {
+        let joined = self.replaced.drain(..count).reduce(|mut earlier, mut later| {
+            later.segments.truncate(POSTPONED_MAX.saturating_sub(earlier.segments.len()));
+            earlier.segments.append(&mut later.segments);
+            Replaced { segments: earlier.segments, ..later }
+        });
+        joined.into_iter().for_each(|joined| self.replaced.push_front(joined));
     }
 }

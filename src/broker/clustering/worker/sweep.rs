@@ -5,11 +5,18 @@ use std::collections::BTreeSet;
 use std::io;
 
 use highwater_env::Mistake;
-use highwater_metadata::etcd::Incarnation;
+use highwater_metadata::etcd::{Incarnation, Kept};
 use highwater_metadata::records::MetadataRecord;
 use highwater_metadata::{Image, MetadataStore};
 use highwater_storage::remote::Store;
 use highwater_storage::remote::wal::{self, WalId};
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Sweep {
+    Done,
+    /// An export is reading the logs.
+    Postponed,
+}
 
 /// The order of the reads makes this safe. A log has its key before its first object, and is closed
 /// before it becomes the source WAL of its broker's partitions. Blocks.
@@ -17,7 +24,13 @@ pub(super) fn delete_unused_wals(
     store: &Store,
     incarnation: &Incarnation,
     metadata: &MetadataStore,
-) -> io::Result<()> {
+) -> io::Result<Sweep> {
+    let is_exporting = || {
+        incarnation.kept_for_export().map(|kept| kept == Kept::Everything).map_err(io::Error::other)
+    };
+    if is_exporting()? {
+        return Ok(Sweep::Postponed);
+    }
     let stored = wal::list(store)?;
     let view = incarnation.view().map_err(io::Error::other)?;
     metadata.catch_up().map_err(io::Error::other)?;
@@ -32,7 +45,7 @@ pub(super) fn delete_unused_wals(
         }
     }
     if unused.is_empty() {
-        return Ok(());
+        return Ok(Sweep::Done);
     }
     // A registration that is still in flight can no longer be committed after this entry.
     if !Mistake::SweepWalsWithoutEntry.is_planted() {
@@ -41,6 +54,10 @@ pub(super) fn delete_unused_wals(
     if !Mistake::SweepWalsWithOldImage.is_planted() {
         remove_needed(&mut unused, &metadata.image());
     }
+    // An export that has begun meanwhile may be from before the last adoption.
+    if is_exporting()? {
+        return Ok(Sweep::Postponed);
+    }
     for id in unused {
         // The key goes first, which tells a broker that is still reading the log to start over.
         if let Some(key) = view.wals.get(&id) {
@@ -48,7 +65,7 @@ pub(super) fn delete_unused_wals(
         }
         wal::delete(store, id)?;
     }
-    Ok(())
+    Ok(Sweep::Done)
 }
 
 fn remove_needed(wals: &mut BTreeSet<WalId>, image: &Image) {

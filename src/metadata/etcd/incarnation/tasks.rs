@@ -5,10 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use highwater_env::Mistake;
 use highwater_observe::info;
 use highwater_storage::remote::wal::EntryId;
 
 use super::{FENCED, Shared, head_of};
+use crate::etcd::export::{self, CutState, ExportState};
 use crate::etcd::state::{self, WalState};
 use crate::etcd::view::decode;
 
@@ -32,6 +34,7 @@ impl Shared {
             ended = self.serve_confirmations() => ended,
             ended = self.follow(revision) => ended,
             ended = self.record_ends() => ended,
+            ended = self.report_cuts() => ended,
             ended = self.watch_metadata_lag() => ended,
         };
         self.end(&reason);
@@ -40,18 +43,46 @@ impl Shared {
     async fn serve_confirmations(&self) -> Endless {
         let key = self.member.wal.to_string();
         let read_keys = || async {
-            let [wal, state] = self.etcd.get_each([&key, state::KEY]).await?;
-            Ok((decode::<WalState>(&key, wal)?, decode(state::KEY, state)?))
+            let [wal, state, export] = self.etcd.get_each([&key, state::KEY, export::KEY]).await?;
+            Ok((decode::<WalState>(&key, wal)?, decode(state::KEY, state)?, export))
         };
+        let mut confirmed_end = 0;
         loop {
             self.read_requested.notified().await;
             let read = self.reads_started.fetch_add(1, Ordering::SeqCst) + 1;
-            let (wal, state) = self.retry_transient(read_keys).await?;
+            let stored_end = self.stored_end.load(Ordering::SeqCst);
+            let (wal, state, export) = self.retry_transient(read_keys).await?;
             if !wal.is_some_and(|wal| wal.value.is_open) {
                 return Err(FENCED.to_owned());
             }
             self.saw(state.as_ref());
+            if Mistake::CutAfterConfirmation.is_planted() {
+                confirmed_end = stored_end;
+            }
+            if let Some(export) = self.new_export(export) {
+                self.cut.send_replace(Some(CutState { export, end: confirmed_end }));
+            }
+            confirmed_end = stored_end;
             self.reads_confirmed.send_replace(read);
+        }
+    }
+
+    /// The id of the export with this value, unless it has its cut.
+    fn new_export(&self, value: Option<Vec<u8>>) -> Option<i64> {
+        let id = ExportState::decode(value?)?.id;
+        self.cut.borrow().is_none_or(|cut| cut.export != id).then_some(id)
+    }
+
+    async fn report_cuts(&self) -> Endless {
+        let mut changes = self.cut.subscribe();
+        let mut reported = None;
+        loop {
+            // This struct has the sender, so waiting cannot fail.
+            drop(changes.wait_for(|cut| *cut != reported).await);
+            reported = *changes.borrow();
+            let Some(cut) = reported else { continue };
+            self.retry_transient(|| self.etcd.report_cut(self.member.wal, cut, self.member.lease))
+                .await?;
         }
     }
 
@@ -73,6 +104,10 @@ impl Shared {
                 return Err(FENCED.to_owned());
             }
             self.saw(view.state.as_ref());
+            // An idle broker would make no confirmation.
+            if self.new_export(view.export.clone()).is_some() {
+                self.read_requested.notify_one();
+            }
             // A broker may have come and gone between two reads.
             if **self.members.borrow() != view.members || view.abandoned_wals().next().is_some() {
                 self.members.send_replace(Arc::new(view.members));

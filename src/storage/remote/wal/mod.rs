@@ -23,7 +23,7 @@ pub use self::entry::Entry;
 pub use self::format::{Adoption, Damage, LogId, LogState, Section};
 pub use self::names::{AdoptedId, EntryId, SummaryId, WalId};
 pub use self::replay::{read_adopted, replay};
-pub use self::source::{Extent, SourceWal, newest_summary};
+pub use self::source::{Cut, Extent, SourceWal, newest_summary};
 pub use self::write::{LogObject, PendingPut, SummaryWriter};
 use super::{Store, StoreError};
 

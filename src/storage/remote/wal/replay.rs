@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io::{self, Read};
+use std::ops::RangeInclusive;
 
 use bytes::{Buf, Bytes};
 use highwater_env::Mistake;
@@ -32,12 +33,27 @@ pub fn replay(
     memory_bytes: usize,
     visit: Visit<'_>,
 ) -> io::Result<u64> {
+    replay_within(store, summary, confirmed_end..=u64::MAX, memory_bytes, visit)
+}
+
+/// As [`replay`]. The log has at least as many objects as the start of `ends`, and those from the
+/// end of `ends` on are ignored.
+pub(super) fn replay_within(
+    store: &Store,
+    summary: SummaryId,
+    ends: RangeInclusive<u64>,
+    memory_bytes: usize,
+    visit: Visit<'_>,
+) -> io::Result<u64> {
+    let (confirmed_end, cut) = ends.into_inner();
     let listed = store.list(&summary.wal.to_string())?.objects;
+    let numbers = listed.iter().filter_map(|name| names::number_of(name));
     let log = ListedLog {
         store,
         wal: summary.wal,
-        listed: listed.iter().filter_map(|name| names::number_of(name)).collect(),
+        listed: numbers.filter(|number| *number < cut).collect(),
         confirmed_end,
+        cut,
         ahead_max: (memory_bytes / PART_BYTES as usize).clamp(1, OBJECTS_AHEAD_MAX),
     };
     let name = summary.to_string();
@@ -65,6 +81,7 @@ struct ListedLog<'a> {
     /// Later objects may have arrived since, so a read decides where the log ends.
     listed: BTreeSet<u64>,
     confirmed_end: u64,
+    cut: u64,
     ahead_max: usize,
 }
 
@@ -73,7 +90,7 @@ impl ListedLog<'_> {
     fn read_from(&self, mut next: u64, visit: Visit<'_>) -> io::Result<u64> {
         loop {
             let missing = self.read_until_missing(next, visit)?;
-            if Mistake::TakeAny404ForTheEnd.is_planted() {
+            if missing >= self.cut || Mistake::TakeAny404ForTheEnd.is_planted() {
                 return Ok(missing);
             }
             let name = self.wal.object(missing);
@@ -102,8 +119,8 @@ impl ListedLog<'_> {
     fn read_until_missing(&self, mut next: u64, visit: Visit<'_>) -> io::Result<u64> {
         let last_listed = self.listed.last().copied();
         let mut ahead = VecDeque::new();
-        loop {
-            let unrequested = (next..).take(self.ahead_max).skip(ahead.len());
+        while next < self.cut {
+            let unrequested = (next..self.cut).take(self.ahead_max).skip(ahead.len());
             let wanted = unrequested
                 .take_while(|sequence| *sequence == next || Some(*sequence - 1) <= last_listed);
             ahead.extend(wanted.map(|number| Download::start(self.store, self.wal.object(number))));
@@ -114,6 +131,7 @@ impl ListedLog<'_> {
             format::decode(&self.wal.object(next), &mut download, visit)?;
             next += 1;
         }
+        Ok(next)
     }
 
     fn why_not_the_end(&self, missing: u64) -> io::Result<Option<&'static str>> {

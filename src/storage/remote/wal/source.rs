@@ -3,8 +3,8 @@
 use std::io;
 
 use super::format::Visit;
-use super::names::{SummaryId, WalId};
-use super::replay::{read_object, replay};
+use super::names::{SummaryId, WalId, number_of};
+use super::replay::{read_object, replay, replay_within};
 use crate::remote::{Store, StoreError};
 
 /// A write-ahead log, and the summary from which it is read.
@@ -22,6 +22,34 @@ pub enum Extent {
         /// About the most bytes of downloads in progress.
         memory_bytes: usize,
     },
+    /// As `WholeLog`, without the objects from `end` on.
+    Below { confirmed_end: u64, end: u64, memory_bytes: usize },
+}
+
+/// What a write-ahead log had at one moment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Cut {
+    pub summary: SummaryId,
+    /// The objects below this number were confirmed.
+    pub confirmed_end: u64,
+    /// Those from this number on may have been written later.
+    pub end: u64,
+}
+
+impl Cut {
+    /// For a closed log, whose broker may still be storing objects. Blocks.
+    pub fn of_listing(
+        store: &Store,
+        wal: WalId,
+        committed: Option<SummaryId>,
+        confirmed_end: u64,
+    ) -> io::Result<Self> {
+        let SourceWal(summary) = SourceWal::find(store, wal, committed)?;
+        let objects = store.list(&wal.to_string())?.objects;
+        let last = objects.iter().filter_map(|name| number_of(name)).max();
+        let end = last.map_or(0, |last| last.saturating_add(1)).max(confirmed_end);
+        Ok(Self { summary, confirmed_end, end })
+    }
 }
 
 impl SourceWal {
@@ -47,6 +75,9 @@ impl SourceWal {
             Extent::Summary => read_object(store, summary.to_string(), visit).map(|_| 0),
             Extent::WholeLog { confirmed_end, memory_bytes } => {
                 replay(store, summary, confirmed_end, memory_bytes, visit)
+            }
+            Extent::Below { confirmed_end, end, memory_bytes } => {
+                replay_within(store, summary, confirmed_end..=end, memory_bytes, visit)
             }
         }
     }
