@@ -41,6 +41,7 @@ pub struct StoreMetrics {
     pub cache_misses: Counter,
     pub cache_bytes: Gauge,
     pub tiering_failures: Counter,
+    pub merges: Counter,
     pub wal: WalMetrics,
 }
 
@@ -52,6 +53,7 @@ pub struct WalMetrics {
     pub written_bytes: Counter,
     pub replay_bytes: Gauge,
     pub summaries: Counter,
+    pub summary_bytes: Counter,
     pub adoptions: DurationHistogram,
 }
 
@@ -72,8 +74,10 @@ impl StoreMetrics {
         write_family(out, "highwater_store_cache_misses_total", help, &self.cache_misses);
         let help = "Disk space used by the block cache.";
         write_family(out, "highwater_store_cache_bytes", help, &self.cache_bytes);
-        let help = "Attempts to upload, offload or delete the segments of a partition that failed and will be repeated.";
+        let help = "Attempts to upload, offload, merge or delete the segments of a partition that failed and will be repeated.";
         write_family(out, "highwater_tier_failures_total", help, &self.tiering_failures);
+        let help = "Runs of small remote segments that a broker of a cluster has merged into one.";
+        write_family(out, "highwater_tier_merges_total", help, &self.merges);
         self.wal.write_to(out);
     }
 }
@@ -92,6 +96,8 @@ impl WalMetrics {
         write_family(out, "highwater_wal_replay_bytes", help, &self.replay_bytes);
         let help = "Summaries of the write-ahead log that this broker has committed.";
         write_family(out, "highwater_wal_summaries_total", help, &self.summaries);
+        let help = "Size of the summaries that this broker has committed.";
+        write_family(out, "highwater_wal_summary_bytes_total", help, &self.summary_bytes);
         let help = "Time to take over partitions from the write-ahead log of another broker.";
         write_family(out, "highwater_wal_adoption_seconds", help, &self.adoptions);
     }

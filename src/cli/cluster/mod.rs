@@ -45,7 +45,8 @@ Example:
     /// Show the brokers, and how many partitions each leads
     #[command(after_help = "\
 A fenced broker is registered but not running. The counts leave out the topics of the coordinators \
-and the schema registry, which the controller leads.
+and the schema registry, which the controller leads. The requests to the store are an average over the last five to \
+ten minutes; they need the right to describe the cluster.
 
 Example:
   highwater cluster status --broker broker-1:9092")]
@@ -85,8 +86,8 @@ Example:
     Migrate(NodeArguments),
     /// Download a cluster into the log directory of a single node
     #[command(after_help = "\
-Changes nothing in etcd or in the store. One broker may be running: the directory then has at \
-least everything that was acknowledged before the command. Highwater and Kafka can start on it.
+The brokers may keep running. The directory has the cluster as of one moment, with everything that \
+was acknowledged before the command. If several brokers run, it needs to write to etcd. Highwater and Kafka can start on it.
 
 Example:
   highwater cluster export /backups/monday --config cluster.properties")]

@@ -1,9 +1,14 @@
-//! `highwater cluster status`: the registered brokers, and how many partitions each leads.
+//! `highwater cluster status`: the registered brokers, how many partitions each leads, and their
+//! requests to the store.
 
-use std::io::Write;
+use std::io::{self, Write};
+use std::time::Duration;
 
 use clap::Args;
-use highwater_kafka_client::{Client, ClusterDescription, RegisteredBroker, Route, Topics};
+use highwater_env::{Clock, SystemClock};
+use highwater_kafka_client::{
+    Client, Cluster, ClusterDescription, RegisteredBroker, Route, Topics,
+};
 use highwater_metadata::cluster_version::{FEATURE, NEWEST};
 use highwater_metadata::leaders::is_led_by_controller;
 use serde_json::{Value, json};
@@ -13,6 +18,9 @@ use crate::connect::ConnectionArguments;
 use crate::output::format::OutputArguments;
 use crate::output::human::format_count;
 use crate::output::table::{Table, optional};
+
+/// A broker that hangs must not keep the operator from seeing the others.
+const STORE_REQUESTS_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
 pub(crate) struct StatusArguments {
@@ -31,13 +39,17 @@ pub(super) async fn run(
     let described = cluster.describe(Topics::All).await?;
     let read_version = async |client: &mut Client| client.feature_level(FEATURE).await;
     let version = cluster.on(Route::Any, read_version).await?;
-    let rows: Vec<_> = brokers.iter().map(|broker| Row::of(broker, &described)).collect();
+    let mut rows: Vec<_> = brokers.iter().map(|broker| Row::of(broker, &described)).collect();
+    for row in rows.iter_mut().filter(|row| !row.broker.is_fenced) {
+        row.store_requests = store_requests(&mut cluster, row.broker.address.id).await;
+    }
     let mut table = Table::new(["broker", "state", "address", "rack", "leaders", "preferred"]);
     rows.iter().for_each(|row| table.push(row.fields()));
     let partitions = described.topics.iter().flat_map(|topic| &topic.partitions);
     let leaderless = partitions.filter(|partition| partition.leader < 0).count() as u64;
     let write_text = |out: &mut dyn Write| {
         table.write(out)?;
+        write_store_requests(&rows, out)?;
         if leaderless > 0 {
             writeln!(out, "{} without a leader", format_count(leaderless, "partition"))?;
         }
@@ -52,6 +64,29 @@ pub(super) async fn run(
     Ok(arguments.output.write(out, || rows.iter().map(Row::json).collect(), write_text)?)
 }
 
+async fn store_requests(cluster: &mut Cluster, broker: i32) -> Option<[u64; 4]> {
+    let mut call = Client::store_requests_per_hour;
+    let response = cluster.once(Route::Broker(broker), &mut call);
+    <dyn Clock>::timeout(&SystemClock::default(), STORE_REQUESTS_TIMEOUT, response)
+        .await
+        .ok()?
+        .ok()?
+}
+
+fn write_store_requests(rows: &[Row<'_>], out: &mut dyn Write) -> io::Result<()> {
+    let known = Vec::from_iter(rows.iter().filter_map(|row| row.store_requests));
+    if known.is_empty() {
+        return Ok(());
+    }
+    let total = |kind: usize| known.iter().map(|counts| counts[kind]).fold(0, u64::saturating_add);
+    let [put, get, list, delete] = std::array::from_fn(total);
+    write!(out, "Store requests per hour: {put} PUT, {get} GET, {list} LIST, {delete} DELETE")?;
+    match rows.iter().filter(|row| !row.broker.is_fenced).count() - known.len() {
+        0 => writeln!(out),
+        missing => writeln!(out, ", without {}", format_count(missing as u64, "broker")),
+    }
+}
+
 /// One broker. The counts leave out the controller's topics, which cannot be moved.
 struct Row<'a> {
     broker: &'a RegisteredBroker,
@@ -59,6 +94,8 @@ struct Row<'a> {
     leaders: usize,
     /// The partitions whose first replica it is.
     preferred: usize,
+    /// PUT, GET, LIST and DELETE requests per hour.
+    store_requests: Option<[u64; 4]>,
 }
 
 impl<'a> Row<'a> {
@@ -73,6 +110,7 @@ impl<'a> Row<'a> {
             preferred: partitions
                 .filter(|partition| partition.replicas.first() == Some(&id))
                 .count(),
+            store_requests: None,
         }
     }
 
@@ -104,6 +142,9 @@ impl<'a> Row<'a> {
             "controller": self.is_controller,
             "leaderCount": self.leaders,
             "preferredLeaderCount": self.preferred,
+            "storeRequestsPerHour": self.store_requests.map(|[put, get, list, delete]| {
+                json!({ "put": put, "get": get, "list": list, "delete": delete })
+            }),
         })
     }
 }

@@ -1,4 +1,6 @@
 //! DescribeCluster (60), versions 0-2. KIP-700, KIP-919, KIP-1073.
+//!
+//! Unlike Kafka's, it has the tagged field [`store_requests`].
 
 use highwater_broker::cluster::OPERATIONS_NOT_REQUESTED;
 use highwater_broker::session::Node;
@@ -6,6 +8,7 @@ use highwater_security::acl::Resource;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
 
+use crate::codec::store_requests;
 use crate::request::{HandlerResult, RequestContext};
 use crate::{ErrorCode, codec};
 
@@ -46,7 +49,11 @@ fn build_response(
     } else {
         OPERATIONS_NOT_REQUESTED
     };
+    let is_requested = body.unknown_tagged_fields.contains_key(&store_requests::TAG);
+    let requests = is_requested.then(|| session.store_requests_per_hour()).flatten();
+    let field = requests.map(|per_hour| (store_requests::TAG, store_requests::encode(per_hour)));
     DescribeClusterResponse::default()
+        .with_unknown_tagged_fields(field.into_iter().collect())
         .with_error_message(None)
         .with_cluster_id(codec::text(metadata.cluster_id()))
         .with_controller_id(codec::broker(topology.controller()))

@@ -1,6 +1,7 @@
 //! DescribeCluster, UnregisterBroker and AlterPartitionReassignments requests.
 
-use highwater_kafka::codec;
+use bytes::Bytes;
+use highwater_kafka::codec::{self, store_requests};
 use highwater_types::{BrokerId, PartitionIndex};
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -54,6 +55,16 @@ impl Client {
         let mut brokers: Vec<_> = brokers.collect();
         brokers.sort_by_key(|broker| broker.address.id);
         Ok(brokers)
+    }
+
+    /// The broker's PUT, GET, LIST and DELETE requests to its cluster's store, if it tells them.
+    #[doc(hidden)]
+    pub async fn store_requests_per_hour(&mut self) -> Result<Option<[u64; 4]>, ClientError> {
+        let request = DescribeClusterRequest::default()
+            .with_unknown_tagged_field(store_requests::TAG, Bytes::new());
+        let response = self.connection.call(&request, 0).await?;
+        let field = response.unknown_tagged_fields.get(&store_requests::TAG);
+        Ok(field.and_then(|field| store_requests::decode(field)))
     }
 
     pub async fn unregister_broker(&mut self, id: BrokerId) -> Result<(), ClientError> {

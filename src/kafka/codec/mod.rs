@@ -10,6 +10,8 @@ pub mod offsets;
 pub mod produce;
 pub mod share_offsets;
 pub(super) mod share_requests;
+#[doc(hidden)]
+pub mod store_requests;
 pub mod txn_markers;
 pub mod txn_offsets;
 

@@ -468,7 +468,7 @@ impl ActiveSegment {
 }
 
 /// Age at which a segment is rolled.
-fn segment_ms(settings: &TopicSettings) -> i64 {
+pub(crate) fn segment_ms(settings: &TopicSettings) -> i64 {
     if settings.cleanup_policy.compact {
         settings.segment_ms.min(settings.max_compaction_lag_ms)
     } else {

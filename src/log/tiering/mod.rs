@@ -3,6 +3,7 @@
 //!
 //! - `plan` selects the segments to upload, and the local copies to drop.
 //! - `upload` verifies a segment and writes its object.
+//! - `merge` joins small remote segments.
 //! - `commit` changes the manifest. That write is the only step that changes what the log is.
 //! - `sweep` deletes the objects that nothing refers to.
 //! - `recall` makes remote segments local again.
@@ -17,6 +18,7 @@ mod commit;
 mod export;
 mod import;
 mod lost;
+mod merge;
 mod plan;
 mod recall;
 mod salvage;
@@ -40,6 +42,8 @@ pub use self::lost::{
     DamagedSegment, Inspection, LogContents, RebuiltManifest, ReplacementSegment, SegmentCheck,
     damaged_segments, give_up, rebuild_manifest, update_outdated_copy, with_replacements,
 };
+use self::merge::FailedMerge;
+pub use self::merge::MergePlan;
 pub use self::salvage::{Findings, Loss, Salvaged, salvage, salvage_adopted, salvage_from};
 pub use self::sweep::delete_unknown_topics;
 pub use self::upload::{Uploaded, Uploader};
@@ -75,6 +79,7 @@ pub struct Tier {
     /// Its lock is the manifest lock.
     replaced: Mutex<Vec<Replaced>>,
     uploads: Arc<Mutex<Uploads>>,
+    failed_merge: Mutex<Option<FailedMerge>>,
 }
 
 /// An object that has left the manifest, and is kept for readers with an old view.

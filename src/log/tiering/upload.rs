@@ -5,7 +5,8 @@ use std::io;
 use std::sync::Arc;
 
 use highwater_records::format::aborted_index::AbortedEntry;
-use highwater_records::format::tier_manifest::RemoteSegment;
+use highwater_records::format::tier_manifest::{ObjectPart, RemoteSegment};
+use highwater_records::scan::StoredBatch;
 use highwater_storage::checksum::{crc32c, crc32c_append};
 use highwater_storage::remote::{ObjectWriter, RemoteStorage};
 use highwater_types::{LeaderEpoch, Offset, Timestamp};
@@ -84,79 +85,116 @@ impl Uploader<'_> {
         end: Offset,
         aborted: &[AbortedEntry],
     ) -> Result<Uploaded, TierError> {
-        let base = segment.base_offset;
-        let index = ScannedIndex::of(segment, segment.sealed_len, INDEX_INTERVAL_BYTES)?;
-        if !index.is_complete {
-            return Err(TierError::Damaged {
-                base,
-                reason: "a batch header is corrupt".to_owned(),
-            });
-        }
-        let indexes = encode_indexes(base, &index, aborted);
-        let len = |len: u64| u32::try_from(len).map_err(io::Error::other);
-        let [offsets, times, transactions] =
-            indexes.each_ref().map(|index| len(index.len() as u64));
-        let first = segment.scan_once(base, segment.sealed_len)?.next()?;
-        let mut entry = RemoteSegment {
+        let mut object = self.begin(segment.base_offset)?;
+        object.append(segment, end)?;
+        object.finish(aborted)
+    }
+
+    pub(super) fn begin(&self, base_offset: Offset) -> io::Result<SegmentObject<'_>> {
+        let entry = RemoteSegment {
             id: self.log.env.random.next_u64(),
             leader_epoch: self.leader_epoch,
-            base_offset: base,
-            end_offset: end,
-            lens: [len(segment.sealed_len)?, offsets?, times?, transactions?],
+            base_offset,
+            end_offset: base_offset,
+            lens: [0; 4],
             checksum: 0,
-            txn_index_checksum: crc32c(&indexes[2]),
-            first_timestamp: first.map_or(Timestamp::NONE, |first| first.max_timestamp),
-            largest_timestamp: index.largest.timestamp,
-            modified: segment.files.modified()?.unwrap_or_else(|| self.log.env.clock.wall()),
-            offset_of_largest: index.largest.offset,
-            last_abort_marker: aborted.last().map_or(Offset::NONE, |last| last.last_offset),
+            txn_index_checksum: 0,
+            first_timestamp: Timestamp::NONE,
+            largest_timestamp: Timestamp::NONE,
+            modified: Timestamp::NONE,
+            offset_of_largest: base_offset,
+            last_abort_marker: Offset::NONE,
         };
-        let mut writer = self.storage.create(self.log.remote.folder.name_of(&entry))?;
-        let registration = self.register(entry.id);
-        entry.checksum = self.write_batches(segment, end, &mut writer)?;
-        for part in &indexes {
-            entry.checksum = crc32c_append(entry.checksum, part);
-            writer.write(part).map_err(io::Error::from)?;
-        }
-        writer.write(&entry.trailer()).and_then(|()| writer.finish()).map_err(io::Error::from)?;
-        Ok(Uploaded { entry: Arc::new(entry), registration })
+        let writer = self.storage.create(self.log.remote.folder.name_of(&entry))?;
+        let uploads = Arc::clone(&self.tier.uploads);
+        uploads.lock().in_progress.insert(entry.id);
+        Ok(SegmentObject {
+            uploader: self,
+            writer,
+            registration: Registration { uploads, id: entry.id, is_committed: false },
+            index: ScannedIndex::new(base_offset, 0),
+            entry,
+        })
     }
+}
 
-    fn register(&self, id: u64) -> Registration {
-        self.tier.uploads.lock().in_progress.insert(id);
-        Registration { uploads: Arc::clone(&self.tier.uploads), id, is_committed: false }
-    }
+/// An object that is being written. Its methods block.
+pub(super) struct SegmentObject<'a> {
+    uploader: &'a Uploader<'a>,
+    writer: ObjectWriter,
+    registration: Registration,
+    index: ScannedIndex,
+    /// Describes what has been written so far.
+    entry: RemoteSegment,
+}
 
-    /// Returns the checksum of what was written.
-    fn write_batches(
-        &self,
-        segment: &Segment,
-        end: Offset,
-        writer: &mut ObjectWriter,
-    ) -> Result<u32, TierError> {
+impl SegmentObject<'_> {
+    /// Adds the batches of a segment that ends at `end`.
+    pub(super) fn append(&mut self, segment: &Segment, end: Offset) -> Result<(), TierError> {
         let damaged = |reason: String| TierError::Damaged { base: segment.base_offset, reason };
+        let indexable_end = Offset::new(self.entry.base_offset.get().saturating_add(1 << 31));
+        let mut allowed = segment.base_offset..end.min(indexable_end);
         let file = segment.files.open_once(FileKind::Log)?;
         let mut reader = BatchReader::new(file, 0, segment.sealed_len);
-        let mut checksum = 0;
-        let mut next_offset = segment.base_offset;
         while let Some((_, batch)) = reader.next()? {
             batch.verify().map_err(|damage| damaged(damage.to_string()))?;
             let first = batch.offset_field();
             let last = batch.last_offset();
-            if first < next_offset || last >= end {
+            if first < allowed.start || last < first || last >= allowed.end {
                 return Err(damaged(format!(
-                    "offsets {first}..={last} are not within {next_offset}..{end}"
+                    "offsets {first}..={last} are not within {}..{}",
+                    allowed.start, allowed.end
                 )));
             }
-            next_offset = last.plus(1);
-            checksum = crc32c_append(checksum, batch.bytes());
-            writer.write(batch.bytes()).map_err(io::Error::from)?;
-            self.throttler.go_on(batch.bytes().len() as u64).map_err(|_| TierError::Stopped)?;
+            allowed.start = last.plus(1);
+            self.add_batch(&batch)?;
+            let throttled = self.uploader.throttler.go_on(batch.bytes().len() as u64);
+            throttled.map_err(|_| TierError::Stopped)?;
         }
         if reader.position() < segment.sealed_len {
             return Err(damaged(format!("no valid batch at position {}", reader.position())));
         }
-        Ok(checksum)
+        let modified = segment.files.modified()?;
+        let modified = modified.unwrap_or_else(|| self.uploader.log.env.clock.wall());
+        self.entry.modified = self.entry.modified.max(modified);
+        self.entry.end_offset = end;
+        Ok(())
+    }
+
+    /// Adds the indexes and the trailer, and makes the object visible.
+    pub(super) fn finish(mut self, aborted: &[AbortedEntry]) -> Result<Uploaded, TierError> {
+        self.index.push_time();
+        let indexes = encode_indexes(self.entry.base_offset, &self.index, aborted);
+        let parts = [ObjectPart::OffsetIndex, ObjectPart::TimeIndex, ObjectPart::TransactionIndex];
+        for (part, bytes) in parts.into_iter().zip(&indexes) {
+            self.write(part, bytes)?;
+        }
+        let entry = RemoteSegment {
+            txn_index_checksum: crc32c(&indexes[2]),
+            largest_timestamp: self.index.largest.timestamp,
+            offset_of_largest: self.index.largest.offset,
+            last_abort_marker: aborted.last().map_or(Offset::NONE, |last| last.last_offset),
+            ..self.entry
+        };
+        let mut writer = self.writer;
+        writer.write(&entry.trailer()).and_then(|()| writer.finish()).map_err(io::Error::from)?;
+        Ok(Uploaded { entry: Arc::new(entry), registration: self.registration })
+    }
+
+    fn add_batch(&mut self, batch: &StoredBatch<'_>) -> io::Result<()> {
+        let position = self.entry.lens[ObjectPart::Log as usize];
+        if position == 0 {
+            self.entry.first_timestamp = batch.max_timestamp();
+        }
+        self.index.add(position, batch.last_offset(), batch.max_timestamp(), INDEX_INTERVAL_BYTES);
+        self.write(ObjectPart::Log, batch.bytes())
+    }
+
+    fn write(&mut self, part: ObjectPart, bytes: &[u8]) -> io::Result<()> {
+        let len = i32::try_from(self.entry.len(part) + bytes.len() as u64);
+        self.entry.lens[part as usize] = len.map_err(io::Error::other)?.cast_unsigned();
+        self.entry.checksum = crc32c_append(self.entry.checksum, bytes);
+        Ok(self.writer.write(bytes)?)
     }
 }
 
@@ -173,7 +211,7 @@ pub(super) fn encode_indexes(
     ]
 }
 
-fn aborted_in(segment: &Segment) -> io::Result<Vec<AbortedEntry>> {
+pub(super) fn aborted_in(segment: &Segment) -> io::Result<Vec<AbortedEntry>> {
     let mut entries = EntryReader::overlapping(segment, Offset::NONE..Offset::new(i64::MAX));
     std::iter::from_fn(|| entries.next().transpose()).collect()
 }

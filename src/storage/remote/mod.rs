@@ -5,6 +5,7 @@
 //! - `mounted` guards a store that is a directory, `overlay` adds objects to one, and `memory` is
 //!   that of a test cluster.
 //! - `store` runs its requests on a separate runtime, and `writer` uploads an object in parts.
+//!   `rates` tells how many there are.
 //! - `cache` keeps downloaded blocks on disk, and `object` reads an object through it.
 //! - `marker` and `binding` tie a store to one node, and `check` tests its behaviour.
 //! - `wal` is the write-ahead log of a cluster.
@@ -32,6 +33,7 @@ mod mounted;
 mod object;
 mod objects;
 mod overlay;
+mod rates;
 #[cfg(feature = "store")]
 mod retry;
 mod store;
@@ -58,6 +60,7 @@ pub use self::memory::MemoryStore;
 pub use self::object::RemoteObject;
 pub use self::objects::{StoreError, is_store_error};
 pub use self::overlay::AddedObject;
+pub use self::rates::RequestRates;
 pub use self::store::{Interruption, Store};
 pub use self::writer::ObjectWriter;
 
@@ -75,6 +78,7 @@ const DEFERRED_MAX: usize = 50_000;
 pub struct RemoteStorage {
     pub store: Arc<Store>,
     pub cache: Arc<BlockCache>,
+    pub request_rates: RequestRates,
     /// `None` in a cluster, where etcd decides who owns the store.
     binding: Option<Binding>,
     /// In a cluster, the unused objects that the committed summary may still refer to.
@@ -124,6 +128,7 @@ impl RemoteStorage {
         let cache = BlockCache::new(Arc::clone(&store), files, directory, capacity, &memory);
         cache.remove_files()?;
         Ok(Self {
+            request_rates: RequestRates::new(&store),
             store,
             cache,
             binding: None,
@@ -185,12 +190,17 @@ impl RemoteStorage {
     pub fn delete(&self, names: &[String]) -> io::Result<bool> {
         match &self.binding {
             _ if names.is_empty() => {}
-            None if self.deferred.lock().len() >= DEFERRED_MAX => return Ok(false),
+            None if self.refuses_deletions() => return Ok(false),
             None => self.defer_deletions(names.to_vec()),
             Some(binding) if binding.are_deletions_suspended() => return Ok(false),
             Some(binding) => binding.confirm().and_then(|()| Ok(self.delete_now(names)?))?,
         }
         Ok(true)
+    }
+
+    /// True if no further deletion is accepted before the next summary.
+    pub fn refuses_deletions(&self) -> bool {
+        self.deferred.lock().len() >= DEFERRED_MAX
     }
 
     pub fn defer_deletions(&self, names: Vec<String>) {

@@ -19,7 +19,7 @@ pub struct ObjectWriter {
     store: Arc<Store>,
     name: String,
     buffer: Vec<u8>,
-    len: u64,
+    pub(super) len: u64,
     /// `None` while the object fits in one request.
     upload: Option<Box<dyn Upload>>,
     in_flight: Option<Pending<()>>,

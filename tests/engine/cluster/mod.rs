@@ -2,6 +2,7 @@
 
 mod commands;
 mod contracts;
+mod costs;
 mod damage;
 mod damaged_segments;
 mod delivery;
@@ -9,6 +10,7 @@ mod delivery;
 mod delivery_gateway;
 mod descriptors;
 mod etcd;
+mod exports;
 mod failover;
 mod fencing;
 mod handover;

@@ -63,7 +63,7 @@ fn sorted_leaders(cluster: &TestCluster, topics: &[&str]) -> Vec<i32> {
     leaders
 }
 
-fn command(cluster: &TestCluster, through: i32, words: &[&str]) -> String {
+pub(super) fn command(cluster: &TestCluster, through: i32, words: &[&str]) -> String {
     run(&[words, &["--broker", &cluster.running(through).bootstrap_servers()]].concat()).unwrap()
 }
 

@@ -17,6 +17,7 @@ pub enum Call {
     TakeLock,
     /// Reads one key of etcd, in order to change it.
     ReadKey,
+    ReadAllKeys,
     /// By this a broker notices that another has ended, or that it has been fenced.
     Watch,
     /// Any other request to etcd.
@@ -52,6 +53,7 @@ impl Call {
             _ if written.ends_with(b"/state") => Self::SwapHead,
             _ if written.ends_with(b"/lock") => Self::TakeLock,
             "/v3/kv/range" if body.get("range_end").is_none() => Self::ReadKey,
+            "/v3/kv/range" => Self::ReadAllKeys,
             "/v3/watch" => Self::Watch,
             _ => Self::Confirm,
         }

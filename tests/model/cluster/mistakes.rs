@@ -61,6 +61,10 @@ const RARE: &[(&str, &[Mistake])] = &[
     ("release_during_compaction", &[CompactNewestFirst]),
     ("lost_etcd", &[RecoverByName]),
     ("export_during_a_summary", &[ExportWithoutSecondRead]),
+    (
+        "export_of_running_brokers",
+        &[CutAfterConfirmation, ExportFromNewestSummary, DeleteDuringExport],
+    ),
     ("newcomer_without_the_marker", &[TakeStoreWithoutMarker]),
 ];
 

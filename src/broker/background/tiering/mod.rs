@@ -4,7 +4,11 @@
 //! A partition is queued when it is opened, when a sealed segment is synced, when its config
 //! changes and by each retention pass. One thread at a time makes a `pass` over it. A failed task
 //! is repeated without end; meanwhile the local segments are served, and the disk fills.
+//!
+//! A cluster uploads small segments, and has further threads that `merge` them, so that no upload
+//! waits for that.
 
+mod merge;
 mod pass;
 mod queue;
 
@@ -35,6 +39,8 @@ const RETRY_MS: i64 = 2_000;
 /// A damaged segment, a full disk or a lost claim is not repaired that quickly.
 const SLOW_RETRY_MS: i64 = 60_000;
 const SWEEP_INTERVAL_MS: i64 = 24 * 60 * 60 * 1_000;
+/// In a cluster, one of this many concurrent uploads is a merge.
+const UPLOADS_PER_MERGE: usize = 8;
 
 /// The tiering threads and their queue.
 #[derive(Debug)]
@@ -52,6 +58,7 @@ struct Worker {
     scheduler: Arc<Scheduler>,
     health: Arc<Health>,
     queue: Arc<TaskQueue>,
+    merges: TaskQueue,
     /// The retry of a sweep is scheduled.
     is_sweep_deferred: AtomicBool,
     failure_log: LogInterval<10>,
@@ -68,6 +75,7 @@ impl TieringThreads {
             scheduler: Arc::clone(&context.scheduler),
             health: Arc::clone(&context.health),
             queue: Arc::default(),
+            merges: TaskQueue::default(),
             is_sweep_deferred: AtomicBool::new(false),
             failure_log: LogInterval::new(),
         });
@@ -78,9 +86,18 @@ impl TieringThreads {
         self.worker.storage.store.report_outages_early();
         self.add(Task::OpenLogs);
         self.sweep_daily();
-        for _ in 0..self.worker.storage.uploads_max() {
+        let storage = &self.worker.storage;
+        let merges = match storage.is_of_cluster() {
+            true => storage.uploads_max().div_ceil(UPLOADS_PER_MERGE),
+            false => 0,
+        };
+        for _ in 0..(storage.uploads_max() - merges).max(1) {
             let worker = Arc::clone(&self.worker);
             self.threads.lock().push(spawn_thread("tiering", move || worker.run())?);
+        }
+        for _ in 0..merges {
+            let worker = Arc::clone(&self.worker);
+            self.threads.lock().push(spawn_thread("merging", move || worker.run_merges())?);
         }
         Ok(())
     }
@@ -113,12 +130,16 @@ impl TieringThreads {
 
     /// Waits until no task is queued or running. Blocks.
     pub(super) fn wait_until_idle(&self) {
+        // A pass may queue a merge, and a merge queues a pass.
+        self.worker.queue.wait_until_idle();
+        self.worker.merges.wait_until_idle();
         self.worker.queue.wait_until_idle();
     }
 
     /// Cancels all requests to the store, and tells the threads to exit.
     pub(super) fn stop(&self) {
         self.worker.queue.close();
+        self.worker.merges.close();
         self.worker.storage.store.close();
     }
 
@@ -161,6 +182,9 @@ impl Worker {
         if partition.is_retired() {
             // An upload may have ended after the objects of the topic were deleted.
             return self.defer_sweep(RETRY_MS);
+        }
+        if result.is_ok() && storage.is_of_cluster() {
+            self.merges.add(Task::Partition(Arc::clone(partition)));
         }
         let delay_ms = match result {
             Ok(Next::WhenRequested) => return,

@@ -178,6 +178,12 @@ impl WalQueue {
         self.state.lock().confirmed
     }
 
+    /// The size of the log that a summary would replace now.
+    pub(crate) fn unsummarized_bytes(&self) -> u64 {
+        let state = self.state.lock();
+        state.confirmed.bytes - state.summarized.bytes
+    }
+
     /// Records that a summary with `bytes` of batches has replaced the log up to `position`.
     pub(crate) fn summarized(&self, position: Position, bytes: u64) {
         let mut state = self.state.lock();

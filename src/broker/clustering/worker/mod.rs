@@ -40,6 +40,7 @@ use self::cleanup::{Cleanup, Unused};
 use self::hand_over::Leaders;
 use self::obstacles::{OtherTakeover, Postponed};
 use self::plan::Plan;
+use self::summaries::LastSummary;
 use super::outgoing::Outgoing;
 use super::wal::{StopOnDrop, Wal};
 use crate::background::tiering::TaskQueue;
@@ -49,8 +50,6 @@ use crate::router::Router;
 
 /// How often the partitions, the disk space and the due deletions are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// How often a summary is written only to free space, in the store or on the disk.
-const CLEANUP_INTERVAL: Duration = Duration::from_secs(10);
 const RETRY_BACKOFF: Duration = Duration::from_millis(250);
 /// A broker whose summaries or adoptions fail for this long leaves the cluster.
 const FAILING_MAX: Duration = Duration::from_secs(60);
@@ -104,6 +103,7 @@ pub(super) struct Worker {
     download_bytes: usize,
     /// The number of the last attempt to write a summary or to adopt logs.
     sequence: u64,
+    last_summary: LastSummary,
     unused: mpsc::Sender<Unused>,
     /// See [`Self::note_unused`].
     unused_logs: HashSet<LogId>,
@@ -140,6 +140,7 @@ impl Worker {
             replay_bytes: context.settings.wal().replay_bytes,
             download_bytes: context.settings.memory_bytes / 4,
             sequence: 0,
+            last_summary: LastSummary::default(),
             unused,
             unused_logs: HashSet::new(),
             leaders: Leaders::default(),
@@ -219,7 +220,6 @@ impl Worker {
     fn run(mut self) {
         let _stop = StopOnDrop(Arc::clone(&self.wal));
         let clock = Arc::clone(self.wal.incarnation.clock());
-        let mut next_cleanup = Duration::ZERO;
         loop {
             let next_round = self.leaders.next_round().unwrap_or(Duration::MAX);
             let limit = next_round.saturating_sub(clock.monotonic()).min(CHECK_INTERVAL);
@@ -228,12 +228,8 @@ impl Worker {
             if self.postponed.expire(now) || next_round <= now {
                 self.wal.queue.wake();
             }
-            let is_short_of_space = self.check_space();
-            let is_cleanup =
-                now >= next_cleanup && (is_short_of_space || self.storage.has_deferred_deletions());
-            if is_cleanup {
-                next_cleanup = now + CLEANUP_INTERVAL;
-            }
+            self.storage.request_rates.sample(&self.storage.store);
+            let is_cleanup = self.is_cleanup_due();
             if let Err(error) = self.work(is_due || is_cleanup) {
                 return self.wal.incarnation.step_down(&error);
             }

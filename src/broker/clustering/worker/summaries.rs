@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_env::{Mistake, is_resource_exhausted};
-use highwater_log::tiering::{LogOwner, TierError};
+use highwater_log::tiering::TierError;
 use highwater_observe::warn;
 use highwater_storage::remote::wal::{SummaryId, SummaryWriter, delete_replaced};
 
@@ -33,10 +33,34 @@ const UPLOAD_TIMEOUT: Duration = Duration::from_secs(10);
 const UPLOAD_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// A summary aims to carry at most one part in this many of `highwater.wal.replay.bytes`.
 const CARRIED_PARTS: u64 = 16;
+/// A summary of this size costs less than the uploads that would shorten it.
+const SMALL_BYTES: u64 = 1 << 20;
+/// How long after a small summary the next one is written only to free space. A larger summary
+/// multiplies that time by its size, up to the maximum.
+const CLEANUP_INTERVAL_MIN: Duration = Duration::from_secs(10);
+const CLEANUP_INTERVAL_MAX: Duration = Duration::from_secs(600);
+
+/// The last summary that was committed.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct LastSummary {
+    /// On the clock of the incarnation.
+    committed_at: Duration,
+    bytes: u64,
+}
 
 impl Worker {
+    /// True if a summary is due because it frees space, in the store or on the disk.
+    pub(super) fn is_cleanup_due(&self) -> bool {
+        let now = self.wal.incarnation.clock().monotonic();
+        let age = now.saturating_sub(self.last_summary.committed_at);
+        if self.check_space() || self.storage.refuses_deletions() {
+            return age >= CLEANUP_INTERVAL_MIN;
+        }
+        self.storage.has_deferred_deletions() && age >= cleanup_interval(self.last_summary.bytes)
+    }
+
     /// While the disk is short of space, everything is uploaded and no local copy is kept.
-    pub(super) fn check_space(&self) -> bool {
+    fn check_space(&self) -> bool {
         let mut directories = self.registry.directories().iter();
         let is_short = directories.any(|directory| {
             self.env.files.space(directory.path()).is_ok_and(|space| {
@@ -54,7 +78,10 @@ impl Worker {
     /// Fails if the disk is too full for that, so that other brokers take over.
     pub(super) fn tier_largest(&self) -> io::Result<()> {
         let is_short_of_space = self.storage.is_short_of_space();
-        let carried_max = if is_short_of_space { 0 } else { self.replay_bytes / CARRIED_PARTS };
+        let carried_max = match is_short_of_space {
+            true => 0,
+            false => carried_bytes_max(self.wal.queue.unsummarized_bytes(), self.replay_bytes),
+        };
         let with_size =
             |partition: Arc<Partition>| (partition.offsets().view.export_bytes(), partition);
         let mut sized: Vec<_> =
@@ -78,12 +105,12 @@ impl Worker {
         }
         let mut result = Ok(());
         for partition in &largest {
-            match partition.with_log(|log| log.roll_for_upload(self.env.clock.wall())) {
-                Some(Err(error)) if is_short_of_space && is_resource_exhausted(&error) => {
+            match partition.roll_cached_log(self.env.clock.wall()) {
+                Err(error) if is_short_of_space && is_resource_exhausted(&error) => {
                     result = Err(error);
                 }
-                Some(Err(error)) => partition.check_tier_error(&TierError::Disk(error)),
-                Some(Ok(_)) | None => {}
+                Err(error) => partition.check_tier_error(&TierError::Disk(error)),
+                Ok(()) => {}
             }
         }
         self.wal.flush(largest.clone()).map_err(io::Error::other)?;
@@ -124,17 +151,23 @@ impl Worker {
             let mut logs = self.registry.open_partitions();
             logs.retain(|log| !(Mistake::DropReleasedLogEarly.is_planted() && log.is_released()));
             write_logs(logs, &self.metadata, &mut |section| Ok(writer.add(section)?))?;
+            let bytes = writer.written_bytes();
             let carried = writer.finish().map_err(io::Error::from)?;
             self.wal.incarnation.commit(summary).map_err(io::Error::other)?;
             self.wal.queue.summarized(position, carried);
-            Ok(extended)
+            Ok((extended, bytes))
         };
-        let written = write();
-        if written.is_err() {
-            self.storage.defer_deletions(segments);
-            self.storage.note_deleted_records();
-            return written;
-        }
+        let (extended, bytes) = match write() {
+            Ok(written) => written,
+            Err(error) => {
+                self.storage.defer_deletions(segments);
+                self.storage.note_deleted_records();
+                return Err(error);
+            }
+        };
+        self.last_summary =
+            LastSummary { committed_at: self.wal.incarnation.clock().monotonic(), bytes };
+        self.storage.store.metrics.wal.summary_bytes.add(bytes);
         self.unused_logs.clear();
         self.storage.store.metrics.wal.summaries.increment();
         let committed_at = self.env.clock.monotonic();
@@ -148,6 +181,16 @@ impl Worker {
         }
         let replaced = Replaced { summary, next_object, segments, committed_at };
         self.report_unused(Unused::Replaced(replaced));
-        written
+        Ok(extended)
     }
+}
+
+/// A quarter of the log that a summary replaces is left for the states of its logs.
+fn carried_bytes_max(replaced_bytes: u64, replay_bytes: u64) -> u64 {
+    (replaced_bytes / 4 * 3).max(SMALL_BYTES).min(replay_bytes / CARRIED_PARTS)
+}
+
+fn cleanup_interval(summary_bytes: u64) -> Duration {
+    let factor = u32::try_from(summary_bytes / SMALL_BYTES).unwrap_or(u32::MAX).max(1);
+    CLEANUP_INTERVAL_MIN.saturating_mul(factor).min(CLEANUP_INTERVAL_MAX)
 }

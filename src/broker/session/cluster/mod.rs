@@ -8,6 +8,7 @@ use std::borrow::Cow;
 use highwater_metadata::etcd::Deposed;
 use highwater_metadata::leaders::{NO_LEADER, is_led_by_controller};
 use highwater_metadata::{BrokerRegistration, Image, PartitionState, Topic, cluster_version};
+use highwater_security::acl::{Operation, Resource};
 use highwater_types::{BrokerId, PartitionIndex};
 
 use super::{ListenerId, MetadataView, Session, TopicRef};
@@ -51,6 +52,15 @@ pub enum NoLeader {
 }
 
 impl Session {
+    /// This broker's PUT, GET, LIST and DELETE requests. `None` on a single node, and for a client
+    /// that may not describe the cluster.
+    #[doc(hidden)]
+    pub fn store_requests_per_hour(&self) -> Option<[u64; 4]> {
+        let storage = self.broker().partitions.remote_storage()?;
+        (storage.is_of_cluster() && self.allows(Operation::Describe, Resource::CLUSTER))
+            .then(|| storage.request_rates.per_hour(&storage.store))
+    }
+
     pub fn node_id(&self) -> BrokerId {
         self.broker().settings.node_id
     }

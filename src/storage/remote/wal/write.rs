@@ -157,6 +157,10 @@ impl SummaryWriter {
         self.flush()
     }
 
+    pub fn written_bytes(&self) -> u64 {
+        self.writer.len
+    }
+
     /// Returns the size of the batches in the object.
     pub fn finish(mut self) -> Result<u64, StoreError> {
         format::end(&mut self.buffer);

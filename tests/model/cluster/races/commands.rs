@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::path::Path;
 use std::thread::{self, JoinHandle};
 
 use highwater::cli::CommandLine;
@@ -62,15 +63,54 @@ pub fn export_during_a_summary(stage: &mut Stage<'_>) -> Option<()> {
     let export = start(stage, &format!("export {}", directory.display()));
     let outcome = overtake(stage, summary, export, |stage| stage.until_written(30))?;
     outcome.expect("an export of a quiet cluster");
+    assert!(exported_end(&directory) >= promised, "the export lacks some of {promised} records");
+    Some(())
+}
 
+/// The leader learns of an export only by confirming later records. It then replaces its summary,
+/// and dies before the export reads its log.
+pub fn export_of_running_brokers(stage: &mut Stage<'_>) -> Option<()> {
+    stage.gather(stage.first)?;
+    stage.until_written(10)?;
+    stage.pause_writers(true);
+    stage.pass(500);
+    let views = stage.trap_all(stage.first, Call::ReadAllKeys);
+    let parent = tempfile::tempdir().unwrap();
+    let directory = parent.path().join("export");
+    let metadata = trap_command(stage, Call::Read(Object::MetadataEntry));
+    let promised = stage.promises()[&PLAIN].end;
+    let export = start(stage, &format!("export {}", directory.display()));
+    let has_begun = stage.until(|stage| stage.outside.etcd.get("export").is_some());
+    stage.pass(100);
+    let key = stage.outside.etcd.get("export");
+    stage.pause_writers(false);
+    stage.until_written(1);
+    stage.open(views);
+    let mut is_first_attempt = false;
+    let outcome = overtake(stage, metadata, export, |stage| {
+        is_first_attempt = stage.outside.etcd.get("export") == key;
+        stage.until_written(30)?;
+        stage.crash(stage.first);
+        stage.pass(3_000);
+        Some(())
+    })?;
+    outcome.expect("an export of running brokers");
+    has_begun.filter(|()| is_first_attempt)?;
+    assert_eq!(exported_end(&directory), promised, "the end of the exported log");
+    Some(())
+}
+
+/// The end of the records of [`PLAIN`], which must be contiguous.
+fn exported_end(directory: &Path) -> i64 {
     let log = directory.join(format!("{}-{}", PLAIN.topic, PLAIN.index));
     let mut files = Vec::from_iter(fs::read_dir(log).unwrap().map(|entry| entry.unwrap().path()));
     files.retain(|path| path.extension().is_some_and(|extension| extension == "log"));
     files.sort();
     let records = files.iter().flat_map(|path| decode(&fs::read(path).unwrap()).0);
-    let offsets = records.map(|record| record.offset).take(promised as usize);
-    assert!(offsets.eq(0..promised), "the export lacks some of the first {promised} records");
-    Some(())
+    records.fold(0, |end, record| {
+        assert_eq!(record.offset, end, "an offset in the export");
+        end + 1
+    })
 }
 
 /// A command that has begun its work waits out an outage of either service.

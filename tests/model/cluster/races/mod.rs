@@ -75,6 +75,8 @@ const ALL: &[Race] = races! {
     handover::slow_reference,
     handover::return_before_a_summary,
     handover::crash_during_a_planned_stop,
+    sweeps::merges_of_two_leaders,
+    commands::export_of_running_brokers,
 };
 
 impl Race {

@@ -84,6 +84,12 @@ impl<'a> Stage<'a> {
         self.trap(Some(sender), call, Catch::FirstRequest)
     }
 
+    /// As [`Self::trap_next`], after the request has taken effect.
+    pub fn trap_next_response(&mut self, node: i32, call: Call) -> TrapId {
+        let sender = self.process(node);
+        self.trap(Some(sender), call, Catch::FirstResponse)
+    }
+
     /// Stops all such requests of a broker.
     pub fn trap_all(&mut self, node: i32, call: Call) -> TrapId {
         let sender = self.process(node);

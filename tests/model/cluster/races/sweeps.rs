@@ -1,6 +1,7 @@
 //! Races in which a listing has an object that has just begun to be needed.
 
 use super::stage::Stage;
+use crate::client::admin;
 use crate::cluster::calls::{Call, Folder, Object};
 use crate::cluster::traps::Catch;
 use crate::cluster::writers::{self, COMPACTED, PLAIN};
@@ -92,7 +93,7 @@ pub fn sweep_during_compaction(stage: &mut Stage<'_>) -> Option<()> {
     stage.until_written(20)?;
     stage.pause_writers(true);
     let listing = stage.trap(Some(next), Call::List(Folder::Segments), Catch::FirstRequest);
-    let upload = stage.trap(Some(next), Call::Put(Object::Segment), Catch::FirstResponse);
+    let upload = stage.trap_next_response(stage.first, Call::Put(Object::Segment));
     stage.move_to(COMPACTED, stage.first)?;
     stage.until_caught(listing)?;
     stage.until_caught(upload)?;
@@ -118,4 +119,28 @@ pub fn sweep_of_an_unknown_topic(stage: &mut Stage<'_>) -> Option<()> {
     stage.open(entries);
     stage.skip(DELETION_MS);
     Some(())
+}
+
+/// Two successive leaders merge the same segments, and the second dies before its next summary.
+pub fn merges_of_two_leaders(stage: &mut Stage<'_>) -> Option<()> {
+    let set_segment_bytes = |stage: &mut Stage<'_>, bytes: &str| {
+        let configs = admin::configs(&[("internal.segment.bytes", bytes)]);
+        stage.retry(|node| admin::alter_configs(node, PLAIN.topic, &configs))
+    };
+    stage.gather(stage.controller)?;
+    (0..8).try_for_each(|_| stage.until_written(20))?;
+    stage.pause_writers(true);
+    set_segment_bytes(stage, "1000000")?;
+    let merge = stage.trap_next_response(stage.first, Call::Put(Object::Segment));
+    stage.move_to(PLAIN, stage.first)?;
+    stage.until_caught(merge)?;
+    let second_merge = stage.trap_next_response(stage.second, Call::Put(Object::Segment));
+    stage.move_to(PLAIN, stage.second)?;
+    stage.until_caught(second_merge)?;
+    stage.open(merge);
+    stage.open(second_merge);
+    stage.pass(300);
+    stage.crash(stage.second);
+    stage.skip(3 * DELETION_MS);
+    set_segment_bytes(stage, "600")
 }

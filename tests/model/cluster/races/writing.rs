@@ -46,6 +46,7 @@ pub fn summary_of_a_fenced_broker(stage: &mut Stage<'_>) -> Option<()> {
     stage.until_caught(summary)?;
     // It reads all keys after a watch, which stops here too.
     stage.trap_all(fenced, Call::Confirm);
+    stage.trap_all(fenced, Call::ReadAllKeys);
     // The successor's compaction would replace the same segments.
     stage.trap(None, Call::Put(Object::Segment), Catch::AllRequests);
     stage.outside.etcd.expire_lease_of(fenced);
