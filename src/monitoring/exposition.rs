@@ -87,6 +87,7 @@ pub(crate) fn write(
     topics::expose(out, session, &stats, &partitions);
     log_dirs::expose(out, session);
     super::tiering::expose(out, session);
+    session.rack_bytes().write_to(out);
     let now = session.clock().wall();
     groups::expose(out, coordinator_stats.groups.as_ref(), now);
     if let Some(scrape) = &coordinator_stats.groups {

@@ -17,6 +17,7 @@ mod loggers;
 mod logging;
 mod metric;
 mod metrics;
+mod rack_metrics;
 mod sink;
 pub mod spans;
 mod store_metrics;
@@ -33,6 +34,8 @@ pub use logging::start_logging_to;
 pub use logging::{InvalidLogFilter, Logging, check_log_filter, log_panics, start_logging};
 pub use metric::{Counter, DurationHistogram, Gauge, Label, PerApi, PerLabel, PerVersion};
 pub use metrics::{AbortCause, CleaningFailure, CloseCause, CoordinatorOf, Metrics, ReadFrom};
+#[doc(hidden)]
+pub use rack_metrics::RackBytes;
 pub use sink::{HistogramSample, MetricKind, MetricSink, SampleLabel, SampleValue};
 pub use store_metrics::{StoreMetrics, StoreOperation};
 pub use text_encoder::{TextEncoder, write_header};

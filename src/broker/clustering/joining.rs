@@ -8,6 +8,7 @@ use highwater_metadata::etcd::Incarnation;
 use highwater_storage::OpenDirectoryError;
 use highwater_storage::remote::{RemoteStorage, StoreError};
 
+use super::balancing;
 use super::outgoing::{self, Outgoing};
 use super::wal::{StopOnDrop, Wal};
 use super::worker::Worker;
@@ -48,12 +49,14 @@ impl Broker {
         let joined = broker.join(&context, &wal, &storage);
         let mut routes = routes();
         outgoing::add_routes(&mut routes);
+        balancing::add_routes(&mut routes);
         if let Err(source) = joined.and_then(|()| broker.router.start(&broker, routes)) {
             // The directory is a cache, and the cause is already known.
             let _ = broker.close();
             return Err(OpenDirectoryError::Io { path, source });
         }
         broker.coordinators.start_reconciliation(&context);
+        balancing::start(&broker, &wal);
         Ok(broker)
     }
 

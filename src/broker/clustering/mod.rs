@@ -6,9 +6,11 @@
 //! - `outgoing` gives partitions to the broker that requests them, with the `messages`.
 //! - `summary` writes logs into a summary.
 //! - `joining` starts such a broker, and stops it when its incarnation ends.
+//! - `balancing` reassigns partitions by their traffic.
 //! - `stopping` prepares a planned stop.
 //! - `migration` turns a single node into a cluster, and back.
 
+mod balancing;
 mod joining;
 mod messages;
 mod migration;

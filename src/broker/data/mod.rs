@@ -20,7 +20,7 @@ use std::sync::{Arc, OnceLock};
 use highwater_config::BrokerSettings;
 use highwater_env::{ByteBudget, Env};
 use highwater_metadata::MetadataStore;
-use highwater_observe::Metrics;
+use highwater_observe::{Metrics, RackBytes};
 
 use self::fetch::sessions::FetchSessions;
 use self::produce::{SchemaCache, SchemaIds};
@@ -50,6 +50,7 @@ pub(super) struct DataPlane {
     pub(super) refusal_memory: Arc<produce::RefusalMemory>,
     persistence: Arc<dyn Persistence>,
     is_evicting_caches: AtomicBool,
+    pub(super) rack_bytes: RackBytes,
     /// Set when the gateway starts.
     pub(super) schema_ids: OnceLock<Arc<dyn SchemaIds>>,
     /// Set in a cluster.
@@ -87,6 +88,7 @@ impl DataPlane {
             coordinators,
             fetch_sessions,
             stalls: StallDetector::default(),
+            rack_bytes: RackBytes::default(),
             persistence,
             is_evicting_caches: AtomicBool::new(false),
             schema_ids: OnceLock::new(),

@@ -103,6 +103,8 @@ pub struct Partition {
     /// Bytes below the high watermark that were appended since the log was opened. Each increase is
     /// credited to the delayed fetches.
     visible_bytes: AtomicU64,
+    /// Bytes that consumers have read since the log was opened.
+    read_bytes: AtomicU64,
     last_stable_offset: AtomicI64,
     sync_lane: SyncLane,
     sync_lock: Mutex<()>,
@@ -128,8 +130,9 @@ pub struct Partition {
 
 highwater_env::thread_safe! { Partition {
     this, topic, slot, directory, leader_epoch, prepared_epoch, appender, view, high_watermark,
-    synced_offset, visible_bytes, last_stable_offset, sync_lane, sync_lock, queued, sync_retries,
-    open_logs_key, state, was_read, cleaning, sync_waiters, adopted_at_ms, delay, holds, tiering,
+    synced_offset, visible_bytes, read_bytes, last_stable_offset, sync_lane, sync_lock, queued,
+    sync_retries, open_logs_key, state, was_read, cleaning, sync_waiters, adopted_at_ms, delay, holds,
+    tiering,
 }}
 
 /// The state guarded by the partition's lock.
@@ -187,6 +190,7 @@ impl Partition {
             high_watermark: AtomicI64::new(end_offset.get()),
             synced_offset: AtomicI64::new(end_offset.get()),
             visible_bytes: AtomicU64::new(0),
+            read_bytes: AtomicU64::new(0),
             last_stable_offset: AtomicI64::new(last_stable_offset.get()),
             sync_lane,
             sync_lock: Mutex::new(()),
@@ -202,6 +206,15 @@ impl Partition {
             holds: OnceLock::new(),
             tiering: OnceLock::new(),
         })
+    }
+
+    pub(crate) fn count_read(&self, bytes: usize) {
+        self.read_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    /// The bytes that were written and read since the log was opened.
+    pub(crate) fn traffic_bytes(&self) -> u64 {
+        self.visible_bytes.load(Ordering::Relaxed) + self.read_bytes.load(Ordering::Relaxed)
     }
 
     pub fn topic(&self) -> &Arc<TopicPartitions> {

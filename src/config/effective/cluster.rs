@@ -101,6 +101,14 @@ impl BrokerSettings {
         Layers::from_statics(&self.statics).flag("controlled.shutdown.enable")
     }
 
+    /// `None` if leaders are not balanced by load.
+    #[doc(hidden)]
+    pub fn rebalance_interval(&self) -> Option<Duration> {
+        let layers = Layers::from_statics(&self.statics);
+        Some(millis(layers, "highwater.cluster.rebalance.interval.ms"))
+            .filter(|time| !time.is_zero())
+    }
+
     #[doc(hidden)]
     pub fn wal(&self) -> WalSettings {
         let layers = Layers::from_statics(&self.statics);

@@ -24,6 +24,8 @@ pub(super) const ROWS: &[Setting] = settings! {
         => "The cluster id for newly formatted log directories, also read from the environment variable CLUSTER_ID. Defaults to a random id. A directory of another cluster is rejected.";
     "highwater.cluster.listen": String = "", ANY, Medium, read_only, supported
         => "In a cluster, the HOST:PORT for requests from the other brokers, which use mutual TLS with generated certificates. Defaults to the host of the inter-broker listener and a free port.";
+    "highwater.cluster.rebalance.interval.ms": Millis = "0", between(0, 86400000), Medium, read_only, supported
+        => "In a cluster, how often the controller moves partitions away from brokers whose traffic in that time was 20% above the mean. It changes their replicas, including those assigned by hand. 0 turns that off.";
     "highwater.durability": String = "fsync", one_of(&["fsync", "interval", "os"]), High, cluster_wide, supported
         => "When an acks=all append is acknowledged. 'fsync': after the data is synced to disk. 'os': after the write to the page cache, as in Kafka. 'interval': like 'os', with a background fsync after highwater.durability.interval.ms or highwater.durability.interval.bytes.";
     "highwater.durability.interval.bytes": Bytes = "64MiB", at_least(1), Medium, cluster_wide, supported

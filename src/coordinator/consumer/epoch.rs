@@ -2,6 +2,7 @@
 
 use highwater_observe::warn;
 
+use super::locality::Locality;
 use super::{metadata_hash, soft_state};
 use crate::GroupId;
 use crate::group_state::{GroupTurn, Groups, consumer_group};
@@ -26,8 +27,10 @@ impl Bump {
 /// Recomputes the metadata hash, and bumps the group epoch as `bump` specifies.
 pub(super) fn refresh(shard: &mut Groups, turn: &mut GroupTurn<'_>, id: &GroupId, bump: Bump) {
     let Some(group) = consumer_group(turn.hard(), id.as_str()) else { return };
-    let topics = group.topics().filter_map(|(name, _)| turn.image.topic(name.as_str()));
-    let metadata_hash = metadata_hash::of_group(turn.image, topics);
+    let topics = || group.topics().filter_map(|(name, _)| turn.image.topic(name.as_str()));
+    let leaders =
+        Locality::of(turn.image, group).map(|racks| metadata_hash::of_leaders(&racks, topics()));
+    let metadata_hash = metadata_hash::of_group(turn.image, topics()) ^ leaders.unwrap_or(0);
     let has_partitions_record = group.has_partitions_record;
     if bump == Bump::Always || metadata_hash != group.metadata_hash {
         let epoch = group.epoch.saturating_add(1);

@@ -16,6 +16,8 @@ use std::sync::Arc;
 use highwater_metadata::{Image, PartitionState, Topic};
 use twox_hash::XxHash3_64;
 
+use super::locality::Locality;
+
 /// The hash of a group that subscribes to these existing topics.
 pub(crate) fn of_group<'a>(image: &Image, topics: impl Iterator<Item = &'a Arc<Topic>>) -> i64 {
     let mut topics: Vec<_> = topics.collect();
@@ -25,6 +27,22 @@ pub(crate) fn of_group<'a>(image: &Image, topics: impl Iterator<Item = &'a Arc<T
     topics.sort_unstable_by(|a, b| a.name.cmp(&b.name));
     let hashes = topics.iter().flat_map(|topic| of_topic(image, topic).to_le_bytes());
     hash(&hashes.collect::<Vec<u8>>())
+}
+
+/// The hash of the racks of the preferred leaders, which Kafka's hash does not tell from those of
+/// the other replicas. It does not depend on the order of the topics.
+pub(super) fn of_leaders<'a>(
+    locality: &Locality<'_>,
+    topics: impl Iterator<Item = &'a Arc<Topic>>,
+) -> i64 {
+    let of_topic = |topic: &Arc<Topic>| {
+        let mut bytes = topic.id.to_bytes().to_vec();
+        locality
+            .of_partitions(topic)
+            .for_each(|rack| put_count(&mut bytes, rack.unwrap_or(usize::MAX)));
+        hash(&bytes)
+    };
+    topics.map(of_topic).fold(0, i64::wrapping_add)
 }
 
 fn of_topic(image: &Image, topic: &Topic) -> i64 {

@@ -17,6 +17,7 @@ pub(super) mod error;
 pub(super) mod fencing;
 mod group_config;
 pub(super) mod heartbeat;
+mod locality;
 pub(super) mod metadata_hash;
 mod metadata_updates;
 pub(super) mod reconciliation;

@@ -6,6 +6,7 @@ use highwater_types::TopicName;
 
 use super::assignor::{self, AssignedTopic, AssignmentSpec, Assignor, Subscriber, Subscriptions};
 use super::group_config;
+use super::locality::Locality;
 use crate::group_state::consumer::group::ConsumerGroup;
 use crate::group_state::consumer::partitions::{self, Target};
 use crate::group_state::{GroupSettings, GroupTurn, Groups, consumer_group};
@@ -106,7 +107,9 @@ fn assignment_spec<'a>(
     } else {
         Subscriptions::Heterogeneous(indices(image, group, &topics))
     };
-    AssignmentSpec { members: members.collect(), subscriptions, topics }
+    let in_image = topics.iter().flat_map(|topic| image.topic_by_id(topic.id)).map(AsRef::as_ref);
+    let racks = Locality::of(image, group).map(|locality| locality.racks(group, in_image));
+    AssignmentSpec { members: members.collect(), subscriptions, topics, racks }
 }
 
 /// The topic indices of each member, in ascending order.

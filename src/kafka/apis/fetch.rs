@@ -71,7 +71,8 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
         isolation,
     };
     let is_large = fetch.partitions.len() > PARTITIONS_INLINE_MAX;
-    let responder = Responder { version, reader, session };
+    let is_own_rack = session.is_own_rack(&body.rack_id);
+    let responder = Responder { version, reader, is_own_rack, session };
     let read = move || {
         let step = responder.session.fetch(fetch, options);
         Outcome::from_step(step, move |fetched| Ok(responder.response(fetched)))
@@ -182,13 +183,17 @@ fn session_error_response(version: i16, error: SessionError) -> Response {
 struct Responder {
     version: i16,
     reader: Reader,
+    is_own_rack: Option<bool>,
     session: Session,
 }
 
 impl Responder {
     fn response(&self, fetched: Result<SessionFetched, SessionError>) -> Response {
         let response = match fetched {
-            Ok(fetched) => self.encode(fetched.session_id, fetched.partitions),
+            Ok(fetched) => {
+                self.count_by_rack(&fetched);
+                self.encode(fetched.session_id, fetched.partitions)
+            }
             Err(error) => return session_error_response(self.version, error),
         };
         if response.unaccounted_len() <= UNCOUNTED_BYTES_MAX {
@@ -198,6 +203,16 @@ impl Responder {
         // response.
         let permit = self.session.memory_pool(Pool::DecodedRequests).empty_permit();
         response.with_permit(ResponsePermit::of(permit))
+    }
+
+    fn count_by_rack(&self, fetched: &SessionFetched) {
+        let counter = match self.is_own_rack {
+            Some(true) => &self.session.rack_bytes().same_rack,
+            Some(false) => &self.session.rack_bytes().other_rack,
+            None => return,
+        };
+        let results = fetched.partitions.iter().flat_map(|(_, result)| result);
+        counter.add(results.map(|fetched| fetched.records.len as u64).sum());
     }
 
     fn encode(

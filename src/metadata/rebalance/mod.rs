@@ -1,14 +1,17 @@
 //! Evens out the number of partitions that each live broker leads, by changing replica lists.
+//! `load` evens out their traffic instead.
 //!
 //! A partition counts for its first replica. One whose first replica is not live is left alone,
 //! since that broker takes it back when it returns.
 
+mod load;
 mod targets;
 #[cfg(test)]
 mod tests;
 
 use highwater_types::{BrokerId, PartitionIndex};
 
+pub use self::load::{Traffic, by_load};
 use super::image::Image;
 use super::records::MetadataRecord;
 use super::replicas::{Candidate, movable_topics, reassign};

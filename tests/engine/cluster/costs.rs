@@ -69,13 +69,15 @@ fn aborted_transactions_stay_hidden_in_a_merged_segment() {
     }
     merge(&leader);
     leader.wait_until("the parts are deleted", || stored_segments(&cluster, &leader).len() < 20);
-    for reader in [&leader, &cluster.replace(&leader)] {
+    let check = |reader: &Node| {
         reader.assert_whole_from(0);
         let aborted = reader.fetch_all(0).into_iter().flat_map(|read| read.aborted_transactions);
         let mut firsts = Vec::from_iter(aborted.flatten().map(|aborted| aborted.first_offset));
         firsts.dedup();
         assert_eq!(firsts, [10, 20, 40, 50, 70, 80, 100, 110, 130, 140]);
-    }
+    };
+    check(&leader);
+    check(&cluster.replace(&leader));
 }
 
 #[test]

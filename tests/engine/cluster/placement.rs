@@ -67,7 +67,7 @@ pub(super) fn command(cluster: &TestCluster, through: i32, words: &[&str]) -> St
     run(&[words, &["--broker", &cluster.running(through).bootstrap_servers()]].concat()).unwrap()
 }
 
-fn gauge(cluster: &TestCluster, id: i32, name: &str) -> i64 {
+pub(super) fn gauge(cluster: &TestCluster, id: i32, name: &str) -> i64 {
     let mut stream = TcpStream::connect(cluster.running(id).http_address().unwrap()).unwrap();
     stream.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n").unwrap();
     let mut page = String::new();

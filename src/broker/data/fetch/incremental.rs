@@ -37,12 +37,16 @@ impl DataPlane {
         let request = self.build_session_fetch(&session, &request);
         let attempt = self.first_attempt(&request);
         if attempt.is_final(&request) {
-            return Step::Now(self.finish_session(session, &request, self.record_metrics(attempt)));
+            return Step::Now(self.finish_session(
+                session,
+                &request,
+                self.record_metrics(&request, attempt),
+            ));
         }
         let this = Arc::clone(self);
         Step::later(async move {
             let (request, attempt) = this.fetch_delayed(request, attempt, Some(&mut session)).await;
-            this.finish_session(session, &request, this.record_metrics(attempt))
+            this.finish_session(session, &request, this.record_metrics(&request, attempt))
         })
     }
 

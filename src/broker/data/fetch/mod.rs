@@ -100,11 +100,12 @@ impl DataPlane {
     pub(crate) fn fetch(self: &Arc<Self>, request: Fetch) -> Step<FetchedPartitions> {
         let attempt = self.first_attempt(&request);
         if attempt.is_final(&request) || request.partitions.is_empty() {
-            return Step::Now(self.record_metrics(attempt));
+            return Step::Now(self.record_metrics(&request, attempt));
         }
         let this = Arc::clone(self);
         Step::later(async move {
-            this.record_metrics(this.fetch_delayed(request, attempt, None).await.1)
+            let (request, attempt) = this.fetch_delayed(request, attempt, None).await;
+            this.record_metrics(&request, attempt)
         })
     }
 
@@ -113,7 +114,14 @@ impl DataPlane {
         read::attempt(request, ReadSource::Cached)
     }
 
-    fn record_metrics(&self, attempt: ReadAttempt) -> FetchedPartitions {
+    fn record_metrics(&self, request: &Fetch, attempt: ReadAttempt) -> FetchedPartitions {
+        for (requested, result) in request.partitions.iter().zip(&attempt.results) {
+            if let (Lookup::Open(partition), Ok(fetched)) = (&requested.partition, result)
+                && fetched.records.len > 0
+            {
+                partition.count_read(fetched.records.len);
+            }
+        }
         metrics::record_fetch(&self.metrics, &attempt.results);
         attempt.results
     }

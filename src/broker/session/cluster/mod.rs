@@ -8,6 +8,7 @@ use std::borrow::Cow;
 use highwater_metadata::etcd::Deposed;
 use highwater_metadata::leaders::{NO_LEADER, is_led_by_controller};
 use highwater_metadata::{BrokerRegistration, Image, PartitionState, Topic, cluster_version};
+use highwater_observe::RackBytes;
 use highwater_security::acl::{Operation, Resource};
 use highwater_types::{BrokerId, PartitionIndex};
 
@@ -52,6 +53,18 @@ pub enum NoLeader {
 }
 
 impl Session {
+    #[doc(hidden)]
+    pub fn rack_bytes(&self) -> &RackBytes {
+        &self.broker().data_plane.rack_bytes
+    }
+
+    /// Whether a client's rack is this broker's; `None` unless both have one.
+    #[doc(hidden)]
+    pub fn is_own_rack(&self, rack: &str) -> Option<bool> {
+        let own = self.broker().settings.broker_rack.as_deref()?;
+        (!rack.is_empty()).then(|| own == rack)
+    }
+
     /// This broker's PUT, GET, LIST and DELETE requests. `None` on a single node, and for a client
     /// that may not describe the cluster.
     #[doc(hidden)]

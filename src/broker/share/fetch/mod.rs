@@ -22,6 +22,7 @@ use super::sessions::ShareSession;
 use super::working_set::{Resolved, WorkingSet};
 use super::{AcquireMode, SharePartitionError, TopicIdPartition};
 use crate::data::fetch::DOWNLOAD_WAIT_MAX;
+use crate::registry::Lookup;
 use crate::step::off_thread;
 
 /// A fetch that has waited this long completes early if other requests are waiting for memory.
@@ -195,9 +196,12 @@ impl Fetcher {
             must_report(id, true);
             reply.response.partitions.entry(id).or_default().fetch_error = Some(error);
         }
-        for Target { share, error, records, acquired, start_write, .. } in self.targets {
+        for Target { share, log, error, records, acquired, start_write, .. } in self.targets {
             if must_report(share.id, error.is_some()) || !acquired.is_empty() {
                 metrics.bytes_out.add(records.len as u64);
+                if let Lookup::Open(partition) = log {
+                    partition.count_read(records.len);
+                }
                 let response = reply.response.partitions.entry(share.id).or_default();
                 response.fetch_error = error;
                 response.records = records;

@@ -6,10 +6,12 @@
 
 mod heterogeneous;
 mod homogeneous;
+mod racks;
 mod range;
 
 use highwater_types::TopicId;
 
+pub(super) use self::racks::{Rack, Racks};
 use crate::group_state::consumer::partitions::{Target, TopicIdPartition};
 
 /// The owner of an unassigned partition.
@@ -23,6 +25,8 @@ pub(super) struct AssignmentSpec<'a> {
     /// The members, sorted by id.
     pub(super) members: Vec<Subscriber<'a>>,
     pub(super) subscriptions: Subscriptions,
+    /// `None` if racks make no difference.
+    pub(super) racks: Option<Racks>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -70,13 +74,16 @@ impl Assignor {
 
 /// Returns the target assignment of each member, in the order of `spec.members`.
 pub(super) fn assign(assignor: Assignor, spec: &AssignmentSpec<'_>) -> Vec<Target> {
-    let owners = match (assignor, &spec.subscriptions) {
+    let mut owners = match (assignor, &spec.subscriptions) {
         (Assignor::Range, _) => range::assign(spec),
         (Assignor::Uniform, Subscriptions::Homogeneous) => homogeneous::assign(spec),
         (Assignor::Uniform, Subscriptions::Heterogeneous(topics)) => {
             heterogeneous::assign(spec, topics)
         }
     };
+    if let (Assignor::Uniform, Some(racks)) = (assignor, &spec.racks) {
+        racks::localize(&mut owners, racks, &spec.subscriptions);
+    }
     owners.into_targets(spec)
 }
 

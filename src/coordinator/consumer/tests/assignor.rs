@@ -4,7 +4,7 @@ use highwater_types::{TopicId, Uuid};
 use proptest::prelude::*;
 
 use crate::consumer::assignor::{
-    AssignedTopic, AssignmentSpec, Assignor, Subscriber, Subscriptions, assign,
+    AssignedTopic, AssignmentSpec, Assignor, Racks, Subscriber, Subscriptions, assign,
 };
 use crate::group_state::consumer::partitions::{Target, TopicIdPartition};
 
@@ -19,6 +19,7 @@ struct Case {
     instances: Vec<Option<&'static str>>,
     before: Vec<Target>,
     subscriptions: Subscriptions,
+    racks: Option<Racks>,
 }
 
 impl Case {
@@ -28,6 +29,7 @@ impl Case {
             instances: vec![None; members],
             before: vec![Target::new(); members],
             subscriptions: Subscriptions::Homogeneous,
+            racks: None,
         }
     }
 
@@ -44,6 +46,7 @@ impl Case {
                 members: members
                     .map(|(instance, target)| Subscriber { instance: *instance, target })
                     .collect(),
+                racks: self.racks.clone(),
                 subscriptions: match &self.subscriptions {
                     Subscriptions::Homogeneous => Subscriptions::Homogeneous,
                     Subscriptions::Heterogeneous(each) => {
@@ -260,4 +263,41 @@ fn uniform_handles_a_thousand_members_and_ten_thousand_partitions() {
         case.before[0].clear();
     }
     assert!(case.assign(Assignor::Uniform).iter().all(|target| target.len() == 10));
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        rng_seed: proptest::test_runner::RngSeed::Fixed(881),
+        ..ProptestConfig::default()
+    })]
+
+    /// A rack reads its own partitions, as far as the shares of its members reach.
+    #[test]
+    fn racks_change_no_share_and_leave_the_fewest_partitions_remote(
+        of_members in prop::collection::vec(prop::option::of(0..3_usize), 1..8),
+        of_partitions in prop::collection::vec(
+            prop::collection::vec(prop::option::of(0..3_usize), 0..12),
+            1..4,
+        ),
+    ) {
+        let sizes = Vec::from_iter(of_partitions.iter().map(|topic| topic.len() as u32));
+        let mut case = Case::new(&sizes, of_members.len());
+        let shares = Vec::from_iter(case.assign(Assignor::Uniform).iter().map(Vec::len));
+        case.racks =
+            Some(Racks { of_members: of_members.clone(), of_partitions: of_partitions.clone() });
+        let targets = case.assign(Assignor::Uniform);
+        prop_assert_eq!(&Vec::from_iter(targets.iter().map(Vec::len)), &shares);
+        for rack in (0..3).map(Some) {
+            let members = || (0..shares.len()).filter(|member| of_members[*member] == rack);
+            let is_local = |at: &&TopicIdPartition| {
+                let topic = (0..sizes.len()).find(|topic| topic_id(*topic) == at.topic).unwrap();
+                of_partitions[topic][at.partition.get() as usize] == rack
+            };
+            let local = members().flat_map(|member| &targets[member]).filter(is_local).count();
+            let led = of_partitions.iter().flatten().filter(|leader| **leader == rack).count();
+            prop_assert_eq!(local, led.min(members().map(|member| shares[member]).sum()));
+        }
+        case.before = targets.clone();
+        prop_assert_eq!(case.assign(Assignor::Uniform), targets);
+    }
 }

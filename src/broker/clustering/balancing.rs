@@ -1,0 +1,144 @@
+//! Balances the leaders by load, if `highwater.cluster.rebalance.interval.ms` is set.
+//!
+//! The controller requests each broker's totals once per interval, and takes their growth for the
+//! traffic. So brokers keep no history, and a new controller first measures for one interval.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use highwater_env as env;
+use highwater_metadata::leaders::LiveBrokers;
+use highwater_metadata::rebalance::{self, Traffic};
+use highwater_observe::{info, warn};
+use highwater_storage::remote::wal::LogId;
+use highwater_types::LeaderEpoch;
+use highwater_types::wire::wire_structs;
+
+use super::messages::LedPartition;
+use super::wal::Wal;
+use crate::Broker;
+use crate::peers::{PeerRequest, Routes};
+use crate::router::PartitionRef;
+use crate::step::{Step, off_thread};
+
+wire_structs! {
+    struct ReportTraffic {
+        /// Logs with a smaller total are left out.
+        bytes_min: i64,
+    }
+
+    struct LogTraffic {
+        log: LedPartition,
+        /// Written and read since this broker has opened the log.
+        bytes: i64,
+    }
+}
+
+impl PeerRequest for ReportTraffic {
+    const KEY: i16 = 502;
+    type Response = Vec<LogTraffic>;
+}
+
+/// The totals of all brokers at one time.
+struct Sample {
+    time: Duration,
+    totals: HashMap<(LogId, LeaderEpoch), u64>,
+}
+
+pub(super) fn add_routes(routes: &mut Routes) {
+    routes.add(|broker, _, request: ReportTraffic| {
+        let partitions = Arc::clone(&broker.partitions);
+        Step::later(off_thread(move || {
+            let logs = partitions.open_partitions().into_iter().map(|log| {
+                let partition = PartitionRef { topic_id: log.topic().id, index: log.index() };
+                let bytes = log.traffic_bytes().cast_signed();
+                LogTraffic {
+                    log: LedPartition { partition, leader_epoch: log.leader_epoch() },
+                    bytes,
+                }
+            });
+            logs.filter(|traffic| traffic.bytes >= request.bytes_min).collect()
+        }))
+    });
+}
+
+pub(super) fn start(broker: &Arc<Broker>, wal: &Wal) {
+    let Some(interval) = broker.settings.rebalance_interval() else { return };
+    let ended = wal.incarnation.ended().clone();
+    let balancing = run(Arc::downgrade(broker), Arc::clone(wal.incarnation.clock()), interval);
+    // Detached: it ends with the incarnation.
+    drop(env::spawn(async move {
+        tokio::select! {
+            () = ended.requested() => {}
+            () = balancing => {}
+        }
+    }));
+}
+
+async fn run(broker: Weak<Broker>, clock: Arc<dyn env::Clock>, interval: Duration) {
+    let mut previous: Option<Sample> = None;
+    loop {
+        clock.sleep(interval).await;
+        let Some(broker) = broker.upgrade() else { return };
+        if !broker.partitions.is_coordinator() {
+            continue;
+        }
+        let current = sample(&broker).await;
+        if let (Some(previous), Some(current)) = (&previous, &current) {
+            let traffic = current.traffic_since(previous);
+            off_thread(move || reassign(&broker, &traffic)).await;
+        }
+        previous = current;
+    }
+}
+
+/// Returns `None` if a broker does not respond. It would look idle, and get more partitions.
+async fn sample(broker: &Broker) -> Option<Sample> {
+    let live = LiveBrokers::of(&broker.metadata.image());
+    let request = |id| (id, broker.router.call(id, ReportTraffic { bytes_min: 1 }));
+    let calls = Vec::from_iter(live.iter().map(|live| request(live.broker_id)));
+    let time = broker.router.clock().monotonic();
+    let mut totals = HashMap::new();
+    for (node, call) in calls {
+        let warn = |error: &_| warn!(%node, %error, "not balancing by load: a broker has not reported its traffic");
+        for LogTraffic { log, bytes } in call.await.inspect_err(warn).ok()? {
+            totals.insert((log.log_id(), log.leader_epoch), bytes.max(0).cast_unsigned());
+        }
+    }
+    Some(Sample { time, totals })
+}
+
+/// Blocks.
+fn reassign(broker: &Broker, traffic: &Traffic) {
+    // The lock of the metadata is taken only if there is something to do.
+    if rebalance::by_load(&broker.metadata.image(), traffic).is_empty() {
+        return;
+    }
+    let mut partitions = 0;
+    let result = broker.metadata.change_leaders(|image| {
+        let records = rebalance::by_load(image, traffic);
+        partitions = records.len();
+        records
+    });
+    match result {
+        Ok(()) => info!(partitions, "reassigned partitions of the brokers with the most traffic"),
+        Err(error) => {
+            warn!(%error, "failed to reassign partitions by load; retrying after the interval")
+        }
+    }
+}
+
+impl Sample {
+    /// A log that has moved meanwhile counts from its adoption.
+    fn traffic_since(&self, earlier: &Self) -> Traffic {
+        let elapsed_ms = self.time.saturating_sub(earlier.time).as_millis().max(1);
+        let mut traffic = Traffic::new();
+        for (key @ (log, _), total) in &self.totals {
+            let bytes = total.saturating_sub(earlier.totals.get(key).copied().unwrap_or(0));
+            let rate = u64::try_from(u128::from(bytes) * 1_000 / elapsed_ms).unwrap_or(u64::MAX);
+            traffic.entry(*log).and_modify(|known| *known = rate.max(*known)).or_insert(rate);
+        }
+        traffic
+    }
+}
