@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import signal
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path
@@ -15,7 +16,13 @@ class Postgres:
     Other users must be able to traverse the parents of `directory`.
     """
 
-    def __init__(self, directory: Path, settings: Sequence[str] = (), port: int = 5432) -> None:
+    def __init__(
+        self,
+        directory: Path,
+        settings: Sequence[str] = (),
+        port: int = 5432,
+        primary: "Postgres | None" = None,
+    ) -> None:
         self.directory, self.port = directory, port
         self.settings = ["listen_addresses=", f"port={port}", *settings]
         self.programs = max(Path("/usr/lib/postgresql").glob("*/bin"))
@@ -25,8 +32,29 @@ class Postgres:
         directory.mkdir()
         if self.user:
             shutil.chown(directory, self.user)
-        self.run("initdb", "-D", "data", "-U", "postgres", "-A", "trust", "--no-sync")
+        if primary:
+            self.follow(primary)
+        else:
+            self.run("initdb", "-D", "data", "-U", "postgres", "-A", "trust", "--no-sync")
+            self.start()
+
+    def follow(self, primary: "Postgres") -> None:
+        """Starts as a standby, on a new copy of the primary."""
+        shutil.rmtree(self.directory / "data", ignore_errors=True)
+        self.run("pg_basebackup", "-D", "data", "-d", primary.address, "-RNc", "fast")
         self.start()
+
+    def promote(self) -> None:
+        self.run("pg_ctl", "-D", "data", "--wait", "promote")
+
+    def is_running(self) -> bool:
+        return (self.directory / "data/postmaster.pid").exists()
+
+    def signal_all(self, number: signal.Signals) -> None:
+        """Signals the postmaster and its children, which have process groups of their own."""
+        postmaster = int((self.directory / "data/postmaster.pid").read_text().split()[0])
+        os.kill(postmaster, number)
+        subprocess.run(["pkill", f"-{number.value}", "-P", str(postmaster)], check=False)
 
     def start(self) -> None:
         options = " ".join([f"-k {self.directory}", *(f"-c {it}" for it in self.settings)])

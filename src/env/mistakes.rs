@@ -65,6 +65,10 @@ pub enum Mistake {
     SweepWalsWithoutEntry,
     LeaveUnregisteredWalsOpen,
 
+    // The WAL store (decision 29).
+    ReplayOnlyTheBucket,
+    InsertBeforeAttaching,
+
     // Commands.
     RecoverByName,
     ExportWithoutSecondRead,

@@ -55,6 +55,10 @@ pub struct WalMetrics {
     pub summaries: Counter,
     pub summary_bytes: Counter,
     pub adoptions: DurationHistogram,
+    pub store_attached: Gauge,
+    pub store_detachments: Counter,
+    pub store_synchronous: Gauge,
+    pub store_bytes: Gauge,
 }
 
 impl StoreMetrics {
@@ -100,5 +104,13 @@ impl WalMetrics {
         write_family(out, "highwater_wal_summary_bytes_total", help, &self.summary_bytes);
         let help = "Time to take over partitions from the write-ahead log of another broker.";
         write_family(out, "highwater_wal_adoption_seconds", help, &self.adoptions);
+        let help = "1 while this broker writes its log objects to highwater.wal.store.";
+        write_family(out, "highwater_wal_store_attached", help, &self.store_attached);
+        let help = "Times that this broker has gone from highwater.wal.store back to the bucket.";
+        write_family(out, "highwater_wal_store_detachments_total", help, &self.store_detachments);
+        let help = "0 if highwater.wal.store is PostgreSQL without synchronous_standby_names, or has not been reached.";
+        write_family(out, "highwater_wal_store_synchronous", help, &self.store_synchronous);
+        let help = "Size of the table in PostgreSQL with the log objects of all brokers.";
+        write_family(out, "highwater_wal_store_bytes", help, &self.store_bytes);
     }
 }

@@ -3,10 +3,11 @@
     compat/run cluster                    each fault once, as in CI
     compat/run cluster --seconds 3600     then random faults for that long
     compat/run cluster --pauses           only measure how long partitions take to move
+    compat/run cluster --postgres         only PostgreSQL as the WAL store
     compat/run cluster --store seaweedfs
 
-Uses HIGHWATER_BIN, or else builds the release binary. Installs confluent-kafka, Debian's etcd, and
-the S3 server with micromamba.
+Uses HIGHWATER_BIN, or else builds the release binary. Installs confluent-kafka, Debian's etcd,
+PostgreSQL and PgBouncer, and the S3 server with micromamba.
 """
 
 import argparse
@@ -18,7 +19,7 @@ from harness import etcd, stores
 
 from suites.tiering.command import run_in_work_directory, size
 
-from . import dev, failover, pauses, planted, security
+from . import dev, failover, pauses, planted, postgres_pair, security, wal_store
 
 
 def main() -> None:
@@ -29,6 +30,7 @@ def main() -> None:
     add("--seconds", type=int, default=0, help="how long to inject random faults")
     add("--seed", type=int, default=random.randrange(1 << 32), help="selects those faults")
     add("--pauses", action="store_true", help="measure the pauses of takeovers instead")
+    add("--postgres", action="store_true", help="only test PostgreSQL as the WAL store")
     add("--partitions", type=int, default=1000, help="how many partitions --pauses moves")
     add("--untiered-bytes", type=size, default="64MiB", help="how much they hold together")
     add("--store", choices=stores.PACKAGES, default=stores.DEFAULT)
@@ -44,6 +46,10 @@ def main() -> None:
             if options.pauses:
                 pauses.run(bucket, work, options.partitions, options.untiered_bytes)
                 return
+            postgres_pair.install()
+            wal_store.run(bucket, work, options.seed)
+            if options.postgres:
+                return
             planted.run()
             dev.run(etcd_program, work)
             security.run(bucket, work)
@@ -54,6 +60,7 @@ def main() -> None:
 
 def install() -> None:
     etcd.install()
+    postgres_pair.install()
     stores.install(stores.DEFAULT)
 
 

@@ -104,7 +104,7 @@ pub(super) async fn start(
     }
     let env = Env { files: Arc::new(Unsynced::for_cache(env.files)), ..env };
     let clock = Arc::clone(&network.clock);
-    let mut starting = Starting { env, settings, network, state, cache: None };
+    let mut starting = Starting { env, settings, network, join, state, cache: None };
     let failure_log = LogInterval::<10>::new();
     let mut probes = None;
     let mut metadata_retries = 0..METADATA_RETRIES_MAX;
@@ -167,6 +167,7 @@ struct Starting {
     env: Env,
     settings: BrokerSettings,
     network: Network,
+    join: Join,
     state: JoinState,
     /// Set once etcd and the store have been accepted.
     cache: Option<Arc<CacheDirectory>>,
@@ -247,6 +248,10 @@ impl Starting {
         services.store.report_outages_early();
         services.etcd.report_outages_early();
         let found = services.inspect()?.state;
+        // A broker that joins again can do without it, whatever has happened to it.
+        if self.cache.is_none() && self.join == Join::First {
+            services.check_wal_store(found.as_ref().map(|stored| &stored.value))?;
+        }
         match (&found, &settings.cluster_id) {
             (None, _) if self.network.in_memory.is_some() => {}
             (None, _) => services.check_store(env.random.as_ref())?,
@@ -275,8 +280,9 @@ impl Starting {
             random: env.random.next_u64(),
         };
         let lease = (env.random.next_u64() >> 1).max(1).cast_signed();
+        let wal_store = services.store.wal_store().map(|store| store.location.clone());
         let candidacy = Candidacy {
-            member: Member { wal, lease, peer: peers.advertisement() },
+            member: Member { wal, lease, peer: peers.advertisement(), wal_store },
             node: match settings.node_id_given {
                 true => NodeChoice::Configured(settings.node_id),
                 false => NodeChoice::Preferred(cache.node_id()?),

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use highwater_broker::peers::Detour;
-use highwater_config::{BrokerSettings, ETCD, STORE};
+use highwater_config::{BrokerSettings, ETCD, STORE, WAL_STORE};
 use highwater_env::{Clock, Mistake, Random, SystemClock};
 use highwater_metadata::cluster_version;
 use highwater_metadata::etcd::{ClusterState, Etcd, EtcdError, MetadataRoot, Stored, View};
@@ -87,6 +87,10 @@ impl Services {
             Some(link) => link.services.store.open(link.cut.clone(), clock()),
         };
         let store = store.map_err(|error| refused(&url.to_string(), &error))?;
+        if let Some(wal_store) = settings.wal_store() {
+            let added = store.add_wal_store(&wal_store, network.s3_endpoint.as_deref());
+            added.map_err(|error| refused(WAL_STORE, &error))?;
+        }
         let etcd = match &network.in_memory {
             None => Etcd::new(etcd, clock()),
             Some(link) => Etcd::in_memory(link.services.etcd.link(link.cut.clone()), etcd, clock()),
@@ -183,6 +187,28 @@ impl Services {
                 self.store.url()
             )),
         })
+    }
+
+    /// Refuses wrong settings of the WAL store. One that has worked before may be down, because the
+    /// bucket takes its place. Blocks.
+    pub(crate) fn check_wal_store(&self, state: Option<&ClusterState>) -> Result<(), JoinError> {
+        let Some(wal_store) = self.store.wal_store() else { return Ok(()) };
+        let has_been_used =
+            || wal_store.has_been_used(&self.store).map_err(|error| self.store_error(error));
+        let reason = match wal_store.status(&self.store, state.map(|state| &*state.store_id)) {
+            Ok(_) => return Ok(()),
+            Err(StoreError::Unavailable(_)) if has_been_used()? => return Ok(()),
+            Err(error @ StoreError::Unavailable(_)) => {
+                format!("{error}; start it, or correct {WAL_STORE}")
+            }
+            // Another broker has created the cluster since its state was read.
+            Err(_) if state.is_none() && self.read_view()?.state.is_some() => {
+                return Err(JoinError::Overtaken);
+            }
+            Err(error) => error.to_string(),
+        };
+        let subject = wal_store.location.clone();
+        Err(JoinError::Refused { subject, reason: format!("{reason}. Nothing was changed") })
     }
 
     #[doc(hidden)]

@@ -43,7 +43,7 @@ impl Broker {
             }
         }
         let wal = Arc::clone(wal);
-        off_thread(move || wal.queue.summarize_now(SUMMARY_TIMEOUT)).await;
+        off_thread(move || wal.summarize_finally(SUMMARY_TIMEOUT)).await;
     }
 
     /// Returns `None` if that stalls or fails.

@@ -324,6 +324,7 @@ fn check_consistency(layers: Layers<'_>) -> Result<(), Conflict> {
     paths::check(layers)?;
     tiering::check_store(layers)?;
     super::cluster::check(layers)?;
+    super::wal_store::check(layers)?;
     check_group_bounds(layers)
 }
 

@@ -17,3 +17,4 @@ pub mod streams;
 pub(crate) mod tiering;
 pub(crate) mod topic;
 pub(crate) mod unsupported;
+pub(crate) mod wal_store;

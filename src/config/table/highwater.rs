@@ -83,7 +83,13 @@ pub(super) const ROWS: &[Setting] = settings! {
     "highwater.validation": String = "strict", one_of(&["strict", "fast"]), Medium, read_only, supported
         => "How record batches from producers are validated. 'strict': every record, with a limit on decompressed size. 'fast': header, size and checksum; records are read only if a setting requires it (compacted topics, compression.type other than producer, message.timestamp.before.max.ms, max.decompressed.message.bytes) or the header is suspect. With 'fast', a faulty producer can store records that consumers cannot read.";
     "highwater.wal.interval.ms": Millis = "0", between(0, 10000), Medium, read_only, supported
-        => "In a cluster, the least time between two objects of the write-ahead log. Longer is cheaper and slower. With 0 it is the store's recent median PUT time, within 10 to 250 ms.";
+        => "In a cluster, the least time between two objects of the write-ahead log. Longer is cheaper and slower. With 0 it is the store's recent median PUT time, within 10 to 250 ms, or from 1 ms with highwater.wal.store.";
     "highwater.wal.replay.bytes": Bytes = "512MiB", between(4096, 4294967296), Medium, read_only, supported
         => "In a cluster, how much is written to the write-ahead log before a summary replaces it. Larger gives larger segments and a longer failover.";
+    "highwater.wal.store": String = "", ANY, Medium, read_only, supported
+        => "In a cluster, a faster place than highwater.store for the objects of the write-ahead log: postgres://USER@HOST[:PORT][,HOST[:PORT]]/DATABASE, or a URL as for that setting. PostgreSQL is reached over verified TLS, unless the URL ends with ?sslmode=disable. It is used only while all brokers name the same.";
+    "highwater.wal.store.ca.file": String = "", ANY, Medium, read_only, supported
+        => "A PEM file with the certificate authorities of PostgreSQL. Defaults to those of the system.";
+    "highwater.wal.store.password": Password = null, ANY, Medium, read_only, supported
+        => "The password of the PostgreSQL user in highwater.wal.store.";
 };

@@ -216,8 +216,13 @@ impl Incarnation {
         self.0.head()
     }
 
-    /// The cluster version as of [`Self::head`].
-    pub(crate) fn cluster_version(&self) -> i16 {
+    /// The id in the marker of the cluster's store.
+    pub fn store_id(&self) -> Option<String> {
+        self.0.state.borrow().as_ref().map(|state| state.value.store_id.clone())
+    }
+
+    /// The cluster version as of the newest entry that this broker knows of.
+    pub fn cluster_version(&self) -> i16 {
         match self.0.state.borrow().as_ref().map(|state| state.value.metadata) {
             Some(MetadataRoot::Entry { version, .. }) => version,
             _ => cluster_version::OLDEST,

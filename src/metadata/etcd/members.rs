@@ -1,5 +1,5 @@
 //! The brokers that are running. Each has the key `live/NODE_ID` under its lease, whose value has
-//! `wal`, `lease` and `peer`.
+//! `wal`, `lease`, `peer` and perhaps `walStore`.
 
 use std::collections::BTreeMap;
 
@@ -21,13 +21,20 @@ pub struct Member {
     pub lease: i64,
     /// How the other brokers reach and recognize it; see `broker::peers`.
     pub peer: String,
+    /// The location of its WAL store.
+    pub wal_store: Option<String>,
 }
 
 pub type Members = BTreeMap<BrokerId, Member>;
 
 impl Json for Member {
     fn to_json(&self) -> Value {
-        json!({ "wal": self.wal.to_string(), "lease": self.lease, "peer": self.peer })
+        let mut value =
+            json!({ "wal": self.wal.to_string(), "lease": self.lease, "peer": self.peer });
+        if let Some(location) = &self.wal_store {
+            value["walStore"] = location.as_str().into();
+        }
+        value
     }
 
     fn from_json(value: &Value) -> Option<Self> {
@@ -35,6 +42,7 @@ impl Json for Member {
             wal: WalId::parse(value["wal"].as_str()?)?,
             lease: value["lease"].as_i64()?,
             peer: value["peer"].as_str()?.to_owned(),
+            wal_store: value["walStore"].as_str().map(str::to_owned),
         })
     }
 }

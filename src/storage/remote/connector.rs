@@ -2,6 +2,7 @@
 //! clients of the broker do. The crate's own reject a self-signed CA certificate that is trusted.
 //! Their requests follow the policy in `retry`.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -48,14 +49,10 @@ impl Connector {
     /// Also trusts `AWS_CA_BUNDLE`, as AWS's own clients do. Blocks.
     pub(super) fn for_s3(patience: &Patience) -> Result<Self, StoreError> {
         let Some(path) = env::variable("AWS_CA_BUNDLE") else { return Ok(Self::new(patience)) };
-        let read = || -> Built<_> {
-            let bundle = read_text_file(path.as_ref(), CA_BUNDLE_BYTES_MAX)?;
-            let authorities = certificates_in(bundle.as_bytes())?;
-            Ok(Self { authorities, ..Self::new(patience) })
-        };
-        read().map_err(|cause| {
+        let authorities = read_authorities(path.as_ref()).map_err(|cause| {
             StoreError::Rejected(format!("cannot use AWS_CA_BUNDLE={path}: {cause}"))
-        })
+        })?;
+        Ok(Self { authorities, ..Self::new(patience) })
     }
 
     fn build(&self, options: &ClientOptions) -> Built<HttpClient> {
@@ -91,6 +88,11 @@ impl HttpConnector for Connector {
             .map_err(|source| object_store::Error::Generic { store: "HTTP client", source })?;
         Ok(HttpClient::new(Retrying::new(client, self.patience.clone())))
     }
+}
+
+/// Blocks.
+pub(super) fn read_authorities(path: &Path) -> Built<Vec<CertificateDer<'static>>> {
+    certificates_in(read_text_file(path, CA_BUNDLE_BYTES_MAX)?.as_bytes())
 }
 
 fn certificates_in(pem: &[u8]) -> Built<Vec<CertificateDer<'static>>> {

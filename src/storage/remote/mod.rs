@@ -8,7 +8,7 @@
 //!   `rates` tells how many there are.
 //! - `cache` keeps downloaded blocks on disk, and `object` reads an object through it.
 //! - `marker` and `binding` tie a store to one node, and `check` tests its behaviour.
-//! - `wal` is the write-ahead log of a cluster.
+//! - `wal` is the write-ahead log of a cluster, and `wal_store` a faster place for its objects.
 //!
 //! Objects are immutable, so the store needs no conditional writes. It must store an object whole
 //! or not at all, and show it to the next read and listing.
@@ -41,6 +41,7 @@ mod store;
 #[cfg(feature = "store")]
 mod tests;
 pub mod wal;
+mod wal_store;
 mod writer;
 
 use std::io;
@@ -62,6 +63,7 @@ pub use self::objects::{StoreError, is_store_error};
 pub use self::overlay::AddedObject;
 pub use self::rates::RequestRates;
 pub use self::store::{Interruption, Store};
+pub use self::wal_store::{Session as WalStoreSession, Status as WalStoreStatus, WalStore};
 pub use self::writer::ObjectWriter;
 
 /// Kafka's directory for cached remote files, which is the only subdirectory besides partitions

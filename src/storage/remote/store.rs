@@ -3,8 +3,8 @@
 
 use std::fmt::Debug;
 use std::ops::Range;
-use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,10 +13,11 @@ use highwater_env::{Clock, IoRuntime, Shutdown, SystemClock};
 use highwater_observe::{StoreMetrics, StoreOperation};
 
 use super::objects::{Listing, Objects, Patience, Request, StoreError};
+use super::wal_store::WalStore;
 
 const THREADS: usize = 2;
 /// The limit for an object that describes the store.
-const SMALL_BYTES_MAX: u64 = 4 << 10;
+pub(super) const SMALL_BYTES_MAX: u64 = 4 << 10;
 /// Leaves a read the time for its second request, before it can be interrupted.
 const STALLED_AFTER: Duration = Duration::from_secs(3);
 const INTERRUPTION_INTERVAL: Duration = Duration::from_millis(250);
@@ -30,6 +31,7 @@ pub struct Store {
     /// The network's, which runs on real time whichever clock the broker has.
     pub(super) clock: Arc<dyn Clock>,
     pub(super) patience: Patience,
+    pub(super) wal_store: OnceLock<Arc<WalStore>>,
     closed: Shutdown,
     interruption: Option<Box<dyn Interruption>>,
     pub metrics: Arc<StoreMetrics>,
@@ -109,6 +111,7 @@ impl Store {
             runtime: Arc::new(runtime),
             clock: Arc::clone(&patience.clock),
             patience,
+            wal_store: OnceLock::new(),
             closed: Shutdown::default(),
             interruption: None,
             metrics: Arc::default(),
@@ -124,6 +127,7 @@ impl Store {
             runtime: Arc::clone(&self.runtime),
             clock: Arc::clone(&self.clock),
             patience: self.patience.clone(),
+            wal_store: self.wal_store.clone(),
             closed: self.closed.clone(),
             interruption: Some(interruption),
             metrics: Arc::clone(&self.metrics),
@@ -235,17 +239,24 @@ impl Store {
     ) -> Request<T> {
         let clock = Arc::clone(&self.clock);
         let metrics = Arc::clone(&self.metrics);
-        let closed = self.closed.clone();
-        Box::pin(async move {
+        self.unless_closed(Box::pin(async move {
             let started = clock.monotonic();
-            let result = tokio::select! {
-                biased;
-                () = closed.requested() => return Err(StoreError::Closed),
-                result = request => result,
-            };
+            let result = request.await;
             metrics.requests.of(operation).observe(clock.monotonic().saturating_sub(started));
             metrics.failures.of(operation).add(u64::from(result.is_err()));
             result
+        }))
+    }
+
+    /// Cancels a request when the store is closed. Does not block.
+    pub(super) fn unless_closed<T: Send + 'static>(&self, request: Request<T>) -> Request<T> {
+        let closed = self.closed.clone();
+        Box::pin(async move {
+            tokio::select! {
+                biased;
+                () = closed.requested() => Err(StoreError::Closed),
+                result = request => result,
+            }
         })
     }
 

@@ -353,6 +353,17 @@ fn versions_2_and_3_are_taken_over_and_extended() {
     }
 }
 
+/// As those of versions 2 and 3. The log objects are in the WAL store `fast`.
+#[test]
+fn a_log_in_a_wal_store_of_version_1_is_taken_over_and_extended() {
+    let root = golden::unpack("wal-store-v1", "data.tar.gz");
+    let url = format!("file://{}/fast", root.path().display());
+    let cluster = Cluster::at(root, &[("highwater.wal.store", url.leak())]);
+    let keys = std::fs::read(cluster.root.path().join("etcd-keys.json")).unwrap();
+    cluster.etcd.restore(&serde_json::from_slice(&keys).unwrap());
+    assert_taken_over_and_extended(&cluster);
+}
+
 fn assert_taken_over_and_extended(cluster: &Cluster) {
     let mut leader = cluster.start();
     assert_committed_records(&leader);

@@ -32,6 +32,7 @@ mod space;
 mod transactions;
 mod unreadable;
 mod versions;
+mod wal_store;
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -19,7 +19,7 @@ use highwater_storage::remote::wal::{
 };
 use parking_lot::{Mutex, MutexGuard};
 
-use super::brokers::STORE_URL;
+use super::brokers::{STORE_URL, WAL_STORE_URL};
 use super::links::Outside;
 use crate::client::TopicPartition;
 use crate::support::fake_etcd::FakeEtcd;
@@ -110,7 +110,11 @@ impl Auditor {
         let store = Arc::new(FakeS3::default());
         let served = Arc::clone(&store);
         let server = Server::http(move |request| Some(served.respond(request)));
-        let flags = [("highwater.store", STORE_URL), ("highwater.etcd", &etcd.url())];
+        let flags = [
+            ("highwater.store", STORE_URL),
+            ("highwater.wal.store", WAL_STORE_URL),
+            ("highwater.etcd", &etcd.url()),
+        ];
         let network = Network { s3_endpoint: Some(server.url()), ..Network::default() };
         let settings = settings::parse(settings::owned(flags));
         let services = Services::connect(&settings, &network).unwrap();
@@ -194,7 +198,9 @@ impl Auditor {
             let needed = segments.iter().find(|segment| segment.offsets.end > bounds[&log].start);
             assert!(needed.is_none(), "{occasion}: {wal} needs the deleted segment {needed:?}");
         }
-        if oldest != newest {
+        // A summary from before an attachment has only the objects in the bucket.
+        let has_rows = store.wal_store().unwrap().wals(store).unwrap().contains(&wal);
+        if oldest != newest && !has_rows {
             // A reader may have begun with it.
             let end = oldest.read(store, extent, &mut |_| Ok(())).expect(occasion);
             assert_eq!(end, salvaged.next_object, "{occasion}: {oldest:?} has lost its objects");

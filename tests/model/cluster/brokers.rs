@@ -30,6 +30,7 @@ use crate::support::raw::Connection;
 use crate::support::simulated_disk::{SimulatedDisk, below};
 use crate::trace;
 
+pub const WAL_STORE_URL: &str = "s3://bucket/fast";
 pub const STORE_URL: &str = "s3://bucket/cluster";
 /// The APIs from this one on are those of streams groups and of the offsets of share groups.
 const FIRST_STREAMS_KEY: i16 = 88;
@@ -84,19 +85,27 @@ pub struct Brokers {
 }
 
 impl Brokers {
+    /// For the brokers that start from now on.
+    pub fn set_flag(&mut self, key: &str, value: &str) {
+        self.flags.extend(settings::owned([(key, value)]));
+    }
+
     /// Starts none of them. `clock` is the brokers' own, not that of the network.
     pub fn new(seed: u64, flags: Flags, clock: Arc<ManualClock>) -> Self {
         let random = SeededRandom::new(seed.rotate_left(9));
         let replay_bytes = ["4096", "4096", "512MiB"][below(&random, 3)];
         let count = 3 + below(&random, 3) as i32;
         let first_version = if seed % 4 == 3 { OLDEST } else { NEWEST };
+        let wal_store = if seed % 5 < 2 { WAL_STORE_URL } else { "" };
         trace::line(format!(
-            "{count} brokers, version {first_version}, highwater.wal.replay.bytes={replay_bytes}"
+            "{count} brokers, version {first_version}, highwater.wal.replay.bytes={replay_bytes}, \
+             highwater.wal.store={wal_store}"
         ));
         let own = settings::owned([
             ("highwater.etcd.lease.ms", &*LEASE_MS.to_string()),
             ("highwater.wal.interval.ms", "1"),
             ("highwater.wal.replay.bytes", replay_bytes),
+            ("highwater.wal.store", wal_store),
         ]);
         let flags =
             [own, flags, settings::owned([("highwater.store", STORE_URL), ("log.dirs", "/cache")])]

@@ -30,6 +30,8 @@ pub enum Call {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Object {
     OfWal,
+    /// Any object of the WAL store.
+    Row,
     Summary,
     Adopted,
     MetadataEntry,
@@ -75,6 +77,7 @@ impl Call {
 impl Object {
     fn of(path: &str) -> Option<Self> {
         let kinds = [
+            ("/fast/", Self::Row),
             ("/summary-", Self::Summary),
             ("/adopted-", Self::Adopted),
             ("/wal/", Self::OfWal),

@@ -65,6 +65,7 @@ const RARE: &[(&str, &[Mistake])] = &[
         "export_of_running_brokers",
         &[CutAfterConfirmation, ExportFromNewestSummary, DeleteDuringExport],
     ),
+    ("stalled_wal_store", &[ReplayOnlyTheBucket, InsertBeforeAttaching]),
     ("newcomer_without_the_marker", &[TakeStoreWithoutMarker]),
 ];
 

@@ -6,7 +6,7 @@ use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
 use highwater_env::Mistake;
-use highwater_storage::remote::wal::PendingPut;
+use highwater_storage::remote::wal::{PendingPut, Place, PutOutcome};
 
 use super::queue::Position;
 use super::{StopOnDrop, Wal};
@@ -24,6 +24,8 @@ pub(super) struct InFlight {
     /// The number of objects before it.
     pub(super) number: u64,
     pub(super) bytes: u64,
+    /// Set once the WAL store has the object.
+    pub(super) is_row: bool,
     pub(super) syncs: Vec<(Arc<Partition>, TakenSync)>,
     pub(super) groups: u64,
 }
@@ -31,17 +33,17 @@ pub(super) struct InFlight {
 pub(super) fn run(wal: &Arc<Wal>, uploads: &Receiver<InFlight>) {
     let _stop = StopOnDrop(Arc::clone(wal));
     let mut next = None;
-    while let Some(first) = next.take().or_else(|| uploads.recv().ok()) {
-        if !is_stored(wal, &first, STALL_TIMEOUT) {
+    while let Some(mut first) = next.take().or_else(|| uploads.recv().ok()) {
+        if !is_stored(wal, &mut first, STALL_TIMEOUT) {
             let reason = format!("the object store has accepted nothing for {STALL_TIMEOUT:?}");
             return wal.incarnation.step_down(&reason);
         }
         let mut stored = vec![first];
         while next.is_none()
-            && let Ok(upload) = uploads.try_recv()
+            && let Ok(mut upload) = uploads.try_recv()
         {
             let is_unchecked = Mistake::AcknowledgeOutOfOrder.is_planted();
-            match is_unchecked || is_stored(wal, &upload, Duration::ZERO) {
+            match is_unchecked || is_stored(wal, &mut upload, Duration::ZERO) {
                 true => stored.push(upload),
                 false => next = Some(upload),
             }
@@ -55,10 +57,16 @@ pub(super) fn run(wal: &Arc<Wal>, uploads: &Receiver<InFlight>) {
 }
 
 /// An upload fails only when the incarnation has ended.
-fn is_stored(wal: &Wal, upload: &InFlight, timeout: Duration) -> bool {
+fn is_stored(wal: &Wal, upload: &mut InFlight, timeout: Duration) -> bool {
     let put = upload.put.as_ref().filter(|_| !Mistake::AcknowledgeBeforePutEnds.is_planted());
     let Some(put) = put else { return true };
-    let Some(Ok(latency)) = put.wait(&wal.store, timeout) else { return false };
+    let Some(Ok(PutOutcome { latency, place })) = put.wait(&wal.store, timeout) else {
+        return false;
+    };
+    upload.is_row = matches!(place, Place::WalStore);
+    if let Some(reason) = wal.attachment.judge(&place) {
+        wal.detach(&reason);
+    }
     wal.latencies.lock().record(latency);
     wal.store.metrics.wal.puts.observe(latency);
     true
@@ -83,6 +91,7 @@ fn complete(wal: &Wal, stored: Vec<InFlight>) {
         assert_eq!(upload.number, confirmed + amount.objects, "objects are confirmed in order");
         upload.syncs.iter().for_each(|(partition, sync)| partition.synced(sync));
         amount.objects += u64::from(upload.put.is_some());
+        amount.rows += u64::from(upload.is_row);
         amount.bytes += upload.bytes;
         groups += upload.groups;
     }

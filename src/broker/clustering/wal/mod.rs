@@ -4,13 +4,16 @@
 //! - `writer` is the thread that packs them into objects and starts their uploads.
 //! - `confirmer` is the thread that waits for the uploads in order, asks etcd whether the log is
 //!   still open, and only then completes the syncs.
+//! - `attachment` says whether objects go to the WAL store, and `supervisor` changes that.
 //! - `persistence` is what the operations see of it.
 //!
 //! Whatever goes wrong ends the incarnation. The next leaders start from what is in the store.
 
+mod attachment;
 mod confirmer;
 mod persistence;
 mod queue;
+mod supervisor;
 mod writer;
 
 use std::io;
@@ -19,13 +22,15 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use highwater_config::WalSettings;
-use highwater_env::{ByteBudget, spawn_thread};
+use highwater_env::{ByteBudget, Random, spawn_thread};
 use highwater_metadata::etcd::{Deposed, Incarnation};
-use highwater_observe::error;
+use highwater_observe::{error, warn};
 use highwater_storage::remote::Store;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use self::attachment::Attachment;
+use self::queue::Position;
 pub(super) use self::queue::WalQueue;
 use crate::partition::Partition;
 
@@ -40,6 +45,7 @@ const MOVE_WAIT_MAX: Duration = Duration::from_secs(1);
 pub(super) struct Wal {
     pub(super) incarnation: Arc<Incarnation>,
     pub(super) queue: WalQueue,
+    pub(super) attachment: Attachment,
     store: Arc<Store>,
     settings: WalSettings,
     memory: Arc<ByteBudget>,
@@ -59,10 +65,13 @@ impl Wal {
         memory: Arc<ByteBudget>,
     ) -> Arc<Self> {
         let clock = Arc::clone(incarnation.clock());
-        let queue = WalQueue::new(settings.replay_bytes, Arc::clone(&store.metrics), clock);
+        let rows_per_read = store.wal_store().map_or(1, |wal_store| wal_store.objects_per_read());
+        let queue =
+            WalQueue::new(settings.replay_bytes, rows_per_read, Arc::clone(&store.metrics), clock);
         Arc::new(Self {
             incarnation,
             queue,
+            attachment: Attachment::default(),
             store,
             settings,
             memory,
@@ -83,6 +92,47 @@ impl Wal {
         threads.push(spawn_thread("wal", move || writer::run(&writing, sender))?);
         threads.push(spawn_thread("wal-confirm", move || confirmer::run(&confirming, &receiver))?);
         Ok(())
+    }
+
+    /// Starts using the WAL store, if there is one. The thread ends with the incarnation and the
+    /// requests to the store.
+    pub(super) fn supervise(
+        self: &Arc<Self>,
+        random: Arc<dyn Random>,
+    ) -> io::Result<Option<JoinHandle<()>>> {
+        let Some(wal_store) = self.store.wal_store().cloned() else { return Ok(None) };
+        let wal = Arc::clone(self);
+        spawn_thread("wal-store", move || supervisor::run(&wal, &wal_store, random.as_ref()))
+            .map(Some)
+    }
+
+    /// Sends all further objects to the bucket.
+    fn detach(&self, reason: &str) {
+        if self.attachment.detach() && !self.incarnation.ended().is_requested() {
+            self.store.metrics.wal.store_attached.set(0);
+            self.store.metrics.wal.store_detachments.increment();
+            warn!(
+                reason,
+                "leaving the WAL store; writing to the bucket, which is slower, until it is back"
+            );
+        }
+    }
+
+    /// Records the commit of a summary, which has `named` a WAL store or none.
+    pub(super) fn summarized(&self, position: Position, bytes: u64, named: Option<u64>) {
+        self.attachment.summarized(named);
+        self.store.metrics.wal.store_attached.set(self.attachment.is_attached().into());
+        self.queue.summarized(position, bytes);
+    }
+
+    /// Makes a summary of a broker that is stopping, after which no reader needs the WAL store.
+    /// Blocks.
+    pub(super) fn summarize_finally(&self, limit: Duration) {
+        if self.attachment.stop() {
+            // Without a confirmation, the summary names the WAL store.
+            let _ = self.queue.wait_for_group(self.queue.push_awaited(|_| ()), Some(CLOSE_TIMEOUT));
+        }
+        self.queue.summarize_now(limit);
     }
 
     /// Waits until everything that these partitions hold now is confirmed. Blocks.

@@ -32,6 +32,8 @@ pub(crate) struct Group {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Position {
     pub(crate) objects: u64,
+    /// Those of the objects that are in the WAL store.
+    pub(super) rows: u64,
     pub(super) bytes: u64,
 }
 
@@ -43,6 +45,8 @@ pub(crate) struct WalQueue {
     summary_due: Condvar,
     accepts_appends: watch::Sender<bool>,
     replay_bytes: u64,
+    /// How many objects in the WAL store count as one.
+    rows_per_read: u64,
     metrics: Arc<StoreMetrics>,
     clock: Arc<dyn Clock>,
 }
@@ -70,6 +74,7 @@ struct State {
 impl WalQueue {
     pub(super) fn new(
         replay_bytes: u64,
+        rows_per_read: u64,
         metrics: Arc<StoreMetrics>,
         clock: Arc<dyn Clock>,
     ) -> Self {
@@ -81,6 +86,7 @@ impl WalQueue {
             summary_due: Condvar::new(),
             accepts_appends,
             replay_bytes,
+            rows_per_read,
             metrics,
             clock,
         }
@@ -163,6 +169,7 @@ impl WalQueue {
     pub(super) fn advance(&self, amount: Position, groups: u64) {
         let mut state = self.state.lock();
         state.confirmed.objects += amount.objects;
+        state.confirmed.rows += amount.rows;
         state.confirmed.bytes += amount.bytes;
         state.groups_confirmed += groups;
         assert!(state.groups_confirmed <= state.groups_taken, "only a written group is confirmed");
@@ -185,7 +192,7 @@ impl WalQueue {
     }
 
     /// Records that a summary with `bytes` of batches has replaced the log up to `position`.
-    pub(crate) fn summarized(&self, position: Position, bytes: u64) {
+    pub(super) fn summarized(&self, position: Position, bytes: u64) {
         let mut state = self.state.lock();
         let replaceable = state.summarized.objects..=state.confirmed.objects;
         assert!(
@@ -200,11 +207,15 @@ impl WalQueue {
         self.confirmed.notify_all();
     }
 
-    /// Makes a summary due, and waits up to `limit` until one is committed. Blocks.
-    pub(crate) fn summarize_now(&self, limit: Duration) {
-        let mut state = self.state.lock();
-        state.is_summary_requested = true;
+    pub(super) fn request_summary(&self) {
+        self.state.lock().is_summary_requested = true;
         self.summary_due.notify_all();
+    }
+
+    /// Makes a summary due, and waits up to `limit` until one is committed. Blocks.
+    pub(super) fn summarize_now(&self, limit: Duration) {
+        self.request_summary();
+        let mut state = self.state.lock();
         let is_pending = |state: &mut State| state.is_summary_requested && !state.is_closed;
         self.wait_while(&self.confirmed, &mut state, is_pending, limit);
     }
@@ -274,7 +285,9 @@ impl WalQueue {
     }
 
     fn is_summary_due(&self, state: &State) -> bool {
-        let objects = state.confirmed.objects - state.summarized.objects;
+        let rows = state.confirmed.rows - state.summarized.rows;
+        let objects =
+            state.confirmed.objects - state.summarized.objects - rows + rows / self.rows_per_read;
         state.is_summary_requested
             || state.confirmed.bytes - state.summarized.bytes >= self.replay_bytes
             || objects + state.adoptions * OBJECTS_PER_ADOPTION >= REPLAY_OBJECTS_MAX

@@ -18,6 +18,7 @@ use crate::partition::{Partition, TakenSync, UnloggedChanges};
 const OBJECT_BYTES_MAX: usize = 8 << 20;
 /// The bounds of the interval between objects, when it follows the latency of the store.
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
+const ATTACHED_INTERVAL_MIN: Duration = Duration::from_millis(1);
 const INTERVAL_MAX: Duration = Duration::from_millis(250);
 /// A client sends its requests in a burst. An idle writer waits one part in this many of a PUT for
 /// the rest of it, which would otherwise wait for a second PUT.
@@ -41,7 +42,9 @@ pub(super) fn run(wal: &Arc<Wal>, uploads: Sender<InFlight>) {
         // After a group that has filled an object, waiting would save no request.
         if writer.number == first + 1 {
             let median = wal.latencies.lock().percentile(50).min(INTERVAL_MAX);
-            let interval = wal.settings.interval.unwrap_or(median.max(INTERVAL_MIN));
+            let least =
+                if wal.attachment.is_attached() { ATTACHED_INTERVAL_MIN } else { INTERVAL_MIN };
+            let interval = wal.settings.interval.unwrap_or(median.max(least));
             next_start = started + interval;
             linger = median.min(interval) / LINGER_PARTS;
         }
@@ -122,10 +125,13 @@ impl Writer<'_> {
             let confirmed_end = wal.queue.position().objects;
             let hedge_after = (2 * wal.latencies.lock().percentile(95)).max(HEDGE_AFTER_MIN);
             let stop = wal.incarnation.ended().clone();
-            put = Some(full.put(&wal.store, confirmed_end, hedge_after, stop));
+            let session = wal.attachment.route(number);
+            put = Some(full.put(&wal.store, session.as_ref(), confirmed_end, hedge_after, stop));
         }
         let syncs = std::mem::take(&mut self.syncs);
-        self.uploads.send(InFlight { put, number, bytes, syncs, groups }).map_err(|_| Deposed)
+        self.uploads
+            .send(InFlight { put, number, bytes, is_row: false, syncs, groups })
+            .map_err(|_| Deposed)
     }
 }
 

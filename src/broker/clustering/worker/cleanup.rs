@@ -25,6 +25,9 @@ use crate::registry::PartitionRegistry;
 /// The most segments whose names are kept during an export.
 const POSTPONED_MAX: usize = 100_000;
 
+/// A broker that has been fenced may still insert an object after its log has been deleted.
+const ROW_SWEEP_INTERVAL: Duration = Duration::from_secs(3_600);
+
 /// What the summary thread reports. Times are on the broker's monotonic clock.
 #[derive(Debug)]
 pub(super) enum Unused {
@@ -58,6 +61,10 @@ pub(super) struct Cleanup {
     replaced: VecDeque<Replaced>,
     /// The write-ahead log before this summary has been deleted.
     deleted_before: Option<SummaryId>,
+    /// The objects below this number may still be in the WAL store.
+    rows_end: Option<u64>,
+    /// When the WAL store is next searched for the objects of logs that have ended.
+    next_row_sweep: Duration,
     /// The first change of partitions since the last sweep.
     unswept_since: Option<Duration>,
 }
@@ -73,6 +80,8 @@ impl Cleanup {
             dynamic_config,
             replaced: VecDeque::new(),
             deleted_before: None,
+            rows_end: None,
+            next_row_sweep: Duration::ZERO,
             unswept_since: None,
         }
     }
@@ -114,9 +123,28 @@ impl Cleanup {
             let store = &self.storage.store;
             let swept = sweep::delete_unused_wals(store, &self.wal.incarnation, &self.metadata);
             self.unswept_since.take_if(|_| matches!(swept, Ok(Sweep::Done)));
+            self.next_row_sweep = Duration::ZERO;
             result = result.and(swept.map(drop));
         }
-        result.and(self.metadata.delete_old_entries())
+        result.and(self.metadata.delete_old_entries()).and(self.delete_rows(now))
+    }
+
+    /// Waits until the WAL store is in use, so that its outage delays no other deletion.
+    fn delete_rows(&mut self, now: Duration) -> io::Result<()> {
+        let store = &self.storage.store;
+        let Some(wal_store) = store.wal_store().filter(|_| self.wal.attachment.is_attached())
+        else {
+            return Ok(());
+        };
+        if let Some(end) = self.rows_end {
+            wal_store.delete_below(store, self.wal.incarnation.wal(), end)?;
+            self.rows_end = None;
+        }
+        if self.registry.is_coordinator() && now >= self.next_row_sweep {
+            sweep::delete_unused_rows(store, wal_store, &self.wal.incarnation)?;
+            self.next_row_sweep = now + ROW_SWEEP_INTERVAL;
+        }
+        Ok(())
     }
 
     /// Deletes what the oldest `count` summaries have replaced. A failed call can be repeated.
@@ -127,6 +155,7 @@ impl Cleanup {
         if kept != Kept::Everything && self.deleted_before < Some(newest.summary) {
             wal::delete_replaced(&self.storage.store, newest.summary, newest.next_object)?;
             self.deleted_before = Some(newest.summary);
+            self.rows_end = Some(newest.next_object);
         }
         if kept != Kept::Nothing {
             self.postpone(count);

@@ -150,11 +150,13 @@ impl Worker {
         };
         let follower = worker.join()?;
         let cleanup = Cleanup::new(&worker, Arc::clone(&context.dynamic_config));
-        Ok(vec![
+        let supervisor = wal.supervise(Arc::clone(&context.env.random))?;
+        let threads = [
             follower,
             spawn_thread("summaries", move || worker.run())?,
             spawn_thread("cleanup", move || cleanup.run(&reports))?,
-        ])
+        ];
+        Ok(threads.into_iter().chain(supervisor).collect())
     }
 
     pub(super) fn has_nothing_to_do(

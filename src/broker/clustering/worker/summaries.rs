@@ -147,6 +147,11 @@ impl Worker {
         let summary = SummaryId { wal: self.wal.incarnation.wal(), sequence: self.sequence };
         let write = || {
             let mut writer = SummaryWriter::new(&self.storage, summary, position.objects);
+            let wal_store = self.wal.attachment.id_for_summary(position.objects);
+            wal_store
+                .into_iter()
+                .try_for_each(|id| writer.name_wal_store(id))
+                .map_err(io::Error::from)?;
             let extended = extend(self, &mut writer)?;
             let mut logs = self.registry.open_partitions();
             logs.retain(|log| !(Mistake::DropReleasedLogEarly.is_planted() && log.is_released()));
@@ -154,7 +159,7 @@ impl Worker {
             let bytes = writer.written_bytes();
             let carried = writer.finish().map_err(io::Error::from)?;
             self.wal.incarnation.commit(summary).map_err(io::Error::other)?;
-            self.wal.queue.summarized(position, carried);
+            self.wal.summarized(position, carried, wal_store);
             Ok((extended, bytes))
         };
         let (extended, bytes) = match write() {

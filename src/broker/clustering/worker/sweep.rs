@@ -8,8 +8,8 @@ use highwater_env::Mistake;
 use highwater_metadata::etcd::{Incarnation, Kept};
 use highwater_metadata::records::MetadataRecord;
 use highwater_metadata::{Image, MetadataStore};
-use highwater_storage::remote::Store;
 use highwater_storage::remote::wal::{self, WalId};
+use highwater_storage::remote::{Store, WalStore};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Sweep {
@@ -66,6 +66,23 @@ pub(super) fn delete_unused_wals(
         wal::delete(store, id)?;
     }
     Ok(Sweep::Done)
+}
+
+/// A log has its key before its first object, and its summary in the bucket until it is deleted.
+/// Blocks.
+pub(super) fn delete_unused_rows(
+    store: &Store,
+    wal_store: &WalStore,
+    incarnation: &Incarnation,
+) -> io::Result<()> {
+    let stored = wal_store.wals(store)?;
+    let view = incarnation.view().map_err(io::Error::other)?;
+    for id in stored.into_iter().filter(|id| !view.wals.contains_key(id)) {
+        if !wal::has_objects(store, id)? {
+            wal_store.delete_below(store, id, u64::MAX)?;
+        }
+    }
+    Ok(())
 }
 
 fn remove_needed(wals: &mut BTreeSet<WalId>, image: &Image) {

@@ -15,13 +15,14 @@
 //!                      and producer snapshot, each after its length u32 (0 for none)
 //! 6 batches            log · first offset i64 · end offset i64 · log start offset i64 · batches
 //! 7 adoption           sequence u64 of an object with adopted logs · each log that it stands for
+//! 8 WAL store          id u64 of the WAL store in which the log objects after a summary may be
 //! ```
 //!
-//! An object has version 2 if it has a section of kind 7, and otherwise version 1.
+//! An object has version 2 if it has a section of kind 7 or 8, and otherwise version 1.
 //!
 //! | object | kinds | the number in its header |
 //! |---|---|---|
-//! | summary | 5 and 6 | the log object with which a replay continues |
+//! | summary | 5 and 6, perhaps after 8 | the log object with which a replay continues |
 //! | adopted logs | 5 and 6 | 0 |
 //! | log object | 6 and 7 | version u8 (1) · how many objects were confirmed before its upload u56 |
 //! | entry of the metadata log | 4, 3 or both | the random part of the previous entry's name |
@@ -41,7 +42,7 @@ use crate::checksum::crc32c;
 
 const MAGIC: [u8; 4] = *b"HWAL";
 const VERSION: u32 = 1;
-const VERSION_WITH_ADOPTIONS: u32 = 2;
+const VERSION_2: u32 = 2;
 /// The version of a log object's number, and the bits that follow it.
 const NUMBER_VERSION: u64 = 1;
 const NUMBER_BITS: u32 = 56;
@@ -57,6 +58,7 @@ const METADATA: u8 = 4;
 const LOG_STATE: u8 = 5;
 const BATCHES: u8 = 6;
 const ADOPTION: u8 = 7;
+const WAL_STORE: u8 = 8;
 
 /// The log of one partition.
 pub type LogId = (TopicId, PartitionIndex);
@@ -69,6 +71,7 @@ pub enum Section<'a> {
     LogState(LogState<'a>),
     Batches { log: LogId, offsets: Range<Offset>, log_start: Offset, bytes: &'a [u8] },
     Adoption(Adoption),
+    WalStore { id: u64 },
 }
 
 /// The logs begin here, with their sections in the object `adopted-SEQUENCE`. The write-ahead log
@@ -143,8 +146,8 @@ pub(super) fn begin(name: &str, number: u64, out: &mut Vec<u8>) {
 }
 
 /// Marks the object in `out` as one that readers of version 1 must not interpret.
-pub(super) fn allow_adoptions(out: &mut [u8]) {
-    out[MAGIC.len()..][..4].copy_from_slice(&VERSION_WITH_ADOPTIONS.to_be_bytes());
+pub(super) fn mark_version_2(out: &mut [u8]) {
+    out[MAGIC.len()..][..4].copy_from_slice(&VERSION_2.to_be_bytes());
 }
 
 /// Returns the number for the header of a log object.
@@ -169,7 +172,8 @@ impl Section<'_> {
             Self::Identity(_)
             | Self::MetadataSnapshot { .. }
             | Self::Metadata { .. }
-            | Self::Adoption(_) => None,
+            | Self::Adoption(_)
+            | Self::WalStore { .. } => None,
         }
     }
 
@@ -203,6 +207,7 @@ impl Section<'_> {
                 out.extend(sequence.to_be_bytes());
                 logs.iter().for_each(|log| put_log(out, *log));
             }),
+            Self::WalStore { id } => frame(WAL_STORE, out, |out| out.extend(id.to_be_bytes())),
         }
     }
 }
@@ -285,7 +290,7 @@ impl Decoder<'_> {
     fn read_header(&mut self) -> Result<u64, Stop> {
         let name = self.name;
         self.read(MAGIC.len() + 4)?;
-        let known = [VERSION, VERSION_WITH_ADOPTIONS].map(u32::to_be_bytes);
+        let known = [VERSION, VERSION_2].map(u32::to_be_bytes);
         match self.buffer.strip_prefix(&MAGIC) {
             Some(version) if known.iter().any(|known| known == version) => {}
             Some(_) => return Err(Stop::Damaged("it is from a newer release")),
@@ -357,6 +362,7 @@ fn parse<'a>(kind: u8, from: &mut Reader<'a>) -> Result<Option<Section<'a>>, Mal
             let logs = std::iter::from_fn(|| (from.remaining() > 0).then(|| log(from)));
             Section::Adoption(Adoption { sequence, logs: logs.collect::<Result<_, _>>()? })
         }
+        WAL_STORE => Section::WalStore { id: from.int64()?.cast_unsigned() },
         _ => return Ok(None),
     };
     Ok((from.remaining() == 0).then_some(section))
@@ -442,7 +448,7 @@ mod tests {
         begin("n", 7, &mut written);
         sections().iter().for_each(|section| section.encode(&mut written));
         end(&mut written);
-        allow_adoptions(&mut written);
+        mark_version_2(&mut written);
         assert_eq!(written, example());
         let expected = sections().iter().map(|section| format!("{section:?}")).collect();
         assert_eq!(decoded("n", &example()).unwrap(), (Some(7), expected));

@@ -7,13 +7,15 @@
 //!
 //! - `names` and `format` define the objects.
 //! - `write` uploads them, and `replay` reads a summary and the objects after it.
+//!   `rows` are those in a WAL store.
 //! - `source` chooses that summary for the log of another incarnation.
 //! - `entry` is an object of the metadata log, which has the same format.
 
 mod entry;
 mod format;
-mod names;
+pub(super) mod names;
 mod replay;
+mod rows;
 mod source;
 mod write;
 
@@ -24,7 +26,7 @@ pub use self::format::{Adoption, Damage, LogId, LogState, Section};
 pub use self::names::{AdoptedId, EntryId, SummaryId, WalId};
 pub use self::replay::{read_adopted, replay};
 pub use self::source::{Cut, Extent, SourceWal, newest_summary};
-pub use self::write::{LogObject, PendingPut, SummaryWriter};
+pub use self::write::{LogObject, PendingPut, Place, PutOutcome, SummaryWriter};
 use super::{Store, StoreError};
 
 /// An object is started only when the one this far before it is confirmed. A replay relies on that

@@ -11,7 +11,7 @@ use std::fmt;
 
 use highwater_types::Uuid;
 
-pub(super) const ROOT: &str = "wal";
+pub(in crate::remote) const ROOT: &str = "wal";
 pub(super) const METADATA_ROOT: &str = "meta";
 const SUMMARY: &str = "summary-";
 const ADOPTED: &str = "adopted-";
@@ -53,7 +53,7 @@ impl WalId {
         Some(Self { term: number(term)?, random: number(random)? })
     }
 
-    pub(super) fn object(self, number: u64) -> String {
+    pub(in crate::remote) fn object(self, number: u64) -> String {
         format!("{self}/{number:016x}")
     }
 }
@@ -118,7 +118,7 @@ impl fmt::Display for EntryId {
 }
 
 /// Returns the number of a log object.
-pub(super) fn number_of(name: &str) -> Option<u64> {
+pub(in crate::remote) fn number_of(name: &str) -> Option<u64> {
     number(name.rsplit_once('/')?.1)
 }
 

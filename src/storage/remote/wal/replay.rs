@@ -1,6 +1,6 @@
 //! Reads a summary and the log objects that follow it, up to the first that does not exist. That is
 //! the end only if nothing contradicts it: neither the listing, nor the end that etcd or a later
-//! object has recorded.
+//! object has recorded. If the summary names a WAL store, an object exists if either store has it.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io::{self, Read};
@@ -11,8 +11,9 @@ use highwater_env::Mistake;
 use highwater_observe::{StoreOperation, warn};
 
 use super::IN_FLIGHT_MAX;
-use super::format::{self, Visit, damaged};
+use super::format::{self, Section, Visit, damaged};
 use super::names::{self, AdoptedId, SummaryId, WalId};
+use super::rows::Rows;
 use crate::remote::store::Pending;
 use crate::remote::{Store, StoreError};
 
@@ -47,25 +48,46 @@ pub(super) fn replay_within(
 ) -> io::Result<u64> {
     let (confirmed_end, cut) = ends.into_inner();
     let listed = store.list(&summary.wal.to_string())?.objects;
-    let numbers = listed.iter().filter_map(|name| names::number_of(name));
-    let log = ListedLog {
-        store,
-        wal: summary.wal,
-        listed: numbers.filter(|number| *number < cut).collect(),
-        confirmed_end,
-        cut,
-        ahead_max: (memory_bytes / PART_BYTES as usize).clamp(1, OBJECTS_AHEAD_MAX),
-    };
     let name = summary.to_string();
-    let start = read_object(store, name.clone(), visit)?;
+    let mut wal_store = None;
+    let mut is_first = true;
+    let mut may_name_wal_store = false;
+    let start = read_object(store, name.clone(), &mut |found| {
+        if let Ok(Section::WalStore { id }) = found {
+            wal_store = Some(id).filter(|_| !Mistake::ReplayOnlyTheBucket.is_planted());
+        }
+        may_name_wal_store |= std::mem::take(&mut is_first) && found.is_err();
+        visit(found)
+    })?;
     // Such a listing may also lack the objects that prove a loss.
     if start.is_some() && !listed.contains(&name) {
         return Err(StoreError::Unavailable(format!("{name} exists, but was not listed")).into());
     }
+    if may_name_wal_store && let Some(configured) = store.wal_store() {
+        wal_store = configured.any_id(store)?;
+    }
+    let rows = wal_store.map(|id| Rows::list(store, summary.wal, id)).transpose()?;
+    let has_lost_rows = matches!(rows, Some(None));
+    let rows = rows.flatten().unwrap_or_else(|| Rows::none(store, summary.wal));
+    let numbers = listed.iter().filter_map(|name| names::number_of(name)).chain(rows.numbers());
+    let mut log = ListedLog {
+        store,
+        wal: summary.wal,
+        listed: numbers.filter(|number| *number < cut).collect(),
+        rows,
+        confirmed_end,
+        cut,
+        ahead_max: (memory_bytes / PART_BYTES as usize).clamp(1, OBJECTS_AHEAD_MAX),
+    };
     let end = log.read_from(start.or(log.listed.first().copied()).unwrap_or(0), visit)?;
     if start.is_none() {
         // Those objects may be older than the summary, so they prove nothing about it.
         visit(Err(damaged(&name, "it does not exist, or its header is damaged")))?;
+    }
+    if has_lost_rows {
+        let reason = "it may be in a WAL store that has been emptied, or that highwater.wal.store \
+                      does not name";
+        visit(Err(damaged(&summary.wal.object(end), reason)))?;
     }
     Ok(end.max(confirmed_end).saturating_add(2 * IN_FLIGHT_MAX))
 }
@@ -80,6 +102,7 @@ struct ListedLog<'a> {
     wal: WalId,
     /// Later objects may have arrived since, so a read decides where the log ends.
     listed: BTreeSet<u64>,
+    rows: Rows<'a>,
     confirmed_end: u64,
     cut: u64,
     ahead_max: usize,
@@ -87,7 +110,7 @@ struct ListedLog<'a> {
 
 impl ListedLog<'_> {
     /// Returns the number of the first object after the log.
-    fn read_from(&self, mut next: u64, visit: Visit<'_>) -> io::Result<u64> {
+    fn read_from(&mut self, mut next: u64, visit: Visit<'_>) -> io::Result<u64> {
         loop {
             let missing = self.read_until_missing(next, visit)?;
             if missing >= self.cut || Mistake::TakeAny404ForTheEnd.is_planted() {
@@ -99,8 +122,13 @@ impl ListedLog<'_> {
                     format!("{name} was listed, and the store now says that it does not exist");
                 return Err(StoreError::Unavailable(text).into());
             }
+            let reason = self.why_not_the_end(missing)?;
+            if reason.is_some() && self.rows.find_again(missing)? {
+                next = missing;
+                continue;
+            }
             let mut later = self.listed.range(missing..);
-            let Some(reason) = self.why_not_the_end(missing)? else {
+            let Some(reason) = reason else {
                 if let later_objects @ 1.. = later.count() {
                     warn!(
                         object = name,
@@ -116,14 +144,25 @@ impl ListedLog<'_> {
         }
     }
 
-    fn read_until_missing(&self, mut next: u64, visit: Visit<'_>) -> io::Result<u64> {
+    fn read_until_missing(&mut self, mut next: u64, visit: Visit<'_>) -> io::Result<u64> {
         let last_listed = self.listed.last().copied();
         let mut ahead = VecDeque::new();
+        let mut unrequested = next;
         while next < self.cut {
-            let unrequested = (next..self.cut).take(self.ahead_max).skip(ahead.len());
-            let wanted = unrequested
-                .take_while(|sequence| *sequence == next || Some(*sequence - 1) <= last_listed);
-            ahead.extend(wanted.map(|number| Download::start(self.store, self.wal.object(number))));
+            if let Some(row) = self.rows.read(next)? {
+                format::decode(&self.wal.object(next), &mut &row[..], visit)?;
+                next += 1;
+                continue;
+            }
+            unrequested = unrequested.max(next);
+            while ahead.len() < self.ahead_max
+                && unrequested < self.cut
+                && (unrequested == next || Some(unrequested - 1) <= last_listed)
+                && !self.rows.contains(unrequested)
+            {
+                ahead.push_back(Download::start(self.store, self.wal.object(unrequested)));
+                unrequested += 1;
+            }
             let mut download = ahead.pop_front().expect("the next object has been requested");
             if !download.exists()? {
                 return Ok(next);
@@ -134,7 +173,7 @@ impl ListedLog<'_> {
         Ok(next)
     }
 
-    fn why_not_the_end(&self, missing: u64) -> io::Result<Option<&'static str>> {
+    fn why_not_the_end(&mut self, missing: u64) -> io::Result<Option<&'static str>> {
         const ACKNOWLEDGED: &str = "it is lost, and its records were acknowledged";
         if missing < self.confirmed_end {
             return Ok(Some(ACKNOWLEDGED));
@@ -143,7 +182,11 @@ impl ListedLog<'_> {
             return Ok(Some("it is lost, and later ones exist"));
         }
         for later in self.listed.range(missing..).rev() {
-            let header = read_object(self.store, self.wal.object(*later), &mut |_| Ok(()))?;
+            let name = self.wal.object(*later);
+            let header = match self.rows.read(*later)? {
+                Some(row) => format::decode(&name, &mut &row[..], &mut |_| Ok(()))?,
+                None => read_object(self.store, name, &mut |_| Ok(()))?,
+            };
             if let Some(confirmed_end) = header.and_then(format::decode_confirmed_end) {
                 return Ok((missing < confirmed_end).then_some(ACKNOWLEDGED));
             }

@@ -2,9 +2,10 @@
 
 use std::io;
 
-use super::format::Visit;
+use super::format::{Section, Visit};
 use super::names::{SummaryId, WalId, number_of};
 use super::replay::{read_object, replay, replay_within};
+use super::rows::Rows;
 use crate::remote::{Store, StoreError};
 
 /// A write-ahead log, and the summary from which it is read.
@@ -46,7 +47,12 @@ impl Cut {
     ) -> io::Result<Self> {
         let SourceWal(summary) = SourceWal::find(store, wal, committed)?;
         let objects = store.list(&wal.to_string())?.objects;
-        let last = objects.iter().filter_map(|name| number_of(name)).max();
+        let mut last = objects.iter().filter_map(|name| number_of(name)).max();
+        if let Some(id) = wal_store_of(store, summary)?
+            && let Some(rows) = Rows::list(store, wal, id)?
+        {
+            last = last.max(rows.numbers().max());
+        }
         let end = last.map_or(0, |last| last.saturating_add(1)).max(confirmed_end);
         Ok(Self { summary, confirmed_end, end })
     }
@@ -81,6 +87,20 @@ impl SourceWal {
             }
         }
     }
+}
+
+/// Reads the whole summary if a WAL store is configured. Blocks.
+fn wal_store_of(store: &Store, summary: SummaryId) -> io::Result<Option<u64>> {
+    let mut named = None;
+    if store.wal_store().is_some() {
+        read_object(store, summary.to_string(), &mut |found| {
+            if let Ok(Section::WalStore { id }) = found {
+                named = Some(id);
+            }
+            Ok(())
+        })?;
+    }
+    Ok(named)
 }
 
 /// Blocks.

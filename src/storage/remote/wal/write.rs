@@ -4,20 +4,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_env::{ByteBudget, BytePermit, Shutdown};
+use highwater_env::{self as env, ByteBudget, BytePermit, Shutdown};
 use highwater_observe::{LogInterval, StoreOperation, warn};
 
 use super::format::{self, Section};
 use super::names::{AdoptedId, SummaryId, WalId};
+use crate::remote::objects::Request;
 use crate::remote::store::Pending;
-use crate::remote::{ObjectWriter, RemoteStorage, Store, StoreError};
+use crate::remote::{ObjectWriter, RemoteStorage, Store, StoreError, WalStoreSession};
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// A log object that is being filled.
 #[derive(Debug)]
 pub struct LogObject {
-    name: String,
+    wal: WalId,
+    number: u64,
     bytes: Vec<u8>,
     header_len: usize,
     has_adoption: bool,
@@ -26,10 +28,9 @@ pub struct LogObject {
 
 impl LogObject {
     pub fn new(wal: WalId, number: u64, memory: BytePermit) -> Self {
-        let name = wal.object(number);
         let mut bytes = Vec::new();
-        format::begin(&name, 0, &mut bytes);
-        Self { name, header_len: bytes.len(), bytes, has_adoption: false, memory }
+        format::begin(&wal.object(number), 0, &mut bytes);
+        Self { wal, number, header_len: bytes.len(), bytes, has_adoption: false, memory }
     }
 
     pub fn add(&mut self, section: &Section<'_>) {
@@ -44,34 +45,78 @@ impl LogObject {
     }
 
     /// Starts the upload, and repeats it until it succeeds or `stop` is requested. A request that
-    /// takes longer than `hedge_after` is sent a second time. The object proves that those below
+    /// takes longer than `hedge_after` is sent a second time. With a `session`, the first goes to
+    /// the WAL store, and any other to the bucket. The object proves that those below
     /// `confirmed_end` have existed. Does not block.
     pub fn put(
         self,
         store: &Arc<Store>,
+        session: Option<&WalStoreSession>,
         confirmed_end: u64,
         hedge_after: Duration,
         stop: Shutdown,
     ) -> PendingPut {
-        let Self { name, mut bytes, header_len, has_adoption, memory } = self;
+        let Self { wal, number, mut bytes, header_len, has_adoption, memory } = self;
+        let name = wal.object(number);
         let mut header = Vec::with_capacity(header_len);
         format::begin(&name, format::encode_confirmed_end(confirmed_end), &mut header);
         bytes[..header_len].copy_from_slice(&header);
         if has_adoption {
-            format::allow_adoptions(&mut bytes);
+            format::mark_version_2(&mut bytes);
         }
         format::end(&mut bytes);
+        let bytes = Bytes::from(bytes);
+        let memory = Arc::new(memory);
+        let insert = session.zip(store.wal_store()).map(|(session, wal_store)| {
+            let insert = wal_store.put(store, session, wal, number, bytes.clone());
+            run_to_its_end(insert, Arc::clone(&memory))
+        });
         let target = Arc::clone(store);
         let upload = async move {
             let _memory = memory;
             let started = target.clock.monotonic();
-            tokio::select! {
-                stored = put_until_stored(&target, &name, bytes.into(), hedge_after) => stored?,
+            let put = put_until_stored(&target, &name, bytes, hedge_after);
+            let place = tokio::select! {
+                stored = put_in_either(&target, insert, put, hedge_after) => stored?,
                 () = stop.requested() => return Err(StoreError::Closed),
-            }
-            Ok(target.clock.monotonic().saturating_sub(started))
+            };
+            Ok(PutOutcome { latency: target.clock.monotonic().saturating_sub(started), place })
         };
         PendingPut(Pending(store.runtime.spawn(upload)))
+    }
+}
+
+/// Dropping the result does not cancel `insert`. That would close its connection, and opening
+/// another would make the next object late too.
+fn run_to_its_end(insert: Request<()>, memory: Arc<BytePermit>) -> Request<()> {
+    Box::pin(async move {
+        let task = env::spawn(async move {
+            let _memory = memory;
+            insert.await
+        });
+        task.await.unwrap_or(Err(StoreError::Closed))
+    })
+}
+
+/// Starts `put` once `insert` has failed or is late.
+async fn put_in_either(
+    store: &Store,
+    insert: Option<Request<()>>,
+    put: impl Future<Output = Result<(), StoreError>>,
+    hedge_after: Duration,
+) -> Result<Place, StoreError> {
+    let Some(mut insert) = insert else { return put.await.map(|()| Place::Bucket) };
+    tokio::pin!(put);
+    let inserted = match store.clock.timeout(hedge_after, &mut insert).await {
+        Ok(inserted) => inserted,
+        Err(_) => tokio::select! {
+            inserted = insert => inserted,
+            stored = &mut put => return stored.map(|()| Place::BucketAfterDelay),
+        },
+    };
+    match inserted {
+        Ok(()) => Ok(Place::WalStore),
+        Err(error) => put.await.map(|()| Place::BucketAfterError(error)),
     }
 }
 
@@ -105,11 +150,26 @@ async fn put_until_stored(
 
 /// The upload of a log object.
 #[derive(Debug)]
-pub struct PendingPut(Pending<Duration>);
+pub struct PendingPut(Pending<PutOutcome>);
+
+#[derive(Debug)]
+pub struct PutOutcome {
+    pub latency: Duration,
+    pub place: Place,
+}
+
+/// Where a log object is known to be. After a delay or an error it may be in the WAL store too.
+#[derive(Debug)]
+pub enum Place {
+    Bucket,
+    WalStore,
+    BucketAfterDelay,
+    BucketAfterError(StoreError),
+}
 
 impl PendingPut {
-    /// Returns how long the upload took, or `None` if it has not ended within `timeout`. Blocks.
-    pub fn wait(&self, store: &Store, timeout: Duration) -> Option<Result<Duration, StoreError>> {
+    /// Returns `None` if the upload has not ended within `timeout`. Blocks.
+    pub fn wait(&self, store: &Store, timeout: Duration) -> Option<Result<PutOutcome, StoreError>> {
         self.0.wait_for(store.clock.as_ref(), timeout)
     }
 }
@@ -147,6 +207,13 @@ impl SummaryWriter {
         format::begin(&name, number, &mut buffer);
         let writer = ObjectWriter::new(Arc::clone(store), name, memory.empty_permit());
         Self { writer, buffer, batch_bytes: 0 }
+    }
+
+    /// Says that the log objects after this summary may be in a WAL store. Must come first.
+    pub fn name_wal_store(&mut self, id: u64) -> Result<(), StoreError> {
+        assert_eq!(self.writer.len, 0, "the version is in the first bytes");
+        format::mark_version_2(&mut self.buffer);
+        self.add(&Section::WalStore { id })
     }
 
     pub fn add(&mut self, section: &Section<'_>) -> Result<(), StoreError> {

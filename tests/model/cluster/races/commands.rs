@@ -9,7 +9,7 @@ use highwater::cli::CommandLine;
 use highwater_app::cluster::Network;
 
 use super::stage::Stage;
-use crate::cluster::brokers::STORE_URL;
+use crate::cluster::brokers::{STORE_URL, WAL_STORE_URL};
 use crate::cluster::calls::{Call, Object};
 use crate::cluster::gates::{Refusal, Scope, Service, Trouble};
 use crate::cluster::process::Ending;
@@ -191,7 +191,8 @@ fn start(stage: &Stage<'_>, words: &str) -> JoinHandle<Outcome> {
     let front = stage.outside.front(process);
     let location =
         format!("--set highwater.store={STORE_URL} --set highwater.etcd={}", front.url());
-    let words = format!("highwater cluster {words} {location}");
+    let words =
+        format!("highwater cluster {words} {location} --set highwater.wal.store={WAL_STORE_URL}");
     thread::spawn(move || {
         let network = Network { clock, s3_endpoint: Some(front.url()), ..Network::default() };
         let command = CommandLine::try_parse_from(&Vec::from_iter(words.split(' '))).unwrap();

@@ -20,7 +20,8 @@ use crate::trace;
 use crate::world::World;
 
 /// Summaries and compactions follow each other quickly, and what they replace is deleted at once.
-pub const SETTINGS: [(&str, &str); 3] = [
+pub const SETTINGS: [(&str, &str); 4] = [
+    ("highwater.wal.store", ""),
     ("log.cleaner.backoff.ms", "0"),
     ("highwater.wal.replay.bytes", "4096"),
     ("log.segment.delete.delay.ms", "0"),
@@ -77,6 +78,7 @@ const ALL: &[Race] = races! {
     handover::crash_during_a_planned_stop,
     sweeps::merges_of_two_leaders,
     commands::export_of_running_brokers,
+    writing::stalled_wal_store,
 };
 
 impl Race {

@@ -127,7 +127,9 @@ impl<'a> Stage<'a> {
             }
             assert!(trace::first_panic().is_none(), "a thread has panicked");
             if self.outside.gates.now_ms() > end_ms || Instant::now() > deadline {
-                trace::detail(format_args!("gave up at {}", std::panic::Location::caller()));
+                let note = format!("gave up at {}", std::panic::Location::caller());
+                println!("{note}");
+                trace::detail(note);
                 return None;
             }
             self.outside.gates.wait(10, Duration::from_millis(10));

@@ -1,8 +1,11 @@
 //! Races between log objects, summaries and deletions.
 
 use super::stage::Stage;
+use crate::cluster::brokers::WAL_STORE_URL;
 use crate::cluster::calls::{Call, Object};
+use crate::cluster::process::Ending;
 use crate::cluster::traps::Catch;
+use crate::support::simulated_disk::SimulatedDisk;
 
 /// Objects are confirmed, and compaction replaces segments, while a summary is being stored.
 pub fn slow_summaries(stage: &mut Stage<'_>) -> Option<()> {
@@ -54,4 +57,44 @@ pub fn summary_of_a_fenced_broker(stage: &mut Stage<'_>) -> Option<()> {
     stage.open(summary);
     stage.pass(500);
     Some(())
+}
+
+/// The bucket takes over from a stalled WAL store, and the summary that attaches it again is slow.
+pub fn stalled_wal_store(stage: &mut Stage<'_>) -> Option<()> {
+    restart_with_wal_store(stage, WAL_STORE_URL);
+    let result = stall_wal_store(stage);
+    stage.pause_writers(false);
+    stage.settle();
+    restart_with_wal_store(stage, "");
+    result
+}
+
+fn stall_wal_store(stage: &mut Stage<'_>) -> Option<()> {
+    let leader = stage.first;
+    stage.gather(leader)?;
+    let rows = stage.trap_all(leader, Call::Put(Object::Row));
+    stage.until_caught(rows)?;
+    stage.until_written(20)?;
+    stage.pause_writers(true);
+    stage.pass(1_000);
+    let summary = stage.trap_next(leader, Call::Put(Object::Summary));
+    stage.open(rows);
+    stage.until_caught(summary)?;
+    stage.pause_writers(false);
+    stage.pass(300);
+    stage.audit();
+    stage.open(summary);
+    stage.until_written(10)?;
+    stage.crash(leader);
+    stage.brokers().start(leader, SimulatedDisk::new());
+    stage.until_written(1)
+}
+
+fn restart_with_wal_store(stage: &mut Stage<'_>, url: &str) {
+    stage.brokers().set_flag("highwater.wal.store", url);
+    for node in 1..=stage.brokers().count {
+        stage.brokers().end(node, Ending::Stop);
+        stage.brokers().start(node, SimulatedDisk::new());
+        stage.settle();
+    }
 }
