@@ -90,7 +90,8 @@ class Pooler:
     def __init__(self, stack: ExitStack, work: Path) -> None:
         self.work = work
         self.port = unused_port()
-        self.url = f"postgres://{USER}@127.0.0.1:{self.port}/{DATABASE}?sslmode=disable"
+        url = f"postgres://{USER}@127.0.0.1:{self.port}/{DATABASE}?sslmode=disable"
+        self.setting = f"highwater.wal.store={url}"
         self.process: subprocess.Popen[bytes] | None = None
         stack.callback(self.stop)
 

@@ -18,6 +18,7 @@ from .member import PREFIX, Routes
 from .postgres_pair import DATABASE, PASSWORD, Pair, Pooler
 
 WAITING = "pg_stat_activity WHERE wait_event = 'SyncRep'"
+WRONG_PASSWORD = "highwater.wal.store.password=wrong"
 
 
 def run(bucket: Bucket, work: Path, seed: int) -> None:
@@ -44,7 +45,9 @@ def run(bucket: Bucket, work: Path, seed: int) -> None:
             failover.inject(fault, IDS[1])
             faults.wait_until_attached(True)
         failover.inject(faults.kill_beside_deposed_primary, IDS[0])
-        faults.use_pooler(Pooler(stack, work))
+        pooler = Pooler(stack, work)
+        faults.use_pooler(pooler)
+        check_refusal(brokers, "store.password", [pooler.setting, WRONG_PASSWORD])
         failover.inject(faults.kill_with_primary, IDS[2])
         faults.wait_until_attached(True)
         failover.finish(work)
@@ -54,17 +57,21 @@ def run(bucket: Bucket, work: Path, seed: int) -> None:
 
 
 def check_refusals(brokers: Brokers, pair: Pair) -> None:
-    spare = brokers.spare
     for cause, wrong in [
-        ("highwater.wal.store.password", "highwater.wal.store.password=wrong"),
+        ("highwater.wal.store.password", WRONG_PASSWORD),
         ("create it", f"highwater.wal.store={pair.url.replace('/' + DATABASE, '/missing')}"),
         ("highwater.wal.store.ca.file", "highwater.wal.store.ca.file="),
         ("correct highwater.wal.store", "highwater.wal.store=postgres://me@127.0.0.1:1/wal"),
     ]:
-        spare.settings = [*spare.wanted, wrong]
-        done = run_program(spare.command(), spare.variables)
-        expect(done.returncode > 0 and cause in done.stdout, f"{wrong}: {done.stdout}")
+        check_refusal(brokers, cause, [wrong])
     passed("a wrong password, database, authority or address of PostgreSQL is refused")
+
+
+def check_refusal(brokers: Brokers, cause: str, wrong: list[str]) -> None:
+    spare = brokers.spare
+    spare.settings = [*spare.wanted, *wrong]
+    done = run_program(spare.command(), spare.variables)
+    expect(done.returncode > 0 and cause in done.stdout, f"{wrong}: {done.stdout}")
 
 
 class PairFaults:
@@ -138,8 +145,9 @@ class PairFaults:
         self.brokers.wait_for_takeover(node)
         self.members[node].replace()
         pair.standby.crash()
-        pair.standby.follow(pair.primary)
+        # The standby copies this setting, and needs it after the next failover.
         pair.primary.query("ALTER SYSTEM SET synchronous_standby_names = '*'")
+        pair.standby.follow(pair.primary)
         pair.primary.query("SELECT pg_reload_conf()")
         pair.wait_until_synchronous()
 
@@ -149,7 +157,7 @@ class PairFaults:
         for member in self.members.values():
             self.brokers.wait_until_settled()
             member.terminate()
-            member.settings = [*member.wanted, f"highwater.wal.store={pooler.url}"]
+            member.settings = [*member.wanted, pooler.setting]
             member.replace()
         self.brokers.wait_until_settled()
         self.wait_until_attached(True)

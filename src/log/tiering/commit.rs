@@ -73,8 +73,8 @@ impl ManifestLock<'_> {
         self.commit(owner, &log, manifest, uploaded)
     }
 
-    /// Replaces a range of uploaded segments with the output of the cleaner or of a merge, and drops
-    /// the local copies up to its end.
+    /// Replaces a range of uploaded segments with the output of the cleaner or of a merge, and
+    /// drops the local copies up to its end.
     pub fn replace(
         &mut self,
         owner: &impl LogOwner,

@@ -26,8 +26,9 @@ use parking_lot::Mutex;
 use serde_json::json;
 
 use super::check;
-use super::marker::{FORMAT, MARKER, Marker, decode_object, text};
+use super::marker::Marker;
 use super::objects::{Patience, StoreError};
+use super::small_object::{FORMAT, MARKER, decode_object, text};
 use super::store::Store;
 use super::wal::{self, Entry};
 use crate::mirrored_file::MirroredFile;

@@ -3,13 +3,11 @@
 
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::objects::StoreError;
+use super::small_object::{FORMAT, MARKER, decode_object, text};
 use super::store::Store;
-
-pub(super) const FORMAT: u64 = 1;
-pub(super) const MARKER: &str = "cluster";
 
 #[derive(Clone, Debug)]
 pub struct Marker {
@@ -52,12 +50,4 @@ impl Marker {
         });
         store.put(MARKER, object.to_string().into())
     }
-}
-
-pub(super) fn decode_object(bytes: &[u8]) -> Option<Value> {
-    serde_json::from_slice::<Value>(bytes).ok().filter(|object| object["format"] == FORMAT)
-}
-
-pub(super) fn text(value: &Value) -> Option<String> {
-    value.as_str().map(str::to_owned)
 }

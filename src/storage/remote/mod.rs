@@ -8,7 +8,9 @@
 //!   `rates` tells how many there are.
 //! - `cache` keeps downloaded blocks on disk, and `object` reads an object through it.
 //! - `marker` and `binding` tie a store to one node, and `check` tests its behaviour.
+//!   `small_object` has what their objects share.
 //! - `wal` is the write-ahead log of a cluster, and `wal_store` a faster place for its objects.
+//!   Both use `wal_names`.
 //!
 //! Objects are immutable, so the store needs no conditional writes. It must store an object whole
 //! or not at all, and show it to the next read and listing.
@@ -36,11 +38,13 @@ mod overlay;
 mod rates;
 #[cfg(feature = "store")]
 mod retry;
+mod small_object;
 mod store;
 #[cfg(test)]
 #[cfg(feature = "store")]
 mod tests;
 pub mod wal;
+mod wal_names;
 mod wal_store;
 mod writer;
 

@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use highwater_env::{self as env, Disk, FileSystem};
 
-use super::marker::MARKER;
 use super::objects::{Listing, Objects, Request, StoreError, Upload};
+use super::small_object::MARKER;
 
 /// A store, or an upload to it.
 #[derive(Debug)]

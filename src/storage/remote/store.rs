@@ -8,16 +8,15 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_config::StoreUrl;
+use highwater_config::{StoreUrl, WalStoreSettings, WalStoreUrl};
 use highwater_env::{Clock, IoRuntime, Shutdown, SystemClock};
 use highwater_observe::{StoreMetrics, StoreOperation};
 
 use super::objects::{Listing, Objects, Patience, Request, StoreError};
+use super::small_object::SMALL_BYTES_MAX;
 use super::wal_store::WalStore;
 
 const THREADS: usize = 2;
-/// The limit for an object that describes the store.
-pub(super) const SMALL_BYTES_MAX: u64 = 4 << 10;
 /// Leaves a read the time for its second request, before it can be interrupted.
 const STALLED_AFTER: Duration = Duration::from_secs(3);
 const INTERRUPTION_INTERVAL: Duration = Duration::from_millis(250);
@@ -31,7 +30,7 @@ pub struct Store {
     /// The network's, which runs on real time whichever clock the broker has.
     pub(super) clock: Arc<dyn Clock>,
     pub(super) patience: Patience,
-    pub(super) wal_store: OnceLock<Arc<WalStore>>,
+    wal_store: OnceLock<Arc<WalStore>>,
     closed: Shutdown,
     interruption: Option<Box<dyn Interruption>>,
     pub metrics: Arc<StoreMetrics>,
@@ -132,6 +131,30 @@ impl Store {
             interruption: Some(interruption),
             metrics: Arc::clone(&self.metrics),
         }
+    }
+
+    /// Sends no request. `s3_endpoint` is as for [`Self::open_at`].
+    pub fn add_wal_store(
+        &self,
+        settings: &WalStoreSettings,
+        s3_endpoint: Option<&str>,
+    ) -> Result<(), StoreError> {
+        let clock = Arc::clone(&self.clock);
+        let wal_store = match &settings.url {
+            WalStoreUrl::Objects(url) => {
+                let store = Self::open_at(url, s3_endpoint, clock)?;
+                store.report_outages_early();
+                WalStore::in_bucket(settings, Arc::clone(&store.objects))
+            }
+            WalStoreUrl::Postgres(url) => WalStore::in_postgres(settings, url, clock)?,
+        };
+        self.wal_store.get_or_init(|| Arc::new(wal_store));
+        Ok(())
+    }
+
+    /// Does not block.
+    pub fn wal_store(&self) -> Option<&Arc<WalStore>> {
+        self.wal_store.get()
     }
 
     pub fn url(&self) -> &StoreUrl {

@@ -134,6 +134,32 @@ fn a_log_is_never_read_without_the_wal_store_that_it_names() {
 }
 
 #[test]
+fn damage_where_a_summary_names_the_wal_store_does_not_hide_its_loss() {
+    let mut fixture = Fixture::start(&[]);
+    fixture.produce(5);
+    // After this summary, the log is whole if nothing says that it continues.
+    fixture.take_away();
+    fixture.wait_until_attached(false);
+    fixture.bring_back();
+    fixture.wait_until_attached(true);
+    fixture.produce(5);
+    let folder = fixture.cluster.store().join(fixture.cluster.wal_of(2));
+    fixture.cluster.crash_all();
+    let summary = files_below(folder).into_iter().filter(|path| is_summary(path)).max().unwrap();
+    let whole = fs::read(&summary).unwrap();
+    let section = whole.windows(5).position(|head| head == [8, 0, 0, 0, 8]).unwrap();
+    fixture.take_away();
+    fs::create_dir(fixture.directory()).unwrap();
+    for at in section..section + 17 {
+        let mut bytes = whole.clone();
+        bytes[at] ^= 1;
+        fs::write(&summary, bytes).unwrap();
+        let report = fixture.command(&["check"], true).unwrap_err();
+        assert!(report.contains("damaged partitions: 1"), "byte {}: {report}", at - section);
+    }
+}
+
+#[test]
 fn the_setting_can_be_removed_from_one_broker_at_a_time_or_after_a_full_stop() {
     let mut fixture = Fixture::start(&[]);
     fixture.produce(5);

@@ -87,7 +87,7 @@ impl TieringThreads {
         self.add(Task::OpenLogs);
         self.sweep_daily();
         let storage = &self.worker.storage;
-        let merges = match storage.is_of_cluster() {
+        let merges = match self.worker.registry.deployment.disk_is_cache() {
             true => storage.uploads_max().div_ceil(UPLOADS_PER_MERGE),
             false => 0,
         };
@@ -183,7 +183,7 @@ impl Worker {
             // An upload may have ended after the objects of the topic were deleted.
             return self.defer_sweep(RETRY_MS);
         }
-        if result.is_ok() && storage.is_of_cluster() {
+        if result.is_ok() && registry.deployment.disk_is_cache() {
             self.merges.add(Task::Partition(Arc::clone(partition)));
         }
         let delay_ms = match result {

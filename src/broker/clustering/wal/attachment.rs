@@ -47,6 +47,11 @@ impl Attachment {
         matches!(self.0.lock().phase, Phase::Attached(_))
     }
 
+    /// False once a replay no longer reads the WAL store.
+    pub(super) fn is_needed(&self) -> bool {
+        self.0.lock().phase != Phase::Detached
+    }
+
     pub(super) fn attach(&self, session: WalStoreSession) {
         let mut state = self.0.lock();
         if state.phase == Phase::Detached && !state.is_stopping {
@@ -66,9 +71,9 @@ impl Attachment {
     }
 
     /// As [`Self::detach`], for good.
-    pub(crate) fn stop(&self) -> bool {
+    pub(crate) fn stop(&self) {
         self.0.lock().is_stopping = true;
-        self.detach()
+        self.detach();
     }
 
     /// Returns the session if the object `number` is to be sent to the WAL store.

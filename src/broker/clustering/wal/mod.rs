@@ -128,11 +128,22 @@ impl Wal {
     /// Makes a summary of a broker that is stopping, after which no reader needs the WAL store.
     /// Blocks.
     pub(super) fn summarize_finally(&self, limit: Duration) {
-        if self.attachment.stop() {
+        let clock = self.incarnation.clock();
+        let deadline = clock.monotonic() + limit;
+        self.attachment.stop();
+        if self.attachment.is_needed() {
             // Without a confirmation, the summary names the WAL store.
             let _ = self.queue.wait_for_group(self.queue.push_awaited(|_| ()), Some(CLOSE_TIMEOUT));
         }
         self.queue.summarize_now(limit);
+        // That summary may have begun before the broker has left the WAL store.
+        while self.attachment.is_needed() {
+            let left = deadline.saturating_sub(clock.monotonic());
+            if left.is_zero() || self.incarnation.ended().is_requested() {
+                return warn!("stopping with records that only the WAL store may have; keep it");
+            }
+            self.queue.summarize_now(left);
+        }
     }
 
     /// Waits until everything that these partitions hold now is confirmed. Blocks.

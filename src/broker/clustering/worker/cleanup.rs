@@ -1,7 +1,8 @@
 //! The thread that deletes unused objects, so that no takeover waits for a deletion.
 //!
 //! Everything is deleted only after a delay, so that a command can finish reading from an earlier
-//! summary, and not while an export needs it. What an incarnation leaves is deleted by the next leaders and by the controller.
+//! summary, and not while an export needs it. What an incarnation leaves is deleted by the next
+//! leaders and by the controller.
 
 use std::collections::VecDeque;
 use std::io;

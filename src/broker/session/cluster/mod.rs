@@ -70,7 +70,7 @@ impl Session {
     #[doc(hidden)]
     pub fn store_requests_per_hour(&self) -> Option<[u64; 4]> {
         let storage = self.broker().partitions.remote_storage()?;
-        (storage.is_of_cluster() && self.allows(Operation::Describe, Resource::CLUSTER))
+        (self.deployment().disk_is_cache() && self.allows(Operation::Describe, Resource::CLUSTER))
             .then(|| storage.request_rates.per_hour(&storage.store))
     }
 

@@ -7,8 +7,8 @@ use std::ops::Range;
 use highwater_types::{LeaderEpoch, Offset};
 
 use super::format::{self, Section};
-use super::names::{EntryId, METADATA_ROOT};
 use super::replay::read_object;
+use crate::remote::wal_names::{EntryId, METADATA_ROOT};
 use crate::remote::{Store, StoreError};
 
 /// One group of changes. Its methods block.

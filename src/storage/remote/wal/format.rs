@@ -18,7 +18,7 @@
 //! 8 WAL store          id u64 of the WAL store in which the log objects after a summary may be
 //! ```
 //!
-//! An object has version 2 if it has a section of kind 7 or 8, and otherwise version 1.
+//! An object has version 3 if it has a section of kind 8, 2 with one of kind 7, and otherwise 1.
 //!
 //! | object | kinds | the number in its header |
 //! |---|---|---|
@@ -37,12 +37,13 @@ use std::ops::Range;
 use highwater_types::wire::{Malformed, Reader};
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 
-use super::names::SummaryId;
 use crate::checksum::crc32c;
+use crate::remote::wal_names::SummaryId;
 
 const MAGIC: [u8; 4] = *b"HWAL";
 const VERSION: u32 = 1;
-const VERSION_2: u32 = 2;
+pub(super) const ADOPTION_VERSION: u32 = 2;
+pub(super) const WAL_STORE_VERSION: u32 = 3;
 /// The version of a log object's number, and the bits that follow it.
 const NUMBER_VERSION: u64 = 1;
 const NUMBER_BITS: u32 = 56;
@@ -145,9 +146,9 @@ pub(super) fn begin(name: &str, number: u64, out: &mut Vec<u8>) {
     });
 }
 
-/// Marks the object in `out` as one that readers of version 1 must not interpret.
-pub(super) fn mark_version_2(out: &mut [u8]) {
-    out[MAGIC.len()..][..4].copy_from_slice(&VERSION_2.to_be_bytes());
+/// Marks the object in `out` as one that readers of earlier versions must not interpret.
+pub(super) fn mark_version(version: u32, out: &mut [u8]) {
+    out[MAGIC.len()..][..4].copy_from_slice(&version.to_be_bytes());
 }
 
 /// Returns the number for the header of a log object.
@@ -290,7 +291,7 @@ impl Decoder<'_> {
     fn read_header(&mut self) -> Result<u64, Stop> {
         let name = self.name;
         self.read(MAGIC.len() + 4)?;
-        let known = [VERSION, VERSION_2].map(u32::to_be_bytes);
+        let known = [VERSION, ADOPTION_VERSION, WAL_STORE_VERSION].map(u32::to_be_bytes);
         match self.buffer.strip_prefix(&MAGIC) {
             Some(version) if known.iter().any(|known| known == version) => {}
             Some(_) => return Err(Stop::Damaged("it is from a newer release")),
@@ -448,7 +449,7 @@ mod tests {
         begin("n", 7, &mut written);
         sections().iter().for_each(|section| section.encode(&mut written));
         end(&mut written);
-        mark_version_2(&mut written);
+        mark_version(WAL_STORE_VERSION, &mut written);
         assert_eq!(written, example());
         let expected = sections().iter().map(|section| format!("{section:?}")).collect();
         assert_eq!(decoded("n", &example()).unwrap(), (Some(7), expected));

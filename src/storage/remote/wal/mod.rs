@@ -5,33 +5,29 @@
 //! own, which a log object names. A name has one writer and one content, so any PUT may be
 //! repeated.
 //!
-//! - `names` and `format` define the objects.
+//! - `format` defines the objects.
 //! - `write` uploads them, and `replay` reads a summary and the objects after it.
-//!   `rows` are those in a WAL store.
+//!   `rows` are those in a WAL store, and `store_requests` runs the requests to it.
 //! - `source` chooses that summary for the log of another incarnation.
 //! - `entry` is an object of the metadata log, which has the same format.
 
 mod entry;
 mod format;
-pub(super) mod names;
 mod replay;
 mod rows;
 mod source;
+mod store_requests;
 mod write;
 
 use highwater_env::Mistake;
 
 pub use self::entry::Entry;
 pub use self::format::{Adoption, Damage, LogId, LogState, Section};
-pub use self::names::{AdoptedId, EntryId, SummaryId, WalId};
 pub use self::replay::{read_adopted, replay};
 pub use self::source::{Cut, Extent, SourceWal, newest_summary};
 pub use self::write::{LogObject, PendingPut, Place, PutOutcome, SummaryWriter};
-use super::{Store, StoreError};
-
-/// An object is started only when the one this far before it is confirmed. A replay relies on that
-/// to tell a lost object from the end of the log.
-pub const IN_FLIGHT_MAX: u64 = 8;
+pub use super::wal_names::{AdoptedId, EntryId, IN_FLIGHT_MAX, SummaryId, WalId};
+use super::{Store, StoreError, wal_names as names};
 
 /// Returns the write-ahead logs in the store, oldest first. Blocks.
 pub fn list(store: &Store) -> Result<Vec<WalId>, StoreError> {

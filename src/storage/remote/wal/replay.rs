@@ -12,9 +12,9 @@ use highwater_observe::{StoreOperation, warn};
 
 use super::IN_FLIGHT_MAX;
 use super::format::{self, Section, Visit, damaged};
-use super::names::{self, AdoptedId, SummaryId, WalId};
 use super::rows::Rows;
 use crate::remote::store::Pending;
+use crate::remote::wal_names::{self as names, AdoptedId, SummaryId, WalId};
 use crate::remote::{Store, StoreError};
 
 /// Objects are downloaded in ranges of this size, which most log objects fit in.
@@ -50,11 +50,15 @@ pub(super) fn replay_within(
     let listed = store.list(&summary.wal.to_string())?.objects;
     let name = summary.to_string();
     let mut wal_store = None;
+    let mut unverified_id = None;
     let mut is_first = true;
     let mut may_name_wal_store = false;
     let start = read_object(store, name.clone(), &mut |found| {
         if let Ok(Section::WalStore { id }) = found {
             wal_store = Some(id).filter(|_| !Mistake::ReplayOnlyTheBucket.is_planted());
+        }
+        if let Err(Damage { unverified: Some(Section::WalStore { id }), .. }) = found {
+            unverified_id = Some(id);
         }
         may_name_wal_store |= std::mem::take(&mut is_first) && found.is_err();
         visit(found)
@@ -66,9 +70,13 @@ pub(super) fn replay_within(
     if may_name_wal_store && let Some(configured) = store.wal_store() {
         wal_store = configured.any_id(store)?;
     }
-    let rows = wal_store.map(|id| Rows::list(store, summary.wal, id)).transpose()?;
-    let has_lost_rows = matches!(rows, Some(None));
+    let id = wal_store.or(unverified_id);
+    let rows = id.map(|id| Rows::list(store, summary.wal, id)).transpose()?;
+    let is_other_store = matches!(rows, Some(None));
     let rows = rows.flatten().unwrap_or_else(|| Rows::none(store, summary.wal));
+    // Rows of this log prove that the store is the right one, and that the id is what is damaged.
+    let is_in_doubt = unverified_id.is_some_and(|named| Some(named) != wal_store);
+    let has_lost_rows = is_other_store || (is_in_doubt && rows.numbers().next().is_none());
     let numbers = listed.iter().filter_map(|name| names::number_of(name)).chain(rows.numbers());
     let mut log = ListedLog {
         store,

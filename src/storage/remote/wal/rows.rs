@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use highwater_config::WAL_STORE;
 
-use super::names::WalId;
+use crate::remote::wal_names::WalId;
 use crate::remote::wal_store::Sizes;
 use crate::remote::{Store, StoreError};
 

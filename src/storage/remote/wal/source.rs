@@ -3,9 +3,9 @@
 use std::io;
 
 use super::format::{Section, Visit};
-use super::names::{SummaryId, WalId, number_of};
 use super::replay::{read_object, replay, replay_within};
 use super::rows::Rows;
+use crate::remote::wal_names::{SummaryId, WalId, number_of};
 use crate::remote::{Store, StoreError};
 
 /// A write-ahead log, and the summary from which it is read.

@@ -8,9 +8,9 @@ use highwater_env::{self as env, ByteBudget, BytePermit, Shutdown};
 use highwater_observe::{LogInterval, StoreOperation, warn};
 
 use super::format::{self, Section};
-use super::names::{AdoptedId, SummaryId, WalId};
 use crate::remote::objects::Request;
 use crate::remote::store::Pending;
+use crate::remote::wal_names::{AdoptedId, SummaryId, WalId};
 use crate::remote::{ObjectWriter, RemoteStorage, Store, StoreError, WalStoreSession};
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
@@ -62,7 +62,7 @@ impl LogObject {
         format::begin(&name, format::encode_confirmed_end(confirmed_end), &mut header);
         bytes[..header_len].copy_from_slice(&header);
         if has_adoption {
-            format::mark_version_2(&mut bytes);
+            format::mark_version(format::ADOPTION_VERSION, &mut bytes);
         }
         format::end(&mut bytes);
         let bytes = Bytes::from(bytes);
@@ -212,7 +212,7 @@ impl SummaryWriter {
     /// Says that the log objects after this summary may be in a WAL store. Must come first.
     pub fn name_wal_store(&mut self, id: u64) -> Result<(), StoreError> {
         assert_eq!(self.writer.len, 0, "the version is in the first bytes");
-        format::mark_version_2(&mut self.buffer);
+        format::mark_version(format::WAL_STORE_VERSION, &mut self.buffer);
         self.add(&Section::WalStore { id })
     }
 

@@ -26,7 +26,7 @@ use tokio_rustls::TlsConnector;
 use super::postgres::column;
 use crate::remote::StoreError;
 use crate::remote::connector::read_authorities;
-use crate::remote::wal::IN_FLIGHT_MAX;
+use crate::remote::wal_names::IN_FLIGHT_MAX;
 
 /// For one server, including the login.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -34,12 +34,13 @@ const IDLE_MAX: usize = IN_FLIGHT_MAX as usize + 2;
 /// The message SSLRequest of PostgreSQL's protocol.
 const TLS_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
 
-/// A backend that waits for a standby outlives its connection, so further writes would only use up
-/// the server's connections.
+/// A backend that waits for a standby or a lock outlives its connection, so further statements
+/// would only use up the server's connections.
 const DESCRIBE_ROLE: &str = "
     SELECT pg_is_in_recovery(), EXISTS (
-        SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND datname = current_database()
-            AND clock_timestamp() - query_start > interval '2 s')";
+        SELECT FROM pg_stat_activity
+        WHERE (wait_event = 'SyncRep' OR wait_event_type = 'Lock' AND application_name = 'highwater')
+            AND datname = current_database() AND clock_timestamp() - query_start > interval '2 s')";
 
 type Values<'a> = &'a [(&'a (dyn ToSql + Sync), Type)];
 
@@ -185,7 +186,9 @@ impl Connections {
         let role = connection.client.query_typed_one(DESCRIBE_ROLE, &[]).await.map_err(classify)?;
         match (column(&role, 0)?, column(&role, 1)?) {
             (true, _) => Err(StoreError::Unavailable("it is a standby".to_owned())),
-            (_, true) => Err(StoreError::Unavailable("its commits wait for a standby".to_owned())),
+            (_, true) => {
+                Err(StoreError::Unavailable("it waits for a standby or a lock".to_owned()))
+            }
             (false, false) => Ok(connection),
         }
     }
@@ -271,7 +274,17 @@ fn classify(error: tokio_postgres::Error) -> StoreError {
         };
     };
     let message = refusal.message().replace(char::is_control, " ");
-    let remedy = match *refusal.code() {
+    // PgBouncer has one code for all its errors.
+    let code = match refusal.code() {
+        &SqlState::PROTOCOL_VIOLATION if message.contains("authentication failed") => {
+            &SqlState::INVALID_PASSWORD
+        }
+        &SqlState::PROTOCOL_VIOLATION if message.starts_with("no such database") => {
+            &SqlState::INVALID_CATALOG_NAME
+        }
+        code => code,
+    };
+    let remedy = match *code {
         SqlState::INVALID_PASSWORD => "check the user and highwater.wal.store.password",
         SqlState::INVALID_AUTHORIZATION_SPECIFICATION => "check the user and pg_hba.conf",
         SqlState::INVALID_CATALOG_NAME => "create it, or correct the URL",

@@ -1,8 +1,8 @@
 //! A WAL store in PostgreSQL: one row for each log object, and one that marks the database.
 //!
-//! Each request is one statement and uses no session state, so a pooler may be in between. A write
-//! succeeds only after the synchronous standby has it. A listing writes too: a deposed primary would
-//! serve a read without the newer rows, but its writes wait.
+//! Each statement is a transaction and uses no session state, so a pooler may be in between. A
+//! write succeeds only after the synchronous standby has it. A write follows each listing: a
+//! deposed primary would serve a read without the newer rows, but its writes wait.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use tokio_postgres::types::{FromSql, Type};
 use super::connections::Connections;
 use super::{Backend, Session, Sizes, Status};
 use crate::remote::objects::{Request, StoreError};
-use crate::remote::wal::WalId;
+use crate::remote::wal_names::WalId;
 
 const FORMAT: i32 = 1;
 
@@ -64,9 +64,14 @@ const PUT: &str = durable!(
       ON CONFLICT (wal, number) DO UPDATE SET body = excluded.body RETURNING true"
 );
 /// Returns no row for another id, and one with nulls for a log without objects.
-const LIST: &str = durable!(
-    ", marker AS (UPDATE highwater_marker SET read_at = now() FROM durable WHERE id = $1 RETURNING id)
-      SELECT number, octet_length(body) FROM marker LEFT JOIN highwater_wal ON wal = $2"
+const LIST: &str = "
+    SELECT number, octet_length(body), extract(epoch FROM pg_postmaster_start_time())::text
+    FROM highwater_marker LEFT JOIN highwater_wal ON wal = $2 WHERE id = $1";
+/// Proves that the server of a listing is still the primary. As part of the listing, it would keep
+/// its lock for as long as the reader does not receive the result.
+const CONFIRM: &str = durable!(
+    " UPDATE highwater_marker SET read_at = now() FROM durable
+      WHERE extract(epoch FROM pg_postmaster_start_time())::text = $1 RETURNING true"
 );
 const GET: &str =
     "SELECT body FROM highwater_wal WHERE wal = $1 AND number BETWEEN $2 AND $3 ORDER BY number";
@@ -121,12 +126,7 @@ impl Backend for Postgres {
                 (&id.cast_signed() as _, Type::INT8),
                 (&run as _, Type::TEXT),
             ];
-            match connections.query(PUT, &values).await?.is_empty() {
-                true => {
-                    Err(StoreError::Unavailable("it has been restarted or replaced".to_owned()))
-                }
-                false => Ok(()),
-            }
+            expect_same_run(&connections.query(PUT, &values).await?)
         })
     }
 
@@ -139,6 +139,9 @@ impl Backend for Postgres {
             let values =
                 [(&id.cast_signed() as _, Type::INT8), (&wal.to_string() as _, Type::TEXT)];
             let rows = connections.query(LIST, &values).await?;
+            let Some(row) = rows.first() else { return Ok(None) };
+            let run: String = column(row, 2)?;
+            expect_same_run(&connections.query(CONFIRM, &[(&run as _, Type::TEXT)]).await?)?;
             let mut sizes = Sizes::new();
             for row in &rows {
                 let object = column::<Option<i64>>(row, 0)?.zip(column::<Option<i32>>(row, 1)?);
@@ -147,7 +150,7 @@ impl Backend for Postgres {
                         (number.cast_unsigned(), size.unsigned_abs().into())
                     }));
             }
-            Ok((!rows.is_empty()).then_some(sizes))
+            Ok(Some(sizes))
         })
     }
 
@@ -185,6 +188,14 @@ impl Backend for Postgres {
 
     fn objects_per_read(&self) -> u64 {
         32
+    }
+}
+
+/// Gets the result of a write that changes no row on another run of the server.
+fn expect_same_run(written: &[Row]) -> Result<(), StoreError> {
+    match written {
+        [] => Err(StoreError::Unavailable("it has been restarted or replaced".to_owned())),
+        _ => Ok(()),
     }
 }
 

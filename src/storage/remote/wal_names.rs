@@ -11,7 +11,11 @@ use std::fmt;
 
 use highwater_types::Uuid;
 
-pub(in crate::remote) const ROOT: &str = "wal";
+/// An object is started only when the one this far before it is confirmed. A replay relies on that
+/// to tell a lost object from the end of the log.
+pub const IN_FLIGHT_MAX: u64 = 8;
+
+pub(super) const ROOT: &str = "wal";
 pub(super) const METADATA_ROOT: &str = "meta";
 const SUMMARY: &str = "summary-";
 const ADOPTED: &str = "adopted-";
@@ -53,7 +57,7 @@ impl WalId {
         Some(Self { term: number(term)?, random: number(random)? })
     }
 
-    pub(in crate::remote) fn object(self, number: u64) -> String {
+    pub(super) fn object(self, number: u64) -> String {
         format!("{self}/{number:016x}")
     }
 }
@@ -118,7 +122,7 @@ impl fmt::Display for EntryId {
 }
 
 /// Returns the number of a log object.
-pub(in crate::remote) fn number_of(name: &str) -> Option<u64> {
+pub(super) fn number_of(name: &str) -> Option<u64> {
     number(name.rsplit_once('/')?.1)
 }
 
