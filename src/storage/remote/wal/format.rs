@@ -397,6 +397,7 @@ mod tests {
             }),
             Section::Batches { log: LOG, offsets: at(20)..at(22), log_start: at(6), bytes: b"b" },
             Section::Adoption(Adoption { sequence: 4, logs: vec![LOG, LOG] }),
+            Section::WalStore { id: 5 },
         ]
     }
 
@@ -417,9 +418,10 @@ mod tests {
             ),
             (6, format!("{log} {:016x} {:016x} {:016x} 62", 20, 22, 6)),
             (7, format!("0000000000000004 {log} {log}")),
+            (8, "0000000000000005".to_owned()),
             (0, String::new()),
         ];
-        let mut object = b"HWAL\0\0\0\x02".to_vec();
+        let mut object = b"HWAL\0\0\0\x03".to_vec();
         for (kind, body) in bodies {
             let digits = body.replace(' ', "");
             let byte = |at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap();

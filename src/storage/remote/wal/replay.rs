@@ -11,7 +11,7 @@ use highwater_env::Mistake;
 use highwater_observe::{StoreOperation, warn};
 
 use super::IN_FLIGHT_MAX;
-use super::format::{self, Section, Visit, damaged};
+use super::format::{self, Damage, Section, Visit, damaged};
 use super::rows::Rows;
 use crate::remote::store::Pending;
 use crate::remote::wal_names::{self as names, AdoptedId, SummaryId, WalId};
