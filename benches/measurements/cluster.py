@@ -2,6 +2,7 @@
 
     benches/compare cluster                 about five minutes; use a release binary
     benches/compare cluster --put-ms 0      without the delay that stands for a remote store
+    benches/compare cluster --postgres      latency with PostgreSQL as the WAL store, and of Kafka
     benches/compare cluster --short         only checks that it works, and leaves Kafka out
 
 Each broker reaches the store through a proxy that delays PUTs. The delays are log-normal, with a
@@ -28,9 +29,10 @@ from confluent_kafka import (  # type: ignore[import-not-found]
     TopicPartition,
 )
 from harness import stores, tools
-from harness.expect import TIMEOUT_SECONDS, expect
+from harness.expect import TIMEOUT_SECONDS, expect, wait_until
 from harness.s3 import Bucket
 from harness.script import progress, table
+from suites.cluster import postgres_pair
 from suites.cluster.brokers import Brokers
 from suites.cluster.member import Routes
 from suites.tiering.command import run_in_work_directory
@@ -72,6 +74,7 @@ def main() -> None:
     )
     parser.add_argument("--put-ms", type=float, default=40, help="the median delay of a PUT")
     parser.add_argument("--short", action="store_true")
+    parser.add_argument("--postgres", action="store_true")
     options = parser.parse_args()
     program, sizes = stores.install("minio"), SHORT if options.short else FULL
 
@@ -80,15 +83,26 @@ def main() -> None:
         with ExitStack() as stack:
             (work / "store").mkdir()
             bucket = stores.start(stack, program, work / "store", work / "store.log")
-            brokers = Brokers(stack, work, bucket, DEFAULTS, Routes.STORE_PROXY)
+            settings = DEFAULTS
+            if options.postgres:
+                postgres_pair.install()
+                work.chmod(0o711)
+                settings = [*DEFAULTS, *postgres_pair.Pair(stack, work).settings]
+            brokers = Brokers(stack, work, bucket, settings, Routes.STORE_PROXY)
             for member in brokers.members.values():
                 member.proxy.put_delay_seconds = partial(delay_seconds, options.put_ms)
-            rows += highwater_rows(brokers, bucket, sizes)
+            if options.postgres:
+                rows += postgres_rows(brokers, sizes)
+            else:
+                rows += highwater_rows(brokers, bucket, sizes)
         if not options.short:
             with ExitStack() as stack:
                 servers, pids = start_kafka_nodes(stack, work / "kafka")
                 create_topic(servers)
-                rows.append(cpu_row("Kafka", servers, pids, sizes))
+                if options.postgres:
+                    rows += latency_rows("Kafka", servers, sizes)
+                else:
+                    rows.append(cpu_row("Kafka", servers, pids, sizes))
         print(table(rows))
 
     run_in_work_directory(measure, keep=False)
@@ -123,6 +137,28 @@ def highwater_rows(brokers: Brokers, bucket: Bucket, sizes: Sizes) -> Iterator[R
         time.sleep(sizes.seconds)
     yield from idle.rows("idle", ["only sweeps", "", "", ""])
     yield cpu_row("Highwater", brokers.servers, [it.check_alive().pid for it in members], sizes)
+
+
+def postgres_rows(brokers: Brokers, sizes: Sizes) -> Iterator[Row]:
+    members = brokers.members.values()
+    create_topic(brokers.servers)
+    brokers.wait_until_settled()
+    wait_until("all are attached", lambda: all(it.metric("wal_store_attached") for it in members))
+    yield from latency_rows("Highwater", brokers.servers, sizes)
+    detachments = sum(member.metric("wal_store_detachments_total") for member in members)
+    yield "times that a broker has left PostgreSQL", f"{detachments:.0f}", "0"
+
+
+def latency_rows(name: str, servers: str, sizes: Sizes) -> Iterator[Row]:
+    progress(f"latency of {name}")
+    produce(servers, sizes.bulk_records // 10)
+    rate = f"--throughput={RECORDS_PER_SECOND}"
+    p50, p99 = produce(servers, RECORDS_PER_SECOND * sizes.seconds, rate)
+    yield f"produce p50 and p99 at {RECORDS_PER_SECOND}/s, {name}", f"{p50} ms, {p99} ms", ""
+    keyed = keyed_p50_ms(servers, sizes.seconds)
+    yield f"p50 of librdkafka, keyed records, {name}", f"{keyed:.0f} ms", ""
+    transaction, _ = transaction_ms(servers, sizes.samples)
+    yield f"transaction with offsets, p50, {name}", f"{transaction:.0f} ms", ""
 
 
 class Rates:

@@ -60,6 +60,11 @@ class Pair:
             f"postgres://{USER}@127.0.0.1:{self.standby.port},127.0.0.1:{self.primary.port}"
             f"/{DATABASE}"
         )
+        self.settings = [
+            f"highwater.wal.store={self.url}",
+            f"highwater.wal.store.password={PASSWORD}",
+            f"highwater.wal.store.ca.file={self.authority.certificate}",
+        ]
 
     def wait_until_synchronous(self) -> None:
         query = "SELECT sync_state FROM pg_stat_replication"

@@ -15,7 +15,7 @@ from .brokers import IDS, Brokers
 from .failover import SETTINGS, Failover
 from .load import Load
 from .member import PREFIX, Routes
-from .postgres_pair import DATABASE, PASSWORD, Pair, Pooler
+from .postgres_pair import DATABASE, Pair, Pooler
 
 WAITING = "pg_stat_activity WHERE wait_event = 'SyncRep'"
 WRONG_PASSWORD = "highwater.wal.store.password=wrong"
@@ -30,9 +30,7 @@ def run(bucket: Bucket, work: Path, seed: int) -> None:
         settings = [
             *SETTINGS,
             f"highwater.store={bucket.url(PREFIX + '-wal')}",
-            f"highwater.wal.store={pair.url}",
-            f"highwater.wal.store.password={PASSWORD}",
-            f"highwater.wal.store.ca.file={pair.authority.certificate}",
+            *pair.settings,
             "log.segment.delete.delay.ms=1000",
         ]
         brokers = Brokers(stack, work, bucket, settings, Routes.DIRECT)
