@@ -9,6 +9,7 @@ use std::process::Command;
 use highwater_config::FILE_BYTES_MAX;
 use highwater_env::{FileSystem, write_atomically};
 use highwater_storage::checksum::crc32c;
+use highwater_types::Timestamp;
 
 use super::paths::{SCRIPTS_DIR, below, choose_config, config_files, mounted_files};
 use super::start::warn;
@@ -19,6 +20,8 @@ use crate::CommandError;
 /// and then a [`fingerprint`] for each file with settings that they have changed.
 const MARKER: &str = "/bitnami/kafka/.user_scripts_initialized";
 const MARKER_HEADER: &str = "highwater 1";
+/// Is created before `setup.sh` runs the scripts, and removed by the start that follows.
+const SET_UP: &str = "/tmp/.highwater-set-up";
 
 /// The variable with commands for wurstmeister's image.
 const CUSTOM: &str = "CUSTOM_INIT_SCRIPT";
@@ -54,7 +57,11 @@ pub(super) struct InitScripts<'a> {
 impl InitScripts<'_> {
     /// Runs what is due before the broker starts. Returns warnings.
     pub(super) fn run_all(&self) -> Result<Vec<String>, CommandError> {
-        let mut warnings = Vec::from_iter(self.run_once()?);
+        let warning = match self.take_set_up() {
+            Some(began) => self.accept_edits(began)?,
+            None => self.run_once(|| ())?,
+        };
+        let mut warnings = Vec::from_iter(warning);
         let written = self.intact_changes().unwrap_or_default();
         let mut changed = BTreeSet::from_iter(self.run_custom()?.into_keys());
         if !written.is_empty() && self.intact_changes().is_none() {
@@ -64,14 +71,51 @@ impl InitScripts<'_> {
         self.check_settings_are_read(&changed).map(|()| warnings)
     }
 
+    /// Runs the scripts ahead of the start. Returns a warning.
+    pub(super) fn set_up(&self) -> Result<Option<String>, CommandError> {
+        let note = below(self.root, SET_UP);
+        // Without the note, the start runs them again if their settings have changed.
+        let result = self.run_once(|| drop(write_atomically(self.files, &note, &[])));
+        result.inspect_err(|_| drop(self.files.remove_if_there(&note)))
+    }
+
+    /// Returns when [`Self::set_up`] began to run the scripts, if it has since the last start.
+    fn take_set_up(&self) -> Option<Timestamp> {
+        let note = below(self.root, SET_UP);
+        let began = self.modified(&note)?;
+        self.files.remove_file(&note).ok().map(|()| began)
+    }
+
+    /// Records the files as the command has left them after `setup.sh`. That could not know the
+    /// file on the command line, which counts as changed by the scripts if it may have been.
+    fn accept_edits(&self, began: Timestamp) -> Result<Option<String>, CommandError> {
+        let Some(recorded) = self.recorded_changes() else { return self.run_once(|| ()) };
+        let is_edited = recorded.iter().any(|(_, is_intact)| !is_intact);
+        let given =
+            self.given_config.filter(|path| path.is_file() && self.modified(path) >= Some(began));
+        let paths = recorded.into_iter().map(|(path, _)| path).chain(given.map(Path::to_owned));
+        let with_content = |path: PathBuf| Some((path.clone(), self.read(&path)?));
+        self.record(&paths.filter_map(with_content).collect())?;
+        Ok(is_edited
+            .then(|| format!("the command has changed what the scripts in {SCRIPTS_DIR} wrote")))
+    }
+
     /// Runs each `*.sh` with bash, in order of their names, unless they have run and the settings
     /// that they wrote are still there. A failure stops the start. Returns a warning if that is
     /// unknown.
-    pub(super) fn run_once(&self) -> Result<Option<String>, CommandError> {
+    fn run_once(&self, before: impl FnOnce()) -> Result<Option<String>, CommandError> {
         let scripts = self.scripts()?;
         let marker = below(self.root, MARKER);
-        if scripts.is_empty() || self.intact_changes().is_some() {
+        if self.intact_changes().is_some() {
             return Ok(None);
+        }
+        if scripts.is_empty() {
+            return Ok(self.recorded_changes().map(|_| {
+                format!(
+                    "settings that init scripts wrote are gone, and {SCRIPTS_DIR} has no scripts; \
+                     mount them, or remove {MARKER}"
+                )
+            }));
         }
         if self.read(&marker).is_some_and(|text| text.is_empty()) {
             return Ok(Some(format!(
@@ -79,6 +123,7 @@ impl InitScripts<'_> {
                  outside a volume is missing; remove {MARKER} to run them again"
             )));
         }
+        before();
         let changed = self.changes_of(|| {
             scripts.iter().try_for_each(|script| {
                 let text = self.read(script).unwrap_or_default();
@@ -86,10 +131,15 @@ impl InitScripts<'_> {
                 run(script, r#". "$0""#)
             })
         })?;
+        self.record(&changed).map(|()| None)
+    }
+
+    fn record(&self, changed: &Contents) -> Result<(), CommandError> {
+        let marker = below(self.root, MARKER);
         let lines = changed.iter().map(|(path, content)| fingerprint(path, content));
         let text = Vec::from_iter([MARKER_HEADER.to_owned()].into_iter().chain(lines)).join("\n");
         let written = write_atomically(self.files, &marker, text.as_bytes());
-        written.map(|()| None).map_err(|error| failure("write", &marker, &error))
+        written.map_err(|error| failure("write", &marker, &error))
     }
 
     /// Runs the commands in [`CUSTOM`], at every start.
@@ -101,16 +151,23 @@ impl InitScripts<'_> {
 
     /// The files in the marker, if each still begins with what the scripts left in it.
     fn intact_changes(&self) -> Option<Vec<PathBuf>> {
+        let recorded = self.recorded_changes()?.into_iter();
+        recorded.map(|(path, is_intact)| is_intact.then_some(path)).collect()
+    }
+
+    /// The files in the marker, and whether each still begins with what is recorded.
+    fn recorded_changes(&self) -> Option<Vec<(PathBuf, bool)>> {
         let marker = String::from_utf8(self.read(&below(self.root, MARKER))?).ok()?;
-        let if_intact = |line: &str| {
+        let compare = |line: &str| {
             let (len, rest) = line.split_once(' ')?;
-            let path = Path::new(rest.split_once(' ')?.1);
-            let current = fingerprint(path, self.read(path)?.get(..len.parse().ok()?)?);
-            (current == line).then(|| path.to_owned())
+            let (len, path): (usize, _) = (len.parse().ok()?, Path::new(rest.split_once(' ')?.1));
+            let current = self.read(path).and_then(|all| Some(fingerprint(path, all.get(..len)?)));
+            let is_intact = current.is_some_and(|current| current == line);
+            Some((path.to_owned(), is_intact))
         };
         let mut lines = marker.lines();
         lines.next().filter(|header| *header == MARKER_HEADER)?;
-        lines.map(if_intact).collect()
+        lines.map(compare).collect()
     }
 
     /// Returns the files that `scripts` change.
@@ -119,8 +176,7 @@ impl InitScripts<'_> {
         scripts: impl FnOnce() -> Result<(), CommandError>,
     ) -> Result<Contents, CommandError> {
         // A script may write what a failed start has left there already.
-        let modified = |path: &Path| self.files.stat(path).ok().flatten().map(|stat| stat.modified);
-        let with_time = |(path, content): (PathBuf, _)| (modified(&path), path, content);
+        let with_time = |(path, content): (PathBuf, _)| (self.modified(&path), path, content);
         let before = BTreeSet::from_iter(self.contents()?.into_iter().map(with_time));
         scripts()?;
         let mut changed = self.contents()?;
@@ -176,6 +232,10 @@ impl InitScripts<'_> {
         let mut scripts = Vec::from_iter(scripts.map(|entry| directory.join(&entry.name)));
         scripts.sort();
         Ok(scripts)
+    }
+
+    fn modified(&self, path: &Path) -> Option<Timestamp> {
+        self.files.stat(path).ok().flatten().map(|stat| stat.modified)
     }
 
     fn read(&self, path: &Path) -> Option<Vec<u8>> {

@@ -75,9 +75,7 @@ pub(super) fn set_up(env: &Env) -> Result<(), CommandError> {
     let root = Path::new("/");
     let variables = &Variables::new(env::variables());
     paths::link_mounted_files(files, root, variables);
-    InitScripts { files, root, variables, given_config: None }
-        .run_once()?
-        .inspect(|text| warn(text));
+    InitScripts { files, root, variables, given_config: None }.set_up()?.inspect(|text| warn(text));
     Ok(())
 }
 

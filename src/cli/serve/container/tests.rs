@@ -121,7 +121,7 @@ fn run_setup(root: &TempDir) {
     let root = root.path();
     let scripts =
         InitScripts { files: &Disk, root, variables: &variables(&[]), given_config: None };
-    assert_eq!(scripts.run_once().unwrap(), None);
+    assert_eq!(scripts.set_up().unwrap(), None);
 }
 
 #[test]
@@ -191,7 +191,45 @@ fn container_with_script(script: &str) -> TempDir {
         ("/opt/kafka/config/kraft/server.properties", ""),
         ("/bitnami/kafka/config/server.properties", ""),
         ("/etc/kafka/secrets/jaas.conf", ""),
+        ("/tmp/other", ""),
     ])
+}
+
+#[test]
+fn after_setup_the_file_on_the_command_line_is_tracked() {
+    let root = container_with_script("echo node.id=7 >> given");
+    let file = root.path().join("given");
+    for _start in 0..3 {
+        fs::write(&file, "num.partitions=2\n").unwrap();
+        run_setup(&root);
+        assert_eq!(run_scripts(&root, Some("given")).unwrap(), None);
+        assert_eq!(fs::read_to_string(&file).unwrap(), "num.partitions=2\nnode.id=7\n");
+    }
+}
+
+#[test]
+fn an_edit_after_setup_lasts_until_the_container_is_replaced() {
+    let root = container_with_script(&format!("echo node.id=7 >> {CONF_FILE}"));
+    let file = root.path().join(CONF_FILE);
+    run_setup(&root);
+    fs::write(&file, "node.id=8\n").unwrap();
+    assert!(run_scripts(&root, None).unwrap().is_some());
+    run_setup(&root);
+    assert_eq!(run_scripts(&root, None).unwrap(), None);
+    assert_eq!(fs::read_to_string(&file).unwrap(), "node.id=8\n");
+    fs::write(&file, "").unwrap();
+    run_setup(&root);
+    assert_eq!(fs::read_to_string(&file).unwrap(), "node.id=7\n");
+}
+
+#[test]
+fn settings_that_are_gone_together_with_their_script_cause_a_warning() {
+    let root = container_with_script(&format!("echo node.id=7 >> {CONF_FILE}"));
+    run_scripts(&root, None).unwrap();
+    fs::remove_file(root.path().join("docker-entrypoint-initdb.d/1.sh")).unwrap();
+    assert_eq!(run_scripts(&root, None).unwrap(), None);
+    fs::write(root.path().join(CONF_FILE), "").unwrap();
+    assert!(run_scripts(&root, None).unwrap().is_some());
 }
 
 #[test]
