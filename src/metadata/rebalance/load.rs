@@ -14,8 +14,8 @@ use crate::replicas::{Candidate, movable_topics, reassign};
 /// The bytes per second that are written to and read from each partition that has any.
 pub type Traffic = HashMap<LogId, u64>;
 
-/// What a partition weighs without traffic, so that idle ones are spread by their number.
-const IDLE_WEIGHT: u64 = 1 << 10;
+/// What a broker weighs without traffic, so that a trickle moves nothing.
+const IDLE_WEIGHT: u64 = 16 << 10;
 /// In percent of the mean: a broker gives up partitions above the first, and takes them up to the
 /// second. The difference keeps them from moving back and forth.
 const OVERLOADED_PERCENT: u64 = 120;
@@ -68,8 +68,8 @@ fn loads<'a>(image: &'a Image, traffic: &Traffic) -> Vec<Load<'a>> {
         for (index, state) in (0..).map(PartitionIndex::new).zip(&topic.partitions) {
             let bytes = traffic.get(&(topic.id, index)).copied().unwrap_or(0);
             // The limit keeps all sums in range, whatever a broker has reported.
-            let weight = IDLE_WEIGHT + bytes.min(u32::MAX.into());
-            if state.replicas.first() == Some(&state.leader) {
+            let weight = bytes.min(u32::MAX.into());
+            if weight > 0 && state.replicas.first() == Some(&state.leader) {
                 let partition = Led { topic, index, replicas: &state.replicas, weight };
                 led.entry(state.leader).or_default().push(partition);
             }
@@ -80,7 +80,7 @@ fn loads<'a>(image: &'a Image, traffic: &Traffic) -> Vec<Load<'a>> {
     let mut loads = Vec::from_iter(staying.map(|broker| {
         let mut partitions = led.remove(&broker.broker_id).unwrap_or_default();
         partitions.sort_by_key(|led| (Reverse(led.weight), led.index, led.topic.id));
-        let weight = partitions.iter().map(|led| led.weight).sum();
+        let weight = IDLE_WEIGHT + partitions.iter().map(|led| led.weight).sum::<u64>();
         Load { broker: broker.broker_id, weight, partitions }
     }));
     loads.sort_by_key(|load| Reverse(load.weight));
@@ -102,8 +102,8 @@ fn shed<'a>(
         let own = loads[from].weight;
         let lightest = (0..loads.len()).min_by_key(|other| loads[*other].weight).unwrap_or(from);
         let after = loads[lightest].weight + led.weight;
-        // Beside one partition with nearly all the load, moving the idle ones gains nothing.
-        let is_negligible = led.weight == IDLE_WEIGHT && led.weight * 100_000 < before;
+        // Beside one partition with nearly all the load, moving the quiet ones gains nothing.
+        let is_negligible = led.weight * 100_000 < before;
         if own > goal && after < own && after <= limit(own) && !is_negligible {
             loads[from].weight -= led.weight;
             loads[lightest].weight = after;
@@ -176,8 +176,10 @@ mod tests {
     }
 
     #[test]
-    fn without_traffic_the_partitions_are_counted() {
-        assert_eq!(balance("abc", &[(1, 0); 30]).0, 20);
+    fn partitions_with_little_or_no_traffic_stay() {
+        assert_eq!(balance("abc", &[(1, 0); 30]).0, 0);
+        assert_eq!(balance("abc", &[(1, 100); 30]).0, 0);
+        assert_eq!(balance("abc", &[(1, 50_000), (1, 0), (1, 0), (2, 0), (3, 0)]).0, 0);
     }
 
     proptest! {
