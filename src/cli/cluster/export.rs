@@ -29,6 +29,8 @@ use crate::output::progress::Progress;
 use crate::stopped_node::without_deletions;
 
 const STAGING_DIRECTORY: &str = "restoring";
+/// As `meta.properties`, it keeps a node from starting on what an interrupted export has left.
+const UNFINISHED: &[u8] = b"version=unfinished export\n";
 
 /// A log directory whose segments are still remote.
 struct Restored {
@@ -55,46 +57,64 @@ pub(super) fn run(
     if files.stat(&partial)?.is_some() {
         let partial = partial.display();
         return Err(failed(format_args!(
-            "{partial} is left from an interrupted export; remove it"
+            "{partial} is left from an interrupted export, or in use by another; remove it"
         )));
     }
     let services = Services::connect(&settings, network).map_err(failed)?;
+    files.create_dir_all(&partial)?;
+    let lock = files.lock(&partial.join("export.lock")).map_err(failed)?;
+    let data = partial.join("data");
+    let exported = write_atomically(files, &partial.join(MetaProperties::FILE_NAME), UNFINISHED)
+        .map_err(CommandError::from)
+        .and_then(|()| export_to(&data, env, settings, &services, arguments, out));
+    if exported.is_ok() {
+        sync_tree(files, &data)?;
+        files.rename(&data, directory)?;
+        files.sync_dir(&directory.join(".."))?;
+    }
+    drop(lock);
+    // The outcome matters more than a failure to clean up.
+    let _ = files.remove_dir_all(&partial);
+    exported?;
+    Ok(writeln!(out, "Exported the cluster to {}.", directory.display())?)
+}
+
+fn export_to(
+    directory: &Path,
+    env: &Env,
+    settings: BrokerSettings,
+    services: &Services,
+    arguments: &ExportArguments,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
     let settings = BrokerSettings {
         node_id_given: false,
-        log_dirs: vec![partial.clone()],
-        metadata_log_dir: partial.clone(),
+        log_dirs: vec![directory.to_owned()],
+        metadata_log_dir: directory.to_owned(),
         ..without_deletions(settings)
     };
     // Otherwise the download finds a changed segment, and fails.
     let check = if arguments.skip_damaged { SegmentCheck::Checksum } else { SegmentCheck::Size };
-    let downloaded = restore_latest(env, &settings, &services, check).and_then(|restored| {
-        if let Some(first) = restored.losses.first().filter(|_| !arguments.skip_damaged) {
-            return Err(failed(format_args!(
-                "{first}. Run `highwater cluster check` for all damage; --skip-damaged exports the rest"
-            )));
-        }
-        restored.losses.iter().try_for_each(|loss| writeln!(out, "{loss}"))?;
-        download(env, settings, &services, &restored).map_err(|error| match check {
-            SegmentCheck::Size => failed(format_args!(
-                "{error}. {}. If a segment is damaged, --skip-damaged exports the rest",
-                match restored.export {
-                    Some(_) => "If etcd was out of reach, a broker may have deleted the segment: try again",
-                    None => "If a broker runs, it may have deleted the segment: stop it, or raise \
-                             log.segment.delete.delay.ms",
-                }
-            )),
-            SegmentCheck::Checksum => error,
-        })
-    });
-    if let Err(error) = downloaded {
-        // The cause matters more than a failure to clean up.
-        let _ = files.remove_dir_all(&partial);
-        return Err(error);
+    let restored = restore_latest(env, &settings, services, check)?;
+    if let Some(first) = restored.losses.first().filter(|_| !arguments.skip_damaged) {
+        return Err(failed(format_args!(
+            "{first}. Run `highwater cluster check` for all damage; --skip-damaged exports the rest"
+        )));
     }
-    sync_tree(files, &partial)?;
-    files.rename(&partial, directory)?;
-    files.sync_dir(&directory.join(".."))?;
-    Ok(writeln!(out, "Exported the cluster to {}.", directory.display())?)
+    restored.losses.iter().try_for_each(|loss| writeln!(out, "{loss}"))?;
+    let advice = match restored.export {
+        Some(_) => "If etcd was out of reach, a broker may have deleted the segment: try again",
+        None => {
+            "If a broker runs, it may have deleted the segment: stop it, or raise \
+             log.segment.delete.delay.ms"
+        }
+    };
+    download(env, settings, services, &restored).map_err(|error| match check {
+        SegmentCheck::Size => failed(format_args!(
+            "{error}. {advice}. If a segment is damaged, --skip-damaged exports the rest"
+        )),
+        SegmentCheck::Checksum => error,
+    })
 }
 
 fn download(

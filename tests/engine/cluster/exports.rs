@@ -83,6 +83,28 @@ fn a_slow_export_has_nothing_that_was_written_moved_or_deleted_after_it_began() 
 }
 
 #[test]
+fn an_unfinished_export_is_used_by_no_node_and_no_other_export() {
+    let cluster = TestCluster::start(2, &[]);
+    cluster.etcd.hold_writes(|key, value| key == "export" && value.contains("true"));
+    let [store, etcd] = cluster.location().map(|(key, value)| format!("--set={key}={value}"));
+    let parent = tempfile::tempdir().unwrap();
+    let directory = parent.path().join("export");
+    let partial = parent.path().join("export.partial");
+    let export = || run(&["cluster", "export", word(&directory), &store, &etcd]);
+    thread::scope(|scope| {
+        let first = scope.spawn(export);
+        cluster.etcd.wait_until_holding();
+        let refusals = [export(), run(&["check", "--data-dir", word(&partial)])];
+        cluster.etcd.release();
+        first.join().unwrap().unwrap();
+        let [second, check] = refusals.map(Result::unwrap_err);
+        assert!(second.contains("in use by another"), "{second}");
+        assert!(check.contains("would refuse to start"), "{check}");
+    });
+    assert!(!partial.exists());
+}
+
+#[test]
 fn an_export_fails_if_its_key_has_been_gone() {
     let cluster = TestCluster::start(2, &[]);
     cluster.etcd.hold_writes(|key, value| key == "export" && value.contains("true"));
