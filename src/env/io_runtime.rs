@@ -55,8 +55,13 @@ impl IoRuntime {
 }
 
 impl Drop for IoRuntime {
+    /// Has another thread join the runtime's. Detaching a thread while it exits can crash in glibc
+    /// (its bug 19951), so that thread gets its work only after it has been detached.
     fn drop(&mut self) {
-        if let Some(runtime) = self.0.take() {
+        let Some(runtime) = self.0.take() else { return };
+        let (sender, receiver) = mpsc::channel::<Runtime>();
+        drop(crate::tasks::spawn_thread("shutdown", move || drop(receiver.recv())));
+        if let Err(mpsc::SendError(runtime)) = sender.send(runtime) {
             runtime.shutdown_background();
         }
     }
