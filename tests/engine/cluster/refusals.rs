@@ -192,7 +192,7 @@ fn a_lost_or_damaged_object_is_never_taken_for_the_end_of_the_log() {
             |bytes| Some([&bytes[..90], b"?", &bytes[91..]].concat()),
             "checksum",
         ),
-        (&log[0], |bytes| Some([&bytes[..7], &[3], &bytes[8..]].concat()), "newer release"),
+        (&log[0], |bytes| Some([&bytes[..7], &[4], &bytes[8..]].concat()), "newer release"),
     ];
     for (path, damage, cause) in damages {
         let intact = fs::read(path).unwrap();
