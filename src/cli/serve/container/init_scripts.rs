@@ -1,7 +1,7 @@
 //! Runs the user's scripts before the settings are read, as the images of Bitnami and wurstmeister
 //! do.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,8 +11,8 @@ use highwater_env::{FileSystem, write_atomically};
 use highwater_storage::checksum::crc32c;
 use highwater_types::Timestamp;
 
-use super::paths::{SCRIPTS_DIR, below, choose_config, config_files, mounted_files};
-use super::start::warn;
+use super::access_settings::AccessSettings;
+use super::paths::{SCRIPTS_DIR, below, config_files, mounted_files};
 use super::variables::Variables;
 use crate::CommandError;
 
@@ -57,18 +57,25 @@ pub(super) struct InitScripts<'a> {
 impl InitScripts<'_> {
     /// Runs what is due before the broker starts. Returns warnings.
     pub(super) fn run_all(&self) -> Result<Vec<String>, CommandError> {
-        let warning = match self.take_set_up() {
-            Some(began) => self.accept_edits(began)?,
-            None => self.run_once(|| ())?,
-        };
-        let mut warnings = Vec::from_iter(warning);
-        let written = self.intact_changes().unwrap_or_default();
-        let mut changed = BTreeSet::from_iter(self.run_custom()?.into_keys());
-        if !written.is_empty() && self.intact_changes().is_none() {
-            warnings.push(format!("{CUSTOM} has replaced what the scripts in {SCRIPTS_DIR} wrote"));
+        let set_up = self.take_set_up().filter(|_| self.recorded_changes().is_some());
+        let mut warnings = Vec::new();
+        if set_up.is_none() {
+            warnings.extend(self.run_once(|| ())?);
         }
-        changed.extend(written);
-        self.check_settings_are_read(&changed).map(|()| warnings)
+        let are_current = set_up.is_some() || self.intact_changes().is_some();
+        let mut scripts = self.scripts()?;
+        if let Some(commands) = self.variables.get(CUSTOM) {
+            self.run(Path::new(CUSTOM), &format!("set -e\n{commands}"))?;
+            scripts.push((CUSTOM.into(), commands.to_owned()));
+        }
+        if are_current {
+            self.accept_edits(set_up)?;
+        }
+        for (script, text) in &scripts {
+            self.access_settings().check_edits(script, text)?;
+            warnings.extend(lost_changes(script, text));
+        }
+        Ok(warnings)
     }
 
     /// Runs the scripts ahead of the start. Returns a warning.
@@ -86,18 +93,20 @@ impl InitScripts<'_> {
         self.files.remove_file(&note).ok().map(|()| began)
     }
 
-    /// Records the files as the command has left them after `setup.sh`. That could not know the
-    /// file on the command line, which counts as changed by the scripts if it may have been.
-    fn accept_edits(&self, began: Timestamp) -> Result<Option<String>, CommandError> {
-        let Some(recorded) = self.recorded_changes() else { return self.run_once(|| ()) };
-        let is_edited = recorded.iter().any(|(_, is_intact)| !is_intact);
-        let given =
-            self.given_config.filter(|path| path.is_file() && self.modified(path) >= Some(began));
-        let paths = recorded.into_iter().map(|(path, _)| path).chain(given.map(Path::to_owned));
-        let with_content = |path: PathBuf| Some((path.clone(), self.read(&path)?));
-        self.record(&paths.filter_map(with_content).collect())?;
-        Ok(is_edited
-            .then(|| format!("the command has changed what the scripts in {SCRIPTS_DIR} wrote")))
+    /// Records the files as [`CUSTOM`] or the command has left them, so that their edits do not
+    /// run the scripts again. `setup.sh` could not know the file on the command line, which counts
+    /// as changed by the scripts if it may have been.
+    fn accept_edits(&self, set_up: Option<Timestamp>) -> Result<(), CommandError> {
+        let may_have_changed = |path: &&Path| {
+            set_up.is_some_and(|began| path.is_file() && self.modified(path) >= Some(began))
+        };
+        let given = self.given_config.filter(may_have_changed);
+        if given.is_none() && self.intact_changes().is_some() {
+            return Ok(());
+        }
+        let recorded = self.recorded_changes().unwrap_or_default().into_iter();
+        let paths = recorded.map(|(path, _)| path).chain(given.map(Path::to_owned));
+        self.record(paths)
     }
 
     /// Runs each `*.sh` with bash, in order of their names, unless they have run and the settings
@@ -124,29 +133,20 @@ impl InitScripts<'_> {
             )));
         }
         before();
-        let changed = self.changes_of(|| {
-            scripts.iter().try_for_each(|script| {
-                let text = self.read(script).unwrap_or_default();
-                warn_about_lost_changes(script, &String::from_utf8_lossy(&text));
-                run(script, r#". "$0""#)
-            })
-        })?;
-        self.record(&changed).map(|()| None)
+        let mut changed = Vec::new();
+        for (script, _) in &scripts {
+            changed.extend(self.run(script, r#". "$0""#)?);
+        }
+        self.record(changed).map(|()| None)
     }
 
-    fn record(&self, changed: &Contents) -> Result<(), CommandError> {
+    fn record(&self, changed: impl IntoIterator<Item = PathBuf>) -> Result<(), CommandError> {
         let marker = below(self.root, MARKER);
-        let lines = changed.iter().map(|(path, content)| fingerprint(path, content));
+        let contents = self.contents_of(changed);
+        let lines = contents.iter().map(|(path, content)| fingerprint(path, content));
         let text = Vec::from_iter([MARKER_HEADER.to_owned()].into_iter().chain(lines)).join("\n");
         let written = write_atomically(self.files, &marker, text.as_bytes());
         written.map_err(|error| failure("write", &marker, &error))
-    }
-
-    /// Runs the commands in [`CUSTOM`], at every start.
-    fn run_custom(&self) -> Result<Contents, CommandError> {
-        let Some(commands) = self.variables.get(CUSTOM) else { return Ok(Contents::new()) };
-        warn_about_lost_changes(Path::new(CUSTOM), commands);
-        self.changes_of(|| run(Path::new(CUSTOM), &format!("set -e\n{commands}")))
     }
 
     /// The files in the marker, if each still begins with what the scripts left in it.
@@ -170,43 +170,26 @@ impl InitScripts<'_> {
         lines.map(compare).collect()
     }
 
-    /// Returns the files that `scripts` change.
-    fn changes_of(
-        &self,
-        scripts: impl FnOnce() -> Result<(), CommandError>,
-    ) -> Result<Contents, CommandError> {
-        // A script may write what a failed start has left there already.
-        let with_time = |(path, content): (PathBuf, _)| (self.modified(&path), path, content);
-        let before = BTreeSet::from_iter(self.contents()?.into_iter().map(with_time));
-        scripts()?;
-        let mut changed = self.contents()?;
-        changed
-            .retain(|path, content| !before.contains(&with_time((path.clone(), content.clone()))));
-        Ok(changed)
+    /// Returns the files that the script has changed. Its access settings are recorded even if it
+    /// fails, because its next run may find them there and write nothing.
+    fn run(&self, script: &Path, commands: &str) -> Result<Vec<PathBuf>, CommandError> {
+        let before = self.contents()?;
+        let times = BTreeMap::from_iter(before.keys().map(|path| (path, self.modified(path))));
+        let result = run_bash(script, commands);
+        let mut changed = Vec::new();
+        for (path, content) in self.contents()? {
+            let earlier = before.get(&path).map_or(&[][..], Vec::as_slice);
+            // A script may write what a failed start has left there already.
+            if earlier != content || times.get(&path) != Some(&self.modified(&path)) {
+                self.access_settings().record_edit(earlier, &content)?;
+                changed.push(path);
+            }
+        }
+        result.map(|()| changed)
     }
 
-    /// Fails if a `changed` configuration file has a line that the broker does not read, because
-    /// it may have been meant to secure it.
-    fn check_settings_are_read(&self, changed: &BTreeSet<PathBuf>) -> Result<(), CommandError> {
-        let Self { files, root, variables, given_config } = *self;
-        let chosen = choose_config(files, root, variables, given_config.map(Path::to_owned))?;
-        let Some(chosen) = chosen else { return Ok(()) };
-        let lines = |path: &Path| {
-            // A pipe can be read only once.
-            let content = path.is_file().then(|| self.read(path)).flatten().unwrap_or_default();
-            BTreeSet::from_iter(String::from_utf8_lossy(&content).lines().map(str::to_owned))
-        };
-        let is_lost =
-            |path: &PathBuf| changed.contains(path) && !lines(path).is_subset(&lines(&chosen));
-        match config_files(files, root, variables).into_iter().find(is_lost) {
-            None => Ok(()),
-            Some(unread) => Err(CommandError::Usage(format!(
-                "an init script has written settings to {}, but the broker reads only {}; put \
-                 them there",
-                unread.display(),
-                chosen.display()
-            ))),
-        }
+    fn access_settings(&self) -> AccessSettings<'_> {
+        AccessSettings::new(self.files, self.root)
     }
 
     fn contents(&self) -> Result<Contents, CommandError> {
@@ -214,22 +197,32 @@ impl InitScripts<'_> {
         paths.retain(|path| !path.starts_with(below(self.root, SCRIPTS_DIR)));
         paths.extend(config_files(self.files, self.root, self.variables));
         let mut named = Vec::from_iter(self.given_config.map(Path::to_owned));
-        for script in self.scripts()? {
-            let text = self.read(&script).unwrap_or_default();
-            named.extend(properties_files_in(&String::from_utf8_lossy(&text)));
+        named.extend(properties_files_in(self.variables.get(CUSTOM).unwrap_or_default()));
+        for (_, text) in self.scripts()? {
+            named.extend(properties_files_in(&text));
         }
+        // A pipe can be read only once.
         paths.extend(named.into_iter().filter(|path| path.is_file()));
-        Ok(paths.into_iter().filter_map(|path| Some((path.clone(), self.read(&path)?))).collect())
+        Ok(self.contents_of(paths))
     }
 
-    fn scripts(&self) -> Result<Vec<PathBuf>, CommandError> {
+    fn contents_of(&self, paths: impl IntoIterator<Item = PathBuf>) -> Contents {
+        paths.into_iter().filter_map(|path| Some((path.clone(), self.read(&path)?))).collect()
+    }
+
+    /// Each with its text, in order of their names.
+    fn scripts(&self) -> Result<Vec<(PathBuf, String)>, CommandError> {
         let directory = below(self.root, SCRIPTS_DIR);
         let entries = match self.files.list(&directory) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             entries => entries.map_err(|error| failure("list", &directory, &error))?,
         };
-        let scripts = entries.iter().filter(|entry| entry.name.ends_with(".sh"));
-        let mut scripts = Vec::from_iter(scripts.map(|entry| directory.join(&entry.name)));
+        let mut scripts = Vec::new();
+        for entry in entries.iter().filter(|entry| entry.name.ends_with(".sh")) {
+            let path = directory.join(&entry.name);
+            let text = String::from_utf8_lossy(&self.read(&path).unwrap_or_default()).into_owned();
+            scripts.push((path, text));
+        }
         scripts.sort();
         Ok(scripts)
     }
@@ -254,23 +247,28 @@ fn properties_files_in(script: &str) -> impl Iterator<Item = PathBuf> {
     words.filter(|word| word.ends_with(".properties")).map(PathBuf::from)
 }
 
-fn warn_about_lost_changes(script: &Path, text: &str) {
+/// Warnings about what a script does in vain.
+fn lost_changes(script: &Path, text: &str) -> Vec<String> {
     let script = script.display();
     let has_word =
         |word| text.split([' ', '\t', '\n', ';', '&', '(', '/']).any(|found| found == word);
+    let mut warnings = Vec::new();
     if has_word("export") {
-        warn(&format!("what {script} exports does not reach the broker; set it on the container"));
+        warnings.push(format!(
+            "what {script} exports does not reach the broker; set it on the container"
+        ));
     }
     if has_word("sed") && [".properties", "KAFKA_CONF_FILE"].iter().any(|name| text.contains(name))
     {
-        warn(&format!(
+        warnings.push(format!(
             "{script} uses sed, but the image writes no settings into server.properties; append \
              the setting, or set its variable"
         ));
     }
+    warnings
 }
 
-fn run(script: &Path, commands: &str) -> Result<(), CommandError> {
+fn run_bash(script: &Path, commands: &str) -> Result<(), CommandError> {
     let mut bash = Command::new("bash");
     bash.arg("-c").arg(format!("{FAIL_IF_NOT_FOUND}; {commands}")).arg(script);
     bash.envs(SCRIPT_VARIABLES);

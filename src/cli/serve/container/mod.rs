@@ -11,6 +11,7 @@
 //! A broker started here follows the conventions of the Apache, Confluent and Bitnami images
 //! (docs/start/containers.md). An ordinary start uses none of this module.
 
+mod access_settings;
 mod dev;
 mod init_scripts;
 mod paths;

@@ -8,6 +8,7 @@ use highwater_config::{Loaded, Origin, Sources};
 use highwater_env::{self as env, Env, FileSystem};
 use highwater_types::{BrokerId, Timestamp};
 
+use super::access_settings::AccessSettings;
 use super::init_scripts::InitScripts;
 use super::paths::{self, DEFAULT_DATA_DIR};
 use super::probe::AddressFile;
@@ -45,6 +46,7 @@ pub(super) fn run(env: &Env, arguments: BrokerArguments) -> Result<ExitCode, Com
     let siblings = Siblings::take_from(&mut variables);
     let mut sources = sources(files, arguments, variables)?;
     let mut loaded = load(files, sources.clone())?;
+    AccessSettings::new(files, root).check(sources.file.as_ref(), &loaded.settings.statics)?;
     unused::warn_about_listener_names(&sources.variables, &loaded.settings.listeners);
     let directories = loaded.settings.log_dirs.iter();
     let user = rustix::process::geteuid().as_raw();

@@ -15,6 +15,7 @@ use highwater_env::Disk;
 use proptest::prelude::*;
 use tempfile::TempDir;
 
+use super::access_settings::AccessSettings;
 use super::init_scripts::InitScripts;
 use super::paths::{self, below, choose_config, choose_data_dir};
 use super::security::{self, Expectations};
@@ -213,7 +214,7 @@ fn an_edit_after_setup_lasts_until_the_container_is_replaced() {
     let file = root.path().join(CONF_FILE);
     run_setup(&root);
     fs::write(&file, "node.id=8\n").unwrap();
-    assert!(run_scripts(&root, None).unwrap().is_some());
+    run_scripts(&root, None).unwrap();
     run_setup(&root);
     assert_eq!(run_scripts(&root, None).unwrap(), None);
     assert_eq!(fs::read_to_string(&file).unwrap(), "node.id=8\n");
@@ -278,25 +279,108 @@ fn only_an_intact_marker_or_bitnamis_skips_the_init_scripts() {
     }
 }
 
+const AUTHORIZER: &str =
+    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+
+/// Does what a start does up to the check of the access settings. Returns the refusal.
+fn refusal(root: &TempDir, given: Option<&str>, pairs: &[(&str, &str)]) -> Option<String> {
+    let root = root.path();
+    let given = given.map(|path| root.join(path));
+    let variables = variables(pairs);
+    let scripts =
+        InitScripts { files: &Disk, root, variables: &variables, given_config: given.as_deref() };
+    if let Err(error) = scripts.run_all() {
+        return Some(error.to_string());
+    }
+    let chosen = choose_config(&Disk, root, &variables, given).unwrap();
+    let file = chosen.map(|path| PropertiesFile { bytes: fs::read(&path).unwrap(), path });
+    let sources = Sources { file, variables: variables.into_settings(), ..Sources::default() };
+    let statics = load(sources.clone()).unwrap().settings.statics;
+    let checked = AccessSettings::new(&Disk, root).check(sources.file.as_ref(), &statics);
+    checked.err().map(|error| error.to_string())
+}
+
 #[test]
-fn settings_that_an_init_script_writes_to_an_unread_file_fail_every_start() {
-    let root = container_with_script(&format!("echo node.id=7 >> {CONF_FILE}"));
-    fs::write(root.path().join("given"), "num.partitions=2").unwrap();
-    for _start in 0..2 {
-        let refusal = run_scripts(&root, Some("given")).unwrap_err().to_string();
-        assert!(refusal.contains(CONF_FILE) && refusal.contains("reads only"), "{refusal}");
+fn every_start_is_refused_however_the_authorizer_of_a_script_was_lost() {
+    let append = format!("echo {AUTHORIZER} >> {CONF_FILE}");
+    let append_once = format!("grep -q authorizer {CONF_FILE} || {append}");
+    for script in [&append, &append_once] {
+        for (given, name, text) in [
+            (Some("earlier copy"), "CUSTOM_INIT_SCRIPT", "true"),
+            (None, "CUSTOM_INIT_SCRIPT", "echo num.partitions=2 > FILE"),
+            (None, "CUSTOM_INIT_SCRIPT", "sed -i s/^auth/#auth/ FILE"),
+            (None, "CUSTOM_INIT_SCRIPT", ": > FILE"),
+        ] {
+            let root = container_with_script(script);
+            fs::write(root.path().join("earlier copy"), "num.partitions=2").unwrap();
+            let text = text.replace("FILE", root.path().join(CONF_FILE).to_str().unwrap());
+            for _start in 0..3 {
+                let refusal = refusal(&root, given, &[(name, &text)]).expect(&text);
+                assert!(refusal.contains(AUTHORIZER), "{refusal}");
+            }
+        }
     }
 }
 
 #[test]
-fn settings_that_an_init_script_wrote_earlier_must_be_in_the_file_that_is_read() {
-    let root = container_with_script(&format!("echo node.id=7 >> {CONF_FILE}"));
-    run_setup(&root);
+fn an_access_setting_outlasts_its_script_until_the_record_is_deleted() {
+    let root = container_with_script(&format!("echo {AUTHORIZER} >> {CONF_FILE}"));
+    assert_eq!(refusal(&root, None, &[]), None);
+    fs::remove_file(root.path().join("docker-entrypoint-initdb.d/1.sh")).unwrap();
+    fs::write(root.path().join(CONF_FILE), "").unwrap();
+    assert!(refusal(&root, None, &[]).is_some());
+    let variable = ("KAFKA_AUTHORIZER_CLASS_NAME", AUTHORIZER.split_once('=').unwrap().1);
+    assert_eq!(refusal(&root, None, &[variable]), None);
+    fs::remove_file(root.path().join("bitnami/kafka/.highwater-access-settings")).unwrap();
+    assert_eq!(refusal(&root, None, &[]), None);
+}
+
+#[test]
+fn a_variable_must_not_override_an_access_setting_of_a_script() {
+    let name = "KAFKA_CFG_ALLOW_EVERYONE_IF_NO_ACL_FOUND";
+    let root = container_with_script(&format!(
+        "echo allow.everyone.if.no.acl.found=false >> {CONF_FILE}; echo node.id=7 >> {CONF_FILE}"
+    ));
+    assert!(refusal(&root, None, &[(name, "true")]).unwrap().contains(name));
+    assert_eq!(refusal(&root, None, &[(name, "false"), ("KAFKA_NODE_ID", "8")]), None);
+}
+
+#[test]
+fn a_failed_script_still_records_its_access_settings() {
+    let root = container_with_script(&format!(
+        "test -e ran && exit; touch ran; echo {AUTHORIZER} >> {CONF_FILE}; false"
+    ));
+    assert!(refusal(&root, None, &[]).unwrap().contains("1.sh failed"));
     fs::write(root.path().join("given"), "num.partitions=2").unwrap();
-    let refusal = run_scripts(&root, Some("given")).unwrap_err().to_string();
-    assert!(refusal.contains("reads only"), "{refusal}");
-    fs::write(root.path().join("given"), "num.partitions=2\nnode.id=7").unwrap();
-    assert_eq!(run_scripts(&root, Some("given")).unwrap(), None);
+    assert!(refusal(&root, Some("given"), &[]).unwrap().contains(AUTHORIZER));
+}
+
+#[test]
+fn sed_on_an_access_setting_must_have_changed_it() {
+    let edit = format!(r"sed -i 's/^\(super\.users\)=.*/\1=User:b/' {CONF_FILE}");
+    let root = container_with_script(&edit);
+    for _start in 0..2 {
+        assert!(refusal(&root, None, &[]).unwrap().contains("edits super.users with sed"));
+    }
+    let root = container_with_script(&edit);
+    fs::write(root.path().join(CONF_FILE), "super.users=User:a\n").unwrap();
+    assert_eq!(refusal(&root, None, &[]), None);
+    let root = container_with_script(&edit.replace(r"super\.users", "advertised.listeners"));
+    assert_eq!(refusal(&root, None, &[]), None);
+}
+
+#[test]
+fn only_an_intact_record_of_access_settings_is_read() {
+    let root = container_with_script("true");
+    let with_record = |text: &str| {
+        fs::write(root.path().join("bitnami/kafka/.highwater-access-settings"), text).unwrap();
+        refusal(&root, None, &[("KAFKA_SUPER_USERS", "User:a")])
+    };
+    let intact = "highwater 1\n{\"super.users\":\"User:a\"}";
+    assert_eq!(with_record(intact), None);
+    for len in 0..intact.len() {
+        assert!(with_record(&intact[..len]).unwrap().contains("failed to read"));
+    }
 }
 
 #[test]
@@ -313,14 +397,21 @@ fn init_scripts_run_again_when_a_command_replaces_a_file_that_they_name() {
 }
 
 #[test]
-fn custom_commands_that_replace_the_settings_of_init_scripts_cause_a_warning() {
-    for (operator, warning_count) in [(">>", 0), (">", 1)] {
-        let root = container_with_script(&format!("echo node.id=7 >> {CONF_FILE}"));
-        let root = root.path();
-        let commands = format!("echo a=1 {operator} '{}'", root.join(CONF_FILE).display());
-        let variables = &variables(&[("CUSTOM_INIT_SCRIPT", &commands)]);
-        let scripts = InitScripts { files: &Disk, root, variables, given_config: None };
-        assert_eq!(scripts.run_all().unwrap().len(), warning_count);
+fn an_edit_by_custom_commands_does_not_run_the_init_scripts_again() {
+    let root = container_with_script(&format!("echo node.id=7 >> {CONF_FILE}"));
+    let file = root.path().join(CONF_FILE);
+    let commands = format!("sed -i s/=7/=8/ '{}'", file.display());
+    for _start in 0..2 {
+        assert_eq!(refusal(&root, None, &[("CUSTOM_INIT_SCRIPT", &commands)]), None);
+        assert_eq!(fs::read_to_string(&file).unwrap(), "node.id=8\n");
+    }
+}
+
+#[test]
+fn an_export_causes_a_warning_at_every_start() {
+    let root = container_with_script("export KAFKA_CFG_NODE_ID=7");
+    for _start in 0..2 {
+        assert!(run_scripts(&root, None).unwrap().unwrap().contains("exports"));
     }
 }
 
