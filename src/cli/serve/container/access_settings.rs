@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use highwater_config::{
-    FILE_BYTES_MAX, Layers, Origin, PropertiesFile, StaticValues, parse_properties,
+    FILE_BYTES_MAX, Origin, PropertiesFile, StaticValues, Value, parse_properties,
 };
 use highwater_env::{FileSystem, write_atomically};
 
@@ -89,11 +89,10 @@ impl<'a> AccessSettings<'a> {
     ) -> Result<(), CommandError> {
         let in_file = file.map(|file| properties(&file.bytes)).unwrap_or_default();
         for (key, value) in self.recorded()? {
-            let origin = statics.get(&key).map(|given| &given.origin);
-            let cause = match (origin, file) {
+            let given = statics.get(&key);
+            let cause = match (given.map(|given| &given.origin), file) {
                 (Some(origin @ (Origin::Variable(_) | Origin::Flag)), _) => {
-                    let text = Layers::from_statics(statics).text(&key);
-                    if text.is_some_and(|text| text == value) {
+                    if given.is_some_and(|given| is_same(&given.value, &value)) {
                         continue;
                     }
                     format!("the {origin} overrides it")
@@ -137,6 +136,14 @@ fn decides_access(key: &str, value: &str) -> bool {
     let of_listener = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'));
     let key = of_listener.map_or(key, |(_, key)| key);
     KEYS.contains(&key) && !value.starts_with("http")
+}
+
+fn is_same(value: &Value, text: &str) -> bool {
+    match value {
+        Value::Boolean(flag) => text.eq_ignore_ascii_case(&flag.to_string()),
+        Value::List(items) => text.split(',').map(str::trim).eq(items),
+        Value::Number(_) | Value::Double(_) | Value::Text(_) => value.to_string() == text,
+    }
 }
 
 /// The last value of each key. A file that is not in this format has none.
