@@ -3,9 +3,10 @@
 use std::io;
 use std::sync::Arc;
 
+use highwater_coordinator::group_shard::GroupShard;
 use highwater_log::tiering::LogOwner;
 use highwater_log::{BatchQuery, Isolation, ReadLimit};
-use highwater_types::{Offset, PartitionIndex};
+use highwater_types::{BrokerId, Offset, PartitionIndex};
 
 use crate::partition::Partition;
 use crate::{Broker, GroupLag, PartitionLag, SharePartitionLag};
@@ -22,6 +23,11 @@ pub struct SealedLog {
 
 #[doc(hidden)]
 impl Broker {
+    /// Returns `None` until `__consumer_offsets` exists.
+    pub fn group_coordinator(&self, group: &str) -> Option<BrokerId> {
+        self.coordinators.locate::<GroupShard>(group).map(|(broker, _)| broker)
+    }
+
     /// Returns `None` unless this broker coordinates such a group. The start offsets of a share
     /// group stand for committed ones.
     pub async fn find_group(&self, group: &str) -> Option<GroupLag> {

@@ -18,6 +18,7 @@ pub(super) fn routes() -> Routes {
     routes.add(|broker, _, request| broker.coordinators.serve_verification(request));
     routes.add(|broker, _, request| broker.coordinators.serve_backlogs(request));
     routes.add(|broker, _, request| broker.coordinators.serve_outcomes(request));
+    routes.add(|broker, _, request| broker.coordinators.serve_shard_call(request));
     add_gateway_routes(&mut routes);
     add_share_routes(&mut routes);
     super::background::schedules::add_routes(&mut routes);

@@ -43,6 +43,15 @@ wire_structs! {
     }
 }
 
+/// The partitions and coordinator shards that a caller can use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reach {
+    /// Those that this broker leads.
+    Local,
+    /// All partitions, through their leaders.
+    Cluster,
+}
+
 /// Why a partition has no result. Its leader may have handled the request nevertheless.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum LeaderCallError {
@@ -95,12 +104,17 @@ impl Router {
         self.peers.as_ref().is_none_or(|peers| peers.is_reachable(broker))
     }
 
-    /// True if this run of the broker leads the partition. A later run has the same id.
+    /// True if this run of the broker leads the partition.
     pub(crate) fn leads(&self, image: &Image, state: &PartitionState) -> bool {
+        self.is_this_run(image, state.leader)
+    }
+
+    /// False for another broker, and for a later run of this one, which has the same id.
+    pub(crate) fn is_this_run(&self, image: &Image, broker: BrokerId) -> bool {
         let is_own = |peers: &Arc<Peers>| {
             image.broker(self.node_id).is_some_and(|broker| peers.is_own(broker))
         };
-        state.leader == self.node_id && self.peers.as_ref().is_none_or(is_own)
+        broker == self.node_id && self.peers.as_ref().is_none_or(is_own)
     }
 
     /// The request has started or is queued when this returns. A call to this broker has no
@@ -118,7 +132,7 @@ impl Router {
     }
 
     /// As [`Self::call`], to the controller of the current image. It may have been replaced, or not
-    /// have started its coordinators yet, so the handler must check.
+    /// serve its topics yet, so the handler must check.
     pub(crate) fn call_controller<R: PeerRequest>(
         &self,
         request: R,

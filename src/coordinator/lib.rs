@@ -28,6 +28,7 @@ mod classic;
 mod compat;
 mod consumer;
 mod footprint;
+pub mod forwarding;
 pub mod group_shard;
 mod group_state;
 pub mod groups;
@@ -57,6 +58,7 @@ mod timers;
 mod topic_counts;
 pub mod transactions;
 
+pub use compat::NewCoordinator;
 pub use footprint::Footprint;
 pub use ids::{GroupId, InstanceId, MemberId, TransactionalId};
 

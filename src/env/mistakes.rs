@@ -54,6 +54,7 @@ pub enum Mistake {
     // Transaction markers.
     MarkerWithoutCoordinatorEpoch,
     MarkerWithoutLeaderEpoch,
+    MarkerWithNewestEpoch,
     KeepReplacedLink,
 
     // Compaction and sweeps.

@@ -31,9 +31,10 @@ pub mod records {
 }
 
 pub mod runtime {
+    pub use highwater_coordinator::NewCoordinator;
     pub use highwater_coordinator::runtime::{
-        Append, CallError, Coordinator, LogBatch, LogFuture, Logged, LoggedEntry, NewCoordinator,
-        ShardLog, ShardLogError, StateMemory, Written,
+        Append, CallError, Coordinator, LogBatch, LogFuture, Logged, LoggedEntry, ShardLog,
+        ShardLogError, StateMemory, Written,
     };
 }
 

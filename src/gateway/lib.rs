@@ -3,13 +3,16 @@
 //!
 //! `port` accepts connections, and `router` lists all routes: those of the crates in the folders
 //! `rest`, `grpc` and `registry`, and the files of the web `console`. The crate in `service` has
-//! what the APIs share.
+//! what the APIs share. In a cluster, `forwarding` sends some requests to the controller.
 
 #![deny(unsafe_code)]
 
 mod console;
+mod forwarding;
+mod limits;
 mod port;
 mod request_spans;
 mod router;
+mod tasks;
 
 pub use port::GatewayPort;

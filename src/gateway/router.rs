@@ -6,14 +6,13 @@ use std::sync::{Arc, OnceLock};
 use axum::Extension;
 use axum::Router;
 use axum::extract::Request;
-use axum::http::{HeaderValue, Version, header};
-use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
+use axum::http::header;
+use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get};
 use bytes::Bytes;
 use highwater_broker::off_thread;
 use highwater_broker::session::Session;
-use highwater_env::Shutdown;
 use highwater_gateway_grpc as grpc;
 use highwater_gateway_registry::{self as registry, Registry};
 use highwater_gateway_rest as rest;
@@ -29,6 +28,7 @@ use tokio::sync::Mutex as AsyncMutex;
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{Info, OpenApi};
 
+use super::forwarding::forward_if_needed;
 use super::{console, request_spans};
 
 /// What the APIs keep between requests, and their routes.
@@ -49,13 +49,18 @@ impl Services {
         let Context { sessions, stopping, tasks, .. } = &**context;
         Arc::new(Self {
             context: Arc::clone(context),
-            transactions: Transactions::start(sessions, context.layers(), stopping, tasks),
+            transactions: Transactions::new(sessions, context.layers(), stopping, tasks),
             registry: Registry::start(context),
             consumers: Consumers::new(context.layers(), tasks, stopping),
             metrics: routes::metrics_route(&**sessions.clock()),
             router: OnceLock::new(),
             building: Arc::default(),
         })
+    }
+
+    /// This broker must be the controller.
+    pub(crate) fn resume_transactions(&self) {
+        self.transactions.resume();
     }
 
     pub(crate) async fn router(self: &Arc<Self>) -> Router {
@@ -83,7 +88,8 @@ impl Services {
             .method_not_allowed_fallback(async || ApiError::new(405, "HTTP 405 Method Not Allowed"))
             .layer(from_fn_with_state(Arc::clone(context), scope::enter))
             .layer(from_fn(request_spans::trace))
-            .layer(from_fn_with_state(Authenticator::new(context), authenticate));
+            .layer(from_fn_with_state(Authenticator::new(context), authenticate))
+            .layer(from_fn(forward_if_needed));
         let probes =
             routes::probes().route_layer(from_fn(hide_causes)).merge(grpc::health_routes(context));
         let public = routes::anonymously(probes, context.sessions.clone());
@@ -106,25 +112,6 @@ impl Services {
         ];
         apis.into_iter().fold(Routes::new(), Routes::merge)
     }
-}
-
-/// The routes of a broker that reaches no controller: it is alive, and refuses all else. A request
-/// ends the connection through `drain`, so that the client's next one looks for a controller again.
-pub(crate) fn unavailable_router(context: &Context, why: &'static str, drain: Shutdown) -> Router {
-    let clock = Arc::clone(context.sessions.clock());
-    let refuse =
-        move |request: Request| ready(reply::refuse(request, ApiError::new(503, why), &clock));
-    let close = move |version: Version, mut response: Response| {
-        drain.request();
-        if version < Version::HTTP_2 {
-            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
-        }
-        ready(response)
-    };
-    routes::anonymously(routes::liveness_probes(), context.sessions.clone())
-        .fallback(refuse)
-        .layer(from_fn_with_state(Policy::new(context), browsers::guard))
-        .layer(map_response(close))
 }
 
 /// Metrics name every topic and group.

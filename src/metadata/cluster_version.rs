@@ -12,8 +12,8 @@ pub const FEATURE: &str = "highwater.cluster.version";
 /// The version of a cluster, and of a broker, that records none.
 pub const OLDEST: i16 = 2;
 
-/// Adopted logs have objects of their own, a broker that stops hands its partitions over, and each
-/// reports its cut to an export.
+/// Adopted logs have objects of their own, a broker that stops hands its partitions over, each
+/// reports its cut to an export, and the coordinators' partitions follow their replicas.
 pub const HAND_OVER: i16 = 3;
 
 pub const NEWEST: i16 = HAND_OVER;

@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use highwater_storage::remote::wal::WalId;
-use highwater_types::{BrokerId, PartitionIndex};
+use highwater_types::{BrokerId, LeaderEpoch, PartitionIndex};
 use twox_hash::XxHash3_64;
 
-use super::image::{Image, PartitionState, is_placeholder};
+use super::cluster_version;
+use super::image::{Image, PartitionState, Topic, is_placeholder};
 use super::records::RegisterBroker;
 
 pub const NO_LEADER: BrokerId = BrokerId::new(-1);
@@ -16,18 +17,25 @@ pub const NO_LEADER: BrokerId = BrokerId::new(-1);
 /// The topic that stores the schema registry.
 pub const SCHEMAS_TOPIC: &str = "_schemas";
 
-/// The topics of the coordinators and of the gateway.
-const CONTROLLER_TOPICS: [&str; 5] = [
-    "__consumer_offsets",
-    "__transaction_state",
-    "__share_group_state",
-    "__gateway_transactions",
-    SCHEMAS_TOPIC,
-];
+/// Each partition of these topics is a shard of a coordinator.
+const COORDINATOR_TOPICS: [&str; 3] =
+    ["__consumer_offsets", "__transaction_state", "__share_group_state"];
+
+const GATEWAY_TOPICS: [&str; 2] = ["__gateway_transactions", SCHEMAS_TOPIC];
+
+pub fn is_coordinator_topic(topic: &str) -> bool {
+    COORDINATOR_TOPICS.contains(&topic)
+}
+
+/// False for the topics of the coordinators and of the gateway.
+pub fn is_user_topic(topic: &str) -> bool {
+    !is_coordinator_topic(topic) && !GATEWAY_TOPICS.contains(&topic)
+}
 
 /// True for a topic whose partitions the controller leads, whatever their replicas are.
-pub fn is_led_by_controller(topic: &str) -> bool {
-    CONTROLLER_TOPICS.contains(&topic)
+pub fn is_led_by_controller(topic: &str, cluster_version: i16) -> bool {
+    GATEWAY_TOPICS.contains(&topic)
+        || cluster_version < cluster_version::HAND_OVER && is_coordinator_topic(topic)
 }
 
 /// The brokers that are registered and not fenced.
@@ -37,6 +45,7 @@ pub struct LiveBrokers {
     /// Those that are not stopping, or else all.
     candidates: BTreeSet<BrokerId>,
     controller: Option<BrokerId>,
+    cluster_version: i16,
 }
 
 impl LiveBrokers {
@@ -48,7 +57,8 @@ impl LiveBrokers {
         if candidates.is_empty() {
             candidates.extend(brokers.keys());
         }
-        Self { brokers, candidates, controller: image.controller() }
+        let cluster_version = cluster_version::of(image);
+        Self { brokers, candidates, controller: image.controller(), cluster_version }
     }
 
     /// Ordered by id.
@@ -63,7 +73,7 @@ impl LiveBrokers {
         index: PartitionIndex,
         replicas: &[BrokerId],
     ) -> Option<BrokerId> {
-        if is_led_by_controller(topic) {
+        if is_led_by_controller(topic, self.cluster_version) {
             return self.controller;
         }
         let replica = replicas.iter().copied().find(|id| self.candidates.contains(id));
@@ -84,6 +94,23 @@ impl Image {
     pub fn controller(&self) -> Option<BrokerId> {
         let live = self.brokers.values().filter(|broker| !broker.fenced);
         live.min_by_key(|broker| broker.broker_epoch).map(|broker| broker.broker_id)
+    }
+
+    /// In a cluster, the broker that coordinates a shard, and the leader epoch in which it does. A
+    /// partition without a leader counts for the broker that will adopt it. Kafka also names a
+    /// successor at once, and librdkafka gives up its search after three failures.
+    pub fn coordinator_of(
+        &self,
+        topic: &Topic,
+        shard: PartitionIndex,
+    ) -> Option<(BrokerId, LeaderEpoch)> {
+        let state = topic.partition(shard)?;
+        if state.leader != NO_LEADER {
+            return Some((state.leader, state.leader_epoch));
+        }
+        let live = LiveBrokers::of(self);
+        let adopter = live.desired_leader(topic.name.as_str(), shard, &state.replicas)?;
+        Some((adopter, LeaderEpoch::new(state.leader_epoch.get().saturating_add(1))))
     }
 }
 

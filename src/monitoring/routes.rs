@@ -32,7 +32,7 @@ pub fn probes() -> Router {
         .route("/v1/status/ready", get(ready))
 }
 
-pub fn liveness_probes() -> Router {
+fn liveness_probes() -> Router {
     Router::new().route("/healthz", get(healthy)).route("/healthy", get(healthy))
 }
 

@@ -30,7 +30,7 @@ pub enum ControlError {
     /// The control needs a cluster.
     #[error("a single node cannot be isolated; start a cluster with --brokers")]
     SingleNode,
-    /// The topic belongs to a coordinator or to the gateway.
+    /// The topic belongs to the gateway.
     #[error("the controller leads {0:?}; stop the controller to move it")]
     LedByController(String),
     /// The topic's `cleanup.policy` lacks `compact`.

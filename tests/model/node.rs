@@ -308,7 +308,7 @@ impl Node {
     }
 
     pub fn call<R: Request>(&mut self, version: i16, request: &R) -> Reply<R::Response> {
-        self.call_to(Recipient::of(R::KEY), version, request)
+        self.call_to(Recipient::Any, version, request)
     }
 
     pub fn call_to<R: Request>(
@@ -328,9 +328,15 @@ impl Node {
         })
     }
 
-    pub fn call_raw(&mut self, key: i16, version: i16, body: &[u8]) -> Reply<bytes::Bytes> {
+    pub fn call_raw(
+        &mut self,
+        recipient: Recipient,
+        key: i16,
+        version: i16,
+        body: &[u8],
+    ) -> Reply<bytes::Bytes> {
         self.exchange(&format!("API {key}"), |node, wait| {
-            let connection = node.connection(Recipient::of(key), Listener::Plaintext, wait)?;
+            let connection = node.connection(recipient, Listener::Plaintext, wait)?;
             connection.call_raw(key, version, body)
         })
     }

@@ -7,6 +7,7 @@ use highwater::env::SeededRandom;
 use serde_json::{Value, json};
 
 use crate::client::{Reply, check};
+use crate::cluster::Recipient;
 use crate::generator::TOPICS;
 use crate::node::Node;
 use crate::operations::Operation;
@@ -148,7 +149,8 @@ fn describe(node: &mut Node) -> Reply<BTreeMap<&'static str, Member>> {
 }
 
 fn call(node: &mut Node, key: i16, request: &Value) -> Reply<Value> {
-    let response = node.call_raw(key, 1, &Schema::request(key, 1).encode(request))?;
+    let body = Schema::request(key, 1).encode(request);
+    let response = node.call_raw(Recipient::of_group(GROUP), key, 1, &body)?;
     Ok(Schema::response(key, 1).decode(&response).unwrap().0)
 }
 

@@ -13,6 +13,7 @@ use highwater::log::builder::BatchTemplate;
 use highwater::metadata::{Image, PartitionState};
 use highwater_app::cluster::{Join, JoinState, Network, join};
 use highwater_metadata::cluster_version;
+use highwater_metadata::leaders::is_led_by_controller;
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
@@ -21,7 +22,7 @@ use kafka_protocol::messages::create_topics_request::{
 };
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{
-    AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, DescribeGroupsRequest,
+    AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, FindCoordinatorRequest,
     ListOffsetsRequest,
 };
 use tempfile::TempDir;
@@ -55,7 +56,6 @@ pub struct TestCluster {
     root: TempDir,
     /// For the brokers that start from now on.
     pub settings: Vec<(String, String)>,
-    last_controller: i32,
     first_version: i16,
 }
 
@@ -75,7 +75,6 @@ impl TestCluster {
             etcd: FakeEtcd::start(),
             root: TempDir::new().expect("a temporary directory"),
             settings: settings.collect(),
-            last_controller: 1,
             first_version,
         };
         std::fs::create_dir(cluster.store()).expect("a directory");
@@ -159,6 +158,32 @@ impl TestCluster {
 
     pub fn connect_to_leader(&self, topic: &str, partition: i32) -> Connection {
         self.connect(self.leader(topic, partition))
+    }
+
+    pub fn group_coordinator(&self, group: &str) -> i32 {
+        self.find_coordinator(0, group)
+    }
+
+    pub fn transaction_coordinator(&self, id: &str) -> i32 {
+        self.find_coordinator(1, id)
+    }
+
+    pub fn connect_to_group(&self, group: &str) -> Connection {
+        self.connect(self.group_coordinator(group))
+    }
+
+    fn find_coordinator(&self, key_type: i8, key: &str) -> i32 {
+        let request = FindCoordinatorRequest::default().with_key_type(key_type).with_key(text(key));
+        let response = self.connect(self.controller()).call(3, &request).expect("a response");
+        assert_eq!(response.error_code, 0, "{response:?}");
+        response.node_id.0
+    }
+
+    /// Gives every partition of a coordinator's topic these replicas. The topic must exist.
+    pub fn place_shards(&mut self, topic: &str, replicas: &[i32]) {
+        let count = self.image().topic(topic).expect("a topic").partitions.len() as i32;
+        (0..count).for_each(|shard| self.set_replicas(topic, shard, replicas));
+        self.settle();
     }
 
     /// The newest image that any broker has.
@@ -260,13 +285,6 @@ impl TestCluster {
             return;
         }
         self.wait_until("the cluster has settled", || self.is_settled());
-        let controller = self.controller();
-        if std::mem::replace(&mut self.last_controller, controller) != controller {
-            let request = DescribeGroupsRequest::default().with_groups(vec![text("none").into()]);
-            let describe = || self.connect(controller).call(5, &request).expect("a response");
-            self.wait_until("the coordinators have moved", || describe().groups[0].error_code == 0);
-            self.settle();
-        }
     }
 
     /// For a change that nothing announces.
@@ -299,7 +317,8 @@ impl TestCluster {
     fn is_served(&self, topic: &str, index: i32, state: &PartitionState) -> bool {
         let leader = state.leader.get();
         let is_running = |id: &i32| self.brokers.contains_key(id);
-        let expected = match topic.starts_with('_') {
+        let version = cluster_version::of(&self.image());
+        let expected = match is_led_by_controller(topic, version) {
             true => Some(self.controller()),
             false => state.replicas.iter().map(|id| id.get()).find(is_running),
         };

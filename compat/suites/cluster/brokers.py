@@ -73,7 +73,8 @@ class BrokerSet:
                 return f"broker {node} lists {metadata.brokers}"
             for (topic, index), (leader, _, replicas) in metadata.partitions.items():
                 live = [it for it in replicas if it in self.members] or list(self.members)
-                desired = metadata.controller if topic.startswith("_") else live[0]
+                # The topics that the controller leads list it first.
+                desired = live[0]
                 if leader != desired and not self.stays_with(leader, desired):
                     return f"broker {node} names {leader} the leader of {topic}-{index}: {replicas}"
         return ""

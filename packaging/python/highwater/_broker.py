@@ -131,7 +131,7 @@ class TestBroker:
 
     @property
     def controller(self) -> int | None:
-        """The id of the broker of a cluster that has all coordinators."""
+        """The id of the controller of a cluster, which is its oldest broker."""
         controller: int | None = self._controls.request("GET", "/status").get("controller")
         return controller
 

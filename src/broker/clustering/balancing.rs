@@ -81,7 +81,7 @@ async fn run(broker: Weak<Broker>, clock: Arc<dyn env::Clock>, interval: Duratio
     loop {
         clock.sleep(interval).await;
         let Some(broker) = broker.upgrade() else { return };
-        if !broker.partitions.is_coordinator() {
+        if !broker.partitions.is_controller() {
             continue;
         }
         let current = sample(&broker).await;

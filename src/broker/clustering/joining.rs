@@ -91,13 +91,9 @@ impl Broker {
         self.metadata.on_remote_change(Box::new(move |old, new| {
             background.upgrade().inspect(|background| background.apply_change(old, new));
         }));
-        let coordinators = Arc::downgrade(&self.coordinators);
-        let load_shards =
-            move || drop(coordinators.upgrade().inspect(|coordinators| coordinators.load_shards()));
         let tiering = tiering.queue();
         let outgoing = self.outgoing.get_or_init(|| Outgoing::new(context, wal, storage, tiering));
-        let threads =
-            Worker::start(context, wal, storage, tiering, outgoing, Box::new(load_shards))?;
+        let threads = Worker::start(context, wal, storage, tiering, outgoing)?;
         self.background.join_at_close(threads);
         self.background.start_tiering()
     }

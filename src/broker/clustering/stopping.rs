@@ -71,8 +71,9 @@ impl Broker {
         if !others.any(|broker| !broker.fenced && !broker.in_controlled_shutdown) {
             return 0;
         }
-        let topics =
-            image.topics.values().filter(|topic| !is_led_by_controller(topic.name.as_str()));
+        let version = cluster_version::of(image);
+        let topics = image.topics.values();
+        let topics = topics.filter(|topic| !is_led_by_controller(topic.name.as_str(), version));
         let partitions = topics.flat_map(|topic| &topic.partitions);
         partitions.filter(|state| self.router.leads(image, state)).count()
     }

@@ -21,6 +21,7 @@ use super::read_errors::{
 };
 use crate::cluster::{Endpoint, PartitionLeadership};
 use crate::configs::{DescribeConfigError, ResourceToDescribe};
+use crate::router::Reach;
 use crate::topics::{DeleteTopicOutcome, TopicToDelete};
 use crate::{
     BoxFuture, Broker, Coordinated, CoordinatorError, DeleteRecords, DirectoryUsage, Fetch,
@@ -129,7 +130,7 @@ impl Broker {
         group: &str,
         command: GroupCommand,
     ) -> BoxFuture<Result<GroupReply, CoordinatorError>> {
-        self.coordinators.group_call(group, command, Bytes::new())
+        self.coordinators.group_call(Reach::Local, group, command, Bytes::new())
     }
 
     pub fn group_call_each(

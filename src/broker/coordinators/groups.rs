@@ -10,7 +10,7 @@ use highwater_coordinator::groups::{
     GroupCommand, GroupEffect, GroupReply, GroupSettings, Groups, UNPACKED_GROUP_BYTES_MAX,
     VerifyTransaction,
 };
-use highwater_coordinator::runtime::{CallError, Coordinator};
+use highwater_coordinator::runtime::{CallError, Coordinator, ShardRef};
 use highwater_coordinator::share::ShareGroups;
 use highwater_coordinator::streams::StreamsGroups;
 use highwater_coordinator::transactions::Partitions;
@@ -24,6 +24,7 @@ use super::shards::{Coordinated, CoordinatorError, CoordinatorParts};
 use super::share_groups::BrokerShareSettings;
 use super::streams_groups::BrokerStreamsSettings;
 use crate::internal_topics::CONSUMER_OFFSETS;
+use crate::router::Reach;
 use crate::step::{BoxFuture, Step};
 
 /// The feature whose level 1 enables the consumer protocol (KIP-848).
@@ -87,18 +88,27 @@ impl Coordinators {
         self.ensure_topic_of::<GroupShard>()
     }
 
-    /// Sends a command to the shard of `group`. The command is queued in order before this returns,
-    /// unless `__consumer_offsets` must be created first.
+    /// Sends a command to the shard of `group`; see [`Self::call_with`].
     pub(crate) fn group_call(
         self: &Arc<Self>,
+        reach: Reach,
         group: &str,
         command: GroupCommand,
         caller: Bytes,
     ) -> BoxFuture<Result<GroupReply, CoordinatorError>> {
         let command = ShardCommand::Groups { command, caller };
-        if self.offset_rewind.borrow().is_done() {
-            let reply = self.call_shard_of::<GroupShard>(group, command);
-            return Box::pin(async move { reply.await.map(group_reply) });
+        let reply = self.call_with::<GroupShard>(reach, group, command);
+        Box::pin(async move { reply.await.map(group_reply) })
+    }
+
+    pub(super) fn call_group_shard(
+        self: &Arc<Self>,
+        group: &str,
+        command: ShardCommand,
+    ) -> BoxFuture<Result<ShardReply, CoordinatorError>> {
+        let may_use_offsets = matches!(command, ShardCommand::Groups { .. });
+        if !may_use_offsets || self.offset_rewind.borrow().is_done() {
+            return self.call_shard_of::<GroupShard>(group, command);
         }
         let this = Arc::clone(self);
         let group = group.to_owned();
@@ -106,7 +116,7 @@ impl Coordinators {
             if !this.has_rewound_offsets_of(&group).await {
                 return Err(CallError::NotAvailable.into());
             }
-            this.call_shard_of::<GroupShard>(&group, command).await.map(group_reply)
+            this.call_shard_of::<GroupShard>(&group, command).await
         })
     }
 
@@ -130,13 +140,13 @@ impl Coordinators {
 
     /// Runs an effect of a group shard: verifies a transactional offset commit with the transaction
     /// coordinator.
-    fn run_group_effect(self: Arc<Self>, shard: PartitionIndex, effect: GroupEffect) {
+    fn run_group_effect(self: Arc<Self>, shard: ShardRef, effect: GroupEffect) {
         let GroupEffect::VerifyTransaction(requested) = effect;
         let VerifyTransaction { errand: effect, transactional_id, producer, version } = requested;
         let offsets_partition = TopicPartition {
             topic: TopicName::new(CONSUMER_OFFSETS)
                 .expect("the name of the internal topic is valid"),
-            partition: shard,
+            partition: shard.index,
         };
         let partitions = Partitions {
             id: transactional_id,
@@ -152,7 +162,7 @@ impl Coordinators {
             let verified =
                 GroupCommand::TransactionVerified { errand: effect, producer, verdict: result };
             // A shard that was unloaded in the meantime no longer has the pending request.
-            let _ = self.groups.call(shard, verified.into()).await;
+            let _ = self.groups.call_in(shard, verified.into()).await;
         }));
     }
 
@@ -163,8 +173,14 @@ impl Coordinators {
         self.groups.close();
     }
 
-    pub(crate) fn has_stopped_groups(&self) -> bool {
-        self.has_stopped_groups.load(Ordering::Acquire)
+    /// True if a client may have been told that this broker of a cluster coordinates `group`. That
+    /// may have been its previous run.
+    pub(crate) fn may_have_coordinated(&self, group: &str) -> bool {
+        let has_hosted = |shard| self.groups.has_hosted(shard);
+        self.persistence.can_be_deposed()
+            && (self.has_stopped_groups.load(Ordering::Acquire)
+                || self.persistence.has_just_joined()
+                || self.group_shard(group).is_some_and(has_hosted))
     }
 
     /// Returns true if the consumer protocol (KIP-848) is supported: the `group.version` feature is

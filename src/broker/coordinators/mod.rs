@@ -4,28 +4,34 @@
 //!
 //! - `shards` maps a group or transactional id to its shard, and `shard_log` stores a shard in a
 //!   partition of an internal topic.
+//! - `placement` says which broker of a cluster has a shard, and `tenure` for how long.
+//!   `forwarding` sends the requests of the gateway there.
 //! - `groups`, `group_lag` and `group_metrics` are the entry points for groups, and
 //!   `share_groups` and `share_lag` for share groups; `streams_groups` for streams groups.
 //! - `transactions` is the entry point for transactions, and writes transaction markers.
 //! - `share_state` is the entry point for the durable state of share-partitions, and `share_peers`
-//!   connects it with the other brokers of a cluster.
+//!   connects it with the other brokers of a cluster, by `share_messages`.
 //! - `producer_ids` allocates producer ids.
 //! - `backlog` reads the high watermarks for lag.
 
 mod backlog;
+mod forwarding;
 mod group_lag;
 mod group_metrics;
 mod groups;
 mod offset_rewind;
+mod placement;
 mod producer_ids;
 pub(super) mod regex_rights;
 mod shard_log;
 mod shards;
 mod share_groups;
 mod share_lag;
+mod share_messages;
 mod share_peers;
 mod share_state;
 mod streams_groups;
+mod tenure;
 mod transactions;
 
 use std::fmt::Debug;
@@ -36,13 +42,13 @@ use highwater_config::{BrokerSettings, Layers};
 use highwater_coordinator::group_shard::GroupShard;
 use highwater_coordinator::groups::GroupSettings;
 use highwater_coordinator::runtime::{Coordinator, StateMemory};
-use highwater_coordinator::share_state::ShareStates;
 use highwater_coordinator::transactions::{TransactionSettings, TransactionShard};
 use highwater_env::{Env, Shutdown};
 use highwater_metadata::MetadataStore;
 use highwater_observe::Counter;
 use tokio::sync::watch;
 
+pub(crate) use self::forwarding::ShardRetries;
 pub use self::group_lag::{GroupLag, GroupLags, PartitionLag};
 pub use self::group_metrics::GroupScrape;
 pub use self::groups::GROUP_VERSION;
@@ -62,6 +68,7 @@ use self::transactions::{Gate, MarkerWriter};
 use super::admin::configs::BrokerConfigs;
 use super::admin::topics::CreateTopicError;
 use super::context::Context;
+use super::persistence::Persistence;
 use super::registry::PartitionRegistry;
 use super::router::Router;
 
@@ -92,12 +99,13 @@ pub struct Coordinators {
     producer_ids: Arc<ProducerIds>,
     latest_inits: transactions::LatestInits,
     router: Arc<Router>,
+    persistence: Arc<dyn Persistence>,
 }
 
 highwater_env::thread_safe! { Coordinators {
     env, settings, metadata, partitions, shutdown, topic_creator, groups, streams_rebalances,
     transactions, transaction_settings, transaction_gate, share_state, marker_writer, producer_ids,
-    latest_inits, router, offset_rewind, has_stopped_groups,
+    latest_inits, router, persistence, offset_rewind, has_stopped_groups,
 }}
 
 impl Coordinators {
@@ -144,15 +152,9 @@ impl Coordinators {
                 producer_ids,
                 latest_inits: transactions::LatestInits::default(),
                 router: Arc::clone(&context.router),
+                persistence: Arc::clone(&context.persistence),
             }
         })
-    }
-
-    /// Starts loading every shard that has a log.
-    pub(super) fn load_shards(&self) {
-        self.load_shards_of::<GroupShard>();
-        self.load_shards_of::<TransactionShard>();
-        self.load_shards_of::<ShareStates>();
     }
 }
 

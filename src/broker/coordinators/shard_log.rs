@@ -17,8 +17,10 @@ use highwater_observe::Health;
 use highwater_records::builder::{BatchBuilder, BatchTemplate};
 use highwater_records::compress::Compression;
 use highwater_storage::remote::is_store_error;
-use highwater_types::{PartitionIndex, ProducerIdAndEpoch, Timestamp, TopicPartition};
+use highwater_types::{LeaderEpoch, PartitionIndex, ProducerIdAndEpoch, Timestamp, TopicPartition};
 
+use super::tenure::Tenure;
+use crate::context::Context;
 use crate::internal_topics::{SHARE_GROUP_STATE, TRANSACTION_STATE};
 use crate::partition::{DAMAGE_REMEDY, Partition, SyncNeed, SyncWaiter};
 use crate::registry::{Lookup, PartitionRegistry};
@@ -28,18 +30,42 @@ use crate::step::off_thread;
 /// and recreated.
 #[derive(Clone, Debug)]
 pub(super) struct CoordinatorLog {
-    pub(super) env: Env,
-    pub(super) metadata: Arc<MetadataStore>,
-    pub(super) partitions: Arc<PartitionRegistry>,
-    pub(super) settings: Arc<BrokerSettings>,
-    pub(super) health: Arc<Health>,
-    pub(super) topic: &'static str,
-    pub(super) index: PartitionIndex,
+    env: Env,
+    metadata: Arc<MetadataStore>,
+    partitions: Arc<PartitionRegistry>,
+    settings: Arc<BrokerSettings>,
+    health: Arc<Health>,
+    topic: &'static str,
+    index: PartitionIndex,
+    /// `None` if leaders cannot move.
+    tenure: Option<Arc<Tenure>>,
 }
 
 impl ShardLog for CoordinatorLog {
     fn is_local(&self) -> bool {
-        self.partitions.is_coordinator()
+        self.tenure.as_ref().is_none_or(|tenure| tenure.is_current())
+    }
+
+    fn leader_epoch(&self) -> LeaderEpoch {
+        self.tenure.as_ref().map_or(LeaderEpoch::NONE, |tenure| tenure.epoch)
+    }
+
+    fn is_served(&self) -> bool {
+        self.tenure.as_ref().is_none_or(|tenure| tenure.is_served())
+    }
+
+    fn until_settled(&self) -> LogFuture<()> {
+        let tenure = self.tenure.clone();
+        Box::pin(async move {
+            if let Some(tenure) = tenure {
+                tenure.until_settled().await;
+            }
+        })
+    }
+
+    fn forget_reports(&self) {
+        self.report_health(None);
+        self.health.forget(format_args!("{}-{}", self.topic, self.index));
     }
 
     fn exists(&self) -> bool {
@@ -62,7 +88,7 @@ impl ShardLog for CoordinatorLog {
 
     fn replay(&self, visit: &mut dyn FnMut(Replayed<'_>)) -> Result<(), ShardLogError> {
         let read = self.read_entries(visit);
-        self.report_health(read.as_ref().err());
+        self.report_health(read.as_ref().err().filter(|_| self.is_served()));
         read
     }
 
@@ -144,6 +170,20 @@ impl ShardLog for CoordinatorLog {
 }
 
 impl CoordinatorLog {
+    pub(super) fn new(context: &Context, topic: &'static str, index: PartitionIndex) -> Self {
+        let can_move = context.partitions.deployment.leaders_can_move();
+        Self {
+            env: context.env.clone(),
+            metadata: Arc::clone(&context.metadata),
+            partitions: Arc::clone(&context.partitions),
+            settings: Arc::clone(&context.settings),
+            health: Arc::clone(&context.health),
+            topic,
+            index,
+            tenure: can_move.then(|| Arc::new(Tenure::of(context, topic, index))),
+        }
+    }
+
     fn append_all(
         &self,
         partition: &Arc<Partition>,
@@ -236,17 +276,21 @@ impl CoordinatorLog {
         })
     }
 
+    /// The partition may have left and come back, with records that the shard has not seen.
     fn find(&self) -> Lookup {
-        self.partitions.find_by_name(self.topic, self.index)
+        let found = self.partitions.find_by_name(self.topic, self.index);
+        if self.is_local() { found } else { Lookup::Unknown }
     }
 
     /// Returns the partition, opening its log if necessary. Blocks.
     fn open(&self) -> Result<Arc<Partition>, ShardLogError> {
         match self.find() {
             Lookup::Open(partition) => Ok(partition),
-            Lookup::Closed(closed) => closed
-                .ensure_open()
-                .map_err(|error| ShardLogError(format!("{}: {error}", closed.name()))),
+            Lookup::Closed(closed) => match closed.ensure_open() {
+                Ok(partition) if self.is_local() => Ok(partition),
+                Ok(_) => Err(ShardLogError(format!("{} has moved", closed.name()))),
+                Err(error) => Err(ShardLogError(format!("{}: {error}", closed.name()))),
+            },
             Lookup::Unknown => {
                 Err(ShardLogError(format!("{} has no partition {}", self.topic, self.index)))
             }

@@ -1,12 +1,13 @@
-//! What the group and transaction coordinators have in common: starting a coordinator, mapping a
-//! key to its shard, and calling shards.
+//! What the coordinators have in common: starting one, mapping a key to its shard, and calling the
+//! shards of this broker.
 
 use std::sync::{Arc, Weak};
 
+use futures_util::future::join_all;
 use highwater_coordinator::java;
 use highwater_coordinator::machine::Machine;
 use highwater_coordinator::runtime::{
-    CallError, Coordinator, Inspected, NewCoordinator, ShardLog, ShardView, StateMemory,
+    CallError, Coordinator, Host, Inspected, ShardRef, ShardView, StateMemory,
 };
 use highwater_observe::CoordinatorOf;
 use highwater_types::PartitionIndex;
@@ -33,31 +34,19 @@ impl CoordinatorParts {
         self,
         coordinates: CoordinatorOf,
         machine: impl Fn() -> M + Send + Sync + 'static,
-        run_effect: fn(Arc<Coordinators>, PartitionIndex, M::Errand),
+        run_effect: fn(Arc<Coordinators>, ShardRef, M::Errand),
     ) -> Arc<Coordinator<M>> {
         let Self { context, memory, coordinators } = self;
-        let Context { env, settings, metadata, partitions, metrics, health, .. } = context;
-        let store = Arc::clone(&metadata);
-        let log = CoordinatorLog {
-            env: env.clone(),
-            metadata,
-            partitions,
-            settings,
-            health,
-            topic: M::TOPIC,
-            index: PartitionIndex::new(0),
-        };
-        Coordinator::new(NewCoordinator {
-            env,
-            metrics,
+        let metadata = Arc::clone(&context.metadata);
+        Coordinator::start(Host {
+            env: context.env.clone(),
+            metrics: Arc::clone(&context.metrics),
             coordinates,
             memory,
-            image: Box::new(move || store.image()),
+            image: Box::new(move || metadata.image()),
             machine: Box::new(machine),
-            log: Box::new(move |index| {
-                Arc::new(CoordinatorLog { index, ..log.clone() }) as Arc<dyn ShardLog>
-            }),
-            errands: Box::new(move |shard, effect| {
+            log: Box::new(move |index| Arc::new(CoordinatorLog::new(&context, M::TOPIC, index))),
+            effects: Box::new(move |shard, effect| {
                 if let Some(coordinators) = coordinators.upgrade() {
                     run_effect(coordinators, shard, effect);
                 }
@@ -126,7 +115,7 @@ impl Coordinators {
         })
     }
 
-    /// Sends a command to every shard that has a log. Returns the responses in shard order.
+    /// Sends a command to every served shard that has a log. Returns the responses in shard order.
     pub(super) fn call_each_shard_of<M: Coordinated>(
         &self,
         command: impl Fn() -> M::Command,
@@ -144,21 +133,56 @@ impl Coordinators {
         })
     }
 
-    /// Folds `visit` over the shards that have a log, one at a time, on the blocking pool. Returns
-    /// the result and, for each shard, whether it was visited.
+    /// Folds `visit` over the served shards that have a log, one at a time, on the blocking pool.
+    /// Returns the result and, for each shard, whether it was visited.
     pub(crate) async fn fold_shards<M: Coordinated, A: Default + Send + 'static>(
         &self,
         initial: A,
         visit: impl Fn(&mut A, &ShardView<'_, M>) + Send + Sync + 'static,
     ) -> (A, Vec<Result<Inspected<()>, CallError>>) {
-        let image = self.metadata.image();
-        // No other broker would list what a new controller is still adopting.
-        if !self.partitions.is_coordinator() && image.controller() == Some(self.settings.node_id) {
-            return (initial, vec![Err(CallError::NotAvailable)]);
+        let shards = self.partitions.shards_on_disk(&self.metadata.image(), M::TOPIC);
+        self.fold(shards, initial, visit).await
+    }
+
+    /// As [`Self::fold_shards`], over all of `shards`. It waits for those that are moving, and
+    /// has an error for each that another broker coordinates.
+    pub(crate) async fn fold_each_of<M: Coordinated, A: Default + Send + 'static>(
+        &self,
+        shards: &[PartitionIndex],
+        initial: A,
+        visit: impl Fn(&mut A, &ShardView<'_, M>) + Send + Sync + 'static,
+    ) -> (A, Vec<Result<Inspected<()>, CallError>>) {
+        self.fold(self.without_empty::<M>(shards).await, initial, visit).await
+    }
+
+    /// Waits for the shards that are moving. Then leaves out those that are served without a log.
+    pub(super) async fn without_empty<M: Coordinated>(
+        &self,
+        shards: &[PartitionIndex],
+    ) -> Vec<PartitionIndex> {
+        let can_move = self.partitions.deployment.leaders_can_move();
+        if can_move {
+            let coordinator = M::coordinator(self);
+            join_all(shards.iter().filter_map(|shard| coordinator.until_settled(*shard))).await;
         }
+        let image = self.metadata.image();
+        let Some(topic) = image.topic(M::TOPIC) else { return Vec::new() };
+        let is_served = |shard| !can_move || self.partitions.serves(topic, shard);
+        // A log that has not arrived yet, or has left, is not held either.
+        let is_empty =
+            |shard| is_served(shard) && !self.partitions.holds(topic, shard) && is_served(shard);
+        shards.iter().copied().filter(|shard| !is_empty(*shard)).collect()
+    }
+
+    async fn fold<M: Coordinated, A: Default + Send + 'static>(
+        &self,
+        shards: Vec<PartitionIndex>,
+        initial: A,
+        visit: impl Fn(&mut A, &ShardView<'_, M>) + Send + Sync + 'static,
+    ) -> (A, Vec<Result<Inspected<()>, CallError>>) {
         let shared = Arc::new((Mutex::new(initial), visit));
         let mut visited = Vec::new();
-        for shard in self.partitions.shards_on_disk(&image, M::TOPIC) {
+        for shard in shards {
             let shared = Arc::clone(&shared);
             let read = move |view: &ShardView<'_, M>| (shared.1)(&mut shared.0.lock(), view);
             visited.push(M::coordinator(self).inspect(shard, read).await);
@@ -189,7 +213,7 @@ impl Coordinators {
 
 /// Maps a key to a shard as Kafka does: the absolute value of Java's string hash, modulo the number
 /// of partitions.
-fn partition_for(name: &str, partitions: usize) -> PartitionIndex {
+pub(super) fn partition_for(name: &str, partitions: usize) -> PartitionIndex {
     // Kafka's `Utils.abs`: `i32::MIN` has no absolute value and maps to 0.
     let positive = java::string_hash(name).checked_abs().unwrap_or(0);
     let count = i32::try_from(partitions).unwrap_or(i32::MAX).max(1);

@@ -8,7 +8,7 @@ use highwater_config::BrokerSettings;
 use highwater_config::share::ShareSettings;
 use highwater_coordinator::GroupId;
 use highwater_coordinator::group_shard::{GroupShard, ShardCommand, ShardReply};
-use highwater_coordinator::runtime::CallError;
+use highwater_coordinator::runtime::{CallError, ShardRef};
 use highwater_coordinator::share::{
     MembershipSettings, ShareGroupCommand, ShareGroupError, ShareGroupReply, ShareSettingsSource,
     StateChange, StateChanges, TopicIdPartition,
@@ -18,11 +18,12 @@ use highwater_coordinator::share_state::{
 };
 use highwater_metadata::{ConfigResource, Image};
 use highwater_observe::warn;
-use highwater_types::{LeaderEpoch, Offset, PartitionIndex};
+use highwater_types::{LeaderEpoch, Offset};
 
 use super::shards::CoordinatorError;
 use super::{Coordinators, ShareStateError};
 use crate::admin::configs::BrokerConfigs;
+use crate::router::Reach;
 use crate::step::{BoxFuture, Step};
 
 /// The most calls to the share coordinator that one operation has in flight.
@@ -76,14 +77,14 @@ impl Coordinators {
         self.ensure_topic_of::<ShareStates>()
     }
 
-    /// Sends a command to the shard of its group. The command is queued in order before this
-    /// returns, unless `__consumer_offsets` must be created first.
+    /// Sends a command to the shard of its group; see [`Self::call_with`].
     pub(crate) fn share_group_call(
         self: &Arc<Self>,
+        reach: Reach,
         command: ShareGroupCommand,
     ) -> BoxFuture<Result<ShareGroupReply, CoordinatorError>> {
         let group = command.group_id().to_owned();
-        let reply = self.call_shard_of::<GroupShard>(&group, ShardCommand::Share(command));
+        let reply = self.call_with::<GroupShard>(reach, &group, ShardCommand::Share(command));
         Box::pin(async move {
             match reply.await? {
                 ShardReply::Share(reply) => Ok(reply),
@@ -111,14 +112,10 @@ impl Coordinators {
     }
 
     /// Runs an effect of a share group, and reports its result to the group's shard.
-    pub(super) async fn change_share_state(
-        self: Arc<Self>,
-        shard: PartitionIndex,
-        effect: StateChanges,
-    ) {
-        let StateChanges { group, operation, state_epoch, changes } = effect;
-        let result = match self.apply_unless_dead_letters_wait(&group, state_epoch, &changes).await
-        {
+    pub(super) async fn change_share_state(self: Arc<Self>, shard: ShardRef, effect: StateChanges) {
+        let result = self.apply_unless_dead_letters_wait(shard, &effect).await;
+        let StateChanges { group, operation, .. } = effect;
+        let result = match result {
             Ok(result) => result,
             Err(error) => {
                 if !matches!(error, CoordinatorError::Call(CallError::GivenUp)) {
@@ -133,7 +130,7 @@ impl Coordinators {
                 operation,
                 result: result.clone(),
             };
-            match self.groups.call(shard, ShardCommand::Share(changed)).await {
+            match self.groups.call_in(shard, ShardCommand::Share(changed)).await {
                 Err(CallError::Overloaded) => self.env.clock.sleep(MAILBOX_BACKOFF).await,
                 // After any other error the shard is reloaded, and resumes from its records.
                 _ => return,
@@ -143,9 +140,8 @@ impl Coordinators {
 
     async fn apply_unless_dead_letters_wait(
         self: &Arc<Self>,
-        group: &GroupId,
-        state_epoch: i32,
-        changes: &[(TopicIdPartition, StateChange)],
+        shard: ShardRef,
+        StateChanges { group, state_epoch, changes, .. }: &StateChanges,
     ) -> Result<Result<(), ShareGroupError>, CoordinatorError> {
         if self.would_drop_dead_letters(group.as_str(), changes).await? {
             warn!(
@@ -155,7 +151,7 @@ impl Coordinators {
             return Ok(Err(ShareGroupError::DeadLettersWaiting));
         }
         for chunk in changes.chunks(CALLS_IN_FLIGHT_MAX) {
-            self.apply_state_changes(group, state_epoch, chunk).await?;
+            self.apply_state_changes(shard, group, *state_epoch, chunk).await?;
         }
         Ok(Ok(()))
     }
@@ -188,6 +184,7 @@ impl Coordinators {
     /// Waits for all changes, even after one has failed, so that none can overtake a retry.
     async fn apply_state_changes(
         self: &Arc<Self>,
+        shard: ShardRef,
         group: &GroupId,
         state_epoch: i32,
         changes: &[(TopicIdPartition, StateChange)],
@@ -200,15 +197,15 @@ impl Coordinators {
             Some(match (change, stored) {
                 (StateChange::Create(_), Some(_)) | (StateChange::Delete, None) => return None,
                 (StateChange::Create(offset), None) => {
-                    self.initialize_share_state(key, state_epoch, offset)
+                    self.initialize_share_state(shard, key, state_epoch, offset)
                 }
-                (StateChange::Delete, Some(_)) => self.delete_share_state(key),
+                (StateChange::Delete, Some(_)) => self.delete_share_state(shard, key),
                 (StateChange::Reset(offset), stored) => {
                     // After a restore from a backup, the state can be ahead of its group. Without
                     // an offset, the same epoch would be taken for a retry and ignored.
                     let step = i32::from(offset.is_none());
                     let next = stored.map_or(0, |state| state.state_epoch.saturating_add(step));
-                    self.initialize_share_state(key, state_epoch.max(next), offset)
+                    self.initialize_share_state(shard, key, state_epoch.max(next), offset)
                 }
             })
         };

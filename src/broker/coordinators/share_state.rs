@@ -1,23 +1,23 @@
 //! The entry point to the share coordinator, which stores the state of share-partitions.
 //!
 //! Each operation resolves once its result is durable. Operations on one key take effect in call
-//! order, even if their futures are dropped. In a cluster, `share_peers` carries the reads and
-//! writes of the other brokers to the controller.
+//! order, even if their futures are dropped. In a cluster, `share_peers` carries them to the
+//! broker that has the key's shard.
 
 use std::fmt;
 use std::sync::Arc;
 
 use highwater_config::Layers;
 use highwater_config::share::ShareSettings;
-use highwater_coordinator::runtime::{CallError, Coordinator};
+use highwater_coordinator::runtime::{CallError, Coordinator, ShardRef};
 use highwater_coordinator::share_state::{
     Rejection, SharePartitionKey, ShareState, ShareStateCommand, ShareStateEffect, ShareStates,
 };
 use highwater_env as env;
 use highwater_metadata::ConfigResource;
 use highwater_observe::CoordinatorOf;
-use highwater_types::{LeaderEpoch, Offset, PartitionIndex};
-use parking_lot::RwLock;
+use highwater_types::{LeaderEpoch, Offset};
+use parking_lot::{Mutex, RwLock};
 
 use super::Coordinators;
 use super::shards::{Coordinated, CoordinatorError, CoordinatorParts};
@@ -48,7 +48,10 @@ type KeyListener = Box<dyn Fn(&SharePartitionKey) + Send + Sync>;
 
 /// The share coordinator, and those who cache its state.
 pub(super) struct ShareCoordinator {
-    shards: Arc<Coordinator<ShareStates>>,
+    pub(super) shards: Arc<Coordinator<ShareStates>>,
+    /// Held from the check of a request's epochs until it is queued, so that it precedes those of
+    /// later epochs.
+    pub(super) admission: Mutex<()>,
     reset_listeners: RwLock<Vec<KeyListener>>,
     load_listeners: RwLock<Vec<KeyListener>>,
 }
@@ -68,7 +71,12 @@ impl ShareCoordinator {
                 shards.image_changed();
             }
         }));
-        Self { shards, reset_listeners: RwLock::default(), load_listeners: RwLock::default() }
+        Self {
+            shards,
+            admission: Mutex::new(()),
+            reset_listeners: RwLock::default(),
+            load_listeners: RwLock::default(),
+        }
     }
 }
 
@@ -89,15 +97,16 @@ impl Coordinators {
     }
 
     /// Replaces the state by one without batches. Repeating a call without a start offset changes
-    /// nothing.
-    pub(crate) fn initialize_share_state(
+    /// nothing. `group_shard` is the caller.
+    pub(super) fn initialize_share_state(
         self: &Arc<Self>,
+        group_shard: ShardRef,
         key: SharePartitionKey,
         state_epoch: i32,
         start_offset: Option<Offset>,
     ) -> StateFuture<()> {
         let command = ShareStateCommand::Initialize { key: key.clone(), state_epoch, start_offset };
-        self.notify_reset_after(self.call_share_state(&key, command), key)
+        self.notify_reset_after(self.call_share_state_from(Some(group_shard), &key, command), key)
     }
 
     /// Returns the state, and fences leaders with a lower epoch.
@@ -141,9 +150,13 @@ impl Coordinators {
     }
 
     /// Removes the state. Succeeds if there is none.
-    pub(crate) fn delete_share_state(self: &Arc<Self>, key: SharePartitionKey) -> StateFuture<()> {
-        let deleted = self.call_share_state(&key, ShareStateCommand::Delete(key.clone()));
-        self.notify_reset_after(deleted, key)
+    pub(super) fn delete_share_state(
+        self: &Arc<Self>,
+        group_shard: ShardRef,
+        key: SharePartitionKey,
+    ) -> StateFuture<()> {
+        let command = ShareStateCommand::Delete(key.clone());
+        self.notify_reset_after(self.call_share_state_from(Some(group_shard), &key, command), key)
     }
 
     /// Registers a function that is called when a state may have been initialized or deleted,
@@ -164,7 +177,7 @@ impl Coordinators {
         }
     }
 
-    fn run_share_effect(self: Arc<Self>, shard: PartitionIndex, effect: ShareStateEffect) {
+    fn run_share_effect(self: Arc<Self>, shard: ShardRef, effect: ShareStateEffect) {
         match effect {
             // Detached: the task ends with the sync of the snapshots.
             ShareStateEffect::PruneLog => {
@@ -183,28 +196,48 @@ impl Coordinators {
         key: &SharePartitionKey,
         command: ShareStateCommand,
     ) -> StateFuture<Option<ShareState>> {
-        match self.partitions.is_coordinator() {
-            true => self.call_local_share_state(key, command),
-            false => self.call_remote_share_state(command),
-        }
+        self.call_share_state_from(None, key, command)
     }
 
-    pub(super) fn call_local_share_state(
+    fn call_share_state_from(
         self: &Arc<Self>,
+        group_shard: Option<ShardRef>,
         key: &SharePartitionKey,
         command: ShareStateCommand,
     ) -> StateFuture<Option<ShareState>> {
-        // Only an initialization creates the topic.
-        if self.metadata.image().topic(SHARE_GROUP_STATE).is_none() {
-            match command {
-                ShareStateCommand::Initialize { .. } => {}
-                ShareStateCommand::Write { .. } | ShareStateCommand::Replace { .. } => {
-                    return Box::pin(async { Err(ShareStateError::NotInitialized) });
-                }
-                _ => return Box::pin(async { Ok(None) }),
-            }
+        let name = key.to_string();
+        if self.has_share_state_topic() {
+            return self.send_share_state(group_shard, &name, command);
         }
-        let reply = self.call_shard_of::<ShareStates>(&key.to_string(), command);
+        let this = Arc::clone(self);
+        Box::pin(async move {
+            // Only an initialization creates the topic, and another broker may just have done so.
+            if matches!(command, ShareStateCommand::Initialize { .. }) {
+                this.ensure_share_state_topic().finish().await?;
+            } else if let Some(caught_up) = this.persistence.confirm_leadership() {
+                caught_up.await.map_err(|_| CoordinatorError::Call(CallError::GivenUp))?;
+            }
+            match this.has_share_state_topic() {
+                true => this.send_share_state(group_shard, &name, command).await,
+                false => result_without_topic(&command),
+            }
+        })
+    }
+
+    fn has_share_state_topic(&self) -> bool {
+        self.metadata.image().topic(SHARE_GROUP_STATE).is_some()
+    }
+
+    fn send_share_state(
+        self: &Arc<Self>,
+        group_shard: Option<ShardRef>,
+        name: &str,
+        command: ShareStateCommand,
+    ) -> StateFuture<Option<ShareState>> {
+        if self.partitions.deployment.leaders_can_move() {
+            return self.route_share_state(group_shard, name, command);
+        }
+        let reply = self.call_shard_of::<ShareStates>(name, command);
         Box::pin(async move { Ok(reply.await??) })
     }
 
@@ -231,18 +264,34 @@ impl Coordinators {
 
     /// Deletes the records that precede a fresh snapshot of every share-partition. After a failure
     /// the log stays as it is until the shard asks again.
-    async fn prune_share_state(&self, shard: PartitionIndex) {
-        let Lookup::Open(partition) = self.partitions.find_by_name(SHARE_GROUP_STATE, shard) else {
-            return;
-        };
+    async fn prune_share_state(&self, shard: ShardRef) {
+        let found = self.partitions.find_by_name(SHARE_GROUP_STATE, shard.index);
+        let Lookup::Open(partition) = found else { return };
         let redundant_end = partition.offsets().view.log_end;
-        if self.share_state.shards.call(shard, ShareStateCommand::SnapshotAll).await.is_err() {
+        if self.share_state.shards.call_in(shard, ShareStateCommand::SnapshotAll).await.is_err() {
             return;
         }
         // Whatever the durability mode, the snapshots must be on disk before their sources go.
         if partition.sync_to(partition.offsets().view.log_end).await {
             off_thread(move || delete_before(&partition, redundant_end)).await;
         }
+    }
+}
+
+pub(super) fn result_without_topic(
+    command: &ShareStateCommand,
+) -> Result<Option<ShareState>, ShareStateError> {
+    match command {
+        ShareStateCommand::Initialize { .. } => {
+            Err(CoordinatorError::Call(CallError::NotAvailable).into())
+        }
+        ShareStateCommand::Write { .. } | ShareStateCommand::Replace { .. } => {
+            Err(ShareStateError::NotInitialized)
+        }
+        ShareStateCommand::Read { .. }
+        | ShareStateCommand::Summary(_)
+        | ShareStateCommand::Delete(_)
+        | ShareStateCommand::SnapshotAll => Ok(None),
     }
 }
 

@@ -11,6 +11,7 @@ use highwater_metadata::{ConfigResource, Image};
 use super::Coordinators;
 use super::shards::CoordinatorError;
 use crate::admin::configs::BrokerConfigs;
+use crate::router::Reach;
 use crate::step::BoxFuture;
 
 #[derive(Debug)]
@@ -28,14 +29,14 @@ impl Coordinators {
         self.metadata.image().streams_version() >= 1 && self.is_protocol_enabled("streams")
     }
 
-    /// Sends a command to the shard of its group. The command is queued in order before this
-    /// returns, unless `__consumer_offsets` must be created first.
+    /// Sends a command to the shard of its group; see [`Self::call_with`].
     pub(crate) fn streams_group_call(
         self: &Arc<Self>,
+        reach: Reach,
         command: StreamsCommand,
     ) -> BoxFuture<Result<StreamsReply, CoordinatorError>> {
         let group = command.group_id().to_owned();
-        let reply = self.call_shard_of::<GroupShard>(&group, ShardCommand::Streams(command));
+        let reply = self.call_with::<GroupShard>(reach, &group, ShardCommand::Streams(command));
         Box::pin(async move {
             match reply.await? {
                 ShardReply::Streams(reply) => Ok(*reply),

@@ -1,25 +1,46 @@
-//! Where a partition or a coordinator is served, for a broker that shares them with others.
+//! Where a partition is served, for a broker that shares them with others.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::{ClosedPartition, PartitionRegistry};
+use highwater_metadata::Topic;
+use highwater_types::PartitionIndex;
+use tokio::sync::watch;
+
+use super::{ClosedPartition, Lookup, PartitionRegistry};
 
 impl PartitionRegistry {
-    /// True if the coordinators run on this broker, which then never changes. Always true on a
-    /// single node.
-    pub(crate) fn is_coordinator(&self) -> bool {
-        *self.is_coordinator.borrow()
+    /// True if this broker is the controller and serves its topics, which then never changes.
+    /// Always true on a single node.
+    pub(crate) fn is_controller(&self) -> bool {
+        *self.is_controller.borrow()
     }
 
-    /// Completes once [`Self::is_coordinator`] holds, or the registry is dropped. Cancel safe.
-    pub(crate) fn until_coordinator(&self) -> impl Future<Output = ()> + Send + use<> {
-        let mut is_coordinator = self.is_coordinator.subscribe();
-        async move { drop(is_coordinator.wait_for(|is_coordinator| *is_coordinator).await) }
+    /// Completes once [`Self::is_controller`] holds, or the registry is dropped. Cancel safe.
+    pub(crate) fn until_controller(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut is_controller = self.is_controller.subscribe();
+        async move { drop(is_controller.wait_for(|is_controller| *is_controller).await) }
     }
 
-    /// Returns false if this broker was the coordinator already.
-    pub(crate) fn become_coordinator(&self) -> bool {
-        !self.is_coordinator.send_replace(true)
+    /// Returns false if this broker was the controller already.
+    pub(crate) fn become_controller(&self) -> bool {
+        !self.is_controller.send_replace(true)
+    }
+
+    /// True if this broker serves a partition in the leader epoch that `topic` has for it. It does
+    /// not before it has opened an adopted log, or once it has begun a hand-over.
+    pub(crate) fn serves(self: &Arc<Self>, topic: &Topic, index: PartitionIndex) -> bool {
+        let epoch = topic.partition(index).map(|state| state.leader_epoch);
+        match self.find(topic, index) {
+            Lookup::Open(open) => Some(open.leader_epoch()) == epoch && !open.is_released(),
+            Lookup::Closed(closed) => !closed.lacks_leader(),
+            Lookup::Unknown => false,
+        }
+    }
+
+    /// Is notified when a partition of a coordinator is no longer withheld.
+    pub(crate) fn shard_arrivals(&self) -> watch::Receiver<()> {
+        self.shard_arrivals.subscribe()
     }
 }
 

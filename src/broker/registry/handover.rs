@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering;
 use highwater_env::Mistake;
 use highwater_log::tiering::LogImport;
 use highwater_metadata::Topic;
+use highwater_metadata::leaders::is_coordinator_topic;
 use highwater_storage::remote::wal::LogId;
 use highwater_types::{LeaderEpoch, PartitionIndex, Timestamp};
 
@@ -65,6 +66,9 @@ impl ClosedPartition {
         let _state = self.slot.lock();
         self.slot.is_withheld.store(false, Ordering::Release);
         self.slot.purgatory().wake_all();
+        if is_coordinator_topic(self.topic.name.as_str()) {
+            self.registry.shard_arrivals.send_replace(());
+        }
     }
 
     /// Opens the log of a partition that this broker now leads in `leader_epoch`.

@@ -105,7 +105,8 @@ pub struct PartitionRegistry {
     vacated: VacatedNames,
     pub(super) recovered_transactions: RecoveredTransactions,
     /// In a cluster, set once this broker serves the partitions of the controller.
-    is_coordinator: watch::Sender<bool>,
+    is_controller: watch::Sender<bool>,
+    shard_arrivals: watch::Sender<()>,
     /// Read-locked while a log is being opened or removed, and write-locked by shutdown.
     closed: RwLock<bool>,
 }
@@ -114,7 +115,7 @@ highwater_env::thread_safe! { PartitionRegistry {
     topics, metadata, placement, scheduler, listener, delivery_context, tail_pool, settings,
     dynamic_config, budget, health, remote_storage, next_retention_check, checked_for_cleaning,
     updating_policy, topics_changed, orphaned_transactions, recovered_transactions,
-    is_coordinator, deployment, vacated, closed,
+    is_controller, shard_arrivals, deployment, vacated, closed,
 }}
 
 /// The arguments of [`PartitionRegistry::new`].
@@ -197,7 +198,8 @@ impl PartitionRegistry {
         let deployment = Deployment::of(&args.metadata, args.remote_storage.as_deref());
         Arc::new(Self {
             topics: RwLock::default(),
-            is_coordinator: watch::Sender::new(!deployment.leaders_can_move()),
+            is_controller: watch::Sender::new(!deployment.leaders_can_move()),
+            shard_arrivals: watch::Sender::new(()),
             deployment,
             metadata: args.metadata,
             placement: args.placement,
@@ -345,12 +347,16 @@ impl PartitionRegistry {
             || !self.deployment.disk_is_cache() && !self.placement.is_available(assigned())
     }
 
-    /// Returns the partitions of an internal topic that have a log.
-    pub(crate) fn shards_on_disk(&self, image: &Image, topic: &str) -> Vec<PartitionIndex> {
-        let topic = image.topic(topic).filter(|_| self.is_coordinator());
-        let Some(topic) = topic else { return Vec::new() };
-        let all = (0..topic.partitions.len()).filter_map(|index| i32::try_from(index).ok());
-        all.map(PartitionIndex::new).filter(|index| self.holds(topic, *index)).collect()
+    /// Returns the partitions of an internal topic that have a log, and that this broker serves.
+    pub(crate) fn shards_on_disk(
+        self: &Arc<Self>,
+        image: &Image,
+        topic: &str,
+    ) -> Vec<PartitionIndex> {
+        let Some(topic) = image.topic(topic) else { return Vec::new() };
+        let is_served = |index| !self.deployment.leaders_can_move() || self.serves(topic, index);
+        let all = (0..).take(topic.partitions.len()).map(PartitionIndex::new);
+        all.filter(|index| self.holds(topic, *index) && is_served(*index)).collect()
     }
 
     /// Returns the partitions that are stored in `directory`, whether or not they are open.

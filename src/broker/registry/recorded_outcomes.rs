@@ -14,15 +14,25 @@ use super::{Lookup, PartitionRegistry};
 use crate::internal_topics::TRANSACTION_STATE;
 
 impl PartitionRegistry {
-    /// Reads all of `__transaction_state`. A result is `None` if a partition that may have it
-    /// cannot be read. Blocks.
+    /// Reads all of `__transaction_state` on a single node. A result is `None` if a partition that
+    /// may have it cannot be read. Blocks.
     pub(crate) fn read_outcomes(
         self: &Arc<Self>,
         queries: &[OutcomeQuery],
     ) -> Vec<Option<RecordedOutcome>> {
+        let shards = self.shards_on_disk(&self.metadata.image(), TRANSACTION_STATE);
+        self.read_outcomes_in(&shards, queries)
+    }
+
+    /// As [`Self::read_outcomes`], in these partitions only.
+    pub(crate) fn read_outcomes_in(
+        self: &Arc<Self>,
+        shards: &[PartitionIndex],
+        queries: &[OutcomeQuery],
+    ) -> Vec<Option<RecordedOutcome>> {
         let mut found = vec![RecordedOutcome::UnknownProducer; queries.len()];
-        let mut has_read_all = self.is_coordinator();
-        for shard in self.shards_on_disk(&self.metadata.image(), TRANSACTION_STATE) {
+        let mut has_read_all = true;
+        for &shard in shards {
             let Some(of_shard) = self.search_shard(shard, queries) else {
                 has_read_all = false;
                 continue;

@@ -61,7 +61,6 @@ pub use self::quotas::StoredQuotas;
 pub use self::quotas::throttling::OverQuota;
 use self::quotas::throttling::{Meter, Throttling};
 pub use self::reassignment::{FactorChange, LeaderMoves, Reassignment, ReassignmentError};
-pub(crate) use self::remote::Reach;
 pub use self::remote::RemoteConfigError;
 pub(super) use self::remote::add_routes as add_gateway_routes;
 pub(crate) use self::rights::Screened;
@@ -75,6 +74,7 @@ pub use self::users::ScramUsers;
 use crate::Broker;
 use crate::data::produce::Refusals;
 pub use crate::data::produce::SchemaIds;
+use crate::router::Reach;
 use crate::share::OwnedSessions;
 
 /// One caller's access to the broker.

@@ -9,13 +9,14 @@ use std::sync::Arc;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use highwater_coordinator::runtime::CallError;
 use highwater_env as env;
 use highwater_observe::warn;
 
 use super::SharePartitionError;
 use super::load::load;
 use super::partition::{PendingWrite, SharePartition};
-use crate::coordinators::ShareStateError;
+use crate::coordinators::{CoordinatorError, ShardRetries, ShareStateError};
 use crate::dead_letters::{Archivable, DeadLetter, InProgress};
 use crate::step::BoxFuture;
 
@@ -58,6 +59,7 @@ impl Driver {
         let mut timer_at = None;
         let mut timer = None;
         let mut archiving = None;
+        let mut retries = ShardRetries::default();
         loop {
             let wanted_at = partition.take_work(&mut self.writes)?;
             if wanted_at != timer_at {
@@ -73,7 +75,16 @@ impl Driver {
                     (timer_at, timer) = (None, None);
                     partition.on_timer()?;
                 }
-                result = or_pending(write) => self.on_written(result)?,
+                result = or_pending(write) => {
+                    if has_moved(&result)
+                        && delivery.coordinators.pause_before_retry(&mut retries).await.is_ok()
+                    {
+                        partition.repeat_writes(&mut self.writes)?;
+                    } else {
+                        retries = ShardRetries::default();
+                        self.on_written(result)?;
+                    }
+                }
                 Some(batch) = self.dead_letters.next() => archiving = Some(self.archive(batch)?),
                 () = partition.has_work.notified() => {}
                 () = &mut shutdown, if is_flushed => return Ok(()),
@@ -131,4 +142,9 @@ async fn or_pending<F: Future>(future: Option<F>) -> F::Output {
         Some(future) => future.await,
         None => pending().await,
     }
+}
+
+/// True if another broker has the shard of the share coordinator by now.
+fn has_moved(result: &Result<(), ShareStateError>) -> bool {
+    matches!(result, Err(ShareStateError::Unavailable(CoordinatorError::Call(CallError::GivenUp))))
 }

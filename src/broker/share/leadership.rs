@@ -1,8 +1,8 @@
 //! Follows the leader changes of a cluster: closes the share-partitions that this broker has lost,
 //! and resumes the dead letters of those that it has gained.
 //!
-//! The leader asks the share coordinator for unwritten dead letters, and repeats that until it has
-//! a response. So no notification can be lost. Until then it deletes no records.
+//! The leader asks the share coordinators for unwritten dead letters, and repeats that until all
+//! have responded. So no notification can be lost. Until then it deletes no records.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -99,14 +99,12 @@ impl ShareDelivery {
 
     /// Returns false if the search must be repeated.
     async fn search_for_dead_letters(self: &Arc<Self>) -> bool {
-        let Some(keys) = self.coordinators.find_unwritten_dead_letters().await else {
-            return false;
-        };
+        let (keys, is_complete) = self.coordinators.find_unwritten_dead_letters().await;
         // An adopted log is opened only after the image names its leader.
         let are_open = keys.iter().all(|key| {
             !self.has_moved(TopicIdPartition { topic_id: key.topic_id, partition: key.partition })
         });
-        self.restore_holds(&keys).await && are_open
+        self.restore_holds(&keys).await && are_open && is_complete
     }
 }
 

@@ -73,7 +73,7 @@ pub(super) async fn stored_record_states(
 }
 
 /// A read stores its leader epoch, so a check against the previous one needs a read without any.
-/// The logs of a cluster lose no records, and its controller fences such a read.
+/// The logs of a cluster lose no records.
 fn first_read_epoch(delivery: &ShareDelivery, current: LeaderEpoch) -> LeaderEpoch {
     if delivery.persistence.can_be_deposed() { current } else { LeaderEpoch::NONE }
 }

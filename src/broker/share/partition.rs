@@ -96,6 +96,8 @@ struct Active {
 pub(super) struct PendingWrite {
     pub(super) number: WriteNumber,
     pub(super) result: BoxFuture<Result<(), ShareStateError>>,
+    /// What was sent, if the share coordinator can move.
+    state: Option<ShareState>,
     /// The dead letters that may be written once it is durable.
     pub(super) undeliverable: Vec<Undeliverable>,
 }
@@ -296,13 +298,16 @@ impl SharePartition {
             delivery_complete_count: Some(update.delivery_complete_count),
             batches: update.batches,
         };
-        let result = self.group.delivery.coordinators.write_share_state(self.key(), state);
+        let delivery = &self.group.delivery;
+        let kept = delivery.persistence.can_be_deposed().then(|| state.clone());
+        let result = delivery.coordinators.write_share_state(self.key(), state);
         let number = WriteNumber(active.last_write.0 + 1);
         active.last_write = number;
         active.start_write.get_or_insert(number);
         active.writes.push_back(PendingWrite {
             number,
             result,
+            state: kept,
             undeliverable: update.undeliverable,
         });
         self.has_work.notify_one();
@@ -359,6 +364,24 @@ impl SharePartition {
         let mut guarded = self.guarded.lock();
         writes.append(&mut guarded.active()?.writes);
         Ok(guarded.timer_at)
+    }
+
+    /// Sends the unconfirmed writes again, in order. Any of them may be stored already, so each has
+    /// the latest start offset, which must not go back.
+    pub(super) fn repeat_writes(
+        &self,
+        writes: &mut VecDeque<PendingWrite>,
+    ) -> Result<(), Inactive> {
+        let mut guarded = self.guarded.lock();
+        writes.append(&mut guarded.active()?.writes);
+        let start_offset = writes.back().and_then(|last| last.state.as_ref()?.start_offset);
+        for write in writes {
+            let state =
+                write.state.clone().expect("only a coordinator that can move gets a repeat");
+            let state = ShareState { start_offset, ..state };
+            write.result = self.group.delivery.coordinators.write_share_state(self.key(), state);
+        }
+        Ok(())
     }
 
     /// Resumes the dead letters that the stored state has.

@@ -44,9 +44,9 @@ Example:
     Dev(dev::DevArguments),
     /// Show the brokers, and how many partitions each leads
     #[command(after_help = "\
-A fenced broker is registered but not running. The counts leave out the topics of the coordinators \
-and the schema registry, which the controller leads. The requests to the store are an average over the last five to \
-ten minutes; they need the right to describe the cluster.
+A fenced broker is registered but not running. The shards are the partitions of the coordinators' \
+topics, which the other counts leave out, as they do those of the gateway. The requests to the store \
+are an average over the last five to ten minutes; they need the right to describe the cluster.
 
 Example:
   highwater cluster status --broker broker-1:9092")]

@@ -5,9 +5,11 @@ use std::io::Write;
 
 use clap::Args;
 use highwater_kafka_client::{
-    Client, Cluster, ClusterDescription, PartitionDescription, Reassignment, Route, Topics,
+    Client, Cluster, ClusterDescription, PartitionDescription, Reassignment, Route,
+    TopicDescription, Topics,
 };
-use highwater_metadata::leaders::is_led_by_controller;
+use highwater_metadata::cluster_version::{FEATURE, OLDEST};
+use highwater_metadata::leaders::{is_coordinator_topic, is_led_by_controller};
 use highwater_metadata::rebalance::{self, Move};
 use highwater_metadata::replicas::Candidate;
 use highwater_types::BrokerId;
@@ -34,8 +36,10 @@ pub(super) async fn run(
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
     let mut cluster = arguments.address.cluster().await?;
+    let read_version = async |client: &mut Client| client.feature_level(FEATURE).await;
+    let version = cluster.on(Route::Any, read_version).await?.unwrap_or(OLDEST);
     // While a partition moves, its old leader is listed as a further replica.
-    let described = settled(&mut cluster).await?;
+    let described = settled(&mut cluster, version).await?;
     let displaced = partitions(&described)
         .filter(|partition| !has_live_preferred(&described, partition))
         .count();
@@ -57,7 +61,7 @@ pub(super) async fn run(
         cluster
             .on(Route::Controller, async |client: &mut Client| client.reassign(step).await)
             .await?;
-        settled(&mut cluster).await?;
+        settled(&mut cluster, version).await?;
     }
     Ok(writeln!(out, "moved {count}")?)
 }
@@ -72,32 +76,45 @@ fn plan(described: &ClusterDescription) -> (Vec<Reassignment>, Table<4>) {
             is_live: true,
         })
         .collect();
+    // A shard of a coordinator must not stand in for a partition with records.
+    let (internal, others): (Vec<_>, Vec<_>) =
+        described.topics.iter().partition(|topic| is_coordinator_topic(&topic.name));
+    let mut table = Table::new(["topic", "partition", "replicas", "new replicas"]);
+    let mut moves = plan_topics(&brokers, &others, &mut table);
+    moves.extend(plan_topics(&brokers, &internal, &mut table));
+    (moves, table)
+}
+
+fn plan_topics(
+    brokers: &[Candidate],
+    described: &[&TopicDescription],
+    table: &mut Table<4>,
+) -> Vec<Reassignment> {
     let ids = |partition: &PartitionDescription| {
         partition.replicas.iter().copied().map(BrokerId::new).collect()
     };
     let replicas: Vec<Vec<Vec<BrokerId>>> =
-        described.topics.iter().map(|topic| topic.partitions.iter().map(ids).collect()).collect();
+        described.iter().map(|topic| topic.partitions.iter().map(ids).collect()).collect();
     let topics: Vec<_> =
         replicas.iter().map(|topic| topic.iter().map(Vec::as_slice).collect()).collect();
-    let mut table = Table::new(["topic", "partition", "replicas", "new replicas"]);
     let mut moves = Vec::new();
-    for Move { topic, partition, replicas: new } in rebalance::plan(&brokers, &topics) {
+    for Move { topic, partition, replicas: new } in rebalance::plan(brokers, &topics) {
         let old = &replicas[topic][partition.get().unsigned_abs() as usize];
-        let topic = described.topics[topic].name.clone();
+        let topic = described[topic].name.clone();
         table.push([topic.clone(), partition.to_string(), list(old), list(&new)]);
         moves.push(Reassignment { topic, partition, replicas: new });
     }
-    (moves, table)
+    moves
 }
 
 /// Describes the movable topics, by name, once every live preferred broker leads. Fails if no
 /// partition arrives within the timeout.
-async fn settled(cluster: &mut Cluster) -> Result<ClusterDescription, CommandError> {
+async fn settled(cluster: &mut Cluster, version: i16) -> Result<ClusterDescription, CommandError> {
     let mut deadline = cluster.deadline();
     let mut fewest = usize::MAX;
     loop {
         let mut described = cluster.describe(Topics::All).await?;
-        described.topics.retain(|topic| !is_led_by_controller(&topic.name));
+        described.topics.retain(|topic| !is_led_by_controller(&topic.name, version));
         described.topics.sort_by(|a, b| a.name.cmp(&b.name));
         let is_moving = |partition: &&PartitionDescription| {
             has_live_preferred(&described, partition)

@@ -10,7 +10,7 @@ use highwater_kafka_client::{
     Client, Cluster, ClusterDescription, RegisteredBroker, Route, Topics,
 };
 use highwater_metadata::cluster_version::{FEATURE, NEWEST};
-use highwater_metadata::leaders::is_led_by_controller;
+use highwater_metadata::leaders::{is_coordinator_topic, is_user_topic};
 use serde_json::{Value, json};
 
 use crate::CommandError;
@@ -43,7 +43,8 @@ pub(super) async fn run(
     for row in rows.iter_mut().filter(|row| !row.broker.is_fenced) {
         row.store_requests = store_requests(&mut cluster, row.broker.address.id).await;
     }
-    let mut table = Table::new(["broker", "state", "address", "rack", "leaders", "preferred"]);
+    let mut table =
+        Table::new(["broker", "state", "address", "rack", "leaders", "preferred", "shards"]);
     rows.iter().for_each(|row| table.push(row.fields()));
     let partitions = described.topics.iter().flat_map(|topic| &topic.partitions);
     let leaderless = partitions.filter(|partition| partition.leader < 0).count() as u64;
@@ -87,13 +88,15 @@ fn write_store_requests(rows: &[Row<'_>], out: &mut dyn Write) -> io::Result<()>
     }
 }
 
-/// One broker. The counts leave out the controller's topics, which cannot be moved.
+/// One broker. `leaders` and `preferred` leave out the topics of the coordinators and the gateway.
 struct Row<'a> {
     broker: &'a RegisteredBroker,
     is_controller: bool,
     leaders: usize,
     /// The partitions whose first replica it is.
     preferred: usize,
+    /// The partitions of the coordinators that it leads.
+    shards: usize,
     /// PUT, GET, LIST and DELETE requests per hour.
     store_requests: Option<[u64; 4]>,
 }
@@ -101,8 +104,10 @@ struct Row<'a> {
 impl<'a> Row<'a> {
     fn of(broker: &'a RegisteredBroker, described: &ClusterDescription) -> Self {
         let id = broker.address.id;
-        let topics = described.topics.iter().filter(|topic| !is_led_by_controller(&topic.name));
+        let topics = described.topics.iter().filter(|topic| is_user_topic(&topic.name));
         let partitions = topics.flat_map(|topic| &topic.partitions);
+        let internal = described.topics.iter().filter(|topic| is_coordinator_topic(&topic.name));
+        let shards = internal.flat_map(|topic| &topic.partitions);
         Self {
             broker,
             is_controller: described.controller == id,
@@ -110,11 +115,12 @@ impl<'a> Row<'a> {
             preferred: partitions
                 .filter(|partition| partition.replicas.first() == Some(&id))
                 .count(),
+            shards: shards.filter(|partition| partition.leader == id).count(),
             store_requests: None,
         }
     }
 
-    fn fields(&self) -> [String; 6] {
+    fn fields(&self) -> [String; 7] {
         let address = &self.broker.address;
         let state = match (self.broker.is_fenced, self.is_controller) {
             (true, _) => "fenced",
@@ -128,6 +134,7 @@ impl<'a> Row<'a> {
             optional(address.rack.as_ref()),
             self.leaders.to_string(),
             self.preferred.to_string(),
+            self.shards.to_string(),
         ]
     }
 
@@ -142,6 +149,7 @@ impl<'a> Row<'a> {
             "controller": self.is_controller,
             "leaderCount": self.leaders,
             "preferredLeaderCount": self.preferred,
+            "shardCount": self.shards,
             "storeRequestsPerHour": self.store_requests.map(|[put, get, list, delete]| {
                 json!({ "put": put, "get": get, "list": list, "delete": delete })
             }),

@@ -8,7 +8,7 @@
 
 use super::log::{Append, LogBatch, ShardLogError};
 use super::shard::Shard;
-use super::{NewCoordinator, Written};
+use super::{Host, Written};
 use crate::machine::{
     DEFAULT_MESSAGE_BYTES_MAX, Effects, KeyValue, Machine, RECORD_OVERHEAD_BYTES, Write,
 };
@@ -89,7 +89,7 @@ impl<M: Machine> Shard<M> {
     }
 
     async fn append_chunk(&self, chunk: Chunk) -> Result<Written, ShardLogError> {
-        let NewCoordinator { metrics, coordinates, .. } = &self.shared.parts;
+        let Host { metrics, coordinates, .. } = &self.shared.parts;
         let appended = match self.log().append(chunk.batches, self.now().wall) {
             Append::Done(result) => result,
             Append::Blocking(append) => append.await,
@@ -97,7 +97,7 @@ impl<M: Machine> Shard<M> {
         if appended.is_ok() {
             metrics.coordinator_batches.of(*coordinates).increment();
             metrics.coordinator_records.of(*coordinates).add(chunk.records);
-        } else {
+        } else if self.log().is_served() {
             metrics.coordinator_append_failures.of(*coordinates).increment();
         }
         appended

@@ -8,7 +8,7 @@ use std::future::Future;
 use highwater_types::PartitionIndex;
 use tokio::sync::oneshot;
 
-use super::{CallError, Coordinator, LogFuture, ShardLogError, Written};
+use super::{CallError, Coordinator, LogFuture, ShardLogError, Written, explain};
 use crate::machine::{Machine, Now};
 
 /// The state that an inspection can read.
@@ -62,7 +62,10 @@ impl<M: Machine> Coordinator<M> {
         }
         async move {
             let shard = shard.ok_or(CallError::GivenUp)?;
-            let (value, written) = receiver.await.unwrap_or(Err(CallError::GivenUp))?;
+            let (value, written) = match receiver.await.unwrap_or(Err(CallError::GivenUp)) {
+                Ok(response) => response,
+                Err(error) => return Err(explain(&**shard.log(), error).await),
+            };
             let durable = written.and_then(|written| shard.log().durable(written));
             Ok(Inspected { value, durable })
         }

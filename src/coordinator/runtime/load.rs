@@ -7,7 +7,7 @@ use highwater_env::spawn_blocking;
 use highwater_observe::{error, info};
 use highwater_types::Offset;
 
-use super::NewCoordinator;
+use super::Host;
 use super::log::{Logged, LoggedEntry, Replayed, ShardLogError};
 use super::shard::{Shard, State};
 use crate::machine::{Entry, LogProducer, Machine, Timers};
@@ -19,7 +19,7 @@ impl<M: Machine> Shard<M> {
             return Some(self.state(Replay::default()));
         }
         let log = Arc::clone(self.log());
-        let NewCoordinator { env, metrics, coordinates, .. } = &self.shared.parts;
+        let Host { env, metrics, coordinates, .. } = &self.shared.parts;
         let coordinator = self.coordinator_name();
         let shard = self.number.get();
         let started = env.clock.monotonic();
@@ -42,8 +42,8 @@ impl<M: Machine> Shard<M> {
                 info!(coordinator, shard, entries = replay.entries, "coordinator shard loaded");
                 Some(self.state(replay))
             }
-            // The broker is shutting down and no longer opens logs.
-            Ok(Err(_)) if self.is_closed() => None,
+            // The broker is shutting down and no longer opens logs, or the partition is moving.
+            Ok(Err(_)) if self.is_closed() || !self.log().is_served() => None,
             Ok(Err(ShardLogError(error))) => {
                 error!(
                     coordinator,

@@ -4,7 +4,9 @@ use std::fmt::Debug;
 use std::future::Future;
 use std::pin::Pin;
 
-use highwater_types::{Offset, ProducerId, ProducerIdAndEpoch, Timestamp, TransactionMarker};
+use highwater_types::{
+    LeaderEpoch, Offset, ProducerId, ProducerIdAndEpoch, Timestamp, TransactionMarker,
+};
 
 use crate::machine::{DEFAULT_MESSAGE_BYTES_MAX, KeyValue, LogProducer, TransactionResult};
 
@@ -13,10 +15,34 @@ pub type LogFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// One partition of an internal topic.
 pub trait ShardLog: Debug + Send + Sync + 'static {
-    /// False while another broker has the shards. Once true, it stays so. Never blocks.
+    /// False if another broker coordinates the shard, or has done so since this value was created.
+    /// The coordinator then closes the shard. Never blocks.
     fn is_local(&self) -> bool {
         true
     }
+
+    /// The only leader epoch in which this value can be used, or none if the leader never changes.
+    #[doc(hidden)]
+    fn leader_epoch(&self) -> LeaderEpoch {
+        LeaderEpoch::NONE
+    }
+
+    /// False unless the log is local, and also while it is being adopted or handed over. Never
+    /// blocks.
+    #[doc(hidden)]
+    fn is_served(&self) -> bool {
+        true
+    }
+
+    /// Completes when the log is served or not local, or has been neither for too long.
+    #[doc(hidden)]
+    fn until_settled(&self) -> LogFuture<()> {
+        Box::pin(std::future::ready(()))
+    }
+
+    /// Withdraws what has been reported about a log that is no longer local.
+    #[doc(hidden)]
+    fn forget_reports(&self) {}
 
     /// False if the log has never been written, so there is nothing to replay. Never blocks.
     fn exists(&self) -> bool;

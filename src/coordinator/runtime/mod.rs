@@ -23,6 +23,12 @@
 //! fails, the state no longer matches the log, so the shard is unloaded and all waiting callers get
 //! an error. The next command reloads it, or else a scheduled wakeup does, so that open
 //! transactions still time out and complete.
+//!
+//! # Leadership
+//!
+//! In a cluster, a shard lives for one leader epoch of its partition. Its commands wait while the
+//! partition is being adopted or handed over. In the second case they then fail, when the metadata
+//! names the broker at which the client should retry.
 
 mod append;
 mod inspect;
@@ -33,6 +39,7 @@ mod runner;
 mod scheduler;
 mod shard;
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -41,7 +48,8 @@ use std::time::Duration;
 use highwater_env::{self as env, Env};
 use highwater_metadata::Image;
 use highwater_observe::{CoordinatorOf, Metrics};
-use highwater_types::PartitionIndex;
+use highwater_types::wire::wire_structs;
+use highwater_types::{LeaderEpoch, PartitionIndex};
 use parking_lot::RwLock;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -53,7 +61,7 @@ pub use self::log::{
 pub use self::memory::StateMemory;
 use self::scheduler::Scheduler;
 use self::shard::Shard;
-use super::machine::Machine;
+use crate::machine::Machine;
 
 #[cfg(test)]
 mod tests;
@@ -64,12 +72,33 @@ const EVICTION_INTERVAL: Duration = Duration::from_millis(20);
 /// The shards of one internal topic.
 pub struct Coordinator<M: Machine> {
     shared: Arc<Shared<M>>,
-    shards: RwLock<Vec<Arc<Shard<M>>>>,
+    shards: RwLock<Shards<M>>,
     scheduler_task: JoinHandle<()>,
 }
 
+struct Shards<M: Machine> {
+    /// The latest shard of each partition that has been local. It may be closed.
+    latest: BTreeMap<PartitionIndex, Arc<Shard<M>>>,
+    is_closed: bool,
+}
+
+wire_structs! {
+    /// A shard in one leader epoch of its partition, or in any if that is [`LeaderEpoch::NONE`].
+    #[derive(Copy)]
+    struct ShardRef {
+        index: PartitionIndex,
+        epoch: LeaderEpoch = LeaderEpoch::NONE,
+    }
+}
+
+impl From<PartitionIndex> for ShardRef {
+    fn from(index: PartitionIndex) -> Self {
+        Self { index, epoch: LeaderEpoch::NONE }
+    }
+}
+
 /// The dependencies of a [`Coordinator`].
-pub struct NewCoordinator<M: Machine> {
+pub struct Host<M: Machine> {
     pub env: Env,
     pub metrics: Arc<Metrics>,
     /// The label under which this coordinator appears in metrics and logs.
@@ -80,15 +109,15 @@ pub struct NewCoordinator<M: Machine> {
     pub image: Box<dyn Fn() -> Arc<Image> + Send + Sync>,
     /// Creates the state machine of a shard.
     pub machine: Box<dyn Fn() -> M + Send + Sync>,
-    /// Returns the log of a shard.
+    /// Returns the log of a shard, in the current leader epoch.
     pub log: Box<dyn Fn(PartitionIndex) -> Arc<dyn ShardLog> + Send + Sync>,
     /// Receives the effects that a shard emits. Must not block.
-    pub errands: Box<dyn Fn(PartitionIndex, M::Errand) + Send + Sync>,
+    pub effects: Box<dyn Fn(ShardRef, M::Errand) + Send + Sync>,
 }
 
 /// The state shared by all shards.
 struct Shared<M: Machine> {
-    parts: NewCoordinator<M>,
+    parts: Host<M>,
     scheduler: Arc<Scheduler>,
 }
 
@@ -117,7 +146,8 @@ type CallResult<M> = Result<(<M as Machine>::Reply, Option<Written>), CallError>
 impl<M: Machine> Coordinator<M> {
     /// Creates a coordinator whose shards are loaded on first use. Must be called inside the async
     /// runtime.
-    pub fn new(parts: NewCoordinator<M>) -> Arc<Self> {
+    #[doc(hidden)]
+    pub fn start(parts: Host<M>) -> Arc<Self> {
         let scheduler = Arc::new(Scheduler::new(Arc::clone(&parts.env.clock)));
         let shared = Arc::new(Shared { parts, scheduler: Arc::clone(&scheduler) });
         Arc::new_cyclic(|this: &Weak<Self>| {
@@ -131,7 +161,8 @@ impl<M: Machine> Coordinator<M> {
                     () = Self::evict_under_pressure(evicting, memory), if evicts => {}
                 }
             };
-            Self { shared, shards: RwLock::default(), scheduler_task: env::spawn(background) }
+            let shards = RwLock::new(Shards { latest: BTreeMap::new(), is_closed: false });
+            Self { shared, shards, scheduler_task: env::spawn(background) }
         })
     }
 
@@ -139,7 +170,9 @@ impl<M: Machine> Coordinator<M> {
         loop {
             let due = scheduler.next().await;
             let Some(coordinator) = this.upgrade() else { return };
-            due.into_iter().for_each(|number| coordinator.shard(number).on_wakeup());
+            due.into_iter().filter_map(|index| coordinator.latest(index)).for_each(|shard| {
+                shard.on_wakeup();
+            });
         }
     }
 
@@ -157,20 +190,30 @@ impl<M: Machine> Coordinator<M> {
 
     /// Shards below the average size are skipped, because they are not the cause of the pressure.
     fn evict_from_large_shards(&self) {
-        let shards = self.shards.read().clone();
+        let shards = self.open_shards();
         let bytes = |shard: &Arc<Shard<M>>| shard.state_bytes.load(Ordering::Relaxed);
         let average = shards.iter().map(bytes).sum::<usize>() / shards.len().max(1);
         shards.iter().filter(|shard| bytes(shard) >= average.max(1)).for_each(Shard::evict_idle);
     }
 
     /// Sends a command to a shard. It is queued before this returns, after all earlier commands,
-    /// and is executed even if the future is dropped.
+    /// and is executed even if the future is dropped, unless it has waited for an adoption.
     pub fn call(
         &self,
         shard: PartitionIndex,
         command: M::Command,
     ) -> impl Future<Output = Result<M::Reply, CallError>> + Send + use<M> {
-        let shard = self.local_shard(shard);
+        self.call_in(shard.into(), command)
+    }
+
+    /// As [`Self::call`], but fails in any other leader epoch.
+    #[doc(hidden)]
+    pub fn call_in(
+        &self,
+        wanted: ShardRef,
+        command: M::Command,
+    ) -> impl Future<Output = Result<M::Reply, CallError>> + Send + use<M> {
+        let shard = self.local_shard(wanted.index).filter(|shard| shard.is_in(wanted.epoch));
         let (sender, receiver) = oneshot::channel();
         if let Some(shard) = &shard {
             shard.queue(command, sender);
@@ -178,9 +221,14 @@ impl<M: Machine> Coordinator<M> {
         async move {
             let shard = shard.ok_or(CallError::GivenUp)?;
             // The sender is dropped when the shard is unloaded.
-            let (reply, written) = receiver.await.unwrap_or(Err(CallError::GivenUp))?;
-            if let Some(durable) = written.and_then(|written| shard.log().durable(written)) {
-                durable.await.map_err(|_| CallError::NotAvailable)?;
+            let (reply, written) = match receiver.await.unwrap_or(Err(CallError::GivenUp)) {
+                Ok(response) => response,
+                Err(error) => return Err(explain(&**shard.log(), error).await),
+            };
+            if let Some(durable) = written.and_then(|written| shard.log().durable(written))
+                && durable.await.is_err()
+            {
+                return Err(explain(&**shard.log(), CallError::NotAvailable).await);
             }
             Ok(reply)
         }
@@ -188,10 +236,7 @@ impl<M: Machine> Coordinator<M> {
 
     /// The estimated memory used by a shard; 0 while it is not loaded.
     pub fn state_bytes(&self, shard: PartitionIndex) -> usize {
-        let index = usize::try_from(shard.get()).ok();
-        let shards = self.shards.read();
-        let shard = index.and_then(|index| shards.get(index));
-        shard.map_or(0, |shard| shard.state_bytes.load(Ordering::Relaxed))
+        self.latest(shard).map_or(0, |shard| shard.state_bytes.load(Ordering::Relaxed))
     }
 
     /// Loads a shard now rather than on its first command, so that its timers run.
@@ -199,37 +244,78 @@ impl<M: Machine> Coordinator<M> {
         self.local_shard(shard).iter().for_each(Shard::load);
     }
 
+    /// Closes the shards that have left, and loads those of `local` that have arrived with a log.
+    #[doc(hidden)]
+    pub fn follow_leadership(&self, local: &[PartitionIndex]) {
+        let departed = self.open_shards().into_iter().filter(|shard| !shard.log().is_local());
+        departed.for_each(|shard| shard.depart());
+        let shards = local.iter().filter_map(|index| self.local_shard(*index));
+        shards.for_each(|shard| shard.load_on_arrival());
+    }
+
+    /// Completes when commands to the shard no longer wait for its partition.
+    #[doc(hidden)]
+    pub fn until_settled(&self, shard: PartitionIndex) -> Option<LogFuture<()>> {
+        Some(self.local_shard(shard)?.log().until_settled())
+    }
+
+    /// True if the shard is local, or ever was.
+    #[doc(hidden)]
+    pub fn has_hosted(&self, shard: PartitionIndex) -> bool {
+        self.latest(shard).is_some()
+    }
+
     /// Notifies the loaded shards of a metadata change.
     pub fn image_changed(&self) {
-        let shards = self.shards.read().clone();
-        shards.iter().for_each(|shard| shard.image_changed());
+        self.open_shards().iter().for_each(Shard::image_changed);
     }
 
     /// Rejects further commands and fails all pending ones.
     pub fn close(&self) {
         self.scheduler_task.abort();
-        let shards = self.shards.read().clone();
-        shards.iter().for_each(|shard| shard.close());
+        self.shards.write().is_closed = true;
+        self.open_shards().iter().for_each(Shard::close);
     }
 
-    /// No shard is created before its log is local, because it would start out empty.
-    fn local_shard(&self, number: PartitionIndex) -> Option<Arc<Shard<M>>> {
-        let has_shards = !self.shards.read().is_empty();
-        (has_shards || (self.shared.parts.log)(number).is_local()).then(|| self.shard(number))
-    }
-
-    fn shard(&self, number: PartitionIndex) -> Arc<Shard<M>> {
-        let index = usize::try_from(number.get()).expect("partitions are numbered from 0");
-        if let Some(shard) = self.shards.read().get(index) {
-            return Arc::clone(shard);
+    /// Returns the shard of the current leader epoch, unless another broker has it.
+    fn local_shard(&self, index: PartitionIndex) -> Option<Arc<Shard<M>>> {
+        let is_current = |shard: &Arc<Shard<M>>| shard.log().is_local() && !shard.has_departed();
+        if let Some(shard) = self.latest(index).filter(is_current) {
+            return Some(shard);
         }
         let mut shards = self.shards.write();
-        while shards.len() <= index {
-            let next = i32::try_from(shards.len()).expect("a topic has fewer than 2^31 partitions");
-            shards.push(Shard::new(PartitionIndex::new(next), Arc::clone(&self.shared)));
+        match shards.latest.get(&index) {
+            Some(shard) if is_current(shard) => return Some(Arc::clone(shard)),
+            Some(shard) => shard.depart(),
+            None => {}
         }
-        Arc::clone(&shards[index])
+        let log = (self.shared.parts.log)(index);
+        if shards.is_closed || !log.is_local() {
+            return None;
+        }
+        let shard = Shard::new(index, log, Arc::clone(&self.shared));
+        shards.latest.insert(index, Arc::clone(&shard));
+        Some(shard)
     }
+
+    fn latest(&self, index: PartitionIndex) -> Option<Arc<Shard<M>>> {
+        self.shards.read().latest.get(&index).cloned()
+    }
+
+    fn open_shards(&self) -> Vec<Arc<Shard<M>>> {
+        let shards = self.shards.read();
+        shards.latest.values().filter(|shard| !shard.has_departed()).cloned().collect()
+    }
+}
+
+/// A shard whose partition is moving fails in many ways. The caller then learns that it has left,
+/// but only once the metadata names its next coordinator.
+async fn explain(log: &dyn ShardLog, error: CallError) -> CallError {
+    if log.is_served() {
+        return error;
+    }
+    log.until_settled().await;
+    if log.is_local() { error } else { CallError::GivenUp }
 }
 
 impl<M: Machine> Drop for Coordinator<M> {
@@ -240,6 +326,6 @@ impl<M: Machine> Drop for Coordinator<M> {
 
 impl<M: Machine> std::fmt::Debug for Coordinator<M> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Coordinator").field("shards", &self.shards.read().len()).finish()
+        f.debug_struct("Coordinator").field("shards", &self.open_shards().len()).finish()
     }
 }

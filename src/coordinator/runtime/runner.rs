@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use super::append::TurnOutput;
 use super::inspect::{Inspection, ShardView};
 use super::shard::{Burst, LoadState, PendingEvents, Queued, Shard, State};
-use super::{CallError, CallResult, NewCoordinator, Written};
+use super::{CallError, CallResult, Host, Written};
 use crate::machine::{Growth, Machine, Now, SizeLimits, Token, Turn, TurnParts};
 
 /// The most commands per burst: enough to amortize the append, few enough not to starve other
@@ -40,14 +40,22 @@ impl<M: Machine> Shard<M> {
     pub(super) async fn run(self: Arc<Self>) {
         let guard = CrashGuard(&self);
         let mut work = self.take_state();
-        while let Some(burst) = self.next_burst(BURST_MAX, &mut work) {
+        while let Some(mut burst) = self.next_burst(BURST_MAX, &mut work) {
             // A metadata change does not load a shard. A wakeup does, because the shard had timers
             // before it was unloaded.
             let PendingEvents { load, timers, .. } = burst.events;
             let has_requests = !burst.commands.is_empty() || !burst.inspections.is_empty();
             let needed = load || timers || has_requests;
+            let is_moving = !self.log().is_served();
+            if is_moving {
+                // Another broker may be about to write to the log.
+                work.state = None;
+            }
             if work.state.is_none() && needed {
                 work = self.try_load(work.failed_at).await;
+                if is_moving {
+                    self.drop_abandoned(&mut burst);
+                }
             }
             match work.state.take() {
                 Some(state) => work.state = self.process_burst(state, burst).await,
@@ -74,11 +82,19 @@ impl<M: Machine> Shard<M> {
 
     /// Loads the shard, unless a load has failed within [`LOAD_BACKOFF`].
     async fn try_load(self: &Arc<Self>, failed_at: Option<Duration>) -> LoadState<M> {
+        self.log().until_settled().await;
         let now = self.now().monotonic;
         if failed_at.is_some_and(|at| now < at + LOAD_BACKOFF) {
             return LoadState { state: None, failed_at };
         }
-        let Some(mut state) = self.replay_log().await else {
+        // A log that is moving looks empty or unreadable. One without a leader may have been local
+        // twice in its epoch, and then has another shard.
+        let is_usable = || self.log().is_served() && !self.has_departed();
+        let replayed = if is_usable() { self.replay_log().await } else { None };
+        if !is_usable() {
+            return LoadState { state: None, failed_at: None };
+        }
+        let Some(mut state) = replayed else {
             return LoadState { state: None, failed_at: Some(now) };
         };
         let pinned = self.image_before_load.lock().take();
@@ -113,7 +129,7 @@ impl<M: Machine> Shard<M> {
     ) -> Option<Box<State<M>>> {
         let mut output = TurnOutput::default();
         let image = (self.shared.parts.image)();
-        let NewCoordinator { metrics, coordinates, .. } = &self.shared.parts;
+        let Host { metrics, coordinates, .. } = &self.shared.parts;
         metrics.coordinator_bursts.of(*coordinates).increment();
         metrics.coordinator_commands.of(*coordinates).add(burst.commands.len() as u64);
         self.handle_events(&mut state, &image, burst.events, &mut output);
@@ -149,7 +165,7 @@ impl<M: Machine> Shard<M> {
 
     /// False if the command would grow the state while the memory pool is full.
     fn may_execute(&self, state: &State<M>, command: &M::Command) -> bool {
-        let NewCoordinator { memory, coordinates, .. } = &self.shared.parts;
+        let Host { memory, coordinates, .. } = &self.shared.parts;
         memory.may_grow(*coordinates)
             || !state.machine.grows(&state.hard, command)
             || self.admit_growth(Growth::Small)
@@ -157,7 +173,7 @@ impl<M: Machine> Shard<M> {
 
     /// False while the memory pool is full. A rejection is counted and logged.
     fn admit_growth(&self, growth: Growth) -> bool {
-        let NewCoordinator { memory, metrics, coordinates, .. } = &self.shared.parts;
+        let Host { memory, metrics, coordinates, .. } = &self.shared.parts;
         if memory.may_grow(*coordinates) && memory.has_room_for(growth) {
             return true;
         }
@@ -210,9 +226,11 @@ impl<M: Machine> Shard<M> {
             match self.append(effects.writes, &turn_ends).await {
                 Ok(written) => state.written = Some(self.to_wait_for(state.written, written)),
                 Err(error) => {
-                    let coordinator = self.coordinator_name();
-                    let shard = self.number.get();
-                    error!(coordinator, shard, %error, "failed to append to the coordinator's log; reloading the shard");
+                    if self.log().is_served() {
+                        let coordinator = self.coordinator_name();
+                        let shard = self.number.get();
+                        error!(coordinator, shard, %error, "failed to append to the coordinator's log; reloading the shard");
+                    }
                     responses
                         .into_iter()
                         .for_each(|(sender, _)| respond(sender, Err(CallError::NotAvailable)));
@@ -244,16 +262,16 @@ impl<M: Machine> Shard<M> {
             return;
         }
         let Some(durable) = written.and_then(|written| self.log().durable(written)) else {
-            let send = &self.shared.parts.errands;
-            return effects.into_iter().for_each(|effect| send(self.number, effect));
+            let send = &self.shared.parts.effects;
+            return effects.into_iter().for_each(|effect| send(self.reference(), effect));
         };
         let shard = Arc::clone(self);
         // Detached: the task ends with the sync. If the sync fails, the log directory and the shard
         // are offline.
         drop(env::spawn(async move {
             if durable.await.is_ok() {
-                let send = &shard.shared.parts.errands;
-                effects.into_iter().for_each(|effect| send(shard.number, effect));
+                let send = &shard.shared.parts.effects;
+                effects.into_iter().for_each(|effect| send(shard.reference(), effect));
             }
         }));
     }

@@ -2,31 +2,33 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use highwater_env as env;
 use highwater_metadata::Image;
 use highwater_observe::Label as _;
-use highwater_types::{Offset, PartitionIndex};
+use highwater_types::{LeaderEpoch, Offset, PartitionIndex};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::inspect::Inspection;
 use super::log::ShardLog;
 use super::memory::StateShare;
-use super::{CallError, CallResult, Shared, Written};
+use super::{CallError, CallResult, ShardRef, Shared, Written};
 use crate::machine::{Machine, Timers, Token};
 
 /// The most commands queued per shard. Further ones fail with a retriable error.
 const MAILBOX_MAX: usize = 16_384;
 
-/// One partition of the coordinator's internal topic.
+/// One partition of the coordinator's internal topic, in one leader epoch.
 pub(super) struct Shard<M: Machine> {
     pub(super) number: PartitionIndex,
     pub(super) shared: Arc<Shared<M>>,
     log: Arc<dyn ShardLog>,
     mailbox: Mutex<Mailbox<M>>,
+    has_arrived: AtomicBool,
+    has_departed: AtomicBool,
     /// The estimated memory used by the state, which callers read to size large responses.
     pub(super) state_bytes: Arc<AtomicUsize>,
     /// The metadata image from before the first load, kept until that load. A topic created during
@@ -112,8 +114,11 @@ impl<M: Machine> Mailbox<M> {
 }
 
 impl<M: Machine> Shard<M> {
-    pub(super) fn new(number: PartitionIndex, shared: Arc<Shared<M>>) -> Arc<Self> {
-        let log = (shared.parts.log)(number);
+    pub(super) fn new(
+        number: PartitionIndex,
+        log: Arc<dyn ShardLog>,
+        shared: Arc<Shared<M>>,
+    ) -> Arc<Self> {
         let mailbox = Mutex::new(Mailbox {
             commands: VecDeque::new(),
             inspections: Vec::new(),
@@ -122,13 +127,16 @@ impl<M: Machine> Shard<M> {
             closed: false,
             next_wakeup: None,
         });
-        let image_before_load = Mutex::new(log.exists().then(|| (shared.parts.image)()));
+        let may_have_records = !log.is_served() || log.exists();
+        let image_before_load = Mutex::new(may_have_records.then(|| (shared.parts.image)()));
         Arc::new(Self {
             number,
             image_before_load,
             shared,
             log,
             mailbox,
+            has_arrived: AtomicBool::new(false),
+            has_departed: AtomicBool::new(false),
             state_bytes: Arc::default(),
             idle_state: Mutex::new(LoadState { state: None, failed_at: None }),
         })
@@ -136,6 +144,15 @@ impl<M: Machine> Shard<M> {
 
     pub(super) fn log(&self) -> &Arc<dyn ShardLog> {
         &self.log
+    }
+
+    pub(super) fn reference(&self) -> ShardRef {
+        ShardRef { index: self.number, epoch: self.log.leader_epoch() }
+    }
+
+    /// [`LeaderEpoch::NONE`] matches any epoch, on either side.
+    pub(super) fn is_in(&self, epoch: LeaderEpoch) -> bool {
+        epoch == LeaderEpoch::NONE || [epoch, LeaderEpoch::NONE].contains(&self.log.leader_epoch())
     }
 
     /// The coordinator's name for log lines, since shard numbers repeat across coordinators.
@@ -177,6 +194,32 @@ impl<M: Machine> Shard<M> {
     /// Requests a load.
     pub(super) fn load(self: &Arc<Self>) {
         self.signal(|mailbox| mailbox.events.load = true);
+    }
+
+    /// Requests a load the first time that the log is found to be served, if there is one.
+    pub(super) fn load_on_arrival(self: &Arc<Self>) {
+        if self.has_arrived.load(Ordering::Relaxed) || !self.log.is_served() {
+            return;
+        }
+        self.has_arrived.store(true, Ordering::Relaxed);
+        if self.log.exists() {
+            self.load();
+        } else {
+            *self.image_before_load.lock() = None;
+        }
+    }
+
+    /// Closes a shard whose log is no longer local.
+    pub(super) fn depart(self: &Arc<Self>) {
+        if !self.has_departed.swap(true, Ordering::AcqRel) {
+            self.close();
+            *self.image_before_load.lock() = None;
+            self.log.forget_reports();
+        }
+    }
+
+    pub(super) fn has_departed(&self) -> bool {
+        self.has_departed.load(Ordering::Acquire)
     }
 
     /// Handles a scheduled wakeup.
@@ -237,6 +280,14 @@ impl<M: Machine> Shard<M> {
             mailbox.commands.drain(..commands_max).collect()
         };
         Some(Burst { commands, inspections: std::mem::take(&mut mailbox.inspections), events })
+    }
+
+    /// Drops the commands whose callers have given up. After a long wait, they could fence a
+    /// producer that has started since, or leave a group with a dead member.
+    pub(super) fn drop_abandoned(&self, burst: &mut Burst<M>) {
+        let is_awaited = |queued: &Queued<M>| !queued.sender.is_closed();
+        burst.commands.retain(is_awaited);
+        self.mailbox.lock().commands.retain(is_awaited);
     }
 
     /// Transfers the state to a starting runner, which owns it until it exits.

@@ -216,7 +216,7 @@ fn within(
     memory: &Arc<StateMemory>,
 ) -> Arc<Coordinator<Words>> {
     let log = Arc::clone(log);
-    Coordinator::new(NewCoordinator {
+    Coordinator::start(Host {
         env: Env::system(),
         metrics: Arc::clone(metrics),
         coordinates: CoordinatorOf::Groups,
@@ -224,7 +224,7 @@ fn within(
         image: Box::new(Arc::default),
         machine: Box::new(Words::default),
         log: Box::new(move |_| Arc::new(LogView(Arc::clone(&log)))),
-        errands: Box::new(|_, _| ()),
+        effects: Box::new(|_, _| ()),
     })
 }
 
@@ -234,7 +234,7 @@ fn with_effects(
 ) -> (Arc<Coordinator<Words>>, mpsc::UnboundedReceiver<String>) {
     let (sender, receiver) = mpsc::unbounded_channel();
     let log = Arc::clone(log);
-    let coordinator = Coordinator::new(NewCoordinator {
+    let coordinator = Coordinator::start(Host {
         env: Env::system(),
         metrics: Arc::default(),
         coordinates: CoordinatorOf::Groups,
@@ -242,7 +242,7 @@ fn with_effects(
         image: Box::new(Arc::default),
         machine: Box::new(Words::default),
         log: Box::new(move |_| Arc::new(LogView(Arc::clone(&log)))),
-        errands: Box::new(move |_, word| sender.send(word).unwrap()),
+        effects: Box::new(move |_, word| sender.send(word).unwrap()),
     });
     (coordinator, receiver)
 }

@@ -24,14 +24,23 @@ pub(super) fn describe(
         return Err(TransactionError::InvalidRequest);
     }
     let metadata = hard.lookup(id.as_str()).ok_or(TransactionError::NotFound)?;
-    let missing = shard.pending_markers.missing(id.as_str());
-    Ok(TransactionDescription {
-        state: metadata.state,
-        timeout_ms: metadata.timeout_ms,
-        start: metadata.start,
-        producer: metadata.producer,
-        partitions: missing.unwrap_or(&metadata.partitions).to_vec(),
-    })
+    let mut description = TransactionDescription::from(&metadata);
+    if let Some(missing) = shard.pending_markers.missing(id.as_str()) {
+        description.partitions = missing.to_vec();
+    }
+    Ok(description)
+}
+
+impl From<&Transaction> for TransactionDescription {
+    fn from(metadata: &Transaction) -> Self {
+        Self {
+            state: metadata.state,
+            timeout_ms: metadata.timeout_ms,
+            start: metadata.start,
+            producer: metadata.producer,
+            partitions: metadata.partitions.to_vec(),
+        }
+    }
 }
 
 /// Lists the matching transactions in arbitrary order. The list is incomplete if the pattern

@@ -1,5 +1,7 @@
 //! The errors of the transaction coordinator.
 
+use highwater_types::error_code::ErrorCode;
+
 /// Each variant maps to one Kafka error code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransactionError {
@@ -30,4 +32,34 @@ pub enum TransactionError {
     /// COORDINATOR_NOT_AVAILABLE.
     #[error("the transaction coordinator is not available")]
     NotAvailable,
+}
+
+/// The codes in requests between brokers. Any other stands for [`TransactionError::NotAvailable`].
+const CODES: [(TransactionError, ErrorCode); 8] = [
+    (TransactionError::InvalidRequest, ErrorCode::InvalidRequest),
+    (TransactionError::InvalidTimeout, ErrorCode::InvalidTransactionTimeout),
+    (TransactionError::InvalidProducerIdMapping, ErrorCode::InvalidProducerIdMapping),
+    (TransactionError::ProducerFenced, ErrorCode::ProducerFenced),
+    (TransactionError::ConcurrentTransactions, ErrorCode::ConcurrentTransactions),
+    (TransactionError::InvalidState, ErrorCode::InvalidTxnState),
+    (TransactionError::Abortable, ErrorCode::TransactionAbortable),
+    (TransactionError::NotFound, ErrorCode::TransactionalIdNotFound),
+];
+
+impl TransactionError {
+    #[doc(hidden)]
+    pub fn to_error_code(self) -> ErrorCode {
+        let entry = CODES.iter().find(|(error, _)| *error == self);
+        entry.map_or(ErrorCode::CoordinatorNotAvailable, |(_, code)| *code)
+    }
+
+    /// The inverse of [`Self::to_error_code`].
+    #[doc(hidden)]
+    pub fn check_error_code(code: ErrorCode) -> Result<(), Self> {
+        if !code.is_error() {
+            return Ok(());
+        }
+        let entry = CODES.iter().find(|(_, known)| *known == code);
+        Err(entry.map_or(Self::NotAvailable, |(error, _)| *error))
+    }
 }

@@ -67,6 +67,9 @@ pub(super) fn timed_out(
         // The wall clock was set back.
         return markers::start_timeout(turn, id);
     }
+    if let wait_ms @ 1.. = markers::check_back_wait_ms(turn, &metadata) {
+        return turn.set_timer(TransactionTimer::Timeout(id.clone()), wait_ms);
+    }
     let producer = metadata.producer;
     match abort(shard, turn, id, AbortCause::Timeout) {
         Ok(()) => {

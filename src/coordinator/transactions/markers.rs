@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 
+use highwater_metadata::cluster_version;
 use highwater_types::{TopicPartition, TransactionResult, Uuid};
 
 use super::{
@@ -78,6 +79,16 @@ pub(super) fn loaded(shard: &mut Transactions, turn: &mut TransactionTurn<'_>) {
 /// True for a transaction of the gateway, which asks its sender for the outcome.
 pub(super) fn is_half_message(transaction: &Transaction) -> bool {
     transaction.partitions.iter().any(|partition| partition.topic.as_str() == GATEWAY_TRANSACTIONS)
+}
+
+/// How much longer an expired transaction stays open. In a cluster, the gateway may be restarting on
+/// another broker. A running one enforces the timeout itself.
+pub(super) fn check_back_wait_ms(turn: &TransactionTurn<'_>, transaction: &Transaction) -> i64 {
+    let is_gateway_remote = cluster_version::of(turn.image) >= cluster_version::HAND_OVER;
+    let deadline =
+        transaction.deadline().filter(|_| is_gateway_remote && is_half_message(transaction));
+    let overdue_ms = deadline.map(|deadline| turn.now.wall.get().saturating_sub(deadline.get()));
+    overdue_ms.map_or(0, |overdue_ms| CHECK_BACK_GRACE_MS.saturating_sub(overdue_ms))
 }
 
 /// Starts the timeout of an ongoing transaction.

@@ -52,6 +52,11 @@ impl TransactionState {
         }
     }
 
+    /// The inverse of [`Self::name`]; case-sensitive, as in Kafka.
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|state| state.name() == name)
+    }
+
     /// The id used in records.
     pub(super) fn id(self) -> i8 {
         self as i8

@@ -1,16 +1,15 @@
 //! Serves one connection.
 
 use std::collections::HashMap;
-use std::future::Future;
 use std::io;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use axum::Router;
 use axum::http::Uri;
 use highwater_broker::ConnectionVerdict;
 use highwater_broker::session::Caller;
-use highwater_env::{self as env, Shutdown};
+use highwater_env::Shutdown;
 use highwater_gateway_service::http::{Connection, Context};
 use highwater_monitoring::connections::Peer;
 use highwater_observe::debug;
@@ -25,24 +24,19 @@ use parking_lot::Mutex;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::sync::mpsc;
 
-use super::preface::Origin;
 use super::security;
+use crate::forwarding::Link;
+use crate::forwarding::preface::Origin;
+use crate::limits::{HEADER_BYTES_MAX, IDLE_PERIOD};
 use crate::router::Services;
-
-/// The limit on the headers of a request. Tokens can have many kilobytes.
-const HEADER_BYTES_MAX: u32 = 64 * 1024;
+use crate::tasks::Tasks;
 
 /// The limits of one HTTP/2 connection: its requests at a time, and the bytes that it may send
 /// before a handler reads them.
 const STREAMS_MAX: u32 = 64;
 const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
 const CONNECTION_WINDOW_BYTES: u32 = 512 * 1024;
-
-/// A connection without a request in progress is closed after one to two of these periods. That
-/// also limits the time for sending headers, and for reading a complete response.
-const IDLE_PERIOD: Duration = Duration::from_secs(30);
 
 /// The time allowed for sending the remaining responses of a closing connection.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -52,47 +46,17 @@ const KEEPALIVE_TIME: Duration = Duration::from_secs(60);
 
 /// What every connection needs.
 pub(super) struct Server {
-    /// Set once the services run on this broker. Until then it forwards its connections.
-    pub(super) services: OnceLock<Arc<Services>>,
+    pub(super) services: Arc<Services>,
     pub(super) context: Arc<Context>,
     /// An index into the `listeners` setting.
     security_listener: usize,
     /// The name and the protocol of that listener.
     pub(super) security: String,
-    /// For each broker that forwards connections to this one, the signal that it is stopping.
+    /// See [`Link`].
+    is_approved: Arc<AtomicBool>,
+    /// For each broker that has links to this one, the signal that it is stopping. Only those of a
+    /// release that forwards whole connections send it.
     pub(super) drains: Mutex<HashMap<BrokerId, Shutdown>>,
-}
-
-/// Spawns the tasks of one connection: its own, and one for each HTTP/2 request.
-#[derive(Clone)]
-pub(super) struct Tasks {
-    /// Cancels the tasks of this connection.
-    pub(super) close: Shutdown,
-    /// Cancels those of all connections.
-    pub(super) abort: Shutdown,
-    /// Nothing is sent; the port waits for every clone to be dropped.
-    pub(super) alive: mpsc::Sender<()>,
-}
-
-impl Tasks {
-    pub(super) fn spawn(&self, task: impl Future + Send + 'static) {
-        let Self { close, abort, alive } = self.clone();
-        drop(env::spawn(async move {
-            let _alive = alive;
-            tokio::select! {
-                biased;
-                () = close.requested() => {}
-                () = abort.requested() => {}
-                _ = task => {}
-            }
-        }));
-    }
-}
-
-impl<F: Future + Send + 'static> hyper::rt::Executor<F> for Tasks {
-    fn execute(&self, task: F) {
-        self.spawn(task);
-    }
 }
 
 impl Server {
@@ -101,17 +65,13 @@ impl Server {
         let security =
             format!("{}:{}", listener.name, context.settings.security_protocol(listener));
         Self {
-            services: OnceLock::new(),
+            services: Services::start(&context),
             context,
             security_listener,
             security,
+            is_approved: Arc::default(),
             drains: Mutex::default(),
         }
-    }
-
-    /// Starts the services, unless they are running. This broker must be the coordinator.
-    pub(super) fn start_services(&self) -> &Arc<Services> {
-        self.services.get_or_init(|| Services::start(&self.context))
     }
 
     pub(super) async fn serve(self: Arc<Self>, socket: TcpStream, peer: Peer, tasks: Tasks) {
@@ -154,32 +114,26 @@ impl Server {
                 .map(|listener| listener.advertised_host.clone())
                 .collect(),
         };
+        let drain = Shutdown::default();
         let Some(tls) = tls else {
-            return self.dispatch(Box::new(socket), origin, peer, tasks).await;
+            return self.exchange(Box::new(socket), origin, peer, tasks, &drain).await;
         };
         let (stream, principal, _memory) = tokio::select! {
             accepted = security::handshake(&self.context, &session, tls, socket) => accepted?,
             () = stopping.requested() => return Ok(()),
         };
-        self.dispatch(Box::new(stream), Origin { principal, ..origin }, peer, tasks).await
+        self.exchange(Box::new(stream), Origin { principal, ..origin }, peer, tasks, &drain).await
     }
 
-    async fn dispatch(
-        &self,
-        stream: Box<dyn Stream>,
-        origin: Origin,
-        peer: &Peer,
-        tasks: Tasks,
-    ) -> io::Result<()> {
-        let Some(services) = self.services.get() else {
-            return Box::pin(self.forward(stream, origin, peer, tasks)).await;
-        };
-        let router = services.router().await;
-        let connection = self.connection(peer, origin);
-        self.exchange(stream, connection, router, tasks, &Shutdown::default()).await
+    /// The controller needs none, and stays the controller.
+    fn link(&self, origin: &Origin, tasks: &Tasks) -> Option<Arc<Link>> {
+        let sessions = &self.context.sessions;
+        let is_approved = Arc::clone(&self.is_approved);
+        let link = || Link::new(sessions.clone(), origin.clone(), tasks.clone(), is_approved);
+        (!sessions.is_controller()).then(link).map(Arc::new)
     }
 
-    pub(super) fn connection(&self, peer: &Peer, origin: Origin) -> Connection {
+    fn connection(&self, peer: &Peer, origin: Origin) -> Connection {
         let Origin { client, local_address, principal, has_tls, hosts, .. } = origin;
         let caller = Caller { principal, ..Caller::of_gateway(client, self.security_listener) };
         let session = self.context.sessions.open(caller);
@@ -190,17 +144,21 @@ impl Server {
     pub(super) async fn exchange(
         &self,
         stream: Box<dyn Stream>,
-        connection: Connection,
-        router: Router,
+        origin: Origin,
+        peer: &Peer,
         tasks: Tasks,
         drain: &Shutdown,
     ) -> io::Result<()> {
-        let peer = connection.peer.clone();
-        let routes = TowerToHyperService::new(router);
+        let routes = TowerToHyperService::new(self.services.router().await);
+        let link = self.link(&origin, &tasks);
+        let connection = self.connection(peer, origin);
         let service = service_fn(move |mut request: hyper::Request<Incoming>| {
             connection.peer.touch();
             request.extensions_mut().insert(connection.peer.clone());
             request.extensions_mut().insert(connection.clone());
+            if let Some(link) = &link {
+                request.extensions_mut().insert(Arc::clone(link));
+            }
             remove_final_slash(request.uri_mut());
             routes.call(request)
         });

@@ -1,11 +1,10 @@
 //! The port of the gateway: HTTP/1.1 and HTTP/2, with the security of one Kafka listener.
 //!
-//! The services keep state between requests, so in a cluster they run on the controller only, and
-//! the other brokers forward their connections to it.
+//! Every broker of a cluster serves requests. Those for the services that keep state between
+//! requests go to the controller, where `forwarded` receives them.
 
 mod connection;
-mod forwarding;
-mod preface;
+mod forwarded;
 mod security;
 
 use std::net::{Ipv4Addr, SocketAddr};
@@ -20,14 +19,11 @@ use highwater_monitoring::connections::Connections;
 use highwater_monitoring::server::{BoundGateway, accept};
 use tokio::sync::mpsc;
 
-use self::connection::{Server, Tasks};
+use self::connection::Server;
+use crate::tasks::Tasks;
 
 /// At most one connection is allowed per this many bytes of the memory budget.
 const BUDGET_BYTES_PER_CONNECTION: usize = 256 * 1024;
-
-/// A broker that forwards its connections cannot tell which of them are idle. It admits this
-/// fraction (1/n) more than the limit, so that a new one reaches the controller and evicts there.
-const FORWARDING_HEADROOM_SHARE: usize = 8;
 
 /// The forwarded connections that wait for the accept loop. The sender of a further one retries.
 const FORWARDED_BACKLOG: usize = 128;
@@ -58,9 +54,6 @@ impl GatewayPort {
         let settings = &context.settings;
         let has_tls = settings.security_protocol(&settings.listeners[security_listener]).uses_tls();
         let server = Server::new(Arc::clone(&context), security_listener);
-        if context.sessions.is_coordinator() {
-            server.start_services();
-        }
         let abort = Shutdown::default();
         let (alive, tasks) = mpsc::channel(1);
         let unevicted = Tasks { close: Shutdown::default(), abort: abort.clone(), alive };
@@ -108,14 +101,11 @@ async fn accept_all(listener: ListeningSocket, server: Arc<Server>, tasks: Tasks
     let clock = server.context.sessions.clock();
     let configured = context.layers().size("highwater.gateway.connections.max");
     let limit = configured.min(context.settings.memory_bytes / BUDGET_BYTES_PER_CONNECTION);
-    let forwarding_limit = limit + limit.div_ceil(FORWARDING_HEADROOM_SHARE);
-    let forwarding = Connections::new(forwarding_limit, Arc::clone(clock));
     let served = Connections::new(limit, Arc::clone(clock));
     let port = async {
         loop {
             let (stream, address) = accept(&listener, &**clock).await;
-            let connections = if server.services.get().is_some() { &served } else { &forwarding };
-            let peer = connections.admit((address.ip().to_canonical(), address.port()).into());
+            let peer = served.admit((address.ip().to_canonical(), address.port()).into());
             let tasks = Tasks { close: peer.close.clone(), ..tasks.clone() };
             tasks.spawn(Arc::clone(&server).serve(stream, peer, tasks.clone()));
             // Let the new task read a request that has already arrived, before later connections
@@ -129,19 +119,16 @@ async fn accept_all(listener: ListeningSocket, server: Arc<Server>, tasks: Tasks
         () = accept_forwarded(&server, &served, &tasks) => {}
         () = port => {}
     }
-    if server.services.get().is_none() {
-        tasks.spawn(Arc::clone(&server).announce_stop());
-    }
     // The port must be free once `tasks` is dropped.
     drop((listener, server));
 }
 
-/// Once this broker is the controller, starts the services and accepts the connections of the other
-/// brokers. Never completes.
+/// Once this broker is the controller, resumes the half messages and accepts the streams of the
+/// other brokers. Never completes.
 async fn accept_forwarded(server: &Arc<Server>, served: &Arc<Connections>, tasks: &Tasks) {
     let sessions = &server.context.sessions;
-    sessions.until_coordinator().await;
-    server.start_services();
+    sessions.until_controller().await;
+    server.services.resume_transactions();
     let (backlog, mut streams) = mpsc::channel(FORWARDED_BACKLOG);
     sessions.accept_streams(move |sender, stream| drop(backlog.try_send((sender, stream))));
     while let Some((sender, stream)) = streams.recv().await {

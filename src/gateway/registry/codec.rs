@@ -108,7 +108,7 @@ impl Registry {
         Ok(schema.record_name())
     }
 
-    async fn select(
+    pub(super) async fn select(
         self: &Arc<Self>,
         session: &Session,
         selector: SchemaSelector,

@@ -4,6 +4,7 @@
 //! - `rights`, `errors`: who may do what, and Confluent's error codes.
 //! - `queries`, `register`, `changes`: the operations, each with the session of its caller.
 //! - `codec`: converts records from and to JSON for the other APIs.
+//! - `remote`: registers through the controller of a cluster.
 //! - `api`: the routes.
 
 #![deny(unsafe_code)]
@@ -14,6 +15,7 @@ mod codec;
 mod errors;
 mod queries;
 mod register;
+mod remote;
 mod rights;
 mod store;
 

@@ -124,6 +124,13 @@ impl Registry {
         if wanted.id.is_some() {
             rights::authorize_import(session)?;
         }
+        if !self.sessions.is_controller() {
+            let Definition { format, text, .. } = &*candidate.definition;
+            self.register_at_controller(session, &candidate.subject, *format, text).await?;
+            self.catch_up().await?;
+            let found = self.look_up(&candidate, Deleted::Hidden).await?;
+            return found.ok_or_else(|| ApiError::new(503, "the schema was deleted; try again"));
+        }
         let new =
             self.write(session, move |this| this.plan_registration(&candidate, wanted)).await?;
         let stored = self.state().definition(new.id).map(|definition| definition.digest);

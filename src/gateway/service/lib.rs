@@ -55,7 +55,7 @@ pub(crate) fn open_session(session: &Session, principal: Principal) -> Session {
     quotas::metered(&open_unmetered_session(session, principal), 0)
 }
 
-fn open_unmetered_session(session: &Session, principal: Principal) -> Session {
+pub fn open_unmetered_session(session: &Session, principal: Principal) -> Session {
     session.authenticated_as(principal).for_api(&GATEWAY)
 }
 

@@ -93,11 +93,12 @@ pub(crate) enum SentTo {
 /// What a broker of a cluster confirms before it handles an API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Confirms {
-    /// For Produce and the fetches, which confirm what they need, and for heartbeats, the handshake
-    /// and telemetry.
+    /// For Produce and the fetches, which confirm what they need, the handshake and telemetry.
     Nothing,
+    /// Nothing either, but the request is for a coordinator.
+    Heartbeat,
     Leadership,
-    /// Its leadership, and that a new controller has loaded its coordinators.
+    /// Its leadership, after which the requests of all connections start in the order of arrival.
     Coordinator,
 }
 

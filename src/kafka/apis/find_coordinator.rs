@@ -1,9 +1,11 @@
 //! FindCoordinator (10), versions 0-6. KIP-98, KIP-482, KIP-699, KIP-890, KIP-932.
 //!
-//! The controller coordinates every group, transaction and share-partition. Deviation: the first
-//! request creates the coordinator's internal topic and then succeeds, whereas Kafka returns
-//! COORDINATOR_NOT_AVAILABLE until the topic exists.
+//! Deviation: the first request creates the coordinator's internal topic and then succeeds, whereas
+//! Kafka returns COORDINATOR_NOT_AVAILABLE until the topic exists.
 
+use highwater_coordinator::group_shard::GroupShard;
+use highwater_coordinator::share_state::ShareStates;
+use highwater_coordinator::transactions::TransactionShard;
 use highwater_security::acl::{Operation, Resource};
 use highwater_types::TopicId;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
@@ -88,17 +90,17 @@ fn respond(
     code: ErrorCode,
 ) -> Result<Response, Disconnect> {
     let version = request.version;
-    let node = match code {
-        ErrorCode::None => CoordinatorNode::find(request),
+    let find = |key: &str| match code {
+        ErrorCode::None => CoordinatorNode::find(request, body.key_type, key),
         _ => CoordinatorNode::failed(code),
     };
     if version < BATCHED_FROM {
-        return codec::encode(&node.single_response(version), version);
+        return codec::encode(&find(&body.key).single_response(version), version);
     }
     let coordinators =
         body.coordinator_keys.iter().enumerate().map(|(number, key)| match denials.get(number) {
             Some(&Some(denied)) => CoordinatorNode::failed(denied).key_result(key.clone()),
-            _ => node.key_result(key.clone()),
+            _ => find(key).key_result(key.clone()),
         });
     let response = FindCoordinatorResponse::default()
         .with_coordinators(coordinators.collect())
@@ -119,11 +121,15 @@ impl CoordinatorNode {
         Self { code, id: BrokerId(-1), host: StrBytes::default(), port: -1 }
     }
 
-    fn find(request: &RequestContext) -> Self {
+    fn find(request: &RequestContext, key_type: i8, key: &str) -> Self {
         let metadata = request.session.metadata();
-        let Some(node) = request.session.topology(&metadata).coordinator() else {
-            return Self::failed(ErrorCode::CoordinatorNotAvailable);
+        let topology = request.session.topology(&metadata);
+        let node = match key_type {
+            TRANSACTION => topology.coordinator::<TransactionShard>(key),
+            SHARE => topology.coordinator::<ShareStates>(key),
+            _ => topology.coordinator::<GroupShard>(key),
         };
+        let Some(node) = node else { return Self::failed(ErrorCode::CoordinatorNotAvailable) };
         Self {
             code: ErrorCode::None,
             id: codec::broker(node.id),

@@ -3,8 +3,12 @@
 //! Results are in request order, except that unknown ids and denied topics come last, as in Kafka.
 //! A group, topic or partition that is listed twice is returned once.
 //!
-//! Deviation: around a restart, a broker of a cluster closes the connection where Kafka returns
-//! NOT_COORDINATOR. After that code, librdkafka does not ask again, and its partitions never start.
+//! Deviation: a broker of a cluster that may have been the group's coordinator closes the
+//! connection where Kafka returns NOT_COORDINATOR. After that code, librdkafka does not ask again,
+//! and its partitions never start.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use highwater_broker::BoxFuture;
 use highwater_broker::session::{MetadataView, Session, TopicRef};
@@ -38,37 +42,36 @@ const BATCHED_FROM: i16 = 8;
 const GROUP_ROWS_MAX: usize = 262_144;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
-    let session = request.session.clone();
-    Ok(close_on_former_coordinator(session, fetch(request)?))
+    let has_moved = Arc::default();
+    let outcome = fetch(request, Arc::clone(&has_moved))?;
+    Ok(close_if_moved(has_moved, outcome))
 }
 
-/// Decides once the response is complete, because the coordinator may stop while it is pending.
-fn close_on_former_coordinator(session: Session, outcome: Outcome) -> Outcome {
-    let check = |session: Session, response| match session.is_former_coordinator() {
+/// Decides once the response is complete, because a group may move while it is pending.
+fn close_if_moved(has_moved: Arc<AtomicBool>, outcome: Outcome) -> Outcome {
+    let check = |has_moved: &AtomicBool, response| match has_moved.load(Ordering::Relaxed) {
         true => Err(Disconnect("this broker is not the coordinator of the group".to_owned())),
         false => Ok(response),
     };
     match outcome {
-        Outcome::Ready(response) => check(session, response).into(),
+        Outcome::Ready(response) => check(&has_moved, response).into(),
         Outcome::Later(pending) => {
-            Outcome::Later(Box::pin(async move { check(session, pending.await?) }))
+            Outcome::Later(Box::pin(async move { check(&has_moved, pending.await?) }))
         }
         Outcome::Serial(effect) => {
-            Outcome::Serial(Box::pin(
-                async move { close_on_former_coordinator(session, effect.await) },
-            ))
+            Outcome::Serial(Box::pin(async move { close_if_moved(has_moved, effect.await) }))
         }
         Outcome::NoReply | Outcome::Close(_) => outcome,
     }
 }
 
-fn fetch(request: RequestContext) -> HandlerResult {
+fn fetch(request: RequestContext, has_moved: Arc<AtomicBool>) -> HandlerResult {
     let version = request.version;
     let body = offsets::fetch_request(request.body.clone(), version)?;
     let require_stable = body.require_stable;
     let mut groups = requested_groups(body, version)?;
     remove_duplicates(&mut groups);
-    let entries = Groups { version, require_stable };
+    let entries = Groups { version, require_stable, has_moved };
     let session = request.session;
     if version >= BATCHED_FROM {
         return Ok(describe_list::respond(&session, version, entries, groups));
@@ -124,10 +127,12 @@ fn has_too_many_rows(session: &Session, group: &OffsetFetchRequestGroup) -> bool
     oversized::exceeds(session, Groups::API, rows(group) * ROW_BYTES, limit)
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 struct Groups {
     version: i16,
     require_stable: bool,
+    /// Set if this broker may have coordinated one of the groups, and does not now.
+    has_moved: Arc<AtomicBool>,
 }
 
 impl Entries for Groups {
@@ -149,10 +154,10 @@ impl Entries for Groups {
         if has_too_many_rows(session, group) {
             return Box::pin(std::future::ready(oversized_group(group.group_id.clone())));
         }
-        let pending = PendingGroup::send(session, *self, group.clone());
-        let version = self.version;
+        let pending = PendingGroup::send(session, self, group.clone());
+        let options = self.clone();
         let session = session.clone();
-        Box::pin(async move { pending.result(&session, version).await })
+        Box::pin(async move { pending.result(&session, &options).await })
     }
 
     fn oversized_entry(&self, group: Self::Key) -> Self::Entry {
@@ -200,8 +205,8 @@ struct PendingGroup {
 }
 
 impl PendingGroup {
-    fn send(session: &Session, options: Groups, mut group: OffsetFetchRequestGroup) -> Self {
-        let Groups { version, require_stable } = options;
+    fn send(session: &Session, options: &Groups, mut group: OffsetFetchRequestGroup) -> Self {
+        let Groups { version, require_stable, .. } = *options;
         let by_id = version >= TOPIC_IDS_FROM;
         let denied = remove_denied(session, &mut group, by_id);
         if by_id {
@@ -218,10 +223,14 @@ impl PendingGroup {
         Self { id, topics, denied, result }
     }
 
-    async fn result(self, session: &Session, version: i16) -> OffsetFetchResponseGroup {
+    async fn result(self, session: &Session, options: &Groups) -> OffsetFetchResponseGroup {
+        let version = options.version;
         let mut result = match self.result.await {
             Ok(result) => result.with_group_id(self.id),
             Err(code) => {
+                if code == ErrorCode::NotCoordinator && session.may_have_coordinated(&self.id) {
+                    options.has_moved.store(true, Ordering::Relaxed);
+                }
                 let group = OffsetFetchResponseGroup::default().with_group_id(self.id);
                 group.with_error_code(retriable(code).number())
             }

@@ -1,9 +1,9 @@
 //! Starts the coordinator requests of all connections in the order in which they were read.
 //!
-//! In a cluster these requests wait for etcd, and for a new controller's coordinators. A client
-//! that times out meanwhile sends another request on a new connection. If the old one took effect
-//! last, an InitProducerId would fence its own producer, and an OffsetCommit undo a newer one.
-//! A handler that waits again after its start must keep that order itself.
+//! In a cluster these requests wait for etcd. A client that times out meanwhile sends another
+//! request on a new connection. If the old one took effect last, an InitProducerId would fence its
+//! own producer, and an OffsetCommit undo a newer one. A handler that waits again after its start
+//! must keep that order itself.
 //!
 //! A later request's wait does not end before an earlier one's, so the order delays nothing.
 

@@ -239,16 +239,27 @@ impl Connection {
     /// True if a waiting request must not take effect, because its client may have given up on it.
     /// It would fence a producer that has started since, or leave a group with a dead member.
     fn is_request_abandoned(&self) -> bool {
-        self.responses.waits_for_coordinator_since().is_some_and(|since| {
+        let since = self.responses.waits_for_coordinator_since();
+        since.or_else(|| self.may_wait_for_shard_since()).is_some_and(|since| {
             self.broker.env.clock.monotonic() >= since + CLIENT_TIMEOUT_MIN
                 && self.stream.is_closed_by_client()
         })
     }
 
-    /// True if a fetch is still waiting for data well after its client stopped sending.
+    /// A shard that is being adopted drops the commands whose connections have been closed.
+    fn may_wait_for_shard_since(&self) -> Option<Duration> {
+        self.responses.awaits_coordinator_since().filter(|_| self.dispatch.leaders_can_move())
+    }
+
+    /// True if a request still waits for data or a shard well after its client stopped sending.
     fn is_poll_abandoned(&mut self, cx: &mut Context<'_>) -> bool {
-        let Some(deadline) = &mut self.half_closed else { return false };
-        self.responses.is_long_poll() && deadline.as_mut().poll(cx).is_ready()
+        let is_waiting = self.half_closed.is_some()
+            && (self.responses.is_long_poll() || self.may_wait_for_shard_since().is_some());
+        is_waiting
+            && self
+                .half_closed
+                .as_mut()
+                .is_some_and(|deadline| deadline.as_mut().poll(cx).is_ready())
     }
 
     /// Calls the handlers of the complete buffered requests. Returns true if none remains.

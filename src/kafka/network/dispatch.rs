@@ -129,7 +129,10 @@ impl Dispatch {
             head: response_head,
             read_at,
             outcome,
-            is_for_coordinator: route.confirms == Confirms::Coordinator,
+            is_for_coordinator: matches!(
+                route.confirms,
+                Confirms::Coordinator | Confirms::Heartbeat
+            ),
             uncounted_bytes,
             then_close,
         };
@@ -170,6 +173,10 @@ impl Dispatch {
             + ", which Kafka 4 removed; upgrade the client or set highwater.legacy.api.versions=true")
     }
 
+    pub fn leaders_can_move(&self) -> bool {
+        self.session.leaders_can_move()
+    }
+
     fn call(&mut self, route: Route, version: i16, frame: Bytes) -> Admitted {
         let api = route.api;
         let frame_bytes = frame.len();
@@ -192,9 +199,8 @@ impl Dispatch {
 
     fn admit(&self, route: Route, request: RequestContext) -> Admitted {
         let confirmed = match route.confirms {
-            Confirms::Nothing => self.session.catch_up_if_outdated(),
-            Confirms::Leadership => self.session.confirm_leadership(),
-            Confirms::Coordinator => self.session.confirm_coordinator(),
+            Confirms::Nothing | Confirms::Heartbeat => self.session.catch_up_if_outdated(),
+            Confirms::Leadership | Confirms::Coordinator => self.session.confirm_leadership(),
         };
         let Some(confirmed) = confirmed else {
             return start_handler(self.faults.as_ref(), route, request, &self.decoded_requests);
@@ -209,7 +215,9 @@ impl Dispatch {
             async move { confirmed.await.map_err(|deposed| Disconnect(deposed.to_string())) };
         let effect: Effect = match route.confirms {
             Confirms::Coordinator => Box::pin(self.arrival_order.clone().start_after(wait, start)),
-            Confirms::Nothing | Confirms::Leadership => Box::pin(async move { start(wait.await) }),
+            Confirms::Nothing | Confirms::Heartbeat | Confirms::Leadership => {
+                Box::pin(async move { start(wait.await) })
+            }
         };
         Admitted { outcome: Outcome::Serial(effect), uncounted_bytes: 0 }
     }

@@ -138,6 +138,12 @@ impl ResponseQueue {
         request.is_for_coordinator.then_some(request.read_at)
     }
 
+    /// If the next response is that of a coordinator, returns when its request was read.
+    pub fn awaits_coordinator_since(&self) -> Option<Duration> {
+        let request = &self.waiting.front()?.request;
+        request.is_for_coordinator.then_some(request.read_at)
+    }
+
     /// An effect that is no longer polled must be dropped, because others may wait for its turn.
     pub fn cancel_effect(&mut self) {
         self.effect = None;

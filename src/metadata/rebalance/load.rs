@@ -9,7 +9,7 @@ use highwater_types::{BrokerId, PartitionIndex};
 use super::led_by;
 use crate::image::{Image, Topic};
 use crate::records::MetadataRecord;
-use crate::replicas::{Candidate, movable_topics, reassign};
+use crate::replicas::{Candidate, reassign, user_topics};
 
 /// The bytes per second that are written to and read from each partition that has any.
 pub type Traffic = HashMap<LogId, u64>;
@@ -64,7 +64,7 @@ pub fn by_load(image: &Image, traffic: &Traffic) -> Vec<MetadataRecord> {
 /// The brokers that may get partitions, the heaviest first.
 fn loads<'a>(image: &'a Image, traffic: &Traffic) -> Vec<Load<'a>> {
     let mut led: HashMap<BrokerId, Vec<Led<'a>>> = HashMap::new();
-    for topic in movable_topics(image) {
+    for topic in user_topics(image) {
         for (index, state) in (0..).map(PartitionIndex::new).zip(&topic.partitions) {
             let bytes = traffic.get(&(topic.id, index)).copied().unwrap_or(0);
             // The limit keeps all sums in range, whatever a broker has reported.

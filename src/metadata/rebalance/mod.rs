@@ -2,7 +2,8 @@
 //! `load` evens out their traffic instead.
 //!
 //! A partition counts for its first replica. One whose first replica is not live is left alone,
-//! since that broker takes it back when it returns.
+//! since that broker takes it back when it returns. The topics of the coordinators are evened out
+//! apart from the others, so that a shard never stands in for a partition with records.
 
 mod load;
 mod targets;
@@ -12,9 +13,11 @@ mod tests;
 use highwater_types::{BrokerId, PartitionIndex};
 
 pub use self::load::{Traffic, by_load};
-use super::image::Image;
+use super::cluster_version;
+use super::image::{Image, Topic};
+use super::leaders::is_coordinator_topic;
 use super::records::MetadataRecord;
-use super::replicas::{Candidate, movable_topics, reassign};
+use super::replicas::{Candidate, reassign, user_topics};
 
 /// The replicas of each partition of a topic.
 pub type TopicReplicas<'a> = Vec<&'a [BrokerId]>;
@@ -40,17 +43,36 @@ pub fn plan(brokers: &[Candidate], topics: &[TopicReplicas<'_>]) -> Vec<Move> {
 /// Returns the records that give a new broker its share of the leaders, within each topic and
 /// overall. No partition moves between the other brokers. `newcomer` must be live in `image`.
 pub(crate) fn give_share(image: &Image, newcomer: BrokerId) -> Vec<MetadataRecord> {
-    let brokers = Candidate::all(image);
-    let Some(newcomer) = live(&brokers).iter().position(|id| *id == newcomer) else {
-        return Vec::new();
-    };
-    let mut topics: Vec<_> = movable_topics(image).collect();
+    let live = live(&Candidate::all(image));
+    let Some(newcomer) = live.iter().position(|id| *id == newcomer) else { return Vec::new() };
+    let share = |counts: &Counts| targets::share(counts, newcomer);
+    let mut records = records_towards(image, user_topics(image).collect(), share);
+    if cluster_version::of(image) >= cluster_version::HAND_OVER {
+        records.extend(records_towards(image, coordinator_topics(image), share));
+    }
+    records
+}
+
+/// Returns the records that give each live broker an equal share of the coordinators' shards.
+pub fn spread_shards(image: &Image) -> Vec<MetadataRecord> {
+    records_towards(image, coordinator_topics(image), targets::even)
+}
+
+fn coordinator_topics(image: &Image) -> Vec<&Topic> {
+    let topics = image.topics.values().map(AsRef::as_ref);
+    topics.filter(|topic: &&Topic| is_coordinator_topic(topic.name.as_str())).collect()
+}
+
+fn records_towards(
+    image: &Image,
+    mut topics: Vec<&Topic>,
+    targets: impl FnOnce(&Counts) -> Counts,
+) -> Vec<MetadataRecord> {
     topics.sort_unstable_by(|a, b| a.name.cmp(&b.name));
     let replicas: Vec<TopicReplicas<'_>> = (topics.iter())
         .map(|topic| topic.partitions.iter().map(|state| &state.replicas[..]).collect())
         .collect();
-    let moves = moves_towards(&brokers, &replicas, |counts| targets::share(counts, newcomer));
-    moves
+    moves_towards(&Candidate::all(image), &replicas, targets)
         .into_iter()
         .map(|planned| reassign(topics[planned.topic], planned.partition, planned.replicas))
         .collect()

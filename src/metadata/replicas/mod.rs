@@ -9,8 +9,9 @@ use std::collections::HashMap;
 
 use highwater_types::{BrokerId, PartitionIndex};
 
+use super::cluster_version;
 use super::image::{Image, PartitionState, Topic};
-use super::leaders::is_led_by_controller;
+use super::leaders::{is_led_by_controller, is_user_topic};
 use super::records::{MetadataRecord, PartitionChange};
 
 /// A registered broker.
@@ -41,6 +42,7 @@ pub struct ReplicaPlacer {
     /// Neighbours are in different racks, as far as possible. Ties go to the earlier broker.
     brokers: Vec<Load>,
     controller: Option<BrokerId>,
+    cluster_version: i16,
 }
 
 #[derive(Clone, Debug)]
@@ -65,7 +67,8 @@ impl ReplicaPlacer {
 
     fn among(image: &Image, brokers: &[Candidate]) -> Self {
         let mut placer = Self::new(brokers, image.controller());
-        for topic in movable_topics(image) {
+        placer.cluster_version = cluster_version::of(image);
+        for topic in user_topics(image) {
             topic.partitions.iter().for_each(|state| placer.count(&state.replicas));
         }
         placer
@@ -84,7 +87,7 @@ impl ReplicaPlacer {
                 brokers.iter().filter(|other| other.rack == broker.rack && other.id < broker.id);
             (earlier.count(), broker.rack.clone())
         });
-        Self { brokers: loads, controller }
+        Self { brokers: loads, controller, cluster_version: cluster_version::NEWEST }
     }
 
     /// The number of registered brokers, and so the highest replication factor.
@@ -112,12 +115,13 @@ impl ReplicaPlacer {
         for leader in existing.iter().filter_map(|state| state.replicas.first()) {
             *in_topic.entry(*leader).or_default() += 1;
         }
-        let controller = self.controller.filter(|_| is_led_by_controller(topic));
+        let controller =
+            self.controller.filter(|_| is_led_by_controller(topic, self.cluster_version));
         let place_one = |_| {
             let leader = controller.or_else(|| self.next_leader(&in_topic));
             leader.into_iter().for_each(|id| *in_topic.entry(id).or_default() += 1);
             let replicas = self.fill(Vec::from_iter(leader), factor);
-            if controller.is_none() {
+            if is_user_topic(topic) {
                 self.count(&replicas);
             }
             replicas
@@ -186,10 +190,10 @@ impl ReplicaPlacer {
     }
 }
 
-/// The topics whose leaders follow their replicas, in no particular order.
-pub(super) fn movable_topics(image: &Image) -> impl Iterator<Item = &Topic> {
+/// The topics that count towards the load of a broker, in no particular order.
+pub(super) fn user_topics(image: &Image) -> impl Iterator<Item = &Topic> {
     let topics = image.topics.values().map(AsRef::as_ref);
-    topics.filter(|topic: &&Topic| !is_led_by_controller(topic.name.as_str()))
+    topics.filter(|topic: &&Topic| is_user_topic(topic.name.as_str()))
 }
 
 /// The record that gives an existing partition other replicas. The brokers then move its leader.

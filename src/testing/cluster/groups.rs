@@ -25,6 +25,7 @@ impl TestCluster {
     ) -> Result<(), ControlError> {
         wait_for(timeout, || {
             let _changes = self.changes.lock();
+            self.settle()?;
             Ok(match self.find_group(group)? {
                 None if members == 0 => Ok(()),
                 None => Err(format!("there is no group {group:?}")),
@@ -78,12 +79,10 @@ impl TestCluster {
     }
 
     fn find_group(&self, group: &str) -> Result<Option<GroupLag>, ControlError> {
+        let coordinator = self.with_any_run(|run| run.broker().group_coordinator(group))?;
+        let Some(coordinator) = coordinator else { return Ok(None) };
         let group = group.to_owned();
         let find = |broker: Arc<Broker>| async move { broker.find_group(&group).await };
-        self.with_run(self.coordinator()?, |run| run.call(find))
-    }
-
-    fn coordinator(&self) -> Result<i32, ControlError> {
-        self.controller().ok_or(ControlError::NoneRunning)
+        self.with_run(coordinator.get(), |run| run.call(find))
     }
 }

@@ -92,7 +92,7 @@ impl TestCluster {
         self.brokers.iter().find(|broker| broker.id() == id).ok_or(ControlError::UnknownBroker(id))
     }
 
-    /// Returns the id of the broker that has all coordinators, unless no broker is running.
+    /// Returns the id of the controller, which is the oldest broker, unless no broker is running.
     pub fn controller(&self) -> Option<i32> {
         let image = self.with_any_run(|run| run.broker().metadata.image()).ok()?;
         match self.services {

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
-use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, FindCoordinatorRequest};
 
 use super::placement::gauge;
 use crate::support::cluster::TestCluster;
@@ -54,7 +54,7 @@ impl Member {
             .with_rebalance_timeout_ms(60_000)
             .with_subscribed_topic_names(Some(vec![text("t").into()]))
             .with_topic_partitions(Some(self.owned.clone()));
-        let response = cluster.connect(1).call(1, &request).unwrap();
+        let response = cluster.connect_to_group("g").call(1, &request).unwrap();
         if let Some(assignment) = response.assignment {
             self.epoch = response.member_epoch;
             self.owned = Vec::from_iter(assignment.topic_partitions.into_iter().map(|topic| {
@@ -75,7 +75,6 @@ fn consumers_get_the_partitions_that_are_led_in_their_rack() {
         cluster.set_replicas("t", index, &[leader, leader % 3 + 1, (leader + 1) % 3 + 1]);
     };
     (0..).zip([3, 1, 2, 2, 1, 3]).for_each(|(index, leader)| set_leader(index, leader));
-    cluster.connect(1).call(3, &FindCoordinatorRequest::default().with_key(text("g"))).unwrap();
     let mut members = RACKS.map(|rack| Member { rack, epoch: 0, owned: Vec::new() });
     let mut expect = |expected: [[i32; 2]; 3]| {
         cluster.wait_until("each member reads in its rack", || {

@@ -160,7 +160,7 @@ fn dead_letters_reach_a_topic_on_another_broker_also_after_it_has_moved() {
     cluster.produce("t", 0, &[Message::new("a"), Message::new("b")]);
     let request = start_at("g", "t", 0, 0);
     cluster.wait_until("the group has a start offset", || {
-        let response = cluster.connect(1).call(0, &request).unwrap();
+        let response = cluster.connect_to_group("g").call(0, &request).unwrap();
         response.error_code == 0 && response.responses[0].partitions[0].error_code == 0
     });
     let topic_id = Uuid::from_bytes(cluster.image().topic("t").unwrap().id.to_bytes());

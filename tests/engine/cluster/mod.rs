@@ -3,6 +3,7 @@
 mod balance;
 mod commands;
 mod contracts;
+mod coordinators;
 mod costs;
 mod damage;
 mod damaged_segments;

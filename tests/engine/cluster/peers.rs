@@ -261,7 +261,7 @@ fn a_broker_whose_port_has_closed_is_fenced_long_before_its_lease_expires() {
     let mut cluster = TestCluster::start(2, &[]);
     cluster.create_topic("t", &[2], &[]);
     cluster.produce("t", 0, &[Message::new("a")]);
-    super::transactions::wait_for_link(&cluster);
+    super::transactions::wait_for_link(&mut cluster);
     cluster.kill(2);
     assert_eq!((cluster.leader("t", 0), cluster.read_all("t", 0).len()), (1, 1));
 }

@@ -1,10 +1,8 @@
 //! What Kafka's admin requests and the commands see of several brokers. Codes and messages are
 //! those of Kafka's `ReplicationControlManager` and `KRaftMetadataCache`.
 
-use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
 
 use highwater::kafka::ErrorCode;
 use kafka_protocol::messages::alter_partition_reassignments_request::{
@@ -15,8 +13,8 @@ use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, DescribeClusterRequest,
-    DescribeLogDirsRequest, ElectLeadersRequest, FindCoordinatorRequest, HeartbeatRequest,
-    ListGroupsRequest, ListPartitionReassignmentsRequest, MetadataRequest, OffsetFetchRequest,
+    DescribeLogDirsRequest, ElectLeadersRequest, FindCoordinatorRequest,
+    ListPartitionReassignmentsRequest, MetadataRequest,
 };
 
 use crate::support::cluster::TestCluster;
@@ -103,71 +101,11 @@ fn topics_are_spread_over_racks_and_brokers_whichever_broker_creates_them() {
 }
 
 #[test]
-fn a_request_waits_while_the_new_controller_adopts_the_coordinators() {
-    let cluster = TestCluster::start(2, &[]);
-    let find = FindCoordinatorRequest::default().with_key(text("group"));
-    assert_eq!(cluster.connect(2).call(3, &find).unwrap().node_id.0, 1);
-    let wal = cluster.wal_of(2);
-    cluster.etcd.hold_writes(move |key, _| key == wal);
-    cluster.etcd.expire_lease_of(1);
-    cluster.etcd.wait_until_holding();
-    let mut pending = cluster.connect(2);
-    pending.send(7, &OffsetFetchRequest::default().with_group_id(text("group").into())).unwrap();
-    assert_eq!(cluster.connect(2).call(3, &find).unwrap().node_id.0, 2);
-    cluster.etcd.release();
-    assert_eq!(pending.receive::<OffsetFetchRequest>(7).unwrap().error_code, 0);
-}
-
-/// librdkafka's `rd_kafka_err_action` retries an OffsetFetch after a disconnection, and not after
-/// NOT_COORDINATOR.
-#[test]
-fn a_stopping_or_restarted_coordinator_makes_librdkafka_fetch_offsets_again() {
-    let mut cluster = TestCluster::start(2, &[]);
-    let fetch = OffsetFetchRequest::default().with_group_id(text("group").into());
-    let error_code = |cluster: &TestCluster, broker| {
-        cluster.connect(broker).call(7, &fetch).ok().map(|response| response.error_code)
-    };
-    cluster.wait_until("the coordinator serves", || error_code(&cluster, 1) == Some(0));
-    cluster.running(1).broker().stop_groups();
-    assert_eq!(error_code(&cluster, 1), None);
-    cluster.stop(1);
-    let restarted_at = Instant::now();
-    cluster.start_broker(1);
-    assert_eq!(error_code(&cluster, 2), Some(0));
-    cluster.wait_until("the former coordinator responds as Kafka does", || {
-        error_code(&cluster, 1) == Some(ErrorCode::NotCoordinator.number())
-    });
-    assert!(restarted_at.elapsed() >= Duration::from_secs(5), "librdkafka had no time to move");
-}
-
-#[test]
-fn a_controller_that_cannot_adopt_the_coordinators_is_named_but_does_not_serve() {
-    let cluster = TestCluster::start(2, &[]);
-    let find = FindCoordinatorRequest::default().with_key(text("group"));
-    let mut broker = cluster.connect(2);
-    assert_eq!(broker.call(3, &find).unwrap().node_id.0, 1);
-    let logs = fs::read_dir(cluster.store().join("wal")).unwrap();
-    fs::remove_dir_all(logs.map(|entry| entry.unwrap().path()).min().unwrap()).unwrap();
-    cluster.etcd.expire_lease_of(1);
-    cluster.wait_until("the successor is named", || {
-        let found = broker.call(3, &find).unwrap();
-        assert_eq!(found.error_code, 0);
-        found.node_id.0 == 2
-    });
-    let heartbeat = HeartbeatRequest::default().with_group_id(text("group").into());
-    assert_eq!(broker.call(4, &heartbeat).unwrap().error_code, ErrorCode::NotCoordinator.number());
-    let listed = broker.call(4, &ListGroupsRequest::default()).unwrap();
-    assert_eq!(listed.error_code, ErrorCode::CoordinatorNotAvailable.number());
-    let status = run(&["cluster", "status", "--broker", &cluster.running(2).bootstrap_servers()]);
-    let count = partitions(&cluster, 2, "__consumer_offsets").len();
-    assert!(status.unwrap().ends_with(&format!("\n{count} partitions without a leader\n")));
-}
-
-#[test]
 fn every_broker_names_the_same_brokers_and_coordinator_after_the_controller_fails() {
-    let mut cluster = TestCluster::start(3, &[("offsets.topic.replication.factor", "5")]);
+    let mut cluster = TestCluster::start(3, &[]);
     let find = FindCoordinatorRequest::default().with_key(text("group"));
-    assert_eq!(cluster.connect(3).call(3, &find).unwrap().node_id.0, 1);
+    cluster.group_coordinator("group");
+    cluster.place_shards("__consumer_offsets", &[1, 2, 3]);
     cluster.crash(1);
     for through in [2, 3] {
         let mut broker = cluster.connect(through);
@@ -183,7 +121,7 @@ fn every_broker_names_the_same_brokers_and_coordinator_after_the_controller_fail
             brokers.iter().map(|broker| (broker.broker_id.0, broker.is_fenced)).collect();
         assert_eq!(fenced, [(2, false), (3, false), (1, true)]);
         for partition in partitions(&cluster, through, "__consumer_offsets") {
-            assert_eq!((partition.replica_nodes[0].0, partition.replica_nodes.len()), (2, 3));
+            assert_eq!((partition.leader_id.0, ids(&partition.replica_nodes)), (2, vec![1, 2, 3]));
             assert_eq!(
                 (ids(&partition.isr_nodes), ids(&partition.offline_replicas)),
                 (vec![2, 3], vec![1])

@@ -1,4 +1,4 @@
-//! Share groups whose partitions are led by other brokers than the controller, which is broker 1.
+//! Share groups whose partitions, group coordinator and share coordinator are on different brokers.
 
 use std::ops::RangeInclusive;
 
@@ -12,7 +12,7 @@ use kafka_protocol::messages::incremental_alter_configs_request::{
 use kafka_protocol::messages::share_fetch_response::PartitionData;
 use kafka_protocol::messages::{
     DeleteRecordsRequest, DescribeShareGroupOffsetsRequest, IncrementalAlterConfigsRequest,
-    ShareFetchRequest, ShareFetchResponse,
+    ShareAcknowledgeRequest, ShareFetchRequest, ShareFetchResponse,
 };
 use uuid::Uuid;
 
@@ -22,24 +22,29 @@ use crate::support::raw::Connection;
 use crate::support::scheduling::Message;
 use crate::support::share::{ACCEPT, REJECT, RELEASE, ShareMember, Verdict, acquired, start_at};
 
+const SHARE_STATE: &str = "__share_group_state";
+
 const NOT_LEADER_OR_FOLLOWER: i16 = 6;
 const NOT_COORDINATOR: i16 = 16;
 
 /// Offsets with their delivery count.
 type Acquired = Vec<(RangeInclusive<i64>, i16)>;
 
-/// Broker 2 leads `t-0`, which has ten records, and the group `g` starts at the first.
+/// Broker 2 leads `t-0`, which has ten records, and the group `g` starts at the first. Broker 1 has
+/// the share coordinator, and broker 3 the group coordinator.
 fn start() -> TestCluster {
     let mut cluster = TestCluster::start(3, &[]);
     cluster.create_topic("t", &[2], &[]);
     cluster.produce("t", 0, &Vec::from_iter((0..10).map(Message::new)));
     reset(&mut cluster, 0);
+    cluster.place_shards(SHARE_STATE, &[1]);
+    cluster.place_shards("__consumer_offsets", &[3]);
     cluster
 }
 
 fn reset(cluster: &mut TestCluster, offset: i64) {
     let request = start_at("g", "t", 0, offset);
-    let response = cluster.connect(cluster.controller()).call(0, &request).unwrap();
+    let response = cluster.connect_to_group("g").call(0, &request).unwrap();
     assert_eq!(response.error_code, 0, "{response:?}");
     assert_eq!(response.responses[0].partitions[0].error_code, 0, "{response:?}");
     cluster.settle();
@@ -166,7 +171,7 @@ fn a_failover_of_the_leader_repeats_only_unfinished_records() {
 }
 
 #[test]
-fn a_failover_of_the_controller_keeps_the_state_and_the_locks() {
+fn a_failover_of_the_share_coordinator_keeps_the_state_and_the_locks() {
     let mut cluster = start();
     cluster.reassign("t", 0, 3);
     let mut worker = work(&cluster);
@@ -174,6 +179,39 @@ fn a_failover_of_the_controller_keeps_the_state_and_the_locks() {
     assert_eq!(worker.acknowledge(&[(7..=8, ACCEPT)]), 0);
     cluster.crash(3);
     assert_eq!(Worker::new(&cluster, "second").fetch(), [(3..=3, 2), (4..=4, 1), (9..=9, 1)]);
+}
+
+#[test]
+fn a_share_coordinator_that_comes_back_has_what_was_written_meanwhile() {
+    let mut cluster = start();
+    let mut worker = work(&cluster);
+    for (broker, offset) in [(2, 7), (3, 8), (1, 9)] {
+        cluster.place_shards(SHARE_STATE, &[broker]);
+        assert_eq!(worker.acknowledge(&[(offset..=offset, ACCEPT)]), 0);
+    }
+    cluster.crash(2);
+    assert_eq!(Worker::new(&cluster, "second").fetch(), [(3..=3, 2), (4..=4, 1)]);
+}
+
+#[test]
+fn an_acknowledgement_follows_a_share_coordinator_that_is_being_handed_over() {
+    let mut cluster =
+        TestCluster::start(3, &[("share.coordinator.state.topic.num.partitions", "1")]);
+    cluster.create_topic("t", &[2], &[]);
+    cluster.produce("t", 0, &Vec::from_iter((0..10).map(Message::new)));
+    reset(&mut cluster, 0);
+    cluster.place_shards(SHARE_STATE, &[1]);
+    let mut worker = work(&cluster);
+    cluster.hold_adoption(SHARE_STATE, 0, 3);
+    worker.connection.send(1, &worker.member.acknowledge(&[(7..=8, ACCEPT)])).unwrap();
+    // This takes longer than the acknowledgement needs to reach broker 1.
+    cluster.produce("t", 0, &[Message::new(10)]);
+    cluster.etcd.release();
+    let response = worker.connection.receive::<ShareAcknowledgeRequest>(1).unwrap();
+    assert_eq!(response.responses[0].partitions[0].error_code, 0);
+    assert_eq!(worker.acknowledge(&[(9..=9, ACCEPT)]), 0, "the locks remain");
+    cluster.crash(2);
+    assert_eq!(Worker::new(&cluster, "second").fetch(), [(3..=3, 2), (4..=4, 1), (10..=10, 1)]);
 }
 
 #[test]
@@ -198,14 +236,14 @@ fn a_start_offset_beyond_the_log_is_truncated_by_the_leader() {
 }
 
 #[test]
-fn only_the_controller_describes_the_offsets_of_a_remote_partition() {
+fn only_the_group_coordinator_describes_the_offsets_of_a_remote_partition() {
     let cluster = start();
     let _worker = work(&cluster);
     let group = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(text("g").into());
     let request = DescribeShareGroupOffsetsRequest::default();
     let request = request.with_groups(vec![group.with_topics(None)]);
     let describe = |broker| cluster.connect(broker).call(0, &request).unwrap().groups.remove(0);
-    let partition = &describe(1).topics[0].partitions[0];
+    let partition = &describe(3).topics[0].partitions[0];
     assert_eq!((partition.error_code, partition.start_offset), (0, 3));
     assert_eq!(describe(2).error_code, NOT_COORDINATOR);
 }

@@ -14,7 +14,7 @@ use kafka_protocol::messages::write_txn_markers_request::{
 };
 use kafka_protocol::messages::{
     AddPartitionsToTxnRequest, DeleteTopicsRequest, DescribeProducersRequest, EndTxnRequest,
-    FindCoordinatorRequest, InitProducerIdRequest, WriteTxnMarkersRequest,
+    InitProducerIdRequest, WriteTxnMarkersRequest,
 };
 use kafka_protocol::protocol::Encodable;
 
@@ -26,6 +26,8 @@ use crate::support::scheduling::{Message, decode, encode, fetch_at};
 use crate::support::share::start_at;
 use crate::tiering::client::send;
 use crate::tiering::node::Node;
+
+const TRANSACTION_STATE: &str = "__transaction_state";
 
 const NOT_LEADER: i16 = 6;
 const NOT_COORDINATOR: i16 = 16;
@@ -65,18 +67,19 @@ fn retry_transient(cluster: &TestCluster, mut request: impl FnMut() -> i16) -> i
     code
 }
 
+/// Broker 1 has the transaction coordinator, and then broker 2. Broker 3 has the group coordinator.
 pub(super) fn start(settings: &[(&str, &str)]) -> TestCluster {
     let mut cluster = TestCluster::start(3, settings);
     cluster.create_topic("t", &[1, 2, 3], &[]);
-    for key_type in [0, 1] {
-        let find = FindCoordinatorRequest::default().with_key(text("id")).with_key_type(key_type);
-        assert_eq!(
-            retry_transient(&cluster, || cluster.connect(1).call(3, &find).unwrap().error_code),
-            0
-        );
-    }
-    cluster.settle();
+    cluster.transaction_coordinator("id");
+    cluster.place_shards(TRANSACTION_STATE, &[1, 2]);
+    cluster.group_coordinator("g");
+    cluster.place_shards("__consumer_offsets", &[3]);
     cluster
+}
+
+fn coordinator(cluster: &TestCluster) -> Connection {
+    cluster.connect(cluster.transaction_coordinator("id"))
 }
 
 fn init_request() -> InitProducerIdRequest {
@@ -100,7 +103,7 @@ impl Producer {
     pub(super) fn init(cluster: &TestCluster, version: Version) -> Self {
         let mut producer = Self { version, id: -1, epoch: -1, sequences: [0; 3] };
         let code = retry_transient(cluster, || {
-            let response = cluster.connect(cluster.controller()).call(4, &init_request()).unwrap();
+            let response = coordinator(cluster).call(4, &init_request()).unwrap();
             producer.id = response.producer_id.0;
             producer.epoch = response.producer_epoch;
             response.error_code
@@ -116,8 +119,7 @@ impl Producer {
         let body = [&body[..body.len() - 1], &[1, u8::from(keeps_prepared), 0]].concat();
         let mut producer = Self { version: Version::Two, id: -1, epoch: -1, sequences: [0; 3] };
         let code = retry_transient(cluster, || {
-            let mut response =
-                cluster.connect(cluster.controller()).call_raw(22, 6, &body).unwrap();
+            let mut response = coordinator(cluster).call_raw(22, 6, &body).unwrap();
             let _throttle_ms = response.get_i32();
             let code = response.get_i16();
             producer.id = response.get_i64();
@@ -135,7 +137,7 @@ impl Producer {
             .with_v3_and_below_producer_epoch(self.epoch)
             .with_v3_and_below_topics(partitions(indexes));
         let code = retry_transient(cluster, || {
-            let response = cluster.connect(cluster.controller()).call(3, &request).unwrap();
+            let response = coordinator(cluster).call(3, &request).unwrap();
             response.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
         });
         assert_eq!(code, 0);
@@ -175,7 +177,7 @@ impl Producer {
             .with_committed(outcome == Outcome::Commit);
         let version = if self.version == Version::Two { 5 } else { 4 };
         let code = retry_transient(cluster, || {
-            let response = cluster.connect(cluster.controller()).call(version, &request).unwrap();
+            let response = coordinator(cluster).call(version, &request).unwrap();
             if self.version == Version::Two && response.error_code == 0 {
                 self.id = response.producer_id.0;
                 self.epoch = response.producer_epoch;
@@ -236,7 +238,9 @@ fn transactions_over_three_brokers_commit_and_abort() {
     }
 }
 
-const CHANGES: [fn(&mut TestCluster); 4] = [
+const CHANGES: [fn(&mut TestCluster); 6] = [
+    |cluster| cluster.place_shards(TRANSACTION_STATE, &[3]),
+    |cluster| [3, 1].into_iter().for_each(|id| cluster.place_shards(TRANSACTION_STATE, &[id])),
     |cluster| cluster.reassign("t", 1, 3),
     |cluster| cluster.crash(3),
     |cluster| cluster.crash(1),
@@ -288,7 +292,7 @@ fn markers_wait_for_a_partition_that_is_being_handed_over_and_outlive_their_coor
 }
 
 #[test]
-fn a_leader_verifies_a_transaction_with_the_controller() {
+fn a_leader_verifies_a_transaction_with_its_coordinator() {
     let cluster = start(&[]);
     let mut producer = Producer::init(&cluster, Version::One);
     producer.add(&cluster, &[1]);
@@ -334,7 +338,7 @@ fn a_transaction_ends_although_its_topic_was_deleted_and_created_on_other_broker
 }
 
 #[test]
-fn a_prepared_transaction_is_kept_and_committed_by_the_next_controller() {
+fn a_prepared_transaction_is_kept_and_committed_by_the_next_coordinator() {
     let mut cluster = start(&[
         ("transaction.two.phase.commit.enable", "true"),
         ("unstable.api.versions.enable", "true"),
@@ -348,11 +352,11 @@ fn a_prepared_transaction_is_kept_and_committed_by_the_next_controller() {
 }
 
 #[test]
-fn a_new_leader_lists_a_transaction_that_the_controller_does_not_know_and_leaves_it_open() {
+fn a_new_leader_lists_a_transaction_that_no_coordinator_knows_and_leaves_it_open() {
     let mut cluster = start(&[("transaction.partition.verification.enable", "false")]);
     let mut producer = Producer::init(&cluster, Version::One);
     assert_eq!(producer.send(&cluster, 1, "a"), 0);
-    assert_ne!(cluster.controller(), 3);
+    cluster.reassign(TRANSACTION_STATE, 0, 2);
     cluster.reassign("t", 1, 3);
     cluster.wait_until("the transaction is listed", || {
         let notes = cluster.running(3).broker().health.notes_summary().unwrap_or_default();
@@ -422,20 +426,20 @@ fn only_the_leader_or_the_coordinator_serves_the_requests_of_tools() {
 }
 
 #[test]
-fn the_controller_reports_the_lag_in_the_partitions_of_all_brokers() {
+fn the_coordinator_of_a_group_reports_its_lag_in_the_partitions_of_all_brokers() {
     let mut cluster = start(&[]);
     for partition in 0..3 {
         let message = Message { timestamp: 1_000, ..Message::new("a") };
         cluster.produce("t", partition, &vec![message; 2 + partition as usize]);
         let commit = commit_request("g", "t", vec![offset_of(partition, 1)]);
         let commit =
-            || cluster.connect(1).call(8, &commit).unwrap().topics[0].partitions[0].error_code;
+            || cluster.connect(3).call(8, &commit).unwrap().topics[0].partitions[0].error_code;
         assert_eq!(retry_transient(&cluster, commit), 0);
         let reset =
-            || cluster.connect(1).call(0, &start_at("s", "t", partition, 1)).unwrap().error_code;
+            || cluster.connect(3).call(0, &start_at("s", "t", partition, 1)).unwrap().error_code;
         assert_eq!(retry_transient(&cluster, reset), 0);
     }
-    for change in [|_: &mut TestCluster| (), |cluster: &mut TestCluster| cluster.crash(1)] {
+    for change in [|_: &mut TestCluster| (), |cluster: &mut TestCluster| cluster.crash(3)] {
         change(&mut cluster);
         let values = |name: &str| series(&cluster, name);
         cluster.wait_until("all links are up", || {
@@ -451,22 +455,22 @@ fn the_controller_reports_the_lag_in_the_partitions_of_all_brokers() {
     }
 }
 
-/// The values of a metric on the controller.
+/// The values of a metric on all brokers.
 fn series(cluster: &TestCluster, name: &str) -> Vec<f64> {
-    let address = cluster.running(cluster.controller()).http_address().unwrap();
     let request = b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n";
-    let page = std::io::read_to_string(send(address, request)).unwrap();
-    let lines = page.lines().filter(|line| line.starts_with(&format!("{name}{{")));
+    let scrape = |id| send(cluster.running(id).http_address().unwrap(), request);
+    let pages = cluster.ids().into_iter().map(|id| std::io::read_to_string(scrape(id)).unwrap());
+    let pages: String = pages.collect();
+    let lines = pages.lines().filter(|line| line.starts_with(&format!("{name}{{")));
     lines.map(|line| line.rsplit(' ').next().unwrap().parse().unwrap()).collect()
 }
 
-/// Waits until the controller has reached the leader of `t-0`.
-pub fn wait_for_link(cluster: &TestCluster) {
-    let find = FindCoordinatorRequest::default().with_key(text("g"));
+/// Waits until broker 1 has reached the leader of `t-0`.
+pub fn wait_for_link(cluster: &mut TestCluster) {
+    cluster.group_coordinator("g");
+    cluster.place_shards("__consumer_offsets", &[1]);
     let commit = commit_request("g", "t", vec![offset_of(0, 0)]);
-    let mut controller = cluster.connect(cluster.controller());
-    assert_eq!(retry_transient(cluster, || controller.call(3, &find).unwrap().error_code), 0);
-    let commit = || controller.call(8, &commit).unwrap().topics[0].partitions[0].error_code;
-    assert_eq!(retry_transient(cluster, commit), 0);
+    let response = cluster.connect(1).call(8, &commit).unwrap();
+    assert_eq!(response.topics[0].partitions[0].error_code, 0);
     cluster.wait_until("it has the lag", || !series(cluster, "kafka_consumergroup_lag").is_empty());
 }

@@ -1,4 +1,4 @@
-//! A forwarded connection has the rights and the limits of a direct one.
+//! A forwarded request has the rights and the limits of a direct one.
 
 use std::io::Read as _;
 use std::net::TcpStream;
@@ -49,6 +49,20 @@ fn acls_apply_to_the_principal_and_the_host_of_the_client() {
 }
 
 #[test]
+fn a_forwarded_request_and_a_registration_have_the_rights_of_their_caller() {
+    let (_cluster, client) = start(&SECURED);
+    let [admin, pat] = ["admin", "pat"].map(|user| client.basic(user, "secret"));
+    assert_eq!(client.get("/subjects").error(), (401, 40101));
+    let schema = json!({ "schema": "\"int\"" });
+    assert_eq!(pat.post("/subjects/t-value/versions", JSON, &schema).error(), DENIED);
+    assert_eq!(send_avro(&pat, "\"int\"", json!(1)).error(), DENIED);
+    assert_eq!(admin.get("/subjects").ok(), json!([]));
+    allow_pat(&admin, "WRITE", "t", "127.0.0.1");
+    assert_eq!(send_avro(&pat, "\"int\"", json!(1)).ok()["value_schema_id"], 1);
+    assert_eq!(admin.get("/subjects").ok(), json!(["t-value"]));
+}
+
+#[test]
 fn the_leader_of_a_schedule_topic_checks_the_rights_on_the_target() {
     let (mut cluster, client) = start(&SECURED);
     let mode = [("highwater.delivery.mode", "schedule"), ("highwater.delivery.target.topic", "t")];
@@ -80,14 +94,13 @@ fn the_principal_of_a_certificate_and_the_scheme_reach_the_controller() {
 }
 
 #[test]
-fn a_broker_with_other_security_cannot_forward() {
+fn a_broker_with_other_security_than_the_controller_serves_nothing() {
     let (mut cluster, _) = start(&SECURED);
     cluster.settings.push(("highwater.gateway.security.listener".into(), "plaintext".into()));
     cluster.start_broker(4);
     let anonymous = client_of(&cluster, 4);
     let refused = anonymous.get("/topics");
     assert!(refused.status == 503 && refused.text().contains("security.listener"), "{refused:?}");
-    assert_eq!(refused.header("connection"), "close");
     let call = anonymous.http2().with("content-type", "application/grpc");
     assert_eq!(call.send("POST", "/a.B/C", Body::empty()).unwrap().header("grpc-status"), "14");
     assert_eq!(anonymous.get("/healthz").status, 200);
@@ -104,7 +117,7 @@ fn silent_connections_are_evicted_and_a_long_poll_is_not() {
         silent.set_nonblocking(true).unwrap();
         let mut later = Vec::new();
         cluster.wait_until("the silent connection is closed", || {
-            later.push(TcpStream::connect(client_of(&cluster, 1).address).unwrap());
+            later.push(TcpStream::connect(client.address).unwrap());
             silent.read(&mut [0]).is_ok_and(|length| length == 0)
         });
         write(&client, 2, "v");

@@ -66,7 +66,7 @@ fn the_services_move_with_the_controller() {
 }
 
 #[test]
-fn a_broker_that_stops_completes_the_requests_that_it_forwards() {
+fn a_broker_that_stops_completes_its_requests() {
     let (mut cluster, client) = start(&[]);
     std::thread::scope(|scope| {
         let poll = scope.spawn(|| fetch(&client, 0, "offset=0&timeout=2000"));

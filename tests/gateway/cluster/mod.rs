@@ -5,6 +5,7 @@ mod access;
 mod admin;
 mod failures;
 mod records;
+mod serving;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -34,6 +35,12 @@ fn client_of(cluster: &TestCluster, id: i32) -> Client {
 fn send(client: &Client, partition: i32, value: &str) -> Reply {
     let records = json!({ "records": [{ "value": value }] });
     client.post(&format!("/topics/t/partitions/{partition}"), TEXT, &records)
+}
+
+/// Produces one record to `t-0`, with the text of its schema.
+fn send_avro(client: &Client, schema: &str, value: Value) -> Reply {
+    let records = json!({ "value_schema": schema, "records": [{ "value": value }] });
+    client.post("/topics/t/partitions/0", "application/vnd.kafka.avro.v2+json", &records)
 }
 
 /// Like [`send`], and returns the offset.

@@ -127,10 +127,10 @@ pub fn upgrade(node: &mut Node) -> Reply<()> {
 }
 
 /// Makes `leader` the only replica.
-pub fn reassign(node: &mut Node, at: TopicPartition, leader: i32) -> Reply<()> {
+pub fn reassign(node: &mut Node, at: TopicPartition, replicas: &[i32]) -> Reply<()> {
     let partition = ReassignablePartition::default()
         .with_partition_index(at.index)
-        .with_replicas(Some(vec![leader.into()]));
+        .with_replicas(Some(replicas.iter().map(|id| (*id).into()).collect()));
     let topic = ReassignableTopic::default()
         .with_name(topic_name(at.topic))
         .with_partitions(vec![partition]);

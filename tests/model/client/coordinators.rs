@@ -14,6 +14,7 @@ use kafka_protocol::protocol::{Decodable, Encodable, Request};
 use super::{
     Producer, Reply, TopicPartition, TransactionalId, check, share_offsets, text, topic_name,
 };
+use crate::cluster::Recipient;
 use crate::ledger::Outcome;
 use crate::node::Node;
 use crate::support::group_requests::{commit_request, offset_of};
@@ -41,13 +42,19 @@ pub struct Session {
     pub producer: Producer,
 }
 
+impl Session {
+    fn coordinator(self) -> Recipient {
+        Recipient::of_transaction(self.id.name)
+    }
+}
+
 pub fn commit_offset(node: &mut Node, group: &str, at: TopicPartition, offset: i64) -> Reply<()> {
     find_coordinator(node, GROUP_KEY, group)?;
     if group == SHARE_GROUP {
         return share_offsets::alter(node, group, at, offset);
     }
     let request = commit_request(group, at.topic, vec![offset_of(at.index, offset)]);
-    check(node.call(8, &request)?.topics[0].partitions[0].error_code)
+    check(node.call_to(Recipient::of_group(group), 8, &request)?.topics[0].partitions[0].error_code)
 }
 
 /// The stable offset of each of the first `count` partitions; -1 where there is none.
@@ -68,7 +75,7 @@ pub fn fetch_offsets(
         .with_group_id(text(group).into())
         .with_topics(Some(vec![topic]))
         .with_require_stable(true);
-    let response = node.call(7, &request)?;
+    let response = node.call_to(Recipient::of_group(group), 7, &request)?;
     check(response.error_code)?;
     let partitions = response.topics[0].partitions.iter();
     Ok(partitions
@@ -83,7 +90,8 @@ pub fn init_producer(node: &mut Node, id: Option<TransactionalId>) -> Reply<Prod
     let request = InitProducerIdRequest::default()
         .with_transactional_id(id.map(|id| text(id.name).into()))
         .with_transaction_timeout_ms(TRANSACTION_TIMEOUT_MS);
-    let response = node.call(4, &request)?;
+    let recipient = id.map_or(Recipient::Any, |id| Recipient::of_transaction(id.name));
+    let response = node.call_to(recipient, 4, &request)?;
     check(response.error_code)?;
     Ok(Producer { id: response.producer_id.0, epoch: response.producer_epoch })
 }
@@ -103,7 +111,8 @@ pub fn init_two_phase(
     let mut body = Vec::new();
     request.encode(&mut body, 5).unwrap();
     body.splice(body.len() - 1.., [1, ongoing as u8, 0]);
-    let mut response = node.call_raw(InitProducerIdRequest::KEY, 6, &body)?;
+    let recipient = Recipient::of_transaction(id.name);
+    let mut response = node.call_raw(recipient, InitProducerIdRequest::KEY, 6, &body)?;
     let response = InitProducerIdResponse::decode(&mut response, 6).unwrap();
     check(response.error_code)?;
     let new = Producer { id: response.producer_id.0, epoch: response.producer_epoch };
@@ -135,7 +144,7 @@ pub fn add_partition(node: &mut Node, session: Session, partition: TopicPartitio
         .with_v3_and_below_producer_id(session.producer.id.into())
         .with_v3_and_below_producer_epoch(session.producer.epoch)
         .with_v3_and_below_topics(vec![topic]);
-    let results = node.call(3, &request)?.results_by_topic_v3_and_below;
+    let results = node.call_to(session.coordinator(), 3, &request)?.results_by_topic_v3_and_below;
     check(results[0].results_by_partition[0].partition_error_code)
 }
 
@@ -153,7 +162,7 @@ pub fn commit_offset_in_transaction(
             .with_producer_id(session.producer.id.into())
             .with_producer_epoch(session.producer.epoch)
             .with_group_id(text(group).into());
-        check(node.call(3, &request)?.error_code)?;
+        check(node.call_to(session.coordinator(), 3, &request)?.error_code)?;
     }
     let partition = TxnOffsetCommitRequestPartition::default()
         .with_partition_index(at.index)
@@ -168,7 +177,8 @@ pub fn commit_offset_in_transaction(
         .with_producer_epoch(session.producer.epoch)
         .with_topics(vec![topic]);
     let version = if session.id.uses_version_2 { 5 } else { 3 };
-    check(node.call(version, &request)?.topics[0].partitions[0].error_code)
+    let response = node.call_to(Recipient::of_group(group), version, &request)?;
+    check(response.topics[0].partitions[0].error_code)
 }
 
 /// Returns the producer id and epoch for the next transaction.
@@ -178,7 +188,8 @@ pub fn end_transaction(node: &mut Node, session: Session, outcome: Outcome) -> R
         .with_producer_id(session.producer.id.into())
         .with_producer_epoch(session.producer.epoch)
         .with_committed(outcome == Outcome::Commit);
-    let response = node.call(if session.id.uses_version_2 { 5 } else { 3 }, &request)?;
+    let version = if session.id.uses_version_2 { 5 } else { 3 };
+    let response = node.call_to(session.coordinator(), version, &request)?;
     check(response.error_code)?;
     let bumped = Producer { id: response.producer_id.0, epoch: response.producer_epoch };
     Ok(if session.id.uses_version_2 { bumped } else { session.producer })

@@ -9,6 +9,7 @@ use kafka_protocol::messages::describe_share_group_offsets_request::{
 use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest};
 
 use super::{Reply, TopicPartition, check, text, topic_name};
+use crate::cluster::Recipient;
 use crate::node::Node;
 
 pub(super) fn alter(node: &mut Node, group: &str, at: TopicPartition, offset: i64) -> Reply<()> {
@@ -21,7 +22,7 @@ pub(super) fn alter(node: &mut Node, group: &str, at: TopicPartition, offset: i6
     let request = AlterShareGroupOffsetsRequest::default()
         .with_group_id(text(group).into())
         .with_topics(vec![topic]);
-    let response = node.call(0, &request)?;
+    let response = node.call_to(Recipient::of_group(group), 0, &request)?;
     check(response.error_code)?;
     check(response.responses[0].partitions[0].error_code)
 }
@@ -36,11 +37,12 @@ pub(super) fn describe(
     let topic = DescribeShareGroupOffsetsRequestTopic::default()
         .with_topic_name(topic_name(topic))
         .with_partitions((0..count as i32).collect());
+    let recipient = Recipient::of_group(group);
     let group = DescribeShareGroupOffsetsRequestGroup::default()
         .with_group_id(text(group).into())
         .with_topics(Some(vec![topic]));
     let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]);
-    let group = node.call(0, &request)?.groups.remove(0);
+    let group = node.call_to(recipient, 0, &request)?.groups.remove(0);
     check(group.error_code)?;
     let partitions = group.topics[0].partitions.iter();
     Ok(partitions

@@ -6,13 +6,15 @@ use std::sync::atomic::Ordering;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use highwater::broker::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use highwater::config::BrokerSettings;
 use highwater::env::{Env, ManualClock, Random, SeededRandom};
 use highwater::metadata::Image;
-use highwater::types::PartitionIndex;
+use highwater::types::{BrokerId, PartitionIndex};
+use highwater_coordinator::java;
 use highwater_metadata::cluster_version::{NEWEST, OLDEST};
 use highwater_metadata::leaders::LiveBrokers;
-use kafka_protocol::messages::{ApiKey, DescribeGroupsRequest};
+use kafka_protocol::messages::ListGroupsRequest;
 use parking_lot::Mutex;
 
 use super::HANG_TIMEOUT;
@@ -25,22 +27,21 @@ use crate::client::{TopicPartition, data};
 use crate::settings::{self, Flags};
 use crate::support::fake_etcd::FakeEtcd;
 use crate::support::fake_s3::FakeS3;
-use crate::support::group_requests::text;
 use crate::support::raw::Connection;
 use crate::support::simulated_disk::{SimulatedDisk, below};
 use crate::trace;
 
 pub const WAL_STORE_URL: &str = "s3://bucket/fast";
 pub const STORE_URL: &str = "s3://bucket/cluster";
-/// The APIs from this one on are those of streams groups and of the offsets of share groups.
-const FIRST_STREAMS_KEY: i16 = 88;
 
 /// The broker that a request is for.
 #[derive(Clone, Copy, Debug)]
 pub enum Recipient {
     Any,
     /// Any that takes itself for the controller.
-    Coordinator,
+    Controller,
+    /// Any that some broker names for the key with this hash, in this internal topic.
+    Coordinator(&'static str, i32),
     /// Any that takes itself for the leader.
     Leader(TopicPartition),
     /// Of those, the one in the highest epoch. A deposed leader may serve an old state to a fetch.
@@ -48,16 +49,12 @@ pub enum Recipient {
 }
 
 impl Recipient {
-    /// For a request that names no partition.
-    pub fn of(key: i16) -> Self {
-        use ApiKey::{AddOffsetsToTxn, AddPartitionsToTxn, EndTxn, InitProducerId};
-        use ApiKey::{OffsetCommit, OffsetFetch, TxnOffsetCommit};
-        match ApiKey::try_from(key) {
-            Ok(AddOffsetsToTxn | AddPartitionsToTxn | EndTxn | InitProducerId)
-            | Ok(OffsetCommit | OffsetFetch | TxnOffsetCommit) => Self::Coordinator,
-            _ if key >= FIRST_STREAMS_KEY => Self::Coordinator,
-            _ => Self::Any,
-        }
+    pub fn of_group(id: &str) -> Self {
+        Self::Coordinator(CONSUMER_OFFSETS, java::string_hash(id))
+    }
+
+    pub fn of_transaction(id: &str) -> Self {
+        Self::Coordinator(TRANSACTION_STATE, java::string_hash(id))
     }
 }
 
@@ -240,9 +237,8 @@ impl Brokers {
         for (id, incarnation) in &serving {
             let mut connection = incarnation.connect(0, HANG_TIMEOUT).ok()?;
             // Any response proves that the broker is not fenced, and brings it up to date.
-            let request = DescribeGroupsRequest::default().with_groups(vec![text("none").into()]);
-            let code = connection.call(5, &request).ok()?.groups[0].error_code;
-            (code == 0 || image.controller()?.get() != *id).then_some(())?;
+            let code = connection.call(4, &ListGroupsRequest::default()).ok()?.error_code;
+            (code == 0 && incarnation.broker.is_settled()).then_some(())?;
             connections.insert(*id, connection);
         }
         for (topic, index, leader) in leaders {
@@ -296,7 +292,11 @@ impl Directory {
     /// As a client whose metadata may be old. If no broker is the recipient, it is any.
     pub fn choose(&self, recipient: Recipient, random: &SeededRandom) -> Option<Arc<Incarnation>> {
         let mut serving = self.serving();
-        let claims = Vec::from_iter(serving.iter().map(|incarnation| incarnation.claim(recipient)));
+        let named = Vec::from_iter(serving.iter().filter_map(|other| other.names(recipient)));
+        let claims = Vec::from_iter(serving.iter().map(|incarnation| {
+            let is_named = named.contains(&incarnation.broker.settings.node_id);
+            incarnation.claim(recipient).or(is_named.then_some(0))
+        }));
         let required = match recipient {
             Recipient::NewestLeader(_) => claims.iter().copied().max()?,
             _ => claims.iter().copied().max()?.min(Some(0)),
@@ -316,13 +316,23 @@ impl Incarnation {
         self.claim(Recipient::Leader(at)).is_some()
     }
 
+    /// What this broker responds to FindCoordinator.
+    fn names(&self, recipient: Recipient) -> Option<BrokerId> {
+        let Recipient::Coordinator(topic, hash) = recipient else { return None };
+        let image = self.broker.metadata.image();
+        let topic = image.topic(topic)?;
+        let shard = PartitionIndex::new(hash.abs() % topic.partitions.len() as i32);
+        Some(image.coordinator_of(topic, shard)?.0)
+    }
+
     /// The epoch in which this broker takes itself for the recipient, or 0 if that has none.
     fn claim(&self, recipient: Recipient) -> Option<i32> {
         let image = self.broker.metadata.image();
         let own_id = self.broker.settings.node_id;
         match recipient {
             Recipient::Any => Some(0),
-            Recipient::Coordinator => (image.controller() == Some(own_id)).then_some(0),
+            Recipient::Controller => (image.controller() == Some(own_id)).then_some(0),
+            Recipient::Coordinator(..) => None,
             Recipient::Leader(at) | Recipient::NewestLeader(at) => {
                 let state = image.topic(at.topic)?.partitions.get(at.index as usize)?;
                 (state.leader == own_id).then_some(state.leader_epoch.get())

@@ -58,6 +58,7 @@ const RARE: &[(&str, &[Mistake])] = &[
     ("marker_on_a_replaced_link", &[KeepReplacedLink]),
     ("marker_for_an_earlier_leader_epoch", &[MarkerWithoutLeaderEpoch]),
     ("marker_of_a_dead_coordinator", &[MarkerWithoutCoordinatorEpoch]),
+    ("marker_of_a_former_coordinator", &[MarkerWithNewestEpoch]),
     ("release_during_compaction", &[CompactNewestFirst]),
     ("lost_etcd", &[RecoverByName]),
     ("export_during_a_summary", &[ExportWithoutSecondRead]),

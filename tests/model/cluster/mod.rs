@@ -23,6 +23,7 @@ mod writers;
 
 use std::time::Duration;
 
+use highwater::broker::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use highwater::env::SeededRandom;
 
 pub use self::brokers::{Brokers, Recipient};
@@ -30,7 +31,7 @@ use self::calls::Object;
 use self::gates::{Refusal, Scope, Service, Trouble};
 use self::process::Ending;
 pub use self::restarts::Cluster;
-use crate::client::admin;
+use crate::client::{TopicPartition, admin};
 use crate::node::Shutdown;
 use crate::operations::Operation;
 use crate::support::simulated_disk::{SimulatedDisk, below};
@@ -56,6 +57,8 @@ pub enum Step {
     ExpireLease(Rank),
     /// Gives one of all partitions another preferred leader.
     Reassign,
+    /// The same for a shard of a coordinator.
+    MoveShard,
     /// Raises the cluster version, which one case in four needs.
     Upgrade,
     /// Lets this many milliseconds of the network pass.
@@ -141,7 +144,7 @@ fn draw_fault(random: &SeededRandom) -> Vec<Step> {
         [Object::OfWal, Object::Adopted, Object::Summary, Object::MetadataEntry, Object::Segment]
             [draw(5)];
     let refusal_of_read = [refusal, Refusal::NotFound][draw(2)];
-    match draw(26) {
+    match draw(29) {
         0..3 => vec![Step::Trouble(None, service, Trouble::Storm, 40_000)],
         3 | 4 => vec![Step::Trouble(None, None, Trouble::Storm, 40_000), end, wait],
         5..7 => vec![trouble(sender, service, cut)],
@@ -166,6 +169,8 @@ fn draw_fault(random: &SeededRandom) -> Vec<Step> {
         22 => vec![Step::Reassign, Step::Reassign],
         23 => vec![Step::Reassign, Step::Upgrade, Step::Reassign],
         24 => vec![Step::Reassign, Step::Wait([20, 100, 500][draw(3)]), end],
+        25 | 26 => vec![Step::MoveShard, Step::MoveShard],
+        27 => vec![Step::MoveShard, Step::Wait([20, 100, 500][draw(3)]), end],
         _ => vec![
             [
                 Step::StartMisconfigured("highwater.store", "s3://bucket/other"),
@@ -196,6 +201,7 @@ pub fn apply(world: &mut World, step: Step) -> Option<()> {
             brokers.outside.etcd.expire_lease_of(ranked(brokers, rank)?);
         }
         Step::Reassign => reassign(world)?,
+        Step::MoveShard => move_shard(world)?,
         Step::Upgrade => {
             world.request("UpdateFeatures", |world| admin::upgrade(&mut world.node))?
         }
@@ -212,7 +218,7 @@ pub fn apply(world: &mut World, step: Step) -> Option<()> {
 }
 
 fn ranked(brokers: &Brokers, rank: Rank) -> Option<i32> {
-    let controller = brokers.choose(Recipient::Coordinator)?.broker.settings.node_id.get();
+    let controller = brokers.choose(Recipient::Controller)?.broker.settings.node_id.get();
     let mut ids = Vec::from_iter(brokers.processes.keys().copied());
     ids.sort_by_key(|id| *id != controller);
     Some(ids[rank % ids.len()])
@@ -221,13 +227,27 @@ fn ranked(brokers: &Brokers, rank: Rank) -> Option<i32> {
 fn reassign(world: &mut World) -> Option<()> {
     let partitions =
         Vec::from_iter(world.ledger.settled_partitions().into_iter().chain(writers::PARTITIONS));
-    let at = world.pick(&partitions)?;
+    reassign_one_of(world, &partitions)
+}
+
+fn move_shard(world: &mut World) -> Option<()> {
+    let image = world.node.brokers().choose(Recipient::Any)?.broker.metadata.image();
+    let topics = [CONSUMER_OFFSETS, TRANSACTION_STATE, "__share_group_state"].into_iter();
+    let topics = topics.filter(|topic| image.topic(topic).is_some());
+    let shards = topics.flat_map(|topic| [0, 1].map(|index| TopicPartition { topic, index }));
+    reassign_one_of(world, &Vec::from_iter(shards))?;
+    trace::cover("moved shards");
+    Some(())
+}
+
+fn reassign_one_of(world: &mut World, partitions: &[TopicPartition]) -> Option<()> {
+    let at = world.pick(partitions)?;
     let count = world.node.brokers().count;
     let leader = 1 + world.below(count as usize) as i32;
     world.node.brokers().disturb();
     trace::detail(format_args!("{at:?} is assigned to broker {leader}"));
     world.request(("AlterPartitionReassignments", at), |world| {
-        admin::reassign(&mut world.node, at, leader)
+        admin::reassign(&mut world.node, at, &[leader])
     })
 }
 

@@ -11,7 +11,7 @@ use kafka_protocol::messages::share_fetch_response::PartitionData;
 
 use crate::client::data::Isolation;
 use crate::client::{Failure, Reply, TopicPartition, check};
-use crate::cluster::Recipient::Leader;
+use crate::cluster::Recipient::{self, Leader};
 use crate::ledger::Acquired;
 use crate::oracles::scan;
 use crate::support::share::{ACCEPT, REJECT, RELEASE, ShareMember, Verdict, acquired, start_at};
@@ -30,7 +30,8 @@ pub fn consume(world: &mut World, member: usize, at: TopicPartition) -> Option<(
         // A reset with an unknown outcome could take effect after records have been acknowledged.
         (!world.may_fail()).then_some(())?;
         world.request(("AlterShareGroupOffsets", at), |world| {
-            let response = world.node.call(0, &start_at(GROUP, at.topic, at.index, 0))?;
+            let request = start_at(GROUP, at.topic, at.index, 0);
+            let response = world.node.call_to(Recipient::of_group(GROUP), 0, &request)?;
             check(response.error_code)?;
             check(response.responses[0].partitions[0].error_code)
         })?;

@@ -43,6 +43,10 @@ impl Connection {
         Self { stream, correlation_id: 0, response: Vec::new() }
     }
 
+    pub fn shutdown_write(&self) -> io::Result<()> {
+        self.stream.get_ref().shutdown(std::net::Shutdown::Write)
+    }
+
     /// Returns another handle of the socket, so that one thread can send while another receives.
     pub fn try_clone(&self) -> io::Result<Self> {
         Ok(Self::with_buffer(self.stream.get_ref().try_clone()?, self.stream.capacity()))

@@ -120,7 +120,7 @@ impl Cleanup {
         let is_due = |since: Duration| now.saturating_sub(since) >= delay;
         let due = self.replaced.partition_point(|replaced| is_due(replaced.committed_at));
         let mut result = self.delete_replaced(due);
-        if self.registry.is_coordinator() && self.unswept_since.is_some_and(is_due) {
+        if self.registry.is_controller() && self.unswept_since.is_some_and(is_due) {
             let store = &self.storage.store;
             let swept = sweep::delete_unused_wals(store, &self.wal.incarnation, &self.metadata);
             self.unswept_since.take_if(|_| matches!(swept, Ok(Sweep::Done)));
@@ -141,7 +141,7 @@ impl Cleanup {
             wal_store.delete_below(store, self.wal.incarnation.wal(), end)?;
             self.rows_end = None;
         }
-        if self.registry.is_coordinator() && now >= self.next_row_sweep {
+        if self.registry.is_controller() && now >= self.next_row_sweep {
             sweep::delete_unused_rows(store, wal_store, &self.wal.incarnation)?;
             self.next_row_sweep = now + ROW_SWEEP_INTERVAL;
         }

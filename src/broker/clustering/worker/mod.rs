@@ -81,9 +81,6 @@ impl WorkError {
     }
 }
 
-/// Is called once, when this broker has the partitions of the coordinators.
-pub(super) type OnCoordinator = Box<dyn Fn() + Send + Sync>;
-
 /// The state of the summary thread. Its methods block.
 pub(super) struct Worker {
     env: Env,
@@ -95,7 +92,6 @@ pub(super) struct Worker {
     router: Arc<Router>,
     runtime: Handle,
     outgoing: Arc<Outgoing>,
-    on_coordinator: OnCoordinator,
     /// Marked as seen whenever the brokers without a lease are fenced.
     members: watch::Receiver<Arc<Members>>,
     replay_bytes: u64,
@@ -122,7 +118,6 @@ impl Worker {
         storage: &Arc<RemoteStorage>,
         tiering: &Arc<TaskQueue>,
         outgoing: &Arc<Outgoing>,
-        on_coordinator: OnCoordinator,
     ) -> io::Result<Vec<JoinHandle<()>>> {
         let (unused, reports) = mpsc::channel();
         let mut worker = Self {
@@ -135,7 +130,6 @@ impl Worker {
             router: Arc::clone(&context.router),
             runtime: Handle::current(),
             outgoing: Arc::clone(outgoing),
-            on_coordinator,
             members: wal.incarnation.members(),
             replay_bytes: context.settings.wal().replay_bytes,
             download_bytes: context.settings.memory_bytes / 4,
@@ -175,7 +169,7 @@ impl Worker {
         };
         plan.adoptions.is_empty()
             && plan.hand_overs.is_empty()
-            && plan.is_coordinator == registry.is_coordinator()
+            && plan.is_controller == registry.is_controller()
             && image.topics.values().all(is_served)
     }
 
@@ -280,9 +274,8 @@ impl Worker {
             self.end_hand_overs()?;
             self.adopt_leaderless(&adoptions)?;
         }
-        if self.plan().is_coordinator && self.registry.become_coordinator() {
-            info!("this broker is the controller, and has the coordinators");
-            (self.on_coordinator)();
+        if self.plan().is_controller && self.registry.become_controller() {
+            info!("this broker is the controller");
         }
         Ok(())
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use highwater_metadata::leaders::{LiveBrokers, is_led_by_controller};
-use highwater_metadata::{Image, Topic};
+use highwater_metadata::{Image, Topic, cluster_version};
 use highwater_storage::remote::wal::{LogId, WalId};
 use highwater_types::{BrokerId, PartitionIndex};
 
@@ -18,15 +18,16 @@ pub(super) struct Plan {
     pub(super) adoptions: Adoptions,
     /// The partitions to request from running brokers, by the write-ahead logs of those.
     pub(super) hand_overs: Adoptions,
-    /// This broker is the controller, and leads all partitions of the coordinators.
-    pub(super) is_coordinator: bool,
+    /// This broker is the controller, and leads all partitions of the controller's topics.
+    pub(super) is_controller: bool,
 }
 
 impl Plan {
     pub(super) fn of(image: &Image, node: BrokerId) -> Self {
         let live = LiveBrokers::of(image);
-        let mut plan = Self { is_coordinator: image.controller() == Some(node), ..Self::default() };
+        let mut plan = Self { is_controller: image.controller() == Some(node), ..Self::default() };
         let is_staying = image.broker(node).is_some_and(|broker| !broker.in_controlled_shutdown);
+        let version = cluster_version::of(image);
         for topic in image.topics.values() {
             let name = topic.name.as_str();
             for (index, state) in (0..).map(PartitionIndex::new).zip(&topic.partitions) {
@@ -41,7 +42,7 @@ impl Plan {
                 {
                     plan.hand_overs.entry(leader.wal()).or_default().push(partition());
                 }
-                plan.is_coordinator &= state.leader == node || !is_led_by_controller(name);
+                plan.is_controller &= state.leader == node || !is_led_by_controller(name, version);
             }
         }
         plan

@@ -10,10 +10,11 @@
 //! - An attempt names the partition's leader epoch, so it fails if the partition has moved away and
 //!   back in the meantime.
 //! - A new coordinator repeats the markers with a higher coordinator epoch, which fences those of
-//!   its predecessor.
+//!   its predecessor. That is the leader epoch in which the shard was loaded, never a later one.
 
 use std::time::Duration;
 
+use highwater_coordinator::runtime::ShardRef;
 use highwater_coordinator::transactions::WriteMarkers;
 use highwater_env::{Backoff, Mistake};
 use highwater_metadata::Image;
@@ -76,12 +77,9 @@ enum Delay {
 }
 
 impl Coordinators {
-    /// Returns once no partition needs the marker, or `None` if the broker is shutting down.
-    pub(super) async fn send_markers(
-        &self,
-        shard: PartitionIndex,
-        request: &WriteMarkers,
-    ) -> Option<()> {
+    /// Returns once no partition needs the marker, or `None` if the shard has left or the broker is
+    /// shutting down.
+    pub(super) async fn send_markers(&self, shard: ShardRef, request: &WriteMarkers) -> Option<()> {
         let clock = self.router.clock();
         let warn_at = clock.monotonic() + DELAY_WARNING;
         let mut changes = self.router.metadata_changes();
@@ -90,7 +88,8 @@ impl Coordinators {
         let mut remaining = self.resolve(request);
         loop {
             changes.mark_unchanged();
-            let delay = self.attempt(shard, request, &mut remaining).await;
+            let epoch = self.coordinator_epoch(shard)?;
+            let delay = self.attempt(epoch, request, &mut remaining).await;
             if remaining.is_empty() {
                 // Discard the entries of topics that were deleted in the meantime.
                 self.partitions.orphaned_transactions.take(request.producer.id);
@@ -131,17 +130,14 @@ impl Coordinators {
     /// Returns the gravest of their reasons.
     async fn attempt(
         &self,
-        shard: PartitionIndex,
+        coordinator_epoch: i32,
         request: &WriteMarkers,
         partitions: &mut Vec<PartitionRef>,
     ) -> Option<Delay> {
         let image = self.metadata.image();
         let items: Vec<_> = partitions.iter().filter_map(|at| current(&image, *at)).collect();
         *partitions = items.iter().map(|(partition, _)| *partition).collect();
-        let Some(epoch) = self.own_coordinator_epoch(&image, shard) else {
-            return Some(Delay::Leadership(format!("{TRANSACTION_STATE}-{shard} has moved")));
-        };
-        let markers = |partitions| AppendMarkers::new(request, epoch, partitions);
+        let markers = |partitions| AppendMarkers::new(request, coordinator_epoch, partitions);
         let results = self.router.call_leaders(&image, items, markers).await;
         let mut delay = None;
         for (partition, result) in std::mem::take(partitions).into_iter().zip(results) {
@@ -168,11 +164,14 @@ impl Coordinators {
         delay
     }
 
-    /// The shard's leader epoch, but only from an image in which this run of the broker leads it. A
-    /// deposed coordinator would otherwise use its successor's epoch, and not be fenced.
-    fn own_coordinator_epoch(&self, image: &Image, shard: PartitionIndex) -> Option<i32> {
-        let state = image.topic(TRANSACTION_STATE)?.partition(shard)?;
-        self.router.leads(image, state).then_some(state.leader_epoch.get())
+    /// Returns `None` if the shard has left. With the epoch of a successor, on this broker or
+    /// another, its markers would not be fenced.
+    fn coordinator_epoch(&self, shard: ShardRef) -> Option<i32> {
+        let image = self.metadata.image();
+        let state = image.topic(TRANSACTION_STATE)?.partition(shard.index)?;
+        let is_current = [state.leader_epoch, LeaderEpoch::NONE].contains(&shard.epoch);
+        (is_current || Mistake::MarkerWithNewestEpoch.is_planted())
+            .then_some(state.leader_epoch.get())
     }
 
     /// Appends the markers to the partitions that this broker leads in the given epochs.

@@ -13,10 +13,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_coordinator::TransactionalId;
-use highwater_coordinator::runtime::CallError;
+use highwater_coordinator::runtime::{CallError, ShardRef};
 use highwater_coordinator::transactions::{TransactionCommand, TransactionEffect, WriteMarkers};
 use highwater_env::{self as env, Backoff};
-use highwater_types::PartitionIndex;
 use parking_lot::Mutex;
 
 use crate::coordinators::Coordinators;
@@ -26,23 +25,32 @@ const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration:
 /// The transactional ids whose markers are being written, each with the latest request that arrived
 /// in the meantime. Its size is bounded by the transactions that the coordinator is completing.
 #[derive(Debug, Default)]
-pub(crate) struct MarkerWriter(Mutex<HashMap<TransactionalId, Option<WriteMarkers>>>);
+pub(crate) struct MarkerWriter(Mutex<HashMap<TransactionalId, Option<Request>>>);
+
+#[derive(Clone, Debug)]
+struct Request {
+    shard: ShardRef,
+    markers: WriteMarkers,
+}
 
 impl MarkerWriter {
     /// Registers a request. Returns true if the caller must start it, or false if it is queued
     /// after the one in progress.
-    fn enqueue(&self, request: &WriteMarkers) -> bool {
+    fn enqueue(&self, request: &Request) -> bool {
         let mut in_progress = self.0.lock();
-        if let Some(queued) = in_progress.get_mut(&request.id) {
+        let Some(queued) = in_progress.get_mut(&request.markers.id) else {
+            in_progress.insert(request.markers.id.clone(), None);
+            return true;
+        };
+        // A shard that has left may emit its request after its successor on this broker.
+        if queued.as_ref().is_none_or(|queued| queued.shard.epoch <= request.shard.epoch) {
             *queued = Some(request.clone());
-            return false;
         }
-        in_progress.insert(request.id.clone(), None);
-        true
+        false
     }
 
     /// Completes the request in progress for `id`, and returns the queued one, if any.
-    fn complete(&self, id: &TransactionalId) -> Option<WriteMarkers> {
+    fn complete(&self, id: &TransactionalId) -> Option<Request> {
         let mut in_progress = self.0.lock();
         let next = in_progress.get_mut(id).and_then(Option::take);
         if next.is_none() {
@@ -56,41 +64,34 @@ impl Coordinators {
     /// Runs an effect of a transaction shard: writes the markers of a transaction.
     pub(crate) fn run_transaction_effect(
         self: Arc<Self>,
-        shard: PartitionIndex,
+        shard: ShardRef,
         effect: TransactionEffect,
     ) {
-        let TransactionEffect::WriteMarkers(request) = effect;
+        let TransactionEffect::WriteMarkers(markers) = effect;
+        let request = Request { shard, markers };
         if self.marker_writer.enqueue(&request) {
-            // Detached: the task ends when all markers are written or the broker shuts down.
-            drop(env::spawn(async move { self.write_queued_markers(shard, request).await }));
+            // Detached: the task ends when all markers are written, or the shard is gone.
+            drop(env::spawn(self.write_queued_markers(request)));
         }
     }
 
-    async fn write_queued_markers(self: Arc<Self>, shard: PartitionIndex, request: WriteMarkers) {
-        let id = request.id.clone();
-        self.write_markers_with_retry(shard, request).await;
-        while let Some(next) = self.marker_writer.complete(&id) {
-            self.write_markers_with_retry(shard, next).await;
+    async fn write_queued_markers(self: Arc<Self>, first: Request) {
+        let id = first.markers.id.clone();
+        let mut next = Some(first);
+        while let Some(Request { shard, markers }) = next {
+            if self.send_markers(shard, &markers).await.is_some() {
+                self.report_written(shard, markers).await;
+            }
+            next = self.marker_writer.complete(&id);
         }
     }
 
-    /// Writes the markers, retrying until all are done, then notifies the coordinator.
-    async fn write_markers_with_retry(
-        self: &Arc<Self>,
-        shard: PartitionIndex,
-        request: WriteMarkers,
-    ) {
-        if self.send_markers(shard, &request).await.is_some() {
-            self.report_written(shard, request).await;
-        }
-    }
-
-    async fn report_written(&self, shard: PartitionIndex, request: WriteMarkers) {
+    async fn report_written(&self, shard: ShardRef, request: WriteMarkers) {
         let mut backoff = RETRY_BACKOFF;
         loop {
             let WriteMarkers { id, errand, partitions, .. } = request.clone();
             let written = TransactionCommand::MarkersWritten { id, errand, partitions };
-            match self.transactions.call(shard, written.into()).await {
+            match self.transactions.call_in(shard, written.into()).await {
                 // A shard that was unloaded in the meantime repeats the request when it is
                 // reloaded.
                 Ok(_) | Err(CallError::GivenUp) => return,
@@ -113,34 +114,39 @@ impl Coordinators {
 
 #[cfg(test)]
 mod tests {
-    use highwater_types::{ProducerIdAndEpoch, TransactionResult, TransactionVersion, Uuid};
+    use highwater_types::TransactionResult::{Abort, Commit};
+    use highwater_types::{
+        LeaderEpoch, PartitionIndex, ProducerIdAndEpoch, TransactionResult, TransactionVersion,
+        Uuid,
+    };
 
     use super::*;
 
-    fn write_markers() -> WriteMarkers {
-        WriteMarkers {
+    fn request(epoch: i32, outcome: TransactionResult) -> Request {
+        let markers = WriteMarkers {
             id: TransactionalId::new("t"),
             errand: Uuid::from_bytes([1; 16]),
             producer: ProducerIdAndEpoch::NONE,
-            outcome: TransactionResult::Commit,
+            outcome,
             version: TransactionVersion::V1,
             partitions: Vec::new(),
-        }
+        };
+        let shard = ShardRef { index: PartitionIndex::new(0), epoch: LeaderEpoch::new(epoch) };
+        Request { shard, markers }
     }
 
     #[test]
-    fn an_id_has_one_write_in_progress_and_queues_only_the_latest_request() {
+    fn an_id_has_one_write_in_progress_and_queues_the_latest_request_of_the_latest_shard() {
         let writer = MarkerWriter::default();
-        let id = write_markers().id;
-        assert!(writer.enqueue(&write_markers()));
-        assert!(!writer.enqueue(&write_markers()));
-        assert!(
-            !writer.enqueue(&WriteMarkers { outcome: TransactionResult::Abort, ..write_markers() })
-        );
-        assert_eq!(writer.complete(&id).map(|next| next.outcome), Some(TransactionResult::Abort));
+        let id = TransactionalId::new("t");
+        assert!(writer.enqueue(&request(1, Commit)));
+        assert!(!writer.enqueue(&request(3, Commit)));
+        assert!(!writer.enqueue(&request(3, Abort)));
+        assert!(!writer.enqueue(&request(1, Commit)));
+        assert_eq!(writer.complete(&id).map(|next| next.markers.outcome), Some(Abort));
         assert!(writer.complete(&id).is_none());
         assert!(writer.0.lock().is_empty(), "no entry remains");
-        assert!(writer.enqueue(&write_markers()));
+        assert!(writer.enqueue(&request(3, Commit)));
     }
 
     #[test]

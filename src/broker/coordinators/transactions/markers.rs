@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use highwater_coordinator::group_shard::ShardReply;
 use highwater_coordinator::groups::{GroupCommand, GroupReply, MarkerError};
-use highwater_coordinator::runtime::CallError;
+use highwater_coordinator::runtime::{CallError, ShardRef};
 use highwater_log::AppendError;
 use highwater_types::{
     LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicPartition, TransactionMarker,
@@ -68,6 +68,7 @@ impl WriteMarkerError {
             self,
             Self::Gone
                 | Self::NotLeader
+                | Self::Shard(CallError::GivenUp)
                 | Self::Open(OpenPartitionError::NotLeader(_))
                 | Self::Append(PartitionAppendError::Retired | PartitionAppendError::NotLeader(_))
         )
@@ -184,10 +185,8 @@ impl Coordinators {
     }
 
     fn start_marker_write(&self, marker: &MarkerAppend, target: MarkerTarget) -> MarkerWrite {
-        if let Some(shard) = target.group_shard {
-            if !self.partitions.is_coordinator() {
-                return MarkerWrite::Done(Err(WriteMarkerError::NotLeader));
-            }
+        if let Some(index) = target.group_shard {
+            let shard = ShardRef { index, epoch: target.leader_epoch.unwrap_or(LeaderEpoch::NONE) };
             return MarkerWrite::Group(self.write_group_marker(&marker.marker, shard));
         }
         let can_append_inline = match &target.lookup {
@@ -205,9 +204,9 @@ impl Coordinators {
     fn write_group_marker(
         &self,
         marker: &TransactionMarker,
-        shard: PartitionIndex,
+        shard: ShardRef,
     ) -> BoxFuture<Result<(), WriteMarkerError>> {
-        let result = self.groups.call(shard, GroupCommand::EndTransaction(*marker).into());
+        let result = self.groups.call_in(shard, GroupCommand::EndTransaction(*marker).into());
         Box::pin(async move {
             match result.await? {
                 ShardReply::Groups(GroupReply::EndTransaction(taken)) => Ok(taken?),

@@ -131,9 +131,18 @@ impl Coordinators {
         self: &Arc<Self>,
         request: Partitions,
     ) -> BoxFuture<Vec<Result<(), TransactionError>>> {
-        if !self.partitions.is_coordinator() {
-            return verification_requests::verify_at_controller(&self.router, &request);
+        match self.locate::<TransactionShard>(request.id.as_str()) {
+            Some((broker, _)) if broker != self.settings.node_id => {
+                verification_requests::verify_at(&self.router, broker, &request)
+            }
+            _ => self.verify_locally(request),
         }
+    }
+
+    fn verify_locally(
+        self: &Arc<Self>,
+        request: Partitions,
+    ) -> BoxFuture<Vec<Result<(), TransactionError>>> {
         let id = request.id.clone();
         let count = request.partitions.len();
         let command = match request.version {

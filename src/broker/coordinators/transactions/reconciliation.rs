@@ -70,7 +70,9 @@ impl Coordinators {
             dynamic_config: Arc::clone(&context.dynamic_config),
             health: Arc::clone(&context.health),
         };
-        if !self.partitions.recovered_transactions.is_idle() {
+        // No crash makes the coordinator of a cluster forget a transaction.
+        let can_forget = !self.partitions.deployment.disk_is_cache();
+        if can_forget && !self.partitions.recovered_transactions.is_idle() {
             self.transaction_gate.send_replace(Gate::Closed);
         }
         drop(env::spawn(async move {

@@ -1,4 +1,4 @@
-//! Transaction verification (KIP-890) by a partition leader that is not the controller.
+//! Transaction verification (KIP-890) by a partition leader that is not the coordinator.
 //!
 //! A response may be outdated when it arrives. As on a single node, the verification guard covers
 //! that: the leader takes it before it sends the request, and any marker invalidates it. A deposed
@@ -7,12 +7,12 @@
 use std::sync::Arc;
 
 use highwater_coordinator::TransactionalId;
+use highwater_coordinator::forwarding::NamedPartition;
 use highwater_coordinator::transactions::{Partitions, TransactionError};
 use highwater_types::error_code::ErrorCode;
 use highwater_types::wire::wire_structs;
 use highwater_types::{
-    PartitionIndex, ProducerEpoch, ProducerId, ProducerIdAndEpoch, TopicName, TopicPartition,
-    TransactionVersion,
+    BrokerId, ProducerEpoch, ProducerId, ProducerIdAndEpoch, TransactionVersion,
 };
 
 use crate::coordinators::Coordinators;
@@ -29,29 +29,27 @@ wire_structs! {
         is_version_2: bool,
         partitions: Vec<NamedPartition>,
     }
-
-    struct NamedPartition {
-        topic: String,
-        index: PartitionIndex,
-    }
 }
 
 impl PeerRequest for VerifyPartitions {
     const KEY: i16 = 1;
-    /// One for each partition, in order. Empty if the receiver is not the coordinator.
+    /// One for each partition, in order. Empty if the request is invalid.
     type Response = Vec<ErrorCode>;
 }
 
 /// Every failure of the call is [`TransactionError::NotAvailable`], which the producer retries.
-pub(super) fn verify_at_controller(
+pub(super) fn verify_at(
     router: &Router,
+    coordinator: BrokerId,
     request: &Partitions,
 ) -> BoxFuture<Vec<Result<(), TransactionError>>> {
     let count = request.partitions.len();
-    let response = router.call_controller(VerifyPartitions::new(request));
+    let response = router.call(coordinator, VerifyPartitions::new(request));
     Box::pin(async move {
         match response.await {
-            Ok(codes) if codes.len() == count => codes.into_iter().map(result_of).collect(),
+            Ok(codes) if codes.len() == count => {
+                codes.into_iter().map(TransactionError::check_error_code).collect()
+            }
             _ => vec![Err(TransactionError::NotAvailable); count],
         }
     })
@@ -62,40 +60,31 @@ impl Coordinators {
         self: &Arc<Self>,
         request: VerifyPartitions,
     ) -> Step<Vec<ErrorCode>> {
-        let Some(request) = request.parse().filter(|_| self.partitions.is_coordinator()) else {
-            return Step::Now(Vec::new());
+        let Some(request) = request.parse() else { return Step::Now(Vec::new()) };
+        let results = self.verify_locally(request);
+        let code_of = |result: Result<(), TransactionError>| {
+            result.map_or_else(TransactionError::to_error_code, |()| ErrorCode::None)
         };
-        let results = self.verify_partitions(request);
         Step::later(async move { results.await.into_iter().map(code_of).collect() })
     }
 }
 
 impl VerifyPartitions {
     fn new(request: &Partitions) -> Self {
-        let named = |name: &TopicPartition| NamedPartition {
-            topic: name.topic.as_str().to_owned(),
-            index: name.partition,
-        };
         Self {
             transactional_id: request.id.as_str().to_owned(),
             producer_id: request.producer.id,
             producer_epoch: request.producer.epoch,
             is_version_2: request.version == TransactionVersion::V2,
-            partitions: request.partitions.iter().map(named).collect(),
+            partitions: request.partitions.iter().map(NamedPartition::from).collect(),
         }
     }
 
     fn parse(&self) -> Option<Partitions> {
-        let parse = |named: &NamedPartition| {
-            Some(TopicPartition {
-                topic: TopicName::new(&named.topic).ok()?,
-                partition: named.index,
-            })
-        };
         Some(Partitions {
             id: TransactionalId::new(&self.transactional_id),
             producer: ProducerIdAndEpoch { id: self.producer_id, epoch: self.producer_epoch },
-            partitions: self.partitions.iter().map(parse).collect::<Option<_>>()?,
+            partitions: self.partitions.iter().map(NamedPartition::parse).collect::<Option<_>>()?,
             version: if self.is_version_2 {
                 TransactionVersion::V2
             } else {
@@ -103,33 +92,4 @@ impl VerifyPartitions {
             },
         })
     }
-}
-
-const CODES: [(TransactionError, ErrorCode); 8] = [
-    (TransactionError::InvalidRequest, ErrorCode::InvalidRequest),
-    (TransactionError::InvalidTimeout, ErrorCode::InvalidTransactionTimeout),
-    (TransactionError::InvalidProducerIdMapping, ErrorCode::InvalidProducerIdMapping),
-    (TransactionError::ProducerFenced, ErrorCode::ProducerFenced),
-    (TransactionError::ConcurrentTransactions, ErrorCode::ConcurrentTransactions),
-    (TransactionError::InvalidState, ErrorCode::InvalidTxnState),
-    (TransactionError::Abortable, ErrorCode::TransactionAbortable),
-    (TransactionError::NotFound, ErrorCode::TransactionalIdNotFound),
-];
-
-fn code_of(result: Result<(), TransactionError>) -> ErrorCode {
-    let Err(error) = result else { return ErrorCode::None };
-    CODES
-        .iter()
-        .find(|entry| entry.0 == error)
-        .map_or(ErrorCode::CoordinatorNotAvailable, |entry| entry.1)
-}
-
-fn result_of(code: ErrorCode) -> Result<(), TransactionError> {
-    if !code.is_error() {
-        return Ok(());
-    }
-    Err(CODES
-        .iter()
-        .find(|entry| entry.1 == code)
-        .map_or(TransactionError::NotAvailable, |entry| entry.0))
 }

@@ -41,7 +41,7 @@ use self::refusals::may_have_overtaken;
 pub(crate) use self::refusals::{RefusalMemory, Refusals};
 use self::schedule::ScheduleCheck;
 pub(crate) use self::schedule::WriteRights;
-pub(crate) use self::schema_cache::{SchemaCache, add_schema_routes, forget_schemas};
+pub(crate) use self::schema_cache::{CallRegistry, SchemaCache, add_schema_routes, forget_schemas};
 pub use self::schemas::SchemaIds;
 use super::metrics::GaugeGuard;
 use super::{DataPlane, metrics};

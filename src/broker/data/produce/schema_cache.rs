@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::join_all;
 use highwater_env::{self as env, BytePermit, Clock, Pool};
 use highwater_metadata::Image;
@@ -46,6 +47,11 @@ wire_structs! {
 
     /// From the controller, after a deletion.
     struct ForgetSchemas {}
+
+    /// To the controller. Only the registries understand it.
+    struct CallRegistry {
+        body: Bytes,
+    }
 }
 
 impl PeerRequest for LookUpSchemas {
@@ -58,7 +64,17 @@ impl PeerRequest for ForgetSchemas {
     type Response = bool;
 }
 
+impl PeerRequest for CallRegistry {
+    const KEY: i16 = 222;
+    type Response = Option<Bytes>;
+}
+
 pub(crate) fn add_schema_routes(routes: &mut Routes) {
+    routes.add(|broker, _, CallRegistry { body }| {
+        let registry = broker.data_plane.schema_ids.get();
+        let registry = registry.filter(|_| broker.partitions.is_controller());
+        registry.map_or(Step::Now(None), |registry| Step::Later(registry.serve(body)))
+    });
     routes.add(look_up_schemas);
     routes.add(|broker, _, ForgetSchemas {}| {
         broker.data_plane.schema_cache.iter().for_each(|cache| cache.state.lock().clear());
@@ -80,7 +96,7 @@ pub(crate) async fn forget_schemas(broker: &Broker) {
 }
 
 fn look_up_schemas(broker: &Arc<Broker>, _: BrokerId, request: LookUpSchemas) -> Step<Vec<i8>> {
-    let look_up = |key: &SchemaKey| match broker.partitions.is_coordinator() {
+    let look_up = |key: &SchemaKey| match broker.partitions.is_controller() {
         true => Registration::of(&broker.data_plane, key.id, key.subject.as_deref()),
         false => Registration::NotLoaded,
     };

@@ -3,6 +3,7 @@
 
 use std::fmt::Debug;
 
+use bytes::Bytes;
 use highwater_config::{SchemaRequirement, SchemaValidation};
 use highwater_log::{BatchRejection, ValidatedBatch};
 use highwater_records::batch::HEADER_LEN;
@@ -13,15 +14,19 @@ use super::lookups::Lookups;
 use super::schema_cache::SchemaKey;
 use super::{ProduceError, Unchecked};
 use crate::data::DataPlane;
+use crate::step::BoxFuture;
 
 /// The most records that a rejection lists.
 const LISTED_MAX: usize = 100;
 
-/// The schema registry, as the produce path sees it.
+/// The schema registry, as the produce path and the other brokers see it.
 pub trait SchemaIds: Debug + Send + Sync {
     /// Whether `id` is registered, under `subject` if one is given. Returns `None` if that is not
     /// known yet. Must not block.
     fn is_registered(&self, id: i32, subject: Option<&str>) -> Option<bool>;
+
+    /// Serves a request from the registry of another broker. Returns `None` if it is malformed.
+    fn serve(&self, request: Bytes) -> BoxFuture<Option<Bytes>>;
 }
 
 /// What the registry knows of an id. The numbers are sent between brokers.
@@ -139,7 +144,7 @@ impl FieldCheck<'_> {
     fn registration(&self, id: i32) -> Option<Registration> {
         let data_plane = self.data_plane;
         let cache = data_plane.schema_cache.as_ref();
-        let Some(cache) = cache.filter(|_| !data_plane.partitions.is_coordinator()) else {
+        let Some(cache) = cache.filter(|_| !data_plane.partitions.is_controller()) else {
             return Some(Registration::of(data_plane, id, self.subject.as_deref()));
         };
         let key = SchemaKey { id, subject: self.subject.clone() };

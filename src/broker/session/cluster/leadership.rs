@@ -2,17 +2,11 @@
 //! old log end offset or committed offset would make a consumer repeat records, and
 //! OFFSET_OUT_OF_RANGE would make it skip them.
 
-use std::sync::Arc;
-use std::time::Duration;
-
 use highwater_metadata::etcd::Deposed;
 
 use crate::fetch_sessions::SessionError;
 use crate::session::Session;
 use crate::{BoxFuture, FetchError, Fetched, SessionFetched, Step};
-
-/// It is below the clients' request timeouts.
-const ADOPTION_WAIT_MAX: Duration = Duration::from_secs(20);
 
 type FetchResult = Result<SessionFetched, SessionError>;
 
@@ -30,33 +24,10 @@ impl Session {
         self.broker().persistence.is_outdated().then(|| self.confirm_leadership()).flatten()
     }
 
-    /// As [`Self::confirm_leadership`]. A new controller then waits for its coordinators, because
-    /// librdkafka does not retry every request that gets NOT_COORDINATOR.
-    pub fn confirm_coordinator(&self) -> Option<BoxFuture<Result<(), Deposed>>> {
-        let confirmed = self.confirm_leadership()?;
-        let clock = Arc::clone(self.broker().router.clock());
-        let session = self.clone();
-        Some(Box::pin(async move {
-            confirmed.await?;
-            let broker = session.broker();
-            if broker.metadata.image().controller() == Some(session.node_id()) {
-                let loaded = broker.partitions.until_coordinator();
-                // After the timeout, the handler responds with NOT_COORDINATOR.
-                let _ = clock.timeout(ADOPTION_WAIT_MAX, loaded).await;
-            }
-            Ok(())
-        }))
-    }
-
-    /// True in a cluster while this broker is no coordinator, but may have been one a moment ago:
-    /// at the end of its shutdown, and just after its start.
+    /// True if a client may have been told that this broker of a cluster coordinates `group`.
     #[doc(hidden)]
-    pub fn is_former_coordinator(&self) -> bool {
-        let broker = self.broker();
-        if broker.coordinators.has_stopped_groups() {
-            return broker.persistence.can_be_deposed();
-        }
-        broker.persistence.has_just_joined() && !broker.partitions.is_coordinator()
+    pub fn may_have_coordinated(&self, group: &str) -> bool {
+        self.broker().coordinators.may_have_coordinated(group)
     }
 
     /// Delays a result that would move a consumer until the leadership is confirmed.

@@ -13,9 +13,9 @@ use highwater_security::acl::{Operation, Resource};
 use highwater_types::{BrokerId, PartitionIndex};
 
 use super::{ListenerId, MetadataView, Session, TopicRef};
-use crate::BoxFuture;
 use crate::cluster::{LeaderState, PartitionLeadership, leadership_in_cluster};
 use crate::deployment::Deployment;
+use crate::{BoxFuture, Coordinated};
 
 /// A broker and the address at which the caller can reach it (Kafka's `Node`).
 #[derive(Clone, Copy, Debug)]
@@ -178,10 +178,9 @@ impl<'a> Topology<'a> {
         controller.filter(is_usable).unwrap_or(self.session.node_id())
     }
 
-    /// In a cluster, the controller, even while it is adopting the coordinators' partitions. Kafka
-    /// also names a successor at once, and librdkafka gives up its search after three failures.
-    pub fn coordinator(&self) -> Option<Node<'a>> {
-        self.node(self.cluster.map_or(Some(self.session.node_id()), Image::controller)?)
+    /// The broker that has the shard of `key` in the coordinator `M`, even while it is adopting it.
+    pub fn coordinator<M: Coordinated>(&self, key: &str) -> Option<Node<'a>> {
+        self.node(self.session.broker().coordinators.locate::<M>(key)?.0)
     }
 
     /// In a cluster, the ISR is the live replicas, and a leader that is not a replica is shown as
@@ -190,7 +189,8 @@ impl<'a> Topology<'a> {
         let Some(image) = self.cluster else { return self.partition_of_single_node(state) };
         let leader = leadership_in_cluster(image, state).leader;
         let mut replicas = state.replicas.clone();
-        if leader != NO_LEADER && is_led_by_controller(topic.name.as_str()) {
+        let version = cluster_version::of(image);
+        if leader != NO_LEADER && is_led_by_controller(topic.name.as_str(), version) {
             replicas.retain(|id| *id != leader);
             replicas.insert(0, leader);
         } else if leader != NO_LEADER && !replicas.contains(&leader) {

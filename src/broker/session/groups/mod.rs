@@ -3,8 +3,11 @@
 pub(super) mod share;
 pub(super) mod streams;
 
+use highwater_coordinator::forwarding::listings::{ListGroups, ListedGroup};
 use highwater_coordinator::groups::{GroupCommand, GroupReply};
+use highwater_coordinator::runtime::CallError;
 use highwater_security::acl::{Operation, Resource};
+use highwater_types::BrokerId;
 
 use super::{Denied, MetadataView, Session, audit};
 use crate::coordinators::regex_rights;
@@ -26,8 +29,13 @@ impl Session {
         self.broker().coordinators.ensure_group_topic()
     }
 
-    /// Sends `command` to the coordinator of `group`. The command is queued before this returns
-    /// (unless `__consumer_offsets` must be created first), so a caller's commands stay in order.
+    /// Returns `None` until `__consumer_offsets` exists.
+    pub fn group_coordinator(&self, group: &str) -> Option<BrokerId> {
+        self.broker().group_coordinator(group)
+    }
+
+    /// Sends `command` to the coordinator of `group`. A Kafka client's command is queued before
+    /// this returns (unless `__consumer_offsets` must be created first), so they stay in order.
     pub fn group_request(
         &self,
         group: &str,
@@ -45,8 +53,8 @@ impl Session {
         let subject = self.subject().filter(|_| command.needs_caller());
         let caller = subject.map(|subject| regex_rights::encode_caller(&subject.identity));
         let change = audit::group_change(&command);
-        let reply =
-            self.broker().coordinators.group_call(group, command, caller.unwrap_or_default());
+        let caller = caller.unwrap_or_default();
+        let reply = self.broker().coordinators.group_call(self.reach(), group, command, caller);
         Ok(match change {
             Some(change) => self.audit_group_reply(change, group, reply),
             None => reply,
@@ -97,6 +105,23 @@ impl Session {
             | Command::List { .. }
             | Command::Overview => self.authorize(Operation::ClusterAction, Resource::CLUSTER),
         }
+    }
+
+    /// Folds `visit` over the groups of all brokers that the caller may describe, on the blocking
+    /// pool.
+    pub async fn fold_groups<A: Send + 'static>(
+        &self,
+        listing: ListGroups,
+        initial: A,
+        visit: impl Fn(&mut A, ListedGroup) + Send + Sync + 'static,
+    ) -> Result<A, CallError> {
+        let session = self.clone();
+        let visit = move |folded: &mut A, group: ListedGroup| {
+            if session.allows(Operation::Describe, Resource::group(&group.id)) {
+                visit(folded, group);
+            }
+        };
+        self.broker().coordinators.fold_rows(listing, initial, visit).await
     }
 
     /// An estimated upper bound on the memory of `group`, for sizing a response.

@@ -184,7 +184,7 @@ impl Session {
     }
 
     fn send_to_share_group(&self, command: ShareGroupCommand) -> Pending<ShareGroupReply> {
-        let reply = self.broker().coordinators.share_group_call(command);
+        let reply = self.broker().coordinators.share_group_call(self.reach(), command);
         Box::pin(async move { Ok(reply.await?) })
     }
 }

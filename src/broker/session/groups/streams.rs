@@ -76,13 +76,15 @@ impl Session {
     /// rights on those too.
     fn send_streams_heartbeat(&self, call: Call<HeartbeatRequest>) -> Pending<StreamsReply> {
         let coordinators = Arc::clone(&self.broker().coordinators);
+        let reach = self.reach();
         let epoch = call.request.topology.as_ref().map(|topology| topology.epoch);
         let Some(epoch) = epoch.filter(|_| self.subject().is_some()) else {
-            let reply = coordinators.streams_group_call(StreamsCommand::Heartbeat(Box::new(call)));
+            let reply =
+                coordinators.streams_group_call(reach, StreamsCommand::Heartbeat(Box::new(call)));
             return Box::pin(async move { Ok(reply.await?) });
         };
         let describe = StreamsCommand::Describe(call.request.group_id.as_str().into());
-        let described = coordinators.streams_group_call(describe);
+        let described = coordinators.streams_group_call(reach, describe);
         let session = self.clone();
         Box::pin(async move {
             let StreamsReply::Describe(group) = described.await? else { mismatched_reply() };
@@ -92,7 +94,9 @@ impl Session {
                     session.authorize(Operation::Describe, Resource::topic(topic))
                 })?;
             }
-            Ok(coordinators.streams_group_call(StreamsCommand::Heartbeat(Box::new(call))).await?)
+            Ok(coordinators
+                .streams_group_call(reach, StreamsCommand::Heartbeat(Box::new(call)))
+                .await?)
         })
     }
 
@@ -106,7 +110,7 @@ impl Session {
             return Err(StreamsRequestError::EmptyGroupId);
         }
         let command = StreamsCommand::Describe(group.into());
-        let reply = self.broker().coordinators.streams_group_call(command);
+        let reply = self.broker().coordinators.streams_group_call(self.reach(), command);
         let session = self.clone();
         Ok(Box::pin(async move {
             let StreamsReply::Describe(group) = reply.await? else { mismatched_reply() };

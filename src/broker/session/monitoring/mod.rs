@@ -103,7 +103,7 @@ impl Session {
         BrokerStats {
             advertised_addresses: addresses.collect(),
             live_brokers: self.topology(&self.monitored_metadata()).nodes().len(),
-            is_controller: broker.partitions.is_coordinator(),
+            is_controller: broker.partitions.is_controller(),
             offline_log_dirs: broker.partitions.placement().offline_count(),
             offline_partitions: self.offline_partitions(),
             partitions_with_late_transactions: broker
@@ -120,7 +120,7 @@ impl Session {
     pub fn monitors(&self, partition: &PartitionState) -> bool {
         !self.leaders_can_move()
             || partition.leader == self.node_id()
-            || partition.leader == NO_LEADER && self.broker().partitions.is_coordinator()
+            || partition.leader == NO_LEADER && self.broker().partitions.is_controller()
     }
 
     /// Counts the monitored partitions that have no leader, or whose log has failed. One that a

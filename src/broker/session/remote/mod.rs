@@ -8,7 +8,7 @@
 //! - `producers`: the one operation that is sent on for a Kafka client.
 //! - `codes`: their errors on the wire.
 //! - `configs`: the configs of another broker.
-//! - `streams`: the gateway connections that other brokers forward.
+//! - `streams`: the gateway requests that other brokers forward.
 
 mod codes;
 mod configs;
@@ -25,15 +25,7 @@ pub use self::configs::RemoteConfigError;
 use self::route::LeaderRequest;
 use super::Session;
 use crate::peers::Routes;
-
-/// The partitions that a caller can use.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reach {
-    /// Those that this broker leads.
-    Local,
-    /// All partitions, through their leaders.
-    Cluster,
-}
+use crate::router::Reach;
 
 pub(crate) fn add_routes(routes: &mut Routes) {
     routes.add(LeaderRequest::<produce::Append>::handle);
@@ -51,8 +43,12 @@ pub(crate) fn add_routes(routes: &mut Routes) {
 }
 
 impl Session {
+    pub(super) fn reach(&self) -> Reach {
+        self.caller().reach
+    }
+
     /// True if this session's operations on partitions run on their leaders.
     pub(super) fn routes_to_leaders(&self) -> bool {
-        self.caller().reach == Reach::Cluster && self.leaders_can_move()
+        self.reach() == Reach::Cluster && self.leaders_can_move()
     }
 }

@@ -1,16 +1,18 @@
 //! Producer ids and transactions.
 //!
-//! An operation that returns a future has queued its command at the transaction coordinator before
-//! it returns, so a caller's requests take effect in order.
+//! For a Kafka client, an operation that returns a future has queued its command at the transaction
+//! coordinator before it returns, so its requests take effect in order.
 
 pub(super) mod two_phase;
 
 use std::future::ready;
 
 use highwater_coordinator::TransactionalId;
+use highwater_coordinator::forwarding::listings::{ListTransactions, ListedTransaction};
+use highwater_coordinator::runtime::CallError;
 use highwater_coordinator::transactions::{
     End, InitProducer, Partitions, TransactionCommand, TransactionDescription, TransactionError,
-    TransactionReply, TransactionRequest, TwoPhase,
+    TransactionReply, TransactionRequest, TransactionShard, TwoPhase,
 };
 use highwater_log::ActiveProducer;
 use highwater_metadata::MetadataError;
@@ -270,6 +272,23 @@ impl Session {
         })
     }
 
+    /// Folds `visit` over the transactional ids of all brokers that the caller may describe, on the
+    /// blocking pool.
+    pub async fn fold_transactions<A: Send + 'static>(
+        &self,
+        listing: ListTransactions,
+        initial: A,
+        visit: impl Fn(&mut A, ListedTransaction) + Send + Sync + 'static,
+    ) -> Result<A, CallError> {
+        let session = self.clone();
+        let visit = move |folded: &mut A, listed: ListedTransaction| {
+            if session.allows(Operation::Describe, Resource::transactional_id(&listed.id)) {
+                visit(folded, listed);
+            }
+        };
+        self.broker().coordinators.fold_rows(listing, initial, visit).await
+    }
+
     /// An estimated upper bound on the memory of a transaction, for sizing a response.
     pub fn transaction_state_bytes(&self, id: &str) -> usize {
         self.broker().coordinators.transaction_state_bytes(id)
@@ -365,7 +384,8 @@ impl Session {
         if self.broker().coordinators.transaction_shard(id.as_str()).is_none() {
             return Box::pin(ready(Err(TransactionRequestError::NotCoordinator)));
         }
-        let reply = self.broker().coordinators.transaction_call(id.as_str(), request);
+        let coordinators = &self.broker().coordinators;
+        let reply = coordinators.call_with::<TransactionShard>(self.reach(), id.as_str(), request);
         Box::pin(
             async move { Ok(extract(reply.await.map_err(TransactionRequestError::Unavailable)?)?) },
         )

@@ -2,7 +2,8 @@
 
 use highwater_coordinator::TransactionalId;
 use highwater_coordinator::transactions::{
-    InitProducer, TransactionCommand, TransactionReply, TransactionState, TwoPhase,
+    InitProducer, TransactionCommand, TransactionReply, TransactionShard, TransactionState,
+    TwoPhase,
 };
 use highwater_security::acl::{Operation, Resource, ResourceType};
 use highwater_types::ProducerIdAndEpoch;
@@ -80,8 +81,10 @@ impl Session {
         id: TransactionalId,
         producer: ProducerIdAndEpoch,
     ) -> TransactionRequestResult<InitializedProducer> {
-        let describe = TransactionCommand::Describe(id.clone());
-        let reply = self.broker().coordinators.transaction_call(id.as_str(), describe).await;
+        let describe = TransactionCommand::Describe(id.clone()).into();
+        let coordinators = &self.broker().coordinators;
+        let reply =
+            coordinators.call_with::<TransactionShard>(self.reach(), id.as_str(), describe).await;
         let described = match reply.map_err(TransactionRequestError::Unavailable)? {
             TransactionReply::Describe(described) => described.ok(),
             other => mismatched(&other),

@@ -38,8 +38,8 @@ impl Groups for Services {
             filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(value))
         };
         let groups = groups::list(&call.session).await?.into_iter();
-        let groups =
-            groups.filter(|group| admits(&states, group.state) && admits(&types, group.group_type));
+        let groups = groups
+            .filter(|group| admits(&states, &group.state) && admits(&types, &group.group_type));
         call.reply(ListGroupsResponse { groups: groups.map(Into::into).collect() }).await
     }
 
@@ -118,9 +118,9 @@ impl From<GroupListing> for Group {
     fn from(group: GroupListing) -> Self {
         Self {
             name: group.id,
-            r#type: group.group_type.to_owned(),
+            r#type: group.group_type,
             protocol_type: group.protocol_type,
-            state: group.state.to_owned(),
+            state: group.state,
             member_count: count(group.members),
             lag: group.lag,
             is_lag_partial: group.is_lag_partial,

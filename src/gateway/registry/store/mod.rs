@@ -4,6 +4,9 @@
 //! Nothing polls: each request compares the end of the log with what has been applied, and reads
 //! the rest first. Writes run one at a time.
 //!
+//! In a cluster, the controller leads the topic and is its only writer. Another broker does not know
+//! the end of the log, so each of its requests waits for a read that has begun after it.
+//!
 //! - `model`, `record`: the stored values, and their encoding.
 //! - `state`: the indexes.
 //! - `reader`, `writer`: the two directions.
@@ -20,10 +23,13 @@ pub(super) mod state;
 mod tests;
 mod writer;
 
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
-use highwater_broker::off_thread;
-use highwater_broker::session::{SCHEMAS_TOPIC, SchemaIds, Session};
+use bytes::Bytes;
+use highwater_broker::session::{SCHEMAS_TOPIC, SchemaIds, Session, SessionFactory};
+use highwater_broker::{BoxFuture, off_thread};
 use highwater_env::{self as env, Pool, Shutdown};
 use highwater_gateway_service::http::Context;
 use highwater_observe::warn;
@@ -40,14 +46,22 @@ pub(super) const TOPIC: &str = SCHEMAS_TOPIC;
 /// The most requests that parse or compare schemas at the same time.
 const WORKERS_MAX: usize = 2;
 
+/// How often a broker that does not lead the topic reads it without a request. Compaction would
+/// otherwise remove tombstones that it has not seen.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
+
 #[derive(Debug)]
 pub struct Registry {
+    pub(super) sessions: SessionFactory,
     /// For [`TOPIC`] only. No ACLs apply to it.
     session: Session,
     stopping: Shutdown,
     state: RwLock<State>,
     progress: Mutex<Progress>,
     reader: Arc<AsyncMutex<Reader>>,
+    /// The number of the last read for [`Self::catch_up`] that has begun, and that has succeeded.
+    begun_reads: AtomicU64,
+    completed_reads: AtomicU64,
     writer: Arc<AsyncMutex<()>>,
     /// Makes the background task catch up, for callers that cannot wait.
     is_behind: Notify,
@@ -66,11 +80,14 @@ impl Registry {
         let session = context.sessions.open_internal();
         let pool = session.memory_pool(Pool::Schemas);
         let registry = Arc::new(Self {
+            sessions: context.sessions.clone(),
             session,
             stopping: context.stopping.clone(),
             state: RwLock::default(),
             progress: Mutex::new(Progress::at_start_of(None)),
             reader: Arc::new(AsyncMutex::new(Reader::new(pool.empty_permit()))),
+            begun_reads: AtomicU64::new(0),
+            completed_reads: AtomicU64::new(0),
             writer: Arc::default(),
             is_behind: Notify::new(),
             cache: Cache::new(Arc::clone(&pool)),
@@ -120,6 +137,15 @@ impl Registry {
     }
 
     async fn follow(self: &Arc<Self>) {
+        while !self.sessions.is_controller() {
+            // A request reports any error.
+            let _ = self.catch_up().await;
+            tokio::select! {
+                () = self.sessions.until_controller() => {}
+                () = self.is_behind.notified() => {}
+                () = self.session.clock().sleep(REFRESH_INTERVAL) => {}
+            }
+        }
         let mut has_failed = false;
         loop {
             let result = self.catch_up().await;
@@ -149,5 +175,10 @@ impl SchemaIds for Ids {
         };
         // A write in progress must not hold up the producers of known schemas.
         (is_current || is_loaded && is_registered).then_some(is_registered)
+    }
+
+    fn serve(&self, request: Bytes) -> BoxFuture<Option<Bytes>> {
+        let registry = self.0.upgrade();
+        Box::pin(async move { registry?.serve_registration(request).await })
     }
 }

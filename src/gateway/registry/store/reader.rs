@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use highwater_broker::{OffsetQuery, off_thread};
@@ -68,16 +69,26 @@ impl Registry {
         if self.is_current() {
             return Ok(());
         }
+        let begun_earlier = self.begun_reads.load(Ordering::SeqCst);
         let reader = Arc::clone(&self.reader).lock_owned().await;
-        if self.is_current() { Ok(()) } else { Box::pin(self.read_to_end(reader)).await }
+        if self.is_current() || self.completed_reads.load(Ordering::SeqCst) > begun_earlier {
+            return Ok(());
+        }
+        let number = self.begun_reads.fetch_add(1, Ordering::SeqCst) + 1;
+        // The next holder of the lock must find the number.
+        let _reader = Box::pin(self.read_to_end(reader)).await?;
+        self.completed_reads.store(number, Ordering::SeqCst);
+        Ok(())
     }
 
-    /// A log that is not open has not been written to.
+    /// On its leader, a log that is not open has not been written to.
     pub(super) fn is_current(&self) -> bool {
+        let is_leader = self.sessions.is_controller();
         let end = self.session.log_end(TOPIC);
         let progress = *self.progress.lock();
         let Some(end) = end else { return progress.topic_id.is_none() };
-        progress.topic_id == Some(end.topic_id)
+        is_leader
+            && progress.topic_id == Some(end.topic_id)
             && progress.is_loaded
             && end.offsets.is_none_or(|(last_stable, _)| last_stable <= progress.next_offset)
     }
@@ -92,7 +103,7 @@ impl Registry {
     pub(super) async fn read_to_end(
         self: &Arc<Self>,
         mut reader: OwnedMutexGuard<Reader>,
-    ) -> Result<(), ApiError> {
+    ) -> Result<OwnedMutexGuard<Reader>, ApiError> {
         let topic_id = self.session.log_end(TOPIC).map(|end| end.topic_id);
         if topic_id != self.progress.lock().topic_id {
             self.reset(&mut reader, topic_id);
@@ -125,7 +136,7 @@ impl Registry {
                 return Err(unavailable(format_args!("offset {offset} cannot be read yet")));
             }
         }
-        Ok(())
+        Ok(reader)
     }
 
     pub(super) async fn read_from(

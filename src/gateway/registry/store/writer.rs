@@ -43,6 +43,9 @@ impl Registry {
         caller: &Session,
         plan: impl FnOnce(&Self) -> Result<(Vec<Record>, T), ApiError> + Send + 'static,
     ) -> Result<T, ApiError> {
+        if !self.sessions.is_controller() {
+            return Err(ApiError::new(503, "only the controller changes the schema registry"));
+        }
         let turn = Arc::clone(&self.writer).lock_owned().await;
         self.settle().await?;
         let planned = self.work(|this| {

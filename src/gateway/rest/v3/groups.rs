@@ -193,6 +193,8 @@ impl Outline {
 impl ConsumerGroupData {
     fn of(cluster: &Cluster, Outline { group, is_mixed }: &Outline) -> Self {
         let (path, name) = locate(&group.id);
+        let session = &cluster.session;
+        let coordinator = session.group_coordinator(&group.id).unwrap_or(session.node_id());
         Self {
             resource: cluster.resource("KafkaConsumerGroup", &path, name),
             consumer_group_id: group.id.clone(),
@@ -201,7 +203,7 @@ impl ConsumerGroupData {
             state: constant_name(&group.state),
             r#type: constant_name(group.group_type),
             is_mixed_consumer_group: *is_mixed,
-            coordinator: cluster.link(format_args!("/brokers/{}", cluster.session.node_id())),
+            coordinator: cluster.link(format_args!("/brokers/{coordinator}")),
             consumers: cluster.link(format_args!("{path}/consumers")),
             lag_summary: cluster.link(format_args!("{path}/lag-summary")),
         }

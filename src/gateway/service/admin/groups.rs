@@ -8,12 +8,10 @@ use highwater_broker::session::{
     Denied, DescribableLogs, GroupRequestError, MetadataView, Session, Sizes, StreamsRequestError,
     TopicRef,
 };
-use highwater_coordinator::group_shard::GroupShard;
+use highwater_coordinator::forwarding::listings::{CommittedOffset, ListGroups, ListedGroup};
 use highwater_coordinator::groups::admin_requests::{
     self, AdminRequest, DescribedGroup, DescribedMember,
 };
-use highwater_coordinator::groups::{GroupOverview, GroupSummary};
-use highwater_coordinator::runtime::ShardView;
 use highwater_metadata::Topic;
 use highwater_security::acl::{Operation, Resource, ResourceType};
 use highwater_types::error_code::ErrorCode;
@@ -36,10 +34,10 @@ pub struct GroupListing {
     pub id: String,
     /// `classic`, `consumer` or `streams`.
     #[serde(rename = "type")]
-    pub group_type: &'static str,
+    pub group_type: String,
     /// Empty if no member has ever joined.
     pub protocol_type: String,
-    pub state: &'static str,
+    pub state: String,
     pub members: usize,
     /// The topics in which it has committed offsets.
     pub topics: Vec<String>,
@@ -94,33 +92,19 @@ pub async fn list_in(
     session: &Session,
     topic: Option<String>,
 ) -> Result<Vec<GroupListing>, ApiError> {
-    let viewer = session.clone();
     let metadata = session.metadata();
     let is_wanted =
         |listed: &&Topic| topic.as_ref().is_none_or(|name| listed.name.as_str() == name);
     let logs = session.logs_for_describe(metadata.topics().filter(is_wanted), Sizes::Without).await;
     let logs = Arc::new(logs);
     let all_logs = topic.is_none().then(|| Arc::clone(&logs));
-    let visit = move |listed: &mut Vec<GroupListing>, shard: &ShardView<'_, GroupShard>| {
-        let is_listed = |group: &GroupSummary<'_>| {
-            group.group_type != "share" && may_describe(&viewer, group.id)
-        };
-        for group in shard.machine.summaries(shard.hard).filter(is_listed) {
-            let mut overview = group.to_overview(&shard.hard.groups);
-            if let Some(topic) = &topic {
-                overview.offsets.retain(|(partition, _)| partition.topic.as_str() == topic);
-            }
-            let listing = listing(&logs, &metadata, group, overview);
-            listed.extend(
-                Some(listing).filter(|listing| topic.is_none() || !listing.topics.is_empty()),
-            );
-        }
+    let is_of_topic = topic.is_some();
+    let visit = move |listed: &mut Vec<GroupListing>, group: ListedGroup| {
+        let listing = (group.group_type != "share").then(|| listing(&logs, &metadata, group));
+        listed.extend(listing.filter(|listing| !is_of_topic || !listing.topics.is_empty()));
     };
-    let (mut listed, shards) = session.fold_shards(Vec::new(), visit).await;
-    for shard in shards {
-        let durable = async { shard?.durable().await };
-        durable.await.map_err(|error| ApiError::new(503, error))?;
-    }
+    let listed = session.fold_groups(ListGroups { has_offsets: true, topic }, Vec::new(), visit);
+    let mut listed = listed.await.map_err(|error| ApiError::new(503, error))?;
     if let Some(logs) = all_logs {
         mark_topics_without_offsets(session, &logs, &mut listed).await;
     }
@@ -131,26 +115,20 @@ pub async fn list_in(
     Ok(blocking(session, sort).await)
 }
 
-fn listing(
-    logs: &DescribableLogs,
-    metadata: &MetadataView,
-    group: GroupSummary<'_>,
-    GroupOverview { mut offsets, .. }: GroupOverview,
-) -> GroupListing {
-    offsets.retain(|(at, committed)| {
-        committed.get() >= 0 && topics::find(metadata, at.topic.as_str()).is_ok()
-    });
+fn listing(logs: &DescribableLogs, metadata: &MetadataView, group: ListedGroup) -> GroupListing {
     let mut consumed = ConsumedTopics::new();
-    for (at, committed) in offsets {
-        consumed.entry(at.topic.to_string()).or_default().insert(at.partition, committed);
+    for CommittedOffset { topic, partition, offset } in group.offsets {
+        if offset.get() >= 0 && topics::find(metadata, &topic).is_ok() {
+            consumed.entry(topic).or_default().insert(partition, offset);
+        }
     }
     let TotalLag { records, is_partial } = lag::total_in(logs, metadata, &consumed);
     GroupListing {
-        id: group.id.to_owned(),
+        id: group.id,
         group_type: group.group_type,
-        protocol_type: group.protocol_type.to_owned(),
+        protocol_type: group.protocol_type,
         state: group.state,
-        members: group.members,
+        members: group.members.try_into().unwrap_or(0),
         topics: consumed.into_keys().collect(),
         lag: records,
         is_lag_partial: is_partial,

@@ -97,10 +97,14 @@ pub async fn build_charged(
 pub fn refuse(request: Request, error: ApiError, clock: &Arc<dyn Clock>) -> Response {
     let is_grpc = is_grpc(request.headers());
     discard(request, clock);
-    if is_grpc { tonic::Status::from(error).into_http() } else { error.into_response() }
+    if is_grpc { grpc_error(error) } else { error.into_response() }
 }
 
-pub(super) fn is_grpc(headers: &HeaderMap) -> bool {
+pub fn grpc_error(error: ApiError) -> Response {
+    tonic::Status::from(error).into_http()
+}
+
+pub fn is_grpc(headers: &HeaderMap) -> bool {
     headers
         .get(header::CONTENT_TYPE)
         .is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))

@@ -71,7 +71,11 @@ pub async fn enter(
     // A throttled caller must not hold memory.
     drop(scope);
     quotas::pause(&session, &context.stopping).await;
-    let peer = connection.peer;
+    track(response, connection.peer, in_progress, is_grpc)
+}
+
+/// Keeps a request in progress for as long as its response is.
+pub fn track(response: Response, peer: Peer, in_progress: InProgress, is_grpc: bool) -> Response {
     let in_progress = Some(in_progress);
     response.map(|body| Body::new(Tracked { body, peer, in_progress, is_grpc }))
 }

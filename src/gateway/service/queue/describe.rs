@@ -3,8 +3,7 @@
 use futures_util::StreamExt as _;
 use highwater_broker::OffsetQuery;
 use highwater_broker::session::{Session, TopicRef};
-use highwater_coordinator::group_shard::GroupShard;
-use highwater_coordinator::runtime::ShardView;
+use highwater_coordinator::forwarding::listings::{ListGroups, ListedGroup};
 use highwater_coordinator::share::{ShareGroupCommand, ShareGroupReply};
 use highwater_security::acl::{Operation, Resource};
 use highwater_types::error_code::ErrorCode;
@@ -97,19 +96,11 @@ pub(crate) async fn visible_groups(
     session: &Session,
     is_wanted: impl Fn(&str, &str) -> bool + Send + Sync + 'static,
 ) -> Result<Vec<String>, ApiError> {
-    let viewer = session.clone();
-    let visit = move |ids: &mut Vec<String>, shard: &ShardView<'_, GroupShard>| {
-        let groups = shard.machine.summaries(shard.hard).filter(|group| {
-            is_wanted(group.id, group.group_type)
-                && viewer.allows(Operation::Describe, Resource::group(group.id))
-        });
-        ids.extend(groups.map(|group| group.id.to_owned()));
+    let visit = move |ids: &mut Vec<String>, group: ListedGroup| {
+        ids.extend(is_wanted(&group.id, &group.group_type).then_some(group.id));
     };
-    let (mut ids, shards) = session.fold_shards(Vec::new(), visit).await;
-    for shard in shards {
-        let durable = async { shard?.durable().await };
-        durable.await.map_err(|error| ApiError::new(503, error))?;
-    }
+    let ids = session.fold_groups(ListGroups::default(), Vec::new(), visit).await;
+    let mut ids = ids.map_err(|error| ApiError::new(503, error))?;
     ids.sort_unstable();
     Ok(ids)
 }

@@ -5,11 +5,8 @@ use std::sync::Arc;
 
 use highwater_broker::GATEWAY_TRANSACTIONS;
 use highwater_broker::session::Session;
-use highwater_coordinator::runtime::ShardView;
-use highwater_coordinator::transactions::{
-    self as coordinator, InitProducer, ListFilter, Transaction, TransactionDescription,
-    TransactionState, for_each_listed,
-};
+use highwater_coordinator::forwarding::listings::{ListTransactions, ListedTransaction};
+use highwater_coordinator::transactions::{InitProducer, TransactionDescription, TransactionState};
 use highwater_security::acl::{Operation, Resource};
 use highwater_types::{ProducerIdAndEpoch, TopicPartition, TransactionResult};
 
@@ -46,8 +43,12 @@ pub struct Described {
     pub owner: Option<String>,
 }
 
-/// The first matches by whether they are finished and by id, and the number of all.
-type Matches = (BTreeMap<(bool, String), Transaction>, usize);
+#[derive(Default)]
+struct Matches {
+    /// By whether they are finished, and by id.
+    first: BTreeMap<(bool, String), TransactionDescription>,
+    total: usize,
+}
 
 impl Transactions {
     /// Lists the transactional ids that the caller may describe.
@@ -57,26 +58,19 @@ impl Transactions {
         query: ListQuery,
     ) -> Result<Listing, ApiError> {
         self.load().await?;
-        let viewer = session.clone();
-        let add = move |matches: &mut Matches, shard: &ShardView<'_, _>| {
-            query.add_matches(&viewer, shard, matches);
-        };
-        let ((first, total), shards) = session.fold_shards(Matches::default(), add).await;
-        for shard in shards {
-            let unavailable = |error| ApiError::new(503, error);
-            shard.map_err(unavailable)?.durable().await.map_err(unavailable)?;
-        }
+        let states = query.states.iter().map(|state| state.name().to_owned()).collect();
+        let listing = ListTransactions { states, prefix: query.prefix };
+        let limit = query.limit.min(LISTED_MAX);
+        let add = move |matches: &mut Matches, listed| matches.add(listed, limit);
+        let matches = session.fold_transactions(listing, Matches::default(), add).await;
+        let Matches { first, total } = matches.map_err(|error| ApiError::new(503, error))?;
         let partitions: usize =
             first.values().map(|transaction| 1 + transaction.partitions.len()).sum();
         let this = Arc::clone(self);
         let session = session.clone();
-        let described = first.into_iter().map(move |((_, id), transaction)| {
-            let Transaction { state, timeout_ms, start, producer, partitions, .. } = transaction;
-            let partitions = partitions.to_vec();
-            let description =
-                TransactionDescription { state, timeout_ms, start, producer, partitions };
-            this.described(&session, id, description)
-        });
+        let described = first
+            .into_iter()
+            .map(move |((_, id), description)| this.described(&session, id, description));
         let bytes = partitions * size_of::<TopicPartition>();
         Ok(Listing { transactions: compute(bytes, || described.collect()).await, total })
     }
@@ -157,28 +151,14 @@ async fn abort_as_operator(
     Ok(())
 }
 
-impl ListQuery {
-    fn add_matches(
-        &self,
-        viewer: &Session,
-        shard: &ShardView<'_, coordinator::TransactionShard>,
-        (first, total): &mut Matches,
-    ) {
-        let filter = ListFilter { states: self.states.clone(), ..ListFilter::default() };
-        let add = |id: &str, transaction: &Transaction| {
-            if !id.starts_with(&self.prefix)
-                || !viewer.allows(Operation::Describe, Resource::transactional_id(id))
-            {
-                return;
-            }
-            let is_open =
-                transaction.state == TransactionState::Ongoing || transaction.state.is_ending();
-            first.insert((!is_open, id.to_owned()), transaction.clone());
-            if first.len() > self.limit.min(LISTED_MAX) {
-                first.pop_last();
-            }
-            *total += 1;
-        };
-        for_each_listed(shard.hard, &filter, shard.now.wall, add).expect("only a pattern can fail");
+impl Matches {
+    fn add(&mut self, ListedTransaction { id, description }: ListedTransaction, limit: usize) {
+        let is_open =
+            description.state == TransactionState::Ongoing || description.state.is_ending();
+        self.first.insert((!is_open, id), description);
+        if self.first.len() > limit {
+            self.first.pop_last();
+        }
+        self.total += 1;
     }
 }

@@ -116,15 +116,15 @@ struct Locked {
 }
 
 impl Transactions {
-    /// Resumes the open transactions in the background.
-    pub fn start(
+    /// In a cluster, only the controller may use the result.
+    pub fn new(
         sessions: &SessionFactory,
         layers: Layers<'_>,
         stopping: &Shutdown,
         tasks: &BackgroundTasks,
     ) -> Arc<Self> {
         let timeout_max_ms = layers.number("transaction.max.timeout.ms").unsigned_abs();
-        let transactions = Arc::new(Self {
+        Arc::new(Self {
             sessions: sessions.clone(),
             internal: sessions.open_internal(),
             stopping: stopping.clone(),
@@ -134,9 +134,7 @@ impl Transactions {
             timeout_max: Duration::from_millis(timeout_max_ms),
             entries: Mutex::default(),
             loaded: OnceCell::new(),
-        });
-        transactions.resume();
-        transactions
+        })
     }
 
     pub async fn status(self: &Arc<Self>, session: &Session, id: &str) -> Result<Status, ApiError> {

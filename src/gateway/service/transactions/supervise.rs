@@ -17,8 +17,8 @@ use crate::error::ApiError;
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 impl Transactions {
-    /// Loads the journal without waiting for a request.
-    pub(super) fn resume(self: &Arc<Self>) {
+    /// Resumes the open transactions in the background, without waiting for a request.
+    pub fn resume(self: &Arc<Self>) {
         if !journal::exists(&self.internal) {
             return;
         }

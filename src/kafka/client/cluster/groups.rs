@@ -6,8 +6,8 @@ use highwater_kafka::ErrorCode;
 use super::{Cluster, PartitionKey, Route};
 use crate::groups::group_label;
 use crate::{
-    ClientError, CommittedOffset, Coordinated, GroupDescription, ListedGroup, ListedTransaction,
-    PartitionOutcome, TransactionDescription, TransactionFilter,
+    Client, ClientError, CommittedOffset, Coordinated, GroupDescription, ListedGroup,
+    ListedTransaction, PartitionOutcome, Topics, TransactionDescription, TransactionFilter,
 };
 
 impl Cluster {
@@ -22,9 +22,36 @@ impl Cluster {
         states: &[String],
         types: &[String],
     ) -> Result<Vec<ListedGroup>, ClientError> {
-        let lists =
-            self.on_every_broker(async |client| client.list_groups(states, types).await).await?;
+        let list = async |client: &mut Client| client.list_groups(states, types).await;
+        let lists = self.on_every_coordinator("__consumer_offsets", list).await?;
         Ok(merge(lists, |listed| &listed.group))
+    }
+
+    /// As [`Self::on_every_broker`], and again if a partition of `topic` has moved meanwhile. It may
+    /// have gone to a broker that had responded already.
+    async fn on_every_coordinator<T>(
+        &mut self,
+        topic: &str,
+        mut call: impl AsyncFnMut(&mut Client) -> Result<T, ClientError>,
+    ) -> Result<Vec<(i32, T)>, ClientError> {
+        let mut deadline = self.deadline();
+        loop {
+            let before = self.leader_epochs(topic).await;
+            let results = self.on_every_broker(&mut call).await?;
+            if self.leader_epochs(topic).await == before || !deadline.wait_for_retry().await {
+                return Ok(results);
+            }
+        }
+    }
+
+    /// Empty if there is only one broker, or the topic does not exist or is hidden.
+    async fn leader_epochs(&mut self, topic: &str) -> Vec<i32> {
+        if self.broker_ids().len() == 1 {
+            return Vec::new();
+        }
+        let described = self.describe(Topics::Named(&[topic])).await;
+        let topics = described.into_iter().flat_map(|described| described.topics);
+        topics.flat_map(|topic| topic.partitions).map(|partition| partition.leader_epoch).collect()
     }
 
     /// Describes a classic or consumer group. Fails with GROUP_ID_NOT_FOUND if it does not exist.
@@ -89,8 +116,8 @@ impl Cluster {
         &mut self,
         filter: &TransactionFilter,
     ) -> Result<Vec<ListedTransaction>, ClientError> {
-        let lists =
-            self.on_every_broker(async |client| client.list_transactions(filter).await).await?;
+        let list = async |client: &mut Client| client.list_transactions(filter).await;
+        let lists = self.on_every_coordinator("__transaction_state", list).await?;
         Ok(merge(lists, |listed| &listed.id))
     }
 

@@ -1,6 +1,7 @@
 //! A transaction marker arrives after it has been sent again, and after its producer has begun the
 //! next transaction. With version 1 of the protocol, that has the same producer epoch.
 
+use highwater::broker::TRANSACTION_STATE;
 use highwater::log::builder::BatchTemplate;
 use highwater::types::{ProducerEpoch, ProducerId};
 
@@ -8,11 +9,17 @@ use super::stage::Stage;
 use crate::client::coordinators::{self, Session};
 use crate::client::data::{self, Acks, Isolation, LATEST};
 use crate::client::{TopicPartition, TransactionalId, admin};
-use crate::cluster::Recipient;
 use crate::cluster::calls::Call;
 use crate::cluster::traps::Catch;
 use crate::ledger::Outcome;
 use crate::support::scheduling::{Message, encode};
+
+const PEER_TIMEOUT_MS: i64 = 10_000;
+
+const SHARDS: [TopicPartition; 2] = [
+    TopicPartition { topic: TRANSACTION_STATE, index: 0 },
+    TopicPartition { topic: TRANSACTION_STATE, index: 1 },
+];
 
 /// The coordinator opens another link, and sends the marker again.
 pub fn marker_on_a_replaced_link(stage: &mut Stage<'_>) -> Option<()> {
@@ -31,9 +38,7 @@ pub fn marker_for_an_earlier_leader_epoch(stage: &mut Stage<'_>) -> Option<()> {
 
 /// The next coordinator sends the marker, and the leader has not heard of the first one's death.
 pub fn marker_of_a_dead_coordinator(stage: &mut Stage<'_>) -> Option<()> {
-    let image = stage.brokers().choose(Recipient::Coordinator)?.broker.metadata.image();
-    // The youngest broker does not become the coordinator.
-    let leader = image.brokers.values().max_by_key(|broker| broker.broker_epoch)?.broker_id.get();
+    let leader = stage.first;
     let script = Script::new("orphaned", leader);
     script.run(stage, NewLinks::Fail, |stage, _| {
         let sender = Some(stage.process(leader));
@@ -43,11 +48,24 @@ pub fn marker_of_a_dead_coordinator(stage: &mut Stage<'_>) -> Option<()> {
     })
 }
 
+/// The shard moves while its marker is retried, and the next coordinator sends the marker first.
+pub fn marker_of_a_former_coordinator(stage: &mut Stage<'_>) -> Option<()> {
+    let script = Script::new("handed-over", stage.first);
+    script.run(stage, NewLinks::Wait, |stage, session| {
+        SHARDS.into_iter().try_for_each(|shard| stage.move_to(shard, stage.second))?;
+        script.begin(stage, session)?;
+        stage.skip(PEER_TIMEOUT_MS + 1_500);
+        Some(())
+    })
+}
+
 /// Those from the coordinator to the leader, after the link with the marker has failed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum NewLinks {
     Pass,
     Fail,
+    /// Until the next transaction has begun.
+    Wait,
 }
 
 #[derive(Clone, Copy)]
@@ -72,8 +90,12 @@ impl Script {
     ) -> Option<()> {
         admin::create_topic(&mut stage.world.node, self.at.topic, 1, &admin::configs(&[])).ok()?;
         stage.assign(self.at, self.leader)?;
-        stage.settle();
         let producer = stage.retry(|node| coordinators::init_producer(node, Some(self.id)))?;
+        let coordinators = [stage.controller, stage.second];
+        for shard in SHARDS {
+            stage.retry(|node| admin::reassign(node, shard, &coordinators))?;
+        }
+        stage.settle();
         let result = self.race(stage, Session { id: self.id, producer }, new_links, resend);
         stage.settle();
         let aborted = stage.retry(|node| coordinators::init_producer(node, Some(self.id)));
@@ -89,14 +111,17 @@ impl Script {
     ) -> Option<()> {
         self.produce(stage, session, 0)?;
         let marker = stage.trap_next(stage.controller, Call::ToBroker(self.leader));
-        if new_links == NewLinks::Fail {
-            stage.trap_all(stage.controller, Call::ToBroker(self.leader));
-        }
+        let links = (new_links != NewLinks::Pass)
+            .then(|| stage.trap_all(stage.controller, Call::ToBroker(self.leader)));
         coordinators::end_transaction(&mut stage.world.node, session, Outcome::Commit).ok()?;
         stage.until_caught(marker)?;
         resend(stage, session)?;
         let offset = self.produce(stage, session, 1)?;
         stage.open(marker);
+        if let Some(links) = links.filter(|_| new_links == NewLinks::Wait) {
+            stage.open(links);
+            stage.skip(PEER_TIMEOUT_MS);
+        }
         stage.pass(500);
         let stable_end = stage
             .retry(|node| data::list_offset(node, self.at, LATEST, Isolation::ReadCommitted))?;

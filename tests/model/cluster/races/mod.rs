@@ -79,6 +79,7 @@ const ALL: &[Race] = races! {
     sweeps::merges_of_two_leaders,
     commands::export_of_running_brokers,
     writing::stalled_wal_store,
+    markers::marker_of_a_former_coordinator,
 };
 
 impl Race {

@@ -37,7 +37,7 @@ impl<'a> Stage<'a> {
     pub fn new(world: &'a mut World) -> Self {
         let brokers = world.node.brokers();
         let [controller, first, second] = [0, 1, 2].map(|rank| ranked(brokers, rank).unwrap());
-        brokers.default_recipient = Recipient::Coordinator;
+        brokers.default_recipient = Recipient::Controller;
         let outside = Arc::clone(&brokers.outside);
         outside.audit.start();
         let mut stage = Self { world, outside, controller, first, second };
@@ -195,7 +195,7 @@ impl<'a> Stage<'a> {
     /// Does not wait for the partition to move.
     pub fn assign(&mut self, at: TopicPartition, node: i32) -> Option<()> {
         trace::detail(format_args!("{at:?} is assigned to broker {node}"));
-        self.world.request(at, |world| admin::reassign(&mut world.node, at, node))
+        self.world.request(at, |world| admin::reassign(&mut world.node, at, &[node]))
     }
 
     #[track_caller]

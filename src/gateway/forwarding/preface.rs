@@ -1,8 +1,8 @@
 //! What precedes the client's bytes on a stream from another broker to the controller.
 //!
 //! The broker sends an `i32` length, an `i16` version and a nullable [`Origin`]. The controller
-//! responds with a [`Verdict`] of one byte. A null origin carries no connection: it says that the
-//! broker is stopping.
+//! responds with a [`Verdict`] of one byte. A null origin carries no connection: with it, a broker
+//! of an earlier release says that it is stopping.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -18,20 +18,20 @@ const PREFACE_BYTES_MAX: u32 = 64 * 1024;
 
 /// A client's connection, as the broker that accepted it sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Origin {
-    pub(super) client: SocketAddr,
-    pub(super) local_address: IpAddr,
+pub(crate) struct Origin {
+    pub(crate) client: SocketAddr,
+    pub(crate) local_address: IpAddr,
     /// That of the client's certificate, or the anonymous one.
-    pub(super) principal: Principal,
-    pub(super) has_tls: bool,
+    pub(crate) principal: Principal,
+    pub(crate) has_tls: bool,
     /// The name and the protocol of the listener whose security the port shares.
-    pub(super) security: String,
+    pub(crate) security: String,
     /// The names that the broker advertises.
-    pub(super) hosts: Vec<String>,
+    pub(crate) hosts: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(crate) enum Verdict {
     Accepted = 0,
     /// The gateways of the two brokers authenticate clients differently.
     OtherSecurity = 1,
@@ -50,11 +50,11 @@ wire_structs! {
 }
 
 /// Sends the preface, and waits for the verdict.
-pub(super) async fn send(
+pub(crate) async fn send(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
-    origin: Option<&Origin>,
+    origin: &Origin,
 ) -> io::Result<Verdict> {
-    let preface = encode(origin);
+    let preface = encode(Some(origin));
     let length = u32::try_from(preface.len()).map_err(io::Error::other)?;
     stream.write_all(&[&length.to_be_bytes()[..], &preface[..]].concat()).await?;
     stream.flush().await?;
@@ -62,7 +62,7 @@ pub(super) async fn send(
     Ok(if is_accepted { Verdict::Accepted } else { Verdict::OtherSecurity })
 }
 
-pub(super) async fn receive(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<Origin>> {
+pub(crate) async fn receive(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<Origin>> {
     let length = stream.read_u32().await?;
     if length > PREFACE_BYTES_MAX {
         return Err(io::Error::other(format!("the preface has {length} bytes")));
@@ -72,7 +72,7 @@ pub(super) async fn receive(stream: &mut (impl AsyncRead + Unpin)) -> io::Result
     decode(&preface)
 }
 
-pub(super) async fn respond(
+pub(crate) async fn respond(
     stream: &mut (impl AsyncWrite + Unpin),
     verdict: Verdict,
 ) -> io::Result<()> {
