@@ -1,16 +1,15 @@
-//! Remembers the settings that decide access once a script has written them, and refuses a start
-//! without them. It compares the result, so it does not matter how a setting was lost.
+//! Refuses a start without a setting that decides access, if a script has written it or means to.
+//! It compares the result, so it does not matter how a setting was lost.
 //!
 //! [`RECORD`] has [`HEADER`], and then a JSON object with the value of each key.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use highwater_config::{
-    FILE_BYTES_MAX, Origin, PropertiesFile, StaticValues, Value, parse_properties,
-};
+use highwater_config::{BrokerSettings, FILE_BYTES_MAX, Origin, PropertiesFile, parse_properties};
 use highwater_env::{FileSystem, write_atomically};
 
+use super::intentions::{Intentions, is_met_by};
 use super::paths::below;
 use crate::CommandError;
 
@@ -33,6 +32,9 @@ const KEYS: [&str; 12] = [
     "super.users",
 ];
 
+/// Kafka Connect, the REST proxy and the schema registry have these keys too.
+const SHARED_KEYS: [&str; 2] = ["listeners", "ssl.client.auth"];
+
 /// Values by key.
 type Settings = BTreeMap<String, String>;
 
@@ -47,10 +49,17 @@ impl<'a> AccessSettings<'a> {
     }
 
     /// Records those that a script has added to a properties file, or changed in it.
-    pub(super) fn record_edit(&self, before: &[u8], after: &[u8]) -> Result<(), CommandError> {
+    pub(super) fn record_edit(
+        &self,
+        before: &[u8],
+        after: &[u8],
+        is_for_broker: bool,
+    ) -> Result<(), CommandError> {
         let earlier = properties(before);
         let mut written = properties(after);
-        written.retain(|key, value| decides_access(key, value) && earlier.get(key) != Some(value));
+        written.retain(|key, value| {
+            decides_access(key, value, is_for_broker) && earlier.get(key) != Some(value)
+        });
         let mut recorded = self.recorded()?;
         if written.iter().all(|(key, value)| recorded.get(key) == Some(value)) {
             return Ok(());
@@ -62,52 +71,29 @@ impl<'a> AccessSettings<'a> {
         })
     }
 
-    /// Fails if `script` has tried to edit one with `sed`, and no script has written it. Kafka's
-    /// images generate the lines that `sed` looks for.
-    pub(super) fn check_edits(&self, script: &Path, text: &str) -> Result<(), CommandError> {
-        let recorded = self.recorded()?;
-        let text = text.replace("\\\n", " ").replace('\\', "");
-        let commands = text.lines().filter(|line| !line.trim_start().starts_with('#'));
-        let edits = commands.filter(|line| words(line).any(|word| word == "sed"));
-        let mut keys = edits.flat_map(words).filter(|word| decides_access(word, ""));
-        match keys.find(|key| !recorded.contains_key(*key)) {
-            None => Ok(()),
-            Some(key) => Err(CommandError::Usage(format!(
-                "{} edits {key} with sed, which has changed nothing, because the image writes no \
-                 settings into server.properties; append the setting, or set its variable",
-                script.display()
-            ))),
-        }
-    }
-
-    /// Fails unless each recorded setting is among those that were loaded from `file` and the
-    /// variables.
+    /// Fails unless `settings`, which were loaded from `file` and the variables, have what is
+    /// recorded and what the text of each of `scripts` asks for.
     pub(super) fn check(
         &self,
+        scripts: &[(PathBuf, String)],
         file: Option<&PropertiesFile>,
-        statics: &StaticValues,
+        settings: &BrokerSettings,
     ) -> Result<(), CommandError> {
-        let in_file = file.map(|file| properties(&file.bytes)).unwrap_or_default();
-        for (key, value) in self.recorded()? {
-            let given = statics.get(&key);
-            let cause = match (given.map(|given| &given.origin), file) {
-                (Some(origin @ (Origin::Variable(_) | Origin::Flag)), _) => {
-                    if given.is_some_and(|given| is_same(&given.value, &value)) {
-                        continue;
-                    }
-                    format!("the {origin} overrides it")
-                }
-                _ if in_file.get(&key) == Some(&value) => continue,
-                (_, Some(file)) => {
-                    format!("the broker reads {}, which lacks it", file.path.display())
-                }
-                (_, None) => "the broker reads no configuration file".to_owned(),
+        let effective =
+            Effective { settings, file: file.map(|file| (&*file.path, properties(&file.bytes))) };
+        let recorded = self.recorded()?;
+        for (key, value) in &recorded {
+            effective.check_written(key, value)?;
+        }
+        for (script, text) in scripts {
+            let Some(missing) = effective.missing(&Intentions::of(text), &recorded) else {
+                continue;
             };
             return Err(CommandError::Usage(format!(
-                "an init script has set {}={}, but {cause}; restore the setting, or remove it \
-                 from the script and delete {RECORD}",
-                key.escape_debug(),
-                value.escape_debug()
+                "{} names {missing}, but has not set it: it was skipped, could not write, exported \
+                 a variable, or edited a line that is not there; give the container that setting \
+                 as a variable, or remove it from the script",
+                script.display()
             )));
         }
         Ok(())
@@ -131,18 +117,81 @@ impl<'a> AccessSettings<'a> {
     }
 }
 
-/// Kafka Connect and the schema registry have `listeners` too, which are URLs of HTTP.
-fn decides_access(key: &str, value: &str) -> bool {
-    let of_listener = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'));
-    let key = of_listener.map_or(key, |(_, key)| key);
-    KEYS.contains(&key) && !value.starts_with("http")
+/// What the broker would start with.
+struct Effective<'a> {
+    settings: &'a BrokerSettings,
+    file: Option<(&'a Path, Settings)>,
 }
 
-fn is_same(value: &Value, text: &str) -> bool {
-    match value {
-        Value::Boolean(flag) => text.eq_ignore_ascii_case(&flag.to_string()),
-        Value::List(items) => text.split(',').map(str::trim).eq(items),
-        Value::Number(_) | Value::Double(_) | Value::Text(_) => value.to_string() == text,
+impl Effective<'_> {
+    /// The value, and the variable or flag that sets it, unless the file does.
+    fn get(&self, key: &str) -> Option<(String, Option<&Origin>)> {
+        match self.settings.statics.get(key) {
+            Some(given) if matches!(given.origin, Origin::Variable(_) | Origin::Flag) => {
+                Some((given.value.to_string(), Some(&given.origin)))
+            }
+            _ => Some((self.file.as_ref()?.1.get(key)?.clone(), None)),
+        }
+    }
+
+    fn check_written(&self, key: &str, written: &str) -> Result<(), CommandError> {
+        let cause = match (self.get(key), &self.file) {
+            (Some((value, _)), _) if is_same(key, &value, written) => return Ok(()),
+            (Some((_, Some(origin))), _) => format!("the {origin} overrides it"),
+            (_, Some((path, _))) => format!("the broker reads {}, which lacks it", path.display()),
+            (_, None) => "the broker reads no configuration file".to_owned(),
+        };
+        Err(CommandError::Usage(format!(
+            "an init script has set {}={}, but {cause}; run the script again or set that value, \
+             or else remove it from the script and delete {RECORD}",
+            key.escape_debug(),
+            written.escape_debug()
+        )))
+    }
+
+    /// Describes the first of `intentions` that has had no effect.
+    fn missing(&self, intentions: &Intentions, recorded: &Settings) -> Option<String> {
+        let is_set = |key: &str, rest: &str| {
+            recorded.contains_key(key)
+                || self.get(key).is_some_and(|(value, by)| is_met_by(rest, &value, by.is_some()))
+        };
+        if let Some((key, _)) = intentions.settings.iter().find(|(key, rest)| !is_set(key, rest)) {
+            return Some(key.clone());
+        }
+        let listeners = self.settings.listeners.iter();
+        let used = Vec::from_iter(listeners.map(|one| self.settings.security_protocol(one)));
+        let unused = intentions.protocols.iter().find(|protocol| !used.contains(protocol))?;
+        Some(format!("a listener with {unused}"))
+    }
+}
+
+/// A broker has no listeners for HTTP.
+pub(super) fn decides_access(key: &str, value: &str, is_for_broker: bool) -> bool {
+    let is_http = value.get(..4).is_some_and(|start| start.eq_ignore_ascii_case("http"));
+    if SHARED_KEYS.contains(&key) {
+        return is_for_broker && !is_http;
+    }
+    let of_listener = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'));
+    KEYS.contains(&of_listener.map_or(key, |(_, key)| key))
+}
+
+/// Whether a path or a command has one of the usual names of the broker's configuration file.
+pub(super) fn names_brokers_file(text: &str) -> bool {
+    ["server.properties", "kafka.properties", "KAFKA_CONF_FILE"]
+        .iter()
+        .any(|name| text.contains(name))
+}
+
+/// The order of a list matters only for rules.
+fn is_same(key: &str, effective: &str, written: &str) -> bool {
+    let separator = if key == "super.users" { ';' } else { ',' };
+    let [one, other] = [effective, written].map(|list| list.split(separator).map(str::trim));
+    if effective.parse::<bool>().is_ok() {
+        effective.eq_ignore_ascii_case(written)
+    } else if key.ends_with(".rules") {
+        one.eq(other)
+    } else {
+        BTreeSet::from_iter(one) == BTreeSet::from_iter(other)
     }
 }
 
@@ -150,9 +199,4 @@ fn is_same(value: &Value, text: &str) -> bool {
 fn properties(bytes: &[u8]) -> Settings {
     let properties = parse_properties(bytes).unwrap_or_default().into_iter();
     properties.map(|property| (property.key, property.value.trim().to_owned())).collect()
-}
-
-fn words(line: &str) -> impl Iterator<Item = &str> {
-    let words = line.split(|char: char| !char.is_ascii_alphanumeric() && !"._-".contains(char));
-    words.map(|word| word.trim_matches('.'))
 }

@@ -11,7 +11,7 @@ use highwater_env::{FileSystem, write_atomically};
 use highwater_storage::checksum::crc32c;
 use highwater_types::Timestamp;
 
-use super::access_settings::AccessSettings;
+use super::access_settings::{AccessSettings, names_brokers_file};
 use super::paths::{SCRIPTS_DIR, below, config_files, mounted_files};
 use super::variables::Variables;
 use crate::CommandError;
@@ -33,6 +33,15 @@ const FAIL_IF_NOT_FOUND: &str = concat!(
     r#"variable, or append it to $KAFKA_CONF_FILE" >&2; exit 127' USR1; "#,
     r#"command_not_found_handle() { echo "$0: $1: command not found" >&2; "#,
     r#"[[ $1 != *_* && $1 != kafka* ]] || kill -USR1 $$; return 127; }"#,
+);
+
+/// Bash goes on after a command that could not write. For a block with a redirection it does not
+/// tell the command, so any failure counts while the file is read-only.
+const FAIL_IF_NOT_WRITTEN: &str = concat!(
+    r#"set -E; trap 'if [[ -e $KAFKA_CONF_FILE && ! -w $KAFKA_CONF_FILE || "#,
+    r#"$BASH_COMMAND =~ \>\>.*(KAFKA_CONF_FILE|server.properties) ]]; then "#,
+    r#"echo "$0: a command has failed, so settings may be missing from server.properties; make "#,
+    r#"that file writable, or set their variables" >&2; exit 1; fi' ERR; "#,
 );
 
 /// Bitnami's image exports these paths.
@@ -63,19 +72,23 @@ impl InitScripts<'_> {
             warnings.extend(self.run_once(|| ())?);
         }
         let are_current = set_up.is_some() || self.intact_changes().is_some();
-        let mut scripts = self.scripts()?;
         if let Some(commands) = self.variables.get(CUSTOM) {
             self.run(Path::new(CUSTOM), &format!("set -e\n{commands}"))?;
-            scripts.push((CUSTOM.into(), commands.to_owned()));
         }
         if are_current {
             self.accept_edits(set_up)?;
         }
-        for (script, text) in &scripts {
-            self.access_settings().check_edits(script, text)?;
+        for (script, text) in &self.texts()? {
             warnings.extend(lost_changes(script, text));
         }
         Ok(warnings)
+    }
+
+    /// The scripts and the commands in [`CUSTOM`], each with its name.
+    pub(super) fn texts(&self) -> Result<Vec<(PathBuf, String)>, CommandError> {
+        let mut texts = self.scripts()?;
+        texts.extend(self.variables.get(CUSTOM).map(|text| (CUSTOM.into(), text.to_owned())));
+        Ok(texts)
     }
 
     /// Runs the scripts ahead of the start. Returns a warning.
@@ -134,8 +147,9 @@ impl InitScripts<'_> {
         }
         before();
         let mut changed = Vec::new();
-        for (script, _) in &scripts {
-            changed.extend(self.run(script, r#". "$0""#)?);
+        for (script, text) in &scripts {
+            let guard = if names_brokers_file(text) { FAIL_IF_NOT_WRITTEN } else { "" };
+            changed.extend(self.run(script, &format!(r#"{guard}. "$0""#))?);
         }
         self.record(changed).map(|()| None)
     }
@@ -181,15 +195,14 @@ impl InitScripts<'_> {
             let earlier = before.get(&path).map_or(&[][..], Vec::as_slice);
             // A script may write what a failed start has left there already.
             if earlier != content || times.get(&path) != Some(&self.modified(&path)) {
-                self.access_settings().record_edit(earlier, &content)?;
+                let is_for_broker =
+                    self.given_config == Some(&path) || names_brokers_file(&path.to_string_lossy());
+                let settings = AccessSettings::new(self.files, self.root);
+                settings.record_edit(earlier, &content, is_for_broker)?;
                 changed.push(path);
             }
         }
         result.map(|()| changed)
-    }
-
-    fn access_settings(&self) -> AccessSettings<'_> {
-        AccessSettings::new(self.files, self.root)
     }
 
     fn contents(&self) -> Result<Contents, CommandError> {
@@ -197,8 +210,7 @@ impl InitScripts<'_> {
         paths.retain(|path| !path.starts_with(below(self.root, SCRIPTS_DIR)));
         paths.extend(config_files(self.files, self.root, self.variables));
         let mut named = Vec::from_iter(self.given_config.map(Path::to_owned));
-        named.extend(properties_files_in(self.variables.get(CUSTOM).unwrap_or_default()));
-        for (_, text) in self.scripts()? {
+        for (_, text) in self.texts()? {
             named.extend(properties_files_in(&text));
         }
         // A pipe can be read only once.
@@ -250,19 +262,19 @@ fn properties_files_in(script: &str) -> impl Iterator<Item = PathBuf> {
 /// Warnings about what a script does in vain.
 fn lost_changes(script: &Path, text: &str) -> Vec<String> {
     let script = script.display();
-    let has_word =
-        |word| text.split([' ', '\t', '\n', ';', '&', '(', '/']).any(|found| found == word);
+    let commands = text.lines().filter(|line| !line.trim_start().starts_with('#'));
+    let words = commands.flat_map(|line| line.split([' ', '\t', ';', '&', '(', '/']));
+    let has_word = |word| words.clone().any(|found| found == word);
     let mut warnings = Vec::new();
     if has_word("export") {
         warnings.push(format!(
             "what {script} exports does not reach the broker; set it on the container"
         ));
     }
-    if has_word("sed") && [".properties", "KAFKA_CONF_FILE"].iter().any(|name| text.contains(name))
-    {
+    if has_word("sed") && names_brokers_file(text) {
         warnings.push(format!(
-            "{script} uses sed, but the image writes no settings into server.properties; append \
-             the setting, or set its variable"
+            "{script} uses sed, which finds only mounted or appended settings, because the image \
+             writes none into server.properties"
         ));
     }
     warnings

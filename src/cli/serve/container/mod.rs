@@ -14,6 +14,7 @@
 mod access_settings;
 mod dev;
 mod init_scripts;
+mod intentions;
 mod paths;
 mod probe;
 mod security;

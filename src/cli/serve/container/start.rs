@@ -36,6 +36,7 @@ pub(super) fn run(env: &Env, arguments: BrokerArguments) -> Result<ExitCode, Com
     let given_config = arguments.config.as_deref();
     let scripts = InitScripts { files, root, variables: &variables, given_config };
     scripts.run_all()?.iter().for_each(|warning| warn(warning));
+    let scripts = scripts.texts()?;
     security::read_variable_files(files, &mut variables)?;
     let expectations = Expectations::of(&variables);
     security::translate_secrets(files, root, &mut variables)?;
@@ -46,7 +47,7 @@ pub(super) fn run(env: &Env, arguments: BrokerArguments) -> Result<ExitCode, Com
     let siblings = Siblings::take_from(&mut variables);
     let mut sources = sources(files, arguments, variables)?;
     let mut loaded = load(files, sources.clone())?;
-    AccessSettings::new(files, root).check(sources.file.as_ref(), &loaded.settings.statics)?;
+    AccessSettings::new(files, root).check(&scripts, sources.file.as_ref(), &loaded.settings)?;
     unused::warn_about_listener_names(&sources.variables, &loaded.settings.listeners);
     let directories = loaded.settings.log_dirs.iter();
     let user = rustix::process::geteuid().as_raw();

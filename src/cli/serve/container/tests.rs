@@ -17,6 +17,7 @@ use tempfile::TempDir;
 
 use super::access_settings::AccessSettings;
 use super::init_scripts::InitScripts;
+use super::intentions::Intentions;
 use super::paths::{self, below, choose_config, choose_data_dir};
 use super::security::{self, Expectations};
 use super::topics;
@@ -287,16 +288,19 @@ fn refusal(root: &TempDir, given: Option<&str>, pairs: &[(&str, &str)]) -> Optio
     let root = root.path();
     let given = given.map(|path| root.join(path));
     let variables = variables(pairs);
+    paths::link_mounted_files(&Disk, root, &variables);
     let scripts =
         InitScripts { files: &Disk, root, variables: &variables, given_config: given.as_deref() };
     if let Err(error) = scripts.run_all() {
         return Some(error.to_string());
     }
+    let scripts = scripts.texts().unwrap();
     let chosen = choose_config(&Disk, root, &variables, given).unwrap();
     let file = chosen.map(|path| PropertiesFile { bytes: fs::read(&path).unwrap(), path });
     let sources = Sources { file, variables: variables.into_settings(), ..Sources::default() };
-    let statics = load(sources.clone()).unwrap().settings.statics;
-    let checked = AccessSettings::new(&Disk, root).check(sources.file.as_ref(), &statics);
+    let settings = load(sources.clone()).unwrap().settings;
+    let checked =
+        AccessSettings::new(&Disk, root).check(&scripts, sources.file.as_ref(), &settings);
     checked.err().map(|error| error.to_string())
 }
 
@@ -360,13 +364,84 @@ fn sed_on_an_access_setting_must_have_changed_it() {
     let edit = format!(r"sed -i 's/^\(super\.users\)=.*/\1=User:b/' {CONF_FILE}");
     let root = container_with_script(&edit);
     for _start in 0..2 {
-        assert!(refusal(&root, None, &[]).unwrap().contains("edits super.users with sed"));
+        assert!(refusal(&root, None, &[]).unwrap().contains("1.sh names super.users"));
     }
     let root = container_with_script(&edit);
     fs::write(root.path().join(CONF_FILE), "super.users=User:a\n").unwrap();
     assert_eq!(refusal(&root, None, &[]), None);
     let root = container_with_script(&edit.replace(r"super\.users", "advertised.listeners"));
     assert_eq!(refusal(&root, None, &[]), None);
+}
+
+#[test]
+fn a_script_that_misses_its_access_setting_is_refused_until_a_variable_has_it() {
+    const USERS: (&str, &str) = ("KAFKA_SUPER_USERS", "User:b;User:a");
+    const SASL: (&str, &str) = ("KAFKA_LISTENERS", "SASL_PLAINTEXT://:9092");
+    for (script, variable) in [
+        ("echo 'super.users=User:a; User:b' >> missing/file; true", USERS),
+        ("echo super.users=$ADMINS >> missing/file; true", USERS),
+        ("export KAFKA_CFG_SUPER_USERS='User:a;User:b'", USERS),
+        ("edit() { sed -i \"s/^$1=.*/$1=$2/\" FILE; }; edit super.users 'User:a;User:b'", USERS),
+        ("edit() { : FILE; }\nedit listeners SASL_PLAINTEXT://:9092", SASL),
+        ("sed -i s/PLAINTEXT:/SASL_PLAINTEXT:/ FILE", SASL),
+    ] {
+        let root = container_with_script(&script.replace("FILE", CONF_FILE));
+        fs::write(root.path().join(CONF_FILE), "super.users=User:c\n").unwrap();
+        let mechanism = ("KAFKA_SASL_ENABLED_MECHANISMS", "SCRAM-SHA-256");
+        for _start in 0..2 {
+            assert!(refusal(&root, None, &[]).expect(script).contains("1.sh names"), "{script}");
+            assert_eq!(refusal(&root, None, &[variable, mechanism]), None, "{script}");
+        }
+    }
+}
+
+#[test]
+fn a_failed_append_to_the_brokers_file_fails_the_script() {
+    for append in ["cat missing >> FILE", "add() { cat missing >> FILE; true; }; add"] {
+        let root = container_with_script(&format!("{append}; true").replace("FILE", CONF_FILE));
+        assert!(refusal(&root, None, &[]).unwrap().contains("1.sh failed"));
+    }
+    let root = container_with_script(&format!("false; echo node.id=7 >> {CONF_FILE}"));
+    assert_eq!(refusal(&root, None, &[]), None);
+}
+
+#[test]
+fn a_skipped_script_with_an_access_setting_is_refused() {
+    for marker in ["", "highwater 1"] {
+        let root = container_with_script(&format!("echo {AUTHORIZER} >> {CONF_FILE}"));
+        let path = root.path().join("bitnami/kafka/.user_scripts_initialized");
+        fs::write(&path, marker).unwrap();
+        assert!(refusal(&root, None, &[]).unwrap().contains("names authorizer.class.name"));
+        fs::remove_file(path).unwrap();
+        assert_eq!(refusal(&root, None, &[]), None);
+    }
+}
+
+#[test]
+fn comments_messages_and_the_settings_of_other_programs_do_not_decide_access() {
+    for script in [
+        "\n# echo super.users=User:a >> FILE",
+        "echo configuring listeners for $KAFKA_SUPER_USERS; echo node.id=7 >> FILE",
+        "echo advertised.listeners=PLAINTEXT://a:1 >> FILE",
+        "cat >> etc/kafka/secrets/connect.properties <<END\nlisteners=HTTP://:1\nEND\n: FILE",
+        "echo ssl.client.auth=true >> etc/kafka/secrets/rest.properties\n: FILE",
+        "echo a | sed s/listeners=a/SSL/ > etc/kafka/secrets/registry.properties",
+    ] {
+        let root = container_with_script(&script.replace("FILE", CONF_FILE));
+        assert_eq!(refusal(&root, None, &[]), None, "{script}");
+    }
+}
+
+#[test]
+fn a_script_appends_to_the_mounted_file_in_place_of_the_empty_one() {
+    let root = container_with_script(&format!("echo {AUTHORIZER} >> {CONF_FILE}"));
+    let mounted = root.path().join("bitnami/kafka/config/server.properties");
+    fs::write(&mounted, "node.id=7\n").unwrap();
+    fs::write(root.path().join(CONF_FILE), "").unwrap();
+    for _start in 0..2 {
+        assert_eq!(refusal(&root, None, &[]), None);
+        assert_eq!(fs::read_to_string(&mounted).unwrap(), format!("node.id=7\n{AUTHORIZER}\n"));
+    }
 }
 
 #[test]
@@ -557,6 +632,12 @@ fn topic_lists_are_parsed() {
 }
 
 proptest! {
+    #[test]
+    fn a_key_is_found_among_any_other_text(before in r"[a=.$/é ]{0,9}", after in r"\PC{0,9}") {
+        let intentions = Intentions::of(&format!("{before} super.users={after}"));
+        prop_assert!(intentions.settings.contains_key("super.users"));
+    }
+
     #[test]
     fn a_value_on_one_line_is_unescaped_as_in_a_file(text in r"a[\\unt0 é=#]{0,12}") {
         let in_file = parse_properties(format!("key={text}").as_bytes()).ok();

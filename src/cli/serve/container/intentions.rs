@@ -1,0 +1,79 @@
+//! Reads from the text of a script which access settings it means to change. A script can fail to
+//! change one and still succeed: it may be skipped, write to a read-only file, export a variable,
+//! or edit a line that only Kafka's images generate.
+
+use std::collections::BTreeMap;
+
+use highwater_config::{SecurityProtocol, setting_of_variable};
+
+use super::access_settings::{decides_access, names_brokers_file};
+
+#[derive(Debug, Default)]
+pub(super) struct Intentions {
+    /// For each key, the rest of the line after its last mention.
+    pub(super) settings: BTreeMap<String, String>,
+    /// The secure protocols in the `sed` commands for the broker's file.
+    pub(super) protocols: Vec<SecurityProtocol>,
+}
+
+impl Intentions {
+    pub(super) fn of(script: &str) -> Self {
+        let script = script.replace("\\\n", " ").replace('\\', "");
+        let lines = script.lines().filter(|line| !line.trim_start().starts_with('#'));
+        let is_for_broker = lines.clone().any(names_brokers_file);
+        let mut intentions = Self::default();
+        for line in lines {
+            let is_for_broker =
+                names_brokers_file(line) || is_for_broker && !line.contains(".properties");
+            let mut last_mentions = BTreeMap::new();
+            for (word, rest) in words(line) {
+                last_mentions.extend(key_of(word, rest, is_for_broker).map(|key| (key, rest)));
+            }
+            let owned = last_mentions.into_iter().map(|(key, rest)| (key, rest.to_owned()));
+            intentions.settings.extend(owned);
+            if is_for_broker && words(line).any(|(word, _)| word == "sed") {
+                let named = words(line).filter_map(|(word, _)| SecurityProtocol::named(word));
+                let secure = named.filter(|protocol| *protocol != SecurityProtocol::Plaintext);
+                intentions.protocols.extend(secure);
+            }
+        }
+        intentions
+    }
+}
+
+/// Whether a setting with this `value` is what a line asks for, of which `rest` follows the key.
+/// Where the script computes the value, only a variable can stand in for it.
+pub(super) fn is_met_by(rest: &str, value: &str, is_from_variable: bool) -> bool {
+    if asked_value(rest).starts_with('$') {
+        return is_from_variable;
+    }
+    !value.is_empty() && value.split([',', ';']).all(|item| rest.contains(item.trim()))
+}
+
+fn asked_value(rest: &str) -> &str {
+    rest.trim_start_matches(['=', ' ', '"', '\''])
+}
+
+/// The access setting that `word` stands for, as a key or as a variable that is assigned.
+fn key_of(word: &str, rest: &str, is_for_broker: bool) -> Option<String> {
+    let is_assigned = rest.starts_with('=');
+    let value = asked_value(rest);
+    if let Some(key) = setting_of_variable(word) {
+        return (is_assigned && decides_access(&key, value, true)).then_some(key);
+    }
+    // `listeners` is also a word of messages.
+    let is_key = word.contains('.') || is_assigned || words(value).next()?.1.starts_with("://");
+    (is_key && decides_access(word, value, is_for_broker)).then(|| word.to_owned())
+}
+
+/// Each with the rest of the line.
+fn words(line: &str) -> impl Iterator<Item = (&str, &str)> {
+    let is_part = |char: char| char.is_ascii_alphanumeric() || "._-".contains(char);
+    let mut rest = line;
+    std::iter::from_fn(move || {
+        rest = &rest[rest.find(is_part)?..];
+        let word;
+        (word, rest) = rest.split_at(rest.find(|char| !is_part(char)).unwrap_or(rest.len()));
+        Some((word.trim_matches('.'), rest))
+    })
+}
