@@ -23,10 +23,8 @@ use crate::router::PartitionRef;
 use crate::step::{Step, off_thread};
 
 wire_structs! {
-    struct ReportTraffic {
-        /// Logs with a smaller total are left out.
-        bytes_min: i64,
-    }
+    /// Logs without traffic are left out.
+    struct ReportTraffic {}
 
     struct LogTraffic {
         log: LedPartition,
@@ -47,7 +45,7 @@ struct Sample {
 }
 
 pub(super) fn add_routes(routes: &mut Routes) {
-    routes.add(|broker, _, request: ReportTraffic| {
+    routes.add(|broker, _, ReportTraffic {}| {
         let partitions = Arc::clone(&broker.partitions);
         Step::later(off_thread(move || {
             let logs = partitions.open_partitions().into_iter().map(|log| {
@@ -58,7 +56,7 @@ pub(super) fn add_routes(routes: &mut Routes) {
                     bytes,
                 }
             });
-            logs.filter(|traffic| traffic.bytes >= request.bytes_min).collect()
+            logs.filter(|traffic| traffic.bytes > 0).collect()
         }))
     });
 }
@@ -96,7 +94,7 @@ async fn run(broker: Weak<Broker>, clock: Arc<dyn env::Clock>, interval: Duratio
 /// Returns `None` if a broker does not respond. It would look idle, and get more partitions.
 async fn sample(broker: &Broker) -> Option<Sample> {
     let live = LiveBrokers::of(&broker.metadata.image());
-    let request = |id| (id, broker.router.call(id, ReportTraffic { bytes_min: 1 }));
+    let request = |id| (id, broker.router.call(id, ReportTraffic {}));
     let calls = Vec::from_iter(live.iter().map(|live| request(live.broker_id)));
     let time = broker.router.clock().monotonic();
     let mut totals = HashMap::new();

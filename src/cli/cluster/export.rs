@@ -29,6 +29,7 @@ use crate::output::progress::Progress;
 use crate::stopped_node::without_deletions;
 
 const STAGING_DIRECTORY: &str = "restoring";
+const LOCK_FILE: &str = "export.lock";
 /// As `meta.properties`, it keeps a node from starting on what an interrupted export has left.
 const UNFINISHED: &[u8] = b"version=unfinished export\n";
 
@@ -55,14 +56,11 @@ pub(super) fn run(
     };
     let partial = directory.with_file_name(format!("{}.partial", name.display()));
     if files.stat(&partial)?.is_some() {
-        let partial = partial.display();
-        return Err(failed(format_args!(
-            "{partial} is left from an interrupted export, or in use by another; remove it"
-        )));
+        return Err(explain_partial(files, &partial));
     }
     let services = Services::connect(&settings, network).map_err(failed)?;
     files.create_dir_all(&partial)?;
-    let lock = files.lock(&partial.join("export.lock")).map_err(failed)?;
+    let lock = files.lock(&partial.join(LOCK_FILE)).map_err(failed)?;
     let data = partial.join("data");
     let exported = write_atomically(files, &partial.join(MetaProperties::FILE_NAME), UNFINISHED)
         .map_err(CommandError::from)
@@ -77,6 +75,16 @@ pub(super) fn run(
     let _ = files.remove_dir_all(&partial);
     exported?;
     Ok(writeln!(out, "Exported the cluster to {}.", directory.display())?)
+}
+
+fn explain_partial(files: &dyn FileSystem, partial: &Path) -> CommandError {
+    let lock = partial.join(LOCK_FILE);
+    let is_locked = matches!(files.stat(&lock), Ok(Some(_))) && files.lock(&lock).is_err();
+    let cause = match is_locked {
+        true => "is in use by another export; wait for it, or name another directory",
+        false => "is left from an interrupted export; remove it",
+    };
+    failed(format_args!("{} {cause}", partial.display()))
 }
 
 fn export_to(

@@ -81,8 +81,8 @@ pub(super) fn is_half_message(transaction: &Transaction) -> bool {
     transaction.partitions.iter().any(|partition| partition.topic.as_str() == GATEWAY_TRANSACTIONS)
 }
 
-/// How much longer an expired transaction stays open. In a cluster, the gateway may be restarting on
-/// another broker. A running one enforces the timeout itself.
+/// How much longer an expired transaction stays open. In a cluster, the gateway may be restarting
+/// on another broker. A running one enforces the timeout itself.
 pub(super) fn check_back_wait_ms(turn: &TransactionTurn<'_>, transaction: &Transaction) -> i64 {
     let is_gateway_remote = cluster_version::of(turn.image) >= cluster_version::HAND_OVER;
     let deadline =

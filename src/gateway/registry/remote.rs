@@ -1,5 +1,5 @@
-//! Registers a schema at the controller of a cluster, which is the only writer of `_schemas`. Another
-//! broker needs that for a produce request with the text of a new schema.
+//! Registers a schema at the controller of a cluster, which is the only writer of `_schemas`.
+//! Another broker needs that for a produce request with the text of a new schema.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -98,7 +98,7 @@ fn an_unfinished_export_is_used_by_no_node_and_no_other_export() {
         cluster.etcd.release();
         first.join().unwrap().unwrap();
         let [second, check] = refusals.map(Result::unwrap_err);
-        assert!(second.contains("in use by another"), "{second}");
+        assert!(second.contains("in use by another") && !second.contains("remove"), "{second}");
         assert!(check.contains("would refuse to start"), "{check}");
     });
     assert!(!partial.exists());

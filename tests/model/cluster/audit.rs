@@ -14,6 +14,7 @@ use highwater::types::{Offset, PartitionIndex};
 use highwater_app::cluster::{Network, Services};
 use highwater_log::tiering::{Inspection, SegmentCheck, damaged_segments, salvage};
 use highwater_metadata::etcd::View;
+use highwater_storage::remote::Store;
 use highwater_storage::remote::wal::{
     EntryId, Extent, LogId, Section, SourceWal, SummaryId, WalId,
 };
@@ -200,13 +201,22 @@ impl Auditor {
         }
         // A summary from before an attachment has only the objects in the bucket.
         let has_rows = store.wal_store().unwrap().wals(store).unwrap().contains(&wal);
-        if oldest != newest && !has_rows {
+        if oldest != newest && (!has_rows || names_wal_store(store, oldest)) {
             // A reader may have begun with it.
             let end = oldest.read(store, extent, &mut |_| Ok(())).expect(occasion);
             assert_eq!(end, salvaged.next_object, "{occasion}: {oldest:?} has lost its objects");
         }
         bounds
     }
+}
+
+fn names_wal_store(store: &Store, source: SourceWal) -> bool {
+    let mut is_named = false;
+    let read = source.read(store, Extent::Summary, &mut |section| {
+        is_named |= matches!(section, Ok(Section::WalStore { .. }));
+        Ok(())
+    });
+    read.map(|_| is_named).expect("the summary exists")
 }
 
 /// A registered broker can get partitions at any time, so its log must be readable without any.

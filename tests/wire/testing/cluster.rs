@@ -7,7 +7,7 @@ use highwater::testing::{BrokerState, ControlError, ErrorCode, Fault, TestCluste
 use kafka_protocol::messages::{FetchRequest, HeartbeatRequest, MetadataRequest};
 use rdkafka::producer::{FutureProducer, Producer};
 
-use super::{TIMEOUT, config, producer, send, values};
+use super::{TIMEOUT, config, coordinator, producer, send, values};
 use crate::support::raw::Connection;
 use crate::support::tier::short_or_long;
 
@@ -108,12 +108,14 @@ async fn a_transaction_outlasts_its_coordinator() {
     producer.init_transactions(TIMEOUT).unwrap();
     producer.begin_transaction().unwrap();
     send(&producer, "orders", "committed").await.unwrap();
-    cluster.crash(cluster.controller().unwrap()).unwrap();
+    let crashed = coordinator(&cluster, 1, "t");
+    cluster.crash(crashed).unwrap();
     producer.commit_transaction(TIMEOUT).unwrap();
     // The next transaction begins only after the markers of this one.
     producer.begin_transaction().unwrap();
     send(&producer, "orders", "open").await.unwrap();
-    assert_eq!(values(cluster.broker(2).unwrap().address(), "orders"), ["committed"]);
+    let survivor = cluster.broker(crashed % 3 + 1).unwrap();
+    assert_eq!(values(survivor.address(), "orders"), ["committed"]);
 }
 
 #[tokio::test]

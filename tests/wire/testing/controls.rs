@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
 use rdkafka::consumer::{CommitMode, Consumer, StreamConsumer};
 use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
 
-use super::{TIMEOUT, config, producer, send, values};
+use super::{TIMEOUT, config, coordinator, producer, send, values};
 use crate::support::group_requests::text;
 use crate::support::raw::Connection;
 use crate::support::share;
@@ -78,7 +78,8 @@ async fn a_queue_has_lag_until_it_has_finished_every_record() {
     for cluster in node_and_cluster(&TestBroker::builder().topic("jobs", 1)) {
         send(&producer(cluster.bootstrap_servers()), "jobs", "a").await.unwrap();
         assert!(cluster.wait_until_consumed("q", "jobs", Duration::ZERO).is_err());
-        let mut connection = Connection::open(cluster.brokers()[0].address(), TIMEOUT).unwrap();
+        let broker = cluster.broker(coordinator(&cluster, 0, "q")).unwrap();
+        let mut connection = Connection::open(broker.address(), TIMEOUT).unwrap();
         assert_eq!(connection.call(0, &share::start_at("q", "jobs", 0, 1)).unwrap().error_code, 0);
         cluster.wait_until_consumed("q", "jobs", TIMEOUT).unwrap();
         let join = ShareGroupHeartbeatRequest::default()

@@ -10,11 +10,15 @@ mod ports;
 
 use std::time::{Duration, Instant};
 
-use highwater::testing::TestBroker;
+use highwater::testing::{TestBroker, TestCluster};
+use kafka_protocol::messages::FindCoordinatorRequest;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
 use rdkafka::producer::{FutureProducer, FutureRecord};
 use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
+
+use crate::support::group_requests::text;
+use crate::support::raw::Connection;
 
 /// A guard against hangs.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -40,6 +44,13 @@ fn consumer(bootstrap_servers: &str) -> BaseConsumer {
     let mut config = config(bootstrap_servers);
     config.set("group.id", "readers").set("enable.auto.commit", "false");
     config.set("enable.partition.eof", "true").set("fetch.wait.max.ms", "10").create().unwrap()
+}
+
+/// The key type is 0 for a group, and 1 for a transactional id.
+fn coordinator(cluster: &TestCluster, key_type: i8, key: &str) -> i32 {
+    let request = FindCoordinatorRequest::default().with_key_type(key_type).with_key(text(key));
+    let mut connection = Connection::open(cluster.brokers()[0].address(), TIMEOUT).unwrap();
+    connection.call(3, &request).unwrap().node_id.0
 }
 
 /// The committed values of partition 0.

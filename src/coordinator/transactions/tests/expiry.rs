@@ -1,8 +1,12 @@
 //! Transaction timeouts and the expiration of transactional ids.
 
+use std::sync::Arc;
+
+use highwater_metadata::cluster_version;
 use highwater_observe::AbortCause;
 
 use super::*;
+use crate::transactions::GATEWAY_TRANSACTIONS;
 
 fn open(level: i16) -> (TestCoordinator, ProducerIdAndEpoch) {
     let mut coordinator = TestCoordinator::new(level);
@@ -42,6 +46,20 @@ fn v2_producer_sees_a_timeout_as_its_own_abort() {
     assert_eq!(coordinator.end("t", me, Commit, V2), Err(E::InvalidState));
     assert_eq!(coordinator.end("t", me, Abort, V2), Ok(producer(1000, 1)));
     assert_eq!(coordinator.init("t", Some(me)), Ok(producer(1000, 1)));
+}
+
+#[test]
+fn in_a_cluster_a_half_message_outlasts_its_timeout_while_the_gateway_may_be_moving() {
+    let (mut coordinator, me) = open(2);
+    let features = Arc::make_mut(&mut coordinator.image.features);
+    features.insert(cluster_version::FEATURE.to_owned(), cluster_version::HAND_OVER);
+    coordinator.add("t", me, &[at(GATEWAY_TRANSACTIONS, 0)], V1).expect("open");
+    let other = coordinator.init("other", None).expect("new");
+    coordinator.add("other", other, &[at("a", 0)], V1).expect("idle");
+    coordinator.advance_ms(119_999);
+    assert_eq!(["t", "other"].map(|id| coordinator.get(id).state), [S::Ongoing, S::PrepareAbort]);
+    coordinator.advance_ms(1);
+    assert_eq!(coordinator.get("t").state, S::PrepareAbort);
 }
 
 #[test]

@@ -4,8 +4,8 @@
 //! Nothing polls: each request compares the end of the log with what has been applied, and reads
 //! the rest first. Writes run one at a time.
 //!
-//! In a cluster, the controller leads the topic and is its only writer. Another broker does not know
-//! the end of the log, so each of its requests waits for a read that has begun after it.
+//! In a cluster, the controller leads the topic and is its only writer. Another broker does not
+//! know the end of the log, so each of its requests waits for a read that has begun after it.
 //!
 //! - `model`, `record`: the stored values, and their encoding.
 //! - `state`: the indexes.

@@ -27,8 +27,8 @@ impl Cluster {
         Ok(merge(lists, |listed| &listed.group))
     }
 
-    /// As [`Self::on_every_broker`], and again if a partition of `topic` has moved meanwhile. It may
-    /// have gone to a broker that had responded already.
+    /// As [`Self::on_every_broker`], and again if a partition of `topic` has moved meanwhile. It
+    /// may have gone to a broker that had responded already.
     async fn on_every_coordinator<T>(
         &mut self,
         topic: &str,

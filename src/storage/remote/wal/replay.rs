@@ -48,6 +48,46 @@ pub(super) fn replay_within(
 ) -> io::Result<u64> {
     let (confirmed_end, cut) = ends.into_inner();
     let listed = store.list(&summary.wal.to_string())?.objects;
+    let ReadSummary { start, rows, has_lost_rows } = read_summary(store, summary, &listed, visit)?;
+    let numbers = listed.iter().filter_map(|name| names::number_of(name)).chain(rows.numbers());
+    let mut log = ListedLog {
+        store,
+        wal: summary.wal,
+        listed: numbers.filter(|number| *number < cut).collect(),
+        rows,
+        confirmed_end,
+        cut,
+        ahead_max: (memory_bytes / PART_BYTES as usize).clamp(1, OBJECTS_AHEAD_MAX),
+    };
+    let end = log.read_from(start.or(log.listed.first().copied()).unwrap_or(0), visit)?;
+    if start.is_none() {
+        // Those objects may be older than the summary, so they prove nothing about it.
+        visit(Err(damaged(&summary.to_string(), "it does not exist, or its header is damaged")))?;
+    }
+    if has_lost_rows {
+        let reason = "it may be in a WAL store that has been emptied, or that highwater.wal.store \
+                      does not name";
+        visit(Err(damaged(&summary.wal.object(end), reason)))?;
+    }
+    Ok(end.max(confirmed_end).saturating_add(2 * IN_FLIGHT_MAX))
+}
+
+/// What a summary says about the log objects that follow it.
+pub(super) struct ReadSummary<'a> {
+    /// The number of the first one, unless the summary's header is lost.
+    start: Option<u64>,
+    /// Those in the WAL store that it names, or may have named before it was damaged.
+    pub(super) rows: Rows<'a>,
+    has_lost_rows: bool,
+}
+
+/// `listed` has the objects of the summary's log in the bucket. Blocks.
+pub(super) fn read_summary<'a>(
+    store: &'a Store,
+    summary: SummaryId,
+    listed: &[String],
+    visit: Visit<'_>,
+) -> io::Result<ReadSummary<'a>> {
     let name = summary.to_string();
     let mut wal_store = None;
     let mut unverified_id = None;
@@ -77,27 +117,7 @@ pub(super) fn replay_within(
     // Rows of this log prove that the store is the right one, and that the id is what is damaged.
     let is_in_doubt = unverified_id.is_some_and(|named| Some(named) != wal_store);
     let has_lost_rows = is_other_store || (is_in_doubt && rows.numbers().next().is_none());
-    let numbers = listed.iter().filter_map(|name| names::number_of(name)).chain(rows.numbers());
-    let mut log = ListedLog {
-        store,
-        wal: summary.wal,
-        listed: numbers.filter(|number| *number < cut).collect(),
-        rows,
-        confirmed_end,
-        cut,
-        ahead_max: (memory_bytes / PART_BYTES as usize).clamp(1, OBJECTS_AHEAD_MAX),
-    };
-    let end = log.read_from(start.or(log.listed.first().copied()).unwrap_or(0), visit)?;
-    if start.is_none() {
-        // Those objects may be older than the summary, so they prove nothing about it.
-        visit(Err(damaged(&name, "it does not exist, or its header is damaged")))?;
-    }
-    if has_lost_rows {
-        let reason = "it may be in a WAL store that has been emptied, or that highwater.wal.store \
-                      does not name";
-        visit(Err(damaged(&summary.wal.object(end), reason)))?;
-    }
-    Ok(end.max(confirmed_end).saturating_add(2 * IN_FLIGHT_MAX))
+    Ok(ReadSummary { start, rows, has_lost_rows })
 }
 
 /// Calls `visit` for every section and all damage of an object that must exist. Blocks.

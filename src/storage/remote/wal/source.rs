@@ -2,9 +2,8 @@
 
 use std::io;
 
-use super::format::{Section, Visit};
-use super::replay::{read_object, replay, replay_within};
-use super::rows::Rows;
+use super::format::Visit;
+use super::replay::{read_object, read_summary, replay, replay_within};
 use crate::remote::wal_names::{SummaryId, WalId, number_of};
 use crate::remote::{Store, StoreError};
 
@@ -48,9 +47,8 @@ impl Cut {
         let SourceWal(summary) = SourceWal::find(store, wal, committed)?;
         let objects = store.list(&wal.to_string())?.objects;
         let mut last = objects.iter().filter_map(|name| number_of(name)).max();
-        if let Some(id) = wal_store_of(store, summary)?
-            && let Some(rows) = Rows::list(store, wal, id)?
-        {
+        if store.wal_store().is_some() {
+            let rows = read_summary(store, summary, &objects, &mut |_| Ok(()))?.rows;
             last = last.max(rows.numbers().max());
         }
         let end = last.map_or(0, |last| last.saturating_add(1)).max(confirmed_end);
@@ -87,20 +85,6 @@ impl SourceWal {
             }
         }
     }
-}
-
-/// Reads the whole summary if a WAL store is configured. Blocks.
-fn wal_store_of(store: &Store, summary: SummaryId) -> io::Result<Option<u64>> {
-    let mut named = None;
-    if store.wal_store().is_some() {
-        read_object(store, summary.to_string(), &mut |found| {
-            if let Ok(Section::WalStore { id }) = found {
-                named = Some(id);
-            }
-            Ok(())
-        })?;
-    }
-    Ok(named)
 }
 
 /// Blocks.
