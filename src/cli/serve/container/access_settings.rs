@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use highwater_config::{BrokerSettings, FILE_BYTES_MAX, Origin, PropertiesFile, parse_properties};
 use highwater_env::{FileSystem, write_atomically};
 
+use super::init_scripts::MARKER;
 use super::intentions::{Intentions, is_met_by};
 use super::paths::below;
 use crate::CommandError;
@@ -90,9 +91,9 @@ impl<'a> AccessSettings<'a> {
                 continue;
             };
             return Err(CommandError::Usage(format!(
-                "{} names {missing}, but has not set it: it was skipped, could not write, exported \
-                 a variable, or edited a line that is not there; give the container that setting \
-                 as a variable, or remove it from the script",
+                "{} names {missing}, but has not set it; give the container that setting as a \
+                 variable, or remove it from the script. If the script is new or has changed, \
+                 remove {MARKER} to run it",
                 script.display()
             )));
         }
@@ -142,8 +143,8 @@ impl Effective<'_> {
             (_, None) => "the broker reads no configuration file".to_owned(),
         };
         Err(CommandError::Usage(format!(
-            "an init script has set {}={}, but {cause}; run the script again or set that value, \
-             or else remove it from the script and delete {RECORD}",
+            "an init script has set {}={}, but {cause}; give the container that value as a \
+             variable, or remove it from the script and delete {RECORD}",
             key.escape_debug(),
             written.escape_debug()
         )))

@@ -12,13 +12,14 @@ use highwater_storage::checksum::crc32c;
 use highwater_types::Timestamp;
 
 use super::access_settings::{AccessSettings, names_brokers_file};
+use super::intentions::commands;
 use super::paths::{SCRIPTS_DIR, below, config_files, mounted_files};
 use super::variables::Variables;
 use crate::CommandError;
 
 /// Records that the scripts have run. Bitnami's image leaves it empty. Ours has [`MARKER_HEADER`],
 /// and then a [`fingerprint`] for each file with settings that they have changed.
-const MARKER: &str = "/bitnami/kafka/.user_scripts_initialized";
+pub(super) const MARKER: &str = "/bitnami/kafka/.user_scripts_initialized";
 const MARKER_HEADER: &str = "highwater 1";
 /// Is created before `setup.sh` runs the scripts, and removed by the start that follows.
 const SET_UP: &str = "/tmp/.highwater-set-up";
@@ -35,13 +36,16 @@ const FAIL_IF_NOT_FOUND: &str = concat!(
     r#"[[ $1 != *_* && $1 != kafka* ]] || kill -USR1 $$; return 127; }"#,
 );
 
-/// Bash goes on after a command that could not write. For a block with a redirection it does not
-/// tell the command, so any failure counts while the file is read-only.
-const FAIL_IF_NOT_WRITTEN: &str = concat!(
-    r#"set -E; trap 'if [[ -e $KAFKA_CONF_FILE && ! -w $KAFKA_CONF_FILE || "#,
-    r#"$BASH_COMMAND =~ \>\>.*(KAFKA_CONF_FILE|server.properties) ]]; then "#,
-    r#"echo "$0: a command has failed, so settings may be missing from server.properties; make "#,
-    r#"that file writable, or set their variables" >&2; exit 1; fi' ERR; "#,
+/// Bash goes on after a command that could not write.
+const FAIL_IF_NOT_APPENDED: &str = concat!(
+    r#"set -E; trap '[[ ! $BASH_COMMAND =~ \>\>.*(KAFKA_CONF_FILE|server.properties) ]] || "#,
+    r#"{ echo "$0: failed to append to server.properties; correct the command, or replace it "#,
+    r#"with variables" >&2; exit 1; }' ERR; "#,
+);
+/// That trap sees neither the redirection of a block nor a failure in a condition.
+const FAIL_IF_READ_ONLY: &str = concat!(
+    r#"[[ -w $KAFKA_CONF_FILE || ! -e $KAFKA_CONF_FILE ]] || { echo "$0: $KAFKA_CONF_FILE is "#,
+    r#"read-only; make it writable, or replace the append with variables" >&2; exit 1; }; "#,
 );
 
 /// Bitnami's image exports these paths.
@@ -84,8 +88,28 @@ impl InitScripts<'_> {
         Ok(warnings)
     }
 
+    /// As [`Self::texts`], each followed by the other files in [`SCRIPTS_DIR`] that it names, from
+    /// which it may take settings.
+    pub(super) fn texts_with_inputs(&self) -> Result<Vec<(PathBuf, String)>, CommandError> {
+        let directory = below(self.root, SCRIPTS_DIR);
+        let mut inputs = self.files.list(&directory).unwrap_or_default();
+        inputs.retain(|entry| !entry.name.ends_with(".sh"));
+        let mut texts = self.texts()?;
+        for (_, text) in &mut texts {
+            let named = inputs
+                .iter()
+                .filter(|entry| commands(text).any(|line| line.contains(&*entry.name)));
+            let contents = self.contents_of(named.map(|entry| directory.join(&entry.name)));
+            for content in contents.values() {
+                text.push('\n');
+                text.push_str(&String::from_utf8_lossy(content));
+            }
+        }
+        Ok(texts)
+    }
+
     /// The scripts and the commands in [`CUSTOM`], each with its name.
-    pub(super) fn texts(&self) -> Result<Vec<(PathBuf, String)>, CommandError> {
+    fn texts(&self) -> Result<Vec<(PathBuf, String)>, CommandError> {
         let mut texts = self.scripts()?;
         texts.extend(self.variables.get(CUSTOM).map(|text| (CUSTOM.into(), text.to_owned())));
         Ok(texts)
@@ -148,8 +172,8 @@ impl InitScripts<'_> {
         before();
         let mut changed = Vec::new();
         for (script, text) in &scripts {
-            let guard = if names_brokers_file(text) { FAIL_IF_NOT_WRITTEN } else { "" };
-            changed.extend(self.run(script, &format!(r#"{guard}. "$0""#))?);
+            let guard = if appends_to_conf_file(text) { FAIL_IF_READ_ONLY } else { "" };
+            changed.extend(self.run(script, &format!(r#"{guard}{FAIL_IF_NOT_APPENDED}. "$0""#))?);
         }
         self.record(changed).map(|()| None)
     }
@@ -259,11 +283,22 @@ fn properties_files_in(script: &str) -> impl Iterator<Item = PathBuf> {
     words.filter(|word| word.ends_with(".properties")).map(PathBuf::from)
 }
 
+fn appends_to_conf_file(script: &str) -> bool {
+    let has_any =
+        |parts: &[&str]| commands(script).any(|line| parts.iter().any(|part| line.contains(part)));
+    has_any(&[">>", "tee "])
+        && has_any(&[
+            "KAFKA_CONF_FILE",
+            "CONF_DIR/server",
+            "CONF_DIR}/server",
+            "/opt/bitnami/kafka/config/server",
+        ])
+}
+
 /// Warnings about what a script does in vain.
 fn lost_changes(script: &Path, text: &str) -> Vec<String> {
     let script = script.display();
-    let commands = text.lines().filter(|line| !line.trim_start().starts_with('#'));
-    let words = commands.flat_map(|line| line.split([' ', '\t', ';', '&', '(', '/']));
+    let words = commands(text).flat_map(|line| line.split([' ', '\t', ';', '&', '(', '/']));
     let has_word = |word| words.clone().any(|found| found == word);
     let mut warnings = Vec::new();
     if has_word("export") {

@@ -19,12 +19,21 @@ pub(super) struct Intentions {
 impl Intentions {
     pub(super) fn of(script: &str) -> Self {
         let script = script.replace("\\\n", " ").replace('\\', "");
-        let lines = script.lines().filter(|line| !line.trim_start().starts_with('#'));
+        let lines = commands(&script);
         let is_for_broker = lines.clone().any(names_brokers_file);
         let mut intentions = Self::default();
+        // The word that ends a here-document, and whether its lines are for the broker.
+        let mut here_document: Option<(&str, bool)> = None;
         for line in lines {
-            let is_for_broker =
-                names_brokers_file(line) || is_for_broker && !line.contains(".properties");
+            let is_for_broker = match here_document.filter(|(end, _)| line.trim() != *end) {
+                Some((_, is_for_broker)) => is_for_broker,
+                None => {
+                    let is_for_broker =
+                        names_brokers_file(line) || is_for_broker && !line.contains(".properties");
+                    here_document = end_of_here_document(line).map(|end| (end, is_for_broker));
+                    is_for_broker
+                }
+            };
             let mut last_mentions = BTreeMap::new();
             for (word, rest) in words(line) {
                 last_mentions.extend(key_of(word, rest, is_for_broker).map(|key| (key, rest)));
@@ -41,13 +50,29 @@ impl Intentions {
     }
 }
 
+/// The lines that are not comments.
+pub(super) fn commands(script: &str) -> impl Iterator<Item = &str> + Clone {
+    script.lines().filter(|line| !line.trim_start().starts_with('#'))
+}
+
 /// Whether a setting with this `value` is what a line asks for, of which `rest` follows the key.
 /// Where the script computes the value, only a variable can stand in for it.
 pub(super) fn is_met_by(rest: &str, value: &str, is_from_variable: bool) -> bool {
     if asked_value(rest).starts_with('$') {
         return is_from_variable;
     }
-    !value.is_empty() && value.split([',', ';']).all(|item| rest.contains(item.trim()))
+    let has_whole = |item: &str| {
+        let mut found = rest.match_indices(item).map(|(at, _)| at);
+        found.any(|at| {
+            !rest[..at].ends_with(is_in_word) && !rest[at + item.len()..].starts_with(is_in_word)
+        })
+    };
+    !value.is_empty() && value.split([',', ';']).map(str::trim).all(has_whole)
+}
+
+fn end_of_here_document(line: &str) -> Option<&str> {
+    let (_, rest) = line.split_once("<<").filter(|(_, rest)| !rest.starts_with('<'))?;
+    words(rest.trim_start_matches('-')).next().map(|(word, _)| word)
 }
 
 fn asked_value(rest: &str) -> &str {
@@ -68,12 +93,15 @@ fn key_of(word: &str, rest: &str, is_for_broker: bool) -> Option<String> {
 
 /// Each with the rest of the line.
 fn words(line: &str) -> impl Iterator<Item = (&str, &str)> {
-    let is_part = |char: char| char.is_ascii_alphanumeric() || "._-".contains(char);
     let mut rest = line;
     std::iter::from_fn(move || {
-        rest = &rest[rest.find(is_part)?..];
+        rest = &rest[rest.find(is_in_word)?..];
         let word;
-        (word, rest) = rest.split_at(rest.find(|char| !is_part(char)).unwrap_or(rest.len()));
+        (word, rest) = rest.split_at(rest.find(|char| !is_in_word(char)).unwrap_or(rest.len()));
         Some((word.trim_matches('.'), rest))
     })
+}
+
+fn is_in_word(char: char) -> bool {
+    char.is_ascii_alphanumeric() || "._-".contains(char)
 }

@@ -36,7 +36,7 @@ pub(super) fn run(env: &Env, arguments: BrokerArguments) -> Result<ExitCode, Com
     let given_config = arguments.config.as_deref();
     let scripts = InitScripts { files, root, variables: &variables, given_config };
     scripts.run_all()?.iter().for_each(|warning| warn(warning));
-    let scripts = scripts.texts()?;
+    let scripts = scripts.texts_with_inputs()?;
     security::read_variable_files(files, &mut variables)?;
     let expectations = Expectations::of(&variables);
     security::translate_secrets(files, root, &mut variables)?;

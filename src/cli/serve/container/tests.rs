@@ -294,7 +294,7 @@ fn refusal(root: &TempDir, given: Option<&str>, pairs: &[(&str, &str)]) -> Optio
     if let Err(error) = scripts.run_all() {
         return Some(error.to_string());
     }
-    let scripts = scripts.texts().unwrap();
+    let scripts = scripts.texts_with_inputs().unwrap();
     let chosen = choose_config(&Disk, root, &variables, given).unwrap();
     let file = chosen.map(|path| PropertiesFile { bytes: fs::read(&path).unwrap(), path });
     let sources = Sources { file, variables: variables.into_settings(), ..Sources::default() };
@@ -384,9 +384,15 @@ fn a_script_that_misses_its_access_setting_is_refused_until_a_variable_has_it() 
         ("edit() { sed -i \"s/^$1=.*/$1=$2/\" FILE; }; edit super.users 'User:a;User:b'", USERS),
         ("edit() { : FILE; }\nedit listeners SASL_PLAINTEXT://:9092", SASL),
         ("sed -i s/PLAINTEXT:/SASL_PLAINTEXT:/ FILE", SASL),
+        ("export KAFKA_CFG_LISTENERS=SASL_PLAINTEXT://:9092", SASL),
+        ("export KAFKA_CFG_SUPER_USERS=User:carol", ("KAFKA_SUPER_USERS", "User:carol")),
+        ("set -a; . docker-entrypoint-initdb.d/kafka.env", USERS),
     ] {
         let root = container_with_script(&script.replace("FILE", CONF_FILE));
-        fs::write(root.path().join(CONF_FILE), "super.users=User:c\n").unwrap();
+        fs::write(root.path().join(CONF_FILE), "super.users=User:c\nlisteners=PLAINTEXT://:9092\n")
+            .unwrap();
+        let input = root.path().join("docker-entrypoint-initdb.d/kafka.env");
+        fs::write(input, "KAFKA_CFG_SUPER_USERS='User:a;User:b'\n").unwrap();
         let mechanism = ("KAFKA_SASL_ENABLED_MECHANISMS", "SCRAM-SHA-256");
         for _start in 0..2 {
             assert!(refusal(&root, None, &[]).expect(script).contains("1.sh names"), "{script}");
@@ -423,7 +429,8 @@ fn comments_messages_and_the_settings_of_other_programs_do_not_decide_access() {
         "\n# echo super.users=User:a >> FILE",
         "echo configuring listeners for $KAFKA_SUPER_USERS; echo node.id=7 >> FILE",
         "echo advertised.listeners=PLAINTEXT://a:1 >> FILE",
-        "cat >> etc/kafka/secrets/connect.properties <<END\nlisteners=HTTP://:1\nEND\n: FILE",
+        "cat >> etc/kafka/secrets/connect.properties <<END\nssl.client.auth=required\nEND\n: FILE",
+        "echo listeners=HTTP://:1 > connect; : FILE",
         "echo ssl.client.auth=true >> etc/kafka/secrets/rest.properties\n: FILE",
         "echo a | sed s/listeners=a/SSL/ > etc/kafka/secrets/registry.properties",
     ] {
