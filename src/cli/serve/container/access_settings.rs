@@ -91,9 +91,9 @@ impl<'a> AccessSettings<'a> {
                 continue;
             };
             return Err(CommandError::Usage(format!(
-                "{} names {missing}, but has not set it; give the container that setting as a \
-                 variable, or remove it from the script. If the script is new or has changed, \
-                 remove {MARKER} to run it",
+                "{} names {missing}, but no init script has set it; give the container that \
+                 setting as a variable, or remove it from that file. If a script is new or has \
+                 changed, remove {MARKER} to run it",
                 script.display()
             )));
         }

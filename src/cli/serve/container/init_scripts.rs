@@ -13,7 +13,7 @@ use highwater_types::Timestamp;
 
 use super::access_settings::{AccessSettings, names_brokers_file};
 use super::intentions::commands;
-use super::paths::{SCRIPTS_DIR, below, config_files, mounted_files};
+use super::paths::{SCRIPTS_DIR, below, config_files, entries, mounted_files};
 use super::variables::Variables;
 use crate::CommandError;
 
@@ -88,21 +88,17 @@ impl InitScripts<'_> {
         Ok(warnings)
     }
 
-    /// As [`Self::texts`], each followed by the other files in [`SCRIPTS_DIR`] that it names, from
-    /// which it may take settings.
+    /// As [`Self::texts`], and the files in [`SCRIPTS_DIR`] and its subdirectories from which they
+    /// may take settings. The text of such a file follows that of the script which names it.
     pub(super) fn texts_with_inputs(&self) -> Result<Vec<(PathBuf, String)>, CommandError> {
-        let directory = below(self.root, SCRIPTS_DIR);
-        let mut inputs = self.files.list(&directory).unwrap_or_default();
-        inputs.retain(|entry| !entry.name.ends_with(".sh"));
+        let mut paths = entries(self.files, &below(self.root, SCRIPTS_DIR));
+        paths.extend(Vec::from_iter(paths.iter().flat_map(|path| entries(self.files, path))));
         let mut texts = self.texts()?;
-        for (_, text) in &mut texts {
-            let named = inputs
-                .iter()
-                .filter(|entry| commands(text).any(|line| line.contains(&*entry.name)));
-            let contents = self.contents_of(named.map(|entry| directory.join(&entry.name)));
-            for content in contents.values() {
-                text.push('\n');
-                text.push_str(&String::from_utf8_lossy(content));
+        paths.retain(|path| path.is_file() && !texts.iter().any(|(script, _)| script == path));
+        for (_, script) in texts.clone() {
+            let named = paths.iter().filter(|path| names_file(&script, path));
+            for (path, content) in self.contents_of(named.cloned()) {
+                texts.push((path, format!("{script}\n{}", String::from_utf8_lossy(&content))));
             }
         }
         Ok(texts)
@@ -283,6 +279,16 @@ fn properties_files_in(script: &str) -> impl Iterator<Item = PathBuf> {
     words.filter(|word| word.ends_with(".properties")).map(PathBuf::from)
 }
 
+/// By its name, or by a pattern for its extension or its directory.
+fn names_file(script: &str, path: &Path) -> bool {
+    let patterns = [
+        path.file_name().map(|name| name.display().to_string()),
+        path.extension().map(|extension| format!("*.{}", extension.display())),
+        path.parent().and_then(Path::file_name).map(|name| format!("{}/*", name.display())),
+    ];
+    commands(script).any(|line| patterns.iter().flatten().any(|pattern| line.contains(pattern)))
+}
+
 fn appends_to_conf_file(script: &str) -> bool {
     let has_any =
         |parts: &[&str]| commands(script).any(|line| parts.iter().any(|part| line.contains(part)));
@@ -301,7 +307,7 @@ fn lost_changes(script: &Path, text: &str) -> Vec<String> {
     let words = commands(text).flat_map(|line| line.split([' ', '\t', ';', '&', '(', '/']));
     let has_word = |word| words.clone().any(|found| found == word);
     let mut warnings = Vec::new();
-    if has_word("export") {
+    if has_word("export") || commands(text).any(|line| line.contains("set -a")) {
         warnings.push(format!(
             "what {script} exports does not reach the broker; set it on the container"
         ));

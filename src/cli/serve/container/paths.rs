@@ -104,7 +104,7 @@ pub(super) fn link_mounted_files(files: &dyn FileSystem, root: &Path, variables:
 }
 
 /// The paths in `directory`, in order; none if it cannot be listed.
-fn entries(files: &dyn FileSystem, directory: &Path) -> Vec<PathBuf> {
+pub(super) fn entries(files: &dyn FileSystem, directory: &Path) -> Vec<PathBuf> {
     let entries = files.list(directory).unwrap_or_default();
     let mut paths = Vec::from_iter(entries.iter().map(|entry| directory.join(&entry.name)));
     paths.sort();

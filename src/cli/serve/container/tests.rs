@@ -386,16 +386,22 @@ fn a_script_that_misses_its_access_setting_is_refused_until_a_variable_has_it() 
         ("sed -i s/PLAINTEXT:/SASL_PLAINTEXT:/ FILE", SASL),
         ("export KAFKA_CFG_LISTENERS=SASL_PLAINTEXT://:9092", SASL),
         ("export KAFKA_CFG_SUPER_USERS=User:carol", ("KAFKA_SUPER_USERS", "User:carol")),
-        ("set -a; . docker-entrypoint-initdb.d/kafka.env", USERS),
+        ("set -a; . docker-entrypoint-initdb.d/conf/kafka.env", USERS),
+        ("set -a; cd docker-entrypoint-initdb.d/conf; . *.env", USERS),
+        ("set -a; . docker-entrypoint-initdb.d/conf/*", USERS),
     ] {
         let root = container_with_script(&script.replace("FILE", CONF_FILE));
         fs::write(root.path().join(CONF_FILE), "super.users=User:c\nlisteners=PLAINTEXT://:9092\n")
             .unwrap();
-        let input = root.path().join("docker-entrypoint-initdb.d/kafka.env");
+        let input = root.path().join("docker-entrypoint-initdb.d/conf/kafka.env");
+        fs::create_dir(input.parent().unwrap()).unwrap();
         fs::write(input, "KAFKA_CFG_SUPER_USERS='User:a;User:b'\n").unwrap();
         let mechanism = ("KAFKA_SASL_ENABLED_MECHANISMS", "SCRAM-SHA-256");
         for _start in 0..2 {
-            assert!(refusal(&root, None, &[]).expect(script).contains("1.sh names"), "{script}");
+            assert!(
+                refusal(&root, None, &[]).expect(script).contains("no init script has"),
+                "{script}"
+            );
             assert_eq!(refusal(&root, None, &[variable, mechanism]), None, "{script}");
         }
     }
@@ -491,9 +497,11 @@ fn an_edit_by_custom_commands_does_not_run_the_init_scripts_again() {
 
 #[test]
 fn an_export_causes_a_warning_at_every_start() {
-    let root = container_with_script("export KAFKA_CFG_NODE_ID=7");
-    for _start in 0..2 {
-        assert!(run_scripts(&root, None).unwrap().unwrap().contains("exports"));
+    for script in ["export KAFKA_CFG_NODE_ID=7", "set -a; KAFKA_CFG_NODE_ID=7"] {
+        let root = container_with_script(script);
+        for _start in 0..2 {
+            assert!(run_scripts(&root, None).unwrap().unwrap().contains("exports"));
+        }
     }
 }
 
