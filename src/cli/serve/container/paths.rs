@@ -85,20 +85,15 @@ pub(super) fn mounted_files(
     paths
 }
 
-/// Settings can name a mounted file by the path to which Kafka's images copy it. The link replaces
-/// an empty file. If none can be made, as in a read-only container, the error of that setting names
-/// the missing file.
+/// Settings can name a mounted file by the path to which Kafka's images copy it. If no link can be
+/// made, as in a read-only container, the error of that setting names the missing file. The image's
+/// empty `server.properties` stays, so that a script which replaces it spares the mounted one.
 pub(super) fn link_mounted_files(files: &dyn FileSystem, root: &Path, variables: &Variables) {
     let [mounted, copied, mounted_by_2, _] = bitnami_dirs(root, variables);
     let apache = (below(root, "/mnt/shared/config"), below(root, "/opt/kafka/config"));
     for (from, to) in [(mounted, copied.clone()), (mounted_by_2, copied), apache] {
         for entry in files.list(&from).unwrap_or_default() {
-            let mounted = from.join(&entry.name);
-            let copy = to.join(&entry.name);
-            if has_content(files, &mounted) && copy.is_file() && !has_content(files, &copy) {
-                let _ = files.remove_file(&copy);
-            }
-            let _ = symlink(mounted, copy);
+            let _ = symlink(from.join(&entry.name), to.join(&entry.name));
         }
     }
 }

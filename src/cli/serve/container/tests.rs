@@ -446,14 +446,15 @@ fn comments_messages_and_the_settings_of_other_programs_do_not_decide_access() {
 }
 
 #[test]
-fn a_script_appends_to_the_mounted_file_in_place_of_the_empty_one() {
-    let root = container_with_script(&format!("echo {AUTHORIZER} >> {CONF_FILE}"));
-    let mounted = root.path().join("bitnami/kafka/config/server.properties");
-    fs::write(&mounted, "node.id=7\n").unwrap();
-    fs::write(root.path().join(CONF_FILE), "").unwrap();
-    for _start in 0..2 {
-        assert_eq!(refusal(&root, None, &[]), None);
-        assert_eq!(fs::read_to_string(&mounted).unwrap(), format!("node.id=7\n{AUTHORIZER}\n"));
+fn a_script_that_writes_the_images_file_leaves_the_mounted_one_unchanged() {
+    const MOUNTED: &str = "bitnami/kafka/config/server.properties";
+    for command in [format!("sed s/7/8/ {MOUNTED} >"), "echo node.id=8 >>".to_owned()] {
+        let root = container_with_script(&format!("{command} {CONF_FILE}"));
+        let read = |path| fs::read_to_string(root.path().join(path)).unwrap();
+        fs::write(root.path().join(MOUNTED), "node.id=7\n").unwrap();
+        paths::link_mounted_files(&Disk, root.path(), &variables(&[]));
+        run_scripts(&root, None).unwrap();
+        assert_eq!([MOUNTED, CONF_FILE].map(read), ["node.id=7\n", "node.id=8\n"]);
     }
 }
 
