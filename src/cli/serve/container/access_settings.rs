@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use highwater_config::{BrokerSettings, FILE_BYTES_MAX, Origin, PropertiesFile, parse_properties};
 use highwater_env::{FileSystem, write_atomically};
 
-use super::init_scripts::MARKER;
 use super::intentions::{Intentions, is_met_by};
+use super::marker::MARKER;
 use super::paths::below;
 use crate::CommandError;
 
@@ -92,8 +92,8 @@ impl<'a> AccessSettings<'a> {
             };
             return Err(CommandError::Usage(format!(
                 "{} names {missing}, but no init script has set it; give the container that \
-                 setting as a variable, or remove it from that file. If a script is new or has \
-                 changed, remove {MARKER} to run it",
+                 setting as a variable, or remove it from that file. To run the scripts again, \
+                 remove {MARKER}",
                 script.display()
             )));
         }

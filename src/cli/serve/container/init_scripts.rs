@@ -4,111 +4,102 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use highwater_config::FILE_BYTES_MAX;
 use highwater_env::{FileSystem, write_atomically};
-use highwater_storage::checksum::crc32c;
 use highwater_types::Timestamp;
 
 use super::access_settings::{AccessSettings, names_brokers_file};
+use super::bash::{Bash, Report};
 use super::intentions::commands;
-use super::paths::{SCRIPTS_DIR, below, config_files, entries, mounted_files};
+use super::marker::{Fingerprint, MARKER, Marker, Run};
+use super::paths::{SCRIPTS_DIR, below, config_files, entries, mounted_files, read};
 use super::variables::Variables;
 use crate::CommandError;
 
-/// Records that the scripts have run. Bitnami's image leaves it empty. Ours has [`MARKER_HEADER`],
-/// and then a [`fingerprint`] for each file with settings that they have changed.
-pub(super) const MARKER: &str = "/bitnami/kafka/.user_scripts_initialized";
-const MARKER_HEADER: &str = "highwater 1";
 /// Is created before `setup.sh` runs the scripts, and removed by the start that follows.
 const SET_UP: &str = "/tmp/.highwater-set-up";
 
 /// The variable with commands for wurstmeister's image.
 const CUSTOM: &str = "CUSTOM_INIT_SCRIPT";
 
-/// A missing tool of Kafka, or a function of another image's library, may have been meant to secure
-/// the broker. Bash calls the handler in a child process, so only a signal can end the script.
-const FAIL_IF_NOT_FOUND: &str = concat!(
-    r#"trap 'echo "$0: the image lacks that Kafka tool or function; for a setting, set its "#,
-    r#"variable, or append it to $KAFKA_CONF_FILE" >&2; exit 127' USR1; "#,
-    r#"command_not_found_handle() { echo "$0: $1: command not found" >&2; "#,
-    r#"[[ $1 != *_* && $1 != kafka* ]] || kill -USR1 $$; return 127; }"#,
-);
-
-/// Bash goes on after a command that could not write.
-const FAIL_IF_NOT_APPENDED: &str = concat!(
-    r#"set -E; trap '[[ ! $BASH_COMMAND =~ \>\>.*(KAFKA_CONF_FILE|server.properties) ]] || "#,
-    r#"{ echo "$0: failed to append to server.properties; correct the command, or replace it "#,
-    r#"with variables" >&2; exit 1; }' ERR; "#,
-);
-/// That trap sees neither the redirection of a block nor a failure in a condition.
-const FAIL_IF_READ_ONLY: &str = concat!(
-    r#"[[ -w $KAFKA_CONF_FILE || ! -e $KAFKA_CONF_FILE ]] || { echo "$0: $KAFKA_CONF_FILE is "#,
-    r#"read-only; make it writable, or replace the append with variables" >&2; exit 1; }; "#,
-);
-
-/// Bitnami's image exports these paths.
-const SCRIPT_VARIABLES: [(&str, &str); 4] = [
-    ("KAFKA_BASE_DIR", "/opt/bitnami/kafka"),
-    ("KAFKA_CONF_DIR", "/opt/bitnami/kafka/config"),
-    ("KAFKA_CONF_FILE", "/opt/bitnami/kafka/config/server.properties"),
-    ("KAFKA_VOLUME_DIR", "/bitnami/kafka"),
-];
-
 /// The files with settings or secrets, and their contents.
 type Contents = BTreeMap<PathBuf, Vec<u8>>;
 
 pub(super) struct InitScripts<'a> {
-    pub(super) files: &'a dyn FileSystem,
-    pub(super) root: &'a Path,
-    pub(super) variables: &'a Variables,
+    files: &'a dyn FileSystem,
+    root: &'a Path,
+    variables: &'a Variables,
     /// The configuration file on the command line.
-    pub(super) given_config: Option<&'a Path>,
+    given_config: Option<&'a Path>,
+    /// The `*.sh` in [`SCRIPTS_DIR`], in order of their names.
+    scripts: Vec<Script>,
+    custom: Option<Script>,
 }
 
-impl InitScripts<'_> {
-    /// Runs what is due before the broker starts. Returns warnings.
-    pub(super) fn run_all(&self) -> Result<Vec<String>, CommandError> {
-        let set_up = self.take_set_up().filter(|_| self.recorded_changes().is_some());
-        let mut warnings = Vec::new();
+struct Script {
+    path: PathBuf,
+    name: String,
+    text: String,
+}
+
+#[derive(Default)]
+pub(super) struct Outcome {
+    pub(super) warnings: Vec<String>,
+    /// The commands that the scripts have or ran, each with the file to blame.
+    pub(super) texts: Vec<(PathBuf, String)>,
+}
+
+impl<'a> InitScripts<'a> {
+    pub(super) fn find(
+        files: &'a dyn FileSystem,
+        root: &'a Path,
+        variables: &'a Variables,
+        given_config: Option<&'a Path>,
+    ) -> Result<Self, CommandError> {
+        let directory = below(root, SCRIPTS_DIR);
+        let entries = match files.list(&directory) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            entries => entries.map_err(|error| {
+                CommandError::Failed(format!("failed to list {}: {error}", directory.display()))
+            })?,
+        };
+        let mut scripts = Vec::new();
+        for entry in entries.into_iter().filter(|entry| entry.name.ends_with(".sh")) {
+            let path = directory.join(&entry.name);
+            let content = read(files, &path).unwrap_or_default();
+            let text = String::from_utf8_lossy(&content).into_owned();
+            scripts.push(Script { path, name: entry.name, text });
+        }
+        scripts.sort_by(|one, other| one.name.cmp(&other.name));
+        let custom = variables.get(CUSTOM).map(|text| Script {
+            path: CUSTOM.into(),
+            name: CUSTOM.into(),
+            text: text.into(),
+        });
+        Ok(Self { files, root, variables, given_config, scripts, custom })
+    }
+
+    /// Runs what is due before the broker starts.
+    pub(super) fn run_all(&self) -> Result<Outcome, CommandError> {
+        let set_up = self.take_set_up().filter(|_| self.marker().is_some());
+        let mut outcome = Outcome::default();
         if set_up.is_none() {
-            warnings.extend(self.run_once(|| ())?);
+            outcome.warnings.extend(self.run_once(|| ())?);
         }
-        let are_current = set_up.is_some() || self.intact_changes().is_some();
-        if let Some(commands) = self.variables.get(CUSTOM) {
-            self.run(Path::new(CUSTOM), &format!("set -e\n{commands}"))?;
+        let mut marker = self.marker();
+        for script in &self.scripts {
+            let run = marker.as_ref().and_then(|marker| marker.runs.get(&script.name));
+            self.add(&mut outcome, script, run.map(|run| run.report.clone()).unwrap_or_default());
         }
-        if are_current {
-            self.accept_edits(set_up)?;
+        marker.take_if(|marker| set_up.is_none() && !marker.has_intact_changes(self.files));
+        if let Some(custom) = &self.custom {
+            let run = |bash: Bash| bash.run_commands(&custom.path, &custom.text);
+            self.add(&mut outcome, custom, self.observe(run, &mut Vec::new())?);
         }
-        for (script, text) in &self.texts()? {
-            warnings.extend(lost_changes(script, text));
+        if let Some(marker) = marker {
+            self.accept_edits(marker, set_up)?;
         }
-        Ok(warnings)
-    }
-
-    /// As [`Self::texts`], and the files in [`SCRIPTS_DIR`] and its subdirectories from which they
-    /// may take settings. The text of such a file follows that of the script which names it.
-    pub(super) fn texts_with_inputs(&self) -> Result<Vec<(PathBuf, String)>, CommandError> {
-        let mut paths = entries(self.files, &below(self.root, SCRIPTS_DIR));
-        paths.extend(Vec::from_iter(paths.iter().flat_map(|path| entries(self.files, path))));
-        let mut texts = self.texts()?;
-        paths.retain(|path| path.is_file() && !texts.iter().any(|(script, _)| script == path));
-        for (_, script) in texts.clone() {
-            let named = paths.iter().filter(|path| names_file(&script, path));
-            for (path, content) in self.contents_of(named.cloned()) {
-                texts.push((path, format!("{script}\n{}", String::from_utf8_lossy(&content))));
-            }
-        }
-        Ok(texts)
-    }
-
-    /// The scripts and the commands in [`CUSTOM`], each with its name.
-    fn texts(&self) -> Result<Vec<(PathBuf, String)>, CommandError> {
-        let mut texts = self.scripts()?;
-        texts.extend(self.variables.get(CUSTOM).map(|text| (CUSTOM.into(), text.to_owned())));
-        Ok(texts)
+        Ok(outcome)
     }
 
     /// Runs the scripts ahead of the start. Returns a warning.
@@ -129,89 +120,77 @@ impl InitScripts<'_> {
     /// Records the files as [`CUSTOM`] or the command has left them, so that their edits do not
     /// run the scripts again. `setup.sh` could not know the file on the command line, which counts
     /// as changed by the scripts if it may have been.
-    fn accept_edits(&self, set_up: Option<Timestamp>) -> Result<(), CommandError> {
+    fn accept_edits(
+        &self,
+        mut marker: Marker,
+        set_up: Option<Timestamp>,
+    ) -> Result<(), CommandError> {
         let may_have_changed = |path: &&Path| {
             set_up.is_some_and(|began| path.is_file() && self.modified(path) >= Some(began))
         };
         let given = self.given_config.filter(may_have_changed);
-        if given.is_none() && self.intact_changes().is_some() {
+        if given.is_none() && marker.has_intact_changes(self.files) {
             return Ok(());
         }
-        let recorded = self.recorded_changes().unwrap_or_default().into_iter();
-        let paths = recorded.map(|(path, _)| path).chain(given.map(Path::to_owned));
-        self.record(paths)
+        let paths = marker.changed.keys().cloned().chain(given.map(Path::to_owned)).collect();
+        marker.set_changed(self.files, paths);
+        marker.write(self.files, self.root)
     }
 
-    /// Runs each `*.sh` with bash, in order of their names, unless they have run and the settings
-    /// that they wrote are still there. A failure stops the start. Returns a warning if that is
-    /// unknown.
+    /// Runs the scripts, unless each has run as it is now and the settings that they wrote are
+    /// still there. A failure stops the start. Returns a warning if that is unknown.
     fn run_once(&self, before: impl FnOnce()) -> Result<Option<String>, CommandError> {
-        let scripts = self.scripts()?;
-        let marker = below(self.root, MARKER);
-        if self.intact_changes().is_some() {
+        let marker = self.marker();
+        if marker.as_ref().is_some_and(|marker| self.is_current(marker)) {
             return Ok(None);
         }
-        if scripts.is_empty() {
-            return Ok(self.recorded_changes().map(|_| {
+        if self.scripts.is_empty() {
+            return Ok(marker.map(|_| {
                 format!(
                     "settings that init scripts wrote are gone, and {SCRIPTS_DIR} has no scripts; \
                      mount them, or remove {MARKER}"
                 )
             }));
         }
-        if self.read(&marker).is_some_and(|text| text.is_empty()) {
+        if Marker::is_of_another_image(self.files, self.root) {
             return Ok(Some(format!(
                 "the scripts in {SCRIPTS_DIR} have run in another image, so what they change \
                  outside a volume is missing; remove {MARKER} to run them again"
             )));
         }
         before();
-        let mut changed = Vec::new();
-        for (script, text) in &scripts {
-            let guard = if appends_to_conf_file(text) { FAIL_IF_READ_ONLY } else { "" };
-            changed.extend(self.run(script, &format!(r#"{guard}{FAIL_IF_NOT_APPENDED}. "$0""#))?);
+        // A script that finds its change from an earlier run may leave the file alone.
+        let mut changed =
+            Vec::from_iter(marker.into_iter().flat_map(|old| old.changed.into_keys()));
+        let mut marker = Marker::default();
+        for Script { path, name, text } in &self.scripts {
+            let report = self.observe(|bash| bash.run_file(path, text), &mut changed)?;
+            let script = Fingerprint::of(text.as_bytes());
+            marker.runs.insert(name.clone(), Run { script, report });
         }
-        self.record(changed).map(|()| None)
+        marker.set_changed(self.files, changed);
+        marker.write(self.files, self.root).map(|()| None)
     }
 
-    fn record(&self, changed: impl IntoIterator<Item = PathBuf>) -> Result<(), CommandError> {
-        let marker = below(self.root, MARKER);
-        let contents = self.contents_of(changed);
-        let lines = contents.iter().map(|(path, content)| fingerprint(path, content));
-        let text = Vec::from_iter([MARKER_HEADER.to_owned()].into_iter().chain(lines)).join("\n");
-        let written = write_atomically(self.files, &marker, text.as_bytes());
-        written.map_err(|error| failure("write", &marker, &error))
-    }
-
-    /// The files in the marker, if each still begins with what the scripts left in it.
-    fn intact_changes(&self) -> Option<Vec<PathBuf>> {
-        let recorded = self.recorded_changes()?.into_iter();
-        recorded.map(|(path, is_intact)| is_intact.then_some(path)).collect()
-    }
-
-    /// The files in the marker, and whether each still begins with what is recorded.
-    fn recorded_changes(&self) -> Option<Vec<(PathBuf, bool)>> {
-        let marker = String::from_utf8(self.read(&below(self.root, MARKER))?).ok()?;
-        let compare = |line: &str| {
-            let (len, rest) = line.split_once(' ')?;
-            let (len, path): (usize, _) = (len.parse().ok()?, Path::new(rest.split_once(' ')?.1));
-            let current = self.read(path).and_then(|all| Some(fingerprint(path, all.get(..len)?)));
-            let is_intact = current.is_some_and(|current| current == line);
-            Some((path.to_owned(), is_intact))
+    fn is_current(&self, marker: &Marker) -> bool {
+        let has_run = |script: &Script| {
+            let run = marker.runs.get(&script.name);
+            run.is_some_and(|run| run.script == Fingerprint::of(script.text.as_bytes()))
         };
-        let mut lines = marker.lines();
-        lines.next().filter(|header| *header == MARKER_HEADER)?;
-        lines.map(compare).collect()
+        self.scripts.iter().all(has_run) && marker.has_intact_changes(self.files)
     }
 
-    /// Returns the files that the script has changed. Its access settings are recorded even if it
+    /// Adds the files that `run` changes to `changed`. Its access settings are recorded even if it
     /// fails, because its next run may find them there and write nothing.
-    fn run(&self, script: &Path, commands: &str) -> Result<Vec<PathBuf>, CommandError> {
-        let before = self.contents()?;
+    fn observe(
+        &self,
+        run: impl FnOnce(Bash) -> Result<Report, CommandError>,
+        changed: &mut Vec<PathBuf>,
+    ) -> Result<Report, CommandError> {
+        let before = self.contents();
         let times = BTreeMap::from_iter(before.keys().map(|path| (path, self.modified(path))));
-        let result = run_bash(script, commands);
-        let mut changed = Vec::new();
-        for (path, content) in self.contents()? {
+        let result = run(Bash { files: self.files, root: self.root });
+        for (path, content) in self.contents() {
             let earlier = before.get(&path).map_or(&[][..], Vec::as_slice);
             // A script may write what a failed start has left there already.
             if earlier != content || times.get(&path) != Some(&self.modified(&path)) {
@@ -222,55 +201,66 @@ impl InitScripts<'_> {
                 changed.push(path);
             }
         }
-        result.map(|()| changed)
+        result
     }
 
-    fn contents(&self) -> Result<Contents, CommandError> {
+    /// Adds what is known of `script`, with warnings about what it does in vain.
+    fn add(&self, outcome: &mut Outcome, script: &Script, report: Report) {
+        let Script { path, text, .. } = script;
+        if !report.exported.is_empty() {
+            outcome.warnings.push(format!(
+                "what {} exports does not reach the broker; set {} on the container",
+                path.display(),
+                report.exported.join(", ").escape_debug()
+            ));
+        }
+        let mut words = commands(text).flat_map(|line| line.split([' ', '\t', ';', '&', '(', '/']));
+        if words.any(|word| word == "sed") && names_brokers_file(text) {
+            outcome.warnings.push(format!(
+                "{} uses sed, which finds only mounted or appended settings, because the image \
+                 writes none into server.properties",
+                path.display()
+            ));
+        }
+        outcome.texts.extend([(path.clone(), text.clone()), (path.clone(), report.commands)]);
+        for (input, content) in self.inputs(script) {
+            outcome.texts.push((input, format!("{text}\n{}", String::from_utf8_lossy(&content))));
+        }
+    }
+
+    /// The files in [`SCRIPTS_DIR`] and its subdirectories from which `script` may take settings.
+    fn inputs(&self, script: &Script) -> Contents {
+        let mut paths = entries(self.files, &below(self.root, SCRIPTS_DIR));
+        paths.extend(Vec::from_iter(paths.iter().flat_map(|path| entries(self.files, path))));
+        paths.retain(|path| path.is_file() && names_file(&script.text, path));
+        paths.retain(|path| self.scripts.iter().all(|other| other.path != *path));
+        self.contents_of(paths)
+    }
+
+    fn contents(&self) -> Contents {
         let mut paths = mounted_files(self.files, self.root, self.variables);
         paths.retain(|path| !path.starts_with(below(self.root, SCRIPTS_DIR)));
         paths.extend(config_files(self.files, self.root, self.variables));
-        let mut named = Vec::from_iter(self.given_config.map(Path::to_owned));
-        for (_, text) in self.texts()? {
-            named.extend(properties_files_in(&text));
-        }
+        let scripts = self.scripts.iter().chain(&self.custom);
+        let named = scripts.flat_map(|script| properties_files_in(&script.text));
+        let named = named.chain(self.given_config.map(Path::to_owned));
         // A pipe can be read only once.
-        paths.extend(named.into_iter().filter(|path| path.is_file()));
-        Ok(self.contents_of(paths))
+        paths.extend(named.filter(|path| path.is_file()));
+        self.contents_of(paths)
     }
 
-    fn contents_of(&self, paths: impl IntoIterator<Item = PathBuf>) -> Contents {
-        paths.into_iter().filter_map(|path| Some((path.clone(), self.read(&path)?))).collect()
+    fn contents_of(&self, paths: Vec<PathBuf>) -> Contents {
+        let with_content = |path: PathBuf| read(self.files, &path).map(|content| (path, content));
+        paths.into_iter().filter_map(with_content).collect()
     }
 
-    /// Each with its text, in order of their names.
-    fn scripts(&self) -> Result<Vec<(PathBuf, String)>, CommandError> {
-        let directory = below(self.root, SCRIPTS_DIR);
-        let entries = match self.files.list(&directory) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            entries => entries.map_err(|error| failure("list", &directory, &error))?,
-        };
-        let mut scripts = Vec::new();
-        for entry in entries.iter().filter(|entry| entry.name.ends_with(".sh")) {
-            let path = directory.join(&entry.name);
-            let text = String::from_utf8_lossy(&self.read(&path).unwrap_or_default()).into_owned();
-            scripts.push((path, text));
-        }
-        scripts.sort();
-        Ok(scripts)
+    fn marker(&self) -> Option<Marker> {
+        Marker::read(self.files, self.root)
     }
 
     fn modified(&self, path: &Path) -> Option<Timestamp> {
         self.files.stat(path).ok().flatten().map(|stat| stat.modified)
     }
-
-    fn read(&self, path: &Path) -> Option<Vec<u8>> {
-        self.files.read_stream(path, FILE_BYTES_MAX).ok().flatten()
-    }
-}
-
-/// The size, the CRC-32C and the path, with spaces.
-fn fingerprint(path: &Path, content: &[u8]) -> String {
-    format!("{} {:08x} {}", content.len(), crc32c(content), path.display())
 }
 
 /// The `*.properties` that a script names. A command may derive the broker's file from any of them.
@@ -287,50 +277,4 @@ fn names_file(script: &str, path: &Path) -> bool {
         path.parent().and_then(Path::file_name).map(|name| format!("{}/*", name.display())),
     ];
     commands(script).any(|line| patterns.iter().flatten().any(|pattern| line.contains(pattern)))
-}
-
-fn appends_to_conf_file(script: &str) -> bool {
-    let has_any =
-        |parts: &[&str]| commands(script).any(|line| parts.iter().any(|part| line.contains(part)));
-    has_any(&[">>", "tee "])
-        && has_any(&[
-            "KAFKA_CONF_FILE",
-            "CONF_DIR/server",
-            "CONF_DIR}/server",
-            "/opt/bitnami/kafka/config/server",
-        ])
-}
-
-/// Warnings about what a script does in vain.
-fn lost_changes(script: &Path, text: &str) -> Vec<String> {
-    let script = script.display();
-    let words = commands(text).flat_map(|line| line.split([' ', '\t', ';', '&', '(', '/']));
-    let has_word = |word| words.clone().any(|found| found == word);
-    let mut warnings = Vec::new();
-    if has_word("export") || commands(text).any(|line| line.contains("set -a")) {
-        warnings.push(format!(
-            "what {script} exports does not reach the broker; set it on the container"
-        ));
-    }
-    if has_word("sed") && names_brokers_file(text) {
-        warnings.push(format!(
-            "{script} uses sed, which finds only mounted or appended settings, because the image \
-             writes none into server.properties"
-        ));
-    }
-    warnings
-}
-
-fn run_bash(script: &Path, commands: &str) -> Result<(), CommandError> {
-    let mut bash = Command::new("bash");
-    bash.arg("-c").arg(format!("{FAIL_IF_NOT_FOUND}; {commands}")).arg(script);
-    bash.envs(SCRIPT_VARIABLES);
-    match bash.status().map_err(|error| failure("start bash for", script, &error))? {
-        status if status.success() => Ok(()),
-        status => Err(CommandError::Failed(format!("{} failed: {status}", script.display()))),
-    }
-}
-
-fn failure(operation: &str, path: &Path, error: &io::Error) -> CommandError {
-    CommandError::Failed(format!("failed to {operation} {}: {error}", path.display()))
 }

@@ -48,6 +48,10 @@ impl Intentions {
         }
         intentions
     }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.settings.is_empty() && self.protocols.is_empty()
+    }
 }
 
 /// The lines that are not comments.

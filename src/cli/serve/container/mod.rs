@@ -12,9 +12,11 @@
 //! (docs/start/containers.md). An ordinary start uses none of this module.
 
 mod access_settings;
+mod bash;
 mod dev;
 mod init_scripts;
 mod intentions;
+mod marker;
 mod paths;
 mod probe;
 mod security;

@@ -6,7 +6,7 @@ use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 
 use highwater_config::FILE_BYTES_MAX;
-use highwater_env::FileSystem;
+use highwater_env::{FileSystem, write_atomically};
 
 use super::variables::Variables;
 use crate::CommandError;
@@ -85,17 +85,51 @@ pub(super) fn mounted_files(
     paths
 }
 
-/// Settings can name a mounted file by the path to which Kafka's images copy it. If no link can be
-/// made, as in a read-only container, the error of that setting names the missing file. The image's
-/// empty `server.properties` stays, so that a script which replaces it spares the mounted one.
-pub(super) fn link_mounted_files(files: &dyn FileSystem, root: &Path, variables: &Variables) {
+/// Settings can name a mounted file by the path to which Kafka's images copy it, and scripts edit
+/// it there. If no copy can be made, as in a read-only container, the error of that setting names
+/// the missing file. `server.properties` is left out, because only one of those is read.
+pub(super) fn copy_mounted_files(
+    files: &dyn FileSystem,
+    root: &Path,
+    variables: &Variables,
+    mount_table: &str,
+) {
     let [mounted, copied, mounted_by_2, _] = bitnami_dirs(root, variables);
     let apache = (below(root, "/mnt/shared/config"), below(root, "/opt/kafka/config"));
+    let is_mounted = |path: &Path| {
+        mount_points(mount_table).any(|point| point != "/" && path.starts_with(below(root, point)))
+    };
     for (from, to) in [(mounted, copied.clone()), (mounted_by_2, copied), apache] {
-        for entry in files.list(&from).unwrap_or_default() {
-            let _ = symlink(from.join(&entry.name), to.join(&entry.name));
+        let entries = files.list(&from).unwrap_or_default().into_iter();
+        for entry in entries.filter(|entry| entry.name != "server.properties") {
+            let original = from.join(&entry.name);
+            let copy = to.join(&entry.name);
+            if from != to && !is_mounted(&copy) && is_outdated(&copy, &original) {
+                let _ = files.remove_file(&copy);
+            }
+            if copy.symlink_metadata().is_ok() {
+                continue;
+            }
+            // A directory, or a file that is too large for settings, is linked.
+            let _ = match original.is_file().then(|| read(files, &original)).flatten() {
+                Some(content) => write_atomically(files, &copy, &content),
+                None => symlink(original, copy),
+            };
         }
     }
+}
+
+/// Unlike the time of modification, that of the last change is new in a file that was moved here.
+fn is_outdated(copy: &Path, original: &Path) -> bool {
+    let (Ok(copy), Ok(original)) = (copy.symlink_metadata(), original.metadata()) else {
+        return false;
+    };
+    (original.ctime(), original.ctime_nsec()) > (copy.mtime(), copy.mtime_nsec())
+}
+
+/// The content of a file with settings, unless it cannot be read.
+pub(super) fn read(files: &dyn FileSystem, path: &Path) -> Option<Vec<u8>> {
+    files.read_stream(path, FILE_BYTES_MAX).ok().flatten()
 }
 
 /// The paths in `directory`, in order; none if it cannot be listed.
@@ -171,10 +205,14 @@ pub(super) fn mount_table(files: &dyn FileSystem) -> String {
     String::from_utf8_lossy(&table.ok().flatten().unwrap_or_default()).into_owned()
 }
 
+fn mount_points(mount_table: &str) -> impl Iterator<Item = &str> {
+    mount_table.lines().filter_map(|line| line.split(' ').nth(1))
+}
+
 /// The data directories of Kafka's images that are on a volume.
 pub(super) fn mounted_data_dirs(mount_table: &str) -> Vec<&'static str> {
-    let mount_points = mount_table.lines().filter_map(|line| line.split(' ').nth(1));
-    let is_mounted = |points: &[&str]| mount_points.clone().any(|point| points.contains(&point));
+    let is_mounted =
+        |points: &[&str]| mount_points(mount_table).any(|point| points.contains(&point));
     let directories = KAFKA_DATA_DIRS.into_iter();
     directories.filter_map(|(path, points)| is_mounted(points).then_some(path)).collect()
 }

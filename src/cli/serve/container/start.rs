@@ -9,7 +9,7 @@ use highwater_env::{self as env, Env, FileSystem};
 use highwater_types::{BrokerId, Timestamp};
 
 use super::access_settings::AccessSettings;
-use super::init_scripts::InitScripts;
+use super::init_scripts::{InitScripts, Outcome};
 use super::paths::{self, DEFAULT_DATA_DIR};
 use super::probe::AddressFile;
 use super::security::{self, Expectations};
@@ -32,11 +32,10 @@ pub(super) fn run(env: &Env, arguments: BrokerArguments) -> Result<ExitCode, Com
     let address_file = AddressFile::named_in(&variables);
     address_file.mark_starting(files);
     unused::warn_about(&variables, &paths::mounted_files(files, root, &variables));
-    paths::link_mounted_files(files, root, &variables);
-    let given_config = arguments.config.as_deref();
-    let scripts = InitScripts { files, root, variables: &variables, given_config };
-    scripts.run_all()?.iter().for_each(|warning| warn(warning));
-    let scripts = scripts.texts_with_inputs()?;
+    paths::copy_mounted_files(files, root, &variables, &paths::mount_table(files));
+    let scripts = InitScripts::find(files, root, &variables, arguments.config.as_deref())?;
+    let Outcome { warnings, texts } = scripts.run_all()?;
+    warnings.iter().for_each(|warning| warn(warning));
     security::read_variable_files(files, &mut variables)?;
     let expectations = Expectations::of(&variables);
     security::translate_secrets(files, root, &mut variables)?;
@@ -47,7 +46,7 @@ pub(super) fn run(env: &Env, arguments: BrokerArguments) -> Result<ExitCode, Com
     let siblings = Siblings::take_from(&mut variables);
     let mut sources = sources(files, arguments, variables)?;
     let mut loaded = load(files, sources.clone())?;
-    AccessSettings::new(files, root).check(&scripts, sources.file.as_ref(), &loaded.settings)?;
+    AccessSettings::new(files, root).check(&texts, sources.file.as_ref(), &loaded.settings)?;
     unused::warn_about_listener_names(&sources.variables, &loaded.settings.listeners);
     let directories = loaded.settings.log_dirs.iter();
     let user = rustix::process::geteuid().as_raw();
@@ -77,8 +76,8 @@ pub(super) fn set_up(env: &Env) -> Result<(), CommandError> {
     let files = env.files.as_ref();
     let root = Path::new("/");
     let variables = &Variables::new(env::variables());
-    paths::link_mounted_files(files, root, variables);
-    InitScripts { files, root, variables, given_config: None }.set_up()?.inspect(|text| warn(text));
+    paths::copy_mounted_files(files, root, variables, &paths::mount_table(files));
+    InitScripts::find(files, root, variables, None)?.set_up()?.inspect(|text| warn(text));
     Ok(())
 }
 
