@@ -29,7 +29,7 @@ impl Cluster {
 
     /// As [`Self::on_every_broker`], and again if a partition of `topic` has moved meanwhile. It
     /// may have gone to a broker that had responded already.
-    async fn on_every_coordinator<T>(
+    pub async fn on_every_coordinator<T>(
         &mut self,
         topic: &str,
         mut call: impl AsyncFnMut(&mut Client) -> Result<T, ClientError>,
@@ -38,8 +38,12 @@ impl Cluster {
         loop {
             let before = self.leader_epochs(topic).await;
             let results = self.on_every_broker(&mut call).await?;
-            if self.leader_epochs(topic).await == before || !deadline.wait_for_retry().await {
+            if self.leader_epochs(topic).await == before {
                 return Ok(results);
+            }
+            if !deadline.wait_for_retry().await {
+                let what = format!("the partitions of {topic} keep moving");
+                return Err(ClientError::refused(what, ErrorCode::CoordinatorLoadInProgress));
             }
         }
     }
