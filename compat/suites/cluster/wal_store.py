@@ -1,6 +1,7 @@
 """Tests PostgreSQL as the WAL store: wrong settings, and failovers of a real pair under load."""
 
 import random
+import re
 import signal
 from collections.abc import Callable
 from contextlib import ExitStack, closing
@@ -15,7 +16,7 @@ from .brokers import IDS, Brokers
 from .failover import SETTINGS, Failover
 from .load import Load
 from .member import PREFIX, Routes
-from .postgres_pair import DATABASE, Pair, Pooler
+from .postgres_pair import DATABASE, PASSWORD, Pair, Pooler
 
 WAITING = "pg_stat_activity WHERE wait_event = 'SyncRep'"
 WRONG_PASSWORD = "highwater.wal.store.password=wrong"
@@ -35,6 +36,7 @@ def run(bucket: Bucket, work: Path, seed: int) -> None:
         ]
         brokers = Brokers(stack, work, bucket, settings, Routes.DIRECT)
         check_refusals(brokers, pair)
+        expect_description(brokers, pair, "commits wait for a standby +yes")
         load = Load(brokers, stack.enter_context(closing(Tasks())))
         failover = Failover(brokers, load, random.Random(seed))
         faults = PairFaults(brokers, load, pair)
@@ -42,6 +44,7 @@ def run(bucket: Bucket, work: Path, seed: int) -> None:
         for fault in [faults.freeze_primary, faults.cancel_commits, faults.kill_with_primary]:
             failover.inject(fault, IDS[1])
             faults.wait_until_attached(True)
+        expect_description(brokers, pair, "belongs to a cluster +yes")
         failover.inject(faults.kill_beside_deposed_primary, IDS[0])
         pooler = Pooler(stack, work)
         faults.use_pooler(pooler)
@@ -63,6 +66,16 @@ def check_refusals(brokers: Brokers, pair: Pair) -> None:
     ]:
         check_refusal(brokers, cause, [wrong])
     passed("a wrong password, database, authority or address of PostgreSQL is refused")
+
+
+def expect_description(brokers: Brokers, pair: Pair, pattern: str) -> None:
+    variables = {
+        **brokers.spare.variables,
+        "HIGHWATER_WAL_STORE_PASSWORD": PASSWORD,
+        "HIGHWATER_WAL_STORE_CA_FILE": str(pair.authority.certificate),
+    }
+    done = run_program([str(brokers.spare.binary), "store", "check", pair.url], variables)
+    expect(done.returncode == 0 and bool(re.search(pattern, done.stdout)), done.stdout)
 
 
 def check_refusal(brokers: Brokers, cause: str, wrong: list[str]) -> None:

@@ -92,6 +92,14 @@ fn check_names_the_tiered_topics_without_reading_the_store() {
 }
 
 #[test]
+fn store_check_names_a_postgres_server_that_does_not_listen() {
+    let address = "127.0.0.1:1";
+    let url = format!("postgres://me@{address}/wal?sslmode=disable");
+    let error = run(&["store", "check", &url]).unwrap_err();
+    assert!(error.contains(&format!("{address}: Connection refused")), "{error}");
+}
+
+#[test]
 fn store_check_passes_on_a_directory_and_leaves_nothing_in_it() {
     let directory = TempDir::new().unwrap();
     let url = format!("file://{}", word(directory.path()));

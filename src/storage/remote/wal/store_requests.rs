@@ -1,7 +1,5 @@
 //! Runs the requests to a WAL store on the runtime of the bucket, and with a time limit.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use serde_json::json;
 
@@ -9,10 +7,8 @@ use crate::remote::objects::{Request, StoreError};
 use crate::remote::small_object::{FORMAT, decode_object};
 use crate::remote::store::{Pending, Store};
 use crate::remote::wal_names::WalId;
-use crate::remote::wal_store::{Session, Sizes, Status, WalStore};
+use crate::remote::wal_store::{Session, Sizes, Status, TIMEOUT, WalStore};
 
-/// A server that waits for its standby, or is frozen, gives no error.
-const TIMEOUT: Duration = Duration::from_secs(10);
 /// The object in the bucket with the `location` of the WAL store that was last in use.
 const LAST_USED: &str = "wal-store";
 

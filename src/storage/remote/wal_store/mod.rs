@@ -13,13 +13,17 @@ mod postgres;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_config::{PostgresUrl, WalStoreSettings};
-use highwater_env::Clock;
+use highwater_env::{Clock, IoRuntime};
 
 use super::objects::{Objects, Request, StoreError};
 use super::wal_names::WalId;
+
+/// For each request. A server that waits for its standby, or is frozen, gives no error.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The size of each object of a write-ahead log, by its number.
 pub(super) type Sizes = BTreeMap<u64, u64>;
@@ -71,6 +75,20 @@ pub struct WalStore {
 }
 
 impl WalStore {
+    /// Asks the primary of `url` for its status, without a bucket. Changes nothing. Blocks.
+    pub fn check_postgres(
+        settings: &WalStoreSettings,
+        url: &PostgresUrl,
+        clock: Arc<dyn Clock>,
+    ) -> Result<Status, StoreError> {
+        let store = Self::in_postgres(settings, url, Arc::clone(&clock))?;
+        let runtime = IoRuntime::start("store", 1)
+            .map_err(|error| StoreError::Unavailable(format!("cannot start a thread: {error}")))?;
+        let status =
+            runtime.block_on(async { clock.timeout(TIMEOUT, store.backend.status()).await });
+        status.map_err(|_| StoreError::Unavailable(format!("no response within {TIMEOUT:?}")))?
+    }
+
     pub(super) fn in_bucket(settings: &WalStoreSettings, objects: Arc<dyn Objects>) -> Self {
         Self { backend: Box::new(bucket::Bucket(objects)), location: settings.url.to_string() }
     }
@@ -96,6 +114,11 @@ impl WalStore {
 }
 
 impl Status {
+    /// Whether a cluster has begun to use the store.
+    pub fn is_claimed(&self) -> bool {
+        self.owner.is_some()
+    }
+
     /// False if the store may have lost objects of `session`.
     pub fn continues(&self, session: &Session) -> bool {
         self.ids.contains(&session.id) && self.run == session.run
