@@ -48,7 +48,7 @@ wire_structs! {
 pub enum Reach {
     /// Those that this broker leads.
     Local,
-    /// All partitions, through their leaders.
+    /// All of them, through their leaders.
     Cluster,
 }
 

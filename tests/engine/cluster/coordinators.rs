@@ -5,6 +5,7 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use highwater::kafka::ErrorCode;
+use highwater_kafka_client::{Client, Cluster, ClusterOptions};
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, FindCoordinatorRequest,
@@ -12,7 +13,7 @@ use kafka_protocol::messages::{
 };
 
 use super::placement::command;
-use crate::support::cluster::TestCluster;
+use crate::support::cluster::{HANG_TIMEOUT, TestCluster};
 use crate::support::group_requests::{commit_request, offset_of, text};
 
 const OFFSETS: &str = "__consumer_offsets";
@@ -261,4 +262,37 @@ fn a_shard_that_cannot_be_adopted_is_named_and_unavailable() {
     assert_eq!(listed.error_code, unavailable);
     let status = command(&cluster, 2, &["cluster", "status"]);
     assert!(status.ends_with("\n2 partitions without a leader\n"), "{status}");
+}
+
+/// A shard could go to a broker that has responded, from one that has not.
+#[test]
+fn a_list_of_all_shards_is_repeated_after_a_move_and_fails_while_they_keep_moving() {
+    let mut cluster = start(2);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let bootstrap = cluster.running(1).bootstrap_servers();
+    let mut list_with_moves = |moves: usize, timeout| {
+        let options = ClusterOptions {
+            bootstrap: bootstrap.clone(),
+            client_id: "test".to_owned(),
+            timeout,
+            security: Default::default(),
+        };
+        let mut calls = 0;
+        let call = async |_: &mut Client| {
+            calls += 1;
+            if calls <= moves {
+                let next = 3 - cluster.leader(OFFSETS, 0);
+                let place = || cluster.place_shards(OFFSETS, &[next]);
+                std::thread::scope(|scope| drop(scope.spawn(place)));
+            }
+            Ok(calls)
+        };
+        runtime.block_on(async {
+            Cluster::connect(options).await?.on_every_coordinator(OFFSETS, call).await
+        })
+    };
+    assert_eq!(list_with_moves(0, HANG_TIMEOUT).unwrap(), [(1, 1), (2, 2)]);
+    assert_eq!(list_with_moves(1, HANG_TIMEOUT).unwrap(), [(1, 3), (2, 4)]);
+    let error = list_with_moves(usize::MAX, Duration::from_secs(3)).unwrap_err();
+    assert_eq!(error.code(), Some(ErrorCode::CoordinatorLoadInProgress), "{error}");
 }
