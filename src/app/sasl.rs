@@ -83,7 +83,7 @@ impl Prepared {
         if !self.users.is_empty() {
             let _changes = broker.metadata.lock_changes(&broker.changes);
             create_users(&broker.metadata, &self.users)?;
-            info!(users = self.users.len(), "stored the SCRAM credentials of {USERS}");
+            info!(credentials = self.users.len(), "stored the SCRAM credentials of {USERS}");
         }
         self.listeners.log_warnings();
         let listeners = broker.sasl.get_or_init(|| self.listeners);

@@ -31,7 +31,7 @@ struct Container {
 impl Image {
     fn new() -> Self {
         let image = Self(tempfile::tempdir().unwrap());
-        let tools = ["kafka-server-start", "kafka-storage", "kafka-topics", "cub"];
+        let tools = ["kafka-server-start", "kafka-storage", "kafka-topics", "kafka-configs", "cub"];
         for name in ["highwater-entrypoint", "highwater-health"].into_iter().chain(tools) {
             symlink(BINARY, image.path(name)).unwrap();
         }
@@ -336,6 +336,8 @@ fn the_users_of_each_image_can_log_in() {
     let lists = [("KAFKA_CLIENT_USERS", "other,app"), ("KAFKA_CLIENT_PASSWORDS", "x,se\\cret\n")];
     let format = "kafka-storage format -t AAAAAAAAAAAAAAAAAAAAAg -c empty \
                   --add-scram 'SCRAM-SHA-512=[name=app,password=se\\cret]'";
+    let in_zookeeper = "kafka-configs --zookeeper zookeeper:2181 --alter --user app --add-config \
+                        'SCRAM-SHA-256=[password=a],SCRAM-SHA-512=[iterations=4097,password=se\\cret]'";
     let scram = ("KAFKA_SASL_ENABLED_MECHANISMS", "SCRAM-SHA-512");
     let listening = Regex::new(r"127\.0\.0\.1:\d+").unwrap();
     for (variables, appended, mechanism) in [
@@ -351,6 +353,13 @@ fn the_users_of_each_image_can_log_in() {
         ([PLAIN, ("KAFKA_LISTENER_NAME_MY-APP_PLAIN_SASL_JAAS_CONFIG", &continued)], "", "PLAIN"),
         ([PLAIN, ("EXTRA_ARGS", "-Xss1m -Djava.security.auth.login.config=jaas")], "", "PLAIN"),
         ([scram, ("CLUSTER_ID", "AAECAwQFBgcICQoLDA0ODw")], format, "SCRAM-SHA-512"),
+        ([scram, ("CUSTOM_INIT_SCRIPT", in_zookeeper)], "", "SCRAM-SHA-512"),
+        (
+            lists,
+            "export CUSTOM_INIT_SCRIPT='kafka-configs --zookeeper z:1 --alter --user more \
+                 --add-config SCRAM-SHA-256=[password=a]'",
+            "SCRAM-SHA-256",
+        ),
     ] {
         let image = Image::new();
         let jaas = format!("KafkaServer {{ {MODULE} user_app=\"se\\\\cret\"; }};");

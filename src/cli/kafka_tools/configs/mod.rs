@@ -95,6 +95,11 @@ fn run_for_quotas(
     let users = selection.users();
     let credentials = changes.as_deref().filter(|_| users.is_some()).map(scram::parse);
     let credentials = credentials.transpose()?.flatten();
+    if let Some(changes) = credentials.as_deref().filter(|_| flags.has("zookeeper"))
+        && scram::create_at_start(users.flatten(), changes, out)?
+    {
+        return Ok(());
+    }
     let config = ClientConfig::for_admin(flags)?;
     block_on(async {
         let mut cluster = config.connect().await?;

@@ -2,14 +2,15 @@
 
 use std::io::Write;
 
-use highwater_env::SystemRandom;
+use highwater_env::{Disk, SystemRandom};
 use highwater_kafka_client::{Cluster, ConfigChange, CredentialChange, Route};
 use highwater_security::quota::Name;
-use highwater_security::sasl::scram::{SaltedPassword, ScramMechanism};
+use highwater_security::sasl::scram::{SaltedPassword, ScramMechanism, write_credential};
 
 use super::message;
 use crate::kafka_tools::failure::Failure;
 use crate::output::table::printable;
+use crate::serve::container::create_users_at_start;
 
 /// Returns the changes of credentials, or `None` if `changes` has none.
 pub(super) fn parse(changes: &[ConfigChange]) -> Result<Option<Vec<CredentialChange>>, Failure> {
@@ -66,6 +67,28 @@ pub(super) async fn alter(
         cluster.on(Route::Controller, async |client| client.alter_user(user, change).await).await?;
     }
     Ok(writeln!(out, "Completed updating config for user {}.", printable(user))?)
+}
+
+/// In wurstmeister's image, `CUSTOM_INIT_SCRIPT` creates users in ZooKeeper before the broker
+/// starts. Returns false unless that start will now create them.
+pub(super) fn create_at_start(
+    user: Option<&Name>,
+    changes: &[CredentialChange],
+    out: &mut dyn Write,
+) -> Result<bool, Failure> {
+    // The notation has no escapes.
+    let is_plain = |name: &&str| !name.contains([',', ']']);
+    let Some(user) = user.and_then(Name::as_str).filter(is_plain) else { return Ok(false) };
+    let credentials = changes.iter().map(|change| match change {
+        CredentialChange::Set(password) => Some(write_credential(user, password)),
+        CredentialChange::Delete(_) => None,
+    });
+    let credentials: Option<String> = credentials.collect();
+    let is_taken = credentials.is_some_and(|text| create_users_at_start(&Disk, &text));
+    if is_taken {
+        writeln!(out, "Completed updating config for user {}.", printable(user))?;
+    }
+    Ok(is_taken)
 }
 
 /// Describes one user, or all.

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use highwater_env::{self as env, FileSystem};
+use highwater_env::{self as env, FileSystem, write_atomically};
 use serde::{Deserialize, Serialize};
-use tempfile::NamedTempFile;
+use tempfile::TempDir;
 
 use super::intentions::{Intentions, commands};
-use super::paths::below;
+use super::paths::{below, entries, read};
 use super::unused::has_jvm_options;
 use crate::CommandError;
 
@@ -49,6 +49,9 @@ const WRITE_REPORT: &str = concat!(
 );
 /// Follows a script, which may have set a trap of its own.
 const REPORT_AND_EXIT: &str = r#"status=$?; report_exports; exit $status"#;
+
+/// Names the directory in which [`create_users_at_start`] leaves a file for each call.
+const USERS_VARIABLE: &str = "INIT_SCRIPT_USERS";
 
 /// Bitnami's image exports these paths.
 const SCRIPT_VARIABLES: [(&str, &str); 4] = [
@@ -102,35 +105,60 @@ impl Bash<'_> {
     /// Runs the file `script`, which has this `text`.
     pub(super) fn run_file(&self, script: &Path, text: &str) -> Result<Report, CommandError> {
         let guard = if appends_to_conf_file(text) { FAIL_IF_READ_ONLY } else { "" };
-        self.run(script, &format!(r#"{guard}{FAIL_IF_NOT_APPENDED}. "$0""#))
+        self.run(Command::new("bash"), script, &format!(r#"{guard}{FAIL_IF_NOT_APPENDED}. "$0""#))
     }
 
-    /// Runs the commands in the variable `name`, up to the first that fails.
-    pub(super) fn run_commands(&self, name: &Path, text: &str) -> Result<Report, CommandError> {
-        self.run(name, &format!("set -e\n{text}"))
+    /// Runs the commands in the variable `name`, up to the first that fails. Also returns what they
+    /// have given to [`create_users_at_start`].
+    pub(super) fn run_commands(
+        &self,
+        name: &Path,
+        text: &str,
+    ) -> Result<(Report, String), CommandError> {
+        let users = temporary_directory().map_err(|error| failure(name, &error))?;
+        let mut bash = Command::new("bash");
+        bash.env(USERS_VARIABLE, users.path());
+        let report = self.run(bash, name, &format!("set -e\n{text}"))?;
+        let paths = entries(self.files, users.path());
+        let users = Vec::from_iter(paths.iter().filter_map(|path| read(self.files, path))).concat();
+        Ok((report, String::from_utf8_lossy(&users).into_owned()))
     }
 
-    fn run(&self, name: &Path, commands: &str) -> Result<Report, CommandError> {
-        let failure = |error: io::Error| {
-            CommandError::Failed(format!("failed to run {} with bash: {error}", name.display()))
-        };
-        // A read-only container can still write to its shared memory.
-        let report = NamedTempFile::new().or_else(|_| NamedTempFile::new_in("/dev/shm"));
-        let report = report.map_err(failure)?;
+    fn run(&self, mut bash: Command, name: &Path, commands: &str) -> Result<Report, CommandError> {
+        let failure = |error| failure(name, &error);
+        let directory = temporary_directory().map_err(failure)?;
+        let report = directory.path().join("report");
         let paths = SCRIPT_VARIABLES
             .map(|(name, path)| (name.to_owned(), below(self.root, path).display().to_string()));
         let program = format!("{FAIL_IF_NOT_FOUND}{WRITE_REPORT}{commands}\n\n{REPORT_AND_EXIT}");
-        let mut bash = Command::new("bash");
         bash.arg("-c").arg(program).arg(name);
-        bash.envs(paths.clone()).env(REPORT_VARIABLE, report.path());
+        bash.envs(paths.clone()).env(REPORT_VARIABLE, &report);
         let status = bash.status().map_err(failure)?;
         if !status.success() {
             return Err(CommandError::Failed(format!("{} failed: {status}", name.display())));
         }
         let inherited = BTreeMap::from_iter(env::variables().into_iter().chain(paths));
-        let bytes = self.files.read_stream(report.path(), REPORT_BYTES_MAX).map_err(failure)?;
+        let bytes = self.files.read_stream(&report, REPORT_BYTES_MAX).map_err(failure)?;
         Ok(Report::parse(&bytes.unwrap_or_default(), &inherited))
     }
+}
+
+/// For a tool that `CUSTOM_INIT_SCRIPT` has called: has the start that follows create `users`,
+/// which are written as in `highwater.scram.users`. Returns false if no start waits for them.
+pub(crate) fn create_users_at_start(files: &dyn FileSystem, users: &str) -> bool {
+    let Some(directory) = env::variable(USERS_VARIABLE).map(PathBuf::from) else { return false };
+    // The names keep the order of the calls.
+    let name = format!("{:09}-{}", entries(files, &directory).len(), std::process::id());
+    write_atomically(files, &directory.join(name), users.as_bytes()).is_ok()
+}
+
+/// A read-only container can still write to its shared memory.
+fn temporary_directory() -> io::Result<TempDir> {
+    TempDir::new().or_else(|_| TempDir::new_in("/dev/shm"))
+}
+
+fn failure(name: &Path, error: &io::Error) -> CommandError {
+    CommandError::Failed(format!("failed to run {} with bash: {error}", name.display()))
 }
 
 fn appends_to_conf_file(script: &str) -> bool {

@@ -47,6 +47,8 @@ pub(super) struct Outcome {
     pub(super) warnings: Vec<String>,
     /// The commands that the scripts have or ran, each with the file to blame.
     pub(super) texts: Vec<(PathBuf, String)>,
+    /// The users that [`CUSTOM`] has created in ZooKeeper, as in `highwater.scram.users`.
+    pub(super) scram_users: String,
 }
 
 impl<'a> InitScripts<'a> {
@@ -94,7 +96,9 @@ impl<'a> InitScripts<'a> {
         marker.take_if(|marker| set_up.is_none() && !marker.has_intact_changes(self.files));
         if let Some(custom) = &self.custom {
             let run = |bash: Bash| bash.run_commands(&custom.path, &custom.text);
-            self.add(&mut outcome, custom, self.observe(run, &mut Vec::new())?);
+            let (report, users) = self.observe(run, &mut Vec::new())?;
+            self.add(&mut outcome, custom, report);
+            outcome.scram_users = users;
         }
         if let Some(marker) = marker {
             self.accept_edits(marker, set_up)?;
@@ -182,11 +186,11 @@ impl<'a> InitScripts<'a> {
 
     /// Adds the files that `run` changes to `changed`. Its access settings are recorded even if it
     /// fails, because its next run may find them there and write nothing.
-    fn observe(
+    fn observe<T>(
         &self,
-        run: impl FnOnce(Bash) -> Result<Report, CommandError>,
+        run: impl FnOnce(Bash) -> Result<T, CommandError>,
         changed: &mut Vec<PathBuf>,
-    ) -> Result<Report, CommandError> {
+    ) -> Result<T, CommandError> {
         let before = self.contents();
         let times = BTreeMap::from_iter(before.keys().map(|path| (path, self.modified(path))));
         let result = run(Bash { files: self.files, root: self.root });

@@ -37,6 +37,7 @@ use std::process::{Command, ExitCode, Stdio};
 use clap::{FromArgMatches, Parser};
 use highwater_env::Env;
 
+pub(crate) use self::bash::create_users_at_start;
 pub(crate) use self::probe::{AddressFile, broker_instead_of_zookeeper};
 pub(crate) use self::start::load_for_tool;
 use crate::broker_arguments::parse_key_value;

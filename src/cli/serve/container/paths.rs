@@ -252,9 +252,11 @@ pub(super) fn choose_data_dir(
     Ok(DataDirChoice { path, warning })
 }
 
-/// Explains why `user` may not write to the directory of another one. Docker creates the missing
-/// directory of a bind mount as root.
+/// Explains why `user` may not create or write to the directory of another one. Docker creates the
+/// missing directory of a bind mount as root.
 pub(super) fn ownership_remedy(directory: &Path, user: u32) -> Option<String> {
+    let parent = directory.parent().filter(|parent| *parent != Path::new("/"));
+    let directory = [directory].into_iter().chain(parent).find(|path| path.exists())?;
     let metadata = directory.metadata().ok()?;
     let owner = metadata.uid();
     let is_for_owner_only = metadata.mode() & 0o022 == 0;

@@ -196,13 +196,20 @@ pub(crate) fn broker_instead_of_zookeeper(env: &Env) -> Result<String, CommandEr
     let cause = match OwnBroker::find(env) {
         OwnBroker::Plaintext(address) => return Ok(address),
         OwnBroker::Unknown => "no broker runs in this container",
-        OwnBroker::Starting => "the broker of this container is starting",
+        OwnBroker::Starting => {
+            return Err(CommandError::Usage(
+                "Highwater does not use ZooKeeper, and the broker of this container is not ready. \
+                 Run the command later, or set KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS for \
+                 users, and KAFKA_CREATE_TOPICS for topics"
+                    .to_owned(),
+            ));
+        }
         OwnBroker::Secure(_) => "the broker of this container has no plaintext listener",
     };
     Err(CommandError::Usage(format!(
         "Highwater does not use ZooKeeper, and {cause}. Name a broker in place of ZooKeeper, or in \
-         HIGHWATER_BROKER. To create users before the first start, use `kafka-storage format \
-         --add-scram`"
+         HIGHWATER_BROKER. To create users before the first start, set KAFKA_CLIENT_USERS and \
+         KAFKA_CLIENT_PASSWORDS on the broker"
     )))
 }
 

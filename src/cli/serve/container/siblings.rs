@@ -37,8 +37,12 @@ impl Siblings {
         Self { initial_controllers: entries.map(|(id, _)| id.to_owned()).collect() }
     }
 
-    /// `topics` are those to create at startup.
-    pub(super) fn check(&self, loaded: &Loaded, topics: &[TopicSpec]) -> Result<(), CommandError> {
+    /// `topics` are those to create at startup. One warning replaces the notes about ZooKeeper.
+    pub(super) fn check(
+        &self,
+        loaded: &mut Loaded,
+        topics: &[TopicSpec],
+    ) -> Result<(), CommandError> {
         if loaded.settings.etcd().is_some() {
             return Ok(());
         }
@@ -56,9 +60,12 @@ impl Siblings {
         }
         if has_zookeeper {
             warn(&format!(
-                "ZooKeeper is not contacted, so other brokers that use it would be separate \
-                 clusters. {SEVERAL_BROKERS}"
+                "ZooKeeper is not contacted, and its settings have no effect. A single broker \
+                 needs none, but several would be separate clusters. {SEVERAL_BROKERS}"
             ));
+            loaded.notes.retain(
+                |note| !matches!(note, Note::Unknown { key, .. } if key.starts_with("zookeeper.")),
+            );
         }
         Ok(())
     }

@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 use std::process::ExitCode;
 
-use highwater_config::{Loaded, Origin, Sources};
+use highwater_config::{Layers, Loaded, Origin, Sources};
 use highwater_env::{self as env, Env, FileSystem};
 use highwater_types::{BrokerId, Timestamp};
 
@@ -24,6 +24,7 @@ use crate::{BrokerArguments, CommandError};
 
 /// The variable by which the image sets its default for `log.dirs`.
 const DEFAULT_LOG_DIRS: &str = "HIGHWATER_DEFAULT_LOG_DIRS";
+const SCRAM_USERS: &str = "highwater.scram.users";
 
 pub(super) fn run(env: &Env, arguments: BrokerArguments) -> Result<ExitCode, CommandError> {
     let files = env.files.as_ref();
@@ -34,7 +35,7 @@ pub(super) fn run(env: &Env, arguments: BrokerArguments) -> Result<ExitCode, Com
     unused::warn_about(&variables, &paths::mounted_files(files, root, &variables));
     paths::copy_mounted_files(files, root, &variables, &paths::mount_table(files));
     let scripts = InitScripts::find(files, root, &variables, arguments.config.as_deref())?;
-    let Outcome { warnings, texts } = scripts.run_all()?;
+    let Outcome { warnings, texts, scram_users } = scripts.run_all()?;
     warnings.iter().for_each(|warning| warn(warning));
     security::read_variable_files(files, &mut variables)?;
     let expectations = Expectations::of(&variables);
@@ -54,9 +55,15 @@ pub(super) fn run(env: &Env, arguments: BrokerArguments) -> Result<ExitCode, Com
     // The defaults for the users depend on the listeners.
     if let defaults @ [_, ..] = &users.defaults(&loaded.settings, &*env.random)[..] {
         sources.variables.extend_from_slice(defaults);
+        loaded = load(files, sources.clone())?;
+    }
+    if !scram_users.is_empty() {
+        // Of two credentials of one user, the later one applies.
+        let others = Layers::from_statics(&loaded.settings.statics).text(SCRAM_USERS);
+        sources.flags.push((SCRAM_USERS.to_owned(), scram_users + &others.unwrap_or_default()));
         loaded = load(files, sources)?;
     }
-    siblings.check(&loaded, &topics)?;
+    siblings.check(&mut loaded, &topics)?;
     if let Some(warning) = expectations.check(&loaded.settings)? {
         warn(&warning);
     }

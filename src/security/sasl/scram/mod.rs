@@ -15,7 +15,7 @@ pub use self::credential::{
     Credentials, InvalidCredential, ScramCredential, ScramMechanism, ScramUser,
 };
 pub(crate) use self::server::ScramExchange;
-pub use self::user_spec::{parse_user, parse_users, write_user};
+pub use self::user_spec::{parse_user, parse_users, write_credential, write_user};
 
 #[cfg(test)]
 mod tests;

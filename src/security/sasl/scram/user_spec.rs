@@ -11,6 +11,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use highwater_env::Random;
 
+use super::client::SaltedPassword;
 use super::credential::{
     ITERATIONS_MIN, InvalidCredential, ScramMechanism, ScramUser, random_text,
 };
@@ -75,13 +76,17 @@ pub fn write_user(
     mechanisms: &[ScramMechanism],
     random: &dyn Random,
 ) -> String {
-    let entry = |mechanism: &ScramMechanism| {
-        let salt = random_text(random);
-        let salted = mechanism.salt_password(password.expose(), salt.as_bytes(), ITERATIONS_MIN);
-        let [salt, salted] = [salt.as_bytes(), salted.expose()].map(|bytes| STANDARD.encode(bytes));
-        format!("{}=[name=\"{name}\",salt={salt},saltedpassword={salted}];", mechanism.name())
-    };
-    mechanisms.iter().map(entry).collect()
+    let salt = |mechanism| SaltedPassword::new(mechanism, password, ITERATIONS_MIN, random);
+    mechanisms.iter().map(|mechanism| write_credential(name, &salt(*mechanism))).collect()
+}
+
+/// Writes one credential of a user, as [`parse_users`] reads it.
+#[doc(hidden)]
+pub fn write_credential(name: &str, password: &SaltedPassword) -> String {
+    let SaltedPassword { mechanism, iterations, salt, salted } = password;
+    let [salt, salted] = [salt.as_bytes(), salted.expose()].map(|bytes| STANDARD.encode(bytes));
+    let fields = format!("iterations={iterations},salt={salt},saltedpassword={salted}");
+    format!("{}=[name=\"{name}\",{fields}];", mechanism.name())
 }
 
 fn parse_fields(text: &str) -> Result<HashMap<&str, &str>, InvalidUserSpec> {

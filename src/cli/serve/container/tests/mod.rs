@@ -78,6 +78,7 @@ fn a_directory_of_another_user_is_explained_with_both_ids() {
     let owner = root.path().metadata().unwrap().uid();
     assert_eq!(paths::ownership_remedy(root.path(), owner), None);
     let remedy = paths::ownership_remedy(root.path(), owner + 1).unwrap();
+    assert_eq!(paths::ownership_remedy(&root.path().join("new"), owner + 1).unwrap(), remedy);
     assert!(remedy.contains(&format!("user: \"{owner}\"")), "{remedy}");
     assert!(remedy.contains(&format!("chown -R {}", owner + 1)), "{remedy}");
 }
