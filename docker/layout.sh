@@ -64,7 +64,7 @@ compatible() {
     install -D -m 664 -o $user /dev/null "$root$file"
   done
   mkdir -p "$root"{/etc/kafka/secrets,/mnt/shared/config}
-  # The broker may run as any user. It copies mounted files here, and init scripts append settings.
+  # The broker may run as any user. It links mounted files here, and init scripts append settings.
   install -d -m 777 -o $user "$root"/opt{,/bitnami}/kafka/config
   chmod 666 "$root"/opt{,/bitnami}/kafka/config/server.properties
   link config /opt/bitnami/kafka/conf

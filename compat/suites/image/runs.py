@@ -87,8 +87,8 @@ def mounted_file() -> None:
         for directory, copy in copies.items():
             mounts = [f"--volume={file}:{directory}/{name}:ro" for name in [file.name, "other"]]
             container = start(*mounts, "--user=1000:1000", IMAGE)
-            copied = podman("exec", container, "cat", f"{copy}/other")
-            expect(copied == file.read_text().strip(), f"{copy}/other has {copied!r}")
+            linked = podman("exec", container, "cat", f"{copy}/other")
+            expect(linked == file.read_text().strip(), f"{copy}/other has {linked!r}")
             log = podman("logs", container)
             expect(":7777, data in /tmp/from-file" in log, log)
 

@@ -23,12 +23,14 @@ const FAIL_IF_NOT_FOUND: &str = concat!(
     r#"[[ $1 != *_* && $1 != kafka* ]] || kill -USR1 $$; return 127; }; "#,
 );
 
-/// Bash goes on after a command that could not write. In a function, the redirection is not part of
-/// the command.
-const FAIL_IF_NOT_APPENDED: &str = concat!(
+/// Bash goes on after a command that could not write a setting, an ACL or a user. In a function,
+/// the redirection is not part of the command.
+const FAIL_IF_NOT_WRITTEN: &str = concat!(
     r#"set -E; trap '[[ ! $BASH_COMMAND =~ \>\>.*(KAFKA_CONF_FILE|server.properties) && "#,
     r#"! /dev/stdout -ef $KAFKA_CONF_FILE ]] || { echo "$0: failed to append to "#,
-    r#"server.properties; correct the command, or replace it with variables" >&2; exit 1; }' ERR; "#,
+    r#"server.properties; correct the command, or replace it with variables" >&2; exit 1; }; "#,
+    r#"[[ ! $BASH_COMMAND =~ kafka-(acls|configs)|--authorizer-properties|--add-config ]] || "#,
+    r#"exit 1' ERR; "#,
 );
 /// That trap sees neither the redirection of a block nor a failure in a condition.
 const FAIL_IF_READ_ONLY: &str = concat!(
@@ -105,7 +107,7 @@ impl Bash<'_> {
     /// Runs the file `script`, which has this `text`.
     pub(super) fn run_file(&self, script: &Path, text: &str) -> Result<Report, CommandError> {
         let guard = if appends_to_conf_file(text) { FAIL_IF_READ_ONLY } else { "" };
-        self.run(Command::new("bash"), script, &format!(r#"{guard}{FAIL_IF_NOT_APPENDED}. "$0""#))
+        self.run(Command::new("bash"), script, &format!(r#"{guard}{FAIL_IF_NOT_WRITTEN}. "$0""#))
     }
 
     /// Runs the commands in the variable `name`, up to the first that fails. Also returns what they

@@ -11,6 +11,7 @@ use highwater_types::Timestamp;
 use super::access_settings::{AccessSettings, names_brokers_file};
 use super::bash::{Bash, Report};
 use super::intentions::commands;
+use super::links::Links;
 use super::marker::{Fingerprint, MARKER, Marker, Run};
 use super::paths::{SCRIPTS_DIR, below, config_files, entries, mounted_files, read};
 use super::variables::Variables;
@@ -21,6 +22,9 @@ const SET_UP: &str = "/tmp/.highwater-set-up";
 
 /// The variable with commands for wurstmeister's image.
 const CUSTOM: &str = "CUSTOM_INIT_SCRIPT";
+
+/// How scripts name the directories to which Kafka's images copy mounted files.
+const COPY_DIRECTORIES: [&str; 3] = ["KAFKA_CONF_DIR", "/opt/bitnami/kafka", "/opt/kafka/config"];
 
 /// The files with settings or secrets, and their contents.
 type Contents = BTreeMap<PathBuf, Vec<u8>>;
@@ -34,6 +38,7 @@ pub(super) struct InitScripts<'a> {
     /// The `*.sh` in [`SCRIPTS_DIR`], in order of their names.
     scripts: Vec<Script>,
     custom: Option<Script>,
+    links: Links<'a>,
 }
 
 struct Script {
@@ -78,7 +83,8 @@ impl<'a> InitScripts<'a> {
             name: CUSTOM.into(),
             text: text.into(),
         });
-        Ok(Self { files, root, variables, given_config, scripts, custom })
+        let links = Links::find(files, root, variables);
+        Ok(Self { files, root, variables, given_config, scripts, custom, links })
     }
 
     /// Runs what is due before the broker starts.
@@ -162,6 +168,7 @@ impl<'a> InitScripts<'a> {
                  outside a volume is missing; remove {MARKER} to run them again"
             )));
         }
+        self.scripts.iter().try_for_each(|script| self.check_copies(script))?;
         before();
         // A script that finds its change from an earlier run may leave the file alone.
         let mut changed =
@@ -174,6 +181,20 @@ impl<'a> InitScripts<'a> {
         }
         marker.set_changed(self.files, changed);
         marker.write(self.files, self.root).map(|()| None)
+    }
+
+    /// Bash goes on after a command that finds no file to edit.
+    fn check_copies(&self, Script { path, text, .. }: &Script) -> Result<(), CommandError> {
+        let names = |part: &str| commands(text).any(|line| line.contains(part));
+        let names_copies = COPY_DIRECTORIES.into_iter().any(names);
+        match self.links.missing().find(|name| names_copies && names(name)) {
+            None => Ok(()),
+            Some(name) => Err(CommandError::Usage(format!(
+                "{} names the copy of the mounted {name:?}, which could not be made; in a read-only \
+                 container, mount a tmpfs at /opt/bitnami/kafka/config or /opt/kafka/config",
+                path.display()
+            ))),
+        }
     }
 
     fn is_current(&self, marker: &Marker) -> bool {
@@ -193,7 +214,7 @@ impl<'a> InitScripts<'a> {
     ) -> Result<T, CommandError> {
         let before = self.contents();
         let times = BTreeMap::from_iter(before.keys().map(|path| (path, self.modified(path))));
-        let result = run(Bash { files: self.files, root: self.root });
+        let result = self.links.with_copies(|| run(Bash { files: self.files, root: self.root }));
         for (path, content) in self.contents() {
             let earlier = before.get(&path).map_or(&[][..], Vec::as_slice);
             // A script may write what a failed start has left there already.

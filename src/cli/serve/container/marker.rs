@@ -61,7 +61,11 @@ impl Marker {
         let json = serde_json::to_string(self).map_err(std::io::Error::from);
         json.and_then(|json| write_atomically(files, &path, format!("{HEADER}{json}\n").as_bytes()))
             .map_err(|error| {
-                CommandError::Failed(format!("failed to write {}: {error}", path.display()))
+                CommandError::Failed(format!(
+                    "failed to record in {} that the init scripts have run: {error}; mount a \
+                     writable volume or a tmpfs at /bitnami/kafka",
+                    path.display()
+                ))
             })
     }
 

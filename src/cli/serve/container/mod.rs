@@ -16,6 +16,7 @@ mod bash;
 mod dev;
 mod init_scripts;
 mod intentions;
+mod links;
 mod marker;
 mod paths;
 mod probe;

@@ -2,11 +2,11 @@
 //!
 //! `root` is the root of the container's file system; tests pass another directory.
 
-use std::os::unix::fs::{MetadataExt, symlink};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use highwater_config::FILE_BYTES_MAX;
-use highwater_env::{FileSystem, write_atomically};
+use highwater_env::FileSystem;
 
 use super::variables::Variables;
 use crate::CommandError;
@@ -83,48 +83,6 @@ pub(super) fn mounted_files(
     // The image's own scripts are in one of these directories.
     paths.retain(|path| path.extension().is_some() || !path.starts_with(below(root, OWN_SCRIPTS)));
     paths
-}
-
-/// Settings can name a mounted file by the path to which Kafka's images copy it, and scripts edit
-/// it there. If no copy can be made, as in a read-only container, the error of that setting names
-/// the missing file. `server.properties` is left out, because only one of those is read.
-pub(super) fn copy_mounted_files(
-    files: &dyn FileSystem,
-    root: &Path,
-    variables: &Variables,
-    mount_table: &str,
-) {
-    let [mounted, copied, mounted_by_2, _] = bitnami_dirs(root, variables);
-    let apache = (below(root, "/mnt/shared/config"), below(root, "/opt/kafka/config"));
-    let is_mounted = |path: &Path| {
-        mount_points(mount_table).any(|point| point != "/" && path.starts_with(below(root, point)))
-    };
-    for (from, to) in [(mounted, copied.clone()), (mounted_by_2, copied), apache] {
-        let entries = files.list(&from).unwrap_or_default().into_iter();
-        for entry in entries.filter(|entry| entry.name != "server.properties") {
-            let original = from.join(&entry.name);
-            let copy = to.join(&entry.name);
-            if from != to && !is_mounted(&copy) && is_outdated(&copy, &original) {
-                let _ = files.remove_file(&copy);
-            }
-            if copy.symlink_metadata().is_ok() {
-                continue;
-            }
-            // A directory, or a file that is too large for settings, is linked.
-            let _ = match original.is_file().then(|| read(files, &original)).flatten() {
-                Some(content) => write_atomically(files, &copy, &content),
-                None => symlink(original, copy),
-            };
-        }
-    }
-}
-
-/// Unlike the time of modification, that of the last change is new in a file that was moved here.
-fn is_outdated(copy: &Path, original: &Path) -> bool {
-    let (Ok(copy), Ok(original)) = (copy.symlink_metadata(), original.metadata()) else {
-        return false;
-    };
-    (original.ctime(), original.ctime_nsec()) > (copy.mtime(), copy.mtime_nsec())
 }
 
 /// The content of a file with settings, unless it cannot be read.
@@ -205,7 +163,7 @@ pub(super) fn mount_table(files: &dyn FileSystem) -> String {
     String::from_utf8_lossy(&table.ok().flatten().unwrap_or_default()).into_owned()
 }
 
-fn mount_points(mount_table: &str) -> impl Iterator<Item = &str> {
+pub(super) fn mount_points(mount_table: &str) -> impl Iterator<Item = &str> {
     mount_table.lines().filter_map(|line| line.split(' ').nth(1))
 }
 

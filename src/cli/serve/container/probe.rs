@@ -199,8 +199,9 @@ pub(crate) fn broker_instead_of_zookeeper(env: &Env) -> Result<String, CommandEr
         OwnBroker::Starting => {
             return Err(CommandError::Usage(
                 "Highwater does not use ZooKeeper, and the broker of this container is not ready. \
-                 Run the command later, or set KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS for \
-                 users, and KAFKA_CREATE_TOPICS for topics"
+                 Run the command with --bootstrap-server once it is. Until then, only \
+                 KAFKA_CREATE_TOPICS creates topics, and KAFKA_CLIENT_USERS or CUSTOM_INIT_SCRIPT \
+                 SCRAM users"
                     .to_owned(),
             ));
         }

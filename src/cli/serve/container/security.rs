@@ -6,6 +6,7 @@ use std::path::Path;
 use highwater_config::{BrokerSettings, FILE_BYTES_MAX, Listener, SecurityProtocol};
 use highwater_env::FileSystem;
 
+use super::links::find_for_bitnami;
 use super::paths::{SECRETS_DIR, below, bitnami_dirs};
 use super::variables::Variables;
 use crate::CommandError;
@@ -134,10 +135,7 @@ pub(super) fn translate_bitnami(
     variables: &mut Variables,
 ) -> Result<(), CommandError> {
     let directories = bitnami_dirs(root, variables);
-    let find = |name: &str| {
-        let mut paths = directories.iter().map(|directory| directory.join("certs").join(name));
-        paths.find(|path| matches!(files.stat(path), Ok(Some(_))))
-    };
+    let find = |name: &str| find_for_bitnami(files, &directories, &format!("certs/{name}"));
     let kind = variables.take("KAFKA_TLS_TYPE").unwrap_or_else(|| "JKS".into()).to_uppercase();
     let extension = kind.to_lowercase();
     let keystore = find(&format!("kafka.keystore.{extension}"));

@@ -10,6 +10,7 @@ use highwater_types::{BrokerId, Timestamp};
 
 use super::access_settings::AccessSettings;
 use super::init_scripts::{InitScripts, Outcome};
+use super::links::Links;
 use super::paths::{self, DEFAULT_DATA_DIR};
 use super::probe::AddressFile;
 use super::security::{self, Expectations};
@@ -33,7 +34,7 @@ pub(super) fn run(env: &Env, arguments: BrokerArguments) -> Result<ExitCode, Com
     let address_file = AddressFile::named_in(&variables);
     address_file.mark_starting(files);
     unused::warn_about(&variables, &paths::mounted_files(files, root, &variables));
-    paths::copy_mounted_files(files, root, &variables, &paths::mount_table(files));
+    Links::find(files, root, &variables).update(&paths::mount_table(files));
     let scripts = InitScripts::find(files, root, &variables, arguments.config.as_deref())?;
     let Outcome { warnings, texts, scram_users } = scripts.run_all()?;
     warnings.iter().for_each(|warning| warn(warning));
@@ -83,7 +84,7 @@ pub(super) fn set_up(env: &Env) -> Result<(), CommandError> {
     let files = env.files.as_ref();
     let root = Path::new("/");
     let variables = &Variables::new(env::variables());
-    paths::copy_mounted_files(files, root, variables, &paths::mount_table(files));
+    Links::find(files, root, variables).update(&paths::mount_table(files));
     InitScripts::find(files, root, variables, None)?.set_up()?.inspect(|text| warn(text));
     Ok(())
 }

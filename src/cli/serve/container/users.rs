@@ -7,7 +7,8 @@ use highwater_env::{FileSystem, Random};
 use highwater_security::sasl::has_server_section;
 use highwater_security::sasl::scram::{ScramMechanism, write_user};
 
-use super::paths::{bitnami_dirs, read};
+use super::links::find_for_bitnami;
+use super::paths::bitnami_dirs;
 use super::start::warn;
 use super::variables::Variables;
 use crate::CommandError;
@@ -162,20 +163,11 @@ fn plain_module(users: &[&User]) -> String {
 /// Makes `kafka_jaas.conf` the default JAAS file, unless a JVM option names another. Returns
 /// whether it exists.
 fn find_jaas_file(files: &dyn FileSystem, root: &Path, variables: &mut Variables) -> bool {
-    let [mounted, copied, mounted_by_2, copied_by_2] =
-        bitnami_dirs(root, variables).map(|directory| directory.join("kafka_jaas.conf"));
-    let mut paths = [&mounted, &mounted_by_2, &copied, &copied_by_2].into_iter();
-    let Some(mut found) = paths.find(|path| !matches!(files.stat(path), Ok(None))) else {
-        return false;
-    };
-    if variables.iter().any(|(_, text)| text.contains("-Djava.security.auth.login.config=")) {
-        return true;
+    let found = find_for_bitnami(files, &bitnami_dirs(root, variables), "kafka_jaas.conf");
+    let is_named =
+        variables.iter().any(|(_, text)| text.contains("-Djava.security.auth.login.config="));
+    if let Some(path) = found.as_ref().filter(|_| !is_named) {
+        variables.set_default("HIGHWATER_JAAS_FILE", path.display().to_string());
     }
-    // A script may have edited the copy.
-    if read(files, &copied).is_some_and(|copy| Some(copy) != read(files, found)) {
-        warn(&format!("{found:?} is not read, because {copied:?} differs from it"));
-        found = &copied;
-    }
-    variables.set_default("HIGHWATER_JAAS_FILE", found.display().to_string());
-    true
+    found.is_some()
 }

@@ -12,7 +12,8 @@ use super::super::access_settings::AccessSettings;
 use super::super::bash::Report;
 use super::super::init_scripts::InitScripts;
 use super::super::intentions::Intentions;
-use super::super::paths::{self, choose_config};
+use super::super::links::Links;
+use super::super::paths::choose_config;
 use super::super::users::BitnamiUsers;
 use super::{root_with, variables};
 
@@ -192,7 +193,7 @@ fn refusal(root: &TempDir, given: Option<&str>, pairs: &[(&str, &str)]) -> Optio
     let root = root.path();
     let given = given.map(|path| root.join(path));
     let variables = variables(pairs);
-    paths::copy_mounted_files(&Disk, root, &variables, "");
+    Links::find(&Disk, root, &variables).update("");
     let scripts = InitScripts::find(&Disk, root, &variables, given.as_deref()).unwrap();
     let scripts = match scripts.run_all() {
         Ok(outcome) => outcome.texts,
@@ -367,21 +368,58 @@ fn a_computed_access_setting_is_refused_until_a_variable_has_it() {
     }
 }
 
+const MOUNTED_JAAS: &str = "bitnami/kafka/config/kafka_jaas.conf";
+
 #[test]
-fn the_broker_reads_the_edited_copy_of_a_mounted_jaas_file() {
-    const MOUNTED: &str = "bitnami/kafka/config/kafka_jaas.conf";
-    let script = format!("sed s/old/new/ {MOUNTED} > $KAFKA_CONF_DIR/kafka_jaas.conf");
-    let root = container_with_script(&script);
-    fs::write(root.path().join(MOUNTED), "// old").unwrap();
-    for _start in 0..2 {
+fn the_broker_reads_a_mounted_jaas_file_as_a_script_has_edited_it_or_its_copy() {
+    const COPY: &str = "opt/bitnami/kafka/config/kafka_jaas.conf";
+    for (script, mounted) in [
+        (format!("sed s/old/new/ {MOUNTED_JAAS} > {COPY}"), "// old"),
+        (format!("sed -i s/old/new/ {COPY}"), "// old"),
+        (format!("sed -i s/old/new/ {MOUNTED_JAAS}"), "// new"),
+    ] {
+        let root = container_with_script(&script);
+        let read = |path: &str| fs::read_to_string(root.path().join(path)).unwrap();
+        fs::write(root.path().join(MOUNTED_JAAS), "// old").unwrap();
+        for _start in 0..2 {
+            assert_eq!(refusal(&root, None, &[]), None);
+            let mut variables = variables(&[]);
+            BitnamiUsers::take_from(&Disk, root.path(), &mut variables).unwrap();
+            let sources = Sources { variables: variables.into_settings(), ..Sources::default() };
+            let statics = load(sources).unwrap().settings.statics;
+            let file = Layers::from_statics(&statics).text("highwater.jaas.file").unwrap();
+            assert_eq!([&file, COPY, MOUNTED_JAAS].map(read), ["// new", "// new", mounted]);
+        }
+    }
+}
+
+#[test]
+fn a_script_does_not_write_to_a_mounted_subdirectory_through_its_copy() {
+    let root = container_with_script("cd $KAFKA_CONF_DIR/certs; echo new > a; echo new > b");
+    let mounted = root.path().join("bitnami/kafka/config/certs");
+    fs::create_dir(&mounted).unwrap();
+    fs::write(mounted.join("a"), "old").unwrap();
+    assert_eq!(refusal(&root, None, &[]), None);
+    assert_eq!(fs::read_to_string(mounted.join("a")).unwrap(), "old");
+    assert!(!mounted.join("b").exists());
+}
+
+/// Nothing is linked here, as in a read-only container.
+#[test]
+fn a_script_that_names_a_missing_copy_is_refused() {
+    let root = container_with_script("sed -i s/a/b/ $KAFKA_CONF_DIR/kafka_jaas.conf; true");
+    fs::write(root.path().join(MOUNTED_JAAS), "// a").unwrap();
+    assert!(run_scripts(&root, None).unwrap_err().to_string().contains("mount a tmpfs"));
+}
+
+#[test]
+fn a_failed_change_of_acls_or_users_fails_a_script_unless_it_expects_that() {
+    for tool in ["kafka-acls.sh", "kafka-configs"] {
+        let define = format!("cp $(type -P false) {tool}");
+        let root = container_with_script(&format!("{define}; ./{tool} --add; true"));
+        assert!(refusal(&root, None, &[]).unwrap().contains("1.sh failed"));
+        let root = container_with_script(&format!("{define}; ./{tool} --list || true"));
         assert_eq!(refusal(&root, None, &[]), None);
-        let mut variables = variables(&[]);
-        BitnamiUsers::take_from(&Disk, root.path(), &mut variables).unwrap();
-        let sources = Sources { variables: variables.into_settings(), ..Sources::default() };
-        let statics = load(sources).unwrap().settings.statics;
-        let file = Layers::from_statics(&statics).text("highwater.jaas.file").unwrap();
-        assert_eq!(fs::read_to_string(file).unwrap(), "// new");
-        assert_eq!(fs::read_to_string(root.path().join(MOUNTED)).unwrap(), "// old");
     }
 }
 
@@ -408,7 +446,7 @@ fn a_script_that_writes_the_images_file_leaves_the_mounted_one_unchanged() {
         let root = container_with_script(&format!("{command} {CONF_FILE}"));
         let read = |path| fs::read_to_string(root.path().join(path)).unwrap();
         fs::write(root.path().join(MOUNTED), "node.id=7\n").unwrap();
-        paths::copy_mounted_files(&Disk, root.path(), &variables(&[]), "");
+        Links::find(&Disk, root.path(), &variables(&[])).update("");
         run_scripts(&root, None).unwrap();
         assert_eq!([MOUNTED, CONF_FILE].map(read), ["node.id=7\n", "node.id=8\n"]);
     }

@@ -17,6 +17,7 @@ use highwater_env::Disk;
 use proptest::prelude::*;
 use tempfile::TempDir;
 
+use super::links::Links;
 use super::paths::{self, below, choose_config, choose_data_dir};
 use super::security::{self, Expectations};
 use super::topics;
@@ -105,9 +106,12 @@ fn mounted_files_are_listed_and_appear_where_each_image_copies_them() {
     let root = root_with(&[copies.map(|(mounted, _)| (mounted, mounted)), of_image].concat());
     let listed = BTreeSet::from_iter(paths::mounted_files(&Disk, root.path(), &variables(&[])));
     assert_eq!(listed, copies.map(|(mounted, _)| below(root.path(), mounted)).into());
-    paths::copy_mounted_files(&Disk, root.path(), &variables(&[]), "");
+    Links::find(&Disk, root.path(), &variables(&[])).update("");
     for (mounted, copy) in copies {
         assert_eq!(fs::read_to_string(below(root.path(), copy)).unwrap(), mounted);
+        fs::remove_file(below(root.path(), mounted)).unwrap();
+        Links::find(&Disk, root.path(), &variables(&[])).update("");
+        assert!(below(root.path(), copy).symlink_metadata().is_err(), "{copy}");
     }
 }
 
@@ -125,12 +129,7 @@ fn a_copy_follows_its_mounted_file_and_replaces_no_other_mount() {
         if is_older {
             fs::File::open(&copy).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
         }
-        paths::copy_mounted_files(
-            &Disk,
-            root.path(),
-            &variables(&[]),
-            &mount_table(&[mount_point]),
-        );
+        Links::find(&Disk, root.path(), &variables(&[])).update(&mount_table(&[mount_point]));
         assert_eq!(fs::read_to_string(copy).unwrap(), expected, "{mount_point}");
     }
 }
