@@ -24,13 +24,12 @@ const FAIL_IF_NOT_FOUND: &str = concat!(
 );
 
 /// Bash goes on after a command that could not write a setting, an ACL or a user. In a function,
-/// the redirection is not part of the command.
+/// the redirection is not part of the command. `sed` exits with 4 if it cannot replace a file.
 const FAIL_IF_NOT_WRITTEN: &str = concat!(
-    r#"set -E; trap '[[ ! $BASH_COMMAND =~ \>\>.*(KAFKA_CONF_FILE|server.properties) && "#,
+    r#"set -E; trap '[[ ! "$? $BASH_COMMAND" =~ ^4\ command\ sed|kafka-(acls|configs) ]] || "#,
+    r#"exit 1; [[ ! $BASH_COMMAND =~ \>\>.*(KAFKA_CONF_FILE|server.properties) && "#,
     r#"! /dev/stdout -ef $KAFKA_CONF_FILE ]] || { echo "$0: failed to append to "#,
-    r#"server.properties; correct the command, or replace it with variables" >&2; exit 1; }; "#,
-    r#"[[ ! $BASH_COMMAND =~ kafka-(acls|configs)|--authorizer-properties|--add-config ]] || "#,
-    r#"exit 1' ERR; "#,
+    r#"server.properties; correct the command, or replace it with variables" >&2; exit 1; }' ERR; "#,
 );
 /// That trap sees neither the redirection of a block nor a failure in a condition.
 const FAIL_IF_READ_ONLY: &str = concat!(

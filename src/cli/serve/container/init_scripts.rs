@@ -101,6 +101,7 @@ impl<'a> InitScripts<'a> {
         }
         marker.take_if(|marker| set_up.is_none() && !marker.has_intact_changes(self.files));
         if let Some(custom) = &self.custom {
+            self.check(custom)?;
             let run = |bash: Bash| bash.run_commands(&custom.path, &custom.text);
             let (report, users) = self.observe(run, &mut Vec::new())?;
             self.add(&mut outcome, custom, report);
@@ -168,7 +169,7 @@ impl<'a> InitScripts<'a> {
                  outside a volume is missing; remove {MARKER} to run them again"
             )));
         }
-        self.scripts.iter().try_for_each(|script| self.check_copies(script))?;
+        self.scripts.iter().try_for_each(|script| self.check(script))?;
         before();
         // A script that finds its change from an earlier run may leave the file alone.
         let mut changed =
@@ -183,18 +184,24 @@ impl<'a> InitScripts<'a> {
         marker.write(self.files, self.root).map(|()| None)
     }
 
-    /// Bash goes on after a command that finds no file to edit.
-    fn check_copies(&self, Script { path, text, .. }: &Script) -> Result<(), CommandError> {
+    /// Refuses a script with a command that cannot work here, because bash might go on after it.
+    fn check(&self, Script { path, text, .. }: &Script) -> Result<(), CommandError> {
         let names = |part: &str| commands(text).any(|line| line.contains(part));
-        let names_copies = COPY_DIRECTORIES.into_iter().any(names);
-        match self.links.missing().find(|name| names_copies && names(name)) {
-            None => Ok(()),
-            Some(name) => Err(CommandError::Usage(format!(
-                "{} names the copy of the mounted {name:?}, which could not be made; in a read-only \
-                 container, mount a tmpfs at /opt/bitnami/kafka/config or /opt/kafka/config",
-                path.display()
-            ))),
-        }
+        let is_named =
+            |copy: &PathBuf| COPY_DIRECTORIES.into_iter().any(names) && names_file(text, copy);
+        let cause = if let Some(copy) = self.links.missing().find(is_named) {
+            format!(
+                "names {copy:?}, to which the mounted file could not be copied; in a read-only \
+                 container, mount a tmpfs at the directory `config` of that path"
+            )
+        } else if names("kafka-acls") && names("--add") && !commands(text).any(starts_a_job) {
+            "adds ACLs before the broker listens; do that in the background, with \
+             --bootstrap-server"
+                .to_owned()
+        } else {
+            return Ok(());
+        };
+        Err(CommandError::Usage(format!("{} {cause}", path.display())))
     }
 
     fn is_current(&self, marker: &Marker) -> bool {
@@ -292,6 +299,12 @@ impl<'a> InitScripts<'a> {
 fn properties_files_in(script: &str) -> impl Iterator<Item = PathBuf> {
     let words = script.split(|char: char| char.is_whitespace() || "\"'<>=;&|()".contains(char));
     words.filter(|word| word.ends_with(".properties")).map(PathBuf::from)
+}
+
+/// Whether a line has an `&` that is part of no other operator.
+fn starts_a_job(line: &str) -> bool {
+    let others = ["&&", ">&", "<&", "&>", "|&"].into_iter();
+    others.fold(line.to_owned(), |rest, operator| rest.replace(operator, " ")).contains('&')
 }
 
 /// By its name, or by a pattern for its extension or its directory.

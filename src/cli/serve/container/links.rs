@@ -12,6 +12,9 @@ use super::paths::{below, bitnami_dirs, entries, mount_points, read};
 use super::start::warn;
 use super::variables::Variables;
 
+/// Ends the name of the link that is kept beside an edited copy.
+const ORIGINAL: &str = "original";
+
 pub(super) struct Links<'a> {
     files: &'a dyn FileSystem,
     root: &'a Path,
@@ -35,8 +38,8 @@ impl<'a> Links<'a> {
         Self { files, root, directories }
     }
 
-    /// Also discards an edited copy whose original has changed since. If no link can be made, as in
-    /// a read-only container, the error of a setting names the missing file.
+    /// Also discards an edited copy whose original has changed or gone. If no link can be made, as
+    /// in a read-only container, the error of a setting names the missing file.
     pub(super) fn update(&self, mount_table: &str) {
         let is_mounted = |path: &Path| {
             let mut points = mount_points(mount_table);
@@ -45,9 +48,13 @@ impl<'a> Links<'a> {
         for (from, to) in &self.directories {
             let _ = self.files.create_dir_all(to);
             for link in entries(self.files, to) {
-                if !link.exists() && link.read_link().is_ok_and(|target| target.starts_with(from)) {
-                    let _ = self.files.remove_file(&link);
+                if link.exists() || !link.read_link().is_ok_and(|target| target.starts_with(from)) {
+                    continue;
                 }
+                if link.extension().is_some_and(|extension| extension == ORIGINAL) {
+                    let _ = self.files.remove_file(&link.with_extension(""));
+                }
+                let _ = self.files.remove_file(&link);
             }
         }
         for (original, link) in self.all() {
@@ -58,10 +65,9 @@ impl<'a> Links<'a> {
         }
     }
 
-    /// The names of the mounted files that have no link.
-    pub(super) fn missing(&self) -> impl Iterator<Item = String> {
-        let missing = self.all().filter(|(_, link)| !link.exists());
-        missing.filter_map(|(_, link)| Some(link.file_name()?.display().to_string()))
+    /// The links that could not be made.
+    pub(super) fn missing(&self) -> impl Iterator<Item = PathBuf> {
+        self.all().map(|(_, link)| link).filter(|link| !link.exists())
     }
 
     /// Calls `run` with copies in place of the links. A file that is too large for settings stays
@@ -79,9 +85,10 @@ impl<'a> Links<'a> {
         }
         let result = run();
         for (original, copy, content) in copies {
-            if read(self.files, &copy) == Some(content) && self.files.remove_file(&copy).is_ok() {
-                let _ = symlink(original, copy);
-            }
+            let is_removed =
+                read(self.files, &copy) == Some(content) && self.files.remove_file(&copy).is_ok();
+            let link = if is_removed { copy } else { copy.with_added_extension(ORIGINAL) };
+            let _ = symlink(original, link);
         }
         result
     }

@@ -413,14 +413,32 @@ fn a_script_that_names_a_missing_copy_is_refused() {
 }
 
 #[test]
-fn a_failed_change_of_acls_or_users_fails_a_script_unless_it_expects_that() {
-    for tool in ["kafka-acls.sh", "kafka-configs"] {
-        let define = format!("cp $(type -P false) {tool}");
-        let root = container_with_script(&format!("{define}; ./{tool} --add; true"));
+fn a_failed_change_of_users_or_of_a_file_fails_a_script_unless_it_expects_that() {
+    // `sed` cannot replace a directory, and has another status for a missing file.
+    for command in ["cp $(type -P false) kafka-configs; ./kafka-configs", "sed -i s/a/b/ tmp"] {
+        let root = container_with_script(&format!("{command}; true"));
         assert!(refusal(&root, None, &[]).unwrap().contains("1.sh failed"));
-        let root = container_with_script(&format!("{define}; ./{tool} --list || true"));
+        let root = container_with_script(&format!("{command} || true; sed -i p missing; true"));
         assert_eq!(refusal(&root, None, &[]), None);
     }
+}
+
+#[test]
+fn acls_can_be_added_only_in_the_background() {
+    for (end, is_refused) in [("2>&1 | cat", true), ("&& true || true", true), ("&", false)] {
+        let root = container_with_script(&format!(": kafka-acls.sh --add {end}"));
+        assert_eq!(refusal(&root, None, &[]).is_some(), is_refused, "{end}");
+    }
+}
+
+#[test]
+fn an_edited_copy_goes_with_its_mounted_file() {
+    let root = container_with_script("sed -i s/a/b/ $KAFKA_CONF_DIR/kafka_jaas.conf; true");
+    let copy = root.path().join("opt/bitnami/kafka/config/kafka_jaas.conf");
+    fs::write(root.path().join(MOUNTED_JAAS), "// a").unwrap();
+    assert_eq!((refusal(&root, None, &[]), copy.exists()), (None, true));
+    fs::remove_file(root.path().join(MOUNTED_JAAS)).unwrap();
+    assert_eq!((refusal(&root, None, &[]), copy.exists()), (None, false));
 }
 
 #[test]
