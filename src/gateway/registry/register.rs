@@ -127,6 +127,10 @@ impl Registry {
         if !self.sessions.is_controller() {
             let Definition { format, text, .. } = &*candidate.definition;
             self.register_at_controller(session, &candidate.subject, *format, text).await?;
+            // The controller may have created the topic for it.
+            if let Some(confirmed) = session.confirm_leadership() {
+                confirmed.await.map_err(|deposed| ApiError::new(503, deposed))?;
+            }
             self.catch_up().await?;
             let found = self.look_up(&candidate, Deleted::Hidden).await?;
             return found.ok_or_else(|| ApiError::new(503, "the schema was deleted; try again"));
