@@ -34,6 +34,11 @@ fn share_a_group(settings: &[(&str, &str)], native_joins_first: bool) {
     let broker = builder(&FAST_CONSUMER_PROTOCOL).topic("two", 2).start().unwrap();
     let client = Client::of(&broker);
     let consumer = native_consumer(&broker, settings);
+    // librdkafka 2.12 resumes a revoked partition if the response to its ListOffsets arrives late.
+    let mut start = TopicPartitionList::new();
+    start.add_partition_range("two", 0, 1);
+    start.set_all_offsets(Offset::Offset(0)).unwrap();
+    consumer.commit(&start, CommitMode::Sync).unwrap();
     let config = json!({ "auto.commit.enable": true });
     let first = (!native_joins_first).then(|| Instance::subscribed(&client, "two", config.clone()));
     consumer.subscribe(&["two"]).unwrap();
