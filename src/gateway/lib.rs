@@ -3,7 +3,7 @@
 //!
 //! `port` accepts connections, and `router` lists all routes: those of the crates in the folders
 //! `rest`, `grpc` and `registry`, and the files of the web `console`. The crate in `service` has
-//! what the APIs share. In a cluster, `forwarding` sends some requests to the controller.
+//! what the APIs share. In a cluster, `forwarding` sends some requests to another broker.
 
 #![deny(unsafe_code)]
 

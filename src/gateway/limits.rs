@@ -1,4 +1,4 @@
-//! The limits that a client's connection and a link to the controller have in common.
+//! The limits that a client's connection and a link to another broker have in common.
 
 use std::time::Duration;
 

@@ -28,7 +28,7 @@ use tokio::sync::Mutex as AsyncMutex;
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{Info, OpenApi};
 
-use super::forwarding::forward_if_needed;
+use super::forwarding::{forward_to_controller, forward_to_coordinator};
 use super::{console, request_spans};
 
 /// What the APIs keep between requests, and their routes.
@@ -88,8 +88,9 @@ impl Services {
             .method_not_allowed_fallback(async || ApiError::new(405, "HTTP 405 Method Not Allowed"))
             .layer(from_fn_with_state(Arc::clone(context), scope::enter))
             .layer(from_fn(request_spans::trace))
+            .layer(from_fn_with_state(Arc::clone(context), forward_to_coordinator))
             .layer(from_fn_with_state(Authenticator::new(context), authenticate))
-            .layer(from_fn(forward_if_needed));
+            .layer(from_fn(forward_to_controller));
         let probes =
             routes::probes().route_layer(from_fn(hide_causes)).merge(grpc::health_routes(context));
         let public = routes::anonymously(probes, context.sessions.clone());

@@ -1,8 +1,10 @@
-//! Decides which requests only the controller of a cluster can serve, and forwards them.
+//! Forwards the requests whose services keep state to the broker that has it: the controller, or the
+//! coordinator of a group.
 //!
-//! The controller gets a request as the client has sent it, and authenticates it itself. A request
-//! is sent at most once.
+//! That broker gets a request as the client has sent it, and authenticates it itself. A request is
+//! sent at most once.
 
+mod groups;
 mod link;
 pub(crate) mod preface;
 
@@ -17,14 +19,18 @@ use axum::response::{IntoResponse as _, Response};
 use futures_util::StreamExt as _;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::{Connection, reply, scope};
+use highwater_monitoring::connections::InProgress;
 use highwater_observe::debug;
 use http_body_util::{BodyStream, StreamBody};
 use hyper::body::{Body as _, Frame, Incoming};
 
+use self::groups::GroupRoute;
+pub(crate) use self::groups::forward_to_coordinator;
 pub(crate) use self::link::Link;
+use self::link::{Destination, Sender};
 
-/// The paths whose services keep state between requests, with everything below them.
-const CONTROLLER_PATHS: [&str; 15] = [
+/// The paths that the controller serves, with everything below them.
+const CONTROLLER_PATHS: [&str; 11] = [
     // The schema registry.
     "/compatibility",
     "/config",
@@ -32,11 +38,6 @@ const CONTROLLER_PATHS: [&str; 15] = [
     "/mode",
     "/schemas",
     "/subjects",
-    // Consumer instances, receivers and redrives.
-    "/consumers",
-    "/api/v1/queues",
-    "/highwater.v1.DeadLetters",
-    "/highwater.v1.Queues",
     // Half messages.
     "/api/v1/half-messages",
     "/api/v1/transactions",
@@ -46,54 +47,66 @@ const CONTROLLER_PATHS: [&str; 15] = [
     "/api/v1/overview",
 ];
 
-const CONTROLLER_FAILED: &str =
-    "the controller failed before it responded, so the request may have taken effect";
+const BROKER_FAILED: &str = "the broker to which the request was forwarded failed before it \
+    responded, so the request may have taken effect";
 
 /// The code of gRPC for a call that can be repeated later.
 const UNAVAILABLE: HeaderValue = HeaderValue::from_static("14");
 
-/// A request without a [`Link`] in its extensions is served here.
-pub(crate) async fn forward_if_needed(mut request: Request, next: Next) -> Response {
+/// Precedes authentication. A request without a [`Link`] in its extensions is served here.
+pub(crate) async fn forward_to_controller(mut request: Request, next: Next) -> Response {
     let Some(link) = request.extensions_mut().remove::<Arc<Link>>() else {
         return next.run(request).await;
     };
-    let needs_controller = needs_controller(request.uri().path());
-    if link.may_serve(needs_controller) {
-        return next.run(request).await;
-    }
-    let Connection { peer, session, .. } =
-        request.extensions().get::<Connection>().expect("each request has its connection").clone();
-    let in_progress = peer.begin_request();
-    let mut sender = match link.open(request.version()).await {
-        Ok(Some(sender)) if !link.may_serve(needs_controller) => sender,
-        Ok(sender) => {
-            drop((sender, in_progress));
-            return next.run(request).await;
+    let needs_controller = is_below_any(request.uri().path(), &CONTROLLER_PATHS);
+    if !link.may_serve(needs_controller) {
+        let in_progress = connection_of(&request).peer.begin_request();
+        match link.open(Destination::Controller, request.version()).await {
+            Ok(Some(sender)) if !link.may_serve(needs_controller) => {
+                return relay(request, sender, in_progress).await;
+            }
+            // This broker has become the controller, or has been approved by it.
+            Ok(_) => {}
+            Err(error) => return refuse(request, error),
         }
-        Err(why) => return reply::refuse(request, ApiError::new(503, why), session.clock()),
-    };
+    }
+    if let Some(route) = GroupRoute::of(&request, link) {
+        request.extensions_mut().insert(route);
+    }
+    next.run(request).await
+}
+
+async fn relay(request: Request, sender: Sender, in_progress: InProgress) -> Response {
+    let peer = connection_of(&request).peer.clone();
     let is_grpc = reply::is_grpc(request.headers());
-    let pending = sender.send(request);
-    drop(sender);
-    let response = match pending.await {
+    let response = match sender.send(request).await {
         Ok(response) if is_grpc => response.map(end_with_status),
         Ok(response) => response.map(Body::new),
         Err(error) => {
-            debug!(%error, "a request to the controller's gateway failed");
+            debug!(%error, "a request to another broker's gateway failed");
             return match is_grpc {
-                true => reply::grpc_error(ApiError::new(503, CONTROLLER_FAILED)),
-                false => ApiError::new(504, CONTROLLER_FAILED).into_response(),
+                true => reply::grpc_error(ApiError::new(503, BROKER_FAILED)),
+                false => ApiError::new(504, BROKER_FAILED).into_response(),
             };
         }
     };
     scope::track(response, peer, in_progress, is_grpc)
 }
 
-fn needs_controller(path: &str) -> bool {
+fn refuse(request: Request, error: ApiError) -> Response {
+    let clock = Arc::clone(connection_of(&request).session.clock());
+    reply::refuse(request, error, &clock)
+}
+
+fn connection_of(request: &Request) -> &Connection {
+    request.extensions().get().expect("each request has its connection")
+}
+
+fn is_below_any(path: &str, prefixes: &[&str]) -> bool {
     let is_below = |prefix: &&str| {
         path.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     };
-    CONTROLLER_PATHS.iter().any(is_below)
+    prefixes.iter().any(is_below)
 }
 
 /// A gRPC client takes a stream that is reset for an internal error, and does not call again.

@@ -1,6 +1,6 @@
-//! What precedes the client's bytes on a stream from another broker to the controller.
+//! What precedes the client's bytes on a stream from one broker to another.
 //!
-//! The broker sends an `i32` length, an `i16` version and a nullable [`Origin`]. The controller
+//! The sender writes an `i32` length, an `i16` version and a nullable [`Origin`]. The receiver
 //! responds with a [`Verdict`] of one byte. A null origin carries no connection: with it, a broker
 //! of an earlier release says that it is stopping.
 

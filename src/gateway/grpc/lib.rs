@@ -29,6 +29,7 @@ use tonic::server::NamedService;
 use tonic_reflection::server::Builder;
 
 use self::services::{Services, api};
+pub use self::transport::{CallKind, FirstMessage, read_group};
 
 /// A request for reflection has only a name.
 const REFLECTION_BYTES_MAX: usize = 4096;

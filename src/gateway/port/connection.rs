@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use axum::http::Uri;
 use highwater_broker::ConnectionVerdict;
-use highwater_broker::session::Caller;
+use highwater_broker::session::{Caller, Session};
 use highwater_env::Shutdown;
 use highwater_gateway_service::http::{Connection, Context};
 use highwater_monitoring::connections::Peer;
@@ -125,12 +125,13 @@ impl Server {
         self.exchange(Box::new(stream), Origin { principal, ..origin }, peer, tasks, &drain).await
     }
 
-    /// The controller needs none, and stays the controller.
-    fn link(&self, origin: &Origin, tasks: &Tasks) -> Option<Arc<Link>> {
-        let sessions = &self.context.sessions;
-        let is_approved = Arc::clone(&self.is_approved);
-        let link = || Link::new(sessions.clone(), origin.clone(), tasks.clone(), is_approved);
-        (!sessions.is_controller()).then(link).map(Arc::new)
+    /// A single node needs none.
+    fn link(&self, origin: Origin, tasks: &Tasks, session: &Session) -> Option<Arc<Link>> {
+        session.leaders_can_move().then(|| {
+            let sessions = self.context.sessions.clone();
+            let is_approved = Arc::clone(&self.is_approved);
+            Arc::new(Link::new(sessions, session.clone(), origin, tasks.clone(), is_approved))
+        })
     }
 
     fn connection(&self, peer: &Peer, origin: Origin) -> Connection {
@@ -150,8 +151,8 @@ impl Server {
         drain: &Shutdown,
     ) -> io::Result<()> {
         let routes = TowerToHyperService::new(self.services.router().await);
-        let link = self.link(&origin, &tasks);
-        let connection = self.connection(peer, origin);
+        let connection = self.connection(peer, origin.clone());
+        let link = self.link(origin, &tasks, &connection.session);
         let service = service_fn(move |mut request: hyper::Request<Incoming>| {
             connection.peer.touch();
             request.extensions_mut().insert(connection.peer.clone());

@@ -1,4 +1,4 @@
-//! The controller's end of the streams on which the other brokers forward requests.
+//! The receiving end of the streams on which the other brokers forward requests.
 
 use std::io;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::tasks::Tasks;
 const PREFACE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Server {
-    /// Serves a stream that the broker `sender` has opened to this controller.
+    /// Serves a stream that the broker `sender` has opened to this one.
     pub(super) async fn receive(
         self: Arc<Self>,
         sender: BrokerId,

@@ -1,7 +1,7 @@
 //! The port of the gateway: HTTP/1.1 and HTTP/2, with the security of one Kafka listener.
 //!
 //! Every broker of a cluster serves requests. Those for the services that keep state between
-//! requests go to the controller, where `forwarded` receives them.
+//! requests go to the broker that has it, where `forwarded` receives them.
 
 mod connection;
 mod forwarded;
@@ -117,18 +117,23 @@ async fn accept_all(listener: ListeningSocket, server: Arc<Server>, tasks: Tasks
         biased;
         () = context.stopping.requested() => {}
         () = accept_forwarded(&server, &served, &tasks) => {}
+        () = resume_half_messages(&server) => {}
         () = port => {}
     }
     // The port must be free once `tasks` is dropped.
     drop((listener, server));
 }
 
-/// Once this broker is the controller, resumes the half messages and accepts the streams of the
-/// other brokers. Never completes.
+/// Waits until this broker is the controller. Never completes.
+async fn resume_half_messages(server: &Server) {
+    server.context.sessions.until_controller().await;
+    server.services.resume_transactions();
+    std::future::pending().await
+}
+
+/// Accepts the streams of the other brokers. Never completes.
 async fn accept_forwarded(server: &Arc<Server>, served: &Arc<Connections>, tasks: &Tasks) {
     let sessions = &server.context.sessions;
-    sessions.until_controller().await;
-    server.services.resume_transactions();
     let (backlog, mut streams) = mpsc::channel(FORWARDED_BACKLOG);
     sessions.accept_streams(move |sender, stream| drop(backlog.try_send((sender, stream))));
     while let Some((sender, stream)) = streams.recv().await {

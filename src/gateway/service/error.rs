@@ -62,6 +62,11 @@ impl ApiError {
         status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
     }
 
+    /// For work that needs state which only the coordinator of its group may have.
+    pub fn group_moved() -> Self {
+        Self::new(503, "the group has moved to another broker; try again")
+    }
+
     pub fn grpc_code(&self) -> Code {
         match self.status().as_u16() {
             401 => Code::Unauthenticated,

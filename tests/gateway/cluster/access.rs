@@ -63,6 +63,23 @@ fn a_forwarded_request_and_a_registration_have_the_rights_of_their_caller() {
 }
 
 #[test]
+fn the_coordinator_of_a_group_gets_the_login_of_the_caller() {
+    let (_cluster, client) = start(&[&SECURED[..], &THREE_SHARDS].concat());
+    let [admin, pat] = ["admin", "pat"].map(|user| client.basic(user, "secret"));
+    for group in ["a", "b", "c"] {
+        let path = format!("/consumers/{group}");
+        let config = json!({ "name": "i" });
+        assert_eq!(client.post(&path, V2, &config).error(), (401, 40101));
+        assert_eq!(pat.post(&path, V2, &config).error(), DENIED);
+        let instance = format!("{path}/instances/i");
+        let created = admin.post(&path, V2, &config).ok();
+        assert_eq!(created["base_uri"], format!("http://{}{instance}", client.address));
+        assert_eq!(pat.send("DELETE", &instance, Body::empty()).unwrap().status, 404);
+        assert_eq!(admin.send("DELETE", &instance, Body::empty()).unwrap().status, 204);
+    }
+}
+
+#[test]
 fn the_leader_of_a_schedule_topic_checks_the_rights_on_the_target() {
     let (mut cluster, client) = start(&SECURED);
     let mode = [("highwater.delivery.mode", "schedule"), ("highwater.delivery.target.topic", "t")];

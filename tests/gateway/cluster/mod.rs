@@ -4,6 +4,7 @@
 mod access;
 mod admin;
 mod failures;
+mod groups;
 mod records;
 mod serving;
 
@@ -17,6 +18,13 @@ use crate::support::cluster::TestCluster;
 const JSON: &str = "application/json";
 const V2: &str = "application/vnd.kafka.v2+json";
 const TEXT: &str = "application/vnd.kafka.text.v2+json";
+
+/// Gives each broker one shard of each coordinator.
+const THREE_SHARDS: [(&str, &str); 3] = [
+    ("offsets.topic.num.partitions", "3"),
+    ("transaction.state.log.num.partitions", "3"),
+    ("share.coordinator.state.topic.num.partitions", "3"),
+];
 
 /// Partition `i` of the topic `t` is led by broker `i + 1`.
 fn start(settings: &[(&str, &str)]) -> (TestCluster, Client) {

@@ -6,13 +6,6 @@ use super::*;
 
 const GROUPS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
-/// Gives each broker one shard of each coordinator.
-const THREE_SHARDS: [(&str, &str); 3] = [
-    ("offsets.topic.num.partitions", "3"),
-    ("transaction.state.log.num.partitions", "3"),
-    ("share.coordinator.state.topic.num.partitions", "3"),
-];
-
 /// The value of a series on the gateway's port.
 fn gateway_metric(client: &Client, name: &str) -> String {
     let page = client.get("/metrics");

@@ -57,7 +57,7 @@ pub(crate) struct Call {
 }
 
 /// Every method, with a name such as `Admin/ListTopics`.
-pub(super) fn methods() -> impl Iterator<Item = (String, MethodDescriptor)> {
+pub(crate) fn methods() -> impl Iterator<Item = (String, MethodDescriptor)> {
     let methods = DESCRIPTORS.services().flat_map(|service| Vec::from_iter(service.methods()));
     methods.map(|method| (format!("{}/{}", method.parent_service().name(), method.name()), method))
 }
@@ -71,12 +71,12 @@ impl Channel {
         Self { address, authorization: String::new() }
     }
 
-    pub(super) fn basic(&self, login: &str) -> Self {
+    pub(crate) fn basic(&self, login: &str) -> Self {
         Self { authorization: format!("Basic {}", base64(login)), ..*self }
     }
 
     /// Sends one request, and returns the first response.
-    pub(super) fn call(&self, method: &str, request: &Value) -> Result<Value, Status> {
+    pub(crate) fn call(&self, method: &str, request: &Value) -> Result<Value, Status> {
         let mut call = self.open(method);
         call.send(request);
         if !call.method.is_client_streaming() {
@@ -117,21 +117,24 @@ impl Channel {
 
 impl Call {
     pub(crate) fn send(&mut self, request: &Value) -> &mut Self {
-        let message = DynamicMessage::deserialize(self.method.input(), request).unwrap();
-        self.send_encoded(&message.encode_to_vec())
+        self.send_encoded(&self.encode(request))
     }
 
-    pub(super) fn send_encoded(&mut self, message: &[u8]) -> &mut Self {
+    pub(crate) fn encode(&self, request: &Value) -> Vec<u8> {
+        DynamicMessage::deserialize(self.method.input(), request).unwrap().encode_to_vec()
+    }
+
+    pub(crate) fn send_encoded(&mut self, message: &[u8]) -> &mut Self {
         self.send_raw(&[&[0][..], &(message.len() as u32).to_be_bytes(), message].concat())
     }
 
     /// The bytes are dropped if the call has ended.
-    pub(super) fn send_raw(&mut self, bytes: &[u8]) -> &mut Self {
+    pub(crate) fn send_raw(&mut self, bytes: &[u8]) -> &mut Self {
         let _ = self.requests.as_ref().unwrap().send(Bytes::copy_from_slice(bytes));
         self
     }
 
-    pub(super) fn close(&mut self) -> &mut Self {
+    pub(crate) fn close(&mut self) -> &mut Self {
         self.requests = None;
         self
     }
@@ -143,23 +146,35 @@ impl Call {
         Ok(serde_json::to_value(message).unwrap())
     }
 
+    /// Waits for the headers of the response, as some clients do before they send anything.
+    pub(crate) fn wait_for_headers(&mut self) -> &mut Self {
+        let read = async { tokio::time::timeout(TIMEOUT, self.read_headers()).await };
+        RUNTIME.block_on(read).unwrap().unwrap();
+        self
+    }
+
     pub(super) fn is_disconnected(&self) -> bool {
         self.connection.is_finished()
     }
 
     /// Asserts that the call ends now, with this code and with `text` in the message.
     #[track_caller]
-    pub(super) fn ends_with(&mut self, code: Code, text: &str) {
+    pub(crate) fn ends_with(&mut self, code: Code, text: &str) {
         let status = self.next().unwrap_err();
         assert!(status.code() == code && status.message().contains(text), "{status:?}");
     }
 
-    async fn receive(&mut self) -> Result<Bytes, Status> {
+    async fn read_headers(&mut self) -> Result<(), Status> {
         if let Some(head) = self.head.take() {
             let (head, body) = head.await.unwrap().unwrap().into_parts();
             Status::from_header_map(&head.headers).map_or(Ok(()), Err)?;
             self.body = Some(body);
         }
+        Ok(())
+    }
+
+    async fn receive(&mut self) -> Result<Bytes, Status> {
+        self.read_headers().await?;
         loop {
             let length = self.received.get(1..5).map(|mut length| length.get_u32() as usize);
             if let Some(length) = length.filter(|length| self.received.len() >= 5 + length) {

@@ -1,12 +1,14 @@
-//! What the gateway of a cluster needs to forward requests to the controller.
+//! What the gateway of a cluster needs to forward requests to the controller or to a coordinator.
 
 use bytes::Bytes;
+use highwater_coordinator::group_shard::GroupShard;
 use highwater_metadata::cluster_version::{self, HAND_OVER};
-use highwater_types::BrokerId;
+use highwater_types::{BrokerId, LeaderEpoch};
+use tokio::sync::watch;
 
 use crate::data::produce::CallRegistry;
 use crate::peers::{PeerError, PeerStream};
-use crate::session::SessionFactory;
+use crate::session::{Session, SessionFactory};
 
 impl SessionFactory {
     /// True if this broker is the controller and serves its topics, which then never changes.
@@ -20,15 +22,19 @@ impl SessionFactory {
         self.broker.partitions.until_controller().await;
     }
 
+    /// The controller according to the metadata. It may not serve its topics yet.
+    pub fn controller(&self) -> Option<BrokerId> {
+        self.broker.metadata.image().controller()
+    }
+
     /// False while the controller may be of a release that expects all requests.
     pub fn has_gateway_on_every_broker(&self) -> bool {
         cluster_version::of(&self.broker.metadata.image()) >= HAND_OVER
     }
 
-    /// Fails if the controller is this broker, or does not accept streams yet.
-    pub async fn open_stream_to_controller(&self) -> Result<PeerStream, PeerError> {
-        let controller = self.broker.metadata.image().controller().ok_or(PeerError::NotLive)?;
-        self.broker.router.open_stream(controller).await
+    /// Fails if `broker` is this one, or does not accept streams.
+    pub async fn open_stream(&self, broker: BrokerId) -> Result<PeerStream, PeerError> {
+        self.broker.router.open_stream(broker).await
     }
 
     /// Sends a request to the controller's [`SchemaIds::serve`](crate::session::SchemaIds::serve).
@@ -40,5 +46,41 @@ impl SessionFactory {
     /// The broker owns `acceptor`, which therefore must not own a session. It must not block.
     pub fn accept_streams(&self, acceptor: impl Fn(BrokerId, PeerStream) + Send + Sync + 'static) {
         self.broker.router.accept_streams(acceptor);
+    }
+}
+
+#[doc(hidden)]
+impl Session {
+    /// Returns `None` until `__consumer_offsets` exists, and while no broker is live.
+    pub fn coordinator_of_group(&self, group: &str) -> Option<BrokerId> {
+        self.broker().group_coordinator(group)
+    }
+
+    /// The leader epoch in which this broker coordinates `group`, if it does. On a single node it
+    /// never changes.
+    pub fn coordinator_epoch(&self, group: &str) -> Option<LeaderEpoch> {
+        if !self.leaders_can_move() {
+            return Some(LeaderEpoch::NONE);
+        }
+        let (broker, shard) = self.broker().coordinators.locate::<GroupShard>(group)?;
+        (broker == self.node_id()).then_some(shard.epoch)
+    }
+
+    pub fn coordinates(&self, group: &str) -> bool {
+        self.coordinator_epoch(group).is_some()
+    }
+
+    /// Is notified whenever a group may have moved to another broker.
+    pub fn coordinator_changes(&self) -> watch::Receiver<()> {
+        self.broker().router.metadata_changes()
+    }
+
+    /// Completes once this broker does not coordinate `group`. Cancel safe.
+    pub async fn until_group_has_left(&self, group: &str) {
+        if !self.leaders_can_move() {
+            return std::future::pending().await;
+        }
+        let mut changes = self.coordinator_changes();
+        while self.coordinates(group) && changes.changed().await.is_ok() {}
     }
 }

@@ -60,6 +60,9 @@ async fn run(
     let worker = Worker { call, receive, credits: Credits::new(credits), outbox };
     tokio::select! {
         biased;
+        () = worker.call.session.until_group_has_left(&worker.receive.group) => {
+            return Err(ApiError::group_moved().into());
+        }
         ended = worker.serve_requests(inbox) => ended?,
         ended = worker.deliver() => ended?,
     }

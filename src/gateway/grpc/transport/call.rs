@@ -23,6 +23,8 @@ use super::decode::{WithRecords, decode, decode_with_records};
 use super::outbound::Messages;
 use super::{Encoded, Held, Owned, PREFIX_BYTES, UNCOUNTED_BYTES_MAX};
 
+pub(super) const STOPPING: &str = "the broker is shutting down";
+
 pub(crate) type Reply<T> = Result<Response<Encoded<T>>, Status>;
 pub(crate) type StreamReply<T> = Result<Response<BoxStream<Encoded<T>>>, Status>;
 
@@ -206,7 +208,7 @@ fn with_prefix(message: &[u8]) -> Bytes {
 }
 
 pub(super) fn stopping() -> Status {
-    Status::unavailable("the broker is shutting down")
+    Status::unavailable(STOPPING)
 }
 
 fn client_gone() -> Status {

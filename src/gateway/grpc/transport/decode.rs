@@ -14,7 +14,7 @@ use super::Encoded;
 use super::records::{EncodedRecords, Outline};
 
 /// The limit on a request, apart from its records.
-const FIELD_BYTES_MAX: usize = 256 * 1024;
+pub(super) const FIELD_BYTES_MAX: usize = 256 * 1024;
 
 const RECORDS_MAX: usize = 100_000;
 

@@ -17,7 +17,11 @@ use tonic::Status;
 use super::{Call, PREFIX_BYTES, UNCOUNTED_BYTES_MAX};
 
 /// The time allowed for the request of a unary call, and for a started message of a stream.
-const MESSAGE_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const MESSAGE_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(super) const MESSAGE_LATE: &str = "the message did not arrive in time";
+pub(super) const LOGIN_EXPIRED: &str =
+    "the login has expired (its token, or connections.max.reauth.ms); open a new stream";
 
 /// While others wait for memory, streams that have sent nothing for [`IDLE_TIME`] may keep this
 /// fraction (1/n) of the budget in their buffers, in equal parts.
@@ -98,7 +102,7 @@ impl Inbound {
             let left = MESSAGE_TIMEOUT.saturating_sub(self.waited);
             let frame = clock.timeout(left, self.body.frame()).await;
             self.waited += clock.monotonic().saturating_sub(start);
-            frame.map_err(|_| Status::deadline_exceeded("the message did not arrive in time"))?
+            frame.map_err(|_| Status::deadline_exceeded(MESSAGE_LATE))?
         };
         // tonic would take the code CANCELLED for the end of the requests.
         let broken = |error| Status::aborted(format!("the request is incomplete: {error}"));
@@ -129,9 +133,7 @@ async fn login_expired(call: &Call, expires_at: Option<Duration>) -> Status {
         false => timer.as_mut().poll(cx),
     })
     .await;
-    Status::unavailable(
-        "the login has expired (its token, or connections.max.reauth.ms); open a new stream",
-    )
+    Status::unavailable(LOGIN_EXPIRED)
 }
 
 impl Framing {

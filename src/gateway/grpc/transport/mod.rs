@@ -8,6 +8,7 @@ mod call;
 mod codec;
 mod decode;
 mod dispatch;
+mod first_message;
 mod inbound;
 mod outbound;
 mod records;
@@ -34,6 +35,7 @@ pub(super) use self::call::{Call, Inbox, Outbox, Reply, StreamReply};
 pub(super) use self::codec::Encoded;
 pub(super) use self::decode::{WithRecords, decode_with_records};
 pub(super) use self::dispatch::{Method, Service, serve_stream, serve_unary};
+pub use self::first_message::{CallKind, FirstMessage, read_group};
 use self::inbound::Inbound;
 use self::outbound::{Outbound, Progress};
 

@@ -12,7 +12,7 @@ use highwater_broker::topics::Mode;
 use highwater_env::{Pool, Shutdown};
 use highwater_log::OwnedRecord;
 use highwater_security::acl::{Operation, Resource};
-use highwater_types::{Offset, PartitionIndex};
+use highwater_types::{LeaderEpoch, Offset, PartitionIndex};
 use parking_lot::Mutex;
 
 use super::remaining::Remaining;
@@ -54,6 +54,7 @@ pub struct Redriven {
 }
 
 /// The groups with a redrive in progress. Two at the same time could each redrive a record.
+/// In a cluster, a redrive runs on the coordinator of its group, and ends when that changes.
 #[derive(Debug, Default)]
 pub struct Redrives(Mutex<HashSet<String>>);
 
@@ -63,6 +64,8 @@ struct Redrive<'a> {
     scan: Scan<'a>,
     options: RedriveOptions,
     rules: Arc<(Filter, Positions)>,
+    /// That of the group's coordinator, before the positions were loaded.
+    epoch: LeaderEpoch,
     /// Starts at the committed positions.
     remaining: Remaining,
     chunks: Chunks,
@@ -87,6 +90,7 @@ impl Redrives {
         session.authorize(Operation::Read, Resource::group(&progress_group))?;
         options.to.as_ref().map(|to| partition_count(session, to)).transpose()?;
         let _running = (options.mode == Mode::Apply).then(|| self.start(&of.group)).transpose()?;
+        let epoch = session.coordinator_epoch(&of.group).ok_or_else(ApiError::group_moved)?;
         let positions = progress::load(session, of).await?;
         let scan = Scan::new(session, of, stopping);
         let remaining = options.select(scan.offsets().await?, &positions)?;
@@ -96,6 +100,7 @@ impl Redrives {
             chunks: Chunks::new(options.to.clone(), None),
             options,
             rules,
+            epoch,
             remaining,
             count: 0,
             result: Redriven::default(),
@@ -227,6 +232,10 @@ impl Redrive<'_> {
     /// Produces the chunk, and then commits its end. After a failure it commits the offset of the
     /// first dead letter that was not acknowledged.
     async fn send(&mut self, partition: PartitionIndex, chunk: Chunk) -> Result<(), ApiError> {
+        let Scan { session, of, .. } = self.scan;
+        if session.coordinator_epoch(&of.group) != Some(self.epoch) {
+            return Err(ApiError::group_moved());
+        }
         let Chunk { topic, letters, bytes, end } = chunk;
         if letters.is_empty() {
             return self.commit(partition, end).await;

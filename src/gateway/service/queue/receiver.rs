@@ -110,6 +110,10 @@ impl Receiver {
         }
     }
 
+    pub(super) async fn until_group_has_left(&self) {
+        self.owner.until_group_has_left(&self.key.group).await;
+    }
+
     pub(super) async fn has_joined(&self) -> bool {
         self.membership.lock().await.interval.is_some()
     }

@@ -9,7 +9,6 @@ use std::time::Duration;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use highwater_broker::session::Session;
-use highwater_env::Clock;
 use highwater_gateway_service::consumer::Consumer;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::Context;
@@ -29,7 +28,8 @@ const ALREADY_EXISTS: u32 = 40902;
 #[derive(Debug)]
 pub(super) struct Instances {
     table: Mutex<HashMap<Key, Slot>>,
-    clock: Arc<dyn Clock>,
+    /// Tells the time, and which groups this broker coordinates.
+    session: Session,
     idle_timeout: Duration,
 }
 
@@ -74,18 +74,20 @@ impl Key {
 }
 
 impl Instances {
-    /// Also starts the task that removes idle instances.
+    /// Also starts the task that removes the instances that are idle, or whose groups have moved.
     pub(super) fn start(context: &Context) -> Arc<Self> {
         let idle_timeout = Duration::from_millis(context.layers().size(IDLE_TIMEOUT) as u64);
-        let clock = Arc::clone(context.sessions.clock());
-        let instances = Arc::new(Self { table: Mutex::default(), clock, idle_timeout });
+        let session = context.sessions.open_internal();
+        let mut moves = session.coordinator_changes();
+        let instances = Arc::new(Self { table: Mutex::default(), session, idle_timeout });
         let this = Arc::clone(&instances);
         let stopping = context.stopping.clone();
         context.tasks.spawn(async move {
             while !stopping.is_requested() {
-                let next_expiry = this.remove_idle();
+                let next_expiry = this.remove_unusable();
                 tokio::select! {
-                    () = this.clock.sleep_until(next_expiry) => {}
+                    () = this.session.clock().sleep_until(next_expiry) => {}
+                    Ok(()) = moves.changed(), if this.session.leaders_can_move() => {}
                     () = stopping.requested() => {}
                 }
             }
@@ -95,8 +97,13 @@ impl Instances {
 
     pub(super) fn insert(&self, key: Key, instance: Instance) -> Result<(), ApiError> {
         let instance = Arc::new(instance);
-        let last_used = self.clock.monotonic();
-        match self.table.lock().entry(key) {
+        let last_used = self.session.clock().monotonic();
+        let mut table = self.table.lock();
+        // The task may have seen the move already.
+        if !self.session.coordinates(&key.group) {
+            return Err(ApiError::group_moved());
+        }
+        match table.entry(key) {
             Entry::Vacant(entry) => {
                 entry.insert(Slot { instance, requests_in_progress: 0, last_used });
                 Ok(())
@@ -121,14 +128,14 @@ impl Instances {
     }
 
     /// Returns the earliest time at which another instance can expire.
-    fn remove_idle(&self) -> Duration {
-        let now = self.clock.monotonic();
+    fn remove_unusable(&self) -> Duration {
+        let now = self.session.clock().monotonic();
         let mut table = self.table.lock();
         let expiry = |slot: &Slot| match slot.requests_in_progress {
             0 => slot.last_used + self.idle_timeout,
             _ => now + self.idle_timeout,
         };
-        table.retain(|_, slot| expiry(slot) > now);
+        table.retain(|key, slot| expiry(slot) > now && self.session.coordinates(&key.group));
         table.values().map(expiry).min().unwrap_or(now + self.idle_timeout)
     }
 }
@@ -154,7 +161,7 @@ impl Deref for InUse {
 
 impl Drop for InUse {
     fn drop(&mut self) {
-        let now = self.instances.clock.monotonic();
+        let now = self.instances.session.clock().monotonic();
         let mut table = self.instances.table.lock();
         // The instance may have been deleted, and its name used again.
         let slot =
