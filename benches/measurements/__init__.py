@@ -5,7 +5,7 @@ from harness.programs import python_environment
 
 COMMANDS = {
     "cluster": Command(
-        "benches/measurements/cluster.py",
+        "benches/measurements/cluster/main.py",
         "Latency, CPU time and store requests of three brokers",
         python=python_environment,
     ),

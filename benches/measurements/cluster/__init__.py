@@ -1,0 +1,1 @@
+"""The cases of `benches/compare cluster`. Each starts its own servers on loopback."""
