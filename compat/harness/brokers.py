@@ -12,7 +12,7 @@ from collections import Counter
 
 from .secured import format_options, java_options, listeners
 from .suite import NotAvailable
-from .tools import free_port, highwater_binary, kafka_libraries, spare_port
+from .tools import KAFKA, free_port, highwater_binary, kafka_libraries, spare_port
 
 START_SECONDS = 180
 
@@ -46,6 +46,12 @@ class Broker:
             if self.process.poll() is not None or time.monotonic() > limit:
                 raise BrokerFailed(f"it did not start; see {self.work}/broker.log")
             time.sleep(0.02)
+
+    def reserved_addresses(self) -> list[str]:
+        return list(self.addresses.values())
+
+    def version(self):
+        raise NotImplementedError
 
     def answers(self):
         try:
@@ -107,6 +113,9 @@ class Highwater(Broker):
         self.http = f"127.0.0.1:{spare_port(self.port)}"
         self.read = Counter()
 
+    def reserved_addresses(self) -> list[str]:
+        return [self.http, *super().reserved_addresses()]
+
     def command(self):
         """Settings are in a file, as Kafka has them: what tests ask for is not always one, and that is no error there, here and in Kafka."""
         given = [*self.STARTS_WITH, *listeners(self.addresses), *self.settings]
@@ -164,6 +173,8 @@ allow.everyone.if.no.acl.found=true
 super.users=User:ANONYMOUS
 """
     JAVA = ["java", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
+    QUORUM = ["--standalone"]
+    """How the tool that formats its directory sets up the quorum."""
     FORMAT = ()
     """More options of the tool that formats its directory."""
 
@@ -176,17 +187,24 @@ super.users=User:ANONYMOUS
 
     def format(self):
         text = self.SETTINGS.format(controller=self.controller, work=self.work)
-        settings = [*listeners(self.addresses, self.controller), *self.settings]
+        settings = [*self.role_settings(), *self.settings]
         self.properties.write_text(text + "".join(f"{setting}\n" for setting in settings))
         # A directory once formatted is copied: that is faster, and the same.
         empty = self.work / "formatted"
         if empty.exists():
             shutil.copytree(empty, self.work / "data")
             return
-        subprocess.run([*self.JAVA, "kafka.tools.StorageTool", "format", "--standalone", "-t", "aGlnaHdhdGVyLWNvbXBhdA", "-c",
+        subprocess.run([*self.JAVA, "kafka.tools.StorageTool", "format", *self.QUORUM, "-t", "aGlnaHdhdGVyLWNvbXBhdA", "-c",
                         str(self.properties), *self.FORMAT, *format_options(self.settings)], check=True, capture_output=True,
                        env=self.environment(), timeout=120)
         shutil.copytree(self.work / "data", empty)
+
+    def version(self):
+        return f"Apache Kafka {KAFKA}"
+
+    def role_settings(self) -> list[str]:
+        """Its listeners, and what else differs for a node that is only a broker or only a controller."""
+        return listeners(self.addresses, self.controller)
 
     def command(self):
         return [*self.JAVA, *java_options(self.settings), "kafka.Kafka", str(self.properties)]

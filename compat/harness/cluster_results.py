@@ -2,6 +2,7 @@
 
     expected/cluster/SUITE.tsv   test, its result on a cluster, and the reason for the difference
     results/cluster/SUITE.tsv    what the cluster gave when it was recorded
+    results/kafka-cluster/SUITE.tsv   what three Kafka brokers gave, for the tests that ran there
 """
 
 from pathlib import Path
@@ -28,6 +29,11 @@ class ClusterExpected(Expected):
         for test in self.left_out:
             del self.rows[test]
 
+    def explains(self, test: str) -> bool:
+        """The reason for a single node counts only if one Kafka node passes the test."""
+        kafka, _, reason = self.rows.get(test, ("", "", ""))
+        return test in self.differences or (kafka == "pass" and bool(reason))
+
     def unexplained(self, recorded: Recorded) -> dict[str, str]:
         """The recorded results that are not the expected ones."""
         return {
@@ -35,6 +41,19 @@ class ClusterExpected(Expected):
             for test, result in recorded.rows.items()
             if self.result(test, "cluster") not in (result, EITHER)
         }
+
+
+class KafkaClusterExpected(Expected):
+    """The recorded results of three Kafka brokers. Other tests have the result of one node."""
+
+    def __init__(self, suite: str) -> None:
+        self.on_highwater = ClusterExpected(suite)
+        self.rows = kafka_cluster_recorded(suite).rows
+
+    def result(self, test: str, broker: str) -> str:
+        if self.on_highwater.result(test, "kafka") == EITHER:
+            return EITHER
+        return str(self.rows.get(test) or self.on_highwater.result(test, "kafka"))
 
 
 def read_differences(file: Path) -> dict[str, tuple[str, str]]:
@@ -45,3 +64,7 @@ def read_differences(file: Path) -> dict[str, tuple[str, str]]:
 
 def cluster_recorded(suite: str) -> Recorded:
     return Recorded(RESULTS / "cluster" / f"{suite}.tsv")
+
+
+def kafka_cluster_recorded(suite: str) -> Recorded:
+    return Recorded(RESULTS / "kafka-cluster" / f"{suite}.tsv")

@@ -5,10 +5,11 @@ from typing import Any
 
 from .brokers import broker
 from .cluster import Cluster
+from .kafka_cluster import KafkaCluster
 from .suite import Lab
 from .tools import free_port
 
-CLUSTER = "cluster"
+CLUSTER, KAFKA_CLUSTER = "cluster", "kafka-cluster"
 
 
 class SuiteCluster(Cluster):
@@ -23,8 +24,15 @@ class SuiteCluster(Cluster):
         return dict(self.members[0].addresses)
 
 
+class SuiteKafkaCluster(SuiteCluster, KafkaCluster):
+    pass
+
+
+CLUSTERS = {CLUSTER: SuiteCluster, KAFKA_CLUSTER: SuiteKafkaCluster}
+
+
 def under_test(lab: Lab, work: Path, settings: Any, port: Any = None, protocols: Any = ()) -> Any:
     """The caller starts it."""
-    if lab.options.broker == CLUSTER:
-        return SuiteCluster(lab, work, settings, protocols)
+    if lab.options.broker in CLUSTERS:
+        return CLUSTERS[lab.options.broker](lab, work, settings, protocols)
     return broker(lab.options.broker, work, settings, port, protocols)
