@@ -94,6 +94,12 @@ impl TestCluster {
 
     /// Starts a broker on an empty directory.
     pub fn start_broker(&mut self, id: i32) {
+        self.begin_start(id);
+        self.settle();
+    }
+
+    /// As [`Self::start_broker`], without waiting until every partition has its leader.
+    pub fn begin_start(&mut self, id: i32) {
         let directory = TempDir::new_in(self.root.path()).expect("a directory").keep();
         let own = [("node.id", id.to_string()), ("log.dirs", directory.display().to_string())];
         let own =
@@ -106,7 +112,6 @@ impl TestCluster {
         let network = Network { new_cluster_version: self.first_version, ..Network::default() };
         let running = finish(&runtime, join(args, network, Join::First, JoinState::default()));
         self.brokers.insert(id, (runtime, running.expect("the broker starts")));
-        self.settle();
     }
 
     /// A clean shutdown.

@@ -17,6 +17,8 @@ const NO_DELAY: (&str, &str) = ("log.segment.delete.delay.ms", "0");
 struct Fixture {
     cluster: TestCluster,
     root: TempDir,
+    /// That of the WAL store's directory.
+    name: &'static str,
     produced: usize,
 }
 
@@ -28,13 +30,13 @@ impl Fixture {
         let url = format!("file://{}/fast", root.path().display());
         let mut cluster = TestCluster::start(2, &[settings, &[(SETTING, &url)]].concat());
         cluster.create_topic("t", &[2], &[]);
-        let fixture = Self { cluster, root, produced: 0 };
+        let fixture = Self { cluster, root, name: "fast", produced: 0 };
         fixture.wait_until_attached(true);
         fixture
     }
 
     fn directory(&self) -> PathBuf {
-        self.root.path().join("fast")
+        self.root.path().join(self.name)
     }
 
     fn wait_until_attached(&self, is_attached: bool) {
@@ -131,6 +133,28 @@ fn a_log_is_never_read_without_the_wal_store_that_it_names() {
     fixture.bring_back();
     fixture.cluster.start_broker(1);
     fixture.assert_whole();
+}
+
+#[test]
+fn a_log_is_damaged_by_another_wal_store_only_once_the_brokers_use_that() {
+    let mut fixture = Fixture::start(&[]);
+    fixture.produce(5);
+    fixture.cluster.crash_all();
+    fixture.name = "other";
+    fs::create_dir(fixture.directory()).unwrap();
+    let export = fixture.root.path().join("export");
+    let commands =
+        [&["check"][..], &["repair", "--execute"], &["export", "--skip-damaged", word(&export)]];
+    for words in commands {
+        let error = fixture.command(words, true).unwrap_err();
+        assert!(error.contains("correct highwater.wal.store"), "{words:?}: {error}");
+    }
+    let url = format!("file://{}", fixture.directory().display());
+    fixture.cluster.settings.push((SETTING.to_owned(), url));
+    fixture.cluster.begin_start(1);
+    fixture.wait_until_attached(true);
+    let report = fixture.command(&["check"], true).unwrap_err();
+    assert!(report.contains("damaged partitions: 1"), "{report}");
 }
 
 #[test]

@@ -65,8 +65,7 @@ pub(super) fn replay_within(
         visit(Err(damaged(&summary.to_string(), "it does not exist, or its header is damaged")))?;
     }
     if has_lost_rows {
-        let reason = "it may be in a WAL store that has been emptied, or that highwater.wal.store \
-                      does not name";
+        let reason = "it may be in a WAL store that has been emptied or replaced";
         visit(Err(damaged(&summary.wal.object(end), reason)))?;
     }
     Ok(end.max(confirmed_end).saturating_add(2 * IN_FLIGHT_MAX))

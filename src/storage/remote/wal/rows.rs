@@ -29,17 +29,22 @@ impl<'a> Rows<'a> {
         Self { store, wal, id: None, sizes: Sizes::new(), read_ahead: BTreeMap::new() }
     }
 
-    /// Returns `None` if the configured WAL store is not the one with this id. Blocks.
+    /// Returns `None` if the WAL store that the cluster uses is not the one with this id. Blocks.
     pub(super) fn list(store: &'a Store, wal: WalId, id: u64) -> Result<Option<Self>, StoreError> {
         let Some(wal_store) = store.wal_store() else {
             let text = format!("the newest records of {wal} are in a WAL store; set {WAL_STORE}");
             return Err(StoreError::Unavailable(text));
         };
-        Ok(wal_store.list(store, id, wal)?.map(|sizes| Self {
-            id: Some(id),
-            sizes,
-            ..Self::none(store, wal)
-        }))
+        let sizes = wal_store.list(store, id, wal)?;
+        // A mistyped URL must not pass for a loss, which `cluster repair` would make final.
+        if sizes.is_none() && !wal_store.has_been_used(store)? {
+            return Err(StoreError::Unavailable(format!(
+                "the newest records of {wal} are in another WAL store than {}; correct {WAL_STORE}, \
+                 or if that store is lost, start the brokers with the new one",
+                wal_store.location
+            )));
+        }
+        Ok(sizes.map(|sizes| Self { id: Some(id), sizes, ..Self::none(store, wal) }))
     }
 
     pub(super) fn numbers(&self) -> impl Iterator<Item = u64> {
