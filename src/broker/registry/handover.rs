@@ -5,11 +5,12 @@
 //! look empty.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use highwater_env::Mistake;
+use highwater_log::OpenLog;
 use highwater_log::tiering::LogImport;
 use highwater_metadata::Topic;
 use highwater_metadata::leaders::is_coordinator_topic;
@@ -44,6 +45,26 @@ impl PartitionRegistry {
         let registry = Arc::clone(self);
         Some(ClosedPartition { registry, topic: partitions, slot, leader_epoch, rejection: None })
     }
+
+    /// Describes a log that is being adopted. One whose topic has been deleted is never served.
+    pub(crate) fn import_arguments(&self, (topic_id, index): LogId, directory: PathBuf) -> OpenLog {
+        let image = self.metadata.image();
+        let topic = image.topic_by_id(topic_id);
+        let settings = match topic.and_then(|topic| self.partitions_of(topic)) {
+            Some(partitions) => Arc::clone(&partitions.policy().settings),
+            None => Arc::new(self.settings.topic_defaults.clone()),
+        };
+        let env = self.directories()[0].env().clone();
+        let tail_pool = Arc::clone(&self.tail_pool);
+        let mut args = OpenLog::of_new_log(env, directory, topic_id, settings, tail_pool);
+        args.leader_epoch = topic.and_then(|topic| Some(topic.partition(index)?.leader_epoch));
+        // The previous leader may have just acknowledged a batch with an old timestamp. As on a
+        // follower in Kafka, only the periodic check expires its producer.
+        if Mistake::ExpireProducersAtAdoption.is_planted() {
+            args.producer_id_expiration_ms = self.dynamic_config.get().producer_id_expiration_ms;
+        }
+        args
+    }
 }
 
 /// For the results of `PartitionRegistry::withhold`.
@@ -72,7 +93,7 @@ impl ClosedPartition {
     }
 
     /// Opens the log of a partition that this broker now leads in `leader_epoch`.
-    pub(crate) fn adopt(&self, leader_epoch: LeaderEpoch, import: &LogImport) -> io::Result<()> {
+    pub(crate) fn adopt(&self, leader_epoch: LeaderEpoch, import: LogImport) -> io::Result<()> {
         let _in_use = self.registry.enter().ok_or(io::ErrorKind::Interrupted)?;
         let mut state = self.slot.lock();
         if state.removed {
@@ -81,16 +102,15 @@ impl ClosedPartition {
         let name = self.name();
         let log_dir = &self.registry.directories()[0];
         let this = Self { leader_epoch, ..self.clone() };
-        let failed = |cause: &dyn std::fmt::Display| io::Error::other(format!("{name}: {cause}"));
-        let partition = this.open_imported(log_dir, import).map_err(|error| failed(&error))?;
-        // Nothing has been confirmed yet, so this is where recovery has ended.
-        let recovered = partition.synced_offset();
-        let end = import.log_end;
-        if recovered < end {
-            return Err(failed(&format_args!(
-                "it was imported to offset {end}, but ends at {recovered}"
-            )));
-        }
+        self.registry.vacated.wait_for(&name);
+        let cleaned_to = import.cleaned_to;
+        let cache = self.registry.remote_storage().map(|storage| Arc::clone(&storage.cache));
+        let log = import.into_cache(&self.path_in(log_dir), cache);
+        let mut log = log.map_err(|error| io::Error::other(format!("{name}: {error}")))?;
+        // They may have changed since the import began.
+        log.set_settings(Arc::clone(&self.topic.policy().settings));
+        log.report_to(log_dir.health());
+        let partition = this.to_partition(log_dir, log, cleaned_to);
         // A listing for each adopted log would compete with the first writes.
         let delay_ms = partition.topic().policy().settings.file_delete_delay_ms;
         let now = log_dir.env().clock.wall();

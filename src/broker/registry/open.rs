@@ -7,8 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use highwater_env::{Mistake, is_out_of_descriptors, is_path_error, is_resource_exhausted};
-use highwater_log::tiering::LogImport;
+use highwater_env::{is_out_of_descriptors, is_path_error, is_resource_exhausted};
 use highwater_log::{
     ACCEPT_LOST_START, Evidence, Log, LogStartCheckpoint, OpenError, OpenLog, StartMode,
 };
@@ -127,39 +126,6 @@ impl ClosedPartition {
         partition.request_cleaning_check();
         partition.request_tiering();
         self.registry.recovered_transactions.add_those_of(partition);
-    }
-
-    /// Moves an imported log to its place in `log_dir`, and recovers it. Blocks.
-    pub(super) fn open_imported(
-        &self,
-        log_dir: &Arc<LogDir>,
-        import: &LogImport,
-    ) -> Result<Arc<Partition>, OpenPartitionError> {
-        self.registry.vacated.wait_for(&self.name());
-        let path = self.path_in(log_dir);
-        let moved = log_dir.env().files.rename(import.directory(), &path);
-        moved.map_err(|source| io_error(path, source))?;
-        let params = OpenParams {
-            start: StartMode::Unclean { recovery_point: Offset::ZERO },
-            evidence: Evidence::NONE,
-            log_start_offset: import.log_start,
-            log_start_checkpoint: LogStartCheckpoint::Read,
-            cleaned_to: import.cleaned_to,
-            // The previous leader may have just acknowledged a batch with an old timestamp. As on a
-            // follower in Kafka, only the periodic check expires its producer.
-            producer_id_expiration_ms: match Mistake::ExpireProducersAtAdoption.is_planted() {
-                true => self.registry.dynamic_config.get().producer_id_expiration_ms,
-                false => i64::MAX,
-            },
-        };
-        let log = log_dir.open_logs().retry(|| {
-            self.open_log(log_dir, &params).map_err(|error| match error {
-                OpenError::Io { source, .. } => source,
-                error => io::Error::other(error),
-            })
-        });
-        let log = log.map_err(|source| io_error(self.path_in(log_dir), source))?;
-        Ok(self.to_partition(log_dir, log, &params))
     }
 
     /// Runs the scheduled attempt to open an offline partition. Blocks.
@@ -329,7 +295,7 @@ impl ClosedPartition {
         if let Err(error) = self.record_existing(log_dir, &mut log) {
             warn!(partition = %name, %error, "cannot record the log in the partition manifest; retrying at the next startup");
         }
-        let partition = self.to_partition(log_dir, log, &params);
+        let partition = self.to_partition(log_dir, log, params.cleaned_to);
         // The target of a link may be on a disk that is absent when the journal is replayed.
         if !matches!(log_dir.env().files.link_target(&path), Ok(None)) {
             partition.disable_journal();
@@ -351,7 +317,7 @@ impl ClosedPartition {
         };
         let mut log = self.open_log(log_dir, &new)?;
         self.record_in_manifest(log_dir, &mut log).map_err(failed)?;
-        Ok(self.to_partition(log_dir, log, &new))
+        Ok(self.to_partition(log_dir, log, None))
     }
 
     /// Appends would take the offsets of acknowledged batches that are still to be replayed.
@@ -459,10 +425,15 @@ impl ClosedPartition {
         Ok(log)
     }
 
-    fn to_partition(&self, log_dir: &Arc<LogDir>, log: Log, params: &OpenParams) -> Arc<Partition> {
+    pub(super) fn to_partition(
+        &self,
+        log_dir: &Arc<LogDir>,
+        log: Log,
+        cleaned_to: Option<Offset>,
+    ) -> Arc<Partition> {
         let topic = Arc::clone(&self.topic);
         let slot = Arc::clone(&self.slot);
-        Partition::new(topic, slot, Arc::clone(log_dir), self.leader_epoch, log, params.cleaned_to)
+        Partition::new(topic, slot, Arc::clone(log_dir), self.leader_epoch, log, cleaned_to)
     }
 }
 

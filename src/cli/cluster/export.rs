@@ -11,8 +11,9 @@ use highwater_app::cluster::{Network, Services};
 use highwater_app::{self as app, Preflight};
 use highwater_broker::{Broker, Recall};
 use highwater_config::BrokerSettings;
-use highwater_env::{EntryKind, Env, FileSystem, Mistake, OpenMode, write_atomically};
+use highwater_env::{ByteBudget, EntryKind, Env, FileSystem, Mistake, OpenMode, write_atomically};
 use highwater_log::tiering::{LogImports, SegmentCheck, with_replacements};
+use highwater_log::{OpenLog, TailPool};
 use highwater_metadata::etcd::{Cuts, Export, MetadataRoot, View};
 use highwater_metadata::journal::{self, SnapshotId};
 use highwater_metadata::{Image, cluster_version, shared_log, transitions};
@@ -213,7 +214,20 @@ fn restore(
     let directory = settings.metadata_log_dir.as_path();
     let staging = directory.join(STAGING_DIRECTORY);
     files.create_dir_all(&staging)?;
-    let mut imports = LogImports::new(files, staging.clone());
+    let tail_pool = TailPool::new(ByteBudget::new(settings.memory_bytes));
+    // Recovery builds the indexes again, with the settings of each topic.
+    let topic_settings = Arc::new(settings.topic_defaults.clone());
+    let arguments = |(topic, index): LogId, directory| OpenLog {
+        leader_epoch: image.topics_by_id[&topic].partition(index).map(|state| state.leader_epoch),
+        ..OpenLog::of_new_log(
+            env.clone(),
+            directory,
+            topic,
+            Arc::clone(&topic_settings),
+            Arc::clone(&tail_pool),
+        )
+    };
+    let mut imports = LogImports::new(staging.clone(), &arguments);
     let mut wals = source_wals::read_all(&services.store, image, view, cuts, settings, check)?;
     find_lost_firings(&services.store, image, &mut wals)?;
     for wal in &wals {
@@ -224,10 +238,10 @@ fn restore(
     let mut log_ends = HashMap::new();
     for ((id, partition), import) in imports.finish() {
         let name = TopicPartition { topic: image.topics_by_id[&id].name.clone(), partition };
-        files.rename(import.directory(), &directory.join(name.to_string()))?;
         cleaned.extend(import.cleaned_to.map(|offset| (name.clone(), offset)));
-        log_starts.insert(name, import.log_start);
-        log_ends.insert((id, partition), import.log_end);
+        log_starts.insert(name.clone(), import.log_start);
+        log_ends.insert((id, partition), import.log_end());
+        import.into_directory(&directory.join(name.to_string()))?;
     }
     files.remove_dir_all(&staging)?;
     for (kind, offsets) in [

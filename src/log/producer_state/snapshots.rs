@@ -5,7 +5,7 @@
 
 use std::io;
 
-use highwater_env::File;
+use highwater_env::{File, Mistake};
 use highwater_records::format::producer_snapshot::{
     self, ENTRY_LEN, HEADER_LEN, Header, ProducerEntry, SnapshotDamage,
 };
@@ -28,6 +28,12 @@ pub(crate) enum SnapshotBatches {
 }
 
 impl SnapshotBatches {
+    /// A broker that continues a log starts from a snapshot, and must recognize a retry of any
+    /// request in flight.
+    pub(crate) fn for_export() -> Self {
+        if Mistake::SnapshotOneBatch.is_planted() { Self::Newest } else { Self::AllRecent }
+    }
+
     fn older_batches(self, producer: &ProducerStateEntry) -> &[RecentBatch] {
         match self {
             Self::Newest => &[],

@@ -85,6 +85,30 @@ pub struct OpenLog {
 }
 
 impl OpenLog {
+    /// For a log without a leader epoch, whose producers do not expire while it is opened.
+    #[doc(hidden)]
+    pub fn of_new_log(
+        env: Env,
+        directory: PathBuf,
+        topic_id: TopicId,
+        settings: Arc<TopicSettings>,
+        tail_pool: Arc<TailPool>,
+    ) -> Self {
+        Self {
+            env,
+            directory,
+            topic_id,
+            leader_epoch: None,
+            settings,
+            tail_pool,
+            producer_id_expiration_ms: i64::MAX,
+            start: StartMode::Clean,
+            log_start: Offset::ZERO,
+            log_start_checkpoint: LogStartCheckpoint::Read,
+            cleaned_to: Offset::ZERO,
+        }
+    }
+
     pub(super) fn damage_rules(&self, evidence: Evidence) -> DamageRules {
         DamageRules::new(&self.settings, self.start, evidence, self.log_start, self.cleaned_to)
     }
@@ -223,7 +247,7 @@ impl Log {
         Ok(())
     }
 
-    fn from_loaded(
+    pub(crate) fn from_loaded(
         args: OpenLog,
         directory: Arc<Path>,
         loaded: LoadedLog,
@@ -267,6 +291,7 @@ impl Log {
             sealed_synced_offset: Offset::ZERO,
             unsynced,
             has_metadata: false,
+            is_cache: false,
             directory_is_new: false,
             snapshot_offset: loaded.snapshot_offset,
             snapshot_batches: SnapshotBatches::Newest,

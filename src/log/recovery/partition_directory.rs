@@ -85,7 +85,7 @@ impl Log {
         }
     }
 
-    fn write_metadata(&mut self) -> io::Result<()> {
+    pub(crate) fn write_metadata(&mut self) -> io::Result<()> {
         self.sync_new_directory()?;
         self.write_files_atomically(&[(
             PARTITION_METADATA,

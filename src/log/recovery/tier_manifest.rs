@@ -85,7 +85,7 @@ pub(crate) fn remove_offloaded(
 
 impl Log {
     /// Adds the remote segments to a recovered log.
-    pub(super) fn attach_remote(&mut self, mut part: RemotePart) -> io::Result<()> {
+    pub(crate) fn attach_remote(&mut self, mut part: RemotePart) -> io::Result<()> {
         self.reconcile_uploaded(&mut part)?;
         let tiered_end = part.manifest.tiered_end();
         self.apply_manifest(part, self.env.clock.wall())?;

@@ -5,7 +5,7 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use highwater_env::{File, Mistake, OpenMode};
+use highwater_env::{File, OpenMode};
 use highwater_records::format::tier_manifest::TierManifest;
 use highwater_records::format::{leader_epochs, producer_snapshot};
 use highwater_storage::remote::wal::{LogId, LogState, Section};
@@ -34,12 +34,10 @@ pub struct LogExport {
 }
 
 impl Log {
-    /// Makes producer snapshots hold all recent batches. A broker that continues this log starts
-    /// from one, and must recognize a retry of any request in flight. Blocks.
+    /// Makes the producer snapshots of a log that has just been opened hold all recent batches.
+    /// Blocks.
     pub fn prepare_for_export(&mut self) -> io::Result<()> {
-        if !Mistake::SnapshotOneBatch.is_planted() {
-            self.snapshot_batches = SnapshotBatches::AllRecent;
-        }
+        self.snapshot_batches = SnapshotBatches::for_export();
         self.snapshot_offset = None;
         // Recovery may have rewritten the snapshot that the next export needs.
         if self.active.position == 0 { self.take_producer_snapshot() } else { Ok(()) }

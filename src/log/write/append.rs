@@ -66,7 +66,7 @@ impl Log {
         if epochs.is_newer(epoch) {
             epochs = Arc::new(epochs.with_epoch(epoch, self.log_end_offset));
         }
-        if epochs != self.checkpointed_epochs {
+        if epochs != self.checkpointed_epochs && !self.is_cache {
             contents.push((LEADER_EPOCH_CHECKPOINT, leader_epochs::encode(epochs.entries())));
         }
         // Sync the parent directory first: after a restart, a non-empty leader epoch checkpoint is
@@ -150,11 +150,14 @@ impl Log {
         };
         self.prepare(epoch)?;
         self.maybe_roll(&incoming, now).map_err(|error| self.classify_error(error))?;
-        if let Some(aborted) = self.abort_entry_for(batch, &header) {
+        if let Some(aborted) = self.abort_entry_for(&batch.bytes, &header) {
             self.index_aborted(&aborted, now)?;
         }
         self.write(batch, &header, now).map_err(|error| self.roll_back_write(error))?;
-        self.apply_append(batch, &header, &incoming);
+        self.tail.publish(batch.bytes.len());
+        self.apply_to_producers(&batch.bytes, &header);
+        self.apply_to_segment(&incoming);
+        self.publish();
         Ok(Appended {
             base_offset: header.base_offset,
             end_offset: header.last_offset().plus(1),
@@ -275,27 +278,25 @@ impl Log {
         log.write_both_at(&head, records, position)
     }
 
-    /// Updates the in-memory state after the batch has been written. Cannot fail.
-    fn apply_append(
-        &mut self,
-        batch: &ValidatedBatch<'_>,
-        header: &BatchHeader,
-        incoming: &IncomingBatch,
-    ) {
-        self.tail.publish(batch.bytes.len());
+    /// Updates the producer state after a batch has been written.
+    #[inline]
+    pub(super) fn apply_to_producers(&mut self, batch: &[u8], header: &BatchHeader) {
+        if header.has_producer_id()
+            && let Some(completed) = self.producer_state.apply(header, read_marker(header, batch))
+        {
+            self.unreplicated_txns.push(completed.entry.first_offset, completed.entry.last_offset);
+            if let Some(aborted) = completed.aborted() {
+                self.active.commit_aborted(&aborted);
+            }
+        }
+    }
+
+    /// Updates the indexes and the log end offset after a batch has been written.
+    #[inline]
+    pub(super) fn apply_to_segment(&mut self, incoming: &IncomingBatch) {
         self.active.record_append(incoming, &self.settings);
         self.unsynced.active = true;
         self.log_end_offset = incoming.last_offset.plus(1);
-        if header.has_producer_id() {
-            let marker = read_marker(header, &batch.bytes);
-            if let Some(completed) = self.producer_state.apply(header, marker) {
-                self.unreplicated_txns
-                    .push(completed.entry.first_offset, completed.entry.last_offset);
-                if let Some(aborted) = completed.aborted() {
-                    self.active.commit_aborted(&aborted);
-                }
-            }
-        }
         if self.active.has_many_unsaved_entries() {
             // After a failure the entries are written again when the segment is sealed, which
             // reports the error.
@@ -306,19 +307,18 @@ impl Log {
                 self.segments = Arc::new(SegmentList::new(sealed, Arc::clone(active)));
             }
         }
-        self.publish();
     }
 
     /// Returns the transaction index entry that this batch requires, if it is an abort marker.
-    fn abort_entry_for(
+    pub(super) fn abort_entry_for(
         &self,
-        batch: &ValidatedBatch<'_>,
+        batch: &[u8],
         header: &BatchHeader,
     ) -> Option<AbortedEntry> {
         if !header.is_control() {
             return None;
         }
-        self.producer_state.completed_by(header, read_marker(header, &batch.bytes)?)?.aborted()
+        self.producer_state.completed_by(header, read_marker(header, batch)?)?.aborted()
     }
 
     fn index_aborted(&mut self, aborted: &AbortedEntry, now: Timestamp) -> Result<(), AppendError> {

@@ -21,7 +21,7 @@ const INTERVAL_BYTES: u64 = 1 << 20;
 const KEPT_MAX: usize = 2;
 
 /// The interim snapshots of a log.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct InterimSnapshots {
     /// Oldest first.
     pub(crate) offsets: Vec<Offset>,

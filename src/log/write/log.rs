@@ -57,8 +57,10 @@ pub struct Log {
     /// producer snapshots.
     pub(crate) sealed_synced_offset: Offset,
     pub(crate) unsynced: Unsynced,
-    /// `partition.metadata` is on disk.
+    /// `partition.metadata` is on disk, or is not needed.
     pub(crate) has_metadata: bool,
+    /// The directory is never opened again, so it needs no leader epoch checkpoint.
+    pub(crate) is_cache: bool,
     /// The directory is new, and its parent may not have been synced.
     pub(crate) directory_is_new: bool,
     /// A producer snapshot at this offset is on disk.
@@ -372,7 +374,7 @@ impl Log {
         }
         self.take_producer_snapshot()?;
         self.prune_interim_snapshots(0)?;
-        if self.leader_epoch_cache != self.checkpointed_epochs {
+        if self.leader_epoch_cache != self.checkpointed_epochs && !self.is_cache {
             self.save_leader_epochs()?;
         }
         self.sync()?;

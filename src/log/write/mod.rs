@@ -1,6 +1,7 @@
 //! The write path: [`log::Log`], the mutable state of a partition's log, owned by one appender.
 //!
 //! - `append`: appending batches, assigning leader epochs and rolling segments.
+//! - `stored`: appending batches that another log has stored.
 //! - `retention`: deleting segments by time, size and log start offset.
 //! - `remote`: the segments of a tiered log that are in the object store.
 //! - `interim_snapshot`: producer snapshots within the active segment, which shorten recovery.
@@ -19,4 +20,5 @@ pub(super) mod log;
 mod lost_snapshot;
 pub(super) mod remote;
 pub(super) mod retention;
+mod stored;
 pub(super) mod unsynced;

@@ -65,7 +65,7 @@ fn a_leader_that_briefly_has_no_descriptor_stays_in_the_cluster() {
 }
 
 #[test]
-fn adopting_and_uploading_many_logs_takes_one_descriptor_for_each() {
+fn adopting_and_uploading_many_logs_takes_one_descriptor_and_few_operations_for_each() {
     const LOGS: usize = 200;
     let cluster =
         Cluster::new(&[("num.partitions", "200"), ("highwater.wal.replay.bytes", "300000")]);
@@ -85,6 +85,8 @@ fn adopting_and_uploading_many_logs_takes_one_descriptor_for_each() {
     let mut second = Node::stopped(TempDir::new().unwrap(), Some(SimulatedDisk::new()));
     cluster.try_start(&mut second).unwrap();
     let adopting = second.disk().take_handles_max();
+    let operations = [DiskOp::Open, DiskOp::Change, DiskOp::Read].map(|op| second.disk().count(op));
+    assert!(operations.iter().sum::<usize>() <= 12 * LOGS, "{operations:?} for an adoption");
     produce_to_all(&second);
     produce_to_all(&second);
     second.wait_until("most logs are uploaded", || cluster.objects("log/").len() > LOGS / 2);

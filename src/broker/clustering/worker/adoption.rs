@@ -38,12 +38,15 @@ impl Worker {
         let started = clock.monotonic();
         let files = Arc::clone(&self.env.files);
         files.create_dir_all(&staging)?;
-        let mut imports = LogImports::new(files.as_ref(), staging.clone());
+        let registry = Arc::clone(&self.registry);
+        let arguments = |log, directory| registry.import_arguments(log, directory);
+        let mut imports = LogImports::new(staging.clone(), &arguments);
         let staged = stage(self, &mut imports);
         let imports = imports.finish();
+        let imported = Vec::from_iter(imports.keys().copied());
         let adopted = staged.and_then(|withheld| {
             self.wal.begin_moves();
-            let won = self.take_lead(withheld, &imports);
+            let won = self.take_lead(withheld, imports);
             self.wal.note_moves();
             // The next summary would lack a log that is not open.
             Ok(won.inspect_err(|error| self.wal.incarnation.step_down(error))?)
@@ -52,7 +55,7 @@ impl Worker {
         let is_open = |(topic, index): &LogId| {
             matches!(self.registry.find_by_id(*topic, *index), Lookup::Open(_))
         };
-        let unused = Vec::from_iter(imports.into_keys().filter(|log| !is_open(log)));
+        let unused = Vec::from_iter(imported.into_iter().filter(|log| !is_open(log)));
         self.note_unused(unused);
         files.remove_dir_all(&staging)?;
         let partitions = adopted?;
@@ -135,7 +138,7 @@ impl Worker {
     fn take_lead(
         &self,
         withheld: Vec<ClosedPartition>,
-        imports: &HashMap<LogId, LogImport>,
+        mut imports: HashMap<LogId, LogImport>,
     ) -> io::Result<usize> {
         let is_resumed = |partition: &ClosedPartition| {
             Mistake::ResumeOldEpoch.is_planted() && partition.open_partition().is_some()
@@ -152,26 +155,30 @@ impl Worker {
         if transitions::live_broker(&image, wal).is_none() {
             return Err(io::Error::other("another broker has fenced this one"));
         }
-        let open = |partition: ClosedPartition| -> io::Result<usize> {
-            let (topic, index) = partition.log_id();
-            let won = image
-                .topic_by_id(topic)
-                .and_then(|topic| topic.partition(index))
-                .filter(|state| state.leader == node || Mistake::OpenLostLog.is_planted());
-            let may_keep_epoch = is_resumed(&partition);
-            // A log that this broker takes back is opened anew.
-            partition.discard()?;
-            if let (Some(state), Some(import)) = (won, imports.get(&(topic, index))) {
-                assert!(
-                    state.leader_epoch > partition.leader_epoch() || may_keep_epoch,
-                    "an adoption raises the epoch"
-                );
-                partition.adopt(state.leader_epoch, import)?;
-            }
-            partition.stop_withholding();
-            Ok(usize::from(won.is_some()))
-        };
-        let opened = env::map_parallel("adopt", self.registry.open_parallelism(), withheld, open);
+        let open =
+            |(import, partition): (Option<LogImport>, ClosedPartition)| -> io::Result<usize> {
+                let (topic, index) = partition.log_id();
+                let won = image
+                    .topic_by_id(topic)
+                    .and_then(|topic| topic.partition(index))
+                    .filter(|state| state.leader == node || Mistake::OpenLostLog.is_planted());
+                let may_keep_epoch = is_resumed(&partition);
+                // A log that this broker takes back is opened anew.
+                partition.discard()?;
+                if let (Some(state), Some(import)) = (won, import) {
+                    assert!(
+                        state.leader_epoch > partition.leader_epoch() || may_keep_epoch,
+                        "an adoption raises the epoch"
+                    );
+                    partition.adopt(state.leader_epoch, import)?;
+                }
+                partition.stop_withholding();
+                Ok(usize::from(won.is_some()))
+            };
+        let with_import =
+            |partition: ClosedPartition| (imports.remove(&partition.log_id()), partition);
+        let logs = withheld.into_iter().map(with_import).collect();
+        let opened = env::map_parallel("adopt", self.registry.open_parallelism(), logs, open);
         opened.unwrap_or_else(|panic| std::panic::resume_unwind(panic)).into_iter().sum()
     }
 }
