@@ -7,7 +7,7 @@
 //! | 200 to 299 | schedules, dead letters and schemas |
 //! | 300 to 399 | the gateway |
 //! | 400 to 499 | administration |
-//! | 500 to 599 | hand-overs and balancing, whose routes `clustering` adds |
+//! | 500 to 599 | hand-overs, stand-ins and balancing, whose routes `clustering` adds |
 
 use super::peers::Routes;
 use super::session::add_gateway_routes;

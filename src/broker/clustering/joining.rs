@@ -11,7 +11,7 @@ use highwater_storage::remote::{RemoteStorage, StoreError};
 use super::balancing;
 use super::outgoing::{self, Outgoing};
 use super::wal::{StopOnDrop, Wal};
-use super::worker::Worker;
+use super::worker::{Worker, stand_in};
 use crate::Broker;
 use crate::context::Context;
 use crate::lifecycle::OpenBroker;
@@ -50,6 +50,7 @@ impl Broker {
         let mut routes = routes();
         outgoing::add_routes(&mut routes);
         balancing::add_routes(&mut routes);
+        stand_in::add_routes(&mut routes);
         if let Err(source) = joined.and_then(|()| broker.router.start(&broker, routes)) {
             // The directory is a cache, and the cause is already known.
             let _ = broker.close();

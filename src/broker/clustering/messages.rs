@@ -1,4 +1,5 @@
-//! The requests with which a broker takes partitions from their running leader.
+//! The requests with which a broker takes partitions from their running leader, or leaves a
+//! failover to another broker.
 
 use std::time::Duration;
 
@@ -44,6 +45,11 @@ wire_structs! {
     struct CancelHandOver {
         wal: Uuid = Uuid::ZERO,
     }
+
+    /// Asks a broker to adopt the partitions of a source WAL that the sender should lead.
+    struct StandIn {
+        source_wal: Uuid = Uuid::ZERO,
+    }
 }
 
 impl PeerRequest for HandOver {
@@ -58,6 +64,12 @@ impl PeerRequest for HandOver {
 impl PeerRequest for CancelHandOver {
     const KEY: i16 = 501;
     /// Whether any partition was waiting for the sender.
+    type Response = bool;
+}
+
+impl PeerRequest for StandIn {
+    const KEY: i16 = 503;
+    /// Whether the receiver reaches the WAL store, and will try.
     type Response = bool;
 }
 

@@ -16,6 +16,7 @@ mod queue;
 mod supervisor;
 mod writer;
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::{Arc, OnceLock, mpsc};
 use std::thread::JoinHandle;
@@ -26,6 +27,8 @@ use highwater_env::{ByteBudget, Random, spawn_thread};
 use highwater_metadata::etcd::{Deposed, Incarnation};
 use highwater_observe::{error, warn};
 use highwater_storage::remote::Store;
+use highwater_storage::remote::wal::WalId;
+use highwater_types::BrokerId;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -46,6 +49,8 @@ pub(super) struct Wal {
     pub(super) incarnation: Arc<Incarnation>,
     pub(super) queue: WalQueue,
     pub(super) attachment: Attachment,
+    /// The brokers that have asked this one to adopt for them, each with a source WAL.
+    pub(super) stand_in_requests: Mutex<BTreeSet<(BrokerId, WalId)>>,
     store: Arc<Store>,
     settings: WalSettings,
     memory: Arc<ByteBudget>,
@@ -72,6 +77,7 @@ impl Wal {
             incarnation,
             queue,
             attachment: Attachment::default(),
+            stand_in_requests: Mutex::default(),
             store,
             settings,
             memory,

@@ -47,10 +47,14 @@ impl Worker {
     /// Returns the partitions whose logs are whole.
     fn postpone_blocked(&mut self, source_wals: &Adoptions, obstacles: &[Obstacle]) -> Partitions {
         let now = self.wal.incarnation.clock().monotonic();
-        let record = |((wal, partitions), obstacle): ((&WalId, _), _)| {
-            self.postponed.record(*wal, partitions, obstacle, now)
-        };
-        source_wals.iter().zip(obstacles).flat_map(record).collect()
+        let mut whole = Partitions::new();
+        for ((wal, partitions), obstacle) in source_wals.iter().zip(obstacles) {
+            whole.extend(self.postponed.record(*wal, partitions, obstacle, now));
+            if matches!(obstacle, Obstacle::Unreadable(_)) {
+                self.request_stand_in(*wal);
+            }
+        }
+        whole
     }
 
     fn copy_source_wals(

@@ -4,7 +4,7 @@
 //! - `summaries` bounds the write-ahead log.
 //! - `plan` finds the partitions that this broker should lead, and does not. `failover` gets those
 //!   without a leader, unless `obstacles` make them wait, and `hand_over` gets the others. Both end
-//!   in an `adoption`.
+//!   in an `adoption`. `stand_in` leaves a failover to a broker that reaches the WAL store.
 //! - `release` drops or takes back the logs that other brokers have requested.
 //!
 //! The third is in `cleanup`. It deletes what a summary has replaced and, by `sweep`, the
@@ -17,6 +17,7 @@ mod hand_over;
 mod obstacles;
 mod plan;
 mod release;
+pub(super) mod stand_in;
 mod summaries;
 mod sweep;
 
@@ -265,7 +266,8 @@ impl Worker {
 
     fn adopt_all(&mut self) -> Result<(), WorkError> {
         self.metadata.catch_up().map_err(io::Error::other)?;
-        let (adoptions, is_more_due) = self.postponed.next_attempt(self.plan().adoptions);
+        let planned = self.own_and_requested_adoptions();
+        let (adoptions, is_more_due) = self.postponed.next_attempt(planned);
         if is_more_due {
             self.wal.queue.wake();
         }

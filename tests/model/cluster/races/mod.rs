@@ -80,6 +80,7 @@ const ALL: &[Race] = races! {
     commands::export_of_running_brokers,
     writing::stalled_wal_store,
     markers::marker_of_a_former_coordinator,
+    writing::adopter_without_the_wal_store,
 };
 
 impl Race {

@@ -1,10 +1,12 @@
 //! Races between log objects, summaries and deletions.
 
 use super::stage::Stage;
+use crate::client::admin;
 use crate::cluster::brokers::WAL_STORE_URL;
 use crate::cluster::calls::{Call, Object};
 use crate::cluster::process::Ending;
 use crate::cluster::traps::Catch;
+use crate::cluster::writers::PARTITIONS;
 use crate::support::simulated_disk::SimulatedDisk;
 
 /// Objects are confirmed, and compaction replaces segments, while a summary is being stored.
@@ -61,8 +63,35 @@ pub fn summary_of_a_fenced_broker(stage: &mut Stage<'_>) -> Option<()> {
 
 /// The bucket takes over from a stalled WAL store, and the summary that attaches it again is slow.
 pub fn stalled_wal_store(stage: &mut Stage<'_>) -> Option<()> {
+    with_wal_store(stage, stall_wal_store)
+}
+
+/// The broker that should adopt the partitions of a failed one does not reach the WAL store.
+pub fn adopter_without_the_wal_store(stage: &mut Stage<'_>) -> Option<()> {
+    with_wal_store(stage, |stage| {
+        stage.retry(admin::upgrade)?;
+        let [leader, adopter] = [stage.first, stage.second];
+        for at in PARTITIONS {
+            stage.retry(|node| admin::reassign(node, at, &[leader, adopter]))?;
+        }
+        stage.settle();
+        let rows = stage.trap_next(leader, Call::Put(Object::Row));
+        stage.until_caught(rows)?;
+        stage.open(rows);
+        stage.until_written(5)?;
+        let reads = stage.trap_all(adopter, Call::Read(Object::Row));
+        stage.crash(leader);
+        stage.until_caught(reads)?;
+        stage.skip(30_000);
+        assert!(stage.until_written(2).is_some(), "partitions wait for one broker's WAL store");
+        stage.brokers().start(leader, SimulatedDisk::new());
+        Some(())
+    })
+}
+
+fn with_wal_store(stage: &mut Stage<'_>, script: fn(&mut Stage<'_>) -> Option<()>) -> Option<()> {
     restart_with_wal_store(stage, WAL_STORE_URL);
-    let result = stall_wal_store(stage);
+    let result = script(stage);
     stage.pause_writers(false);
     stage.settle();
     restart_with_wal_store(stage, "");
