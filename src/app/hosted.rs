@@ -181,7 +181,7 @@ impl OwnedRuntime {
 impl Drop for OwnedRuntime {
     fn drop(&mut self) {
         if let Some(runtime) = self.0.take() {
-            runtime.shutdown_background();
+            env::shut_down_in_background(runtime);
         }
     }
 }

@@ -55,14 +55,21 @@ impl IoRuntime {
 }
 
 impl Drop for IoRuntime {
-    /// Has another thread join the runtime's. Detaching a thread while it exits can crash in glibc
-    /// (its bug 19951), so that thread gets its work only after it has been detached.
     fn drop(&mut self) {
-        let Some(runtime) = self.0.take() else { return };
-        let (sender, receiver) = mpsc::channel::<Runtime>();
-        drop(crate::tasks::spawn_thread("shutdown", move || drop(receiver.recv())));
-        if let Err(mpsc::SendError(runtime)) = sender.send(runtime) {
-            runtime.shutdown_background();
+        if let Some(runtime) = self.0.take() {
+            shut_down_in_background(runtime);
         }
+    }
+}
+
+/// Has another thread join the threads of `runtime`. Tokio would detach them, and detaching a thread
+/// while it exits can crash in glibc (its bug 19951). So the joining thread gets its work only after
+/// it has been detached.
+#[expect(clippy::disallowed_methods, reason = "without a further thread, nothing else is left")]
+pub fn shut_down_in_background(runtime: Runtime) {
+    let (sender, receiver) = mpsc::channel::<Runtime>();
+    drop(crate::tasks::spawn_thread("shutdown", move || drop(receiver.recv())));
+    if let Err(mpsc::SendError(runtime)) = sender.send(runtime) {
+        runtime.shutdown_background();
     }
 }

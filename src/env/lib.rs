@@ -54,6 +54,8 @@ pub use files::{
 pub use inputs::{canonical_host_name, read_regular_file, read_to_end, real_path, resolve_host};
 pub use interrupt::raise_default_interrupt;
 pub use io_runtime::IoRuntime;
+#[doc(hidden)]
+pub use io_runtime::shut_down_in_background;
 pub use listening_socket::ListeningSocket;
 #[doc(hidden)]
 pub use mapped::MappedFile;

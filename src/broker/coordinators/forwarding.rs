@@ -11,14 +11,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use highwater_coordinator::forwarding::listings::{ListGroups, ListTransactions, Listing};
-use highwater_coordinator::forwarding::{Forwarded, decode, encode};
+use highwater_coordinator::forwarding::{Forwarded, VERSION};
 use highwater_coordinator::group_shard::{GroupShard, ShardCommand};
 use highwater_coordinator::machine::Machine;
 use highwater_coordinator::runtime::{CallError, ShardRef, ShardView};
 use highwater_coordinator::transactions::{TransactionRequest, TransactionShard};
 use highwater_env::Backoff;
 use highwater_observe::debug;
-use highwater_types::wire::wire_structs;
+use highwater_types::wire::{decode, encode, wire_structs};
 use highwater_types::{BrokerId, PartitionIndex};
 
 use super::Coordinators;
@@ -153,7 +153,7 @@ impl Coordinators {
         initial: A,
         visit: impl Fn(&mut A, L::Row) + Send + Sync + 'static,
     ) -> Result<A, CallError> {
-        let body = encode(&listing);
+        let body = encode(&listing, VERSION).into();
         let request = CallShard { subject: L::SUBJECT, body, ..CallShard::default() };
         let calls = all_shards::<L::Machine>(&self.metadata.image()).map(|index| {
             let this = Arc::clone(self);
@@ -273,7 +273,7 @@ impl Coordinators {
         self: Arc<Self>,
         CallShard { shard, body, .. }: CallShard,
     ) -> Result<Bytes, Failure> {
-        let listing: L = decode(&body).ok_or(CallError::NotAvailable)?;
+        let listing: L = decode(&body, VERSION).ok_or(CallError::NotAvailable)?;
         self.until_served::<L::Machine>(shard).await?;
         if self.without_empty::<L::Machine>(&[shard.index]).await.is_empty() {
             return Ok(Bytes::new());

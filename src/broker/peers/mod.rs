@@ -37,7 +37,7 @@ use std::sync::{Arc, Weak};
 use highwater_env::{self as env, ByteBudget, Clock};
 use highwater_metadata::BrokerRegistration;
 use highwater_metadata::etcd::Incarnation;
-use highwater_types::BrokerId;
+use highwater_types::{BrokerId, wire};
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
 
@@ -111,7 +111,7 @@ impl Peers {
         let queued = network.peer(broker).and_then(|peer| {
             let version = peer.advertisement.version.min(VERSION);
             let header = Header { key: R::KEY, version, timeout, ..Header::new(Kind::Request, 0) };
-            let body = routes::encode(&request, version);
+            let body = wire::encode(&request, version);
             Ok((peer.queue(network.frame(header, body)?)?, version))
         });
         Box::pin(async move {

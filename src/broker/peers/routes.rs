@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_types::BrokerId;
-use highwater_types::wire::{StructReader, StructWriter, Wire};
+use highwater_types::wire::{self, Wire};
 
 use super::VERSION;
 use super::error::PeerError;
@@ -57,7 +57,7 @@ impl Routes {
         let encoded: FrameHandler = Box::new(move |broker, sender, frame| {
             let version = frame.header.version;
             let step = handler(broker, sender, decode(&frame.body, version)?);
-            Ok(step.map(move |response| encode(&response, version)))
+            Ok(step.map(move |response| wire::encode(&response, version)))
         });
         let route = Route { typed: Box::new(handler), encoded };
         assert!(self.0.insert(R::KEY, route).is_none(), "two requests have the key {}", R::KEY);
@@ -87,14 +87,6 @@ impl fmt::Debug for Routes {
     }
 }
 
-pub(super) fn encode(message: &impl Wire, version: i16) -> Vec<u8> {
-    let mut writer = StructWriter::default();
-    message.write(&mut writer, version);
-    writer.into_bytes()
-}
-
 pub(super) fn decode<T: Wire>(body: &[u8], version: i16) -> Result<T, PeerError> {
-    let mut reader = StructReader::new(body);
-    let message = T::read(&mut reader, version).ok();
-    message.filter(|_| reader.rest().is_empty()).ok_or(PeerError::Malformed)
+    wire::decode(body, version).ok_or(PeerError::Malformed)
 }

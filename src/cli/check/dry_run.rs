@@ -58,7 +58,7 @@ pub(super) fn run(
         add_health(&broker.health, &mut report);
         Ok(())
     });
-    runtime.shutdown_background();
+    highwater_env::shut_down_in_background(runtime);
     if let Err(refused) = opened {
         report.refusals.extend(refusal_reasons(refused));
     }

@@ -55,7 +55,7 @@ pub(super) fn run(
         let _context = runtime.enter();
         upload(&broker, summary)
     };
-    runtime.shutdown_background();
+    highwater_env::shut_down_in_background(runtime);
     uploaded.map_err(|error| failed(format_args!("{error}. The node is unchanged")))?;
     // The upload may have taken hours.
     store.check_claim().map_err(failed)?;

@@ -104,7 +104,7 @@ impl Repair<'_> {
                 broker.shutdown.request();
                 listed
             });
-        runtime.shutdown_background();
+        highwater_env::shut_down_in_background(runtime);
         listed.map_err(refused)
     }
 

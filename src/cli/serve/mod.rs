@@ -57,7 +57,7 @@ fn run_loaded(
         .map_err(|e| CommandError::Failed(format!("failed to start the async runtime: {e}")))?;
     let result = runtime.block_on(serve(env, settings, on_started));
     // Do not wait for tasks that have outlived the shutdown timeout.
-    runtime.shutdown_background();
+    env::shut_down_in_background(runtime);
     drop(logging);
     result
 }

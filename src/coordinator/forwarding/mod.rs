@@ -19,7 +19,8 @@ pub use self::transactions::NamedPartition;
 use crate::group_state::{Call, Client};
 use crate::machine::Machine;
 
-const VERSION: i16 = 0;
+/// That of our own messages.
+pub const VERSION: i16 = 0;
 
 /// A state machine whose commands can be sent to another broker. Each function returns `None` for
 /// what has no encoding, or is malformed.
@@ -39,14 +40,6 @@ pub trait Forwarded: Machine {
     fn decode_reply_to(command: &[u8], reply: &[u8]) -> Option<Self::Reply> {
         (command.first() == reply.first()).then(|| Self::decode_reply(reply))?
     }
-}
-
-pub fn encode(value: &impl Wire) -> Bytes {
-    Encoder(StructWriter::default()).put(value).finish()
-}
-
-pub fn decode<T: Wire>(bytes: &[u8]) -> Option<T> {
-    Decoder::new(bytes).get()
 }
 
 struct Encoder(StructWriter);

@@ -11,7 +11,7 @@ use highwater_gateway_schema::Format;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::open_unmetered_session;
 use highwater_security::Principal;
-use highwater_types::wire::{StructReader, StructWriter, Wire, wire_structs};
+use highwater_types::wire::{decode, encode, wire_structs};
 
 use super::codec::SchemaSelector;
 use super::store::Registry;
@@ -49,20 +49,21 @@ impl Registry {
         text: &str,
     ) -> Result<(), ApiError> {
         let Caller { principal, address, .. } = session.caller();
-        let request = encode(&Register {
+        let request = Register {
             principal_type: principal.principal_type().to_owned(),
             principal_name: principal.name().to_owned(),
             address: address.to_string(),
             subject: subject.to_owned(),
             format: format.name().to_owned(),
             text: text.to_owned(),
-        });
+        };
+        let request = Bytes::from(encode(&request, VERSION));
         let clock = session.clock();
         let deadline = clock.monotonic() + CONTROLLER_WAIT_MAX;
         let mut backoff = BACKOFF;
         loop {
             let response = self.sessions.call_registry(request.clone()).await;
-            match response.and_then(|bytes| decode::<Registered>(&bytes)) {
+            match response.and_then(|bytes| decode(&bytes, VERSION)) {
                 Some(Registered { error_code: 0, .. }) => return Ok(()),
                 Some(Registered { error_code, message }) => {
                     return Err(ApiError::new(error_code.try_into().unwrap_or(503), message));
@@ -76,26 +77,17 @@ impl Registry {
     /// The caller's rights are checked here.
     pub(super) async fn serve_registration(self: Arc<Self>, request: Bytes) -> Option<Bytes> {
         let Register { principal_type, principal_name, address, subject, format, text } =
-            decode(&request)?;
+            decode(&request, VERSION)?;
         let principal = Principal::new(&principal_type, &principal_name);
         let caller = Caller::of_gateway(address.parse().ok()?, 0);
         let selector = SchemaSelector::Text { subject, format: Format::from_name(&format)?, text };
         let session = open_unmetered_session(&self.sessions.open(caller), principal);
-        Some(encode(&match self.select(&session, selector).await {
+        let response = match self.select(&session, selector).await {
             Ok(_) => Registered::default(),
             Err(error) => {
                 Registered { error_code: error.error_code.into(), message: error.message }
             }
-        }))
+        };
+        Some(encode(&response, VERSION).into())
     }
-}
-
-fn encode(message: &impl Wire) -> Bytes {
-    let mut writer = StructWriter::default();
-    message.write(&mut writer, VERSION);
-    writer.into_bytes().into()
-}
-
-fn decode<T: Wire>(bytes: &[u8]) -> Option<T> {
-    T::read(&mut StructReader::new(bytes), VERSION).ok()
 }

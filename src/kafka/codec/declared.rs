@@ -1,7 +1,7 @@
 //! Decodes and encodes the messages that are declared with `wire_structs!`.
 
 use bytes::BytesMut;
-use highwater_types::wire::{StructReader, StructWriter, Wire};
+use highwater_types::wire::{self, StructReader, Wire};
 
 use super::newer_versions::Element;
 use crate::handler::{Disconnect, Response};
@@ -13,13 +13,7 @@ pub fn decode<M: Wire>(body: &[u8], version: i16) -> Result<M, Disconnect> {
 }
 
 pub(crate) fn encode(message: &impl Wire, version: i16) -> Response {
-    Response::from(BytesMut::from(bytes::Bytes::from(to_bytes(message, version))))
-}
-
-pub fn to_bytes(message: &impl Wire, version: i16) -> Vec<u8> {
-    let mut writer = StructWriter::default();
-    message.write(&mut writer, version);
-    writer.into_bytes()
+    Response::from(BytesMut::from(bytes::Bytes::from(wire::encode(message, version))))
 }
 
 /// A declared struct as an element of a response's list.
@@ -27,7 +21,7 @@ pub(crate) struct Declared<M>(pub(crate) M);
 
 impl<M: Wire> Element for Declared<M> {
     fn put(&self, buffer: &mut BytesMut, version: i16) -> Result<(), Disconnect> {
-        buffer.extend_from_slice(&to_bytes(&self.0, version));
+        buffer.extend_from_slice(&wire::encode(&self.0, version));
         Ok(())
     }
 }

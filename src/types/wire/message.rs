@@ -25,6 +25,19 @@ pub trait Wire: Sized {
     }
 }
 
+pub fn encode(value: &impl Wire, version: i16) -> Vec<u8> {
+    let mut writer = StructWriter::default();
+    value.write(&mut writer, version);
+    writer.into_bytes()
+}
+
+/// Returns `None` unless `bytes` are exactly one value.
+pub fn decode<T: Wire>(bytes: &[u8], version: i16) -> Option<T> {
+    let mut reader = StructReader::new(bytes);
+    let value = T::read(&mut reader, version).ok()?;
+    reader.rest().is_empty().then_some(value)
+}
+
 /// The bookkeeping and padding of one allocation.
 const ALLOCATION_BYTES: usize = 16;
 

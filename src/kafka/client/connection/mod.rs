@@ -16,7 +16,7 @@ use highwater_kafka::ErrorCode;
 use highwater_kafka::codec::declared;
 use highwater_security::ClientSecurity;
 use highwater_security::tls::ClientTls;
-use highwater_types::wire::{Reader, Wire};
+use highwater_types::wire::{self, Reader, Wire};
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 
@@ -160,7 +160,7 @@ impl Connection {
         let version = supported.ok_or(ClientError::Unsupported { api })?.1.min(version_max);
         self.renew_session().await?;
         let mut frame = self.frame_header(key, version, true);
-        frame.put_slice(&declared::to_bytes(request, version));
+        frame.put_slice(&wire::encode(request, version));
         let frame = self.with_length(frame)?;
         let body = self.roundtrip(&frame, 1, Duration::ZERO).await?;
         declared::decode(&body, version).map_err(|error| self.malformed(error.0))
