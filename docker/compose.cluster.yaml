@@ -61,16 +61,9 @@ services:
       - 127.0.0.1:${BROKER_3_PORT:-9094}:9092
       - 127.0.0.1:${METRICS_3_PORT:-9646}:9644
 
-  # Debian's etcd is the version that the cluster is tested with.
   etcd:
-    build:
-      dockerfile_inline: |
-        ARG BASE_IMAGE=debian:bookworm-slim
-        FROM $${BASE_IMAGE}
-        RUN apt-get update && apt-get install -y --no-install-recommends etcd-server \
-            && rm -rf /var/lib/apt/lists/*
-        USER etcd
-      context: .
+    # Not `dockerfile_inline`, which Compose ignores when it builds without BuildKit, as on podman.
+    build: etcd
     command:
       - etcd
       - --data-dir=/var/lib/etcd/data
@@ -80,6 +73,8 @@ services:
       - --auto-compaction-retention=1h
     volumes:
       - etcd:/var/lib/etcd
+    # This is Docker's default. Without it, podman 4.3 kills etcd at once.
+    stop_grace_period: 10s
     restart: unless-stopped
 
 # These two belong together: keep or remove both.
