@@ -6,7 +6,7 @@ from harness.programs import python_environment
 COMMANDS = {
     "cluster": Command(
         "benches/measurements/cluster/main.py",
-        "Latency, CPU time and store requests of three brokers",
+        "Latency, balance, CPU time and requests to etcd and the store in a cluster",
         python=python_environment,
     ),
     "dev-cluster": Command(
