@@ -23,7 +23,7 @@ from harness import nginx
 from harness.expect import Failed
 from harness.tools import ROOT, highwater_binary, need_program
 
-from . import benchmark, from_source, modules, podman, runs, trust
+from . import benchmark, cluster, from_source, modules, podman, runs, trust
 
 CHECKS: dict[str, Callable[[], None]] = {
     "port": runs.published_port,
@@ -37,6 +37,7 @@ CHECKS: dict[str, Callable[[], None]] = {
     "store": trust.https_store,
     "size": runs.size,
     "compose": modules.compose,
+    "cluster": cluster.check,
     "java": modules.java,
     "python": modules.python,
     "go": modules.go,
@@ -46,6 +47,7 @@ CHECKS: dict[str, Callable[[], None]] = {
 INSTALLS: dict[str, Callable[[], None]] = {
     "store": nginx.install_with_store,
     "compose": modules.install_compose,
+    "cluster": cluster.install,
     "java": modules.install_java,
     "python": modules.install_python,
     "go": modules.install_go,

@@ -2,17 +2,15 @@
 
 import os
 import shutil
-import subprocess
 import sys
 import tempfile
-import time
 from pathlib import Path
 
 from harness.expect import expect
 from harness.stores import compose_program
 from harness.tools import maven_libraries
 
-from .podman import HOME, IMAGE, OLD_TAG, TIMEOUT_SECONDS, podman, run
+from .podman import HOME, IMAGE, OLD_TAG, podman, run, run_with_health_checks
 
 HERE = Path(__file__).resolve().parent
 INSTALL_SECONDS = 900
@@ -76,21 +74,8 @@ def compose() -> None:
     os.environ["IMAGE"] = IMAGE
     for file in sorted((HERE / "compose").glob("*.yaml")):
         command = [str(compose_program()), "--file", str(file), "--project-name", file.stem]
-        with subprocess.Popen([*command, "up", "--detach"], stdout=subprocess.PIPE,
-                              stderr=subprocess.STDOUT, text=True) as up:
-            run_health_checks_during(up)
-            expect(up.wait() == 0, f"{file.name}: {up.communicate()[0]}")
+        run_with_health_checks(*command, "up", "--detach")
         client = f"{file.stem}-client-1"
         code, log = podman("wait", client), podman("logs", client)
         expect(code == "0" and "hello" in log.split(), f"{file.name}: exit code {code}:\n{log}")
         run(*command, "down", "--volumes")
-
-
-def run_health_checks_during(process: "subprocess.Popen[str]") -> None:
-    """Without systemd, podman does not schedule health checks."""
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while process.poll() is None and time.monotonic() < deadline:
-        for container in podman("ps", "--quiet").split():
-            subprocess.run(["podman", "healthcheck", "run", container], capture_output=True)
-        time.sleep(0.5)
-    process.kill()

@@ -1,10 +1,12 @@
 """A podman with its own storage and configuration, and the images built in it."""
 
 import contextlib
+import json
 import os
 import shutil
 import subprocess
 import tempfile
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -58,6 +60,38 @@ def podman(*arguments: str | Path) -> str:
     return run("podman", *arguments)
 
 
+def run_with_health_checks(*command: str | Path, timeout: int = TIMEOUT_SECONDS) -> None:
+    """Runs a command that waits for health checks. Without systemd, podman schedules none."""
+    deadline = time.monotonic() + timeout
+    # A pipe would block the command once it is full.
+    with tempfile.TemporaryFile("w+") as log:
+        process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        while process.poll() is None and time.monotonic() < deadline:
+            pin_bridge_addresses()
+            for container in podman("ps", "--quiet").split():
+                subprocess.run(["podman", "healthcheck", "run", container], capture_output=True)
+            time.sleep(0.5)
+        code = process.poll()
+        process.kill()
+        process.wait()
+        log.seek(0)
+        outcome = f"timed out after {timeout} s" if code is None else f"exited with {code}"
+        expect(code == 0, f"{command} {outcome}:\n{log.read()}")
+
+
+def pin_bridge_addresses() -> None:
+    """Works around netavark 1.4, which lets a bridge take the lowest MAC address of its ports.
+
+    A new container can thus change the gateway's address, and the running ones then cannot resolve
+    names until their ARP entries expire. The kernel keeps an address that was set explicitly.
+    """
+    for bridge in json.loads(run("ip", "-json", "link", "show", "up", "type", "bridge")):
+        if bridge.get("operstate") == "UP":
+            # This fails if podman has removed the bridge meanwhile.
+            subprocess.run(["ip", "link", "set", bridge["ifname"], "address", bridge["address"]],
+                           capture_output=True)
+
+
 def configure() -> None:
     HOME.mkdir(parents=True, exist_ok=True)
     RUN_ROOT.mkdir(exist_ok=True)
@@ -93,13 +127,20 @@ def build_binary(profile: str, *options: str) -> Path:
 
 
 def build_from_binary(binary: Path, *options: str) -> None:
+    with prebuilt_context(binary) as context:
+        run(*BUILD, "--build-arg", f"BASE_IMAGE={BASE}", "--build-arg", "BINARY=prebuilt",
+            "-f", context / "docker/Dockerfile", *options, context, timeout=900)
+
+
+@contextlib.contextmanager
+def prebuilt_context(binary: Path) -> Iterator[Path]:
+    """A build context for `BINARY=prebuilt`."""
     with tempfile.TemporaryDirectory() as context:
         shutil.copytree(ROOT / "docker", Path(context, "docker"))
         for name in ["LICENSE", "NOTICE"]:
             shutil.copy(ROOT / name, context)
         run("strip", "-o", Path(context, "highwater"), binary)
-        run(*BUILD, "--build-arg", f"BASE_IMAGE={BASE}", "--build-arg", "BINARY=prebuilt",
-            "-f", Path(context, "docker/Dockerfile"), *options, context, timeout=900)
+        yield Path(context)
 
 
 def build_other_images() -> None:
