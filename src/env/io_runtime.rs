@@ -62,9 +62,9 @@ impl Drop for IoRuntime {
     }
 }
 
-/// Has another thread join the threads of `runtime`. Tokio would detach them, and detaching a thread
-/// while it exits can crash in glibc (its bug 19951). So the joining thread gets its work only after
-/// it has been detached.
+/// Has another thread join the threads of `runtime`. Tokio would detach them, and detaching a
+/// thread while it exits can crash in glibc (its bug 19951). So the joining thread gets its work
+/// only after it has been detached.
 #[expect(clippy::disallowed_methods, reason = "without a further thread, nothing else is left")]
 pub fn shut_down_in_background(runtime: Runtime) {
     let (sender, receiver) = mpsc::channel::<Runtime>();

@@ -190,8 +190,8 @@ impl Link {
         slot
     }
 
-    /// The other broker forwards a request again if the destination has moved. It needs a new stream
-    /// for that, and so newer metadata than this broker, which rules out a cycle.
+    /// The other broker forwards a request again if the destination has moved. It needs a new
+    /// stream for that, and so newer metadata than this broker, which rules out a cycle.
     async fn connect(
         &self,
         destination: Destination<'_>,

@@ -1,5 +1,5 @@
-//! Forwards the requests whose services keep state to the broker that has it: the controller, or the
-//! coordinator of a group.
+//! Forwards the requests whose services keep state to the broker that has it: the controller, or
+//! the coordinator of a group.
 //!
 //! That broker gets a request as the client has sent it, and authenticates it itself. A request is
 //! sent at most once.

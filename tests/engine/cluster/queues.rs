@@ -11,7 +11,7 @@ use super::share_groups::{configure_group, wait_for_long_poll};
 use crate::support::cluster::{HANG_TIMEOUT, TestCluster};
 use crate::support::scheduling::Message;
 
-/// The queue `g` on the controller's gateway.
+/// The queue `g` on the controller's gateway. Broker 1 is its coordinator at first.
 #[derive(Clone, Copy)]
 struct Queue(SocketAddr);
 
@@ -19,6 +19,9 @@ fn start(records_per_partition: i32) -> (TestCluster, Queue) {
     let mut cluster = TestCluster::start(3, &[("highwater.gateway.listen", "127.0.0.1:0")]);
     cluster.create_topic("t", &[1, 2, 3], &[]);
     configure_group(&mut cluster, "share.auto.offset.reset", "earliest");
+    // This creates the topic.
+    cluster.group_coordinator("g");
+    cluster.place_shards("__consumer_offsets", &[1]);
     for partition in 0..3 {
         for offset in 0..records_per_partition {
             cluster.produce("t", partition, &[Message::new(format!("{partition}:{offset}"))]);
@@ -167,12 +170,12 @@ fn a_failover_of_a_leader_ends_only_its_locks() {
 }
 
 #[test]
-fn a_failover_of_the_controller_ends_all_locks_without_counting_them() {
+fn a_failover_of_the_coordinator_ends_all_locks_without_counting_them() {
     let (mut cluster, queue) = start(2);
+    cluster.place_shards("__consumer_offsets", &[2]);
     let records = queue.receive_all("a", 6);
     queue.finish(&Vec::from_iter(records.iter().step_by(2).cloned()));
-    cluster.crash(1);
-    let queue = Queue::of(&cluster);
+    cluster.crash(2);
     assert_eq!(deliveries(&queue.receive_all("a", 3)), ["0:1/1", "1:1/1", "2:1/1"]);
 }
 

@@ -220,7 +220,7 @@ impl Receive {
     }
 }
 
-/// True for the errors that a change of a leader or of the controller causes.
+/// True for the errors that a change of a leader or of a coordinator causes.
 fn is_transient(error: SharePartitionError) -> bool {
     use SharePartitionError::{Fenced, LeaderUnavailable, NotLeader, NotLoaded, StateUnavailable};
     matches!(error, NotLeader | LeaderUnavailable | Fenced | NotLoaded | StateUnavailable)

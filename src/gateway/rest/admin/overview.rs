@@ -78,7 +78,7 @@ struct BrokerStatistics {
     cluster: Option<ClusterStatus>,
 }
 
-/// The cluster. All other statistics are those of its controller, which serves the gateway.
+/// The cluster. All other statistics are those of its controller.
 #[derive(Debug, Serialize, ToSchema)]
 struct ClusterStatus {
     /// Sorted by id.

@@ -163,7 +163,8 @@ impl Receivers {
             tokio::select! {
                 () = receiver.closed.requested() => {}
                 () = self.keep_alive(&receiver) => {}
-                // Its receipts now go to the new coordinator, so its locks would only delay records.
+                // Its receipts now go to the new coordinator, so its locks would only delay
+                // records.
                 () = receiver.until_group_has_left() => self.discard(&receiver),
             }
             receiver.leave().await;

@@ -1,8 +1,8 @@
 //! Consumer instances: consumers that a client creates, and then addresses by URL.
 //!
 //! An instance belongs to the principal that created it, and lives in memory until it is deleted,
-//! is idle for too long, or the broker stops. In a cluster it lives on the coordinator of its group,
-//! and ends when that changes.
+//! is idle for too long, or the broker stops. In a cluster it lives on the coordinator of its
+//! group, and ends when that changes.
 
 mod instances;
 mod lifecycle;
