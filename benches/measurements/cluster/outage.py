@@ -4,6 +4,7 @@ import os
 import signal
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from itertools import pairwise
 from pathlib import Path
 
@@ -49,10 +50,13 @@ def measure(run: Run, fail: Callable[[Postgres], None]) -> list[Row]:
     partitions = one_partition_per_broker(cluster.servers)
     began = time.monotonic()
     producer.send(partitions, RECORDS_PER_SECOND, run.seconds(BEFORE_SECONDS))
-    attached = cluster.attached()
     failed_at = time.monotonic()
-    fail(cluster.pair.primary)
-    producer.send(partitions, RECORDS_PER_SECOND, FAILING_SECONDS)
+    # The producer must not wait for these calls, which would look like a pause.
+    with ThreadPoolExecutor(1) as thread:
+        attached = thread.submit(cluster.attached)
+        failure = thread.submit(fail, cluster.pair.primary)
+        producer.send(partitions, RECORDS_PER_SECOND, FAILING_SECONDS)
+    failure.result()
     recovered_at = time.monotonic()
     producer.send(partitions, RECORDS_PER_SECOND, run.seconds(AFTER_SECONDS))
     producer.flush()
@@ -68,16 +72,16 @@ def measure(run: Run, fail: Callable[[Postgres], None]) -> list[Row]:
         ),
         ("records acknowledged", str(len(producer.acknowledgements))),
         ("client errors", " ".join([str(len(producer.errors)), *map(str, producer.errors[:1])])),
-        ("brokers on PostgreSQL, before and after", f"{attached}, {cluster.attached()}"),
+        ("brokers on PostgreSQL, before and after", f"{attached.result()}, {cluster.attached()}"),
         ("times that a broker left the cluster", str(cluster.departures())),
     ]
 
 
 def longest_pause(producer: Rdkafka, partitions: list[int], start: float, end: float) -> float:
-    """Of the pauses between a partition's acknowledgements that overlap the period."""
+    """A pause between a partition's acknowledgements counts up to the end of the period."""
     pauses = []
     for index in partitions:
         times = [ack.received_at for ack in producer.acknowledgements if ack.partition == index]
-        pairs = pairwise([*times, max(end, *times)])
-        pauses += [later - earlier for earlier, later in pairs if start < later and earlier < end]
+        pairs = pairwise([*(received for received in times if received < end), end])
+        pauses += [later - earlier for earlier, later in pairs if start < later]
     return max(pauses)
