@@ -24,6 +24,47 @@ fn every_broker_writes_and_reads_every_partition() {
 }
 
 #[test]
+fn writes_and_half_messages_succeed_once_while_partitions_and_coordinators_move() {
+    let (mut cluster, client) = start(&THREE_SHARDS);
+    cluster.transaction_coordinator("any");
+    let move_all = || {
+        for round in 1..=6 {
+            for partition in 0..3 {
+                cluster.set_replicas("t", partition, &[(partition + round) % 3 + 1]);
+            }
+            cluster.place_shards("__transaction_state", &[round % 3 + 1]);
+        }
+    };
+    let write_to_all = |writer: i32, id: &str| {
+        if writer % 2 == 0 {
+            return (0..3).for_each(|partition| _ = write(&client, partition, id));
+        }
+        begin_half_message(&client, id);
+        assert_eq!(end_half_message(&client, id, "commit"), "committed");
+    };
+    let mut written = std::thread::scope(|scope| {
+        let mover = scope.spawn(move_all);
+        let write_while_moving = |writer: i32| {
+            let ids = (0..).map(|number| format!("{writer}-{number}"));
+            let ids = ids.take_while(|_| !mover.is_finished());
+            Vec::from_iter(ids.inspect(|id| write_to_all(writer, id)))
+        };
+        std::thread::scope(|scope| {
+            let writers =
+                [0, 1, 2, 3].map(|writer| scope.spawn(move || write_while_moving(writer)));
+            writers.map(|writer| writer.join().unwrap()).concat()
+        })
+    });
+    written.sort();
+    for partition in 0..3 {
+        let records = cluster.read_all("t", partition).into_iter();
+        let mut stored = Vec::from_iter(records.filter_map(|record| record.value));
+        stored.sort();
+        assert_eq!(stored, written);
+    }
+}
+
+#[test]
 fn large_records_pass_both_hops() {
     let (_cluster, client) = start(&[]);
     let value = "v".repeat(900_000);

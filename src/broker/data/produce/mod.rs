@@ -37,6 +37,7 @@ use highwater_types::{Timestamp, TransactionVersion};
 
 pub use self::error::{ProduceError, Unchecked, UnknownOutcome};
 use self::lookups::Lookups;
+pub(crate) use self::moving::WhileMoving;
 use self::refusals::may_have_overtaken;
 pub(crate) use self::refusals::{RefusalMemory, Refusals};
 use self::schedule::ScheduleCheck;
@@ -153,14 +154,25 @@ pub type Produced = Vec<Result<Appended, ProduceError>>;
 impl DataPlane {
     /// Validates batches and appends them to their partitions.
     pub(crate) fn produce(self: &Arc<Self>, request: Produce) -> Step<Produced> {
+        self.produce_with(request, WhileMoving::Wait)
+    }
+
+    pub(crate) fn produce_with(
+        self: &Arc<Self>,
+        request: Produce,
+        while_moving: WhileMoving,
+    ) -> Step<Produced> {
         if let Some(backpressure) = self.persistence.backpressure() {
             let this = Arc::clone(self);
             return Step::serial(async move {
                 backpressure.await;
-                this.produce(request)
+                this.produce_with(request, while_moving)
             });
         }
-        if self.partitions.deployment.leaders_can_move() && request.has_moving_partition() {
+        if self.partitions.deployment.leaders_can_move()
+            && while_moving == WhileMoving::Wait
+            && request.has_moving_partition()
+        {
             return self.produce_after_move(request);
         }
         self.produce_now(request)

@@ -8,6 +8,14 @@ use crate::persistence::Moves;
 use crate::registry::Lookup;
 use crate::step::Step;
 
+/// What a request does if one of its partitions is moving.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WhileMoving {
+    /// Its batch may then go to another log than the one that was looked up.
+    Wait,
+    Fail,
+}
+
 impl Produce {
     pub(super) fn has_moving_partition(&self) -> bool {
         self.batches.iter().any(|batch| match &batch.partition {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use highwater_coordinator::transactions::TransactionError;
 use highwater_log::{Appended, validate_framing};
 use highwater_security::Principal;
 use highwater_types::wire::wire_structs;
@@ -16,11 +17,12 @@ use highwater_types::{LeaderEpoch, Offset, Timestamp, TransactionVersion};
 use super::codes::{decode_produce_error, encode_produce_error};
 use super::durability::{self, Written};
 use super::route::{Located, Operation, Unserved, open_logs, route};
+use crate::data::produce::WhileMoving;
 use crate::router::PartitionRef;
 use crate::session::{Caller, ListenerId, Session};
 use crate::{
-    Acks, Broker, PartitionAppendError, Produce, ProduceBatch, ProduceError, ProduceTransaction,
-    Produced, Step, UnknownOutcome,
+    Acks, Broker, Lookup, PartitionAppendError, Produce, ProduceBatch, ProduceError,
+    ProduceTransaction, Produced, Step, UnknownOutcome,
 };
 
 wire_structs! {
@@ -95,12 +97,17 @@ impl Operation for Append {
         broker: Arc<Broker>,
         parts: Vec<(Located, Bytes)>,
     ) -> Vec<Option<AppendOutcome>> {
-        let (located, records): (Vec<_>, Vec<_>) = open_logs(parts).await.into_iter().unzip();
+        let (mut located, records): (Vec<_>, Vec<_>) = open_logs(parts).await.into_iter().unzip();
+        // An outcome has the leader epoch from the located log, so no other may take the batch.
+        for located in located.iter_mut().filter(|located| located.lookup.lacks_leader()) {
+            located.lookup = Lookup::Unknown;
+        }
         let request = self.into_request(&broker, &located, records);
-        let produced = broker.data_plane.produce(request).finish().await;
+        let produced = broker.data_plane.produce_with(request, WhileMoving::Fail).finish().await;
         let outcome = |(result, located): (Result<Appended, ProduceError>, &Located)| match result {
             Ok(appended) => Some(AppendOutcome::of(appended, located)),
             Err(error) if has_no_effect(&error) && located.has_moved(&broker) => None,
+            Err(ProduceError::Transaction(TransactionError::NotAvailable)) => None,
             Err(error) => {
                 let (error_code, error_message) = encode_produce_error(error);
                 Some(AppendOutcome { error_code, error_message, ..AppendOutcome::default() })

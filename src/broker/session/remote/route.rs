@@ -52,8 +52,8 @@ pub(crate) trait Operation: Wire + Clone + Send + Sync + 'static {
         true
     }
 
-    /// Runs on the leader. `None` means that the part had no effect, and that the partition is not
-    /// served here any more, or not yet.
+    /// Runs on the leader. `None` means that the part had no effect, because the partition or a
+    /// coordinator is between brokers.
     fn serve(
         self,
         broker: Arc<Broker>,
