@@ -173,6 +173,11 @@ pub fn live_broker(image: &Image, wal: WalId) -> Option<&Arc<RegisterBroker>> {
     image.brokers.values().find(|broker| !broker.fenced && broker.wal() == wal)
 }
 
+/// The write-ahead log that holds a partition's log.
+pub fn wal_of(image: &Image, state: &PartitionState) -> Option<WalId> {
+    state.source_wal().or_else(|| Some(image.broker(state.leader)?.wal()))
+}
+
 type Found<'a> = (&'a Topic, PartitionIndex, &'a PartitionState);
 
 fn find(image: &Image, (topic, index): LogId) -> Option<Found<'_>> {

@@ -94,12 +94,12 @@ impl TestCluster {
 
     /// Starts a broker on an empty directory.
     pub fn start_broker(&mut self, id: i32) {
-        self.begin_start(id);
+        self.try_start(id).expect("the broker starts");
         self.settle();
     }
 
     /// As [`Self::start_broker`], without waiting until every partition has its leader.
-    pub fn begin_start(&mut self, id: i32) {
+    pub fn try_start(&mut self, id: i32) -> Result<(), String> {
         let directory = TempDir::new_in(self.root.path()).expect("a directory").keep();
         let own = [("node.id", id.to_string()), ("log.dirs", directory.display().to_string())];
         let own =
@@ -111,7 +111,8 @@ impl TestCluster {
         let args = StartArgs { env: Env::system(), settings };
         let network = Network { new_cluster_version: self.first_version, ..Network::default() };
         let running = finish(&runtime, join(args, network, Join::First, JoinState::default()));
-        self.brokers.insert(id, (runtime, running.expect("the broker starts")));
+        self.brokers.insert(id, (runtime, running.map_err(|error| error.to_string())?));
+        Ok(())
     }
 
     /// A clean shutdown.

@@ -247,11 +247,12 @@ impl Starting {
         let services = Services::connect(settings, &self.network)?;
         services.store.report_outages_early();
         services.etcd.report_outages_early();
-        let found = services.inspect()?.state;
+        let view = services.inspect()?;
         // A broker that joins again can do without it, whatever has happened to it.
         if self.cache.is_none() && self.join == Join::First {
-            services.check_wal_store(found.as_ref().map(|stored| &stored.value))?;
+            services.check_wal_store(&view, settings)?;
         }
+        let found = view.state;
         match (&found, &settings.cluster_id) {
             (None, _) if self.network.in_memory.is_some() => {}
             (None, _) => services.check_store(env.random.as_ref())?,

@@ -1,5 +1,6 @@
 //! Checks that etcd and the object store belong together, before either is changed.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
@@ -8,7 +9,8 @@ use highwater_config::{BrokerSettings, ETCD, STORE, WAL_STORE};
 use highwater_env::{Clock, Mistake, Random, SystemClock};
 use highwater_metadata::cluster_version;
 use highwater_metadata::etcd::{ClusterState, Etcd, EtcdError, MetadataRoot, Stored, View};
-use highwater_storage::remote::wal::Entry;
+use highwater_metadata::transitions::wal_of;
+use highwater_storage::remote::wal::{Cut, Entry};
 use highwater_storage::remote::{Marker, Store, StoreError, check, find_other_owner, wal};
 
 use super::in_memory::InMemoryLink;
@@ -191,12 +193,21 @@ impl Services {
 
     /// Refuses wrong settings of the WAL store. One that has worked before may be down, because the
     /// bucket takes its place. Blocks.
-    pub(crate) fn check_wal_store(&self, state: Option<&ClusterState>) -> Result<(), JoinError> {
+    pub(crate) fn check_wal_store(
+        &self,
+        view: &View,
+        settings: &BrokerSettings,
+    ) -> Result<(), JoinError> {
         let Some(wal_store) = self.store.wal_store() else { return Ok(()) };
+        let state = view.state.as_ref().map(|stored| &stored.value);
         let has_been_used =
             || wal_store.has_been_used(&self.store).map_err(|error| self.store_error(error));
         let reason = match wal_store.status(&self.store, state.map(|state| &*state.store_id)) {
-            Ok(_) => return Ok(()),
+            Ok(_) if state.is_none() || has_been_used()? => return Ok(()),
+            Ok(_) => match self.list_logs_to_adopt(view, settings) {
+                Ok(()) => return Ok(()),
+                Err(error) => error.to_string(),
+            },
             Err(StoreError::Unavailable(_)) if has_been_used()? => return Ok(()),
             Err(error @ StoreError::Unavailable(_)) => {
                 format!("{error}; start it, or correct {WAL_STORE}")
@@ -209,6 +220,21 @@ impl Services {
         };
         let subject = wal_store.location.clone();
         Err(JoinError::Refused { subject, reason: format!("{reason}. Nothing was changed") })
+    }
+
+    /// Fails if a log that no other running broker has continues in another WAL store. Blocks.
+    fn list_logs_to_adopt(&self, view: &View, settings: &BrokerSettings) -> io::Result<()> {
+        let Some(state) = &view.state else { return Ok(()) };
+        let image = self.read_image(&state.value, settings.memory_bytes)?;
+        let partitions = image.topics.values().flat_map(|topic| topic.partitions.iter());
+        let mut wals = BTreeSet::from_iter(partitions.filter_map(|state| wal_of(&image, state)));
+        for (_, member) in view.members.iter().filter(|(node, _)| **node != settings.node_id) {
+            wals.remove(&member.wal);
+        }
+        wals.into_iter().try_for_each(|wal| {
+            let key = view.wal(wal);
+            Cut::of_listing(&self.store, wal, key.summary, key.confirmed_end).map(drop)
+        })
     }
 
     #[doc(hidden)]

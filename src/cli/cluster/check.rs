@@ -11,7 +11,7 @@ use highwater_metadata::Image;
 use highwater_metadata::etcd::{Cuts, View};
 
 use super::source_wals::{self, ReadWal};
-use super::{ClusterArguments, READ_ATTEMPTS_MAX, changes_too_fast, failed};
+use super::{ClusterArguments, READ_ATTEMPTS_MAX, WalStoreArguments, changes_too_fast, failed};
 use crate::CommandError;
 
 #[derive(Debug, Args)]
@@ -19,6 +19,8 @@ pub(crate) struct CheckArguments {
     /// Download every segment and verify its checksum, instead of comparing its size
     #[arg(long)]
     read_segments: bool,
+    #[command(flatten)]
+    pub(super) wal_store: WalStoreArguments,
     #[command(flatten)]
     pub(super) cluster: ClusterArguments,
 }
@@ -36,7 +38,7 @@ pub(super) fn run(
     network: &Network,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let services = Services::connect(settings, network).map_err(failed)?;
+    let services = arguments.wal_store.connect(settings, network)?;
     let survey = Survey::take(arguments, &services, settings)?;
     for wal in survey.wals.iter().filter(|wal| wal.is_damaged()) {
         survey.write_losses(wal, out)?;

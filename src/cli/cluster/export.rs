@@ -59,7 +59,7 @@ pub(super) fn run(
     if files.stat(&partial)?.is_some() {
         return Err(explain_partial(files, &partial));
     }
-    let services = Services::connect(&settings, network).map_err(failed)?;
+    let services = arguments.wal_store.connect(&settings, network)?;
     files.create_dir_all(&partial)?;
     let lock = files.lock(&partial.join(LOCK_FILE)).map_err(failed)?;
     let data = partial.join("data");

@@ -18,7 +18,7 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use highwater_app::cluster::Network;
+use highwater_app::cluster::{Network, Services};
 use highwater_config::BrokerSettings;
 use highwater_env::Env;
 
@@ -131,6 +131,27 @@ pub(super) struct ClusterArguments {
 }
 
 #[derive(Debug, Args)]
+struct WalStoreArguments {
+    /// Count the records in a previous or emptied WAL store as lost
+    #[arg(long)]
+    wal_store_is_lost: bool,
+}
+
+impl WalStoreArguments {
+    fn connect(
+        &self,
+        settings: &BrokerSettings,
+        network: &Network,
+    ) -> Result<Services, CommandError> {
+        let services = Services::connect(settings, network).map_err(failed)?;
+        if let Some(wal_store) = services.store.wal_store().filter(|_| self.wal_store_is_lost) {
+            wal_store.assume_previous_is_lost();
+        }
+        Ok(services)
+    }
+}
+
+#[derive(Debug, Args)]
 pub(super) struct ExportArguments {
     /// The log directory to create
     #[arg(value_name = "DIR")]
@@ -138,6 +159,8 @@ pub(super) struct ExportArguments {
     /// Leave out the records of lost or damaged objects, and list them
     #[arg(long)]
     skip_damaged: bool,
+    #[command(flatten)]
+    wal_store: WalStoreArguments,
     #[command(flatten)]
     cluster: ClusterArguments,
 }

@@ -38,7 +38,7 @@ pub(super) fn run(
     network: &Network,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let services = Services::connect(settings, network).map_err(failed)?;
+    let services = arguments.check.wal_store.connect(settings, network)?;
     if arguments.execute {
         close_abandoned(&services)?;
     }

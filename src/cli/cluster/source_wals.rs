@@ -14,6 +14,7 @@ use highwater_log::tiering::{
 };
 use highwater_metadata::Image;
 use highwater_metadata::etcd::{Cuts, View};
+use highwater_metadata::transitions::wal_of;
 use highwater_storage::remote::Store;
 use highwater_storage::remote::wal::{Cut, Extent, LogId, LogState, Section, SourceWal, WalId};
 use highwater_types::{Offset, PartitionIndex};
@@ -66,14 +67,15 @@ pub(super) fn read_all(
     let mut logs: BTreeMap<WalId, HashSet<LogId>> = BTreeMap::new();
     for topic in image.topics.values() {
         for (index, state) in (0..).map(PartitionIndex::new).zip(&topic.partitions) {
-            let wal = state.source_wal().or_else(|| Some(image.broker(state.leader)?.wal()));
-            wal.into_iter()
-                .for_each(|wal| _ = logs.entry(wal).or_default().insert((topic.id, index)));
+            if let Some(wal) = wal_of(image, state) {
+                logs.entry(wal).or_default().insert((topic.id, index));
+            }
         }
     }
     let read = |(wal, logs): (WalId, HashSet<LogId>)| {
         let key = view.wal(wal);
-        if let Some(&Cut { summary, confirmed_end, end }) = cuts.get(&wal) {
+        if let Some(cut) = cuts.get(&wal) {
+            let Cut { summary, confirmed_end, end } = cut.clone().map_err(io::Error::other)?;
             let source = match Mistake::ExportFromNewestSummary.is_planted() {
                 true => SourceWal::find(store, wal, key.summary)?,
                 false => SourceWal(summary),

@@ -7,7 +7,6 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,7 +28,8 @@ const RENEWAL_INTERVAL: Duration = Duration::from_secs(2);
 /// How long an export tries to get its cuts. That outlasts the lease of one that was killed.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub type Cuts = BTreeMap<WalId, Cut>;
+/// A closed log that could not be listed has the cause, which matters only if it holds a partition.
+pub type Cuts = BTreeMap<WalId, Result<Cut, String>>;
 
 /// The objects that brokers must not delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,8 +54,6 @@ pub enum ExportError {
     Lapsed,
     #[error(transparent)]
     Etcd(#[from] EtcdError),
-    #[error(transparent)]
-    Store(#[from] io::Error),
 }
 
 /// Holds the key `export`, until it is dropped. Its methods block, and so does dropping it.
@@ -99,7 +97,8 @@ impl Export {
             for (&wal, key) in view.wals.iter().filter(|(_, key)| !key.value.is_open) {
                 if let Entry::Vacant(new) = closed.entry(wal) {
                     let key = key.value;
-                    new.insert(Cut::of_listing(store, wal, key.summary, key.confirmed_end)?);
+                    let cut = Cut::of_listing(store, wal, key.summary, key.confirmed_end);
+                    new.insert(cut.map_err(|error| error.to_string()));
                 }
             }
             let mut export = Self::with_lease(etcd, view, closed.clone(), random)?;
@@ -176,7 +175,7 @@ impl Export {
             match later.cuts.get(&wal).filter(|cut| cut.export == self.state.id) {
                 _ if self.cuts.contains_key(&wal) => {}
                 Some(&CutState { end, .. }) => {
-                    self.cuts.insert(wal, Cut { summary, confirmed_end: end, end });
+                    self.cuts.insert(wal, Ok(Cut { summary, confirmed_end: end, end }));
                 }
                 None => missing = Some(wal),
             }

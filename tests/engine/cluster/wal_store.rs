@@ -12,6 +12,7 @@ use crate::support::scheduling::Message;
 use crate::tiering::commands::{run, word};
 
 const SETTING: &str = "highwater.wal.store";
+const IS_LOST: &str = "--wal-store-is-lost";
 const NO_DELAY: (&str, &str) = ("log.segment.delete.delay.ms", "0");
 
 struct Fixture {
@@ -127,7 +128,7 @@ fn a_log_is_never_read_without_the_wal_store_that_it_names() {
     }
     fixture.take_away();
     fs::create_dir(fixture.directory()).unwrap();
-    let report = fixture.command(&["check"], true).unwrap_err();
+    let report = fixture.command(&["check", IS_LOST], true).unwrap_err();
     assert!(report.contains("damaged partitions: 1"), "{report}");
     fs::remove_dir(fixture.directory()).unwrap();
     fixture.bring_back();
@@ -136,7 +137,7 @@ fn a_log_is_never_read_without_the_wal_store_that_it_names() {
 }
 
 #[test]
-fn a_log_is_damaged_by_another_wal_store_only_once_the_brokers_use_that() {
+fn another_wal_store_is_refused_until_the_records_of_the_previous_one_are_given_up() {
     let mut fixture = Fixture::start(&[]);
     fixture.produce(5);
     fixture.cluster.crash_all();
@@ -151,10 +152,28 @@ fn a_log_is_damaged_by_another_wal_store_only_once_the_brokers_use_that() {
     }
     let url = format!("file://{}", fixture.directory().display());
     fixture.cluster.settings.push((SETTING.to_owned(), url));
-    fixture.cluster.begin_start(1);
+    let refusal = fixture.cluster.try_start(1).unwrap_err();
+    assert!(
+        refusal.contains("correct highwater.wal.store") && refusal.contains(IS_LOST),
+        "{refusal}"
+    );
+    assert!(files_below(fixture.directory()).is_empty());
+    fixture.command(&["repair", "--execute", IS_LOST], true).unwrap();
+    fixture.cluster.start_broker(1);
     fixture.wait_until_attached(true);
-    let report = fixture.command(&["check"], true).unwrap_err();
-    assert!(report.contains("damaged partitions: 1"), "{report}");
+    fixture.produce(1);
+}
+
+#[test]
+fn an_export_does_not_need_the_wal_store_for_a_log_that_has_been_adopted() {
+    let mut fixture = Fixture::start(&[]);
+    fixture.produce(5);
+    fixture.cluster.start_broker(3);
+    fixture.cluster.crash(2);
+    fixture.take_away();
+    fixture.produce(5);
+    fixture.cluster.wait_until("no log needs it", || fixture.command(&["check"], false).is_ok());
+    fixture.command(&["export", word(&fixture.root.path().join("export"))], true).unwrap();
 }
 
 #[test]
@@ -178,7 +197,7 @@ fn damage_where_a_summary_names_the_wal_store_does_not_hide_its_loss() {
         let mut bytes = whole.clone();
         bytes[at] ^= 1;
         fs::write(&summary, bytes).unwrap();
-        let report = fixture.command(&["check"], true).unwrap_err();
+        let report = fixture.command(&["check", IS_LOST], true).unwrap_err();
         assert!(report.contains("damaged partitions: 1"), "byte {}: {report}", at - section);
     }
 }

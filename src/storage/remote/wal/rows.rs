@@ -29,7 +29,7 @@ impl<'a> Rows<'a> {
         Self { store, wal, id: None, sizes: Sizes::new(), read_ahead: BTreeMap::new() }
     }
 
-    /// Returns `None` if the WAL store that the cluster uses is not the one with this id. Blocks.
+    /// Returns `None` if the WAL store with this id is known to be lost. Blocks.
     pub(super) fn list(store: &'a Store, wal: WalId, id: u64) -> Result<Option<Self>, StoreError> {
         let Some(wal_store) = store.wal_store() else {
             let text = format!("the newest records of {wal} are in a WAL store; set {WAL_STORE}");
@@ -37,10 +37,11 @@ impl<'a> Rows<'a> {
         };
         let sizes = wal_store.list(store, id, wal)?;
         // A mistyped URL must not pass for a loss, which `cluster repair` would make final.
-        if sizes.is_none() && !wal_store.has_been_used(store)? {
+        if sizes.is_none() && !wal_store.is_previous_lost() {
             return Err(StoreError::Unavailable(format!(
-                "the newest records of {wal} are in another WAL store than {}; correct {WAL_STORE}, \
-                 or if that store is lost, start the brokers with the new one",
+                "the newest records of {wal} are not in {}, which is another WAL store or has been \
+                 emptied; correct {WAL_STORE}, or if they are gone for good, run `highwater cluster \
+                 repair --wal-store-is-lost`",
                 wal_store.location
             )));
         }

@@ -13,6 +13,7 @@ mod postgres;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -72,6 +73,7 @@ pub struct WalStore {
     pub(super) backend: Box<dyn Backend>,
     /// Its URL without the login.
     pub location: String,
+    previous_is_lost: AtomicBool,
 }
 
 impl WalStore {
@@ -89,8 +91,21 @@ impl WalStore {
         status.map_err(|_| StoreError::Unavailable(format!("no response within {TIMEOUT:?}")))?
     }
 
+    /// Makes a log that names another WAL store damaged, instead of unreadable.
+    pub fn assume_previous_is_lost(&self) {
+        self.previous_is_lost.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_previous_lost(&self) -> bool {
+        self.previous_is_lost.load(Ordering::Relaxed)
+    }
+
+    fn new(settings: &WalStoreSettings, backend: Box<dyn Backend>) -> Self {
+        Self { backend, location: settings.url.to_string(), previous_is_lost: false.into() }
+    }
+
     pub(super) fn in_bucket(settings: &WalStoreSettings, objects: Arc<dyn Objects>) -> Self {
-        Self { backend: Box::new(bucket::Bucket(objects)), location: settings.url.to_string() }
+        Self::new(settings, Box::new(bucket::Bucket(objects)))
     }
 
     #[cfg(feature = "store")]
@@ -100,7 +115,7 @@ impl WalStore {
         clock: Arc<dyn Clock>,
     ) -> Result<Self, StoreError> {
         let backend = postgres::Postgres(connections::Connections::new(url, settings, clock)?);
-        Ok(Self { backend: Box::new(backend), location: settings.url.to_string() })
+        Ok(Self::new(settings, Box::new(backend)))
     }
 
     #[cfg(not(feature = "store"))]
