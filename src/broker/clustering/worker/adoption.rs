@@ -11,7 +11,7 @@ use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
 
-use highwater_env::{self as env, Mistake};
+use highwater_env::Mistake;
 use highwater_log::tiering::{LogImport, LogImports};
 use highwater_metadata::{Topic, cluster_version, transitions};
 use highwater_observe::info;
@@ -155,31 +155,27 @@ impl Worker {
         if transitions::live_broker(&image, wal).is_none() {
             return Err(io::Error::other("another broker has fenced this one"));
         }
-        let open =
-            |(import, partition): (Option<LogImport>, ClosedPartition)| -> io::Result<usize> {
-                let (topic, index) = partition.log_id();
-                let won = image
-                    .topic_by_id(topic)
-                    .and_then(|topic| topic.partition(index))
-                    .filter(|state| state.leader == node || Mistake::OpenLostLog.is_planted());
-                let may_keep_epoch = is_resumed(&partition);
-                // A log that this broker takes back is opened anew.
-                partition.discard()?;
-                if let (Some(state), Some(import)) = (won, import) {
-                    assert!(
-                        state.leader_epoch > partition.leader_epoch() || may_keep_epoch,
-                        "an adoption raises the epoch"
-                    );
-                    partition.adopt(state.leader_epoch, import)?;
-                }
-                partition.stop_withholding();
-                Ok(usize::from(won.is_some()))
-            };
-        let with_import =
-            |partition: ClosedPartition| (imports.remove(&partition.log_id()), partition);
-        let logs = withheld.into_iter().map(with_import).collect();
-        let opened = env::map_parallel("adopt", self.registry.open_parallelism(), logs, open);
-        opened.unwrap_or_else(|panic| std::panic::resume_unwind(panic)).into_iter().sum()
+        let mut won_count = 0;
+        for partition in withheld {
+            let log @ (topic, index) = partition.log_id();
+            let won = image
+                .topic_by_id(topic)
+                .and_then(|topic| topic.partition(index))
+                .filter(|state| state.leader == node || Mistake::OpenLostLog.is_planted());
+            let may_keep_epoch = is_resumed(&partition);
+            // A log that this broker takes back is opened anew.
+            partition.discard()?;
+            if let (Some(state), Some(import)) = (won, imports.remove(&log)) {
+                assert!(
+                    state.leader_epoch > partition.leader_epoch() || may_keep_epoch,
+                    "an adoption raises the epoch"
+                );
+                partition.adopt(state.leader_epoch, import)?;
+            }
+            partition.stop_withholding();
+            won_count += usize::from(won.is_some());
+        }
+        Ok(won_count)
     }
 }
 

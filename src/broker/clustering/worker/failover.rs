@@ -72,7 +72,7 @@ impl Worker {
 
     /// Stalled reads give way to the rest of `attempt`, to any later takeover, and to joining.
     fn store_for_reading(&self, source_wal: WalId, attempt: &Adoptions) -> Store {
-        let planned = self.plan().adoptions.into_keys().filter(|_| self.has_joined);
+        let planned = self.failovers().into_keys().filter(|_| self.has_joined);
         let known = planned.filter(|wal| *wal == source_wal || !attempt.contains_key(wal));
         self.storage.store.with_interruption(Box::new(self.other_takeover(known.collect())))
     }

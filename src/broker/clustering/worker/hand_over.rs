@@ -233,7 +233,7 @@ impl Worker {
         node: BrokerId,
         request: HandOver,
     ) -> Option<Result<HandedOver, PeerError>> {
-        let takeover = self.other_takeover(self.plan().adoptions.into_keys().collect());
+        let takeover = self.other_takeover(self.failovers().into_keys().collect());
         let clock = self.wal.incarnation.clock();
         let (sender, response) = mpsc::channel();
         let call = self.router.call(node, request);
@@ -263,7 +263,7 @@ impl Worker {
         partitions: &Partitions,
         bytes: u64,
     ) -> Result<usize, WorkError> {
-        let takeover = self.other_takeover(self.plan().adoptions.into_keys().collect());
+        let takeover = self.other_takeover(self.failovers().into_keys().collect());
         let store = self.storage.store.with_interruption(Box::new(takeover));
         let read = |visit: Write<'_>| {
             let losses = salvage_adopted(&store, object, &log_ids(partitions), visit)?;

@@ -168,7 +168,7 @@ impl Worker {
                 other => !other.lacks_leader(),
             })
         };
-        plan.adoptions.is_empty()
+        plan::failovers(image, node).is_empty()
             && plan.hand_overs.is_empty()
             && plan.is_controller == registry.is_controller()
             && image.topics.values().all(is_served)
@@ -284,6 +284,10 @@ impl Worker {
 
     fn plan(&self) -> Plan {
         Plan::of(&self.metadata.image(), self.wal.incarnation.node_id())
+    }
+
+    fn failovers(&self) -> plan::Adoptions {
+        plan::failovers(&self.metadata.image(), self.wal.incarnation.node_id())
     }
 
     /// For a stalled read or call, which must give way to any takeover but those from `known` WALs.

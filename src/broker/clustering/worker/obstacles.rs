@@ -16,7 +16,7 @@ use highwater_storage::remote::wal::{LogId, WalId};
 use highwater_types::BrokerId;
 use tokio::sync::watch;
 
-use super::plan::{Adoptions, Partitions, Plan};
+use super::plan::{Adoptions, Partitions, failovers};
 
 /// How often the source WALs of damaged logs are read again.
 const DAMAGE_INTERVAL: Duration = Duration::from_secs(30);
@@ -133,7 +133,7 @@ impl Obstacle {
 
 impl Interruption for OtherTakeover {
     fn is_due(&self) -> bool {
-        let planned = || Plan::of(&self.metadata.image(), self.node).adoptions;
+        let planned = || failovers(&self.metadata.image(), self.node);
         self.members.has_changed().unwrap_or(true)
             || planned().keys().any(|wal| !self.known.contains(wal))
     }

@@ -1,5 +1,5 @@
-//! What a broker must do so that its partitions are those that it should lead. This is a pure
-//! function of the image.
+//! What a broker must do so that its partitions are those that it should lead. These are pure
+//! functions of the image.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -15,7 +15,6 @@ pub(super) type Adoptions = BTreeMap<WalId, Partitions>;
 
 #[derive(Debug, Default)]
 pub(super) struct Plan {
-    pub(super) adoptions: Adoptions,
     /// The partitions to request from running brokers, by the write-ahead logs of those.
     pub(super) hand_overs: Adoptions,
     /// This broker is the controller, and leads all partitions of the controller's topics.
@@ -31,22 +30,35 @@ impl Plan {
         for topic in image.topics.values() {
             let name = topic.name.as_str();
             for (index, state) in (0..).map(PartitionIndex::new).zip(&topic.partitions) {
-                let should_lead = live.desired_leader(name, index, &state.replicas) == Some(node);
-                let partition = || (Arc::clone(topic), index);
-                let other_leader = || image.broker(state.leader).filter(|_| state.leader != node);
-                if should_lead && let Some(source_wal) = state.source_wal() {
-                    plan.adoptions.entry(source_wal).or_default().push(partition());
-                } else if should_lead
-                    && is_staying
-                    && let Some(leader) = other_leader()
+                if is_staying
+                    && state.leader != node
+                    && live.desired_leader(name, index, &state.replicas) == Some(node)
+                    && let Some(leader) = image.broker(state.leader)
                 {
-                    plan.hand_overs.entry(leader.wal()).or_default().push(partition());
+                    let partitions = plan.hand_overs.entry(leader.wal()).or_default();
+                    partitions.push((Arc::clone(topic), index));
                 }
                 plan.is_controller &= state.leader == node || !is_led_by_controller(name, version);
             }
         }
         plan
     }
+}
+
+/// The partitions without a leader that `node` should lead.
+pub(super) fn failovers(image: &Image, node: BrokerId) -> Adoptions {
+    let live = LiveBrokers::of(image);
+    let mut adoptions = Adoptions::new();
+    for topic in image.topics.values() {
+        for (index, state) in (0..).map(PartitionIndex::new).zip(&topic.partitions) {
+            if let Some(source_wal) = state.source_wal()
+                && live.desired_leader(topic.name.as_str(), index, &state.replicas) == Some(node)
+            {
+                adoptions.entry(source_wal).or_default().push((Arc::clone(topic), index));
+            }
+        }
+    }
+    adoptions
 }
 
 pub(super) fn log_ids(partitions: &Partitions) -> HashSet<LogId> {

@@ -9,7 +9,7 @@ use highwater_observe::info;
 use highwater_storage::remote::wal::WalId;
 
 use super::Worker;
-use super::plan::{Adoptions, Plan};
+use super::plan::{Adoptions, failovers};
 use crate::clustering::messages::StandIn;
 use crate::clustering::wal::StopOnDrop;
 use crate::peers::Routes;
@@ -55,10 +55,10 @@ impl Worker {
     /// is repeated for as long as its partitions have no leader.
     pub(super) fn own_and_requested_adoptions(&self) -> Adoptions {
         let image = self.metadata.image();
-        let mut adoptions = Plan::of(&image, self.wal.incarnation.node_id()).adoptions;
+        let mut adoptions = failovers(&image, self.wal.incarnation.node_id());
         let requests = std::mem::take(&mut *self.wal.stand_in_requests.lock());
         for (broker, source_wal) in requests {
-            if let Some(partitions) = Plan::of(&image, broker).adoptions.remove(&source_wal) {
+            if let Some(partitions) = failovers(&image, broker).remove(&source_wal) {
                 adoptions.entry(source_wal).or_default().extend(partitions);
             }
         }

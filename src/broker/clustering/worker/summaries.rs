@@ -18,7 +18,6 @@ use highwater_observe::warn;
 use highwater_storage::remote::wal::{SummaryId, SummaryWriter, delete_replaced};
 
 use super::cleanup::{Replaced, Unused};
-use super::plan::Plan;
 use super::{WorkError, Worker};
 use crate::background::tiering::Task;
 use crate::clustering::summary::write_logs;
@@ -123,7 +122,7 @@ impl Worker {
         self.wal.incarnation.clock().block_for(UPLOAD_TIMEOUT, |step| {
             let is_idle = self.tiering.wait_until_idle_for(step.min(UPLOAD_CHECK_INTERVAL));
             let has_moves = || {
-                let Plan { adoptions, hand_overs, .. } = self.plan();
+                let (adoptions, hand_overs) = (self.failovers(), self.plan().hand_overs);
                 !self.postponed.due(adoptions).is_empty() || !hand_overs.is_empty()
             };
             let is_needed = self.members.has_changed().unwrap_or(true)
