@@ -173,6 +173,7 @@ fn an_export_does_not_need_the_wal_store_for_a_log_that_has_been_adopted() {
     fixture.take_away();
     fixture.produce(5);
     fixture.cluster.wait_until("no log needs it", || fixture.command(&["check"], false).is_ok());
+    fs::create_dir(fixture.directory()).unwrap();
     fixture.command(&["export", word(&fixture.root.path().join("export"))], true).unwrap();
 }
 
