@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::{DataPlane, Produce, Produced};
+use super::{DataPlane, Produce, ProduceBatch, Produced};
 use crate::persistence::Moves;
 use crate::registry::Lookup;
 use crate::step::Step;
@@ -18,11 +18,17 @@ pub(crate) enum WhileMoving {
 
 impl Produce {
     pub(super) fn has_moving_partition(&self) -> bool {
-        self.batches.iter().any(|batch| match &batch.partition {
+        self.batches.iter().any(ProduceBatch::is_moving)
+    }
+}
+
+impl ProduceBatch {
+    fn is_moving(&self) -> bool {
+        match &self.partition {
             Lookup::Open(partition) => partition.is_released(),
             Lookup::Closed(closed) => closed.is_moving(),
             Lookup::Unknown => false,
-        })
+        }
     }
 }
 
@@ -34,7 +40,13 @@ impl DataPlane {
         let this = Arc::clone(self);
         Step::serial(async move {
             this.look_up_again(&mut request);
-            while request.has_moving_partition() {
+            // Waiting for the partitions of later rounds too would hold up the others for long.
+            let mut awaited = Vec::from_iter(0..request.batches.len());
+            loop {
+                awaited.retain(|index| request.batches[*index].is_moving());
+                if awaited.is_empty() {
+                    break;
+                }
                 tokio::select! {
                     Ok(()) = progress.changed() => this.look_up_again(&mut request),
                     () = &mut timeout => break,
