@@ -122,7 +122,8 @@ impl Worker {
         self.wal.incarnation.clock().block_for(UPLOAD_TIMEOUT, |step| {
             let is_idle = self.tiering.wait_until_idle_for(step.min(UPLOAD_CHECK_INTERVAL));
             let has_moves = || {
-                let (adoptions, hand_overs) = (self.failovers(), self.plan().hand_overs);
+                let adoptions = self.failovers();
+                let hand_overs = self.plan().hand_overs;
                 !self.postponed.due(adoptions).is_empty() || !hand_overs.is_empty()
             };
             let is_needed = self.members.has_changed().unwrap_or(true)
