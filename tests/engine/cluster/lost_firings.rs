@@ -16,7 +16,6 @@ use crate::tiering::node::Node;
 
 const RECORDS: usize = 4;
 const EVENT_KEY: &[u8] = b"\0\0HW";
-const SMALL_SEGMENTS: (&str, &str) = ("internal.segment.bytes", "500");
 const FOUND: &str = "timers-0: records that are in their targets, and will not fire again";
 
 fn create(node: &Node, name: &str, configs: &[(&str, &str)]) {
@@ -27,7 +26,7 @@ fn create(node: &Node, name: &str, configs: &[(&str, &str)]) {
         .with_name(text(name).into())
         .with_num_partitions(1)
         .with_replication_factor(1)
-        .with_configs(configs.iter().chain([&SMALL_SEGMENTS]).map(config).collect());
+        .with_configs(configs.iter().map(config).collect());
     let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
     assert_eq!(node.call(7, &request).topics[0].error_code, 0);
 }
@@ -43,10 +42,10 @@ fn fired(node: &Node) -> Vec<String> {
 }
 
 /// Returns a leader that has fired each record in a round of its own.
-fn after_firings(cluster: &Cluster) -> Node {
+fn after_firings(cluster: &Cluster, configs: &[(&str, &str)]) -> Node {
     let leader = cluster.start();
-    create(&leader, "out", &[]);
-    create(&leader, "timers", &TIMERS);
+    create(&leader, "out", configs);
+    create(&leader, "timers", &[&TIMERS, configs].concat());
     let record = |n| Message::after(1_000 * (n as i64 + 1), n);
     schedule(&leader, &Vec::from_iter((0..RECORDS).map(record)));
     for count in 1..=RECORDS {
@@ -90,7 +89,8 @@ fn lose_each(stopped: fn() -> Cluster, objects: fn(&Cluster) -> Vec<PathBuf>, at
 fn after_the_loss_of_an_intent_and_its_outcome() {
     let stopped = || {
         let cluster = Cluster::new(&[]);
-        after_firings(&cluster).stop_without_summary();
+        // No segment rolls, because a repair would find the events in an uploaded one.
+        after_firings(&cluster, &[]).stop_without_summary();
         cluster
     };
     lose_each(stopped, Cluster::log_objects, 2);
@@ -100,7 +100,8 @@ fn after_the_loss_of_an_intent_and_its_outcome() {
 fn after_the_loss_of_a_segment() {
     let stopped = || {
         let cluster = Cluster::new(&[SHORT_LOG]);
-        cluster.replace_after_uploads(after_firings(&cluster)).stop();
+        let leader = after_firings(&cluster, &[("internal.segment.bytes", "500")]);
+        cluster.replace_after_uploads(leader).stop();
         cluster
     };
     lose_each(stopped, |cluster| cluster.objects("log/"), 1);
