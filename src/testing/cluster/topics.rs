@@ -1,5 +1,6 @@
 //! Moves the leaders of partitions, and compacts topics.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use highwater_broker::session::{FactorChange, Reassignment, SessionFactory};
@@ -77,6 +78,7 @@ impl TestCluster {
             let log = self.with_run(state.leader.get(), |run| run.call_blocking(seal))?;
             sealed.extend(log.map_err(failed)?.map(|log| (state.leader.get(), log)));
         }
+        let leaders = BTreeSet::from_iter(sealed.iter().map(|(leader, _)| *leader));
         for (leader, log) in sealed {
             let unstored = || format!("the segments of {topic:?} are not stored yet");
             wait_for(CONTROL_TIMEOUT, || {
@@ -84,6 +86,10 @@ impl TestCluster {
             })?;
             let compact = move |broker: Arc<Broker>| broker.compact(&log);
             self.with_run(leader, |run| run.call_blocking(compact))?.map_err(failed)?;
+        }
+        for leader in leaders {
+            let persist = |broker: Arc<Broker>| broker.persist_compactions(CONTROL_TIMEOUT);
+            self.with_run(leader, |run| run.call_blocking(persist))?.map_err(failed)?;
         }
         Ok(())
     }

@@ -23,7 +23,7 @@ fn node_and_cluster(builder: &TestBrokerBuilder) -> [TestCluster; 2] {
 }
 
 #[tokio::test]
-async fn compaction_includes_the_active_segment() {
+async fn compaction_includes_the_active_segment_and_survives_a_crash() {
     let prices = Topic::new("prices", 1).set("cleanup.policy", "compact");
     for cluster in node_and_cluster(&TestBroker::builder().topic_with(prices).topic("plain", 1)) {
         let producer = producer(cluster.bootstrap_servers());
@@ -36,6 +36,10 @@ async fn compaction_includes_the_active_segment() {
             }
             cluster.compact("prices").unwrap();
             assert_eq!(values(cluster.bootstrap_servers(), "prices"), expected);
+            let leader = cluster.leader("prices", 0).unwrap();
+            cluster.crash(leader).unwrap();
+            cluster.restart(leader).unwrap();
+            assert_eq!(values(cluster.bootstrap_servers(), "prices"), expected, "after a crash");
         }
         producer.send(FutureRecord::<_, ()>::to("prices").key("a"), TIMEOUT).await.unwrap();
         producer.send(FutureRecord::to("prices").key("b").payload("5"), TIMEOUT).await.unwrap();

@@ -142,7 +142,7 @@ impl Wal {
             let _ = self.queue.wait_for_group(self.queue.push_awaited(|_| ()), Some(CLOSE_TIMEOUT));
         }
         self.queue.summarize_now(limit);
-        // That summary may have begun before the broker has left the WAL store.
+        // That summary may have begun before the last object in the WAL store was confirmed.
         while self.attachment.is_needed() {
             let left = deadline.saturating_sub(clock.monotonic());
             if left.is_zero() || self.incarnation.ended().is_requested() {

@@ -62,8 +62,11 @@ struct State {
     summary_bytes: u64,
     /// The objects with adopted logs since that summary.
     adoptions: u64,
-    /// See [`WalQueue::summarize_now`].
-    is_summary_requested: bool,
+    /// The numbers of the last summary that has begun, and of the last one that is committed.
+    last_begun: u64,
+    last_committed: u64,
+    /// A summary is due until this one or a later one is committed.
+    last_requested: u64,
     /// The writer has had to wait for an upload since it took its group.
     is_congested: bool,
     /// The summary thread has other work; see [`WalQueue::wake`].
@@ -191,6 +194,13 @@ impl WalQueue {
         state.confirmed.bytes - state.summarized.bytes
     }
 
+    /// Returns the part of the log that the summary will replace.
+    pub(crate) fn begin_summary(&self) -> Position {
+        let mut state = self.state.lock();
+        state.last_begun += 1;
+        state.confirmed
+    }
+
     /// Records that a summary with `bytes` of batches has replaced the log up to `position`.
     pub(super) fn summarized(&self, position: Position, bytes: u64) {
         let mut state = self.state.lock();
@@ -202,22 +212,27 @@ impl WalQueue {
         state.summarized = position;
         state.summary_bytes = bytes;
         state.adoptions = 0;
-        state.is_summary_requested = false;
+        state.last_committed = state.last_begun;
         self.publish(&state);
         self.confirmed.notify_all();
     }
 
+    /// Makes a summary due. One that has begun already will do.
     pub(super) fn request_summary(&self) {
-        self.state.lock().is_summary_requested = true;
+        let mut state = self.state.lock();
+        state.last_requested = state.last_requested.max(state.last_committed + 1);
         self.summary_due.notify_all();
     }
 
-    /// Makes a summary due, and waits up to `limit` until one is committed. Blocks.
-    pub(super) fn summarize_now(&self, limit: Duration) {
-        self.request_summary();
+    /// Makes a new summary due, and returns whether it is committed within `limit`. Blocks.
+    pub(crate) fn summarize_now(&self, limit: Duration) -> bool {
         let mut state = self.state.lock();
-        let is_pending = |state: &mut State| state.is_summary_requested && !state.is_closed;
+        let number = state.last_begun + 1;
+        state.last_requested = number;
+        self.summary_due.notify_all();
+        let is_pending = |state: &mut State| state.last_committed < number && !state.is_closed;
         self.wait_while(&self.confirmed, &mut state, is_pending, limit);
+        state.last_committed >= number
     }
 
     /// Waits up to `limit` until the log needs a summary or [`Self::wake`] is called, and returns
@@ -288,7 +303,7 @@ impl WalQueue {
         let rows = state.confirmed.rows - state.summarized.rows;
         let objects =
             state.confirmed.objects - state.summarized.objects - rows + rows / self.rows_per_read;
-        state.is_summary_requested
+        state.last_requested > state.last_committed
             || state.confirmed.bytes - state.summarized.bytes >= self.replay_bytes
             || objects + state.adoptions * OBJECTS_PER_ADOPTION >= REPLAY_OBJECTS_MAX
             || self.is_replay_too_long(state)

@@ -139,7 +139,7 @@ impl Worker {
         extend: impl FnOnce(&Self, &mut SummaryWriter) -> Result<T, WorkError>,
     ) -> Result<T, WorkError> {
         let mut segments = self.storage.take_deferred_deletions();
-        let position = self.wal.queue.position();
+        let position = self.wal.queue.begin_summary();
         if Mistake::DeleteBeforeCommit.is_planted() {
             self.storage.delete_now(&segments).map_err(io::Error::from)?;
         }
