@@ -14,7 +14,7 @@ use tokio::sync::{Notify, watch};
 
 use crate::partition::Partition;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct RecoveredTransaction {
     pub(crate) partition: Weak<Partition>,
     pub(crate) producer: ProducerId,

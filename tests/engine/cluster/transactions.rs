@@ -28,6 +28,8 @@ use crate::tiering::client::send;
 use crate::tiering::node::Node;
 
 const TRANSACTION_STATE: &str = "__transaction_state";
+/// The shard of the transactional id: Java's hash code of "id" is 3355.
+const SHARD: i32 = 1;
 
 const NOT_LEADER: i16 = 6;
 const NOT_COORDINATOR: i16 = 16;
@@ -358,11 +360,40 @@ fn a_new_leader_lists_a_transaction_that_no_coordinator_knows_and_leaves_it_open
     assert_eq!(producer.send(&cluster, 1, "a"), 0);
     cluster.reassign(TRANSACTION_STATE, 0, 2);
     cluster.reassign("t", 1, 3);
-    cluster.wait_until("the transaction is listed", || {
-        let notes = cluster.running(3).broker().health.notes_summary().unwrap_or_default();
-        notes.contains("in t-1: open since offset 0, and its outcome is unknown")
-    });
+    wait_until_in_doubt(&cluster, 3, "t-1");
     assert_eq!(committed(&cluster, 1), None);
+}
+
+/// Returns all notes of the broker.
+fn wait_until_in_doubt(cluster: &TestCluster, broker: i32, partition: &str) -> String {
+    let notes = || cluster.running(broker).broker().health.notes_summary().unwrap_or_default();
+    let note = format!("in {partition}: open since offset 0, and its outcome is unknown");
+    cluster.wait_until("the transaction is listed", || notes().contains(&note));
+    notes()
+}
+
+#[test]
+fn a_transaction_that_ends_while_its_coordinator_is_asked_is_not_listed() {
+    let mut cluster = start(&[("transaction.partition.verification.enable", "false")]);
+    let mut producer = Producer::init(&cluster, Version::One);
+    producer.add(&cluster, &[2]);
+    assert_eq!(producer.send(&cluster, 2, "a"), 0);
+    // A coordinator responds to the new leader only when none of its shards is moving.
+    cluster.hold_adoption(TRANSACTION_STATE, 1 - SHARD, 2);
+    cluster.begin_reassignment("t", 2, 1);
+    cluster.wait_until("it has moved", || cluster.serves(1, "t", 2));
+    producer.end(&cluster, Outcome::Commit);
+    producer.add(&cluster, &[2]);
+    producer.end(&cluster, Outcome::Abort);
+    producer.add(&cluster, &[0]);
+    cluster.etcd.release();
+    cluster.settle();
+
+    // A broker checks its transactions in order.
+    assert_eq!(producer.send(&cluster, 1, "b"), 0);
+    cluster.reassign("t", 1, 1);
+    let notes = wait_until_in_doubt(&cluster, 1, "t-1");
+    assert!(!notes.contains("in t-2"), "{notes}");
 }
 
 #[test]

@@ -36,6 +36,7 @@ struct Reconciler {
 }
 
 /// A transaction that has not been reconciled yet.
+#[derive(Clone)]
 struct Unresolved {
     recovered: RecoveredTransaction,
     /// The subject of its note in `/readyz`.
@@ -187,6 +188,8 @@ impl Reconciler {
                     view == CoordinatorView::Unavailable && self.absence_is_evidence();
                 return Some(Unresolved { was_deferred: true, holds_producer, ..unresolved });
             }
+            // Its marker has arrived while the coordinator was asked.
+            Action::ReportDoubt if unresolved.has_ended().await => {}
             Action::ReportDoubt => {
                 error!(%partition, %producer_id, %first_offset, "the outcome of an open transaction is unknown to the coordinator; it blocks read_committed consumers until it is ended, for example with `highwater txn abort`");
                 let text = format!(
@@ -267,6 +270,11 @@ impl Unresolved {
             is_in_doubt: false,
             holds_producer: false,
         })
+    }
+
+    async fn has_ended(&self) -> bool {
+        let this = self.clone();
+        off_thread(move || this.still_open().is_none()).await
     }
 
     /// Blocks.
