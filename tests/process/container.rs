@@ -245,6 +245,8 @@ fn what_has_no_effect_is_named_at_any_log_level() {
         ("KAFKA_OPTS", "-Da=hunter2 '-Db=c -hunter2'", "a JVM option in KAFKA_OPTS has no effect"),
         ("KAFKA_HEAP_OPTS", "-Xmx1G", "highwater.memory.bytes limits the memory"),
         ("KAFKA_ENABLE_KRAFT", "no", "KAFKA_ENABLE_KRAFT has no effect"),
+        ("CONFLUENT_METRICS_ENABLE", "true", "CONFLUENT_METRICS_ENABLE has no effect"),
+        ("BITNAMI_DEBUG", "true", "BITNAMI_DEBUG has no effect"),
         ("KAFKA_ZOOKEEPER_CONNECT", "127.0.0.1:1", "ZooKeeper is not contacted"),
         ("KAFKA_MOUNTED_CONF_DIR", image.0.path().to_str().unwrap(), "log4j2.yaml\" has no effect"),
         ("CUSTOM_INIT_SCRIPT", "export KAFKA_NODE_ID=2", "exports does not reach the broker"),

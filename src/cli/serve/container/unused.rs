@@ -37,6 +37,13 @@ const VARIABLES: [(&str, &str); 15] = [
     ("KAFKA_CLIENT_LISTENER_NAME", "producer.properties and consumer.properties are not written"),
 ];
 
+/// The same for the beginnings of names.
+const FAMILIES: [(&str, &str); 3] = [
+    ("CONFLUENT_METRICS_", METRICS),
+    ("CONFLUENT_SUPPORT_", "nothing is reported to Confluent"),
+    ("BITNAMI_DEBUG", "Bitnami's scripts are not run; set highwater.log.level"),
+];
+
 /// The beginnings of the JVM options that have a replacement or a reason of their own.
 const JVM_OPTIONS: [(&str, &str); 6] = [
     ("-javaagent", METRICS),
@@ -57,6 +64,11 @@ pub(super) fn warn_about(variables: &Variables, mounted_files: &[PathBuf]) {
     for (name, reason) in VARIABLES {
         if variables.get(name).is_some() {
             warn(&format!("{name} has no effect, because {reason}"));
+        }
+    }
+    for (name, _) in variables.iter().filter(|(_, text)| !text.is_empty()) {
+        if let Some((_, reason)) = FAMILIES.iter().find(|(prefix, _)| name.starts_with(prefix)) {
+            warn(&format!("{} has no effect, because {reason}", name.escape_debug()));
         }
     }
     for (name, text) in variables.iter().filter(|(name, _)| has_jvm_options(name)) {
