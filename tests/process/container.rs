@@ -170,7 +170,7 @@ fn the_command_highwater_starts_the_broker_of_the_image() {
 fn unmet_requests_fail_the_start() {
     let image = Image::new();
     for (variable, text, expected) in [
-        ("ALLOW_PLAINTEXT_LISTENER", "no", "forbids plaintext"),
+        ("ALLOW_PLAINTEXT_LISTENER", "no", "uses; set it to yes"),
         ("KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP", "PLAINTEXT:SASL_PLAINTEXT", "[GSSAPI]"),
         ("KAFKA_CREATE_TOPICS", "a:many", "a:many"),
         ("KAFKA_CREATE_TOPICS", "a/b:1:1", "failed to create a/b"),
@@ -266,7 +266,7 @@ fn a_variable_that_misses_its_listener_is_named_with_the_right_spelling() {
         ("KAFKA_SASL_ENABLED_MECHANISMS", "PLAIN"),
         ("KAFKA_LISTENER_NAME_SASL_PLAINTEXT_PLAIN_SASL_JAAS_CONFIG", "unread"),
     ]));
-    assert!(log.contains("write its name as SASL__PLAINTEXT"), "{log}");
+    assert!(log.contains("write its name as SASL__PLAINTEXT, and each hyphen"), "{log}");
 }
 
 #[test]

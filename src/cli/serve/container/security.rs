@@ -59,7 +59,8 @@ impl Expectations {
             && let Some(listener) = settings.listeners.iter().find(|one| is_plaintext(one))
         {
             return Err(CommandError::Usage(format!(
-                "ALLOW_PLAINTEXT_LISTENER forbids plaintext, which the listener {} uses",
+                "ALLOW_PLAINTEXT_LISTENER forbids plaintext, which the listener {} uses; set it \
+                 to yes, or give that listener another security protocol",
                 listener.name
             )));
         }

@@ -107,7 +107,8 @@ pub(super) fn warn_about_listener_names(variables: &[(String, String)], listener
         for (variable, _) in variables.iter().filter(|(variable, _)| variable.starts_with(&prefix))
         {
             warn(&format!(
-                "{} does not apply to the listener {name}; write its name as {}",
+                "{} does not apply to the listener {name}; write its name as {}, and each hyphen of \
+                 a mechanism as three underscores",
                 variable.escape_debug(),
                 name.replace('_', "__")
             ));
