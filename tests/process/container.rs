@@ -170,7 +170,11 @@ fn the_command_highwater_starts_the_broker_of_the_image() {
 fn unmet_requests_fail_the_start() {
     let image = Image::new();
     for (variable, text, expected) in [
-        ("ALLOW_PLAINTEXT_LISTENER", "no", "uses; set it to yes"),
+        (
+            "ALLOW_PLAINTEXT_LISTENER",
+            "no",
+            "forbids plaintext, which the listener PLAINTEXT uses; set it to yes",
+        ),
         ("KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP", "PLAINTEXT:SASL_PLAINTEXT", "[GSSAPI]"),
         ("KAFKA_CREATE_TOPICS", "a:many", "a:many"),
         ("KAFKA_CREATE_TOPICS", "a/b:1:1", "failed to create a/b"),
