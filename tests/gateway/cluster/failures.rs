@@ -66,13 +66,34 @@ fn the_services_move_with_the_controller() {
 }
 
 #[test]
-fn a_broker_that_stops_completes_its_requests() {
+fn a_broker_that_stops_completes_its_polls() {
+    for (partition, leader) in [(0, 1), (1, 2)] {
+        let (mut cluster, client) = start(&[]);
+        std::thread::scope(|scope| {
+            let poll = scope.spawn(|| fetch(&client, partition, "offset=0&timeout=2000"));
+            let is_waiting = || metric(&cluster, leader, "highwater_fetches_waiting") > 0;
+            cluster.wait_until("the poll waits", is_waiting);
+            cluster.stop(2);
+            assert_eq!(poll.join().unwrap().ok(), json!([]));
+        });
+    }
+}
+
+#[test]
+fn a_broker_that_stops_refuses_no_write_while_it_hands_its_partitions_over() {
     let (mut cluster, client) = start(&[]);
-    std::thread::scope(|scope| {
-        let poll = scope.spawn(|| fetch(&client, 0, "offset=0&timeout=2000"));
-        cluster
-            .wait_until("the poll waits", || metric(&cluster, 1, "highwater_fetches_waiting") > 0);
+    let client = client.with("content-type", TEXT);
+    let write_until_closed = || {
+        let body = json!({ "records": [{ "value": "v" }] }).to_string();
+        let post = || client.send("POST", "/topics/t/partitions/1", body.clone().into()).ok();
+        let offsets = std::iter::from_fn(post).map(|reply| reply.ok()["offsets"][0].take());
+        offsets.inspect(|written| assert!(written["offset"].is_i64(), "{written}")).count()
+    };
+    let written: usize = std::thread::scope(|scope| {
+        let writers = [(); 4].map(|()| scope.spawn(write_until_closed));
+        cluster.wait_until("the writers have begun", || !cluster.read_all("t", 1).is_empty());
         cluster.stop(2);
-        assert_eq!(poll.join().unwrap().ok(), json!([]));
+        writers.into_iter().map(|writer| writer.join().unwrap()).sum()
     });
+    assert_eq!(cluster.read_all("t", 1).len(), written);
 }

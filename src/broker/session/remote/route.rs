@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use highwater_env::Backoff;
 use highwater_metadata::Image;
-use highwater_observe::{Phase, debug};
+use highwater_observe::debug;
 use highwater_types::wire::{StructReader, StructWriter, Wire, WireError, WireStruct};
 use highwater_types::{BrokerId, PartitionIndex, TopicId};
 
@@ -127,9 +127,9 @@ pub(super) async fn route<O: Operation>(
     }
 }
 
+/// Also true during a planned stop, which moves this broker's partitions while it still serves.
 fn may_get_leaders(broker: &Broker) -> bool {
-    let is_stopping = broker.shutdown.is_requested() || broker.health.phase() == Phase::Stopping;
-    broker.partitions.deployment.leaders_can_move() && !is_stopping
+    broker.partitions.deployment.leaders_can_move() && !broker.shutdown.is_requested()
 }
 
 /// Groups indexes by the current leader of their partition, which is `None` if it does not exist.
