@@ -94,6 +94,11 @@ impl FakeEtcd {
         });
     }
 
+    /// The current watches report nothing more, so brokers see changes only when they read.
+    pub fn stall_watches(&self) {
+        self.change(|state| state.watch_generation += 1);
+    }
+
     /// Ends the lease of one broker, if it has one.
     pub fn expire_lease_of(&self, node: i32) {
         self.change(|state| {

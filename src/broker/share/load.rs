@@ -37,6 +37,12 @@ pub(super) async fn load(partition: &SharePartition) -> Result<(), SharePartitio
     if stored.leader_epoch != partition.leader_epoch {
         stored = read(partition.leader_epoch).await?;
     }
+    // The start offset is chosen once, so it must follow a config that another broker has just set.
+    if stored.start_offset.is_none()
+        && let Some(caught_up) = delivery.persistence.confirm_leadership()
+    {
+        caught_up.await.map_err(|_| SharePartitionError::NotLeader)?;
+    }
     let settings = partition.group.settings();
     let (start_offset, start) = match (stored.start_offset, settings.configured.offset_reset) {
         (Some(offset), _) => (offset, StartOffset::Repeatable),

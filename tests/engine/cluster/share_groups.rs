@@ -12,7 +12,7 @@ use kafka_protocol::messages::incremental_alter_configs_request::{
 use kafka_protocol::messages::share_fetch_response::PartitionData;
 use kafka_protocol::messages::{
     DeleteRecordsRequest, DescribeShareGroupOffsetsRequest, IncrementalAlterConfigsRequest,
-    ShareAcknowledgeRequest, ShareFetchRequest, ShareFetchResponse,
+    ShareAcknowledgeRequest, ShareFetchRequest, ShareFetchResponse, ShareGroupHeartbeatRequest,
 };
 use uuid::Uuid;
 
@@ -51,6 +51,11 @@ fn reset(cluster: &mut TestCluster, offset: i64) {
 }
 
 pub(super) fn configure_group(cluster: &mut TestCluster, key: &str, value: &str) {
+    configure_on_controller(cluster, key, value);
+    cluster.settle();
+}
+
+fn configure_on_controller(cluster: &TestCluster, key: &str, value: &str) {
     const GROUP: i8 = 32;
     let config = AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)));
     let resource = AlterConfigsResource::default().with_resource_type(GROUP);
@@ -58,7 +63,6 @@ pub(super) fn configure_group(cluster: &mut TestCluster, key: &str, value: &str)
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
     let response = cluster.connect(cluster.controller()).call(1, &request).unwrap();
     assert_eq!(response.responses[0].error_code, 0, "{response:?}");
-    cluster.settle();
 }
 
 pub(super) fn wait_for_long_poll(cluster: &TestCluster, broker: i32) {
@@ -222,6 +226,28 @@ fn a_reset_reaches_a_leader_that_has_nothing_to_write() {
     assert_eq!(worker.acknowledge(&[(0..=9, ACCEPT)]), 0);
     reset(&mut cluster, 4);
     assert_eq!(worker.fetch(), [(4..=9, 1)]);
+}
+
+#[test]
+fn the_first_fetch_starts_where_a_config_says_that_another_broker_has_just_set() {
+    let mut cluster = TestCluster::start(3, &[]);
+    cluster.create_topic("t", &[2], &[]);
+    cluster.produce("t", 0, &Vec::from_iter((0..10).map(Message::new)));
+    let join = ShareGroupHeartbeatRequest::default()
+        .with_group_id(text("g").into())
+        .with_member_id(text("first"))
+        .with_subscribed_topic_names(Some(vec![text("t").into()]));
+    cluster.wait_until("the state of the share-partition is initialized", || {
+        let response = cluster.connect_to_group("g").call(1, &join).unwrap();
+        response.assignment.is_some_and(|assignment| !assignment.topic_partitions.is_empty())
+    });
+    cluster.place_shards(SHARE_STATE, &[3]);
+    let mut worker = Worker::new(&cluster, "first");
+    cluster.etcd.stall_watches();
+    configure_on_controller(&cluster, "share.auto.offset.reset", "earliest");
+    assert_eq!(worker.fetch(), [(0..=9, 1)]);
+    // A planned stop would wait for brokers that do not notice it.
+    cluster.crash_all();
 }
 
 #[test]
