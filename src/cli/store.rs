@@ -12,6 +12,8 @@ use highwater_storage::remote::{Store, WalStore, check};
 use super::CommandError;
 use super::output::table::Table;
 
+const PASSWORD_VARIABLE: &str = "HIGHWATER_WAL_STORE_PASSWORD";
+
 #[derive(Debug, Subcommand)]
 pub(super) enum StoreCommand {
     /// Test writes, reads, listings and deletions, and print how long they take
@@ -52,11 +54,15 @@ pub(super) fn run(command: &StoreCommand, out: &mut dyn Write) -> Result<(), Com
 fn check_postgres(url: &PostgresUrl, out: &mut dyn Write) -> Result<(), CommandError> {
     let settings = WalStoreSettings {
         url: WalStoreUrl::Postgres(url.clone()),
-        password: env::variable("HIGHWATER_WAL_STORE_PASSWORD"),
+        password: env::variable(PASSWORD_VARIABLE),
         ca_file: env::variable("HIGHWATER_WAL_STORE_CA_FILE").map(Into::into),
     };
-    let status = WalStore::check_postgres(&settings, url, Arc::new(SystemClock::default()))
-        .map_err(|error| CommandError::Failed(format!("{}: {error}", settings.url)))?;
+    let status = WalStore::check_postgres(&settings, url, Arc::new(SystemClock::default()));
+    let status = status.map_err(|error| {
+        // This command reads no settings, so it names the variable instead.
+        let cause = error.to_string().replace("highwater.wal.store.password", PASSWORD_VARIABLE);
+        CommandError::Failed(format!("{}: {cause}", settings.url))
+    })?;
     let yes_or_no = |is_so| if is_so { "yes" } else { "no" }.to_owned();
     let mut table = Table::new(["property", "value"]);
     table.push(["commits wait for a standby".to_owned(), yes_or_no(status.is_synchronous)]);

@@ -210,7 +210,7 @@ impl Services {
             },
             Err(StoreError::Unavailable(_)) if has_been_used()? => return Ok(()),
             Err(error @ StoreError::Unavailable(_)) => {
-                format!("{error}; start it, or correct {WAL_STORE}")
+                format!("{error}; start the primary, or correct {WAL_STORE}")
             }
             // Another broker has created the cluster since its state was read.
             Err(_) if state.is_none() && self.read_view()?.state.is_some() => {
