@@ -58,6 +58,17 @@ pub enum SharePartitionError {
     Acknowledge(#[from] AcknowledgeError),
 }
 
+impl SharePartitionError {
+    /// True for the errors that a change of a leader or of a coordinator causes.
+    #[doc(hidden)]
+    pub fn is_transient(self) -> bool {
+        use SharePartitionError::{
+            Fenced, LeaderUnavailable, NotLeader, NotLoaded, StateUnavailable,
+        };
+        matches!(self, NotLeader | LeaderUnavailable | Fenced | NotLoaded | StateUnavailable)
+    }
+}
+
 impl From<ShareStateError> for SharePartitionError {
     fn from(error: ShareStateError) -> Self {
         match error {

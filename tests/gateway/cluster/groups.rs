@@ -118,6 +118,20 @@ fn a_receiver_releases_its_records_when_its_group_moves() {
 }
 
 #[test]
+fn a_receive_without_records_waits_for_a_partition_that_is_between_brokers() {
+    let (mut cluster, [group, ..]) = start_with_groups();
+    let client = client_of(&cluster, 1);
+    let request = json!({ "topics": ["t"], "timeout": 0 });
+    let receive_now = || client.post(&queue(group, "receive"), JSON, &request).ok();
+    receive_now();
+    cluster.place_shards("__share_group_state", &[1]);
+    // Its old leader takes it back after some seconds.
+    cluster.hold_adoption("t", 1, 3);
+    assert_eq!(receive_now()["records"], json!([]));
+    cluster.etcd.release();
+}
+
+#[test]
 fn a_stream_runs_on_the_coordinator_and_ends_when_its_group_moves() {
     let (mut cluster, groups) = start_with_groups();
     let channel = channel_of(&cluster, 1);

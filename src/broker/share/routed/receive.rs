@@ -90,7 +90,7 @@ impl Receive {
         let mut woken_by = None;
         loop {
             let topics_changed = relay.topics_changed.notified();
-            self.errors.retain(|_, error| !is_transient(*error));
+            self.errors.retain(|_, error| !error.is_transient());
             if let Some(served) = self.round(woken_by).await {
                 return Some(served);
             }
@@ -176,7 +176,7 @@ impl Receive {
 
     async fn wait(&mut self, topics_changed: impl Future<Output = ()>) -> Wakeup {
         let routes = self.routes();
-        let must_retry = self.errors.values().copied().any(is_transient);
+        let must_retry = self.errors.values().copied().any(SharePartitionError::is_transient);
         if routes.is_empty() && !must_retry {
             return Wakeup::End;
         }
@@ -218,10 +218,4 @@ impl Receive {
         let error = SharePartitionError::LeaderUnavailable;
         self.errors.extend(partitions.iter().map(|id| (*id, error)));
     }
-}
-
-/// True for the errors that a change of a leader or of a coordinator causes.
-fn is_transient(error: SharePartitionError) -> bool {
-    use SharePartitionError::{Fenced, LeaderUnavailable, NotLeader, NotLoaded, StateUnavailable};
-    matches!(error, NotLeader | LeaderUnavailable | Fenced | NotLoaded | StateUnavailable)
 }

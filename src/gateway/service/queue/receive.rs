@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use highwater_broker::off_thread;
 use highwater_broker::session::{Session, TopicRef};
-use highwater_broker::share::{ShareFetch, ShareFetchLimits, ShareRequestError, ShareResponse};
-use highwater_env::{BytePermit, Pool};
+use highwater_broker::share::{
+    ShareFetch, ShareFetchLimits, SharePartitionError, ShareRequestError, ShareResponse,
+};
+use highwater_env::{Backoff, BytePermit, Pool};
 use highwater_log::OwnedRecord;
 use highwater_security::acl::{Operation, Resource};
 use highwater_types::{PartitionIndex, Timestamp};
@@ -26,6 +28,10 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// One receive returns at most this fraction (1/n) of its memory pool, or else a single record.
 const POOL_SHARE: usize = 8;
+
+/// How long a receive without records waits for a partition that is between brokers.
+const LEADER_WAIT_MAX: Duration = Duration::from_secs(20);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(250));
 
 const TOPICS_MAX: usize = 100;
 const NAME_BYTES_MAX: usize = 255;
@@ -76,7 +82,10 @@ impl Receivers {
         let key = request.into_key(session)?;
         let mut layout = authorize(session, &key)?;
         let receiver = self.open(session, key)?;
-        let deadline = session.clock().monotonic().saturating_add(limits.wait);
+        let clock = session.clock();
+        let deadline = clock.monotonic().saturating_add(limits.wait);
+        let mut leader_deadline = None;
+        let mut backoff = BACKOFF;
         loop {
             let fetched = tokio::select! {
                 biased;
@@ -88,11 +97,16 @@ impl Receivers {
                 return Ok(Received { deliveries: Vec::new(), memory: pool.empty_permit() });
             };
             let is_empty = response.partitions.values().all(|result| result.acquired.is_empty());
+            let now = clock.monotonic();
+            let awaits_leader = session.leaders_can_move()
+                && lacks_leader(&response)
+                && now < *leader_deadline.get_or_insert(now + LEADER_WAIT_MAX);
             match is_empty.then(|| authorize(session, &receiver.key)) {
                 Some(Ok(current)) if current != layout => layout = current,
+                Some(Ok(_)) if awaits_leader => backoff.wait(&**clock).await,
                 _ => return deliver(session, &receiver, &layout, response).await,
             }
-            limits.wait = deadline.saturating_sub(session.clock().monotonic());
+            limits.wait = deadline.saturating_sub(clock.monotonic());
         }
     }
 
@@ -163,6 +177,11 @@ fn authorize(session: &Session, key: &ReceiverKey) -> Result<Layout, ApiError> {
         Ok((topic.id, topic.partitions.len()))
     };
     key.topics.iter().map(find).collect()
+}
+
+fn lacks_leader(response: &ShareResponse) -> bool {
+    let mut errors = response.partitions.values().filter_map(|result| result.fetch_error);
+    errors.any(SharePartitionError::is_transient)
 }
 
 /// Gives the share session the partitions that the topics gain, which ends the wait of its fetches.
