@@ -41,7 +41,7 @@ pub(super) struct CheckArguments {
 
 pub(super) fn run(command: &StoreCommand, out: &mut dyn Write) -> Result<(), CommandError> {
     let StoreCommand::Check(arguments) = command;
-    let usage = |reason: &str| CommandError::Usage(reason.to_owned());
+    let usage = |reason: &str| CommandError::Usage(with_password_variable(reason));
     if !arguments.url.trim_start().starts_with("postgres") {
         return check_objects(&arguments.url.parse().map_err(usage)?, out);
     }
@@ -59,8 +59,7 @@ fn check_postgres(url: &PostgresUrl, out: &mut dyn Write) -> Result<(), CommandE
     };
     let status = WalStore::check_postgres(&settings, url, Arc::new(SystemClock::default()));
     let status = status.map_err(|error| {
-        // This command reads no settings, so it names the variable instead.
-        let cause = error.to_string().replace("highwater.wal.store.password", PASSWORD_VARIABLE);
+        let cause = with_password_variable(&error.to_string());
         CommandError::Failed(format!("{}: {cause}", settings.url))
     })?;
     let yes_or_no = |is_so| if is_so { "yes" } else { "no" }.to_owned();
@@ -77,6 +76,11 @@ fn check_postgres(url: &PostgresUrl, out: &mut dyn Write) -> Result<(), CommandE
         )?;
     }
     Ok(())
+}
+
+/// This command reads no settings, so its messages name the variable instead.
+fn with_password_variable(message: &str) -> String {
+    message.replace("highwater.wal.store.password", PASSWORD_VARIABLE)
 }
 
 fn check_objects(url: &StoreUrl, out: &mut dyn Write) -> Result<(), CommandError> {
