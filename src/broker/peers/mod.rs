@@ -53,7 +53,7 @@ use super::step::BoxFuture;
 
 /// The version of all messages. Two brokers use the lower of theirs, so a new field is declared as
 /// `field: Type [N..]`, where N is this number after it has been raised.
-const VERSION: i16 = 1;
+const VERSION: i16 = 2;
 
 /// This broker's access to the others. Its methods never block, and may be called on any thread.
 #[derive(Debug)]

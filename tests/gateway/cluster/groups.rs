@@ -118,6 +118,24 @@ fn a_receiver_releases_its_records_when_its_group_moves() {
 }
 
 #[test]
+fn a_receipt_does_not_apply_to_the_delivery_of_a_later_leader() {
+    let (mut cluster, [group, ..]) = start_with_groups();
+    let client = client_of(&cluster, 1);
+    start_at_beginning(&channel_of(&cluster, 1), group);
+    let mut receipts = vec![receive(&client, group)];
+    // The group's coordinator, a third broker, and the first leader again.
+    for leader in [1, 3, 2] {
+        cluster.reassign("t", 1, leader);
+        let current = receive(&client, group);
+        for receipt in &receipts {
+            assert_eq!(accept(&client, group, receipt).error(), LOCK_NOT_HELD);
+        }
+        receipts.push(current);
+    }
+    accept(&client, group, &receipts[3]).ok();
+}
+
+#[test]
 fn a_receive_without_records_waits_for_a_partition_that_is_between_brokers() {
     let (mut cluster, [group, ..]) = start_with_groups();
     let client = client_of(&cluster, 1);

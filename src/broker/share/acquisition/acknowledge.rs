@@ -44,6 +44,8 @@ pub struct Acknowledgement {
     /// Restricts it to this delivery of the records, which must still be locked. It tells apart
     /// workers that share a member.
     pub delivery_count: Option<i16>,
+    /// Restricts it to the locks of this load of the share-partition.
+    pub load_id: Option<i32>,
     /// Only for a release or a rejection.
     pub failure: Option<Arc<Failure>>,
 }
@@ -64,7 +66,7 @@ impl Failure {
 impl Acknowledgement {
     /// Applies to any delivery of the records, as in Kafka's protocol.
     pub fn new(offsets: Range<Offset>, kind: AcknowledgeType) -> Self {
-        Self { offsets, kind, delivery_count: None, failure: None }
+        Self { offsets, kind, delivery_count: None, load_id: None, failure: None }
     }
 }
 
@@ -152,9 +154,12 @@ impl Acquisitions {
     fn check(
         &self,
         member: &str,
-        Acknowledgement { offsets, kind, delivery_count, .. }: &Acknowledgement,
+        Acknowledgement { offsets, kind, delivery_count, load_id, .. }: &Acknowledgement,
         policy: &Policy,
     ) -> Result<(), AcknowledgeError> {
+        if load_id.is_some_and(|id| id != self.load_id) {
+            return Err(AcknowledgeError::NotAcquired(offsets.start));
+        }
         if *kind == AcknowledgeType::Accept
             && delivery_count.is_some_and(|count| self.accepted.contains(offsets, count))
         {

@@ -46,6 +46,8 @@ pub struct AcquiredRange {
     pub offsets: Range<Offset>,
     /// 1 for the first delivery.
     pub delivery_count: i16,
+    /// Names the load of the share-partition that has their locks.
+    pub load_id: i32,
 }
 
 /// The result of one acquisition.
@@ -100,7 +102,7 @@ impl Acquisitions {
             let state = State::Acquired { member: Arc::clone(claim.member), until };
             let delivery_count = before.delivery_count.saturating_add(1);
             self.ranges.set(offsets.clone(), Status { state, delivery_count, origin });
-            AcquiredRange { offsets, delivery_count }
+            AcquiredRange { offsets, delivery_count, load_id: self.load_id }
         };
         Acquired { ranges: grants.into_iter().map(lock).collect(), is_final }
     }

@@ -35,7 +35,7 @@ pub(in crate::share) struct Update {
 }
 
 impl Acquisitions {
-    /// Restores the stored state. Offsets that no batch covers are new. `seed` is for the jitter.
+    /// Restores the stored state. Offsets that no batch covers are new. `seed` must be random.
     pub(in crate::share) fn restore(
         start_offset: Offset,
         batches: &[StateBatch],
@@ -51,6 +51,7 @@ impl Acquisitions {
             delayed: Vec::new(),
             has_delays: false,
             accepted: Accepted::default(),
+            load_id: (seed >> 33) as i32,
             counts: DeliveryCounts::default(),
             jitter: SeededRandom::new(seed),
         };

@@ -60,6 +60,9 @@ pub(super) struct Acquisitions {
     /// True once a worker has delayed a record. The window is then that of a group with back-off.
     has_delays: bool,
     accepted: Accepted,
+    /// Random, and not negative. A reload repeats the delivery counts of the locks that it ends, so
+    /// this tells their deliveries apart.
+    load_id: i32,
     counts: DeliveryCounts,
     jitter: SeededRandom,
 }

@@ -52,6 +52,8 @@ wire_structs! {
         kind: i8,
         /// -1 for any delivery.
         delivery_count: i16,
+        /// -1 for any load.
+        load_id: i32 [2..] = -1,
     }
 
     struct ServedMember {
@@ -72,6 +74,7 @@ wire_structs! {
         first: i64,
         end: i64,
         delivery_count: i16,
+        load_id: i32 [2..],
     }
 
     /// Waits until a partition has a record to acquire, or fails.
@@ -154,6 +157,7 @@ impl PartitionRequest {
             end: acknowledgement.offsets.end.get(),
             kind: acknowledgement.kind as i8,
             delivery_count: acknowledgement.delivery_count.unwrap_or(-1),
+            load_id: acknowledgement.load_id.unwrap_or(-1),
         };
         Self { id, acknowledgements: acknowledgements.iter().map(encode).collect() }
     }
@@ -165,6 +169,7 @@ impl PartitionRequest {
                 offsets: Offset::new(encoded.first)..Offset::new(encoded.end),
                 kind: kinds().find(|kind| *kind as i8 == encoded.kind)?,
                 delivery_count: Some(encoded.delivery_count).filter(|count| *count != -1),
+                load_id: Some(encoded.load_id).filter(|id| *id != -1),
                 failure: None,
             })
         };
@@ -213,6 +218,7 @@ impl PartitionResponse {
             first: range.offsets.start.get(),
             end: range.offsets.end.get(),
             delivery_count: range.delivery_count,
+            load_id: range.load_id,
         };
         let acquired: Vec<_> = response.acquired.iter().map(encode).collect();
         let is_empty = acquired.is_empty() && acknowledge_error.or(fetch_error).is_none();
@@ -228,6 +234,7 @@ impl PartitionResponse {
         let decode = |acquired: &AcquiredOffsets| AcquiredRange {
             offsets: Offset::new(acquired.first)..Offset::new(acquired.end),
             delivery_count: acquired.delivery_count,
+            load_id: acquired.load_id,
         };
         let parts = (len > 0).then_some(Part::Shared(charged)).into_iter().collect();
         (Slice { parts, len }, self.acquired.iter().map(decode).collect())
@@ -336,7 +343,7 @@ mod tests {
 
     fn encoded(message: &impl Wire) -> Vec<u8> {
         let mut writer = StructWriter::default();
-        message.write(&mut writer, 0);
+        message.write(&mut writer, 2);
         writer.into_bytes()
     }
 
@@ -353,14 +360,15 @@ mod tests {
     fn a_damaged_request_is_refused_or_has_acknowledgements_that_encode_to_it() {
         let offsets = Offset::new(3)..Offset::new(5);
         let kind = AcknowledgeType::Reject;
-        let valid = [Acknowledgement { offsets, kind, delivery_count: Some(2), failure: None }];
+        let any_delivery = Acknowledgement::new(offsets, kind);
+        let valid = [Acknowledgement { delivery_count: Some(2), load_id: Some(7), ..any_delivery }];
         let random = SeededRandom::new(932);
         let mut accepted = 0;
         for _ in 0..5_000 {
             let mut bytes = encoded(&PartitionRequest::new(Default::default(), &valid));
             let position = random.next_u64() as usize % bytes.len();
             bytes[position] = random.next_u64() as u8;
-            let Ok(request) = PartitionRequest::read(&mut StructReader::new(&bytes), 0) else {
+            let Ok(request) = PartitionRequest::read(&mut StructReader::new(&bytes), 2) else {
                 continue;
             };
             if let Ok(acknowledgements) = request.acknowledgements() {

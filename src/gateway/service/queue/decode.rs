@@ -103,9 +103,13 @@ impl Decoder {
     fn receipts(&self, id: TopicIdPartition, fetched: &SharePartitionResponse) -> Vec<Receipt> {
         let receipts = fetched.acquired.iter().flat_map(|range| {
             let offsets = (range.offsets.start.get()..range.offsets.end.get()).map(Offset::new);
-            let member = self.member;
-            let delivery_count = range.delivery_count;
-            offsets.map(move |offset| Receipt { member, partition: id, offset, delivery_count })
+            offsets.map(move |offset| Receipt {
+                member: self.member,
+                partition: id,
+                offset,
+                delivery_count: range.delivery_count,
+                load_id: range.load_id,
+            })
         });
         receipts.collect()
     }

@@ -200,7 +200,7 @@ impl World {
         assert!(ranges.is_sorted_by(|a, b| a.offsets.end <= b.offsets.start));
         let count: i64 = ranges.iter().map(|range| len(&range.offsets)).sum();
         assert!(mode == AcquireMode::BatchOptimized || count <= records_max);
-        for AcquiredRange { offsets, delivery_count } in ranges {
+        for AcquiredRange { offsets, delivery_count, .. } in ranges {
             let limit = self.policy.delivery_count_limit;
             assert!(count == 1 || delivery_count < limit || limit == 2, "the last attempt");
             for offset in indexes(&offsets) {
