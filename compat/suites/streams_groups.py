@@ -189,10 +189,12 @@ def rebalance(lab: Lab) -> str:
         shape = {"NumPartitions": TASKS // 10, "ReplicationFactor": 1}
         topics = [{"Name": f"in-{n}", **shape} for n in range(10)]
         connection.call("CreateTopics", 7, Topics=topics, timeoutMs=60000)
-        connection.call("FindCoordinator", 3, Key="large")
+        address = find_coordinator(connection, "large")
+        connection.close()
+        connection = Session(address, client_id="observer")
         wait_for("a coordinator", lambda: describe(connection, "large")["ErrorCode"] == 69)
         total = MEMBERS + MORE_MEMBERS
-        members += [Member(server.address, number, stopping) for number in range(total)]
+        members += [Member(address, number, stopping) for number in range(total)]
         seconds = []
         for first, end in ((0, MEMBERS), (MEMBERS, total)):
             began = time.monotonic()
@@ -206,6 +208,15 @@ def rebalance(lab: Lab) -> str:
         for member in filter(Member.is_alive, members):
             member.join()
         server.stop()
+
+
+def find_coordinator(connection: Session, group: str) -> str:
+    def find() -> Fields:
+        return connection.call("FindCoordinator", 3, Key=group)
+
+    wait_for("a coordinator", lambda: find()["ErrorCode"] == 0)
+    found = find()
+    return f"{found['Host']}:{found['Port']}"
 
 
 def wait_for_even_shares(connection: Session, members: list[Member]) -> None:

@@ -72,6 +72,10 @@ class Broker:
         resource = ConfigResource(kind, name, incremental_configs=[
             ConfigEntry(key, value, incremental_operation=how) for key, value, how in operations])
         self.admin.incremental_alter_configs([resource], request_timeout=TIMEOUT)[resource].result()
+        # A broker has applied the change once it has answered a later request.
+        for node in self.admin.list_topics(timeout=TIMEOUT).brokers:
+            own = ConfigResource(ResourceType.BROKER, str(node))
+            self.admin.describe_configs([own], request_timeout=TIMEOUT)[own].result()
 
     def produce(self, topic, *records, **options):
         """Records are (key, value), with a timestamp and headers where there are some. Of each: (error name or None, message).
