@@ -14,7 +14,8 @@ SUMMARY = """## On a cluster
 
 The same suites run against a [cluster](../operations/cluster.md) of three brokers, with `compat/run --broker cluster`.
 [compat/RESULTS.md](../../compat/RESULTS.md#differences-on-a-cluster) lists each result that differs from a single node's, with the reason.
-Selected tests also run on three Kafka brokers: mainly those that fail on the cluster and either pass on one Kafka node or need several brokers.
+The tests that fail on the cluster also run on three Kafka brokers, except those of rust-rdkafka (they assume one broker), kafkajs with LZ4
+(Kafka rejects those batches too) and librdkafka's 0174. `unsupported` tests need what the harness gives to neither broker; only some run there.
 [Differences from Kafka](differences.md#on-a-cluster) explains those that pass only on Kafka.
 
 | Suite | Passed | Other results | Of these, passed on one node | Run on three Kafka brokers | Passed only there | Not run | Commit |
