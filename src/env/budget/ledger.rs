@@ -6,15 +6,18 @@
 //! client does not stop ordinary traffic. A waiter that cannot fit alongside long-lived state is
 //! not protected, because it would block the pool indefinitely.
 //!
-//! Counters are changed under one lock, which is held only for arithmetic, and are read without it.
+//! While nobody waits, memory is acquired and released without the lock: a caller first changes the
+//! counters, and then reads `needs_lock`. The lock's holder sets that flag first, and then reads
+//! the counters. All of this is sequentially consistent, so one of the two sees what the other has
+//! done.
 
 use std::collections::{BTreeMap, HashMap};
-use std::ops::Bound;
+use std::ops::{Bound, Deref, DerefMut};
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Context, Poll, Waker};
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use super::pool::{Pool, Role};
@@ -40,6 +43,8 @@ pub(super) struct Ledger {
     used_by_pool: [AtomicUsize; POOLS],
     waiters: [AtomicUsize; POOLS],
     is_exhausted: AtomicBool,
+    /// Set while the queues are locked or have a waiter.
+    needs_lock: AtomicBool,
     queues: Mutex<[Queue; POOLS]>,
     /// Notified when a waiter joins a queue.
     enqueued: Notify,
@@ -96,6 +101,7 @@ impl Ledger {
             used_by_pool: Default::default(),
             waiters: Default::default(),
             is_exhausted: AtomicBool::new(false),
+            needs_lock: AtomicBool::new(false),
             queues: Mutex::default(),
             enqueued: Notify::new(),
             refused: Notify::new(),
@@ -107,11 +113,11 @@ impl Ledger {
     }
 
     pub(super) fn used_bytes(&self) -> usize {
-        self.used_bytes.load(Ordering::Relaxed)
+        self.used_bytes.load(Ordering::SeqCst)
     }
 
     pub(super) fn used_by(&self, pool: Pool) -> usize {
-        self.used_by_pool[pool as usize].load(Ordering::Relaxed)
+        self.used_by_pool[pool as usize].load(Ordering::SeqCst)
     }
 
     pub(super) fn waiters(&self, pool: Pool) -> usize {
@@ -145,14 +151,16 @@ impl Ledger {
 
     /// The bytes that long-lived state can still take without touching the requests' reserve.
     pub(super) fn room_for_state(&self) -> usize {
-        let held = self.used_as(Role::State).saturating_add(self.used_as(Role::Cache));
-        (self.limit_bytes - self.limit_bytes / REQUESTS_RESERVE_SHARE).saturating_sub(held)
+        self.long_lived_limit().saturating_sub(self.long_lived_bytes())
     }
 
     /// Grows `grant` to `bytes` if a new request for the difference would be admitted.
     pub(super) fn try_grow(&self, pool: Pool, grant: &mut Grant, bytes: usize) -> bool {
-        let mut queues = self.queues.lock();
         let more = bytes - grant.bytes;
+        if self.try_grow_unlocked(pool, grant, more) {
+            return true;
+        }
+        let mut queues = self.lock();
         let is_admitted = self.admit_later(pool, &mut queues[pool as usize], grant, more);
         if !is_admitted && pool.role() != Role::Cache && !self.fits_budget(pool, more) {
             self.refused.notify_waiters();
@@ -162,17 +170,20 @@ impl Ledger {
 
     /// Sets `grant` to `bytes` regardless of the limits.
     pub(super) fn resize(&self, pool: Pool, grant: &mut Grant, bytes: usize) {
-        let mut queues = self.queues.lock();
         if bytes >= grant.bytes {
             self.charge(pool, grant, bytes - grant.bytes);
+        } else if grant.overtook.is_none() {
+            self.discharge(pool, grant, grant.bytes - bytes);
         } else {
-            self.shrink(pool, &mut queues[pool as usize], grant, bytes);
+            self.shrink(pool, &mut self.lock()[pool as usize], grant, bytes);
         }
-        self.grant_waiters(&mut queues);
+        if self.needs_lock() {
+            self.grant_waiters(&mut self.lock());
+        }
     }
 
     pub(super) fn enqueue(&self, pool: Pool, bytes: usize) -> Ticket {
-        let mut queues = self.queues.lock();
+        let mut queues = self.lock();
         let queue = &mut queues[pool as usize];
         let ticket = queue.next_ticket;
         queue.next_ticket += 1;
@@ -184,7 +195,7 @@ impl Ledger {
     }
 
     pub(super) fn poll_grant(&self, pool: Pool, ticket: Ticket, cx: &Context<'_>) -> Poll<Grant> {
-        let queue = &mut self.queues.lock()[pool as usize];
+        let queue = &mut self.lock()[pool as usize];
         if let Some(waiter) = queue.waiting.get_mut(&ticket) {
             waiter.waker = Some(cx.waker().clone());
             return Poll::Pending;
@@ -194,7 +205,7 @@ impl Ledger {
 
     /// Removes a ticket from its queue, and releases its grant if that was not collected.
     pub(super) fn leave(&self, pool: Pool, ticket: Ticket) {
-        let mut queues = self.queues.lock();
+        let mut queues = self.lock();
         let queue = &mut queues[pool as usize];
         if let Some(mut grant) = queue.granted.remove(&ticket) {
             self.shrink(pool, queue, &mut grant, 0);
@@ -202,6 +213,33 @@ impl Ledger {
             return;
         }
         self.grant_waiters(&mut queues);
+    }
+
+    fn lock(&self) -> LockedQueues<'_> {
+        let queues = self.queues.lock();
+        self.needs_lock.store(true, Ordering::SeqCst);
+        LockedQueues { ledger: self, queues }
+    }
+
+    fn needs_lock(&self) -> bool {
+        self.needs_lock.load(Ordering::SeqCst)
+    }
+
+    /// Returns false, and leaves `grant` as it was, if the decision needs the lock.
+    fn try_grow_unlocked(&self, pool: Pool, grant: &mut Grant, more: usize) -> bool {
+        let admits =
+            |more| !self.needs_lock() && self.fits_pool(pool, more) && self.fits_budget(pool, more);
+        if !admits(more) {
+            return false;
+        }
+        self.charge(pool, grant, more);
+        // Another thread may have taken the same bytes.
+        let is_admitted = admits(0);
+        if !is_admitted {
+            self.discharge(pool, grant, more);
+            self.grant_waiters(&mut self.lock());
+        }
+        is_admitted
     }
 
     /// Grants memory to waiters. Pools of later request stages go first, because completing them
@@ -265,8 +303,7 @@ impl Ledger {
     fn admit_later(&self, pool: Pool, queue: &mut Queue, grant: &mut Grant, bytes: usize) -> bool {
         let limit = pool.limit_bytes(self.limit_bytes);
         let must_yield = pool.role() == Role::Cache && self.is_exhausted();
-        let fits_pool = self.used_by(pool).saturating_add(bytes) <= limit;
-        if must_yield || !fits_pool || !self.fits_budget(pool, bytes) {
+        if must_yield || !self.fits_pool(pool, bytes) || !self.fits_budget(pool, bytes) {
             return false;
         }
         if let Some(first) = &mut queue.protected {
@@ -283,8 +320,13 @@ impl Ledger {
         true
     }
 
+    fn fits_pool(&self, pool: Pool, bytes: usize) -> bool {
+        self.used_by(pool).saturating_add(bytes) <= pool.limit_bytes(self.limit_bytes)
+    }
+
     fn fits_budget(&self, pool: Pool, bytes: usize) -> bool {
-        let leaves_reserve = || bytes <= self.room_for_state();
+        let leaves_reserve =
+            || self.long_lived_bytes().saturating_add(bytes) <= self.long_lived_limit();
         self.used_bytes().checked_add(bytes).is_some_and(|sum| sum <= self.limit_bytes)
             && (matches!(pool.role(), Role::Transient | Role::Completion) || leaves_reserve())
     }
@@ -300,26 +342,83 @@ impl Ledger {
         }
     }
 
+    fn long_lived_bytes(&self) -> usize {
+        self.used_as(Role::State).saturating_add(self.used_as(Role::Cache))
+    }
+
+    fn long_lived_limit(&self) -> usize {
+        self.limit_bytes - self.limit_bytes / REQUESTS_RESERVE_SHARE
+    }
+
     fn used_as(&self, role: Role) -> usize {
         let pools = Pool::ALL.into_iter().filter(|pool| pool.role() == role);
         pools.map(|pool| self.used_by(pool)).sum()
     }
 
     fn charge(&self, pool: Pool, grant: &mut Grant, bytes: usize) {
-        self.used_by_pool[pool as usize].fetch_add(bytes, Ordering::Relaxed);
-        self.used_bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.used_by_pool[pool as usize].fetch_add(bytes, Ordering::SeqCst);
+        self.used_bytes.fetch_add(bytes, Ordering::SeqCst);
         grant.bytes += bytes;
     }
 
+    fn discharge(&self, pool: Pool, grant: &mut Grant, bytes: usize) {
+        self.used_by_pool[pool as usize].fetch_sub(bytes, Ordering::SeqCst);
+        self.used_bytes.fetch_sub(bytes, Ordering::SeqCst);
+        grant.bytes -= bytes;
+    }
+
     fn shrink(&self, pool: Pool, queue: &mut Queue, grant: &mut Grant, bytes: usize) {
-        self.used_by_pool[pool as usize].fetch_sub(grant.bytes - bytes, Ordering::Relaxed);
-        self.used_bytes.fetch_sub(grant.bytes - bytes, Ordering::Relaxed);
-        grant.bytes = bytes;
+        self.discharge(pool, grant, grant.bytes - bytes);
         let Some((ticket, overtaken)) = &mut grant.overtook else { return };
         let returned = overtaken.saturating_sub(bytes);
         *overtaken -= returned;
         if let Some(first) = queue.protected.as_mut().filter(|first| first.ticket == *ticket) {
             first.overtaken_bytes = first.overtaken_bytes.saturating_sub(returned);
+        }
+    }
+}
+
+/// Keeps every change of the counters under the lock while it exists.
+struct LockedQueues<'a> {
+    ledger: &'a Ledger,
+    queues: MutexGuard<'a, [Queue; POOLS]>,
+}
+
+impl Deref for LockedQueues<'_> {
+    type Target = [Queue; POOLS];
+
+    fn deref(&self) -> &Self::Target {
+        &self.queues
+    }
+}
+
+impl DerefMut for LockedQueues<'_> {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        &mut self.queues
+    }
+}
+
+impl Drop for LockedQueues<'_> {
+    fn drop(&mut self) {
+        self.ledger.needs_lock.store(self.ledger.has_waiters(), Ordering::SeqCst);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The lock is not reentrant, so a call that took it would never return.
+    #[test]
+    fn memory_that_is_free_is_acquired_and_released_without_the_lock() {
+        let ledger = Ledger::new(1 << 20);
+        let _locked = ledger.queues.lock();
+        for pool in Pool::ALL {
+            let mut grant = Grant::default();
+            assert!(ledger.try_grow(pool, &mut grant, 100));
+            ledger.resize(pool, &mut grant, 200);
+            assert_eq!((ledger.used_by(pool), ledger.used_bytes()), (200, 200));
+            ledger.resize(pool, &mut grant, 0);
         }
     }
 }

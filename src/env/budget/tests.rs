@@ -1,4 +1,5 @@
 use std::pin::Pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, Waker};
 
 use super::*;
@@ -150,4 +151,26 @@ fn a_cancelled_waiter_returns_what_it_was_granted() {
     drop(first);
     drop(poll(&mut second).expect("its turn"));
     assert_eq!((budget.used_bytes(), budget.has_waiters()), (0, false));
+}
+
+/// Two permits never fit together, so every acquisition races with another or with a release.
+#[test]
+fn racing_threads_never_exceed_the_limit_and_no_waiter_is_forgotten() {
+    let budget = ByteBudget::new(10);
+    let holders = AtomicUsize::new(0);
+    let hold = |permit: Option<BytePermit>| {
+        if permit.is_some() {
+            assert_eq!(holders.fetch_add(1, Ordering::SeqCst), 0);
+            holders.fetch_sub(1, Ordering::SeqCst);
+        }
+    };
+    let race = || {
+        let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
+        for _ in 0..10_000 {
+            hold(budget.try_take(6));
+            hold(runtime.block_on(budget.take(6)));
+        }
+    };
+    std::thread::scope(|scope| (0..4).for_each(|_| drop(scope.spawn(race))));
+    assert_eq!(budget.used_bytes(), 0);
 }
