@@ -1,8 +1,8 @@
 //! The memory pool for the tail caches of all logs of a broker.
 //!
 //! A chunk returns here when its last reader drops it, and is reused as it is: its pages are
-//! already resident, so filling it causes no page faults. The lock is held only for a push or a
-//! pop.
+//! already resident, so filling it causes no page faults. No request waits for the pool's lock:
+//! while another thread holds it, a chunk is allocated or freed instead.
 
 use std::fmt;
 use std::sync::Arc;
@@ -80,18 +80,23 @@ impl TailPool {
     /// Leases a chunk of at least `len` bytes; `None` if the budget is exhausted.
     pub(crate) fn lease(self: &Arc<Self>, len: usize) -> Option<Lease> {
         if self.budget.is_exhausted() {
-            self.trim();
+            self.try_trim();
         }
         let capacity = capacity_for(len);
-        if let Some(allocation) = self.free.lock().pop(capacity) {
+        if let Some(allocation) = self.free.try_lock().and_then(|mut free| free.pop(capacity)) {
             return Some(Lease { allocation: Some(allocation), pool: Arc::clone(self) });
         }
         let allocation = self.allocate(capacity).or_else(|| {
             // Freeing unused chunks of other sizes may release enough budget.
-            self.trim();
+            self.try_trim();
             self.allocate(capacity)
         })?;
         Some(Lease { allocation: Some(allocation), pool: Arc::clone(self) })
+    }
+
+    fn try_trim(&self) {
+        let free = self.free.try_lock().map(|mut free| std::mem::take(&mut *free));
+        drop(free);
     }
 
     fn allocate(&self, capacity: usize) -> Option<Allocation> {
@@ -101,7 +106,7 @@ impl TailPool {
 
     fn release(&self, allocation: Allocation) {
         if !self.budget.is_exhausted() {
-            let surplus = self.free.lock().push(allocation);
+            let surplus = self.free.try_lock().and_then(|mut free| free.push(allocation));
             drop(surplus);
         }
     }
@@ -182,6 +187,16 @@ mod tests {
         drop(again);
         pool.trim();
         assert_eq!((pool.held_bytes(), budget.used_bytes()), (0, 0));
+    }
+
+    #[test]
+    fn chunks_are_leased_and_released_while_the_pool_is_locked() {
+        let pool = TailPool::new(ByteBudget::new(4 << 20));
+        let _locked = pool.free.lock();
+        let all = pool.lease(1 << 20).expect("a quarter of the budget");
+        assert!(pool.lease(1 << 20).is_none());
+        drop(all);
+        assert_eq!(pool.held_bytes(), 0);
     }
 
     #[test]
