@@ -13,8 +13,7 @@
 //! sessions are evicted. If that is not enough, a new session is not opened, and a growing session
 //! is closed.
 //!
-//! The cache and each session have their own lock. Both are held only briefly, and never during a
-//! read.
+//! Each session has its own lock, which is held only briefly, and never during a read.
 
 mod cache;
 mod session;
@@ -172,7 +171,7 @@ impl PartitionReads for Unwatched {
 /// The fetch session cache of a broker.
 #[derive(Debug)]
 pub struct FetchSessions {
-    cache: Arc<Mutex<SessionCache>>,
+    cache: Arc<SessionCache>,
     pool: Arc<ByteBudget>,
     /// The pool for reading the partitions that a request does not list itself.
     reads: Arc<ByteBudget>,
@@ -246,7 +245,7 @@ impl FetchSessions {
     /// Like [`FetchSessions::new`], with the memory charged to `budget`.
     pub(crate) fn with_budget(slots: usize, budget: &ByteBudget) -> Self {
         Self {
-            cache: Arc::new(Mutex::new(SessionCache::new(slots))),
+            cache: Arc::new(SessionCache::new(slots)),
             pool: budget.pool(Pool::FetchSessions),
             reads: budget.pool(Pool::DecodedRequests),
         }
@@ -263,7 +262,7 @@ impl FetchSessions {
 
     /// Closes the sessions that are not in use.
     pub(crate) fn evict_idle(&self, now: Duration) {
-        self.cache.lock().evict_idle(now);
+        self.cache.evict_idle(now);
     }
 
     /// Resolves the session of a request. `now` is monotonic.
@@ -288,7 +287,7 @@ impl FetchSessions {
             return self.begin_incremental(request, conditions, now);
         }
         if request.session_id != NO_SESSION {
-            self.cache.lock().remove(request.session_id);
+            self.cache.remove(request.session_id);
         }
         let kind = if request.epoch == FINAL_EPOCH {
             Kind::Sessionless
@@ -300,7 +299,7 @@ impl FetchSessions {
 
     /// Returns the number of sessions.
     pub fn len(&self) -> usize {
-        self.cache.lock().len()
+        self.cache.len()
     }
 
     /// Returns true if there are no sessions.
@@ -314,8 +313,7 @@ impl FetchSessions {
         conditions: ReadConditions,
         now: Duration,
     ) -> Result<SessionFetch, SessionError> {
-        let mut cache = self.cache.lock();
-        let session = cache.get(request.session_id).ok_or(SessionError::NotFound)?;
+        let session = self.cache.get(request.session_id).ok_or(SessionError::NotFound)?;
         let mut locked = session.lock();
         if locked.conditions.owner != conditions.owner {
             return Err(SessionError::NotFound);
@@ -327,16 +325,15 @@ impl FetchSessions {
             return Err(SessionError::TopicIds);
         }
         let bytes = locked.bytes_with(&request.asked);
-        if bytes > self.pool.limit_bytes() || !cache.grow(&mut locked.memory, bytes, now) {
+        if bytes > self.pool.limit_bytes() || !self.cache.grow(&mut locked.memory, bytes, now) {
             // The client starts again with a full fetch, which is served without a session.
-            cache.remove(request.session_id);
+            self.cache.remove(request.session_id);
             return Err(SessionError::NotFound);
         }
-        drop(cache);
         locked.update(&request.asked, &request.forgotten);
         if locked.is_empty() {
             drop(locked);
-            self.cache.lock().remove(request.session_id);
+            self.cache.remove(request.session_id);
             return Ok(SessionFetch {
                 partitions: request.asked,
                 filter: None,
@@ -371,11 +368,9 @@ impl FetchSessions {
     ) -> bool {
         let bytes = session.bytes_with(partitions);
         let now = session.created;
-        let mut cache = self.cache.lock();
         let is_admitted = bytes <= self.pool.limit_bytes()
-            && cache.has_slot_for(partitions.len(), now)
-            && cache.grow(&mut session.memory, bytes, now);
-        drop(cache);
+            && self.cache.has_slot_for(partitions.len(), now)
+            && self.cache.grow(&mut session.memory, bytes, now);
         if is_admitted {
             session.update(partitions, &[]);
         }
@@ -425,7 +420,7 @@ impl SessionFetch {
                     && session
                         .record_results(&self.partitions, summaries, partition_reads, |_| false)
                         .is_ok();
-                if is_open { sessions.cache.lock().insert(session, random) } else { NO_SESSION }
+                if is_open { sessions.cache.insert(session, random) } else { NO_SESSION }
             }
             Kind::Incremental(fetch) => {
                 let mut session = fetch.session.lock();
@@ -439,7 +434,7 @@ impl SessionFetch {
                 let session_id = session.id;
                 drop(session);
                 let Ok(included) = recorded else {
-                    sessions.cache.lock().remove(session_id);
+                    sessions.cache.remove(session_id);
                     return Err(SessionError::NotFound);
                 };
                 return Ok(SessionResponse { session_id, included: Included::Marked(included) });
