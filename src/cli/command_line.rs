@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::sync::Arc;
 
-use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use highwater_app::cluster::Network;
 use highwater_env::{Disk, FileSystem};
 
@@ -183,11 +183,23 @@ impl CommandLine {
     }
 
     fn try_parse(words: &[OsString]) -> Result<Self, clap::Error> {
+        if let Some(broker) = Self::parse_broker_options(words) {
+            return Ok(Self { command: None, broker });
+        }
         let matches = parser().try_get_matches_from(words).map_err(|error| {
             let texts = words.iter().skip(1).map(|word| word.to_str().unwrap_or_default());
             tips::improve(error, &Vec::from_iter(texts))
         })?;
         Self::from_matches(&matches)
+    }
+
+    /// Returns `None` unless `words` are valid and run a broker. Defining all subcommands would be
+    /// a quarter of that broker's startup time.
+    fn parse_broker_options(words: &[OsString]) -> Option<BrokerArguments> {
+        let parser = BrokerArguments::augment_args(clap::Command::new("highwater"));
+        let parser = parser.arg(BrokerArguments::gateway_option()).disable_help_flag(true);
+        let matches = parser.try_get_matches_from(words).ok()?;
+        Some(BrokerArguments::from_arg_matches(&matches).ok()?.with_gateway(&matches))
     }
 
     fn from_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
