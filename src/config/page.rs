@@ -18,7 +18,7 @@ sources and the configurations that fail startup.
 Kafka's settings take plain numbers. `highwater.*` settings also accept units: `64KiB`, `256MiB`, `2GiB`; `500ms`, `30s`, `5m`.
 
 Without a properties file, Highwater listens on 127.0.0.1:9092, stores its data in `./highwater-data`, uses replication factor 1
-for internal topics, has no initial rebalance delay and uses the system's default socket receive buffer.
+for internal topics, has no initial rebalance delay and uses the system's default socket buffers.
 
 | status | meaning |
 |---|---|
