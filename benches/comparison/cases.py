@@ -11,6 +11,7 @@ STARTS = "starts"    # the load starts and stops the broker itself
 OVERLAY = "overlay"  # like FRESH, with the data directory on overlayfs
 CORES = "cores"      # the first broker alone, started on one core and then on two
 PERF_TOOLS = "kafka-perf-test"  # a load that is run by perf_tools.py instead of benches/load
+RDKAFKA_PERFORMANCE = "rdkafka_performance"  # likewise
 
 
 @dataclass(frozen=True)
@@ -59,8 +60,8 @@ RATE = Bar("records_per_s", "throughput, records/s", least=1.5)
 BARE = (Bar("bare_us_per_record", "bare server CPU, µs/record", own=True, table="bare"),
         Bar("bare_ratio", "CPU ÷ bare server's", most=1.3, absolute=True, own=True, table="bare",
             quotient=("broker_us_per_record", "bare_us_per_record")))
-DISK = Bar("disk_mb_per_s", "the disk's synced rate, MB/s", own=True)
-DISK_SHARE = Bar("disk_share", "share of the disk's rate", absolute=True, own=True, quotient=("log_mb_per_s", "disk_mb_per_s"))
+DURABLE_BARE = Bar("bare_records_per_s", "durable bare server, records/s", own=True)
+BARE_SHARE = Bar("bare_share", "share of that", absolute=True, own=True, quotient=("records_per_s", "bare_records_per_s"))
 
 
 # Segments as on a network. Those of the loopback, 64 KiB, fill the receive buffer that brokers ask for by default with one or two
@@ -74,40 +75,51 @@ def raw(name, title, *load, cpu=CPU, segments=ETHERNET, share=0.5, **more):
 
 
 def raw_on_defaults(name, title, *load, least, cpu=CPU):
-    rate, disk = replace(RATE, least=least), ()
-    if "--beside-disk" in load:
-        rate, disk = replace(rate, otherwise=replace(DISK_SHARE, least=0.8)), (DISK, DISK_SHARE)
-    return raw(name, title, *load, cpu=cpu, share=2 / 3, durability=DEFAULTS_AND_OS, kfake=True,
-               default_bars=(rate, *disk, replace(CPU, most=None, table=None)))
+    """A burst to partitions that have records, one that includes their first writes, and a minute."""
+    bars = (replace(RATE, least=least, otherwise=replace(BARE_SHARE, title="share of the bare server", least=0.85)), DURABLE_BARE, BARE_SHARE)
+    yield raw(f"raw-{name}", title, "--beside-durable-bare", *load, cpu=cpu, share=1, durability=DEFAULTS_AND_OS, kfake=True,
+              default_bars=(*bars, replace(CPU, most=None, table=None)))
+    yield Case(f"cold-{name}", title, ("raw", "--new-partitions", *load), (replace(RATE, least=None, table="cold"),),
+               durability=("defaults",), optional=True)
+    yield Case(f"minute-{name}", title, ("raw", "--sustained", *load, *ETHERNET), (replace(RATE, least=least, table="minute"),),
+               share=20, durability=("defaults",), rounds=1, optional=True)
 
 
 def on_defaults():
-    yield raw_on_defaults("raw-50-partitions", "100 B, 1 KiB batches, 50 of 1,000 partitions per request, 4 connections",
-                          "--batch-bytes", 1024, "--partitions", 1000, "--per-request", 50, least=2)
-    yield raw_on_defaults("raw-16-partitions", "100 B, 4 KiB batches, 16 of 64 partitions per request, 4 connections",
-                          "--batch-bytes", 4096, "--partitions", 64, "--per-request", 16, least=2, cpu=replace(CPU, most=1 / 20))
-    yield raw_on_defaults("raw-1024B-b16K", "1 KiB, 16 KiB batches, 6 partitions, 4 connections",
-                          "--size", 1024, "--batch-bytes", 16384, least=1.3)
-    yield raw_on_defaults("raw-100B-b16K", "100 B, 16 KiB batches, 1 partition, 1 connection",
-                          "--batch-bytes", 16384, "--partitions", 1, "--connections", 1, least=1.2)
-    for size, title in ((100, "100 B"), (1024, "1 KiB")):
-        yield raw_on_defaults(f"raw-{size}B-b64K", f"{title}, 64 KiB batches, 6 partitions, 4 connections",
-                              "--beside-disk", "--size", size, least=1.3)
+    yield from raw_on_defaults("50-partitions", "100 B, 1 KiB batches, 50 of 1,000 partitions per request, 4 connections",
+                               "--batch-bytes", 1024, "--partitions", 1000, "--per-request", 50, least=1.5)
+    yield from raw_on_defaults("16-partitions", "100 B, 4 KiB batches, 16 of 64 partitions per request, 4 connections",
+                               "--batch-bytes", 4096, "--partitions", 64, "--per-request", 16, least=1.5, cpu=replace(CPU, most=1 / 20))
+    yield from raw_on_defaults("1024B-b16K", "1 KiB, 16 KiB batches, 6 partitions, 4 connections",
+                               "--size", 1024, "--batch-bytes", 16384, least=1.5)
+    yield from raw_on_defaults("100B-b16K", "100 B, 16 KiB batches, 1 partition, 1 connection",
+                               "--batch-bytes", 16384, "--partitions", 1, "--connections", 1, least=1.2)
+    for size, title, least in ((100, "100 B", 1.2), (1024, "1 KiB", 1)):
+        yield from raw_on_defaults(f"{size}B-b64K", f"{title}, 64 KiB batches, 6 partitions, 4 connections", "--size", size, least=least)
+    # Long enough for two checkpoints of the journal.
     yield Case("rate-1000-partitions", "100 B at 100,000 records/s, 10 of 1,000 partitions per request",
-               ("rate", "--rate", 100_000, "--partitions", 1000, "--per-request", 10, "--no-consumer", *ETHERNET),
-               (Bar("ack_p50_ms", "ack p50, ms"), Bar("ack_p99_ms", "ack p99, ms", most=1), replace(CPU, most=None)),
-               durability=("defaults",))
+               ("rate", "--beside-sync", "--rate", 100_000, "--partitions", 1000, "--per-request", 10, "--no-consumer", *ETHERNET),
+               (Bar("ack_p50_ms", "ack p50, ms"), Bar("ack_p99_ms", "ack p99, ms"), Bar("sync_p99_ms", "p99 of one write and sync, ms", own=True),
+                Bar("syncs", "ack p99 ÷ that", most=2, absolute=True, own=True, quotient=("ack_p99_ms", "sync_p99_ms")), replace(CPU, most=None)),
+               share=7, durability=("defaults",))
     yield Case("new-partitions", "10,000 new partitions, new broker", ("new-partitions",),
                (Bar("create_s", "creation, s", most=1 / 20), Bar("first_records_s", "first record in each, s", most=1),
                 Bar("memory_mib", "memory afterwards, MiB", most=1 / 12)),
                durability=DEFAULTS_AND_OS, broker=FRESH, short=("--partitions", 100), rounds=1)
-    figures = (("produce_records_per_s", "producer, records/s"), ("produce_p99_ms", "producer latency p99, ms"),
-               ("produce_broker_us_per_record", "CPU for the producer, µs/record"), ("consume_records_per_s", "consumer, records/s"),
-               ("consume_broker_us_per_record", "CPU for the consumer, µs/record"))
-    yield Case("perf-test", "5,000,000 records of 100 B, 6 partitions",
-               (PERF_TOOLS, "--num-records", 5_000_000, "--record-size", 100, "--partitions", 6),
-               tuple(Bar(*figure, table="tools") for figure in figures),
-               durability=DEFAULTS_AND_OS, short=("--num-records", 20_000), rounds=1)
+    yield from with_tools()
+
+
+def with_tools():
+    producer = (Bar("produce_records_per_s", "producer, records/s", least=1),
+                Bar("produce_broker_us_per_record", "CPU for the producer, µs/record", most=1 / 3))
+    others = (Bar("produce_p99_ms", "producer latency p99, ms"), Bar("consume_records_per_s", "consumer, records/s"),
+              Bar("consume_broker_us_per_record", "CPU for the consumer, µs/record"))
+    for name, title, tool, bars in (("perf-test", "Kafka's tools", PERF_TOOLS, producer + others),
+                                    ("rdkafka-performance", "`rdkafka_performance`", RDKAFKA_PERFORMANCE, producer)):
+        for partitions in (6, 100):
+            yield Case(f"{name}-p{partitions}", f"{title}, 5,000,000 records of 100 B, {partitions} partitions",
+                       (tool, "--num-records", 5_000_000, "--record-size", 100, "--partitions", partitions),
+                       tuple(replace(bar, table="tools") for bar in bars), durability=("defaults",), short=("--num-records", 20_000))
 
 
 def by_cores():
@@ -207,7 +219,7 @@ def at_scale():
                (Bar("answer_ms", "first successful response, ms", most=10, absolute=True),
                 Bar("format_ms", "formatting beforehand, ms"), Bar("first_record_ms", "first record, ms"),
                 Bar("memory_mib", "memory when idle, MiB", most=15, absolute=True),
-                Bar("idle_broker_ms_per_s", "idle CPU, ms/s"), Bar("answer_again_ms", "restart, ms")), broker=STARTS)
+                Bar("idle_broker_ms_per_s", "idle CPU, ms/s"), Bar("answer_again_ms", "restart, ms")), broker=STARTS, kfake=True)
 
 
 CASES = (*on_defaults(), *by_cores(), *matrix(), *others(), *at_a_rate(), *reading(), *at_scale())

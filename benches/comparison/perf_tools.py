@@ -1,16 +1,22 @@
-"""Runs Kafka's kafka-producer-perf-test and kafka-consumer-perf-test against a running broker."""
+"""Runs the performance tools of Kafka and of librdkafka against a running broker."""
 
+import functools
+import json
 import re
 import subprocess
 import time
+from collections.abc import Sequence
+from pathlib import Path
 from typing import Any
 
-from harness.tools import kafka_libraries, run
+from harness.tools import BUILT, ROOT, kafka_libraries, run
+from suites.librdkafka import build_libraries
 
 from .brokers import LoadFailed
 from .others import TICKS, process_ticks
 
 PRODUCER_SUMMARY = re.compile(r"(\d+) records sent, ([\d.]+) records/sec.* (\d+) ms 99th,")
+LIBRDKAFKA_SUMMARY = re.compile(r"(\d+) delivered .* (\d+) msgs/s")
 CONSUMER_TIMEOUT_MS = 60_000
 
 
@@ -32,6 +38,42 @@ def measure(broker: Any, arguments: list[str]) -> dict[str, float]:
         "produce_broker_us_per_record": (between - before) / records,
         "consume_broker_us_per_record": (after - between) / records,
     }
+
+
+def measure_librdkafka(broker: Any, arguments: list[str]) -> dict[str, float]:
+    """Fills a new topic with rdkafka_performance. Takes the same arguments as `measure`."""
+    given = dict(zip(arguments[::2], arguments[1::2], strict=True))
+    records = int(given["--num-records"])
+    name = f"perf-{time.monotonic_ns()}"
+    topic = [f"--bootstrap-server={broker.address}", f"--topic={name}"]
+    load = ["-P", "-b", broker.address, "-t", name, "-c", records, "-s", given["--record-size"]]
+    command = [rdkafka_performance(), *load]
+    tool("TopicCommand", *topic, "--create", f"--partitions={given['--partitions']}")
+    before = cpu_micros(broker)
+    output = output_of("rdkafka_performance", command)
+    after = cpu_micros(broker)
+    tool("TopicCommand", *topic, "--delete")
+    summaries = LIBRDKAFKA_SUMMARY.findall(output)
+    if not summaries or int(summaries[-1][0]) != records:
+        raise LoadFailed(f"the producer did not deliver {records} records: {output[-500:]}")
+    return {
+        "produce_records_per_s": float(summaries[-1][1]),
+        "produce_broker_us_per_record": (after - before) / records,
+    }
+
+
+@functools.cache
+def rdkafka_performance() -> Path:
+    """The library comes without its examples, and the crate rdkafka-sys has them."""
+    metadata = run(["cargo", "metadata", "--locked", "--format-version=1"], cwd=ROOT)
+    packages = json.loads(metadata.stdout)["packages"]
+    crate = next(package for package in packages if package["name"] == "rdkafka-sys")
+    source = Path(crate["manifest_path"]).parent / "librdkafka/examples/rdkafka_performance.c"
+    library = build_libraries() / "src"
+    program = Path(BUILT / "rdkafka_performance")
+    linking = [f"-L{library}", f"-Wl,-rpath,{library}", "-lrdkafka"]
+    run(["cc", "-O2", f"-I{library}", source, "-o", program, *linking])
+    return program
 
 
 def produce(topic: list[str], records: int, size: int) -> dict[str, float]:
@@ -56,8 +98,12 @@ def consume(topic: list[str], records: int) -> dict[str, float]:
 
 def tool(name: str, *words: str) -> str:
     java = ["java", "-Xms512m", "-Xmx512m", "-Duser.language=en", "-cp", f"{kafka_libraries()}/*"]
+    return output_of(name, [*java, f"org.apache.kafka.tools.{name}", *words])
+
+
+def output_of(name: str, command: Sequence[object]) -> str:
     try:
-        return str(run([*java, f"org.apache.kafka.tools.{name}", *words], text=True).stdout)
+        return str(run(command, text=True).stdout)
     except subprocess.CalledProcessError as error:
         raise LoadFailed(f"{name} failed: {(error.stdout + error.stderr)[-500:]}") from None
     except subprocess.TimeoutExpired as error:

@@ -9,7 +9,7 @@ from harness.tools import run
 
 from . import launchers, perf_tools
 from .brokers import LoadFailed, load_binary
-from .cases import CORES, FRESH, OVERLAY, PERF_TOOLS, RUNNING, STARTS
+from .cases import CORES, FRESH, OVERLAY, PERF_TOOLS, RDKAFKA_PERFORMANCE, RUNNING, STARTS
 from .others import TICKS, Others, process_ticks
 
 # Until what the last case has deleted is gone from the page cache.
@@ -18,7 +18,8 @@ REST_SECONDS = 0.2
 BUSY_CORES = 0.2
 BUSY_SECONDS_MAX = 15
 # Reference measurements run once per round: beside the first broker, when it has this durability.
-REFERENCES = {"--beside-bare": "os", "--beside-disk": "fsync"}
+REFERENCES = {"--beside-bare": "os", "--beside-durable-bare": "fsync", "--beside-sync": "fsync"}
+TOOLS = {PERF_TOOLS: perf_tools.measure, RDKAFKA_PERFORMANCE: perf_tools.measure_librdkafka}
 
 
 class Runner:
@@ -141,8 +142,8 @@ class Runner:
             broker.end()
 
     def figures(self, case, broker):
-        if case.load[0] == PERF_TOOLS:
-            return perf_tools.measure(broker, list(map(str, self.load_of(case)[1:])))
+        if measure := TOOLS.get(case.load[0]):
+            return measure(broker, list(map(str, self.load_of(case)[1:])))
         return self.load.figures(*self.arguments(case, broker), *broker.running())
 
     def arguments(self, case, broker):

@@ -67,7 +67,9 @@ def page_tables(results: Results, rows: list[Row]) -> dict[str, str]:
     only_os = [row for row in select("main", "os") if key(row) not in beside_defaults]
     return {
         "defaults": defaults_table(names, select("main", "defaults"), with_os),
-        "tools": defaults_table(names, select("tools", "defaults"), with_os),
+        "cold": metric_table([*names, "Ratio (range)"], select("cold", "defaults"), measurements),
+        "minute": comparison_table(names, select("minute", "defaults")),
+        "tools": comparison_table(names, select("tools", "defaults")),
         "os": comparison_table(names, only_os),
         "fsync": comparison_table(names, select("main", "fsync")),
         "overlay": comparison_table(names, select("overlay", "os")),

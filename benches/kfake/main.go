@@ -19,7 +19,7 @@ func main() {
 	brokers := flag.Int("brokers", 1, "number of brokers; several listen on free ports")
 	flag.Parse()
 
-	options := []kfake.Opt{kfake.NumBrokers(*brokers)}
+	options := []kfake.Opt{kfake.NumBrokers(*brokers), kfake.AllowAutoTopicCreation()}
 	if *brokers == 1 {
 		options = append(options, kfake.Ports(*port))
 	}

@@ -4,19 +4,18 @@
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::batches::value;
+use crate::open_loop::sleep_until;
 use crate::report::Report;
 
 const SYNCS: usize = 1_000;
 const ROUND_TRIPS: usize = 20_000;
 const MESSAGE_BYTES: usize = 128;
-const SEQUENTIAL_WRITE_BYTES: usize = 1 << 20;
-const SEQUENTIAL_WRITES_PER_SYNC: usize = 8;
-const SEQUENTIAL_BYTES_MAX: usize = 2 << 30;
 
 pub(crate) fn measure(directory: Option<&Path>) -> io::Result<Report> {
     Ok(Report::default()
@@ -37,23 +36,26 @@ pub(crate) fn syncs(directory: Option<&Path>) -> io::Result<Vec<Duration>> {
     (0..SYNCS).map(sync).collect()
 }
 
-/// Returns the bytes per second that one thread appends to a file, with an `fdatasync` every 8 MiB.
-pub(crate) fn synced_write_rate(directory: Option<&Path>, time: Duration) -> io::Result<f64> {
-    let mut file = temporary_file(directory)?;
-    let block = value(SEQUENTIAL_WRITE_BYTES, 0);
-    let started = Instant::now();
-    let mut bytes = 0;
-    while bytes == 0 || (started.elapsed() < time && bytes < SEQUENTIAL_BYTES_MAX) {
-        for _ in 0..SEQUENTIAL_WRITES_PER_SYNC {
-            file.write_all(&block)?;
-            bytes += block.len();
-        }
+/// Measures one write and its `fdatasync` each millisecond, in a file that is overwritten. Between
+/// them the machine is idle, as it is between the requests of an open loop.
+pub(crate) fn paced_syncs(directory: Option<&Path>, bytes: usize) -> io::Result<Vec<Duration>> {
+    let file = temporary_file(directory)?;
+    let block = value(bytes, 0);
+    let write = |number: usize| file.write_all_at(&block, (number * bytes) as u64);
+    (0..SYNCS).try_for_each(write)?;
+    file.sync_all()?;
+    let first_due = Instant::now();
+    let sync = |number| {
+        sleep_until(first_due + Duration::from_millis(number as u64));
+        let started = Instant::now();
+        write(number)?;
         file.sync_data()?;
-    }
-    Ok(bytes as f64 / started.elapsed().as_secs_f64())
+        Ok(started.elapsed())
+    };
+    (0..SYNCS).map(sync).collect()
 }
 
-fn temporary_file(directory: Option<&Path>) -> io::Result<File> {
+pub(crate) fn temporary_file(directory: Option<&Path>) -> io::Result<File> {
     directory.map_or_else(tempfile::tempfile, tempfile::tempfile_in)
 }
 

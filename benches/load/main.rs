@@ -180,7 +180,7 @@ fn run(options: &Options) -> io::Result<Report> {
     match &options.case {
         Case::Raw(load) => load.run(&target, seconds, directory),
         Case::Single(load) => load.run(&target, seconds, directory),
-        Case::Rate(load) => load.run(&target, seconds),
+        Case::Rate(load) => load.run(&target, seconds, directory),
         Case::CatchUp(load) => load.run(&target),
         Case::Tail(load) => load.run(&target, seconds),
         Case::Client(load) => load.run(&target, seconds),

@@ -2,6 +2,7 @@
 //! at which a burst was due, which avoids coordinated omission.
 
 use std::io;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -9,6 +10,7 @@ use std::time::{Duration, Instant};
 use crate::batches::{Batch, Codec, ProducerFields, batch_in, produce_request, seal};
 use crate::broker::{Meter, Target, Usage};
 use crate::fetcher::Fetcher;
+use crate::machine::paced_syncs;
 use crate::raw::prime;
 use crate::report::Report;
 use crate::wire::{Connection, accept};
@@ -36,6 +38,9 @@ pub(crate) struct Load {
     /// its requests would dominate the load.
     #[arg(long)]
     no_consumer: bool,
+    /// Also measure a write and sync of one request's bytes, at the same pace.
+    #[arg(long)]
+    beside_sync: bool,
 }
 
 /// When bursts are due.
@@ -54,7 +59,12 @@ impl Schedule {
 }
 
 impl Load {
-    pub(crate) fn run(&self, target: &Target, seconds: f64) -> io::Result<Report> {
+    pub(crate) fn run(
+        &self,
+        target: &Target,
+        seconds: f64,
+        directory: Option<&Path>,
+    ) -> io::Result<Report> {
         if self.partitions % self.per_request != 0 {
             return Err(io::Error::other("--partitions must be a multiple of --per-request"));
         }
@@ -62,6 +72,11 @@ impl Load {
         let records = (self.rate / 1000 / per_request).max(1) as usize;
         let batch = Batch::new(&ProducerFields::NON_IDEMPOTENT, records, self.size, Codec::None)?;
         let in_request = batch.records * per_request;
+        let mut report = Report::default();
+        if self.beside_sync {
+            let bytes = batch.bytes.len() * per_request as usize;
+            report = report.percentiles("sync_", paced_syncs(directory, bytes)?);
+        }
         let mut control = Connection::open_buffered(&target.address)?;
         control.create_topic(&target.topic, self.partitions)?;
         // A consumer expects only bursts, and the warm-up suffices for its few partitions.
@@ -81,7 +96,6 @@ impl Load {
         control.check_stored(&target.topic, self.partitions, acknowledged)?;
         control.delete_topic(&target.topic)?;
         let sent = acks.len() as f64 * in_request as f64;
-        let mut report = Report::default();
         if let Some(ends) = ends {
             if ends.len() != acks.len() {
                 let text = format!("{} batches acknowledged, {} read", acks.len(), ends.len());

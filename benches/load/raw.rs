@@ -5,16 +5,15 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::bare::{self, Traffic};
+use crate::bare::{self, Durability, Traffic};
 use crate::batches::{Batch, Codec, produce_request};
 use crate::broker::{Meter, Target, Usage};
 use crate::fetcher::read_all;
-use crate::machine::synced_write_rate;
 use crate::report::Report;
 use crate::wire::{Connection, accept};
 
 const READ_BACK_WITHIN: Duration = Duration::from_secs(60);
-/// Upper bound on the bytes that one case writes, so that they stay in the page cache.
+/// Upper bound on the bytes that a burst writes, so that they stay in the page cache.
 const BYTES_MAX: u64 = 2 << 30;
 /// The default of `index.interval.bytes`.
 const INDEX_INTERVAL_BYTES: usize = 4096;
@@ -39,12 +38,25 @@ pub(crate) struct Load {
     pub(crate) in_flight: usize,
     #[arg(long, value_enum, default_value = "none")]
     pub(crate) codec: Codec,
+    #[command(flatten)]
+    pub(crate) method: Method,
+}
+
+#[derive(Clone, Copy, Default, clap::Args)]
+pub(crate) struct Method {
     /// Also send the same requests to a baseline server that only receives and writes them.
     #[arg(long)]
-    pub(crate) beside_bare: bool,
-    /// Also measure the disk's synced sequential write rate.
+    beside_bare: bool,
+    /// The same with a baseline server that responds after a group commit.
     #[arg(long)]
-    pub(crate) beside_disk: bool,
+    beside_durable_bare: bool,
+    /// Include the first write to each partition in the measurement.
+    #[arg(long)]
+    new_partitions: bool,
+    /// Write for the whole time, beyond what the page cache holds, and check the log end offsets
+    /// instead of reading the records back.
+    #[arg(long)]
+    sustained: bool,
 }
 
 pub(crate) struct Written {
@@ -56,6 +68,13 @@ pub(crate) struct Written {
     pub(crate) usage: Usage,
 }
 
+/// What the baseline server has done.
+struct BareRun {
+    records: u64,
+    elapsed: Duration,
+    cpu: Duration,
+}
+
 impl Load {
     pub(crate) fn run(
         &self,
@@ -63,49 +82,60 @@ impl Load {
         seconds: f64,
         directory: Option<&Path>,
     ) -> io::Result<Report> {
-        let half = Duration::from_secs_f64(seconds / 2.0);
-        // Before the load, because deleting its topic keeps the disk busy.
-        let disk = self.beside_disk.then(|| synced_write_rate(directory, half)).transpose()?;
-        let mut report = self.run_on(target, seconds)?;
-        if let Some(bytes_per_s) = disk {
-            report.add("disk_mb_per_s", bytes_per_s / 1e6);
+        let time = Duration::from_secs_f64(seconds);
+        // Before the broker's turn, because deleting its topic keeps the disk busy.
+        let durable = || self.bare(&target.topic, time, directory, Durability::Synced);
+        let durable = self.method.beside_durable_bare.then(durable).transpose()?;
+        let mut report = self.run_on(target, time)?;
+        if self.method.beside_bare {
+            let bare = self.bare(&target.topic, time / 2, directory, Durability::PageCache)?;
+            report.add("bare_us_per_record", bare.cpu.as_secs_f64() * 1e6 / bare.records as f64);
         }
-        if self.beside_bare {
-            report.add("bare_us_per_record", self.bare(&target.topic, half, directory)?);
+        if let Some(bare) = durable {
+            report.add("bare_records_per_s", bare.records as f64 / bare.elapsed.as_secs_f64());
         }
         Ok(report)
     }
 
-    /// Returns the baseline server's CPU time per record in microseconds.
-    fn bare(&self, topic: &str, time: Duration, directory: Option<&Path>) -> io::Result<f64> {
+    fn bare(
+        &self,
+        topic: &str,
+        time: Duration,
+        directory: Option<&Path>,
+        durability: Durability,
+    ) -> io::Result<BareRun> {
         let batch = Batch::of_bytes(self.batch_bytes, self.size, self.codec)?;
         let requests = self.requests(topic, &batch);
         let traffic = Traffic {
             connections: self.connections,
             request_bytes: requests[0].len(),
             writes: self.per_request.unsigned_abs() as usize,
+            durability,
         };
-        let (requests, cpu) = bare::serve(traffic, directory, |address| {
-            self.repeat_all(address, &requests, BYTES_MAX, &batch, Instant::now() + time)
+        let ((requests, elapsed), cpu) = bare::serve(traffic, directory, |address| {
+            let started = Instant::now();
+            let sent =
+                self.repeat_all(address, &requests, self.bytes_max(), &batch, started + time)?;
+            Ok((sent, started.elapsed()))
         })?;
-        let records = requests * self.records_in_request(&batch);
-        Ok(cpu.as_secs_f64() * 1e6 / records as f64)
+        Ok(BareRun { records: requests * self.records_in_request(&batch), elapsed, cpu })
     }
 
-    fn run_on(&self, target: &Target, seconds: f64) -> io::Result<Report> {
-        let written = self.write(target, Duration::from_secs_f64(seconds), BYTES_MAX)?;
-        let meter = Meter::start(target);
-        let read = read_all(target, self.partitions, 1, written.stored, READ_BACK_WITHIN)?;
-        let reading = meter.stop();
-        Connection::open_buffered(&target.address)?.delete_topic(&target.topic)?;
-        let gigabytes = read.iter().map(|reader| reader.bytes as f64 / 1e9).sum::<f64>();
+    fn run_on(&self, target: &Target, time: Duration) -> io::Result<Report> {
+        let written = self.write(target, time, self.bytes_max())?;
+        let mut control = Connection::open_buffered(&target.address)?;
+        control.check_stored(&target.topic, self.partitions, written.stored)?;
+        let report = match self.method.sustained {
+            true => Report::default(),
+            false => self.read_back(target, &written)?,
+        };
+        control.delete_topic(&target.topic)?;
         let usage = &written.usage;
         let records = written.records as f64;
         let seconds = usage.elapsed.as_secs_f64();
-        Ok(Report::default()
+        Ok(report
             .with("records_per_s", records / seconds)
             .with("mb_per_s", records * self.size as f64 / 1e6 / seconds)
-            .with("log_mb_per_s", gigabytes * 1e3 * records / written.stored as f64 / seconds)
             .with("broker_us_per_record", usage.broker.as_secs_f64() * 1e6 / records)
             .with(
                 "broker_us_per_request",
@@ -113,9 +143,23 @@ impl Load {
             )
             .with("broker_cores", usage.broker_cores())
             .with("client_cores", usage.client_cores())
-            .with("read_back_broker_s_per_gb", reading.broker.as_secs_f64() / gigabytes)
-            .with("read_back_gb_per_s", gigabytes / reading.elapsed.as_secs_f64())
             .with("memory_mib", target.memory_mib()))
+    }
+
+    fn read_back(&self, target: &Target, written: &Written) -> io::Result<Report> {
+        let meter = Meter::start(target);
+        let read = read_all(target, self.partitions, 1, written.stored, READ_BACK_WITHIN)?;
+        let reading = meter.stop();
+        let gigabytes = read.iter().map(|reader| reader.bytes as f64 / 1e9).sum::<f64>();
+        let measured_gigabytes = gigabytes * written.records as f64 / written.stored as f64;
+        Ok(Report::default()
+            .with("log_mb_per_s", measured_gigabytes * 1e3 / written.usage.elapsed.as_secs_f64())
+            .with("read_back_broker_s_per_gb", reading.broker.as_secs_f64() / gigabytes)
+            .with("read_back_gb_per_s", gigabytes / reading.elapsed.as_secs_f64()))
+    }
+
+    fn bytes_max(&self) -> u64 {
+        if self.method.sustained { u64::MAX } else { BYTES_MAX }
     }
 
     /// Creates the topic and writes until `time` has passed or `bytes_max` are written.
@@ -129,7 +173,8 @@ impl Load {
         let requests = self.requests(&target.topic, &batch);
         let mut control = Connection::open_buffered(&target.address)?;
         control.create_topic(&target.topic, self.partitions)?;
-        let touched = prime(&mut control, &requests, &batch)?;
+        let touched =
+            if self.method.new_partitions { 0 } else { prime(&mut control, &requests, &batch)? };
         let in_request = self.records_in_request(&batch);
         let meter = Meter::start(target);
         let end = Instant::now() + time;
@@ -237,8 +282,7 @@ pub(crate) fn warm(target: &Target, seconds: f64) -> io::Result<Report> {
         connections: 4,
         in_flight: 5,
         codec: Codec::None,
-        beside_bare: false,
-        beside_disk: false,
+        method: Method::default(),
     };
     let kinds = [
         Load { size: 1024, batch_bytes: 64 << 10, codec: Codec::Lz4, ..plain },

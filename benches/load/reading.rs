@@ -42,8 +42,7 @@ impl CatchUp {
             connections: 2,
             in_flight: 5,
             codec: Codec::None,
-            beside_bare: false,
-            beside_disk: false,
+            method: raw::Method::default(),
         };
         let written = load.write(target, WRITE_WITHIN, self.mib << 20)?;
         let mut report = Report::default();

@@ -21,6 +21,10 @@ COMMANDS = {
         "benches/measurements/instructions.py",
         "Instructions for one Produce and one Fetch request",
     ),
+    "request-time": Command(
+        "benches/measurements/request_time.py",
+        "Where the time of a Produce request goes: appending, waiting, writing and syncing",
+    ),
     "scaling": Command(
         "benches/measurements/scaling/main.py",
         "Whether the cost of one operation grows with the state beside it",

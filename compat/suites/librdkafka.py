@@ -127,21 +127,32 @@ def verdict(test, code, text):
 
 def build():
     """The folder with the test-runner, built the first time: some minutes."""
+    tests = build_libraries() / "tests"
+    if not (tests / "test-runner").exists():
+        build_step(["make", "-j2", "-C", "tests", "build"], tests.parent)
+    return tests
+
+
+def build_libraries():
+    """The folder with librdkafka's sources and its libraries, built the first time."""
     folder = BUILT / "librdkafka"
-    tests = folder / "package" / "deps" / "librdkafka" / "tests"
-    if (tests / "test-runner").exists():
-        return tests
+    sources = folder / "package" / "deps" / "librdkafka"
+    if (sources / "src-cpp" / "librdkafka++.a").exists():
+        return sources
     folder.mkdir(parents=True, exist_ok=True)
     install_what_it_is_built_with()
+    build_step(["npm", "pack", "--silent", f"{PACKAGE}@{VERSION}"], folder)
+    build_step(["tar", "xzf", next(folder.glob("*.tgz"))], folder)
+    build_step(["./configure", "--disable-debug-symbols"], sources)
+    build_step(["make", "-j2", "libs"], sources)
+    return sources
+
+
+def build_step(command, folder):
     try:
-        run(["npm", "pack", "--silent", f"{PACKAGE}@{VERSION}"], cwd=folder)
-        run(["tar", "xzf", next(folder.glob("*.tgz"))], cwd=folder)
-        run(["./configure", "--disable-debug-symbols"], cwd=tests.parent)
-        run(["make", "-j2", "libs"], cwd=tests.parent, timeout=1800)
-        run(["make", "-j2", "-C", "tests", "build"], cwd=tests.parent, timeout=1800)
+        run(command, cwd=folder, timeout=1800)
     except subprocess.CalledProcessError as error:
         raise NotAvailable(f"{error}: {error.stderr.decode(errors='replace')[-300:]}") from None
-    return tests
 
 
 def install_what_it_is_built_with():
