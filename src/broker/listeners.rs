@@ -33,6 +33,9 @@ impl PartitionListener for PartitionEventHandler {
                 schedule_sync(&self.scheduler, partition, &partition.topic().policy().settings);
             }
             PartitionEvent::SyncRequested => self.persistence.request_sync(partition),
+            PartitionEvent::ClosingSyncRequested => {
+                self.persistence.request_closing_sync(partition)
+            }
             PartitionEvent::Rolled | PartitionEvent::CleaningCheckRequested => {
                 self.schedule_cleaning_check(partition);
             }

@@ -21,6 +21,12 @@ pub(crate) trait Persistence: Debug + Send + Sync {
     /// The caller queues a partition only once ([`Partition::queue_sync`]).
     fn request_sync(&self, partition: &Partition);
 
+    /// Requests a sync of the log's own files, which other syncs may overtake.
+    fn request_closing_sync(&self, partition: &Partition) {
+        partition.begin_closing_sync();
+        partition.to_arc().queue_sync();
+    }
+
     /// Makes the log start offsets of `partitions` durable, with one result for each. Blocks.
     fn store_log_starts(
         &self,
@@ -81,6 +87,10 @@ pub(crate) enum StoreFailure {
 impl Persistence for SyncThreads {
     fn request_sync(&self, partition: &Partition) {
         self.of(partition.directory().id()).push(partition.sync_lane(), partition.to_arc());
+    }
+
+    fn request_closing_sync(&self, partition: &Partition) {
+        self.of(partition.directory().id()).push_closing(partition.sync_lane(), partition.to_arc());
     }
 
     /// Writes the checkpoint of each directory once.

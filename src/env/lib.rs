@@ -8,6 +8,7 @@
 #![deny(unsafe_code)]
 #![warn(missing_docs)]
 
+mod aligned_buffer;
 mod budget;
 mod cached;
 mod clock;
@@ -41,6 +42,8 @@ use std::sync::Arc;
 pub use self::io_errors::{is_disk_full, is_out_of_descriptors};
 #[doc(hidden)]
 pub use self::io_errors::{is_path_error, is_resource_exhausted};
+#[doc(hidden)]
+pub use aligned_buffer::AlignedBuffer;
 pub use budget::Pool;
 #[doc(hidden)]
 pub use budget::{ByteBudget, BytePermit, GrowError, GrowingPermit};

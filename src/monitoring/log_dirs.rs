@@ -45,4 +45,24 @@ fn journals(out: &mut dyn MetricSink, session: &Session) {
         "Checkpoints of the write-ahead journals; each syncs the segments of the journaled batches.",
         stats.iter().map(|journal| journal.checkpoints).sum::<u64>(),
     );
+    out.counter(
+        "highwater_journal_commits_total",
+        "Commits to the write-ahead journals; each is one write and one sync.",
+        stats.iter().map(|journal| journal.commits).sum::<u64>(),
+    );
+    out.counter(
+        "highwater_journal_write_seconds_total",
+        "Time that commits to the write-ahead journals took to write their blocks.",
+        stats.iter().map(|journal| journal.write_time.as_secs_f64()).sum::<f64>(),
+    );
+    out.counter(
+        "highwater_journal_sync_seconds_total",
+        "Time that commits to the write-ahead journals took to sync their blocks.",
+        stats.iter().map(|journal| journal.sync_time.as_secs_f64()).sum::<f64>(),
+    );
+    out.counter(
+        "highwater_journal_checkpoint_seconds_total",
+        "Duration of the checkpoints of the write-ahead journals, during which commits continue.",
+        stats.iter().map(|journal| journal.checkpoint_time.as_secs_f64()).sum::<f64>(),
+    );
 }

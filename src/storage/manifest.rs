@@ -10,7 +10,7 @@
 //!
 //! An entry is appended only after the partition's directory and first segment are durable, so a
 //! crash never leaves an entry without them. Invalid lines are skipped. Kafka ignores the file.
-//! Any thread may append; the sync threads sync it together with the first records.
+//! Any thread may append; it is synced before any record depends on the log's own files.
 
 use std::collections::HashMap;
 use std::io;
@@ -120,14 +120,32 @@ impl Manifest {
 
     /// Appends the missing entries without syncing them. Blocks.
     pub fn record(&self, topic: TopicId, partitions: &[TopicPartition]) -> io::Result<()> {
+        self.record_in(&mut self.state.lock(), topic, partitions)
+    }
+
+    /// As [`Manifest::record`], unless the partition has an entry, which may be a later topic's.
+    #[doc(hidden)]
+    pub fn record_first(&self, topic: TopicId, partition: TopicPartition) -> io::Result<()> {
         let mut state = self.state.lock();
+        if state.entries.contains_key(&partition) {
+            return Ok(());
+        }
+        self.record_in(&mut state, topic, &[partition])
+    }
+
+    fn record_in(
+        &self,
+        state: &mut State,
+        topic: TopicId,
+        partitions: &[TopicPartition],
+    ) -> io::Result<()> {
         let is_new = |partition: &&TopicPartition| state.entries.get(*partition) != Some(&topic);
         let new: Vec<&TopicPartition> = partitions.iter().filter(is_new).collect();
         if !new.is_empty() && !state.is_inaccessible {
             let mut text = String::from(if state.ends_mid_line { "\n" } else { "" });
             text.extend(new.iter().map(|partition| encode_line(partition, topic)));
             // After a failure the next append overwrites whatever was written.
-            self.open(&mut state)?.write_all_at(text.as_bytes(), state.len_bytes)?;
+            self.open(state)?.write_all_at(text.as_bytes(), state.len_bytes)?;
             state.len_bytes += text.len() as u64;
             state.lines += new.len();
             state.ends_mid_line = false;

@@ -104,6 +104,22 @@ impl Node {
         self.try_start().expect("free directories")
     }
 
+    /// Creates topics whose logs are on disk and in the manifest, so that the journal's replay
+    /// neither syncs nor recreates their directories.
+    pub async fn create_synced_logs(&self, topics: &[&str], partitions: i32) {
+        let run = self.start();
+        for topic in topics {
+            run.create(topic, partitions as usize, &[]);
+            for partition in 0..partitions {
+                let Lookup::Closed(closed) = run.find(topic, partition) else {
+                    panic!("it is new")
+                };
+                closed.ensure_open().expect("created");
+            }
+        }
+        run.stop().await;
+    }
+
     /// Like [`Node::start`], but returns the error if a log directory is rejected.
     pub fn try_start(&self) -> Result<BrokerRun, OpenDirectoryError> {
         self.try_open().map_err(|error| match error {

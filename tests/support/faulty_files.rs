@@ -51,6 +51,8 @@ pub struct Faults {
     pub no_descriptor_for_directory_sync: AtomicBool,
     /// The mode of an existing file cannot be changed, as if another user owned it.
     pub chmod_fails: AtomicBool,
+    /// The machine has a boot id, so a crash is not taken for a power failure.
+    pub has_boot_id: AtomicBool,
     /// Number of syncs of `.log` files.
     pub syncs: AtomicUsize,
     /// Runs before the next read of a `.log` file, which then fails.
@@ -310,6 +312,10 @@ impl FileSystem for FaultyFiles {
 
     fn link_target(&self, path: &Path) -> io::Result<Option<PathBuf>> {
         self.0.inner().link_target(path)
+    }
+
+    fn boot_id(&self) -> Option<String> {
+        self.0.has_boot_id.load(Ordering::SeqCst).then(|| "test".to_owned())
     }
 
     fn space(&self, path: &Path) -> io::Result<DiskSpace> {

@@ -1,4 +1,4 @@
-//! Checkpoints the journal of a log directory whenever one of its files is full. Under load that
+//! Checkpoints the journal of a log directory whenever one of its files is sealed. Under load that
 //! happens several times a second, so it does not queue behind the housekeeping jobs.
 
 use std::sync::Arc;

@@ -6,11 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_env as env;
+use highwater_log::sync_new_log;
 use highwater_metadata::MetadataError;
 use highwater_storage::CleanShutdown;
 
 use crate::Broker;
+use crate::log_dir::LogDir;
 use crate::partition::Partition;
+use crate::sync::list_new_logs;
 
 /// The first error of a shutdown. The affected log directories get no clean shutdown marker, so the
 /// next startup recovers them.
@@ -95,9 +98,23 @@ impl Broker {
         partitions.sort_by_cached_key(|partition| !partition.lock().is_idle());
         let closed = close_logs(partitions, self.partitions.open_parallelism());
         for directory in self.partitions.directories() {
+            if closed.is_ok() {
+                self.list_closed_logs(directory);
+            }
             self.background.checkpoint(directory);
         }
         closed
+    }
+
+    /// Completes the new logs of `directory`, which `close_log` has synced.
+    fn list_closed_logs(&self, directory: &Arc<LogDir>) {
+        let open: Vec<_> = self.partitions.open_in(directory).collect();
+        let new: Vec<_> = open.iter().map(Arc::as_ref).filter(|log| log.is_new_log()).collect();
+        if !directory.is_offline()
+            && let Err(error) = list_new_logs(directory, &new)
+        {
+            directory.fail(&format!("syncing the directories of new logs failed: {error}"));
+        }
     }
 
     /// Closes every log directory, writing `mark` in those that need no recovery.
@@ -135,9 +152,15 @@ fn close_log(partition: &Partition) {
     if partition.directory().is_offline() {
         return;
     }
-    let closed = partition.directory().open_logs().retry(|| partition.lock().log.close_or_defer());
-    if let Err(error) = closed {
+    let directory = Arc::clone(&partition.directory());
+    let close = || {
+        if partition.is_new_log() {
+            sync_new_log(directory.env().files.as_ref(), &partition.path())?;
+        }
+        partition.lock().log.close_or_defer()
+    };
+    if let Err(error) = directory.open_logs().retry(close) {
         // An offline directory gets no clean shutdown marker.
-        partition.directory().fail(&format!("closing {} failed: {error}", partition.name()));
+        directory.fail(&format!("closing {} failed: {error}", partition.name()));
     }
 }

@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -96,13 +96,15 @@ pub struct LogDir {
     /// The monotonic time, in milliseconds, until which appends avoid the async threads.
     stalled_until_ms: AtomicU64,
     disk_full: DiskFullState,
+    /// The deletions of topics whose renames have begun and are not known to be durable.
+    unsynced_deletions: AtomicUsize,
 }
 
 highwater_env::thread_safe! { LogDir {
     env, path, id, last_shutdown, cache_survived, recovery_points, log_start_offsets,
     log_start_checkpoint, log_start_corrections, high_watermarks, cleaner_offsets, stale, manifest, journal, held_logs,
     future_logs, checkpointing, files, listener, offline, failures, changed, active,
-    stalled_until_ms, disk_full, start_mark,
+    stalled_until_ms, disk_full, start_mark, unsynced_deletions,
 }}
 
 impl LogDir {
@@ -158,6 +160,7 @@ impl LogDir {
             active: AtomicBool::new(false),
             stalled_until_ms: AtomicU64::new(0),
             disk_full: DiskFullState::default(),
+            unsynced_deletions: AtomicUsize::new(0),
         });
         if !directory.needs_recovery() {
             directory.mark_recovered();
@@ -325,6 +328,25 @@ impl LogDir {
     /// Fsyncs the directory, making creations, renames and removals in it durable. Blocks.
     pub fn sync_dir(&self) -> io::Result<()> {
         self.open_logs().retry(|| self.env.files.sync_dir(&self.path))
+    }
+
+    /// Runs `rename`, which moves deleted partitions out of the way, and makes that durable.
+    /// Blocks.
+    pub(crate) fn vacate(&self, rename: impl FnOnce()) -> io::Result<()> {
+        self.unsynced_deletions.fetch_add(1, Ordering::SeqCst);
+        rename();
+        self.sync_dir()?;
+        self.unsynced_deletions.fetch_sub(1, Ordering::SeqCst);
+        Ok(())
+    }
+
+    /// True if no crash can bring back an earlier directory with this name.
+    pub(crate) fn is_vacant(&self, name: &TopicPartition) -> bool {
+        let is_absent =
+            || matches!(self.env.files.stat(&self.path.join(name.to_string())), Ok(None));
+        self.manifest.topic_of(name).is_none()
+            && is_absent()
+            && self.unsynced_deletions.load(Ordering::SeqCst) == 0
     }
 
     /// Releases the directory. If a clean shutdown marker is given and the directory is online,

@@ -17,6 +17,8 @@ pub(crate) enum PartitionEvent {
     Rolled,
     /// The partition must be synced now. Not emitted again until the sync work has been taken.
     SyncRequested,
+    /// The log's files must be synced so that they can be closed. No response waits for that.
+    ClosingSyncRequested,
     /// The synced offset has advanced.
     Synced,
     /// The sync that retention was waiting for has completed.

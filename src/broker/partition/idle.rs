@@ -38,6 +38,13 @@ impl Partition {
         self.directory().open_logs().wait_for_budget();
     }
 
+    /// Makes the next sync one of the log's own files, after which they can be closed.
+    pub(crate) fn begin_closing_sync(&self) {
+        let mut appender = self.appender.lock();
+        appender.awaits_closing_sync = false;
+        appender.journal.require_log_sync();
+    }
+
     /// Requests that idle logs be closed if `error` means that the process is out of file
     /// descriptors.
     pub(crate) fn free_descriptors_after(&self, error: &io::Error) {
@@ -105,9 +112,12 @@ impl DescriptorHolder for Partition {
         }
         if !appender.log.may_close_files() {
             appender.log.view().close_files();
-            appender.journal.require_log_sync();
+            let is_requested = std::mem::replace(&mut appender.awaits_closing_sync, true);
             drop(appender);
-            return self.queue_sync();
+            if !is_requested {
+                self.emit(PartitionEvent::ClosingSyncRequested);
+            }
+            return;
         }
         if let Some(mut appender) = self.verify_active_segment(appender) {
             self.close_files(&mut appender);

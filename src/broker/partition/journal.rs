@@ -3,6 +3,9 @@
 //!
 //! The log's recovery point still means that its *segments* are synced. With the journal, the
 //! partition's synced offset runs ahead of it until the next checkpoint.
+//!
+//! The same holds for the directory of a *new* log: it is created without a sync, and the first
+//! sync of the log's own files also syncs the directory and lists it in the manifest.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -30,6 +33,8 @@ pub(super) struct JournalState {
     /// The sync thread must sync the log's own files next.
     needs_log_sync: bool,
     is_enabled: bool,
+    /// The log's directory may not be synced, and is not in the manifest.
+    pub(super) is_new_log: bool,
 }
 
 impl JournalState {
@@ -40,6 +45,7 @@ impl JournalState {
             staged_bytes: 0,
             needs_log_sync: false,
             is_enabled: true,
+            is_new_log: false,
         }
     }
 
@@ -70,6 +76,20 @@ impl Partition {
     /// Makes the log sync its own files from now on.
     pub(crate) fn disable_journal(&self) {
         self.appender.lock().journal.is_enabled = false;
+    }
+
+    /// Records that the log's directory was created without a sync.
+    pub(crate) fn mark_new_log(&self) {
+        self.appender.lock().journal.is_new_log = true;
+    }
+
+    /// Records that the log's directory is durable, and listed in the manifest.
+    pub(crate) fn mark_listed(&self) {
+        self.appender.lock().journal.is_new_log = false;
+    }
+
+    pub(crate) fn is_new_log(&self) -> bool {
+        self.appender.lock().journal.is_new_log
     }
 
     /// Copies the batch that was just appended to the journal, unless it is large or the log's
@@ -147,9 +167,9 @@ impl Partition {
 }
 
 impl Appender {
-    /// True if the log has journaled batches whose segment is not synced.
+    /// True if the log has journaled batches whose segment is not synced, or is new.
     pub(crate) fn relies_on_journal(&self) -> bool {
-        self.journal.staged_offset > self.log.recovery_point()
+        self.journal.staged_offset > self.log.recovery_point() || self.journal.is_new_log
     }
 
     /// True if nothing before `offset` calls for a sync of the log's own files.

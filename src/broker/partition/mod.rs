@@ -147,6 +147,8 @@ pub struct Appender {
     idle_check_bytes: u64,
     /// The log has had no append since it was opened or last released its files.
     is_idle: bool,
+    /// A sync has been requested so that the log can close its files, and has not begun.
+    awaits_closing_sync: bool,
     /// Retention has more to delete after the next sync.
     retention_waits: bool,
     journal: JournalState,
@@ -182,6 +184,7 @@ impl Partition {
                 sync_taken_bytes: 0,
                 idle_check_bytes: 0,
                 is_idle: true,
+                awaits_closing_sync: false,
                 retention_waits: false,
                 journal: JournalState::new(end_offset),
                 logged: LoggedRange::of(&view),
@@ -252,6 +255,7 @@ impl Partition {
         appender.sync_taken_bytes = appender.appended_bytes;
         let end_offset = appender.log.recovery_point();
         appender.journal.log_sync_taken(end_offset);
+        appender.journal.is_new_log = false;
         let visible = self.visible_at(appender, end_offset);
         self.advance_synced_offset(end_offset, visible, appender.appended_bytes);
     }

@@ -1,6 +1,7 @@
 //! The partition's side of a sync: requesting it, waiting for it, handing the work to a sync
 //! thread, and completing or retrying it.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -33,6 +34,8 @@ pub struct TakenSync {
     pub work: SyncWork,
     /// The log directory that held the partition when the work was taken.
     pub directory: Arc<LogDir>,
+    /// The directory of a new log, which must be synced too.
+    pub(crate) new_log: Option<PathBuf>,
     pub(super) appended_bytes: u64,
 }
 
@@ -151,7 +154,16 @@ impl Partition {
 
     fn take_log_sync(&self, mut appender: MutexGuard<'_, Appender>) -> Option<TakenSync> {
         let directory = self.directory.load_full();
-        let work = appender.log.take_sync_work();
+        let is_new = appender.journal.is_new_log;
+        // All else is synced already, as when the sync of the directory was deferred.
+        let only_directory = is_new.then(|| SyncWork {
+            files: Vec::new(),
+            directories: Vec::new(),
+            end: appender.log.view().log_end,
+            sealed_to: appender.log.active_base_offset(),
+        });
+        let work = appender.log.take_sync_work().or(only_directory);
+        let new_log = is_new.then(|| self.path());
         let appended_bytes = appender.appended_bytes;
         appender.sync_taken_bytes = appended_bytes;
         // After a failed fsync there is no work either, but nothing has become durable.
@@ -165,7 +177,7 @@ impl Partition {
             drop(appender);
             self.advance_synced_offset(end_offset, visible, appended_bytes);
         }
-        work.map(|work| TakenSync { work, directory, appended_bytes })
+        work.map(|work| TakenSync { work, directory, new_log, appended_bytes })
     }
 
     /// Completes a sync: advances the offsets, and releases the responses and fetches that waited

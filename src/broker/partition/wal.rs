@@ -61,7 +61,7 @@ impl Partition {
             log: self.log_id(),
             before: std::mem::replace(&mut appender.logged, LoggedRange::of(&view)),
             view,
-            sync: TakenSync { work, directory, appended_bytes },
+            sync: TakenSync { work, directory, new_log: None, appended_bytes },
         }
     }
 }

@@ -5,7 +5,8 @@
 //! a topic therefore needs no action here. Deleting one closes its logs and renames their
 //! directories for removal.
 //!
-//! - `open`, `parallel`, `recovery_progress`: opening logs. `no_log`: reading without creating one.
+//! - `open`, `create`, `parallel`, `recovery_progress`: opening and creating logs.
+//! - `no_log`: reading a partition without creating its log.
 //! - `cluster`, `handover`: partitions that other brokers lead, and that come and go.
 //! - `downloads`: waiting for remote segments. `delivery`: the delay and holds of an opened log.
 //! - `placement`: which log directory holds which partition.
@@ -20,6 +21,7 @@ mod closed_cleaning;
 mod closed_retention;
 mod closed_size;
 mod cluster;
+mod create;
 mod delivery;
 mod downloads;
 mod handover;

@@ -1,5 +1,4 @@
-//! Opens or creates a partition's log on first use, and reports the partitions that cannot be
-//! opened.
+//! Opens a partition's log on first use, and reports the partitions that cannot be opened.
 
 use std::io;
 use std::ops::Range;
@@ -7,18 +6,18 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use highwater_env::{is_out_of_descriptors, is_path_error, is_resource_exhausted};
+use highwater_env::{is_out_of_descriptors, is_resource_exhausted};
 use highwater_log::{
     ACCEPT_LOST_START, Evidence, Log, LogStartCheckpoint, OpenError, OpenLog, StartMode,
+    segment_bases, topic_id_in,
 };
-use highwater_metadata::DirectoryAssignment;
 use highwater_observe::{error, info, warn};
 use highwater_storage::Checkpoint;
 use highwater_types::{DirectoryId, Offset, TopicId, TopicPartition};
 
 use super::ClosedPartition;
 use super::recovery_progress::LogRecovery;
-use super::stray::{StrayOrigin, UnknownDirectory};
+use super::stray::{StrayOrigin, UnknownDirectory, rename_to_stray};
 use crate::log_dir::LogDir;
 use crate::partition::{Partition, SlotState};
 use crate::scheduler::Job;
@@ -212,6 +211,11 @@ impl ClosedPartition {
             return Err(OpenPartitionError::Offline);
         }
         self.registry.vacated.wait_for(&self.name());
+        if !state.is_being_created && self.may_be_of_predecessor(&log_dir) {
+            self.set_aside(&log_dir).map_err(|source| io_error(self.path_in(&log_dir), source))?;
+            state.directory = None;
+            return self.open_or_create(state);
+        }
         let result = if state.is_being_created {
             self.create(&log_dir)
         } else {
@@ -229,6 +233,37 @@ impl ClosedPartition {
             }
             result => result,
         }
+    }
+
+    /// True if a power failure has left records in a new log's directory without its identity. They
+    /// were never acknowledged to this topic, or replay would have listed the log, and they may be
+    /// those of a deleted one.
+    fn may_be_of_predecessor(&self, log_dir: &LogDir) -> bool {
+        let name = self.name();
+        let files = log_dir.env().files.as_ref();
+        let path = self.path_in(log_dir);
+        let has_records = |(_, segment): &(Offset, PathBuf)| {
+            files.stat(segment).is_ok_and(|stat| stat.is_some_and(|stat| stat.len_bytes > 0))
+        };
+        log_dir.may_have_lost_writes()
+            && !self.registry.metadata.image().removed_topics.is_empty()
+            && !self.registry.is_recorded(&name, self.topic.id)
+            && !log_dir.had_log(&name, self.topic.id)
+            && matches!(topic_id_in(files, &path), Ok(None))
+            && segment_bases(files, &path).is_ok_and(|segments| segments.iter().any(has_records))
+    }
+
+    /// Keeps the partition's directory as a stray, as Kafka does with one that has no identity.
+    fn set_aside(&self, log_dir: &Arc<LogDir>) -> io::Result<()> {
+        let name = self.name();
+        let mut is_renamed = false;
+        log_dir.vacate(|| is_renamed = rename_to_stray(log_dir.env(), log_dir.path(), &name))?;
+        if !is_renamed {
+            return Err(io::Error::other("the directory has no valid partition.metadata"));
+        }
+        log_dir.discard_entries(&name);
+        self.registry.placement.forget(&name);
+        Ok(())
     }
 
     /// Renames the directory of an earlier topic with this name. Returns true on success.
@@ -292,10 +327,12 @@ impl ClosedPartition {
             log_dir.mark_changed();
         }
         // A full disk must not prevent reading existing records.
-        if let Err(error) = self.record_existing(log_dir, &mut log) {
-            warn!(partition = %name, %error, "cannot record the log in the partition manifest; retrying at the next startup");
-        }
+        let recorded = self.record_existing(log_dir, &mut log);
         let partition = self.to_partition(log_dir, log, params.cleaned_to);
+        if let Err(error) = recorded {
+            warn!(partition = %name, %error, "cannot record the log in the partition manifest; retrying with its next sync");
+            partition.mark_new_log();
+        }
         // The target of a link may be on a disk that is absent when the journal is replayed.
         if !matches!(log_dir.env().files.link_target(&path), Ok(None)) {
             partition.disable_journal();
@@ -303,25 +340,8 @@ impl ClosedPartition {
         Ok(partition)
     }
 
-    fn create(&self, log_dir: &Arc<LogDir>) -> Result<Arc<Partition>, OpenPartitionError> {
-        let failed = |source| io_error(self.path_in(log_dir), source);
-        self.check_no_held_batches(log_dir)?;
-        self.registry.purge_predecessor(&self.name(), log_dir).map_err(failed)?;
-        let new = OpenParams {
-            start: StartMode::Clean,
-            evidence: Evidence::NONE,
-            log_start_offset: Offset::ZERO,
-            log_start_checkpoint: LogStartCheckpoint::Read,
-            cleaned_to: None,
-            producer_id_expiration_ms: i64::MAX,
-        };
-        let mut log = self.open_log(log_dir, &new)?;
-        self.record_in_manifest(log_dir, &mut log).map_err(failed)?;
-        Ok(self.to_partition(log_dir, log, None))
-    }
-
     /// Appends would take the offsets of acknowledged batches that are still to be replayed.
-    fn check_no_held_batches(&self, log_dir: &LogDir) -> Result<(), OpenError> {
+    pub(super) fn check_no_held_batches(&self, log_dir: &LogDir) -> Result<(), OpenError> {
         let is_held = |other: &Arc<LogDir>| other.has_held_batches(self.topic.id, self.slot.index);
         if !self.registry.directories().iter().any(is_held) {
             return Ok(());
@@ -332,63 +352,14 @@ impl ClosedPartition {
         Err(OpenError::Damaged { file: self.path_in(log_dir), reason: reason.to_owned() })
     }
 
-    /// Records an existing log in the manifest and syncs it. A restored log, or one taken over from
-    /// Kafka, already has records, so the sync cannot wait for an append.
-    fn record_existing(&self, log_dir: &LogDir, log: &mut Log) -> io::Result<()> {
-        self.record_in_manifest(log_dir, log)?;
-        log_dir.manifest().sync().inspect_err(|error| {
-            log_dir.fail(&format!("syncing the partition manifest failed: {error}"));
-        })
-    }
-
-    /// Makes the partition directory durable, then records in the manifest that the partition has a
-    /// log.
-    fn record_in_manifest(&self, log_dir: &LogDir, log: &mut Log) -> io::Result<()> {
-        let name = self.name();
-        if log_dir.manifest().topic_of(&name) == Some(self.topic.id) {
-            return Ok(());
-        }
-        let persisted = log.persist_directory();
-        let recorded = persisted.and_then(|()| log_dir.manifest().record(self.topic.id, &[name]));
-        recorded.inspect_err(|error| {
-            if !is_resource_exhausted(error) && !is_path_error(error) {
-                log_dir.fail(&format!("recording the log of {} failed: {error}", self.name()));
-            }
-        })
-    }
-
     pub(super) fn path_in(&self, log_dir: &LogDir) -> PathBuf {
         log_dir.path().join(self.name().to_string())
     }
 
-    /// Returns the log directory that the metadata assigns to a new log. If there is none, chooses
-    /// one and records it in the metadata.
-    fn choose_directory(&self) -> Result<Arc<LogDir>, OpenPartitionError> {
-        let image = self.registry.metadata.image();
-        let topic = image.topic_by_id(self.topic.id).ok_or(OpenPartitionError::Removed)?;
-        let state = topic.partition(self.slot.index).ok_or(OpenPartitionError::Removed)?;
-        let assigned = state.directory_of(self.registry.settings.node_id);
-        let log_dir = self.registry.placement.place_new_log(assigned)?;
-        if assigned.is_none() {
-            self.registry.placement.moved(&self.name(), &log_dir);
-            let partition = self.slot.index;
-            let assignment =
-                DirectoryAssignment { topic: self.topic.id, partition, directory: log_dir.id() };
-            // This is harmless: the next startup finds the log and updates the metadata.
-            if let Err(error) = self.registry.metadata.assign_directories(vec![assignment]) {
-                warn!(partition = %self.name(), %error, "failed to record the partition's log directory in the metadata; retrying at the next startup");
-            }
-        }
-        Ok(log_dir)
-    }
-
-    fn open_log(&self, directory: &LogDir, params: &OpenParams) -> Result<Log, OpenError> {
-        let path = self.path_in(directory);
-        let env = directory.env();
-        let progress = LogRecovery::new(directory.metrics(), env.clock.as_ref(), &path);
-        let args = OpenLog {
-            env: env.clone(),
-            directory: path.clone(),
+    pub(super) fn open_args(&self, directory: &LogDir, params: &OpenParams) -> OpenLog {
+        OpenLog {
+            env: directory.env().clone(),
+            directory: self.path_in(directory),
             topic_id: self.topic.id,
             leader_epoch: Some(self.leader_epoch),
             settings: Arc::clone(&self.topic.policy().settings),
@@ -398,7 +369,17 @@ impl ClosedPartition {
             log_start: params.log_start_offset,
             log_start_checkpoint: params.log_start_checkpoint,
             cleaned_to: params.cleaned_to.unwrap_or(Offset::ZERO),
-        };
+        }
+    }
+
+    pub(super) fn open_log(
+        &self,
+        directory: &LogDir,
+        params: &OpenParams,
+    ) -> Result<Log, OpenError> {
+        let path = self.path_in(directory);
+        let progress = LogRecovery::new(directory.metrics(), directory.env().clock.as_ref(), &path);
+        let args = self.open_args(directory, params);
         // Data kept by recovery may exist only in the page cache, so sync it before consumers see
         // it.
         let cache = self.registry.remote_storage().map(|storage| Arc::clone(&storage.cache));
@@ -438,13 +419,24 @@ impl ClosedPartition {
 }
 
 /// What is known about a log before it is opened.
-struct OpenParams {
+pub(super) struct OpenParams {
     start: StartMode,
     evidence: Evidence,
     log_start_offset: Offset,
     log_start_checkpoint: LogStartCheckpoint,
     cleaned_to: Option<Offset>,
     producer_id_expiration_ms: i64,
+}
+
+impl OpenParams {
+    pub(super) const OF_NEW_LOG: Self = Self {
+        start: StartMode::Clean,
+        evidence: Evidence::NONE,
+        log_start_offset: Offset::ZERO,
+        log_start_checkpoint: LogStartCheckpoint::Read,
+        cleaned_to: None,
+        producer_id_expiration_ms: i64::MAX,
+    };
 }
 
 /// A failed sync cannot be repeated, so it fails the directory.
@@ -454,6 +446,6 @@ pub(super) fn fail_if_unsynced(directory: &LogDir, error: &OpenError) {
     }
 }
 
-fn io_error(directory: PathBuf, source: io::Error) -> OpenPartitionError {
+pub(super) fn io_error(directory: PathBuf, source: io::Error) -> OpenPartitionError {
     OpenError::Io { directory, source }.into()
 }

@@ -102,9 +102,9 @@ impl PartitionRegistry {
                 continue;
             }
             directory.record_deleted(topic, &names);
-            in_directory().for_each(|log| self.rename_deleted(log, delay_ms));
+            let rename = || in_directory().for_each(|log| self.rename_deleted(log, delay_ms));
             // If a crash undoes the renames, the next startup finishes the deletion.
-            if let Err(error) = directory.sync_dir() {
+            if let Err(error) = directory.vacate(rename) {
                 warn!(directory = %directory.path().display(), %error, "failed to sync the renames of deleted partitions; after a crash, the next startup repeats them");
             }
         }

@@ -8,14 +8,13 @@ use highwater_env::is_resource_exhausted;
 use highwater_storage::journal::CheckpointScope;
 
 use super::group::sync_logs;
+use super::pace::Pace;
 use super::pool::SyncPool;
 use crate::log_dir::LogDir;
 use crate::partition::Partition;
 
 /// The commits that producers wait for share the disk with this many fsyncs.
 const PARALLEL_MAX: usize = 4;
-/// A sync thread that needs one of these logs waits for all of them.
-const LOGS_PER_STEP: usize = 32;
 
 /// `open_partitions` lists the partitions in `directory`. After an error the journal keeps its
 /// batches; unless disk space or file descriptors ran out, the directory is then offline. Blocks.
@@ -27,9 +26,7 @@ pub(crate) fn checkpoint_journal(
     let sync_journaled_logs = || {
         let mut partitions = open_partitions();
         partitions.retain(|partition| partition.lock().relies_on_journal());
-        let mut pool = SyncPool::new(Arc::clone(&directory.env().files), PARALLEL_MAX);
-        let steps = partitions.chunks(LOGS_PER_STEP);
-        let deferred: usize = steps.map(|step| sync_step(&mut pool, directory, step)).sum();
+        let deferred = sync_in_steps(directory, &partitions);
         if directory.is_offline() {
             return Err(io::Error::other("the log directory is offline"));
         }
@@ -47,6 +44,26 @@ pub(crate) fn checkpoint_journal(
 }
 
 /// Returns the number of logs whose sync was deferred. Their sync threads retry it.
+fn sync_in_steps(directory: &LogDir, partitions: &[Arc<Partition>]) -> usize {
+    let env = directory.env();
+    let journal = directory.journal();
+    let mut pool = SyncPool::new(Arc::clone(&env.files), PARALLEL_MAX);
+    let pace = Pace {
+        logs: partitions.len(),
+        started_at: env.clock.monotonic(),
+        written_bytes: journal.stats().written_bytes,
+        free_bytes: journal.file_bytes_max(),
+    };
+    let mut done = 0;
+    let mut deferred = 0;
+    while done < partitions.len() {
+        let step = pace.step(done, &journal.stats(), env.clock.monotonic());
+        deferred += sync_step(&mut pool, directory, &partitions[done..][..step]);
+        done += step;
+    }
+    deferred
+}
+
 fn sync_step(pool: &mut SyncPool, directory: &LogDir, partitions: &[Arc<Partition>]) -> usize {
     let mut partitions: Vec<_> = partitions.iter().collect();
     let _locks = Partition::lock_syncs(&mut partitions);

@@ -9,6 +9,7 @@ use highwater_env::is_path_error;
 use highwater_storage::journal::CommitError;
 use highwater_types::DirectoryId;
 
+use super::new_logs::list_new_logs;
 use super::pool::{SyncFailed, SyncPool};
 use super::write_back::WriteBack;
 use crate::log_dir::LogDir;
@@ -54,7 +55,7 @@ pub(super) fn sync_group(
 
 /// Returns the bytes written to the journal.
 fn commit_journal(directory: &LogDir, journaled: &[(&Arc<Partition>, JournaledAppends)]) -> u64 {
-    // Records of a new log must not be acknowledged before the manifest lists that log.
+    // Replay takes a log that the manifest does not list for one whose directory was never synced.
     let listed = directory.manifest().sync().map_err(CommitError::Io);
     let bytes = match listed.and_then(|()| directory.journal().commit()) {
         Ok(bytes) => bytes,
@@ -89,9 +90,10 @@ pub(super) fn sync_logs(pool: &mut SyncPool, mut taken: Vec<TakenLog<'_>>) {
     // As for the journal, the manifest must list new logs.
     let manifest = directory.manifest().unsynced();
     first.work.files.extend(manifest.iter().map(|appends| Arc::clone(&appends.file)));
-    let mut failed = pool.sync_all(taken.iter().map(|(_, taken)| &taken.work));
+    let mut failed =
+        pool.sync_all(taken.iter().map(|(_, taken)| (&taken.work, taken.new_log.clone())));
     failed.retain(|failed| !was_renamed(&taken[failed.work], &failed.error));
-    let deferred: BTreeSet<usize> =
+    let mut deferred: BTreeSet<usize> =
         failed.extract_if(.., |failed| failed.is_retriable()).map(|failed| failed.work).collect();
     if let Some(appends) = manifest.filter(|_| failed.is_empty()) {
         directory.manifest().mark_synced(&appends);
@@ -106,6 +108,11 @@ pub(super) fn sync_logs(pool: &mut SyncPool, mut taken: Vec<TakenLog<'_>>) {
         directory.fail(&format!("syncing {} failed: {error}", taken[*work].0.name()));
         return taken.iter().for_each(|(partition, _)| partition.release_waiters());
     }
+    let new_logs = synced_new_logs(&taken, &deferred);
+    let logs: Vec<_> = new_logs.iter().map(|work| taken[*work].0.as_ref()).collect();
+    if list_new_logs(&directory, &logs).is_err() {
+        deferred.extend(new_logs);
+    }
     for (work, (partition, taken)) in taken.iter().enumerate() {
         if partition.is_offline() {
             // The partition failed, or its directory went offline concurrently. Nothing else would
@@ -117,6 +124,19 @@ pub(super) fn sync_logs(pool: &mut SyncPool, mut taken: Vec<TakenLog<'_>>) {
             partition.synced(taken);
         }
     }
+}
+
+/// Returns the indexes of the new logs that are to be listed. One that has failed is among them, so
+/// that it stays offline after a restart.
+fn synced_new_logs(taken: &[TakenLog<'_>], deferred: &BTreeSet<usize>) -> Vec<usize> {
+    let is_synced = |work: &usize| {
+        let (partition, taken) = &taken[*work];
+        taken.new_log.is_some()
+            && !deferred.contains(work)
+            && !partition.is_retired()
+            && Arc::ptr_eq(&partition.directory(), &taken.directory)
+    };
+    (0..taken.len()).filter(is_synced).collect()
 }
 
 /// Returns true if the error only means that the partition directory was renamed: by a topic

@@ -9,6 +9,9 @@
 //! partitions cost the same one `fdatasync`, of the write-ahead journal, as a single record. Their
 //! segments are synced later (`checkpoint`).
 //!
+//! When file descriptors are scarce, thousands of logs may need a sync only to be closed. Each
+//! group takes a few of them, so that producers do not wait for all.
+//!
 //! A failed fsync is final, because the kernel may have dropped the dirty pages and a retry could
 //! succeed without the data. The log directory goes offline, and all waiters are released to
 //! observe that. The exception is a directory fsync that fails for lack of file descriptors or disk
@@ -16,9 +19,12 @@
 
 mod checkpoint;
 mod group;
+mod new_logs;
+mod pace;
 mod pool;
 mod write_back;
 
+use std::collections::VecDeque;
 use std::io;
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
@@ -31,6 +37,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 
 pub(super) use self::checkpoint::checkpoint_journal;
 use self::group::sync_group;
+pub(super) use self::new_logs::list_new_logs;
 use self::pool::SyncPool;
 use self::write_back::WriteBack;
 use super::partition::{Partition, SyncLane};
@@ -40,6 +47,9 @@ use super::partition::{Partition, SyncLane};
 const CLIENTS_PARALLEL_MAX: usize = 16;
 /// Internal topics get few, so that the journal commits that producers wait for can interleave.
 const COORDINATORS_PARALLEL_MAX: usize = 4;
+
+/// The logs that a group syncs only so that they can be closed.
+const CLOSING_PER_GROUP_MAX: usize = 16;
 
 /// The backoff between retries of a deferred sync. The first retry is immediate.
 const RETRY_BACKOFF: Duration = Duration::from_millis(10);
@@ -95,9 +105,20 @@ impl SyncQueues {
     /// Queues a partition. The caller ensures that it is queued only once
     /// ([`Partition::queue_sync`]), and always in the same lane.
     pub fn push(&self, lane: SyncLane, partition: Arc<Partition>) {
+        self.queue(lane).push(partition);
+    }
+
+    /// Queues a log that is to be closed after its sync.
+    pub(crate) fn push_closing(&self, lane: SyncLane, partition: Arc<Partition>) {
+        let queue = self.queue(lane);
+        queue.state.lock().to_be_closed.push_back(partition);
+        queue.pushed.notify_one();
+    }
+
+    fn queue(&self, lane: SyncLane) -> &SyncQueue {
         match lane {
-            SyncLane::Clients => self.clients.push(partition),
-            SyncLane::Coordinators => self.coordinators.push(partition),
+            SyncLane::Clients => &self.clients,
+            SyncLane::Coordinators => &self.coordinators,
         }
     }
 
@@ -141,6 +162,8 @@ struct SyncQueue {
 #[derive(Debug, Default)]
 struct QueueState {
     dirty: Vec<Arc<Partition>>,
+    /// Oldest first.
+    to_be_closed: VecDeque<Arc<Partition>>,
     in_flight: bool,
     closing: bool,
 }
@@ -249,7 +272,7 @@ impl SyncQueue {
         state.in_flight = false;
         // This costs a single load if no thread is waiting.
         self.group_ended.notify_all();
-        while state.dirty.is_empty() {
+        while state.dirty.is_empty() && state.to_be_closed.is_empty() {
             if state.closing {
                 return false;
             }
@@ -257,6 +280,10 @@ impl SyncQueue {
         }
         std::mem::swap(&mut state.dirty, group);
         state.in_flight = true;
+        let count = state.to_be_closed.len().min(CLOSING_PER_GROUP_MAX);
+        group.extend(state.to_be_closed.drain(..count));
+        drop(state);
+        group[group.len() - count..].iter().for_each(|partition| partition.begin_closing_sync());
         true
     }
 }

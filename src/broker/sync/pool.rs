@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use highwater_env::{File, FileSystem, is_resource_exhausted, spawn_thread};
-use highwater_log::SyncWork;
+use highwater_log::{SyncWork, sync_new_log};
 use highwater_observe::warn;
 use parking_lot::{Condvar, Mutex};
 
@@ -65,6 +65,7 @@ struct Target {
 enum TargetKind {
     File(Arc<dyn File>),
     Directory(PathBuf),
+    NewLog(PathBuf),
 }
 
 impl SyncPool {
@@ -73,18 +74,20 @@ impl SyncPool {
         Self { files, shared: Arc::default(), workers: 0, parallel_max }
     }
 
-    /// Syncs everything in `works` and returns the failures. No fsync is still running on return.
+    /// Syncs everything in `works`, each with its directory if the log is new, and returns the
+    /// failures. No fsync is still running on return.
     pub(super) fn sync_all<'a>(
         &mut self,
-        works: impl Iterator<Item = &'a SyncWork>,
+        works: impl Iterator<Item = (&'a SyncWork, Option<PathBuf>)>,
     ) -> Vec<SyncFailed> {
         let mut files = Vec::new();
         let mut directories = Vec::new();
-        for (index, work) in works.enumerate() {
+        for (index, (work, new_log)) in works.enumerate() {
             let target = |kind| Target { work: index, kind };
             files.extend(work.files.iter().cloned().map(TargetKind::File).map(target));
             directories
                 .extend(work.directories.iter().cloned().map(TargetKind::Directory).map(target));
+            directories.extend(new_log.map(TargetKind::NewLog).map(target));
         }
         // Sync files before directories: a crash in between must not leave a directory entry for a
         // partly written file.
@@ -180,8 +183,9 @@ impl Target {
             // must not trust them.
             TargetKind::File(file) => file.sync().inspect_err(|_| _ = file.drop_cache()),
             TargetKind::Directory(path) => files.sync_dir(path),
+            TargetKind::NewLog(path) => sync_new_log(files, path),
         };
-        let is_directory = matches!(self.kind, TargetKind::Directory(_));
+        let is_directory = !matches!(self.kind, TargetKind::File(_));
         synced.map_err(|error| SyncFailed { work: self.work, error, is_directory })
     }
 }
@@ -213,7 +217,7 @@ mod tests {
         let works = [unsyncable, &file, unsyncable, &file].map(|file| work(file, &missing));
         for parallel_max in [1, 16] {
             let mut pool = SyncPool::new(Arc::new(Disk), parallel_max);
-            let mut failed = pool.sync_all(works.iter());
+            let mut failed = pool.sync_all(works.iter().map(|work| (work, None)));
             failed.sort_by_key(|failed| failed.work);
             let kinds = failed.iter().map(|failed| (failed.work, failed.error.kind()));
             let file = io::ErrorKind::InvalidInput;

@@ -183,6 +183,9 @@ pub(super) trait Platform {
         None
     }
 
+    /// Best effort.
+    fn prefer_huge_pages(&self, _map: &memmap2::MmapMut) {}
+
     /// Makes the allocator retain little free memory.
     fn limit_allocator(&self) {}
 

@@ -18,7 +18,7 @@ use super::complete_swaps::complete_swaps;
 use super::damage::{Corruption, DamageRules, Evidence};
 use super::loader::{LoadedLog, Recovery, SyncFailed};
 use super::loss_mark;
-use super::partition_directory::PartitionDirectory;
+use super::partition_directory::{PartitionDirectory, SyncTime};
 use super::progress::{NoProgress, RecoveryProgress};
 use super::tier_manifest;
 use crate::compaction::round_mark;
@@ -173,10 +173,31 @@ impl Log {
         cache: Option<Arc<BlockCache>>,
         progress: &dyn RecoveryProgress,
     ) -> Result<Self, OpenError> {
+        let found = PartitionDirectory::find_or_create(&args)?;
+        Self::open_found(args, found, evidence, cache, progress)
+    }
+
+    /// Creates an empty log in a directory that does not exist yet, and syncs nothing. The log's
+    /// own syncs do not make it durable; [`sync_new_log`](crate::sync_new_log) does. Blocks.
+    #[doc(hidden)]
+    pub fn create_unsynced(args: OpenLog) -> Result<Self, OpenError> {
+        let found = PartitionDirectory::create(&args, SyncTime::Later)?;
+        let mut log = Self::open_found(args, found, Evidence::NONE, None, &NoProgress)?;
+        log.active.mark_created();
+        log.directory_is_new = false;
+        Ok(log)
+    }
+
+    fn open_found(
+        args: OpenLog,
+        found: PartitionDirectory,
+        evidence: Evidence,
+        cache: Option<Arc<BlockCache>>,
+        progress: &dyn RecoveryProgress,
+    ) -> Result<Self, OpenError> {
         let directory: Arc<Path> = args.directory.clone().into();
         let failed = |source| OpenError::Io { directory: args.directory.clone(), source };
         let files = args.env.files.as_ref();
-        let found = PartitionDirectory::find_or_create(&args)?;
         let lost_start = args.mark_lost_start(evidence, &found.names);
         let round_end = round_mark::highest_end(&found.names);
         let mut names = complete_swaps(files, &directory, found.names).map_err(failed)?;

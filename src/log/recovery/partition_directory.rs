@@ -6,6 +6,9 @@
 //! once it contains the file; a crash before that leaves a `-delete` directory, which every startup
 //! removes. If a killed Kafka or a power failure has left the file missing or torn, it is rewritten
 //! when the log is opened.
+//!
+//! The caller may leave the syncs of a new directory to [`sync_new_log`], if the journal can
+//! recreate it until then (`journal::new_log`).
 
 use std::collections::BTreeSet;
 use std::io;
@@ -23,6 +26,7 @@ use crate::error::OpenError;
 use crate::segment::{FileKind, base_offset_of, file_name};
 use crate::write::append::{LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 use crate::write::log::Log;
+use crate::write::unsynced::sync_or_drop_cache;
 
 /// The topic id in a directory's `partition.metadata`; `None` if that is missing or invalid.
 pub fn topic_id_in(files: &dyn FileSystem, directory: &Path) -> io::Result<Option<TopicId>> {
@@ -34,6 +38,14 @@ pub fn topic_id_in(files: &dyn FileSystem, directory: &Path) -> io::Result<Optio
 /// missing or invalid one.
 pub fn is_log_of(files: &dyn FileSystem, directory: &Path, topic: TopicId) -> bool {
     topic_id_in(files, directory).ok().flatten().is_none_or(|found| found == topic)
+}
+
+/// When the files of a new partition directory are synced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SyncTime {
+    BeforeRename,
+    /// By [`sync_new_log`].
+    Later,
 }
 
 /// A partition directory that was found or created.
@@ -56,12 +68,25 @@ impl PartitionDirectory {
                 has_metadata: check_topic_id(args)?,
             }),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                create(args).map_err(failed)?;
-                let names = BTreeSet::from([PARTITION_METADATA.to_owned()]);
-                Ok(Self { names, is_new: true, has_metadata: true })
+                Self::create(args, SyncTime::BeforeRename)
             }
             Err(error) => Err(failed(error)),
         }
+    }
+
+    /// Builds the directory under a temporary name, then renames it.
+    pub(crate) fn create(args: &OpenLog, sync: SyncTime) -> Result<Self, OpenError> {
+        let files = args.env.files.as_ref();
+        let temporary = temporary_path(&args.directory, args.env.random.uuid());
+        let created = populate(files, &temporary, args, sync)
+            .and_then(|()| files.rename(&temporary, &args.directory));
+        if let Err(source) = created {
+            // The original error is returned; the next startup removes what is left.
+            let _ = files.remove_dir_all(&temporary);
+            return Err(OpenError::Io { directory: args.directory.clone(), source });
+        }
+        let names = BTreeSet::from([PARTITION_METADATA.to_owned()]);
+        Ok(Self { names, is_new: true, has_metadata: true })
     }
 }
 
@@ -110,22 +135,14 @@ fn names_of_files(args: &OpenLog, entries: Vec<DirEntry>) -> Result<BTreeSet<Str
     Ok(entries.into_iter().map(|entry| entry.name).collect())
 }
 
-/// Builds the directory under a temporary name, then renames it.
-fn create(args: &OpenLog) -> io::Result<()> {
-    let files = args.env.files.as_ref();
-    let temporary = temporary_path(&args.directory, args.env.random.uuid());
-    let created =
-        populate(files, &temporary, args).and_then(|()| files.rename(&temporary, &args.directory));
-    if created.is_err() {
-        // The original error is returned; the next startup removes what is left.
-        let _ = files.remove_dir_all(&temporary);
-    }
-    created
-}
-
 /// Writes all files first and syncs them together. With the sync of the parent directory, the first
 /// append then waits for two sequential disk flushes instead of four.
-fn populate(files: &dyn FileSystem, temporary: &Path, args: &OpenLog) -> io::Result<()> {
+fn populate(
+    files: &dyn FileSystem,
+    temporary: &Path,
+    args: &OpenLog,
+    sync: SyncTime,
+) -> io::Result<()> {
     files.create_dir_all(temporary)?;
     let mut contents = vec![(PARTITION_METADATA, partition_metadata::encode(args.topic_id))];
     if let Some(epoch) = args.leader_epoch {
@@ -135,14 +152,38 @@ fn populate(files: &dyn FileSystem, temporary: &Path, args: &OpenLog) -> io::Res
     let write = |(name, bytes): &(&str, Vec<u8>)| {
         let file = files.open(&temporary.join(name), OpenMode::CreateOrTruncate)?;
         file.write_all_at(bytes, 0)?;
-        file.begin_sync();
         Ok(file)
     };
     let written = contents.iter().map(write).collect::<io::Result<Vec<_>>>()?;
     // As in Kafka, a log always has a segment, so a directory without one has lost files.
     create_empty_segment(files, temporary, args.log_start)?;
+    if sync == SyncTime::Later {
+        return Ok(());
+    }
+    written.iter().for_each(|file| file.begin_sync());
     written.iter().try_for_each(|file| file.sync())?;
     files.sync_dir(temporary)
+}
+
+/// Syncs what [`Log::create_unsynced`] has written to `directory`; the caller syncs its parent. A
+/// lack of file descriptors or disk space may be retried. Blocks.
+#[doc(hidden)]
+pub fn sync_new_log(files: &dyn FileSystem, directory: &Path) -> io::Result<()> {
+    let mut written = Vec::new();
+    for name in [PARTITION_METADATA, LEADER_EPOCH_CHECKPOINT] {
+        match files.open(&directory.join(name), OpenMode::ReadOnly) {
+            Ok(file) => written.push(file),
+            // A file that is gone has nothing to sync.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(error),
+        }
+    }
+    written.iter().for_each(|file| file.begin_sync());
+    for file in written {
+        // Not to be mistaken for an error that may be retried.
+        sync_or_drop_cache(file.as_ref()).map_err(io::Error::other)?;
+    }
+    files.sync_dir(directory)
 }
 
 /// Creates the `.log` file of a segment; the caller syncs the directory.

@@ -11,10 +11,9 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use highwater_env::{File, FileSystem, OpenMode};
+use highwater_env::{AlignedBuffer, File, FileSystem, OpenMode};
 
 use super::ExistenceMark;
-use super::block::padding_before;
 use super::format::{self, ALIGNMENT, BLOCK_HEADER_LEN, BlockHeader, Generation};
 
 /// A file of at least this length grows by this much at a time if its blocks are small. Only that
@@ -103,7 +102,7 @@ impl JournalFile {
         if block.len() <= GROWTH_BYTES / 8
             && (growth..self.limits.full_at.saturating_sub(growth)).contains(&end)
         {
-            self.write_zeros(GROWTH_BYTES, end)?;
+            self.write(&AlignedBuffer::new(GROWTH_BYTES)?, end)?;
             self.allocated += growth;
         }
         Ok(())
@@ -123,20 +122,13 @@ impl JournalFile {
     }
 
     fn write_retirement(&self, current: Generation) -> io::Result<()> {
-        let mut buffer = vec![0; 2 * ALIGNMENT];
-        let padding = padding_before(&buffer);
-        let start = &mut buffer[padding..][..ALIGNMENT];
+        let mut start = AlignedBuffer::new(ALIGNMENT)?;
         start[..self.start.len()].copy_from_slice(&self.start);
         start[..SECTOR_BYTES].fill(0);
         let first_block = BlockHeader::decode(&self.start).and_then(Result::ok);
         let generation = first_block.map_or(current, |header| header.generation);
         start[..BLOCK_HEADER_LEN].copy_from_slice(&format::retirement(generation));
-        self.write(start, 0)
-    }
-
-    fn write_zeros(&self, len: usize, position: u64) -> io::Result<()> {
-        let zeros = vec![0; len + ALIGNMENT];
-        self.write(&zeros[padding_before(&zeros)..][..len], position)
+        self.write(&start, 0)
     }
 
     fn write(&self, bytes: &[u8], position: u64) -> io::Result<()> {

@@ -19,6 +19,7 @@
 //! The header that retires a file follows from the generation that it replaces, so a reader can
 //! tell a partial write of it from damage.
 
+use bytes::BufMut;
 use highwater_types::{Offset, PartitionIndex, TopicId, Uuid};
 
 use crate::checksum::crc32c;
@@ -157,16 +158,16 @@ pub(super) fn entry_len(location: &BatchLocation<'_>, batch_len: usize) -> usize
 }
 
 /// Appends an entry whose batch is the concatenation of two parts.
-pub(super) fn put_entry(to: &mut Vec<u8>, location: &BatchLocation<'_>, batch: [&[u8]; 2]) {
+pub(super) fn put_entry(to: &mut impl BufMut, location: &BatchLocation<'_>, batch: [&[u8]; 2]) {
     let len = u32::try_from(batch[0].len() + batch[1].len()).expect("the batch fits in a block");
-    to.extend_from_slice(&location.topic_id.to_bytes());
-    to.extend_from_slice(&location.partition.get().to_be_bytes());
-    to.extend_from_slice(&location.segment_base.get().to_be_bytes());
-    to.extend_from_slice(&location.position.to_be_bytes());
-    to.extend_from_slice(&len.to_be_bytes());
-    to.push(u8::try_from(location.topic.len()).expect("a topic name has at most 249 bytes"));
-    to.extend_from_slice(location.topic.as_bytes());
-    batch.iter().for_each(|part| to.extend_from_slice(part));
+    to.put_slice(&location.topic_id.to_bytes());
+    to.put_slice(&location.partition.get().to_be_bytes());
+    to.put_slice(&location.segment_base.get().to_be_bytes());
+    to.put_slice(&location.position.to_be_bytes());
+    to.put_slice(&len.to_be_bytes());
+    to.put_u8(u8::try_from(location.topic.len()).expect("a topic name has at most 249 bytes"));
+    to.put_slice(location.topic.as_bytes());
+    batch.iter().for_each(|part| to.put_slice(part));
 }
 
 /// Removes the first entry from `bytes`. Returns `None` if it is malformed.

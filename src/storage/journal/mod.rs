@@ -2,16 +2,17 @@
 //! durable (`docs/internals/decisions/25-write-ahead-journal.md`).
 //!
 //! A batch is written to its segment as usual, and a copy is *staged* here. A *commit* writes all
-//! staged batches as one block and syncs it. Two files take turns: when the active one is full it
-//! is *sealed*, and a *checkpoint* syncs the segments and then *retires* it, so that it can be
-//! overwritten. After a crash, `log::StoredJournal` restores what the segments have lost.
+//! staged batches as one block and syncs it. Two files take turns: when the active one is long
+//! enough (`rotation`) it is *sealed*, and a *checkpoint* syncs the segments and then *retires* it,
+//! so that it can be overwritten. After a crash, `log::StoredJournal` restores what the segments
+//! have lost.
 //!
 //! The journal never makes an append wait. If it cannot take a batch, the caller syncs the segment.
 //!
 //! # Locking
 //! `staging` is taken under a partition's lock, for one copy. `writer` is held during a commit's
 //! I/O, and `checkpointing` during a whole checkpoint. The order is `checkpointing`, `writer`,
-//! `staging`.
+//! `staging`, `stats`.
 
 mod block;
 mod deferred;
@@ -21,13 +22,14 @@ mod format;
 pub mod held;
 mod listing;
 mod reader;
+mod rotation;
+mod stats;
 #[cfg(test)]
 mod tests;
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use highwater_env::{ByteBudget, Env, is_path_error, is_resource_exhausted};
 use highwater_observe::warn;
@@ -42,6 +44,8 @@ pub use self::format::BatchLocation;
 use self::format::{BLOCK_BYTES_MAX, Generation};
 pub use self::listing::JournalFiles;
 pub use self::reader::{JournalDamage, JournalReader, JournaledBatch};
+use self::rotation::Rotation;
+pub use self::stats::JournalStats;
 
 const FILE_NAMES: [&str; 2] = ["highwater-journal.0", "highwater-journal.1"];
 
@@ -73,20 +77,13 @@ pub struct Journal {
     writer: Mutex<Writer>,
     checkpointing: Mutex<()>,
     file_sealed: Notify,
-    written_bytes: AtomicU64,
-    checkpoints: AtomicU64,
-}
-
-/// The totals of a journal since startup.
-#[derive(Clone, Copy, Debug)]
-pub struct JournalStats {
-    pub written_bytes: u64,
-    pub checkpoints: u64,
+    stats: Mutex<JournalStats>,
 }
 
 #[derive(Debug)]
 struct Staging {
     block: Block,
+    rotation: Rotation,
     /// False while both files are full, or the journal is suspended.
     is_open: bool,
 }
@@ -124,7 +121,7 @@ pub enum CommitError {
 /// What a checkpoint retires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CheckpointScope {
-    /// Only files that are full.
+    /// Only a file that is sealed.
     FullFiles,
     /// Every batch that has been staged so far.
     Everything,
@@ -139,12 +136,14 @@ impl Journal {
         let file_bytes = settings.total_bytes.min(share).max(TOTAL_BYTES_MIN) / 2;
         let block_bytes = (file_bytes / 4).min(BLOCK_BYTES_MAX as u64);
         let block = || Block::new(&settings.budget, block_bytes as usize);
+        let limits = FileLimits { full_at: file_bytes - 2 * block_bytes, len_max: file_bytes };
+        let rotation = Rotation::new(limits.full_at);
         Self {
             env: env.clone(),
             directory: directory.to_owned(),
             batch_bytes_max: if settings.total_bytes == 0 { 0 } else { settings.batch_bytes_max },
-            limits: FileLimits { full_at: file_bytes - 2 * block_bytes, len_max: file_bytes },
-            staging: Mutex::new(Staging { block: block(), is_open: true }),
+            limits,
+            staging: Mutex::new(Staging { block: block(), rotation, is_open: true }),
             writer: Mutex::new(Writer {
                 block: block(),
                 generation: Generation { broker_epoch: settings.broker_epoch, number: 0, salt: 0 },
@@ -155,9 +154,13 @@ impl Journal {
             }),
             checkpointing: Mutex::new(()),
             file_sealed: Notify::new(),
-            written_bytes: AtomicU64::new(0),
-            checkpoints: AtomicU64::new(0),
+            stats: Mutex::default(),
         }
+    }
+
+    /// False if the settings leave every batch to its segment.
+    pub fn is_enabled(&self) -> bool {
+        self.batch_bytes_max > 0
     }
 
     /// True if a batch of this size is small enough to be journaled.
@@ -169,6 +172,7 @@ impl Journal {
     /// for it. Does not block.
     pub fn stage(&self, location: &BatchLocation<'_>, batch: [&[u8]; 2]) -> bool {
         let mut staging = self.staging.lock();
+        staging.rotation.add(location);
         staging.is_open && staging.block.push(location, batch)
     }
 
@@ -176,13 +180,11 @@ impl Journal {
     pub fn commit(&self) -> Result<u64, CommitError> {
         let mut writer = self.writer.lock();
         let written = self.write_staged(&mut writer)?;
-        if writer.position >= self.limits.full_at {
-            self.rotate(&mut writer);
-        }
+        self.rotate_if_due(&mut writer);
         Ok(written)
     }
 
-    /// Completes once a full file awaits its checkpoint. Cancel safe.
+    /// Completes once a sealed file awaits its checkpoint. Cancel safe.
     pub async fn checkpoint_needed(&self) {
         self.file_sealed.notified().await;
     }
@@ -195,10 +197,11 @@ impl Journal {
         mut sync_logs: impl FnMut() -> io::Result<()>,
     ) -> io::Result<()> {
         let _checkpointing = self.checkpointing.lock();
+        let active = self.writer.lock().generation.number;
         self.retire_sealed(&mut sync_logs)?;
         if scope == CheckpointScope::Everything {
             // The active file may fill up and be sealed at any time, and only one can be.
-            while !self.seal_everything()? {
+            while !self.seal_everything(active)? {
                 self.retire_sealed(&mut sync_logs)?;
             }
             self.retire_sealed(&mut sync_logs)?;
@@ -207,10 +210,12 @@ impl Journal {
     }
 
     pub fn stats(&self) -> JournalStats {
-        JournalStats {
-            written_bytes: self.written_bytes.load(Ordering::Relaxed),
-            checkpoints: self.checkpoints.load(Ordering::Relaxed),
-        }
+        *self.stats.lock()
+    }
+
+    /// The bytes that commits can write during a checkpoint before both files are full.
+    pub fn file_bytes_max(&self) -> u64 {
+        self.limits.full_at
     }
 
     /// Deletes the files, once all logs are synced and closed. The caller syncs the directory.
@@ -240,11 +245,12 @@ impl Journal {
             return Ok(0);
         }
         let written = self.write_block(writer);
-        writer.block.clear();
+        writer.block.recycle();
         written.inspect_err(|_| self.suspend(writer))
     }
 
     fn write_block(&self, writer: &mut Writer) -> Result<u64, CommitError> {
+        let started_at = self.env.clock.monotonic();
         if writer.position == 0 {
             writer.generation.salt = self.env.random.next_u64();
         }
@@ -267,9 +273,16 @@ impl Journal {
         file.extend_to(files, &self.directory, writer.position + bytes.len() as u64)
             .and_then(|()| file.write_block(bytes, writer.position))
             .map_err(|error| self.classify(error))?;
+        let written_at = self.env.clock.monotonic();
         file.sync().map_err(CommitError::Io)?;
         writer.position += bytes.len() as u64;
-        self.written_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+        let synced_at = self.env.clock.monotonic();
+        let mut stats = self.stats.lock();
+        stats.written_bytes += bytes.len() as u64;
+        stats.commits += 1;
+        stats.write_time += written_at.saturating_sub(started_at);
+        stats.sync_time += synced_at.saturating_sub(written_at);
+        stats.last_commit_at = synced_at;
         Ok(bytes.len() as u64)
     }
 
@@ -288,21 +301,30 @@ impl Journal {
         staging.block.clear();
     }
 
-    /// Continues in the other file if that has been retired, and otherwise stops staging.
-    fn rotate(&self, writer: &mut Writer) {
-        let can_switch = writer.sealed.is_none();
-        if can_switch {
+    /// Continues in the other file if that has been retired. Otherwise the active file grows until
+    /// it is full, which stops staging.
+    fn rotate_if_due(&self, writer: &mut Writer) {
+        let mut staging = self.staging.lock();
+        if writer.sealed.is_none() && writer.position >= staging.rotation.due_at() {
             writer.seal();
+            staging.rotation.reset();
+            self.file_sealed.notify_one();
         }
-        self.staging.lock().is_open = can_switch && !writer.is_suspended;
-        self.file_sealed.notify_one();
+        let is_full = writer.position >= self.limits.full_at;
+        if is_full {
+            // The last checkpoint may have failed.
+            self.file_sealed.notify_one();
+        }
+        staging.is_open = !is_full && !writer.is_suspended;
     }
 
-    /// Seals the active file with all staged batches. Returns false if the other is still sealed.
-    fn seal_everything(&self) -> io::Result<bool> {
+    /// Seals the batches that were staged while `generation` was active. Returns false if the other
+    /// file must be retired first.
+    fn seal_everything(&self, generation: u64) -> io::Result<bool> {
         let mut writer = self.writer.lock();
         if writer.sealed.is_some() {
-            return Ok(false);
+            // The first commit of the next generation has written what was left.
+            return Ok(writer.generation.number > generation + 1);
         }
         if let Err(CommitError::Io(error)) = self.write_staged(&mut writer) {
             // Not to be mistaken for a write that may be retried.
@@ -312,25 +334,28 @@ impl Journal {
             writer.seal();
         }
         writer.block.release_if_empty();
-        self.staging.lock().block.release_if_empty();
+        let mut staging = self.staging.lock();
+        staging.block.release_if_empty();
+        staging.rotation.reset();
         Ok(true)
     }
 
     fn retire_sealed(&self, sync_logs: &mut impl FnMut() -> io::Result<()>) -> io::Result<()> {
         let Some(sealed) = self.writer.lock().sealed.clone() else { return Ok(()) };
+        let started_at = self.env.clock.monotonic();
         sync_logs()?;
         let generation = self.writer.lock().generation;
         sealed.file.iter().try_for_each(|file| file.retire(generation))?;
-        self.checkpoints.fetch_add(1, Ordering::Relaxed);
+        let mut stats = self.stats.lock();
+        stats.checkpoints += 1;
+        stats.checkpoint_time += self.env.clock.monotonic().saturating_sub(started_at);
+        drop(stats);
         let mut writer = self.writer.lock();
         let slot = 1 - writer.active_slot();
         writer.files[slot] = sealed.file;
         writer.sealed = None;
         writer.is_suspended &= !sealed.ends_suspension;
-        if writer.position >= self.limits.full_at {
-            self.rotate(&mut writer);
-        }
-        self.staging.lock().is_open = !writer.is_suspended;
+        self.rotate_if_due(&mut writer);
         Ok(())
     }
 }

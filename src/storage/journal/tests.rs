@@ -285,7 +285,7 @@ fn staging_stops_while_both_files_are_full_and_no_batch_is_overwritten() {
     commit(&journal, 16..18);
     // The first file now has two new blocks, followed by six of its previous generation.
     assert_eq!(stored_numbers(&env), Vec::from_iter(8..18));
-    let JournalStats { written_bytes, checkpoints } = journal.stats();
+    let JournalStats { written_bytes, checkpoints, .. } = journal.stats();
     assert_eq!((written_bytes, checkpoints), (18 * ALIGNMENT as u64, 1));
 }
 
@@ -351,4 +351,77 @@ fn after_a_lost_block_commits_fail_until_a_checkpoint() {
     commit(&journal, [2]);
     journal.close().unwrap();
     assert_eq!(Disk.list(&directory).unwrap(), []);
+}
+
+/// With the default size and memory budget.
+fn large(env: &Env) -> (Journal, Arc<ByteBudget>) {
+    let budget = ByteBudget::new(16 << 20);
+    let settings = JournalSettings { budget: Arc::clone(&budget), ..settings(256 << 20) };
+    (Journal::new(env, Path::new(DIRECTORY), &settings), budget)
+}
+
+/// Commits blocks of a little more than 1 MiB, each with a batch for every one of `logs`.
+fn commit_mebibytes(journal: &Journal, logs: i32, count: u32) {
+    for number in 0..count {
+        let batch = vec![number as u8; (1 << 20) / logs as usize];
+        assert!((0..logs).all(|log| stage(journal, &(log, 0, number, batch.clone()))));
+        journal.commit().unwrap();
+    }
+}
+
+fn is_sealed(journal: &Journal) -> bool {
+    journal.writer.lock().sealed.is_some()
+}
+
+#[test]
+fn a_file_is_sealed_at_a_length_that_follows_the_number_of_logs() {
+    for (logs, mebibytes) in [(1, 8), (16, 8), (32, 16)] {
+        let (journal, _) = large(&in_memory());
+        commit_mebibytes(&journal, logs, mebibytes - 1);
+        assert!(!is_sealed(&journal), "{logs} logs");
+        commit_mebibytes(&journal, logs, 1);
+        assert!(is_sealed(&journal), "{logs} logs");
+    }
+}
+
+#[test]
+fn the_active_file_grows_while_the_checkpoint_of_the_other_is_late() {
+    let env = in_memory();
+    let (journal, _) = large(&env);
+    commit_mebibytes(&journal, 1, 20);
+    assert_eq!(stored_numbers(&env), Vec::from_iter(0..20));
+}
+
+#[test]
+fn a_checkpoint_of_everything_ends_although_commits_fill_each_file_meanwhile() {
+    let env = in_memory();
+    let (journal, _) = large(&env);
+    commit_mebibytes(&journal, 1, 8);
+    assert!(stage(&journal, &numbered(99)));
+    let mut rounds = 0;
+    let sync_logs = || {
+        rounds += 1;
+        assert!(rounds <= 3, "the checkpoint does not end");
+        commit_mebibytes(&journal, 1, 8);
+        Ok(())
+    };
+    journal.checkpoint(CheckpointScope::Everything, sync_logs).unwrap();
+    assert!(!stored_numbers(&env).contains(&99));
+}
+
+#[test]
+fn blocks_of_any_size_are_intact_and_their_memory_is_charged_and_released() {
+    let env = in_memory();
+    let (journal, budget) = large(&env);
+    let lens = [100, 40_000, 40_000, 100, 3 << 20, 5_000, 100];
+    let entry = |(number, len): (u32, usize)| (0, 0, number, vec![number as u8 + 1; len]);
+    let entries: Vec<Entry> = (0..).zip(lens).map(entry).collect();
+    for entry in &entries {
+        assert!(stage(&journal, entry));
+        journal.commit().unwrap();
+    }
+    assert!(try_stored(&env).unwrap() == entries);
+    assert_eq!(budget.used_bytes(), (4 << 20) + (2 << 20));
+    journal.checkpoint(CheckpointScope::Everything, || Ok(())).unwrap();
+    assert_eq!(budget.used_bytes(), 0);
 }

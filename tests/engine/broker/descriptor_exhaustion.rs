@@ -77,7 +77,8 @@ async fn the_directory_of_a_deleted_topic_is_removed_once_descriptors_are_back()
 async fn a_transactional_batch_whose_log_fails_to_open_gets_a_storage_error() {
     let node = Node::new();
     let run = node.start();
-    run.create("t", 1, &[]);
+    // Without the journal, creating the log syncs its directory.
+    run.create("t", 1, &[("highwater.durability", "os")]);
     let mut producer = Producer::init(&run, "p", TransactionVersion::V2).await;
     // Both attempts before the verification fail; a third one, by the append, would succeed.
     for is_exhausted in [true, true, false] {

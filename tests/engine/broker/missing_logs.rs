@@ -4,6 +4,7 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
+use std::sync::atomic::Ordering;
 
 use highwater::broker::{Acks, FetchError, OffsetQuery};
 use highwater::coordinator::groups::{GroupCommand, GroupReply};
@@ -80,6 +81,7 @@ async fn a_removed_or_emptied_partition_is_offline_at_every_start_until_its_topi
         [Shutdown::Stop, Shutdown::Kill].into_iter().flat_map(|e| damages.map(|h| (e, h)))
     {
         let (node, clock) = Node::with_manual_clock();
+        node.faults.has_boot_id.store(true, Ordering::SeqCst);
         fill(&node, shutdown).await;
         damage(&node.path().join("t-0"));
         for (number, shutdown) in [Shutdown::Stop, Shutdown::Kill].into_iter().enumerate() {

@@ -33,9 +33,8 @@ fn with_one_recovery_thread() -> Node {
 #[tokio::test(flavor = "multi_thread")]
 async fn recovered_partitions_are_served_while_others_are_recovered() {
     let node = with_one_recovery_thread();
+    node.create_synced_logs(&["slow", "quick"], 1).await;
     let run = node.start();
-    run.create("slow", 1, &[]);
-    run.create("quick", 1, &[]);
     run.send_value("slow", "acknowledged").await;
     run.send_value("quick", "acknowledged too").await;
     run.crash().await;
@@ -68,8 +67,8 @@ async fn recovered_partitions_are_served_while_others_are_recovered() {
 async fn the_logs_of_one_fetch_are_recovered_concurrently() {
     const PARTITIONS: i32 = 4;
     let node = with_one_recovery_thread();
+    node.create_synced_logs(&["t"], PARTITIONS).await;
     let run = node.start();
-    run.create("t", PARTITIONS as usize, &[]);
     for partition in 0..PARTITIONS {
         run.send("t", partition, Acks::All, &one(10, now())).await.unwrap();
     }

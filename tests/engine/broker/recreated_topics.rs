@@ -166,7 +166,12 @@ async fn entries_that_the_first_release_left_behind_are_recognised() {
         run.create("t", 1, &[]);
         send(&run, count).await;
         run.crash().await;
-        std::fs::remove_file(node.path().join("highwater-partition-manifest")).unwrap();
+        for name in ["highwater-partition-manifest", "highwater-journal"]
+            .map(|file| node.names(file))
+            .concat()
+        {
+            std::fs::remove_file(node.path().join(name)).unwrap();
+        }
         for name in CHECKPOINTS {
             std::fs::write(node.path().join(name), "0\n1\nt 0 5\n").unwrap();
         }

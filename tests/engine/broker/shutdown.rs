@@ -43,8 +43,8 @@ async fn shutdown_waits_for_housekeeping() {
 #[tokio::test(flavor = "multi_thread")]
 async fn shutdown_waits_for_a_recovery_and_closes_the_log() {
     let node = Node::new();
+    node.create_synced_logs(&["t"], 1).await;
     let run = node.start();
-    run.create("t", 1, &[]);
     run.send_value("t", "acknowledged").await;
     run.crash().await;
     let (recovery, wait) = Gate::closed();

@@ -227,9 +227,9 @@ async fn add_timers(run: &BrokerRun, clock: &ManualClock) {
 async fn after_power_cut(node: &mut Node) -> [SimulatedDisk; 3] {
     let disk = SimulatedDisk::new();
     node.faults = Arc::new(Faults::of(Arc::new(disk.clone())));
+    node.create_synced_logs(&["t", "other"], 1).await;
     let run = node.start();
     for topic in ["t", "other"] {
-        run.create(topic, 1, &[]);
         // The middle of each file is then not in its last block, where damage looks like a tear.
         for n in 0..4 {
             run.send_value(topic, &n.to_string().repeat(5_000)).await;

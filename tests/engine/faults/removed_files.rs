@@ -19,9 +19,9 @@ const CHECKPOINT_MS: i64 = 60_000;
 /// Starts a broker with one record each in the topics `t` and `other`.
 async fn start_with_records() -> (Node, Arc<ManualClock>, BrokerRun) {
     let (node, clock) = Node::with_manual_clock();
+    node.create_synced_logs(&["t", "other"], 1).await;
     let run = node.start();
     for topic in ["t", "other"] {
-        run.create(topic, 1, &[]);
         run.send_value(topic, "first").await;
     }
     (node, clock, run)

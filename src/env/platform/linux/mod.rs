@@ -153,6 +153,10 @@ impl Platform for Linux {
         cgroup::memory_limit()
     }
 
+    fn prefer_huge_pages(&self, map: &memmap2::MmapMut) {
+        let _ = map.advise(memmap2::Advice::HugePage);
+    }
+
     #[cfg(target_env = "gnu")]
     fn limit_allocator(&self) {
         glibc::limit_allocator();

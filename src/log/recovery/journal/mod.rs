@@ -2,6 +2,7 @@
 //! then finds the logs as if every acknowledged batch had been synced in its segment
 //! (`docs/internals/decisions/25-write-ahead-journal.md`).
 
+mod new_log;
 mod plan;
 mod salvage;
 mod segment;
@@ -27,7 +28,7 @@ use self::segment::{Difference, Gaps};
 use self::source::{Source, SourceKind};
 
 /// What the cluster metadata says about a log directory.
-pub trait DirectoryHistory {
+pub trait DirectoryHistory: Sync {
     /// True if a broker has used the logs after the one with this epoch.
     fn was_used_since(&self, broker_epoch: i64) -> bool;
     /// True if no broker has started after the one with this epoch.
@@ -125,7 +126,10 @@ impl StoredJournal<'_> {
                 source.deferred.broker_epoch = broker_epoch.unwrap_or_default();
             }
             let only = (source.kind == SourceKind::Deferred).then_some(&source.deferred.logs);
-            let pass = Pass { files, directory: self.directory, moved, manifest, reader, only };
+            let Self { directory, history, .. } = *self;
+            let is_cached =
+                source.kind == SourceKind::LastRun && boot_mark::is_current(files, directory);
+            let pass = Pass { files, directory, moved, manifest, history, is_cached, reader, only };
             visit(&source, pass, is_stale)?;
         }
         Ok(())
@@ -134,14 +138,12 @@ impl StoredJournal<'_> {
     /// Fails if a part of the journal is lost that the segments may lack, or if no power failure
     /// explains a gap in a log.
     fn check(&self, source: &Source, pass: &Pass<'_>, replayed: &Replayed) -> io::Result<()> {
-        let is_cached = source.kind == SourceKind::LastRun
-            && boot_mark::is_current(self.files.as_ref(), self.directory);
-        if let Some(partition) = replayed.gap.as_ref().filter(|_| is_cached) {
+        if let Some(partition) = replayed.gap.as_ref().filter(|_| pass.is_cached) {
             return Err(JournalDamage::Gap { partition: partition.to_string() }.into());
         }
         let damage = replayed.damage.clone().or_else(|| self.lost_file(source, pass));
         let Some(damage) = damage else { return Ok(()) };
-        if !is_cached {
+        if !pass.is_cached {
             return Err(damage.into());
         }
         error!(%damage, "the journal is damaged; no record is lost, because the machine has not rebooted");
@@ -161,7 +163,14 @@ impl StoredJournal<'_> {
         mut on_complete: impl FnMut(&SegmentId, &Batches) -> io::Result<()>,
     ) -> io::Result<Replayed> {
         let mut replayed = Replayed::default();
-        let damage = pass.run(Mode::Restore(gaps), |(segment, batches, found)| {
+        let mode = Mode::Restore(gaps);
+        let damage = pass.run(mode, |(segment, batches, found)| {
+            // Replay must not create the log again, and its later loss must be noticed.
+            let is_to_be_listed = pass.is_new_log(mode, &segment, &batches)
+                && (pass.is_cached || matches!(found, Found::Segment(_)));
+            if is_to_be_listed {
+                list(pass.manifest, &segment)?;
+            }
             match found {
                 Found::Segment(difference @ Difference { conflicting, .. }) => {
                     replayed.add(&segment, difference);
@@ -186,6 +195,7 @@ impl StoredJournal<'_> {
             }
             Ok(())
         })?;
+        pass.manifest.sync()?;
         Ok(Replayed { damage, ..replayed })
     }
 
@@ -255,6 +265,14 @@ impl Replayed {
         if self.waiting.insert(segment.log()) {
             warn!(partition = %segment.partition, "the disk is too full to restore journaled batches; the partition is offline until the broker starts with more space");
         }
+    }
+}
+
+/// On a full disk, the log is listed when it is opened.
+fn list(manifest: &Manifest, segment: &SegmentId) -> io::Result<()> {
+    match manifest.record(segment.topic_id, std::slice::from_ref(&segment.partition)) {
+        Err(error) if is_disk_full(&error) => Ok(()),
+        recorded => recorded,
     }
 }
 

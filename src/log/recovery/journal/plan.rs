@@ -13,6 +13,8 @@ use highwater_storage::journal::{BatchLocation, JournalDamage, JournalReader, Jo
 use highwater_storage::manifest::Manifest;
 use highwater_types::{Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
 
+use super::DirectoryHistory;
+use super::new_log::NewLog;
 use super::segment::{Difference, Gaps, compare, restore};
 use crate::recovery::partition_directory::{segment_bases, topic_id_in};
 use crate::segment::{FileKind, file_name};
@@ -59,6 +61,9 @@ pub(super) struct Pass<'a> {
     /// The log directories of the partitions that have left `directory`.
     pub(super) moved: &'a HashMap<TopicPartition, PathBuf>,
     pub(super) manifest: &'a Manifest,
+    pub(super) history: &'a dyn DirectoryHistory,
+    /// The page cache has survived, so no crash explains a missing file.
+    pub(super) is_cached: bool,
     pub(super) reader: JournalReader,
     /// If set, the batches of other logs are skipped.
     pub(super) only: Option<&'a HeldLogs>,
@@ -108,10 +113,16 @@ impl Pass<'_> {
     }
 
     fn visit(&self, mode: Mode, segment: &SegmentId, batches: &Batches) -> io::Result<Found> {
-        let file = match self.open(mode, segment) {
+        let opened = match self.complete_new_log(mode, segment, batches) {
+            Ok(None) => self.open(mode, segment),
+            Ok(Some(found)) => return Ok(found),
+            Err(error) => Err(error),
+        };
+        let file = match opened {
             Ok(Ok(file)) => file,
             Ok(Err(found)) => return Ok(found),
             Err(error) if is_path_error(&error) => return Ok(Found::NoLog),
+            Err(error) if is_disk_full(&error) => return Ok(Found::NoSpace),
             Err(error) => return Err(error),
         };
         let difference = match mode {
@@ -124,11 +135,50 @@ impl Pass<'_> {
         }
     }
 
-    fn open(&self, mode: Mode, segment: &SegmentId) -> io::Result<Result<Arc<dyn File>, Found>> {
+    /// True if `batches` begin a log whose directory may never have been synced.
+    pub(super) fn is_new_log(&self, mode: Mode, segment: &SegmentId, batches: &Batches) -> bool {
+        let has_first_batch = batches.first().is_some_and(|(position, _)| *position == 0);
+        // A damaged journal may have lost it.
+        segment.base_offset == Offset::ZERO
+            && (has_first_batch || mode == Mode::Restore(Gaps::Leave))
+            && self.manifest.topic_of(&segment.partition) != Some(segment.topic_id)
+            && self.history.is_assigned(&segment.partition, segment.topic_id)
+    }
+
+    /// Returns what was found, if that is known without opening the segment.
+    fn complete_new_log(
+        &self,
+        mode: Mode,
+        segment: &SegmentId,
+        batches: &Batches,
+    ) -> io::Result<Option<Found>> {
+        if !self.is_new_log(mode, segment, batches) {
+            return Ok(None);
+        }
+        let directory = self.directory_of(segment);
+        let log = NewLog { files: self.files, directory: &directory, topic: segment.topic_id };
+        let is_lost = !self.is_cached && log.is_incomplete()?;
+        if mode == Mode::Compare {
+            let all = Difference { lacking: batches.len() as u64, ..Difference::default() };
+            return Ok(is_lost.then_some(Found::Segment(all)));
+        }
+        if is_lost {
+            log.create()?;
+        }
+        log.persist().map(|()| None)
+    }
+
+    fn directory_of(&self, segment: &SegmentId) -> PathBuf {
         let root = self.moved.get(&segment.partition).map_or(self.directory, PathBuf::as_path);
-        let directory = root.join(segment.partition.to_string());
-        let named = topic_id_in(self.files, &directory)?;
-        if named.or_else(|| self.manifest.topic_of(&segment.partition)) != Some(segment.topic_id) {
+        root.join(segment.partition.to_string())
+    }
+
+    fn open(&self, mode: Mode, segment: &SegmentId) -> io::Result<Result<Arc<dyn File>, Found>> {
+        let directory = self.directory_of(segment);
+        // The manifest can still list a deleted topic whose successor has the directory.
+        let is_current = |topic: &TopicId| self.history.is_assigned(&segment.partition, *topic);
+        let listed = || self.manifest.topic_of(&segment.partition).filter(is_current);
+        if topic_id_in(self.files, &directory)?.or_else(listed) != Some(segment.topic_id) {
             return Ok(Err(Found::NoLog));
         }
         let path = directory.join(file_name(segment.base_offset, FileKind::Log));

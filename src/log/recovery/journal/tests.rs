@@ -1,7 +1,7 @@
 use highwater_env::{Disk, OpenMode, Overlay};
 use highwater_records::format::partition_metadata;
 use highwater_records::test_bytes::{COMMIT_MARKER, TWO_RECORDS, from_hex};
-use highwater_types::Uuid;
+use highwater_types::{PartitionIndex, TopicName, Uuid};
 
 use super::*;
 
@@ -44,6 +44,15 @@ struct Directory(Arc<dyn FileSystem>);
 
 impl Directory {
     fn new() -> Self {
+        let directory = Self::without_manifest();
+        let manifest = Manifest::load(&directory.0, Path::new("/in-memory")).unwrap();
+        let topic = TopicName::new("orders").unwrap();
+        let partition = TopicPartition { topic, partition: PartitionIndex::new(0) };
+        manifest.record(TOPIC, &[partition]).unwrap();
+        directory
+    }
+
+    fn without_manifest() -> Self {
         let directory = Self(Arc::new(Overlay::new(Arc::new(Disk))));
         directory.write("/in-memory/highwater-journal.1", JOURNAL);
         directory
@@ -77,7 +86,7 @@ impl Directory {
     fn files(&self) -> Vec<String> {
         let names =
             self.0.list(Path::new("/in-memory")).unwrap().into_iter().map(|entry| entry.name);
-        names.filter(|name| name != "orders-0").collect()
+        names.filter(|name| name != "orders-0" && name != "highwater-partition-manifest").collect()
     }
 }
 
@@ -147,6 +156,19 @@ fn batches_of_a_missing_or_replaced_log_are_held_until_it_is_back() {
         assert_eq!(directory.replay(false), (2, whole_segment()));
         assert_eq!(directory.files(), [""; 0]);
     }
+}
+
+#[test]
+fn a_missing_log_that_was_never_listed_is_created_unless_another_broker_has_run() {
+    let directory = Directory::without_manifest();
+    assert_eq!(directory.replay(false), (2, whole_segment()));
+    let topic = crate::topic_id_in(directory.0.as_ref(), Path::new("/in-memory/orders-0"));
+    assert_eq!(topic.unwrap(), Some(TOPIC));
+    assert_eq!(directory.files(), [""; 0], "a log that is not assigned is not created");
+
+    let directory = Directory::without_manifest();
+    assert_eq!(directory.replay(true), (0, Vec::new()));
+    assert_eq!(directory.files(), ["highwater-cut.highwater-journal.1.0"]);
 }
 
 #[test]

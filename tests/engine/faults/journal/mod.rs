@@ -2,6 +2,7 @@
 
 mod crashes;
 mod lost_start;
+mod new_logs;
 mod tools;
 
 use std::path::{Path, PathBuf};
@@ -148,9 +149,9 @@ async fn after_power_cut() -> (Node, SimulatedDisk) {
 
 async fn after_power_cut_with(value: &str) -> (Node, SimulatedDisk) {
     let (mut node, disk, _) = simulated(&[]);
+    node.create_synced_logs(&["t", "other"], 1).await;
     let run = node.start();
     for topic in ["t", "other"] {
-        run.create(topic, 1, &[]);
         run.send_value(topic, value).await;
     }
     let crashed = disk.crashed(0);

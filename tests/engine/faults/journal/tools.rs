@@ -15,8 +15,8 @@ const SENT: [&str; 2] = ["first", "second"];
 
 async fn killed() -> Node {
     let node = Node::new();
+    node.create_synced_logs(&["t"], 1).await;
     let run = node.start();
-    run.create("t", 1, &[]);
     for value in SENT {
         run.send_value("t", value).await;
     }

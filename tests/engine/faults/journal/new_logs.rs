@@ -1,0 +1,166 @@
+//! Logs whose directories only the journal has made durable.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use highwater::env::{FileSystem, OpenMode};
+use highwater::metadata::TopicRef;
+use highwater::types::TopicName;
+
+use super::{change_disk, send_to_each, simulated, values};
+use crate::support::broker::{Node, only};
+use crate::support::simulated_disk::{DiskOp, SimulatedDisk};
+
+const FILES: [&str; 3] =
+    ["partition.metadata", "leader-epoch-checkpoint", "00000000000000000000.log"];
+
+async fn syncs_of_first_writes(count: usize) -> usize {
+    let (node, disk, _) = simulated(&[]);
+    let run = node.start();
+    run.create("journal", 1, &[]);
+    run.send_value("journal", "creates the journal").await;
+    run.create("t", count, &[]);
+    let before = disk.count(DiskOp::Sync);
+    assert_eq!(send_to_each(&run, "t", &vec!["v".to_owned(); count]).await, vec![true; count]);
+    let syncs = disk.count(DiskOp::Sync) - before;
+    run.stop().await;
+    syncs
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_writes_to_any_number_of_partitions_cost_one_sync() {
+    assert_eq!(syncs_of_first_writes(1).await, 1);
+    assert_eq!(syncs_of_first_writes(25).await, 1);
+}
+
+/// A killed node whose `t-0` has the acknowledged record "kept", and whose files are all on disk.
+async fn killed_after_first_write() -> (Node, SimulatedDisk) {
+    let (node, disk, _) = simulated(&[]);
+    let run = node.start();
+    run.create("t", 1, &[]);
+    run.send_value("t", "kept").await;
+    let killed = disk.restarted();
+    run.stop().await;
+    killed.write_back_all();
+    (node, killed)
+}
+
+fn read(node: &Node, disk: &SimulatedDisk, name: &str) -> Option<Vec<u8>> {
+    disk.read(&node.path().join("t-0").join(name)).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replay_completes_whatever_a_power_failure_has_left_of_the_directory() {
+    let (mut node, whole) = killed_after_first_write().await;
+    let directory = node.path().join("t-0");
+    // Each file is whole, empty or missing. The last case has no directory at all.
+    for case in 0..=27 {
+        let disk = whole.copy();
+        for (name, state) in FILES.into_iter().zip([case % 3, case / 3 % 3, case / 9]) {
+            match state {
+                1 => drop(disk.open(&directory.join(name), OpenMode::CreateOrTruncate).unwrap()),
+                2 => disk.remove_file(&directory.join(name)).unwrap(),
+                3 => disk.remove_dir_all(&directory).unwrap(),
+                _ => {}
+            }
+        }
+        disk.write_back_all();
+        let disk = disk.crashed(case);
+        change_disk(&mut node, &disk);
+        let run = node.start();
+        assert_eq!(values(&run, "t", 0).await, ["kept"], "case {case}");
+        let again = disk.crashed(case);
+        run.stop().await;
+        for name in FILES {
+            assert_eq!(read(&node, &again, name), read(&node, &whole, name), "case {case}: {name}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_directory_that_is_removed_without_a_power_failure_stays_offline() {
+    let node = Node::new();
+    node.faults.has_boot_id.store(true, Ordering::SeqCst);
+    let run = node.start();
+    run.create("t", 1, &[]);
+    run.send_value("t", "lost").await;
+    run.crash().await;
+    std::fs::remove_dir_all(node.path().join("t-0")).unwrap();
+    let run = node.start();
+    assert_eq!(send_to_each(&run, "t", &["new".to_owned()]).await, [false]);
+    assert_eq!(run.broker.partitions.missing_logs().len(), 1, "repair can reset it");
+    run.delete("t");
+    run.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_sync_of_its_own_files_lists_a_new_log_in_the_manifest() {
+    for cause in ["checkpoint", "large batch", "shutdown"] {
+        let (node, disk, clock) = simulated(&[]);
+        let is_listed = || {
+            let manifest = node.path().join("highwater-partition-manifest");
+            let bytes = disk.crashed(0).read(&manifest).unwrap().unwrap_or_default();
+            String::from_utf8(bytes).unwrap().contains(" t 0 ")
+        };
+        let run = node.start();
+        run.create("t", 1, &[]);
+        run.send_value("t", "small").await;
+        assert!(!is_listed());
+        match cause {
+            "checkpoint" => {
+                clock.advance_ms(60_000);
+                run.broker.run_due_jobs();
+            }
+            "large batch" => drop(run.send_value("t", &"v".repeat(100_000)).await),
+            _ => {}
+        }
+        assert!(is_listed() || cause == "shutdown", "{cause}");
+        run.stop().await;
+        assert!(is_listed(), "{cause}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_records_of_a_deleted_topic_never_appear_in_its_successor() {
+    let (mut node, disk, _) = simulated(&[]);
+    let run = node.start();
+    run.create("t", 1, &[]);
+    run.send_value("t", "deleted").await;
+    let before_removal = disk.restarted();
+    let topic = TopicRef::Name(TopicName::new("t").unwrap());
+    only(run.broker.metadata.delete_topics(vec![topic])).unwrap();
+    run.create("t", 1, &[]);
+    // The power fails before the directory is renamed, and before its identity is written.
+    let segment = "__cluster_metadata-0/00000000000000000000.log";
+    let metadata = disk.read(&node.path().join(segment)).unwrap().unwrap();
+    run.stop().await;
+    let replace = |name: &str, bytes: &[u8]| {
+        let file = before_removal.open(&node.path().join(name), OpenMode::CreateOrTruncate);
+        file.unwrap().write_all_at(bytes, 0).unwrap();
+    };
+    replace(segment, &metadata);
+    replace("t-0/partition.metadata", b"");
+    before_removal.write_back_all();
+
+    change_disk(&mut node, &before_removal.crashed(0));
+    let run = node.start();
+    run.send_value("t", "new").await;
+    assert_eq!(values(&run, "t", 0).await, ["new"]);
+    run.stop().await;
+    assert!(node.names("t-0.").iter().any(|name| name.ends_with("-stray")));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_first_write_that_needs_its_directory_synced_outlasts_a_lack_of_descriptors() {
+    let node = Node::new();
+    let run = node.start();
+    run.create("t", 1, &[]);
+    for is_exhausted in [true, false] {
+        let faults = Arc::clone(&node.faults);
+        let set =
+            move || faults.no_descriptor_for_directory_sync.store(is_exhausted, Ordering::SeqCst);
+        node.faults.before_directory_sync("t-0", set);
+    }
+    assert_eq!(send_to_each(&run, "t", &["v".repeat(100_000)]).await, [true]);
+    run.stop().await;
+}
