@@ -58,7 +58,12 @@ pub(super) fn add_absent(
 ) -> Vec<TopicPartition> {
     let mut absent = Vec::new();
     for directory in directories {
-        let recorded = directory.manifest().entries();
+        let mut recorded = directory.manifest().entries();
+        // Of a new log, only the journal may be left.
+        let held = directory.held_logs().iter().filter_map(|&(id, partition)| {
+            Some((TopicPartition { topic: image.topic_by_id(id)?.name.clone(), partition }, id))
+        });
+        recorded.extend(held);
         for name in recorded.keys().chain(checkpointed(directory)) {
             if found.contains_key(name) {
                 continue;
@@ -75,7 +80,9 @@ pub(super) fn add_absent(
                 Some(id) => directories.iter().find(|directory| directory.id() == id),
                 None => Some(directory),
             };
-            if let Some(location) = location.filter(|_| directory.had_log(name, topic.id)) {
+            let had_log = directory.had_log(name, topic.id)
+                || directory.has_held_batches(topic.id, name.partition);
+            if let Some(location) = location.filter(|_| had_log) {
                 found.insert(name.clone(), Arc::clone(location));
                 absent.push(name.clone());
             }

@@ -246,6 +246,10 @@ impl LogDir {
         self.held_logs.contains(&(topic, index))
     }
 
+    pub(crate) fn held_logs(&self) -> &HeldLogs {
+        &self.held_logs
+    }
+
     /// Returns the list of logs with open files, which all log directories share.
     pub(crate) fn open_logs(&self) -> &OpenLogs {
         &self.failures.open_logs

@@ -60,7 +60,8 @@ impl JournalState {
     /// Records that the sync thread syncs the log's own files up to `end_offset`.
     pub(super) fn log_sync_taken(&mut self, end_offset: Offset) {
         self.covered_offset = end_offset;
-        self.needs_log_sync = false;
+        // Replay can recreate a new log only if the journal has all its batches.
+        self.needs_log_sync = self.is_new_log;
     }
 }
 
@@ -80,7 +81,10 @@ impl Partition {
 
     /// Records that the log's directory was created without a sync.
     pub(crate) fn mark_new_log(&self) {
-        self.appender.lock().journal.is_new_log = true;
+        let mut appender = self.appender.lock();
+        appender.journal.is_new_log = true;
+        // The journal lacks the records that the log already has.
+        appender.journal.needs_log_sync |= appender.log.view().log_end > Offset::ZERO;
     }
 
     /// Records that the log's directory is durable, and listed in the manifest.

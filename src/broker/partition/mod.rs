@@ -254,8 +254,8 @@ impl Partition {
         self.change_directory(to);
         appender.sync_taken_bytes = appender.appended_bytes;
         let end_offset = appender.log.recovery_point();
-        appender.journal.log_sync_taken(end_offset);
         appender.journal.is_new_log = false;
+        appender.journal.log_sync_taken(end_offset);
         let visible = self.visible_at(appender, end_offset);
         self.advance_synced_offset(end_offset, visible, appender.appended_bytes);
     }

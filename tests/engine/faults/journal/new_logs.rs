@@ -1,14 +1,18 @@
 //! Logs whose directories only the journal has made durable.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use highwater::broker::{Acks, FetchError};
 use highwater::env::{FileSystem, OpenMode};
 use highwater::metadata::TopicRef;
 use highwater::types::TopicName;
 
-use super::{change_disk, send_to_each, simulated, values};
+use super::{BEGIN, change_disk, is_journaled, send_to_each, simulated, values};
+use crate::support::batches::batch;
 use crate::support::broker::{Node, only};
+use crate::support::gate::Gate;
 use crate::support::simulated_disk::{DiskOp, SimulatedDisk};
 
 const FILES: [&str; 3] =
@@ -150,17 +154,60 @@ async fn the_records_of_a_deleted_topic_never_appear_in_its_successor() {
     assert!(node.names("t-0.").iter().any(|name| name.ends_with("-stray")));
 }
 
+/// Replay could not recreate the log from the second batch alone.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_first_write_that_needs_its_directory_synced_outlasts_a_lack_of_descriptors() {
-    let node = Node::new();
-    let run = node.start();
-    run.create("t", 1, &[]);
-    for is_exhausted in [true, false] {
-        let faults = Arc::clone(&node.faults);
-        let set =
-            move || faults.no_descriptor_for_directory_sync.store(is_exhausted, Ordering::SeqCst);
-        node.faults.before_directory_sync("t-0", set);
+async fn nothing_is_journaled_after_a_large_first_batch_until_the_directory_is_synced() {
+    for is_deferred in [false, true] {
+        let (mut node, disk, _) = simulated(&[]);
+        let run = node.start();
+        run.create("t", 1, &[]);
+        let (mut first_sync, wait) = Gate::closed();
+        let set_exhausted = |is_exhausted| {
+            let faults = Arc::clone(&node.faults);
+            move || faults.no_descriptor_for_directory_sync.store(is_exhausted, Ordering::SeqCst)
+        };
+        let exhaust = set_exhausted(is_deferred);
+        node.faults.before_directory_sync("t-0", move || {
+            wait();
+            exhaust();
+        });
+        node.faults.before_directory_sync("t-0", set_exhausted(false));
+        let sent = ["v".repeat(100_000), "the second batch".to_owned()];
+        let produce = |value: &String| {
+            let records = batch(&[(value.as_bytes(), BEGIN.get())], None);
+            tokio::spawn(run.produce("t", 0, Acks::All, &records).finish())
+        };
+        let large = produce(&sent[0]);
+        first_sync.reached().await;
+        let small = produce(&sent[1]);
+        first_sync.release();
+        for response in [large, small] {
+            only(response.await.unwrap()).unwrap();
+        }
+        assert!(!is_journaled(&node, &sent[1]), "deferred: {is_deferred}");
+        let crashed = disk.crashed(0);
+        run.stop().await;
+
+        change_disk(&mut node, &crashed);
+        let run = node.start();
+        assert!(values(&run, "t", 0).await == sent, "deferred: {is_deferred}");
+        run.stop().await;
     }
-    assert_eq!(send_to_each(&run, "t", &["v".repeat(100_000)]).await, [true]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_log_that_replay_cannot_recreate_is_offline_until_it_can() {
+    let (mut node, disk) = killed_after_first_write().await;
+    disk.remove_dir_all(&node.path().join("t-0")).unwrap();
+    disk.deny(&node.path().join("t-0/partition.metadata"));
+    change_disk(&mut node, &disk);
+    let run = node.start();
+    assert_eq!(run.read("t", 0, 0).await.unwrap_err(), FetchError::Storage, "not served empty");
+    assert!(run.broker.health.is_offline("t-0"));
+    run.stop().await;
+
+    disk.deny(Path::new("/nothing"));
+    let run = node.start();
+    assert_eq!(values(&run, "t", 0).await, ["kept"]);
     run.stop().await;
 }
