@@ -105,7 +105,7 @@ pub fn run(world: &mut World, shutdown: Shutdown, damage: Damage) {
         Damage::LoseDerivedFile => lose_derived_file(world).and(None),
         Damage::FlipInPartitionLog => flip_in_partition_log(world, shutdown),
         Damage::LoseSegment => lose_segment(world),
-        Damage::LosePartitionDirectory => lose_partition_directory(world),
+        Damage::LosePartitionDirectory => lose_partition_directory(world, ended),
         Damage::FlipInMetadataLog => {
             let may_be_torn = ended == Shutdown::PowerCut || had_io_error;
             flip_in_metadata_log(world, may_be_torn)
@@ -241,10 +241,31 @@ fn lose_segment(world: &mut World) -> Option<Victim> {
 }
 
 /// No record is marked as damaged, because the partition must not be served at all.
-fn lose_partition_directory(world: &mut World) -> Option<Victim> {
+fn lose_partition_directory(world: &mut World, ended: Shutdown) -> Option<Victim> {
     let (at, batches) = pick_partition(world)?;
-    lose(world, batches.first()?.file.parent()?);
-    Some(Victim::Directory(at))
+    let directory = batches.first()?.file.parent()?;
+    if !is_new_log(&world.node.disk, directory) {
+        lose(world, directory);
+        return Some(Victim::Directory(at));
+    }
+    // This is no damage: a power cut can do the same, and replay must restore what the ledger has.
+    if ended == Shutdown::PowerCut {
+        trace::cover("lost directories of new logs");
+        lose(world, directory);
+    }
+    None
+}
+
+/// True if neither the manifest nor a recovery point shows that the directory was ever synced.
+fn is_new_log(disk: &SimulatedDisk, directory: &Path) -> bool {
+    let read = |name| disk.read(&directory.with_file_name(name)).unwrap().unwrap_or_default();
+    let name = directory.file_name().unwrap().to_str().unwrap();
+    let (topic, partition) = name.rsplit_once('-').unwrap();
+    let entry = format!("{topic} {partition} ");
+    let manifest = String::from_utf8_lossy(&read("highwater-partition-manifest")).into_owned();
+    let points = String::from_utf8_lossy(&read("recovery-point-offset-checkpoint")).into_owned();
+    let mut offsets = points.lines().filter_map(|line| line.strip_prefix(&entry));
+    !manifest.contains(&format!(" {entry}")) && offsets.all(|offset| offset == "0")
 }
 
 /// The broker records where the last append has ended, but does not sync that.
