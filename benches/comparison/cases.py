@@ -155,7 +155,7 @@ def others():
     yield raw("raw-16-partitions-loopback", "100 B, 4 KiB batches, 16 of 64 partitions per request, 4 connections, loopback MSS",
               "--batch-bytes", 4096, "--partitions", 64, "--per-request", 16, segments=(), cpu=replace(CPU, most=1 / 20), optional=True)
     yield raw("raw-one-record", "100 B, one record per request, 8 connections",
-              "--batch-bytes", 1, "--connections", 8, durability=BOTH,
+              "--batch-bytes", 1, "--connections", 8, durability=("defaults", *BOTH),
               cpu=Bar("broker_us_per_record", "CPU, µs/request", most=1 / 6))
     for codec in ("none", "gzip", "snappy", "lz4", "zstd"):
         yield Case(f"client-{codec}", f"librdkafka, idempotent, 100 B, 6 partitions, codec {codec}", ("client", "--codec", codec),

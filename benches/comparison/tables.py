@@ -13,6 +13,7 @@ NOT_MEASURED = "Not measured yet."
 PAIRINGS = {"defaults": "defaults", "os": "without fsync", "fsync": "with fsync"}
 # Case, figure and title of the rows in README.md.
 README_DEFAULTS = (
+    ("raw-one-record", "records_per_s", "Produce, one 100 B record per request (records/s)"),
     ("raw-1024B-b16K", "records_per_s", "Produce, 1 KiB records, 6 partitions (records/s)"),
     ("raw-50-partitions", "records_per_s", "Produce, 100 B records, 1,000 partitions (records/s)"),
     ("new-partitions", "first_records_s", "First write to each of 10,000 new partitions (s)"),
@@ -27,8 +28,11 @@ README_OS = (
 SUMMARY = {
     "defaults": {
         ("raw-50-partitions", "records_per_s"),
+        ("raw-16-partitions", "records_per_s"),
         ("raw-1024B-b16K", "records_per_s"),
         ("raw-1024B-b64K", "records_per_s"),
+        ("rate-1000-partitions", "ack_p99_ms"),
+        ("raw-one-record", "records_per_s"),
         ("new-partitions", "create_s"),
         ("new-partitions", "first_records_s"),
     },
