@@ -26,6 +26,7 @@ mod meta_properties;
 pub mod mirrored_file;
 #[doc(hidden)]
 pub mod moved_logs;
+pub mod new_logs;
 pub mod quarantine;
 pub mod remote;
 #[doc(hidden)]

@@ -39,6 +39,7 @@ pub type Entries = HashMap<TopicPartition, TopicId>;
 pub struct Manifest {
     files: Arc<dyn FileSystem>,
     directory: PathBuf,
+    path: PathBuf,
     state: Mutex<State>,
     /// Appends made in this run.
     appended: AtomicU64,
@@ -81,7 +82,15 @@ impl Manifest {
 
     /// Reads the manifest of a log directory; a missing one is empty. Blocks.
     pub fn load(files: &Arc<dyn FileSystem>, directory: &Path) -> io::Result<Self> {
-        let path = Self::path_in(directory);
+        Self::load_file(files, directory, Self::path_in(directory))
+    }
+
+    /// As [`Manifest::load`], for another file of this format in `directory`.
+    pub(crate) fn load_file(
+        files: &Arc<dyn FileSystem>,
+        directory: &Path,
+        path: PathBuf,
+    ) -> io::Result<Self> {
         let state = match files.read(&path) {
             Ok(bytes) => State::decode(&bytes.unwrap_or_default(), &path),
             Err(error) if is_path_error(&error) => {
@@ -93,6 +102,7 @@ impl Manifest {
         Ok(Self {
             files: Arc::clone(files),
             directory: directory.to_owned(),
+            path,
             state: Mutex::new(state),
             appended: AtomicU64::new(0),
             synced: AtomicU64::new(0),
@@ -159,7 +169,7 @@ impl Manifest {
         if let Some(file) = &state.file {
             return Ok(Arc::clone(file));
         }
-        let file = self.files.open(&Self::path_in(&self.directory), OpenMode::CreateOrKeep)?;
+        let file = self.files.open(&self.path, OpenMode::CreateOrKeep)?;
         self.files.sync_dir(&self.directory)?;
         Ok(Arc::clone(state.file.insert(file)))
     }
@@ -196,8 +206,7 @@ impl Manifest {
         }
         let lines = state.entries.iter().map(|(partition, topic)| encode_line(partition, *topic));
         let text: String = lines.collect();
-        let path = Self::path_in(&self.directory);
-        let written = write_atomically(self.files.as_ref(), &path, text.as_bytes());
+        let written = write_atomically(self.files.as_ref(), &self.path, text.as_bytes());
         // The rename may have happened even if the call failed, so the old handle is of no use.
         // Appending at the old length is safe for either file: a hole is an invalid line.
         if let Some(file) = state.file.take() {

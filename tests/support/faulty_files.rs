@@ -315,7 +315,7 @@ impl FileSystem for FaultyFiles {
     }
 
     fn boot_id(&self) -> Option<String> {
-        self.0.has_boot_id.load(Ordering::SeqCst).then(|| "test".to_owned())
+        self.0.inner().boot_id().filter(|_| self.0.has_boot_id.load(Ordering::SeqCst))
     }
 
     fn space(&self, path: &Path) -> io::Result<DiskSpace> {

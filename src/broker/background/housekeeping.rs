@@ -200,7 +200,9 @@ impl Background {
         // Read the current image for each entry, because its topic may have just been created.
         let exists = |topic| self.metadata.image().topic_by_id(topic).is_some();
         let compacted = manifest.retain(|name, topic| exists(topic) || stale.is_on_disk(name));
-        if let Err(error) = compacted.and_then(|()| manifest.sync()) {
+        let is_new = |name: &_, topic| exists(topic) && manifest.topic_of(name).is_none();
+        let compact_new = || directory.new_logs().map_or(Ok(()), |logs| logs.retain(is_new));
+        if let Err(error) = compacted.and_then(|()| manifest.sync()).and_then(|()| compact_new()) {
             warn!(directory = %directory.path().display(), %error, "cannot write the partition manifest; retrying with the next checkpoint");
         }
     }

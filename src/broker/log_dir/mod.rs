@@ -6,6 +6,7 @@
 //! - `checkpoints`, `stale_entries`: the offset checkpoints, and their entries for deleted topics.
 //! - `log_starts`: verifies the log start offset checkpoint.
 //! - `start_mark`: records that this checkpoint covers every segment that was unlinked.
+//! - `new_logs`: notices the removal of a log that the manifest did not list yet.
 //! - `failures`: counts offline directories and shuts the broker down if necessary.
 //! - `disk_full`, `stalls`: detect a full disk and a stalling disk.
 //! - `open_logs`: limits the file descriptors that logs hold.
@@ -16,6 +17,7 @@ mod disk_full;
 mod events;
 mod failures;
 mod log_starts;
+mod new_logs;
 pub(super) mod open_logs;
 mod stale_entries;
 pub(super) mod stalls;
@@ -77,6 +79,8 @@ pub struct LogDir {
     cleaner_offsets: OffsetCheckpoint,
     stale: StaleEntries,
     manifest: Manifest,
+    /// The logs that were created without a sync; `None` where no later run could trust the list.
+    new_logs: Option<Manifest>,
     journal: Journal,
     held_logs: HeldLogs,
     /// The checkpoint entries of future logs that are about to become current in this directory.
@@ -104,7 +108,7 @@ highwater_env::thread_safe! { LogDir {
     env, path, id, last_shutdown, cache_survived, recovery_points, log_start_offsets,
     log_start_checkpoint, log_start_corrections, high_watermarks, cleaner_offsets, stale, manifest, journal, held_logs,
     future_logs, checkpointing, files, listener, offline, failures, changed, active,
-    stalled_until_ms, disk_full, start_mark, unsynced_deletions,
+    stalled_until_ms, disk_full, start_mark, unsynced_deletions, new_logs,
 }}
 
 impl LogDir {
@@ -119,6 +123,8 @@ impl LogDir {
         let path = directory.path().to_owned();
         let manifest = Manifest::recover(&env.files, &path)
             .map_err(|source| OpenDirectoryError::Io { path: Manifest::path_in(&path), source })?;
+        let new_logs = new_logs::take_over(&env.files, &path, &manifest)
+            .map_err(|source| OpenDirectoryError::Io { path: path.clone(), source })?;
         let held_logs = held::logs(env.files.as_ref(), &path)
             .map_err(|source| OpenDirectoryError::Io { path: path.clone(), source })?;
         let was_marked = start_mark::take(env.files.as_ref(), &directory, &failures);
@@ -147,6 +153,7 @@ impl LogDir {
             cleaner_offsets: cleaner_offsets.unwrap_or_default(),
             stale: StaleEntries::default(),
             manifest,
+            new_logs,
             journal: Journal::new(env, &path, journal),
             held_logs,
             future_logs: Mutex::default(),
@@ -235,6 +242,10 @@ impl LogDir {
 
     pub(crate) fn manifest(&self) -> &Manifest {
         &self.manifest
+    }
+
+    pub(crate) fn new_logs(&self) -> Option<&Manifest> {
+        self.new_logs.as_ref()
     }
 
     pub(crate) fn journal(&self) -> &Journal {
@@ -360,6 +371,9 @@ impl LogDir {
         let Some(directory) = self.files.lock().take() else { return Ok(()) };
         let Some(mark) = mark.filter(|_| !self.is_offline()) else { return Ok(()) };
         self.journal.close()?;
+        if self.new_logs.is_some() {
+            highwater_storage::new_logs::remove(self.env.files.as_ref(), &self.path)?;
+        }
         self.remove_start_mark();
         directory.close_cleanly(mark)
     }

@@ -169,7 +169,8 @@ impl PartitionRegistry {
 fn checkpoint_value(partition: &Partition, kind: Checkpoint) -> Option<Offset> {
     match kind {
         Checkpoint::RecoveryPoint => Some(partition.lock().log.recovery_point()),
-        Checkpoint::HighWatermark => Some(partition.high_watermark()),
+        // Without the manifest's topic id, an entry could pass for the lost log of a later topic.
+        Checkpoint::HighWatermark => (!partition.is_new_log()).then(|| partition.high_watermark()),
         Checkpoint::LogStart => {
             Some(partition.offsets().view.log_start).filter(|start| *start > Offset::ZERO)
         }

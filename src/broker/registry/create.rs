@@ -48,6 +48,10 @@ impl ClosedPartition {
         self.registry.purge_predecessor(&self.name(), log_dir).map_err(failed)?;
         if is_journaled {
             let log = Log::create_unsynced(self.open_args(log_dir, &OpenParams::OF_NEW_LOG))?;
+            if let Some(new_logs) = log_dir.new_logs() {
+                let recorded = new_logs.record(self.topic.id, &[self.name()]);
+                recorded.inspect_err(|error| self.fail_if_fatal(log_dir, error)).map_err(failed)?;
+            }
             log.report_to(log_dir.health());
             let partition = self.to_partition(log_dir, log, None);
             partition.mark_new_log();

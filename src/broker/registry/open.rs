@@ -248,7 +248,7 @@ impl ClosedPartition {
         log_dir.may_have_lost_writes()
             && !self.registry.metadata.image().removed_topics.is_empty()
             && !self.registry.is_recorded(&name, self.topic.id)
-            && !log_dir.had_log(&name, self.topic.id)
+            && !log_dir.had_synced_records(&name, self.topic.id)
             && matches!(topic_id_in(files, &path), Ok(None))
             && segment_bases(files, &path).is_ok_and(|segments| segments.iter().any(has_records))
     }

@@ -18,6 +18,7 @@ use highwater_metadata::{ConfigResource, Image};
 use highwater_storage::checkpoint_file::encode_offsets;
 use highwater_storage::log_starts::LogStarts;
 use highwater_storage::manifest::Manifest;
+use highwater_storage::new_logs;
 use highwater_storage::{Checkpoint, DirectoryName};
 use highwater_types::{BrokerId, Offset, Timestamp, TopicName, TopicPartition};
 
@@ -143,7 +144,9 @@ fn registered(
 ) -> Result<RegisteredPartitions, BackupError> {
     let mut names = RegisteredPartitions::default();
     for root in &log_dirs.paths {
-        let entries = Manifest::load(&env.files, root).map_err(BackupError::at(root))?.entries();
+        // In this order, because a log leaves the first list after it has joined the second.
+        let mut entries = new_logs::read(&env.files, root).map_err(BackupError::at(root))?;
+        entries.extend(Manifest::load(&env.files, root).map_err(BackupError::at(root))?.entries());
         for (partition, id) in entries {
             let exists = image.topic_by_id(id).is_some();
             let set = if exists { &mut names.current } else { &mut names.deleted };

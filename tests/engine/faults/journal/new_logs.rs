@@ -9,7 +9,8 @@ use highwater::env::{FileSystem, OpenMode};
 use highwater::metadata::TopicRef;
 use highwater::types::TopicName;
 
-use super::{BEGIN, change_disk, is_journaled, send_to_each, simulated, values};
+use super::tools::command;
+use super::{BEGIN, JOURNAL, change_disk, is_journaled, send_to_each, simulated, values};
 use crate::support::batches::batch;
 use crate::support::broker::{Node, only};
 use crate::support::gate::Gate;
@@ -83,18 +84,27 @@ async fn replay_completes_whatever_a_power_failure_has_left_of_the_directory() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_directory_that_is_removed_without_a_power_failure_stays_offline() {
-    let node = Node::new();
-    node.faults.has_boot_id.store(true, Ordering::SeqCst);
-    let run = node.start();
-    run.create("t", 1, &[]);
-    run.send_value("t", "lost").await;
-    run.crash().await;
-    std::fs::remove_dir_all(node.path().join("t-0")).unwrap();
-    let run = node.start();
-    assert_eq!(send_to_each(&run, "t", &["new".to_owned()]).await, [false]);
-    assert_eq!(run.broker.partitions.missing_logs().len(), 1, "repair can reset it");
-    run.delete("t");
-    run.stop().await;
+    // Without the journal, it is as if the kill had come before the first commit.
+    for keeps_journal in [true, false] {
+        let node = Node::new();
+        node.faults.has_boot_id.store(true, Ordering::SeqCst);
+        let run = node.start();
+        run.create("t", 1, &[]);
+        run.send_value("t", "lost").await;
+        run.crash().await;
+        std::fs::remove_dir_all(node.path().join("t-0")).unwrap();
+        for name in node.names(JOURNAL).iter().filter(|_| !keeps_journal) {
+            std::fs::remove_file(node.path().join(name)).unwrap();
+        }
+        let scratch = tempfile::tempdir().unwrap();
+        let archive = scratch.path().join("a.tar.zst").display().to_string();
+        command(&node, &["backup", &archive, "--data-dir"]).await.unwrap_err();
+        let run = node.start();
+        assert_eq!(send_to_each(&run, "t", &["new".to_owned()]).await, [false]);
+        assert_eq!(run.broker.partitions.missing_logs().len(), 1, "repair can reset it");
+        run.delete("t");
+        run.stop().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

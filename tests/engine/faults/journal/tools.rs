@@ -35,7 +35,7 @@ async fn after_power_cut() -> Node {
 }
 
 /// Runs a command with the log directory as its last argument.
-async fn command(node: &Node, words: &[&str]) -> Result<String, String> {
+pub(super) async fn command(node: &Node, words: &[&str]) -> Result<String, String> {
     let line = [&["highwater"], words, &[node.path().to_str().unwrap()]].concat();
     let command = CommandLine::try_parse_from(&line).unwrap().command.unwrap();
     let run = move || {
