@@ -99,8 +99,12 @@ pub struct Node {
 impl Node {
     pub fn new(seed: u64, profile: Profile, store: Option<TempDir>) -> Self {
         let random = SeededRandom::new(seed);
+        let disk = SimulatedDisk::new();
+        if seed % 2 == 1 {
+            disk.enable_boot_ids();
+        }
         Self {
-            disk: SimulatedDisk::new(),
+            disk,
             profile,
             injected: Injected::default(),
             clock: Arc::new(ManualClock::new(START_TIME)),

@@ -53,12 +53,14 @@ struct State {
     failing_sync: Option<usize>,
     power_cut_at: Option<usize>,
     denied: Option<PathBuf>,
-    /// Lock files can be removed, but are not listed and take no space.
+    /// Without boot ids, lock files can be removed, but are not listed and take no space.
     lock_files: BTreeSet<PathBuf>,
     /// The snapshot taken at the power cut.
     at_power_cut: Option<Box<State>>,
     /// See [`SimulatedDisk::fail_after_power_cut`].
     fails_after_power_cut: bool,
+    /// The number of power cuts so far, on a machine that has boot ids.
+    boot: Option<u64>,
 }
 
 /// A kind of operation that can fail.
@@ -173,10 +175,15 @@ impl SimulatedDisk {
         let mut root = Directory::default();
         root.change(NameChange::Put("data".to_owned(), Entry::Directory(1)));
         root.make_durable();
-        Self::with(Vec::new(), vec![root, Directory::default()])
+        Self::with(Vec::new(), vec![root, Directory::default()], None)
     }
 
-    fn with(inodes: Vec<Inode>, directories: Vec<Directory>) -> Self {
+    /// From now on a broker can tell a kill from a power cut, and its lock files hold data.
+    pub fn enable_boot_ids(&self) {
+        self.state().boot = Some(0);
+    }
+
+    fn with(inodes: Vec<Inode>, directories: Vec<Directory>, boot: Option<u64>) -> Self {
         Self(Arc::new(Mutex::new(State {
             inodes,
             directories,
@@ -192,6 +199,7 @@ impl SimulatedDisk {
             lock_files: BTreeSet::new(),
             at_power_cut: None,
             fails_after_power_cut: false,
+            boot,
         })))
     }
 
@@ -410,11 +418,11 @@ impl State {
         let inodes = self.inodes.iter().map(|inode| inode.crashed(&random)).collect();
         // A directory that loses its entry becomes unreachable with all its content.
         let directories = self.directories.iter().map(|names| names.crashed(&random)).collect();
-        SimulatedDisk::with(inodes, directories)
+        SimulatedDisk::with(inodes, directories, self.boot.map(|boot| boot + 1))
     }
 
     fn restarted(&self) -> SimulatedDisk {
-        SimulatedDisk::with(self.inodes.clone(), self.directories.clone())
+        SimulatedDisk::with(self.inodes.clone(), self.directories.clone(), self.boot)
     }
 
     fn inode_of(&self, path: &Path) -> usize {
@@ -611,10 +619,17 @@ impl FileSystem for SimulatedDisk {
         #[derive(Debug)]
         struct Lock;
         impl FileLock for Lock {}
-        let opened = self.state().begin_op(DiskOp::Open);
+        let opened = match self.boot_id() {
+            Some(_) => self.open(path, OpenMode::CreateOrKeep).map(drop),
+            None => self.state().begin_op(DiskOp::Open),
+        };
         opened.map_err(|source| LockError::Io { path: path.to_owned(), source })?;
         self.state().lock_files.insert(path.to_owned());
         Ok(Box::new(Lock))
+    }
+
+    fn boot_id(&self) -> Option<String> {
+        self.state().boot.map(|boot| boot.to_string())
     }
 
     fn space(&self, _path: &Path) -> io::Result<DiskSpace> {

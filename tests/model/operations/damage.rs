@@ -244,7 +244,8 @@ fn lose_segment(world: &mut World) -> Option<Victim> {
 fn lose_partition_directory(world: &mut World, ended: Shutdown) -> Option<Victim> {
     let (at, batches) = pick_partition(world)?;
     let directory = batches.first()?.file.parent()?;
-    if !is_new_log(&world.node.disk, directory) {
+    let is_noticed = ended == Shutdown::Kill && has_boot_mark(&world.node.disk, directory);
+    if is_noticed || !is_new_log(&world.node.disk, directory) {
         lose(world, directory);
         return Some(Victim::Directory(at));
     }
@@ -254,6 +255,12 @@ fn lose_partition_directory(world: &mut World, ended: Shutdown) -> Option<Victim
         lose(world, directory);
     }
     None
+}
+
+/// True if the broker will know that the machine has not rebooted.
+fn has_boot_mark(disk: &SimulatedDisk, directory: &Path) -> bool {
+    let mark = disk.read(&directory.with_file_name(".lock")).unwrap().unwrap_or_default();
+    disk.boot_id().is_some_and(|id| mark.ends_with(format!(" {id}\n").as_bytes()))
 }
 
 /// True if neither the manifest nor a recovery point shows that the directory was ever synced.
