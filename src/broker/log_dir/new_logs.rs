@@ -16,12 +16,13 @@ pub(super) fn take_over(
     directory: &Path,
     manifest: &Manifest,
 ) -> io::Result<Option<Manifest>> {
-    for (name, topic) in new_logs::read(files, directory)? {
+    let created = new_logs::read(files, directory)?.into_iter();
+    for (name, topic) in created.filter(|(name, _)| manifest.topic_of(name).is_none()) {
         let segments = segment_bases(files.as_ref(), &directory.join(name.to_string()));
         if segments.is_ok_and(|segments| !segments.is_empty()) {
             continue;
         }
-        match manifest.record_first(topic, name) {
+        match manifest.record(topic, &[name]) {
             // A full disk must not prevent the startup.
             Err(error) if is_disk_full(&error) => {}
             recorded => recorded?,

@@ -15,7 +15,7 @@ use highwater_types::{Offset, TopicPartition};
 use super::PartitionRegistry;
 use crate::log_dir::{CHECKPOINTS, LogDir};
 use crate::partition::Partition;
-use crate::sync::checkpoint_journal;
+use crate::sync::{checkpoint_journal, complete_new_logs};
 
 impl PartitionRegistry {
     /// Writes one checkpoint of `directory` with the current values. Blocks.
@@ -118,11 +118,26 @@ impl PartitionRegistry {
         }
         // Check first: a log that recovery opens meanwhile may be missing from the values.
         let has_every_start = kind == Checkpoint::LogStart && directory.has_settled_log_starts();
-        directory.write_checkpoint(kind, &self.collect_checkpoint(directory, kind))?;
+        let offsets = self.collect_checkpoint(directory, kind);
+        self.identify_entries(directory, &offsets)?;
+        directory.write_checkpoint(kind, &offsets)?;
         if has_every_start {
             directory.log_starts_caught_up();
         }
         Ok(())
+    }
+
+    /// Lists the new logs that have an entry above 0. Without the manifest's topic id, such an entry
+    /// could pass for the lost log of a later topic with the same name.
+    fn identify_entries(
+        &self,
+        directory: &Arc<LogDir>,
+        offsets: &OffsetCheckpoint,
+    ) -> io::Result<()> {
+        let has_entry = |log: &Partition| offsets.get(&log.name()) > Some(&Offset::ZERO);
+        let open = self.open_in(directory);
+        let logs: Vec<_> = open.filter(|log| log.is_new_log() && has_entry(log)).collect();
+        complete_new_logs(directory, &Vec::from_iter(logs.iter().map(Arc::as_ref)))
     }
 
     /// Takes producer state snapshots, so that recovery of each log in `directory` can start at its
@@ -169,7 +184,7 @@ impl PartitionRegistry {
 fn checkpoint_value(partition: &Partition, kind: Checkpoint) -> Option<Offset> {
     match kind {
         Checkpoint::RecoveryPoint => Some(partition.lock().log.recovery_point()),
-        // Without the manifest's topic id, an entry could pass for the lost log of a later topic.
+        // An entry is not worth the syncs of listing the log.
         Checkpoint::HighWatermark => (!partition.is_new_log()).then(|| partition.high_watermark()),
         Checkpoint::LogStart => {
             Some(partition.offsets().view.log_start).filter(|start| *start > Offset::ZERO)

@@ -9,7 +9,7 @@ use highwater_env::is_path_error;
 use highwater_storage::journal::CommitError;
 use highwater_types::DirectoryId;
 
-use super::new_logs::list_new_logs;
+use super::listing::list_new_logs;
 use super::pool::{SyncFailed, SyncPool};
 use super::write_back::WriteBack;
 use crate::log_dir::LogDir;
@@ -87,7 +87,7 @@ pub(super) fn sync_logs(pool: &mut SyncPool, mut taken: Vec<TakenLog<'_>>) {
     if directory.is_offline() {
         return taken.iter().for_each(|(partition, _)| partition.release_waiters());
     }
-    // As for the journal, the manifest must list new logs.
+    // A log that was synced at its creation has an unsynced entry in the manifest.
     let manifest = directory.manifest().unsynced();
     first.work.files.extend(manifest.iter().map(|appends| Arc::clone(&appends.file)));
     let mut failed =

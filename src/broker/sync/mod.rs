@@ -19,7 +19,7 @@
 
 mod checkpoint;
 mod group;
-mod new_logs;
+mod listing;
 mod pace;
 mod pool;
 mod write_back;
@@ -37,7 +37,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 
 pub(super) use self::checkpoint::checkpoint_journal;
 use self::group::sync_group;
-pub(super) use self::new_logs::list_new_logs;
+pub(super) use self::listing::{complete_new_logs, list_new_logs};
 use self::pool::SyncPool;
 use self::write_back::WriteBack;
 use super::partition::{Partition, SyncLane};

@@ -9,6 +9,7 @@ use crate::support::simulated_disk::SimulatedDisk;
 /// A part of each kind's name, and where `corruption` or `tiering::faults` finds such a file. The
 /// first match counts. Temporary files and `highwater-cut.*` are left out, because nothing reads
 /// them, and so are `.lock` and [`LOG_START_MARK`], which only ever make recovery stricter.
+/// `highwater-new-logs` counts only after a kill; `journal::new_logs` damages it.
 pub const KINDS: [(&str, Source); 30] = [
     ("__cluster_metadata-0/00000000000000000000.log", Source::Shutdown),
     (".checkpoint", Source::Shutdown),

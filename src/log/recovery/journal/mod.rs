@@ -165,10 +165,8 @@ impl StoredJournal<'_> {
         let mut replayed = Replayed::default();
         let mode = Mode::Restore(gaps);
         let damage = pass.run(mode, |(segment, batches, found)| {
-            // Replay must not create the log again, and its later loss must be noticed.
-            let is_to_be_listed = pass.is_new_log(mode, &segment, &batches)
-                && (pass.is_cached || matches!(found, Found::Segment(_)));
-            if is_to_be_listed {
+            // The log is durable now, so its later loss must be noticed.
+            if matches!(found, Found::Segment(_)) && pass.is_new_log(mode, &segment, &batches) {
                 list(pass.manifest, &segment)?;
             }
             match found {

@@ -4,15 +4,16 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use highwater::broker::{Acks, FetchError};
+use highwater::broker::{Acks, DeleteRecords, FetchError};
 use highwater::env::{FileSystem, OpenMode};
 use highwater::metadata::TopicRef;
-use highwater::types::TopicName;
+use highwater::types::{Offset, TopicName};
 
 use super::tools::command;
 use super::{BEGIN, JOURNAL, change_disk, is_journaled, send_to_each, simulated, values};
+use crate::faults::file_kinds::DAMAGES;
 use crate::support::batches::batch;
-use crate::support::broker::{Node, only};
+use crate::support::broker::{BrokerRun, LONG_TIMEOUT, Node, only};
 use crate::support::gate::Gate;
 use crate::support::simulated_disk::{DiskOp, SimulatedDisk};
 
@@ -108,6 +109,28 @@ async fn a_directory_that_is_removed_without_a_power_failure_stays_offline() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn no_damage_to_the_list_of_new_logs_costs_a_record() {
+    let (mut node, disk, _) = simulated(&[]);
+    disk.enable_boot_ids();
+    node.faults.has_boot_id.store(true, Ordering::SeqCst);
+    let run = node.start();
+    run.create("t", 1, &[]);
+    run.send_value("t", "kept").await;
+    let killed = disk.restarted();
+    run.stop().await;
+    for damage in DAMAGES {
+        let disk = killed.copy();
+        damage.inflict(&disk, &node.path().join("highwater-new-logs"));
+        change_disk(&mut node, &disk);
+        let run = node.start();
+        assert_eq!(values(&run, "t", 0).await, ["kept"], "{damage:?}");
+        run.create("later", 1, &[]);
+        run.send_value("later", "accepted").await;
+        run.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn every_sync_of_its_own_files_lists_a_new_log_in_the_manifest() {
     for cause in ["checkpoint", "large batch", "shutdown"] {
         let (node, disk, clock) = simulated(&[]);
@@ -134,26 +157,35 @@ async fn every_sync_of_its_own_files_lists_a_new_log_in_the_manifest() {
     }
 }
 
+/// Returns the disk at the moment when the metadata has a successor of `t`, and no log has changed.
+async fn recreate_in_metadata_only(
+    node: &Node,
+    disk: &SimulatedDisk,
+    run: BrokerRun,
+) -> SimulatedDisk {
+    let before_removal = disk.restarted();
+    let topic = TopicRef::Name(TopicName::new("t").unwrap());
+    only(run.broker.metadata.delete_topics(vec![topic])).unwrap();
+    run.create("t", 1, &[]);
+    let segment = node.path().join("__cluster_metadata-0/00000000000000000000.log");
+    let metadata = disk.read(&segment).unwrap().unwrap();
+    run.stop().await;
+    let file = before_removal.open(&segment, OpenMode::CreateOrTruncate).unwrap();
+    file.write_all_at(&metadata, 0).unwrap();
+    file.sync().unwrap();
+    before_removal
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_records_of_a_deleted_topic_never_appear_in_its_successor() {
     let (mut node, disk, _) = simulated(&[]);
     let run = node.start();
     run.create("t", 1, &[]);
     run.send_value("t", "deleted").await;
-    let before_removal = disk.restarted();
-    let topic = TopicRef::Name(TopicName::new("t").unwrap());
-    only(run.broker.metadata.delete_topics(vec![topic])).unwrap();
-    run.create("t", 1, &[]);
-    // The power fails before the directory is renamed, and before its identity is written.
-    let segment = "__cluster_metadata-0/00000000000000000000.log";
-    let metadata = disk.read(&node.path().join(segment)).unwrap().unwrap();
-    run.stop().await;
-    let replace = |name: &str, bytes: &[u8]| {
-        let file = before_removal.open(&node.path().join(name), OpenMode::CreateOrTruncate);
-        file.unwrap().write_all_at(bytes, 0).unwrap();
-    };
-    replace(segment, &metadata);
-    replace("t-0/partition.metadata", b"");
+    let before_removal = recreate_in_metadata_only(&node, &disk, run).await;
+    // The power also fails before the directory's identity is written.
+    let identity = node.path().join("t-0/partition.metadata");
+    before_removal.open(&identity, OpenMode::CreateOrTruncate).unwrap();
     before_removal.write_back_all();
 
     change_disk(&mut node, &before_removal.crashed(0));
@@ -162,6 +194,27 @@ async fn the_records_of_a_deleted_topic_never_appear_in_its_successor() {
     assert_eq!(values(&run, "t", 0).await, ["new"]);
     run.stop().await;
     assert!(node.names("t-0.").iter().any(|name| name.ends_with("-stray")));
+}
+
+/// Checkpoint entries have no topic id, so the manifest must tell whose they are.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_log_start_offset_of_a_deleted_topic_does_not_take_its_successor_offline() {
+    let (mut node, disk, _) = simulated(&[]);
+    let run = node.start();
+    run.create("t", 1, &[]);
+    run.send_value("t", "deleted").await;
+    run.send_value("t", "deleted with the topic").await;
+    let delete = DeleteRecords { partition: run.find("t", 0), before: Offset::new(1) };
+    only(run.broker.delete_records(vec![delete], LONG_TIMEOUT).finish().await).unwrap();
+    let before_removal = recreate_in_metadata_only(&node, &disk, run).await;
+
+    for seed in 0..8 {
+        change_disk(&mut node, &before_removal.crashed(seed));
+        let run = node.start();
+        run.send_value("t", "new").await;
+        assert_eq!(values(&run, "t", 0).await, ["new"], "seed {seed}");
+        run.stop().await;
+    }
 }
 
 /// Replay could not recreate the log from the second batch alone.
