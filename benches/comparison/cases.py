@@ -101,7 +101,7 @@ def on_defaults():
                ("rate", "--beside-sync", "--rate", 100_000, "--partitions", 1000, "--per-request", 10, "--no-consumer", *ETHERNET),
                (Bar("ack_p50_ms", "ack p50, ms"), Bar("ack_p99_ms", "ack p99, ms"), Bar("sync_p99_ms", "p99 of one write and sync, ms", own=True),
                 Bar("syncs", "ack p99 ÷ that", most=2, absolute=True, own=True, quotient=("ack_p99_ms", "sync_p99_ms")), replace(CPU, most=None)),
-               share=7, durability=("defaults",), rounds=1)
+               share=7, durability=("defaults",))
     yield Case("new-partitions", "10,000 new partitions, new broker", ("new-partitions",),
                (Bar("create_s", "creation, s", most=1 / 20), Bar("first_records_s", "first record in each, s", most=1),
                 Bar("memory_mib", "memory afterwards, MiB", most=1 / 12)),
