@@ -6,7 +6,6 @@
 //! - `checkpoints`, `stale_entries`: the offset checkpoints, and their entries for deleted topics.
 //! - `log_starts`: verifies the log start offset checkpoint.
 //! - `start_mark`: records that this checkpoint covers every segment that was unlinked.
-//! - `new_logs`: notices the removal of a log that the manifest did not list yet.
 //! - `failures`: counts offline directories and shuts the broker down if necessary.
 //! - `disk_full`, `stalls`: detect a full disk and a stalling disk.
 //! - `open_logs`: limits the file descriptors that logs hold.
@@ -17,7 +16,6 @@ mod disk_full;
 mod events;
 mod failures;
 mod log_starts;
-mod new_logs;
 pub(super) mod open_logs;
 mod stale_entries;
 pub(super) mod stalls;
@@ -123,7 +121,7 @@ impl LogDir {
         let path = directory.path().to_owned();
         let manifest = Manifest::recover(&env.files, &path)
             .map_err(|source| OpenDirectoryError::Io { path: Manifest::path_in(&path), source })?;
-        let new_logs = new_logs::take_over(&env.files, &path, &manifest)
+        let new_logs = highwater_storage::new_logs::start(&env.files, &path)
             .map_err(|source| OpenDirectoryError::Io { path: path.clone(), source })?;
         let held_logs = held::logs(env.files.as_ref(), &path)
             .map_err(|source| OpenDirectoryError::Io { path: path.clone(), source })?;

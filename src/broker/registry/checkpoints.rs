@@ -127,8 +127,8 @@ impl PartitionRegistry {
         Ok(())
     }
 
-    /// Lists the new logs that have an entry above 0. Without the manifest's topic id, such an entry
-    /// could pass for the lost log of a later topic with the same name.
+    /// Lists the new logs that have an entry above 0. Without the manifest's topic id, such an
+    /// entry could pass for the lost log of a later topic with the same name.
     fn identify_entries(
         &self,
         directory: &Arc<LogDir>,

@@ -71,6 +71,7 @@ impl StoredJournal<'_> {
     /// lacked. After an error the journal is kept, also after a [`JournalDamage`] that may have
     /// cost records.
     pub fn replay(&self) -> io::Result<u64> {
+        new_log::list_removed(self.files, self.directory)?;
         let mut restored = 0;
         self.for_each_source(|source, pass, is_stale| {
             if is_stale {
@@ -167,7 +168,7 @@ impl StoredJournal<'_> {
         let damage = pass.run(mode, |(segment, batches, found)| {
             // The log is durable now, so its later loss must be noticed.
             if matches!(found, Found::Segment(_)) && pass.is_new_log(mode, &segment, &batches) {
-                list(pass.manifest, &segment)?;
+                list(pass.manifest, segment.topic_id, &segment.partition)?;
             }
             match found {
                 Found::Segment(difference @ Difference { conflicting, .. }) => {
@@ -267,8 +268,8 @@ impl Replayed {
 }
 
 /// On a full disk, the log is listed when it is opened.
-fn list(manifest: &Manifest, segment: &SegmentId) -> io::Result<()> {
-    match manifest.record(segment.topic_id, std::slice::from_ref(&segment.partition)) {
+fn list(manifest: &Manifest, topic: TopicId, partition: &TopicPartition) -> io::Result<()> {
+    match manifest.record(topic, std::slice::from_ref(partition)) {
         Err(error) if is_disk_full(&error) => Ok(()),
         recorded => recorded,
     }

@@ -108,6 +108,30 @@ async fn a_directory_that_is_removed_without_a_power_failure_stays_offline() {
     }
 }
 
+/// Each of these commands replays the journal more than once.
+#[tokio::test(flavor = "multi_thread")]
+async fn no_command_recreates_a_removed_log_from_the_journal() {
+    for removed in ["t-0", "t-0/00000000000000000000.log"] {
+        let node = Node::new();
+        node.faults.has_boot_id.store(true, Ordering::SeqCst);
+        let run = node.start();
+        run.create("t", 1, &[]);
+        run.send_value("t", "lost").await;
+        run.crash().await;
+        let path = node.path().join(removed);
+        std::fs::remove_file(&path).or_else(|_| std::fs::remove_dir_all(&path)).unwrap();
+        command(&node, &["check"]).await.unwrap_err();
+        command(&node, &["repair", "--recreate", "--execute"]).await.unwrap();
+        let run = node.start();
+        let next_offset = run.send_value("t", "new").await;
+        assert!(
+            next_offset > Offset::new(1),
+            "{removed}: an offset that was acknowledged may be assigned again"
+        );
+        run.stop().await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn no_damage_to_the_list_of_new_logs_costs_a_record() {
     let (mut node, disk, _) = simulated(&[]);
