@@ -3,7 +3,8 @@
     compat/run gateway-registry
 
 Each client writes a record in Avro, Protobuf and JSON Schema, with a schema that has a reference,
-to topics that validate schema ids. The broker is then killed while schemas are being registered.
+to topics that validate schema ids. Python also does so in a context, with metadata, and with GUIDs
+in headers. The broker is then killed while schemas are being registered.
 After the restart every acknowledged schema must have its id, and both clients and `highwater
 consume --decode` must read all records.
 
@@ -40,7 +41,7 @@ PROGRAMS: dict[str, Python | Go] = {
 }
 ORDERS = {
     f"{client}-{name}": {"item": client, "price": {"cents": 250, "currency": "EUR"}}
-    for client in PROGRAMS
+    for client in (*PROGRAMS, "lab", "header")
     for name in ("avro", "json", "protobuf")
 }
 
@@ -163,7 +164,8 @@ def read_orders(broker: Broker) -> None:
     decode = ["--decode", "--registry", broker.url]
     readers["consume"] = {it: json.loads(broker.command("consume", it, *decode)) for it in ORDERS}
     for name, orders in readers.items():
-        if orders != ORDERS:
+        expected = {it: ORDERS[it] for it in ORDERS if name != "go" or it.split("-")[0] in PROGRAMS}
+        if orders != expected:
             sys.exit(f"{name} read {orders}")
     print("ok: both clients and `highwater consume --decode` read every record")
 

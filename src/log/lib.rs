@@ -42,6 +42,8 @@ mod write;
 
 pub use error::{AppendError, OpenError};
 pub use highwater_records::marker::build_marker;
+#[doc(hidden)]
+pub use highwater_records::schema_id::{Framed, Guid, RecordPart, SchemaId};
 pub use highwater_records::{
     aborted::AbortedFilter,
     owned::{OwnedHeader, OwnedRecord},

@@ -7,6 +7,7 @@
 //! - [`builder`], `marker`: building data batches and transaction markers.
 //! - [`compress`]: gzip, snappy, lz4 and zstd.
 //! - `aborted`, `owned`: what a consumer does with records.
+//! - [`schema_id`]: how a key or value names its schema.
 //! - [`mod@format`]: indexes, producer snapshots and the other files beside the segments.
 //! - `cursor`: the bounds-checked byte reader.
 
@@ -25,6 +26,7 @@ pub mod owned;
 pub mod reader;
 pub mod record;
 pub mod scan;
+pub mod schema_id;
 pub mod stored_records;
 #[cfg(any(test, feature = "test-util"))]
 pub mod test_bytes;

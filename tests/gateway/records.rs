@@ -180,3 +180,17 @@ fn a_record_that_cannot_fit_the_memory_budget_is_reported_with_the_next_offset()
     assert!(refused.text().contains("partition 0 of t at offset 0"), "{refused:?}");
     assert_eq!(column(&client.read("t", "offset=1").ok(), "offset"), json!([1]));
 }
+
+#[test]
+fn a_read_in_the_json_format_ends_before_a_record_that_is_not_json() {
+    let (_broker, client) = start(&[]);
+    let values = ["{\"a\": 1}", "plain", "2"].map(|value| json!({ "value": base64(value) }));
+    client.produce("t", values.into()).ok();
+    let client = client.with("accept", "application/vnd.kafka.json.v2+json");
+    let first = client.read("t", "offset=0");
+    assert_eq!(column(&first.ok(), "value"), json!([{ "a": 1 }]));
+    assert_eq!(first.header("highwater-next-offset"), "1");
+    let refused = client.read("t", "offset=1");
+    assert_eq!((refused.error(), &refused.json()["next_offset"]), ((422, 42203), &json!(2)));
+    assert_eq!(column(&client.read("t", "offset=2").ok(), "value"), json!([2]));
+}

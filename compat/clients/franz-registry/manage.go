@@ -10,7 +10,7 @@ import (
 // manage needs the schemas that both clients have written.
 func manage(ctx context.Context, registry *sr.Client) {
 	expect(len(must(registry.SupportedTypes(ctx))), 3)
-	expect(must(registry.Contexts(ctx)), []string{"."})
+	expect(must(registry.Contexts(ctx)), []string{".", ".lab"})
 	latest := must(registry.SchemaByVersion(ctx, "go-avro-value", -1))
 	subjects := must(registry.SubjectsByID(ctx, latest.ID))
 	expect(subjects, []string{"go-avro-value", "python-avro-value"})

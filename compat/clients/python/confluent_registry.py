@@ -1,8 +1,10 @@
 """confluent-kafka's registry client and serializers, for compat/run gateway-registry.
 
-    confluent_registry.py write BROKER REGISTRY    one order to python-{avro,protobuf,json}
+    confluent_registry.py write BROKER REGISTRY    one order to each {python,lab,header}-{format}
     confluent_registry.py read BROKER REGISTRY     prints the orders of both clients, by topic
     confluent_registry.py manage BROKER REGISTRY   checks the rest of the client
+
+The topics lab-* and header-* use the context .lab and metadata, and the latter GUIDs in headers.
 """
 
 # mypy: disable-error-code="import-not-found,import-untyped"
@@ -16,7 +18,15 @@ from pathlib import Path
 from typing import Any
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, TopicPartition
-from confluent_kafka.schema_registry import Schema, SchemaReference, SchemaRegistryClient
+from confluent_kafka.schema_registry import (
+    Metadata,
+    MetadataProperties,
+    Schema,
+    SchemaReference,
+    SchemaRegistryClient,
+    ServerConfig,
+    header_schema_id_serializer,
+)
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 from confluent_kafka.schema_registry.error import SchemaRegistryError
 from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSerializer
@@ -26,11 +36,24 @@ from google.protobuf import json_format
 from grpc_tools import protoc
 
 SCHEMAS = Path(__file__).resolve().parents[1] / "schemas"
-ORDER = {"item": "python", "price": {"cents": 250, "currency": "EUR"}}
+ORDER: dict[str, Any] = {"price": {"cents": 250, "currency": "EUR"}}
 TIMEOUT_SECONDS = 20
 
 
-def write(broker: str, registry: Any) -> None:
+def write(broker: str, url: str) -> None:
+    write_orders(broker, SchemaRegistryClient({"url": url}), "python", {})
+    lab = SchemaRegistryClient({"url": f"{url}/contexts/.lab"})
+    # No schema has the id that it has in the default context.
+    lab.register_schema("first", Schema('"int"', "AVRO"))
+    owner = MetadataProperties({"owner": "lab"})
+    lab.set_config(config=ServerConfig(default_metadata=Metadata(None, owner, None)))
+    write_orders(broker, lab, "lab", {})
+    write_orders(broker, lab, "header", {"schema.id.serializer": header_schema_id_serializer})
+    latest = lab.get_latest_with_metadata("lab-avro-value", owner.properties)
+    expect(latest.schema.metadata.properties, owner)
+
+
+def write_orders(broker: str, registry: Any, prefix: str, conf: dict[str, Any]) -> None:
     def with_money(extension: str, schema_type: str, name: str) -> Any:
         subject = f"money.{extension}"
         registry.register_schema(subject, Schema((SCHEMAS / subject).read_text(), schema_type))
@@ -39,40 +62,50 @@ def write(broker: str, registry: Any) -> None:
 
     order_class = compile_order()
     # This serializer registers the import by itself.
-    protobuf = ProtobufSerializer(order_class, registry)
+    protobuf = ProtobufSerializer(order_class, registry, conf)
+    avro_schema = with_money("avsc", "AVRO", "shop.Money")
+    json_schema = with_money("json", "JSON", "money.json")
+    order = ORDER | {"item": prefix}
     cases = {
-        "avro": (AvroSerializer(registry, with_money("avsc", "AVRO", "shop.Money")), ORDER),
-        "json": (JSONSerializer(with_money("json", "JSON", "money.json"), registry), ORDER),
-        "protobuf": (protobuf, json_format.ParseDict(ORDER, order_class())),
+        "avro": (AvroSerializer(registry, avro_schema, conf=conf), order),
+        "json": (JSONSerializer(json_schema, registry, conf=conf), order),
+        "protobuf": (protobuf, json_format.ParseDict(order, order_class())),
     }
     producer = Producer({"bootstrap.servers": broker})
-    for name, (serializer, order) in cases.items():
-        topic = f"python-{name}"
-        value = serializer(order, SerializationContext(topic, MessageField.VALUE))
-        expect(deliver(producer, topic, value), None)
-        expect(deliver(producer, topic, b"no schema"), KafkaError.INVALID_RECORD)
+    for name, (serializer, message) in cases.items():
+        topic = f"{prefix}-{name}"
+        headers: list[tuple[str, bytes]] = []
+        value = serializer(message, SerializationContext(topic, MessageField.VALUE, headers))
+        expect(len(headers), len(conf))
+        expect(deliver(producer, topic, value, headers), None)
+        expect(deliver(producer, topic, b"no schema", []), KafkaError.INVALID_RECORD)
 
 
-def read(broker: str, registry: Any) -> None:
+def read(broker: str, url: str) -> None:
+    # A consumer does not need to know the context.
+    registry = SchemaRegistryClient({"url": url})
     protobuf = ProtobufDeserializer(compile_order(), schema_registry_client=registry)
     deserializers = {
         "avro": AvroDeserializer(registry),
         "json": JSONDeserializer(None, schema_registry_client=registry),
         "protobuf": lambda *arguments: json_format.MessageToDict(protobuf(*arguments)),
     }
-    topics = [f"{client}-{name}" for client in ("python", "go") for name in deserializers]
+    prefixes = ("python", "lab", "header", "go")
+    topics = [f"{prefix}-{name}" for prefix in prefixes for name in deserializers]
     consumer = Consumer({"bootstrap.servers": broker, "group.id": "python"})
     consumer.assign([TopicPartition(topic, 0, OFFSET_BEGINNING) for topic in topics])
     orders = {}
     for message in consumer.consume(len(topics), TIMEOUT_SECONDS):
         topic = message.topic()
-        context = SerializationContext(topic, MessageField.VALUE)
+        context = SerializationContext(topic, MessageField.VALUE, message.headers())
         orders[topic] = deserializers[topic.split("-")[1]](message.value(), context)
     consumer.close()
     print(json.dumps(orders))
 
 
-def manage(_: str, registry: Any) -> None:
+def manage(_: str, url: str) -> None:
+    registry = SchemaRegistryClient({"url": url})
+
     def user(*fields: dict[str, Any]) -> Any:
         return Schema(json.dumps({"type": "record", "name": "User", "fields": fields}), "AVRO")
 
@@ -107,10 +140,10 @@ def compile_order() -> Any:
         return importlib.import_module("order_pb2").Order
 
 
-def deliver(producer: Any, topic: str, value: bytes) -> int | None:
+def deliver(producer: Any, topic: str, value: bytes, headers: list[tuple[str, bytes]]) -> int | None:
     """Returns the error code, if there is one."""
     errors: list[Any] = []
-    producer.produce(topic, value, on_delivery=lambda error, _: errors.append(error))
+    producer.produce(topic, value, headers=headers, on_delivery=lambda error, _: errors.append(error))
     expect(producer.flush(TIMEOUT_SECONDS), 0)
     return None if errors[0] is None else int(errors[0].code())
 
@@ -131,4 +164,4 @@ def expect(actual: object, expected: object) -> None:
 if __name__ == "__main__":
     verb, broker_address, url = sys.argv[1:]
     verbs = {"write": write, "read": read, "manage": manage}
-    verbs[verb](broker_address, SchemaRegistryClient({"url": url}))
+    verbs[verb](broker_address, url)

@@ -56,6 +56,8 @@ pub(super) fn run(
         add_coordinator_state(&broker, &mut report).await;
         add_log_start_corrections(&broker, &mut report);
         add_health(&broker.health, &mut report);
+        #[cfg(feature = "gateway")]
+        add_schema_registry(&broker, &mut report).await;
         Ok(())
     });
     highwater_env::shut_down_in_background(runtime);
@@ -212,6 +214,16 @@ fn add_health(health: &Health, report: &mut Report) {
         report.failures.push(format!("log directory {}: {reason}", path.display()));
     }
     report.notes = health.notes().into_iter().map(line).collect();
+}
+
+/// Without the gateway, another registry may go on serving the topic.
+#[cfg(feature = "gateway")]
+async fn add_schema_registry(broker: &Arc<Broker>, report: &mut Report) {
+    let sessions = highwater_broker::session::SessionFactory::new(Arc::clone(broker));
+    let findings = highwater_gateway_registry::Registry::inspect(&sessions).await;
+    let is_enabled = broker.settings.gateway_listen().is_some();
+    let list = if is_enabled { &mut report.failures } else { &mut report.notes };
+    list.extend(findings.iter().map(|finding| format!("the schema registry: {finding}")));
 }
 
 async fn add_coordinator_state(broker: &Arc<Broker>, report: &mut Report) {

@@ -54,7 +54,12 @@ impl<'a> Printer<'a> {
         for record in &records[..count as usize] {
             #[cfg(feature = "gateway")]
             if let Some(decoder) = &mut self.decoder {
-                self.format.write(self.out, topic, partition, &decoder.decode(record).await?)?;
+                self.format.write(
+                    self.out,
+                    topic,
+                    partition,
+                    &decoder.decode(topic, record).await?,
+                )?;
                 continue;
             }
             self.format.write(self.out, topic, partition, record)?;

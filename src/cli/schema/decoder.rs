@@ -3,7 +3,8 @@
 use std::collections::{HashMap, HashSet};
 
 use clap::{Args, ValueEnum};
-use highwater_gateway_schema::{Format, REFERENCES_MAX, Reference, Schema, unframe};
+use highwater_gateway_schema::{Format, REFERENCES_MAX, Reference, Schema};
+use highwater_records::schema_id::{Framed, RecordPart, SchemaId};
 use serde_json::Value;
 
 use super::client::{RegistryArguments, RegistryClient, escape};
@@ -21,7 +22,7 @@ const NOTES_MAX: usize = 10;
 #[derive(Clone, Debug, Args)]
 #[group(skip)]
 pub(crate) struct DecodeArguments {
-    /// Print keys and values that start with a schema id as JSON, using the schema registry;
+    /// Print keys and values that have a schema id as JSON, using the schema registry;
     /// --decode=value leaves the keys alone
     #[arg(
         long,
@@ -48,8 +49,8 @@ enum Field {
 pub(crate) struct RecordDecoder {
     client: RegistryClient,
     fields: Vec<Field>,
-    /// A schema, or why it cannot be used.
-    schemas: HashMap<i32, Result<Schema, String>>,
+    /// A schema, or why it cannot be used. The subject selects the context of the id.
+    schemas: HashMap<(String, SchemaId), Result<Schema, String>>,
     notes: usize,
 }
 
@@ -72,48 +73,75 @@ impl DecodeArguments {
 }
 
 impl RecordDecoder {
-    pub(crate) async fn decode(&mut self, record: &Record) -> Result<Record, CommandError> {
+    pub(crate) async fn decode(
+        &mut self,
+        topic: &str,
+        record: &Record,
+    ) -> Result<Record, CommandError> {
         let mut decoded = record.clone();
-        let offset = record.offset;
-        let fields =
-            [(Field::Key, "key", &mut decoded.key), (Field::Value, "value", &mut decoded.value)];
-        for (field, name, bytes) in fields {
-            let framed =
-                bytes.as_deref().filter(|_| self.fields.contains(&field)).and_then(unframe);
-            let Some((id, payload)) = framed else { continue };
-            let schema = self.schema(id).await?.as_ref().map_err(String::clone);
-            match schema
-                .and_then(|schema| schema.decode(payload).map_err(|error| error.to_string()))
-            {
-                Ok(json) => *bytes = Some(json.into_bytes()),
-                Err(cause) if self.notes < NOTES_MAX => {
-                    self.notes += 1;
-                    let end = if self.notes == NOTES_MAX { "; omitting further notes" } else { "" };
-                    let cause = printable(&cause);
-                    note(&format!("cannot decode the {name} at offset {offset}: {cause}{end}"));
-                }
-                Err(_) => {}
+        let fields = [
+            (Field::Key, RecordPart::Key, &mut decoded.key),
+            (Field::Value, RecordPart::Value, &mut decoded.value),
+        ];
+        for (field, part, bytes) in fields {
+            let headers = record.headers.iter().map(|(name, value)| (name, value.as_deref()));
+            let wanted = bytes.as_deref().filter(|_| self.fields.contains(&field));
+            let Some(framed) = wanted.and_then(|bytes| part.unframe(headers, bytes)) else {
+                continue;
+            };
+            match self.schema(part.subject_of(topic), framed.id).await? {
+                Err(_) if framed.may_be_accidental() => {}
+                schema => match schema
+                    .as_ref()
+                    .map_err(String::clone)
+                    .and_then(|schema| to_json(schema, framed))
+                {
+                    Ok(json) => *bytes = Some(json.into_bytes()),
+                    Err(cause) => self.note_failure(part, record, &cause),
+                },
             }
         }
         Ok(decoded)
     }
 
-    async fn schema(&mut self, id: i32) -> Result<&Result<Schema, String>, CommandError> {
-        if !self.schemas.contains_key(&id) {
-            let schema = self.load(id).await?;
+    fn note_failure(&mut self, part: RecordPart, record: &Record, cause: &str) {
+        if self.notes < NOTES_MAX {
+            self.notes += 1;
+            let end = if self.notes == NOTES_MAX { "; omitting further notes" } else { "" };
+            let cause = printable(cause);
+            note(&format!(
+                "cannot decode the {} at offset {}: {cause}{end}",
+                part.name(),
+                record.offset
+            ));
+        }
+    }
+
+    async fn schema(
+        &mut self,
+        subject: String,
+        id: SchemaId,
+    ) -> Result<&Result<Schema, String>, CommandError> {
+        let key = (subject, id);
+        if !self.schemas.contains_key(&key) {
+            let schema = self.load(&key.0, id).await?;
             if self.schemas.len() == CACHED_MAX {
                 self.schemas.clear();
             }
-            self.schemas.insert(id, schema);
+            self.schemas.insert(key.clone(), schema);
         }
-        Ok(&self.schemas[&id])
+        Ok(&self.schemas[&key])
     }
 
     /// Fetches the references depth first, so that dependencies come before their users.
-    async fn load(&self, id: i32) -> Result<Result<Schema, String>, CommandError> {
+    async fn load(
+        &self,
+        subject: &str,
+        id: SchemaId,
+    ) -> Result<Result<Schema, String>, CommandError> {
         let mut references = Vec::new();
         let mut seen = HashSet::new();
-        let root = match self.fetch(&format!("/schemas/ids/{id}")).await? {
+        let root = match self.fetch_root(subject, id).await? {
             Ok(root) => root,
             Err(cause) => return Ok(Err(cause)),
         };
@@ -133,7 +161,7 @@ impl RecordDecoder {
                 references.push(Reference { name, text: text.into() });
                 continue;
             };
-            let subject = escape(next["subject"].as_str().unwrap_or_default());
+            let subject = escape(&subject_in_context_of(&schema, next));
             let next_name = name_of(next);
             let version = next["version"].as_i64().unwrap_or(-1);
             match self
@@ -146,6 +174,26 @@ impl RecordDecoder {
         }
     }
 
+    /// The response names a subject, whose context is that of its references.
+    async fn fetch_root(
+        &self,
+        subject: &str,
+        id: SchemaId,
+    ) -> Result<Result<Value, String>, CommandError> {
+        let (number, scope) = match id {
+            SchemaId::Number(number) => (i64::from(number), subject.to_owned()),
+            SchemaId::Guid(guid) => {
+                let ids =
+                    self.fetch(&format!("/schemas/guids/{guid}/ids")).await?.unwrap_or_default();
+                match ids[0]["id"].as_i64().zip(ids[0]["context"].as_str()) {
+                    Some((number, context)) => (number, format!(":{context}:")),
+                    None => return Ok(Err(format!("Schema {guid} not found"))),
+                }
+            }
+        };
+        self.fetch(&format!("/schemas/ids/{number}?subject={}", escape(&scope))).await
+    }
+
     /// The inner error is for a schema that the registry does not have.
     async fn fetch(&self, path: &str) -> Result<Result<Value, String>, CommandError> {
         match self.client.try_call("GET", path, None).await? {
@@ -154,6 +202,23 @@ impl RecordDecoder {
             Err(refusal) => Err(refusal.into()),
         }
     }
+}
+
+fn subject_in_context_of(schema: &Value, reference: &Value) -> String {
+    let subject = reference["subject"].as_str().unwrap_or_default();
+    let parent = schema["subject"].as_str().and_then(|parent| parent.strip_prefix(":."));
+    match parent.and_then(|rest| rest.split_once(':')) {
+        Some((context, _)) if !subject.starts_with(":.") => format!(":.{context}:{subject}"),
+        _ => subject.to_owned(),
+    }
+}
+
+fn to_json(schema: &Schema, framed: Framed<'_>) -> Result<String, String> {
+    let payload = match schema.format() {
+        Format::Protobuf => framed.protobuf_payload(),
+        Format::Avro | Format::Json => framed.payload().into(),
+    };
+    schema.decode(&payload).map_err(|error| error.to_string())
 }
 
 fn parse(schema_type: &str, text: &str, references: &[Reference]) -> Result<Schema, String> {

@@ -1,13 +1,15 @@
-//! Deletes versions and subjects, and changes configs and modes. Each function plans the records
-//! for one request from the state, and returns them with the response. Pure.
+//! Deletes versions, subjects and contexts, and changes configs and modes. Each function plans the
+//! records for one request from the state, and returns them with the response. Pure.
 
 use std::collections::BTreeSet;
 
 use highwater_gateway_service::error::ApiError;
 
 use super::errors;
-use super::store::model::{Config, GLOBAL, Mode, SchemaVersion};
+use super::store::model::SchemaVersion;
+use super::store::names::{self, ALL_CONTEXTS, DEFAULT_CONTEXT};
 use super::store::record::Record;
+use super::store::settings::{Config, Mode};
 use super::store::state::State;
 
 type Plan<T> = Result<(Vec<Record>, T), ApiError>;
@@ -74,37 +76,37 @@ pub(super) fn delete_subject(state: &State, subject: &str, deletion: Deletion) -
     Ok((records, versions.iter().map(|version| version.version).collect()))
 }
 
-/// Keeps the settings that `change` does not have.
-pub(super) fn update_config(state: &State, subject: String, change: &Config) -> Plan<()> {
+/// Its ids stay reserved.
+pub(super) fn delete_context(state: &State, context: String) -> Plan<()> {
+    if state.subjects_in(&context).next().is_some() {
+        return Err(errors::context_not_empty(names::context_name(&context)));
+    }
+    check_writable(state, &context)?;
+    let record =
+        state.ids(&context).is_recorded.then_some(Record::Context { context, exists: false });
+    Ok((record.into_iter().collect(), ()))
+}
+
+pub(super) fn set_config(state: &State, subject: String, config: Config) -> Plan<()> {
     check_writable(state, &subject)?;
-    let old = state.config(&subject).cloned().unwrap_or_default();
-    Ok((
-        vec![Record::Config {
-            subject,
-            config: Some(Config {
-                level: change.level.or(old.level),
-                normalize: change.normalize.or(old.normalize),
-                ..old
-            }),
-        }],
-        (),
-    ))
+    Ok((vec![Record::Config { subject, config: Some(config) }], ()))
 }
 
 /// Returns the config that was in effect.
 pub(super) fn delete_config(state: &State, subject: String) -> Plan<Config> {
-    let exists = state.config(&subject).is_some();
-    if !exists && subject != GLOBAL {
+    let exists = state.settings.configs.contains_key(&subject);
+    if !exists && !has_defaults(&subject) {
         return Err(errors::subject_not_found(&subject));
     }
     check_writable(state, &subject)?;
-    let old = state.effective_config(&subject);
+    let old = state.settings.effective_config(&subject);
     Ok((exists.then_some(Record::Config { subject, config: None }).into_iter().collect(), old))
 }
 
 pub(super) fn set_mode(state: &State, subject: String, mode: Mode, existing: Existing) -> Plan<()> {
     let mut records = Vec::new();
-    let begins_import = mode == Mode::Import && state.effective_mode(&subject) != Mode::Import;
+    let begins_import =
+        mode == Mode::Import && state.settings.effective_mode(&subject) != Mode::Import;
     if begins_import && existing == Existing::Refuse {
         let versions: Vec<_> = state.versions_in(&subject).collect();
         if versions.iter().any(|version| !version.is_deleted) {
@@ -117,17 +119,26 @@ pub(super) fn set_mode(state: &State, subject: String, mode: Mode, existing: Exi
     Ok((records, ()))
 }
 
-/// Returns the mode that was set.
-pub(super) fn delete_mode(state: &State, subject: String) -> Plan<Mode> {
-    match state.mode(&subject) {
-        Some(old) => Ok((vec![Record::Mode { subject, mode: None }], old)),
-        None if subject == GLOBAL => Ok((Vec::new(), Mode::default())),
-        None => Err(errors::subject_not_found(&subject)),
+/// Also deletes the modes of the scopes `within`. Returns the mode that was set.
+pub(super) fn delete_mode(state: &State, subject: String, within: Vec<String>) -> Plan<Mode> {
+    let old = state.settings.modes.get(&subject).copied();
+    if old.is_none() && within.is_empty() && !has_defaults(&subject) {
+        return Err(errors::subject_not_found(&subject));
     }
+    let scopes = within.into_iter().chain(old.map(|_| subject));
+    Ok((
+        scopes.map(|subject| Record::Mode { subject, mode: None }).collect(),
+        old.unwrap_or_default(),
+    ))
+}
+
+/// True if the scope has settings without any record.
+pub(super) fn has_defaults(scope: &str) -> bool {
+    scope == DEFAULT_CONTEXT || scope == ALL_CONTEXTS
 }
 
 fn check_writable(state: &State, subject: &str) -> Result<(), ApiError> {
-    match state.effective_mode(subject) {
+    match state.settings.effective_mode(subject) {
         Mode::ReadOnly | Mode::ReadOnlyOverride => Err(errors::read_only(subject)),
         Mode::ReadWrite | Mode::Import => Ok(()),
     }
@@ -147,9 +158,7 @@ fn check_unreferenced(
         !deleted.contains(&(&version.subject, version.version))
             && (deletion == Deletion::Permanent || !version.is_deleted)
     };
-    let is_referenced = |target: &&&SchemaVersion| {
-        state.referrers(target).any(|id| state.versions_with_id(id).any(remains))
-    };
+    let is_referenced = |target: &&&SchemaVersion| state.referrers(target).any(remains);
     let remedy = match deletion {
         Deletion::Soft => "Delete the schemas that refer to it first.",
         Deletion::Permanent => "Permanently delete the schemas that refer to it first.",
@@ -163,10 +172,12 @@ fn check_unreferenced(
 /// The reservations come first, so that a crash in between cannot free an id. Later versions go
 /// before the earlier ones, which they may refer to.
 fn removals(state: &State, versions: &[&SchemaVersion]) -> Vec<Record> {
-    let unreserved = versions
-        .iter()
-        .filter(|version| state.reservation(version.id) != Some(version.definition.digest));
+    let unreserved = versions.iter().filter(|version| {
+        state.ids(&version.definition.context).reservation(version.id)
+            != Some(version.definition.digest)
+    });
     let reservations = unreserved.map(|version| Record::ReserveId {
+        context: version.definition.context.to_string(),
         id: version.id,
         digest: Some(version.definition.digest),
     });
@@ -179,8 +190,15 @@ fn removals(state: &State, versions: &[&SchemaVersion]) -> Vec<Record> {
 
 /// A subject loses its settings when its last version is deleted permanently.
 fn forget_settings(state: &State, subject: &str) -> Vec<Record> {
-    let mode = state.mode(subject).map(|_| Record::Mode { subject: subject.into(), mode: None });
-    let config =
-        state.config(subject).map(|_| Record::Config { subject: subject.into(), config: None });
+    let mode = state
+        .settings
+        .modes
+        .get(subject)
+        .map(|_| Record::Mode { subject: subject.into(), mode: None });
+    let config = state
+        .settings
+        .configs
+        .get(subject)
+        .map(|_| Record::Config { subject: subject.into(), config: None });
     mode.into_iter().chain(config).collect()
 }

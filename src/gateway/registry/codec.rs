@@ -3,35 +3,31 @@
 use std::sync::Arc;
 
 use highwater_broker::session::Session;
-use highwater_gateway_schema::{Format, frame, unframe};
+use highwater_gateway_schema::Format;
 use highwater_gateway_service::error::ApiError;
+use highwater_log::{Framed, RecordPart, SchemaId};
 
+use super::candidate::Submission;
 use super::errors;
-use super::queries::{Deleted, View, new_subject_name, subject_name};
-use super::register::{Submission, Wanted};
-use super::store::model::{Definition, SchemaVersion, Spelling};
+use super::queries::{Deleted, View};
+use super::register::Wanted;
+use super::rights::may_read;
+use super::store::contract::StoredContract;
+use super::store::model::{Definition, SchemaVersion};
+use super::store::names::DEFAULT_CONTEXT;
 use super::store::{ParsedSchema, Registry};
 
 /// How a producer names its schema.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum SchemaSelector {
-    Id(i32),
+    /// Any id. The subject selects its context, as it does for a consumer.
+    Id { subject: String, id: i32 },
     /// An id that must be a version of the subject.
-    IdIn {
-        subject: String,
-        id: i32,
-    },
+    IdIn { subject: String, id: i32 },
     /// Without a version, the latest.
-    Version {
-        subject: String,
-        version: Option<i32>,
-    },
+    Version { subject: String, version: Option<i32> },
     /// It is registered unless the subject has it.
-    Text {
-        subject: String,
-        format: Format,
-        text: String,
-    },
+    Text { subject: String, format: Format, text: String },
 }
 
 /// Encodes with one registered schema.
@@ -39,7 +35,7 @@ pub enum SchemaSelector {
 pub struct Encoder {
     pub id: i32,
     pub format: Format,
-    /// For [`SchemaSelector::Id`], the first subject with that id that the caller may read.
+    /// For [`SchemaSelector::Id`], it may be any subject with that id that the caller may read.
     pub subject: String,
     pub version: i32,
     schema: Arc<ParsedSchema>,
@@ -60,11 +56,9 @@ pub struct Decoded {
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum DecodeError {
-    #[error("the data does not start with a schema id")]
-    NotWireFormat,
     /// Or the caller may not read it.
     #[error("schema {0} is not registered")]
-    UnknownSchema(i32),
+    UnknownSchema(SchemaId),
     #[error("cannot decode the data with schema {schema_id}: {cause}")]
     Invalid { schema_id: i32, cause: String },
 }
@@ -102,49 +96,68 @@ impl Registry {
         format: Format,
         text: String,
     ) -> Result<Option<String>, ApiError> {
-        let parse =
-            move |this: &Self| this.parse_sent(None, &Definition::new(format, &text, Vec::new()));
+        let parse = move |this: &Self| {
+            let definition = Definition::new(
+                DEFAULT_CONTEXT,
+                format,
+                &text,
+                Vec::new(),
+                StoredContract::default(),
+            );
+            this.parse_sent(None, &definition)
+        };
         let schema = self.work(parse).await.map_err(|error| ApiError::new(42201, error))?;
         Ok(schema.record_name())
     }
 
-    pub(super) async fn select(
+    async fn select(
         self: &Arc<Self>,
         session: &Session,
         selector: SchemaSelector,
     ) -> Result<SchemaVersion, ApiError> {
         match selector {
-            SchemaSelector::Id(id) => self.query(session, |view| view.by_id(id).cloned()).await,
+            SchemaSelector::Id { subject, id } => {
+                let find = |view: View<'_>| {
+                    view.by_id(SchemaId::Number(id), &view.follow_alias(subject)).cloned()
+                };
+                self.query(session, find).await
+            }
             SchemaSelector::IdIn { subject, id } => {
-                let subject = subject_name(&subject)?;
-                let found = self.query(session, |view| {
-                    let mut versions = view.versions(&subject, Deleted::Included)?;
-                    versions
-                        .rfind(|version| version.id == id)
-                        .cloned()
-                        .ok_or_else(|| errors::id_not_found(id))
-                });
-                found.await
+                let subject = self.subject(session, &subject).await?;
+                let find = |view: View<'_>| {
+                    let found = view.state.version_in_namesakes(&subject, SchemaId::Number(id));
+                    if let Some(found) = found.filter(|_| may_read(session, &subject)) {
+                        return Ok(found.clone());
+                    }
+                    view.version_in_namesakes(&subject, None, Deleted::Included)?;
+                    Err(errors::id_not_found(id))
+                };
+                self.query(session, find).await
             }
             SchemaSelector::Version { subject, version } => {
-                let subject = subject_name(&subject)?;
+                let subject = self.subject(session, &subject).await?;
                 let version = version.filter(|version| *version != -1);
-                self.query(session, |view| {
-                    view.version(&subject, version, Deleted::Hidden).cloned()
-                })
-                .await
+                let find = |view: View<'_>| {
+                    view.version_in_namesakes(&subject, version, Deleted::Hidden).cloned()
+                };
+                self.query(session, find).await
             }
             SchemaSelector::Text { subject, format, text } => {
-                let submission = Submission {
-                    format,
-                    text,
-                    references: Vec::new(),
-                    spelling: Spelling::Canonical,
-                };
-                let candidate = self.candidate(session, new_subject_name(&subject)?, submission);
-                self.register(session, candidate.await?, Wanted::default()).await
+                let subject = self.subject(session, &subject).await?;
+                self.register_text(session, subject, format, text).await
             }
         }
+    }
+
+    pub(super) async fn register_text(
+        self: &Arc<Self>,
+        session: &Session,
+        subject: String,
+        format: Format,
+        text: String,
+    ) -> Result<SchemaVersion, ApiError> {
+        let candidate = self.candidate(session, subject, Submission::of_text(format, text)).await?;
+        self.register(session, candidate, Wanted::default()).await
     }
 }
 
@@ -162,27 +175,36 @@ impl Encoder {
                 format_args!("the data does not match schema {}: {cause}", self.id),
             )
         })?;
-        Ok(frame(self.id, &payload))
+        Ok(SchemaId::Number(self.id).frame(&payload))
     }
 }
 
 impl Decoder {
-    /// It may have to parse the schema, so it must not run on an async thread.
-    pub fn decode(&self, bytes: &[u8]) -> Result<Decoded, DecodeError> {
-        let (schema_id, payload) = unframe(bytes).ok_or(DecodeError::NotWireFormat)?;
-        let definition = {
+    /// Decodes a key or value of `topic`, whose subject selects the context of the id. It may have
+    /// to parse the schema, so it must not run on an async thread.
+    pub fn decode(
+        &self,
+        topic: &str,
+        part: RecordPart,
+        framed: Framed<'_>,
+    ) -> Result<Decoded, DecodeError> {
+        let found = {
             let view = View { state: &self.registry.state(), session: &self.session };
-            view.versions_with_id(schema_id).next().map(|version| Arc::clone(&version.definition))
+            view.by_id(framed.id, &view.follow_alias(part.subject_of(topic))).cloned()
         };
-        let Some(definition) = definition else {
+        let Ok(SchemaVersion { id: schema_id, definition, .. }) = found else {
             self.registry.request_catch_up();
-            return Err(DecodeError::UnknownSchema(schema_id));
+            return Err(DecodeError::UnknownSchema(framed.id));
         };
         let invalid = |cause: String| DecodeError::Invalid { schema_id, cause };
         let schema =
             self.registry.parse(&definition).map_err(|error| invalid(error.to_string()))?;
+        let payload = match definition.format {
+            Format::Protobuf => framed.protobuf_payload(),
+            Format::Avro | Format::Json => framed.payload().into(),
+        };
         let json =
-            self.registry.decode(&schema, payload).map_err(|error| invalid(error.to_string()))?;
+            self.registry.decode(&schema, &payload).map_err(|error| invalid(error.to_string()))?;
         Ok(Decoded { schema_id, json })
     }
 }

@@ -16,7 +16,7 @@ pub(super) fn schema_not_found() -> ApiError {
     ApiError::new(40403, "Schema not found")
 }
 
-pub(super) fn id_not_found(id: i32) -> ApiError {
+pub(super) fn id_not_found(id: impl Display) -> ApiError {
     ApiError::new(40403, format_args!("Schema {id} not found"))
 }
 
@@ -95,8 +95,16 @@ pub(super) fn invalid_subject(subject: &str, cause: &str) -> ApiError {
     ApiError::new(42208, format_args!("The specified subject {subject:?} is not valid: {cause}."))
 }
 
-pub(super) fn too_large(bytes_max: usize) -> ApiError {
-    ApiError::new(42209, format_args!("The schema is larger than {bytes_max} bytes"))
+pub(super) fn too_large(what: &str, bytes_max: usize) -> ApiError {
+    ApiError::new(42209, format_args!("The {what} is larger than {bytes_max} bytes"))
+}
+
+pub(super) fn invalid_rule_set(cause: impl Display) -> ApiError {
+    ApiError::new(42210, format_args!("Invalid rule set: {cause}"))
+}
+
+pub(super) fn context_not_empty(context: &str) -> ApiError {
+    ApiError::new(42211, format_args!("The specified context '{context}' is not empty."))
 }
 
 /// For a feature of Confluent's that is not implemented.

@@ -2,7 +2,8 @@
 //!
 //! - `store`: the topic `_schemas`, and the state that its records produce.
 //! - `rights`, `errors`: who may do what, and Confluent's error codes.
-//! - `queries`, `register`, `changes`: the operations, each with the session of its caller.
+//! - `queries`, `candidate`, `compatibility`, `register`, `changes`: the operations, each with the
+//!   session of its caller.
 //! - `codec`: converts records from and to JSON for the other APIs.
 //! - `remote`: registers through the controller of a cluster.
 //! - `api`: the routes.
@@ -10,8 +11,10 @@
 #![deny(unsafe_code)]
 
 mod api;
+mod candidate;
 mod changes;
 mod codec;
+mod compatibility;
 mod errors;
 mod queries;
 mod register;

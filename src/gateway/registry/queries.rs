@@ -5,12 +5,13 @@ use std::sync::Arc;
 use highwater_broker::session::Session;
 use highwater_gateway_service::compute;
 use highwater_gateway_service::error::ApiError;
+use highwater_log::SchemaId;
 
 use super::errors;
 use super::rights::may_read;
 use super::store::Registry;
 use super::store::model::SchemaVersion;
-use super::store::record::has_context;
+use super::store::names::{self, ALL_CONTEXTS, DEFAULT_CONTEXT};
 use super::store::state::State;
 
 const SUBJECT_BYTES_MAX: usize = 1024;
@@ -40,30 +41,38 @@ impl Deleted {
     }
 }
 
-/// Removes the default context from the name of a subject, and refuses any other.
-pub(super) fn subject_name(name: &str) -> Result<String, ApiError> {
-    match name.strip_prefix(":.:").unwrap_or(name) {
-        "" => Err(errors::invalid_subject(name, "it is empty")),
-        subject if has_context(subject) => {
-            Err(errors::invalid_subject(name, "contexts are not supported"))
-        }
-        name => Ok(name.to_owned()),
-    }
+/// The subjects that a list includes.
+#[derive(Clone, Debug)]
+pub(super) struct Prefix {
+    /// `None` stands for all contexts.
+    pub(super) context: Option<String>,
+    pub(super) name: String,
 }
 
-/// Like [`subject_name`], for a name that may be stored.
-pub(super) fn new_subject_name(name: &str) -> Result<String, ApiError> {
-    let name = subject_name(name)?;
-    let cause = if name.len() > SUBJECT_BYTES_MAX {
+/// Normalizes the name of a subject, which must not be that of a context.
+pub(super) fn subject_name(name: &str) -> Result<String, ApiError> {
+    let subject = names::normalize(name);
+    if names::is_context(&subject) {
+        return Err(errors::invalid_subject(name, "it is empty"));
+    }
+    Ok(subject)
+}
+
+/// Checks a scope that is to be stored.
+pub(super) fn check_new_name(scope: &str) -> Result<(), ApiError> {
+    let (context, name) = names::split(scope);
+    let cause = if scope.len() > SUBJECT_BYTES_MAX {
         &format!("it is longer than {SUBJECT_BYTES_MAX} bytes")
-    } else if name.contains(char::is_control) {
+    } else if scope.contains(char::is_control) {
         "it contains a control character"
-    } else if ["__GLOBAL", "__EMPTY"].contains(&name.as_str()) {
+    } else if ["__GLOBAL", "__EMPTY"].contains(&name)
+        || (context == ALL_CONTEXTS && !name.is_empty())
+    {
         "it is reserved"
     } else {
-        return Ok(name);
+        return Ok(());
     };
-    Err(errors::invalid_subject(&name, cause))
+    Err(errors::invalid_subject(scope, cause))
 }
 
 impl Registry {
@@ -75,6 +84,16 @@ impl Registry {
     ) -> Result<T, ApiError> {
         self.catch_up().await?;
         query(View { state: &self.state(), session })
+    }
+
+    /// Returns the subject that a client means by `name`.
+    pub(super) async fn subject(
+        self: &Arc<Self>,
+        session: &Session,
+        name: &str,
+    ) -> Result<String, ApiError> {
+        let subject = subject_name(name)?;
+        self.query(session, |view| Ok(view.follow_alias(subject))).await
     }
 
     /// Runs a query that may visit every subject.
@@ -92,6 +111,11 @@ impl Registry {
 }
 
 impl<'a> View<'a> {
+    pub(super) fn follow_alias(self, subject: String) -> String {
+        let target = self.state.settings.target_of(&subject);
+        target.filter(|_| may_read(self.session, &subject)).unwrap_or(subject)
+    }
+
     /// In ascending order. Fails if the subject has no version, or only hidden ones.
     pub(super) fn versions(
         self,
@@ -122,34 +146,85 @@ impl<'a> View<'a> {
         found.ok_or_else(|| errors::version_not_found(version.unwrap_or(-1)))
     }
 
+    /// Like [`Self::version`], but also searches the other contexts.
+    pub(super) fn version_in_namesakes(
+        self,
+        subject: &str,
+        version: Option<i32>,
+        deleted: Deleted,
+    ) -> Result<&'a SchemaVersion, ApiError> {
+        let mut others = self.state.namesakes(subject).skip(1);
+        self.version(subject, version, deleted).or_else(|error| {
+            others.find_map(|other| self.version(other, version, deleted).ok()).ok_or(error)
+        })
+    }
+
     /// The subjects with a live version; with [`Deleted::Only`], those without.
     pub(super) fn subjects(
         self,
-        prefix: &'a str,
+        prefix: &'a Prefix,
         deleted: Deleted,
     ) -> impl Iterator<Item = &'a Arc<str>> {
-        self.state.subjects(prefix).filter(move |subject| {
-            let is_live = self.state.live_versions(subject).next_back().is_some();
-            let is_listed = deleted == Deleted::Included || is_live == (deleted == Deleted::Hidden);
-            is_listed && may_read(self.session, subject)
+        let scope = prefix.context.as_deref().unwrap_or(ALL_CONTEXTS);
+        let matching = self.state.subjects_in(scope);
+        matching.filter(|subject| names::split(subject).1.starts_with(&prefix.name)).filter(
+            move |subject| {
+                let is_live = self.state.live_versions(subject).next_back().is_some();
+                let is_listed =
+                    deleted == Deleted::Included || is_live == (deleted == Deleted::Hidden);
+                is_listed && may_read(self.session, subject)
+            },
+        )
+    }
+
+    /// The contexts other than the default one whose settings or subjects the caller may read.
+    pub(super) fn contexts(self) -> impl Iterator<Item = &'a str> {
+        self.state.named_contexts().filter(move |context| {
+            may_read(self.session, context)
+                || self.state.subjects_in(context).any(|subject| may_read(self.session, subject))
         })
     }
 
     /// The versions with this id, including soft-deleted ones.
-    pub(super) fn versions_with_id(self, id: i32) -> impl Iterator<Item = &'a SchemaVersion> {
-        self.state
-            .versions_with_id(id)
-            .filter(move |version| may_read(self.session, &version.subject))
+    pub(super) fn versions_with_id(
+        self,
+        context: &str,
+        id: i32,
+    ) -> impl Iterator<Item = &'a SchemaVersion> + use<'a> {
+        self.state.versions_with_id(context, id).filter(move |version| self.may_read(version))
     }
 
-    /// Any version with this id.
-    pub(super) fn by_id(self, id: i32) -> Result<&'a SchemaVersion, ApiError> {
-        self.versions_with_id(id).next().ok_or_else(|| errors::id_not_found(id))
+    /// Returns a version with this id. `scope` tells its context: that of the subject with this
+    /// name which has the id, or else the default one. Rights never change the context.
+    pub(super) fn by_id(self, id: SchemaId, scope: &str) -> Result<&'a SchemaVersion, ApiError> {
+        let in_subject = self.state.version_in_namesakes(scope, id);
+        let context = names::context_of(scope);
+        let found = match (in_subject, id) {
+            (Some(version), _) if self.may_read(version) => Some(version),
+            (Some(version), _) => {
+                self.versions_with_id(&version.definition.context, version.id).next()
+            }
+            (None, SchemaId::Guid(_)) => {
+                self.state.versions_anywhere(id).find(|version| self.may_read(version))
+            }
+            (None, SchemaId::Number(_)) if context != DEFAULT_CONTEXT && context != scope => None,
+            (None, SchemaId::Number(number)) => self.versions_with_id(context, number).next(),
+        };
+        found.ok_or_else(|| errors::id_not_found(id))
     }
 
     /// The ids of the live schemas that refer to `target`.
-    pub(super) fn referrers(self, target: &SchemaVersion) -> impl Iterator<Item = i32> {
-        let is_live = move |id: &i32| self.versions_with_id(*id).any(|version| !version.is_deleted);
-        self.state.referrers(target).filter(is_live)
+    pub(super) fn referrers(self, target: &SchemaVersion) -> Vec<i32> {
+        let live = self
+            .state
+            .referrers(target)
+            .filter(|version| !version.is_deleted && self.may_read(version));
+        let mut ids: Vec<_> = live.map(|version| version.id).collect();
+        ids.dedup();
+        ids
+    }
+
+    pub(super) fn may_read(self, version: &SchemaVersion) -> bool {
+        may_read(self.session, &version.subject)
     }
 }

@@ -13,7 +13,7 @@ use highwater_gateway_service::open_unmetered_session;
 use highwater_security::Principal;
 use highwater_types::wire::{decode, encode, wire_structs};
 
-use super::codec::SchemaSelector;
+use super::queries::subject_name;
 use super::store::Registry;
 
 const VERSION: i16 = 0;
@@ -80,9 +80,10 @@ impl Registry {
             decode(&request, VERSION)?;
         let principal = Principal::new(&principal_type, &principal_name);
         let caller = Caller::of_gateway(address.parse().ok()?, 0);
-        let selector = SchemaSelector::Text { subject, format: Format::from_name(&format)?, text };
+        let format = Format::from_name(&format)?;
+        let subject = subject_name(&subject).ok()?;
         let session = open_unmetered_session(&self.sessions.open(caller), principal);
-        let response = match self.select(&session, selector).await {
+        let response = match self.register_text(&session, subject, format, text).await {
             Ok(_) => Registered::default(),
             Err(error) => {
                 Registered { error_code: error.error_code.into(), message: error.message }

@@ -1,10 +1,10 @@
-//! The rights on subjects, which are those on topics: `T-key` and `T-value` follow the topic `T`.
-//! Other subjects and the global settings follow `_schemas`.
+//! The rights on subjects, which are those on topics: `T-key` and `T-value` follow the topic `T`,
+//! in every context. Other subjects and the settings of contexts follow `_schemas`.
 
 use highwater_broker::session::{Denied, Session};
 use highwater_security::acl::{Operation, Resource};
 
-use super::store::TOPIC;
+use super::store::{TOPIC, names};
 
 pub(super) fn may_read(session: &Session, subject: &str) -> bool {
     session.allows(Operation::Describe, Resource::topic(topic_of(subject)))
@@ -28,12 +28,22 @@ pub(super) fn authorize_registration(session: &Session, subject: &str) -> Result
     session.authorize(Operation::Write, Resource::topic(topic))
 }
 
+/// The settings of a topic's subject do not apply in another context, yet consumers find its
+/// namesakes there. So the right to write to the topic does not suffice to create one.
+pub(super) fn authorize_new_subject(session: &Session, subject: &str) -> Result<(), Denied> {
+    match names::context_of(subject) {
+        names::DEFAULT_CONTEXT => Ok(()),
+        context => authorize_registration(session, context),
+    }
+}
+
 /// All subjects share the ids, so choosing one is not up to the owner of a subject.
 pub(super) fn authorize_import(session: &Session) -> Result<(), Denied> {
     session.authorize(Operation::Write, Resource::topic(TOPIC))
 }
 
 fn topic_of(subject: &str) -> &str {
+    let (_, subject) = names::split(subject);
     let topic = subject.strip_suffix("-key").or_else(|| subject.strip_suffix("-value"));
     topic.filter(|topic| !topic.is_empty()).unwrap_or(TOPIC)
 }

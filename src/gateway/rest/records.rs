@@ -6,12 +6,16 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT as BASE64;
 use highwater_log::{OwnedHeader, OwnedRecord};
-use highwater_types::PartitionIndex;
+use highwater_types::{Offset, PartitionIndex};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use serde_json::value::RawValue;
 use utoipa::ToSchema;
+
+use crate::shown;
 
 pub(super) const V2: &str = "application/vnd.kafka.v2+json";
 pub(super) const BINARY_V2: &str = "application/vnd.kafka.binary.v2+json";
+pub(super) const JSON_V2: &str = "application/vnd.kafka.json.v2+json";
 
 /// Bytes in base64.
 #[derive(Debug, ToSchema)]
@@ -32,8 +36,10 @@ pub(super) struct ConsumedRecord {
     #[schema(value_type = String)]
     #[serde(serialize_with = "as_text")]
     topic: Arc<str>,
-    key: Option<Base64>,
-    value: Option<Base64>,
+    #[schema(value_type = Option<Base64>)]
+    key: Option<Embedded>,
+    #[schema(value_type = Option<Base64>)]
+    value: Option<Embedded>,
     partition: i32,
     offset: i64,
     /// Milliseconds since the Unix epoch.
@@ -43,17 +49,36 @@ pub(super) struct ConsumedRecord {
     headers: Vec<RecordHeader>,
 }
 
+#[derive(Debug, Serialize)]
+#[serde(untagged)]
+enum Embedded {
+    Binary(Base64),
+    Json(Box<RawValue>),
+}
+
 impl ConsumedRecord {
     pub(super) fn new(topic: &Arc<str>, partition: PartitionIndex, record: OwnedRecord) -> Self {
         Self {
             topic: Arc::clone(topic),
-            key: record.key.map(Base64),
-            value: record.value.map(Base64),
+            key: record.key.map(|bytes| Embedded::Binary(Base64(bytes))),
+            value: record.value.map(|bytes| Embedded::Binary(Base64(bytes))),
             partition: partition.get(),
             offset: record.offset.get(),
             timestamp: record.timestamp.get(),
             headers: record.headers.into_iter().map(Into::into).collect(),
         }
+    }
+
+    /// Fails with the record's offset if its key or value is not JSON.
+    pub(super) fn into_json(self) -> Result<Self, Offset> {
+        let convert = |part| match part {
+            Some(Embedded::Binary(Base64(bytes))) => {
+                let json = str::from_utf8(&bytes).ok().and_then(shown::embed);
+                json.map(|json| Some(Embedded::Json(json))).ok_or(Offset::new(self.offset))
+            }
+            other => Ok(other),
+        };
+        Ok(Self { key: convert(self.key)?, value: convert(self.value)?, ..self })
     }
 
     /// The approximate size of `record` as JSON.

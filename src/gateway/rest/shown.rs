@@ -2,6 +2,7 @@
 //! result is JSON on one line that every parser accepts.
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -10,7 +11,7 @@ use highwater_broker::session::Session;
 use highwater_env::{BytePermit, Pool};
 use highwater_gateway_registry::{DecodeError, Decoder};
 use highwater_gateway_service::read::Skipped;
-use highwater_log::OwnedRecord;
+use highwater_log::{OwnedHeader, OwnedRecord, RecordPart};
 use highwater_types::PartitionIndex;
 use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess};
 use serde::{Deserialize, Serialize};
@@ -46,6 +47,8 @@ pub(super) struct View {
     /// A longer key, value or header is truncated.
     pub(super) bytes_max: usize,
     pub(super) decoder: Option<Decoder>,
+    /// Its subjects select the contexts of schema ids.
+    pub(super) topic: Arc<str>,
 }
 
 /// A record in a search or a tail.
@@ -79,7 +82,7 @@ struct Payload {
     size: usize,
     #[serde(skip_serializing_if = "Option::is_none")]
     schema_id: Option<i32>,
-    /// Why it is not decoded, although it starts with the id of a schema.
+    /// Why it is not decoded, although it has the id of a schema.
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -134,25 +137,46 @@ impl Presenter {
     }
 
     pub(super) fn show(&mut self, partition: PartitionIndex, record: OwnedRecord) -> ShownRecord {
-        let headers = record
-            .headers
-            .into_iter()
-            .map(|(key, value)| ShownHeader { key, value: value.map(|bytes| self.plain(&bytes)) });
+        self.show_of(&Arc::clone(&self.view.topic), partition, record)
+    }
+
+    /// Shows a record that was written for `topic`.
+    pub(super) fn show_of(
+        &mut self,
+        topic: &str,
+        partition: PartitionIndex,
+        record: OwnedRecord,
+    ) -> ShownRecord {
+        let OwnedRecord { offset, timestamp, key, value, headers } = record;
+        let key = key.map(|bytes| self.by_schema(topic, RecordPart::Key, &headers, &bytes));
+        let value = value.map(|bytes| self.by_schema(topic, RecordPart::Value, &headers, &bytes));
+        let show = |(key, value): OwnedHeader| ShownHeader {
+            key,
+            value: value.map(|bytes| self.plain(&bytes)),
+        };
         ShownRecord {
             partition: partition.get(),
-            offset: record.offset.get(),
-            timestamp: record.timestamp.get(),
-            headers: headers.collect(),
-            key: record.key.map(|bytes| self.by_schema(&bytes)),
-            value: record.value.map(|bytes| self.by_schema(&bytes)),
+            offset: offset.get(),
+            timestamp: timestamp.get(),
+            key,
+            value,
+            headers: headers.into_iter().map(show).collect(),
         }
     }
 
-    fn by_schema(&mut self, bytes: &[u8]) -> Payload {
+    fn by_schema(
+        &mut self,
+        topic: &str,
+        part: RecordPart,
+        headers: &[OwnedHeader],
+        bytes: &[u8],
+    ) -> Payload {
         let decoder =
             self.view.decoder.as_ref().filter(|_| self.view.format == PayloadFormat::Auto);
-        let Some(decoder) = decoder else { return self.plain(bytes) };
-        if self.is_exhausted() && bytes.first() == Some(&0) {
+        let framed =
+            part.unframe(headers.iter().map(|(name, value)| (name, value.as_deref())), bytes);
+        let Some((decoder, framed)) = decoder.zip(framed) else { return self.plain(bytes) };
+        if self.is_exhausted() {
             return self.failed(
                 bytes,
                 "decoding all these records would take too much memory or time; request fewer",
@@ -160,11 +184,13 @@ impl Presenter {
         }
         let clock = self.view.session.clock();
         let start = clock.monotonic();
-        let decoded = decoder.decode(bytes);
+        let decoded = decoder.decode(topic, part, framed);
         self.decode_time += clock.monotonic().saturating_sub(start);
         let decoded = match decoded {
             Ok(decoded) => decoded,
-            Err(DecodeError::NotWireFormat) => return self.plain(bytes),
+            Err(DecodeError::UnknownSchema(_)) if framed.may_be_accidental() => {
+                return self.plain(bytes);
+            }
             Err(error) => return self.failed(bytes, error),
         };
         let shown_bytes = decoded.json.len().min(self.view.bytes_max);
@@ -234,7 +260,7 @@ impl From<Skipped> for SkippedOffsets {
 }
 
 /// Prepares `text` to be part of a response, with its numbers and its order of members unchanged.
-fn embed(text: &str) -> Option<Box<RawValue>> {
+pub(super) fn embed(text: &str) -> Option<Box<RawValue>> {
     Validate { depth: 0 }.deserialize(&mut serde_json::Deserializer::from_str(text)).ok()?;
     // In valid JSON, a line break can only be white space.
     RawValue::from_string(text.replace(['\n', '\r'], " ")).ok()

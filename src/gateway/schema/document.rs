@@ -7,6 +7,7 @@ use std::fmt::{self, Write};
 
 use serde::de::IgnoredAny;
 
+use super::decimal::Decimal;
 use super::error::{InvalidRecord, InvalidSchema};
 use super::limits::{Exceeded, TreeSize, descend};
 
@@ -59,6 +60,18 @@ pub(super) fn check(text: &str, size: &mut TreeSize) -> Result<(), InvalidJson> 
         }
     }
     Ok(())
+}
+
+/// Returns valid JSON in a form that has one notation for each number, and is no JSON itself.
+pub(super) fn with_plain_numbers(json: &str) -> String {
+    let mut plain = String::with_capacity(json.len());
+    for token in Tokens(json) {
+        match Decimal::parse(token) {
+            Some(number) => _ = write!(plain, "{number} "),
+            None => plain.extend([token, " "]),
+        }
+    }
+    plain
 }
 
 impl<'a> Json<'a> {

@@ -9,6 +9,7 @@
 
 mod avro;
 mod compatibility;
+mod decimal;
 mod document;
 mod error;
 mod json;
@@ -19,6 +20,8 @@ mod source;
 mod tests;
 mod varint;
 
+use std::borrow::Cow;
+use std::collections::HashSet;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -28,9 +31,6 @@ pub use error::InvalidSchema;
 pub use limits::{REFERENCES_MAX, SCHEMA_BYTES_MAX};
 pub use source::Reference;
 use source::Texts;
-
-/// The first byte of a record in Confluent's wire format.
-const MAGIC: u8 = 0;
 
 /// A schema language: Confluent's `schemaType`.
 #[derive(
@@ -125,7 +125,7 @@ impl Schema {
         }
     }
 
-    pub(crate) fn format(&self) -> Format {
+    pub fn format(&self) -> Format {
         match self.model {
             Model::Avro(_) => Format::Avro,
             Model::Protobuf(_) => Format::Protobuf,
@@ -151,6 +151,45 @@ impl Schema {
     /// What replaces the canonical text under `normalize=true`.
     pub fn normalized(&self) -> &str {
         &self.texts.normalized
+    }
+
+    /// The canonical text without what other registries print differently: the notation of numbers
+    /// in a JSON Schema, and the layout of the values of Protobuf's options. It is not for storing.
+    pub fn comparable(&self) -> Cow<'_, str> {
+        match &self.model {
+            Model::Avro(_) => self.canonical().into(),
+            Model::Protobuf(model) => {
+                model.comparable.as_deref().unwrap_or(self.canonical()).into()
+            }
+            Model::Json(_) => document::with_plain_numbers(self.canonical()).into(),
+        }
+    }
+
+    /// Like [`Self::comparable`], for the normalized text.
+    pub fn comparable_normalized(&self) -> Cow<'_, str> {
+        match &self.model {
+            Model::Avro(_) | Model::Protobuf(_) => self.normalized().into(),
+            Model::Json(_) => document::with_plain_numbers(self.normalized()).into(),
+        }
+    }
+
+    /// For a Protobuf descriptor, the normalized text without the options that Confluent's registry
+    /// drops from it.
+    pub fn without_custom_options(&self) -> Option<&str> {
+        match &self.model {
+            Model::Protobuf(model) => model.without_custom_options.as_deref(),
+            Model::Avro(_) | Model::Json(_) => None,
+        }
+    }
+
+    /// The fields of Avro's top-level record or of Protobuf's top-level messages, or the properties
+    /// of a JSON Schema's root.
+    pub fn top_level_fields(&self) -> HashSet<String> {
+        match &self.model {
+            Model::Avro(model) => model.top_level_fields(),
+            Model::Protobuf(model) => model.top_level_fields(),
+            Model::Json(model) => model.top_level_fields(),
+        }
     }
 
     /// For an Avro schema with references, the normalized text of the same schema without any.
@@ -239,17 +278,6 @@ impl fmt::Debug for Schema {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Schema").field(&self.format()).field(&self.canonical()).finish()
     }
-}
-
-/// Confluent's wire format: a zero byte, the schema id in big-endian order, the payload.
-pub fn frame(id: i32, payload: &[u8]) -> Vec<u8> {
-    [&[MAGIC][..], &id.to_be_bytes(), payload].concat()
-}
-
-/// The schema id and the payload of a key or value in Confluent's wire format.
-pub fn unframe(record: &[u8]) -> Option<(i32, &[u8])> {
-    let (id, payload) = record.strip_prefix(&[MAGIC])?.split_first_chunk()?;
-    Some((i32::from_be_bytes(*id), payload))
 }
 
 const PANICKED: &str = "the input caused an internal error, which is in the broker's log";

@@ -47,9 +47,13 @@ fn register(cluster: &TestCluster, subject: &str, schema: &str) -> i32 {
 
 /// Produces one record for each schema id to `t`, and returns the error code.
 fn produce(cluster: &TestCluster, ids: &[i32]) -> i16 {
+    produce_values(cluster, ids.iter().map(|id| [&[0][..], &id.to_be_bytes()].concat()))
+}
+
+fn produce_values(cluster: &TestCluster, values: impl IntoIterator<Item = Vec<u8>>) -> i16 {
     let mut batch = BatchBuilder::new(BatchTemplate::default());
-    for id in ids {
-        batch.append(Timestamp::new(0), None, Some(&[&[0][..], &id.to_be_bytes()].concat()));
+    for value in values {
+        batch.append(Timestamp::new(0), None, Some(&value));
     }
     cluster.connect_to_leader("t", 0).produce("t", batch.build().unwrap()).unwrap().error_code
 }
@@ -68,6 +72,27 @@ fn a_broker_that_is_not_the_controller_validates_schema_ids() {
     http(&cluster, "DELETE", "/subjects/t-value", "");
     http(&cluster, "DELETE", "/subjects/t-value?permanent=true", "");
     assert_eq!(produce(&cluster, &[id]), INVALID_RECORD);
+}
+
+#[test]
+fn a_broker_that_is_not_the_controller_validates_guids_contexts_and_aliases() {
+    let mut cluster = start();
+    cluster.create_topic("t", &[2], &[("highwater.schema.validation.value", "subject")]);
+    let guid_of = |subject: &str, schema| {
+        register(&cluster, subject, schema);
+        let version = http(&cluster, "GET", &format!("/subjects/{subject}/versions/1"), "");
+        let digits = version["guid"].as_str().unwrap().replace('-', "");
+        [&[1][..], &u128::from_str_radix(&digits, 16).unwrap().to_be_bytes()].concat()
+    };
+    let other = guid_of("other", "long");
+    let own = guid_of(":.lab:t-value", "string");
+    let number = vec![0, 0, 0, 0, 1];
+    assert_eq!(produce_values(&cluster, [number.clone(), other.clone()]), INVALID_RECORD);
+    assert_eq!(produce_values(&cluster, [own.clone(), number]), 0);
+    http(&cluster, "PUT", "/config/t-value", r#"{"alias":"other"}"#);
+    assert_eq!(produce_values(&cluster, [own]), INVALID_RECORD);
+    assert_eq!(produce_values(&cluster, [other]), 0);
+    assert_eq!(cluster.read_all("t", 0).len(), 3);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use axum::body::Body;
 use serde_json::{Value, json};
 
-use super::{V1, avro, fixed, id_of, post, purge, put, register, remove, with};
+use super::{V1, as_request, avro, fixed, id_of, post, purge, put, register, remove, with};
 use crate::client::column;
 use crate::start;
 
@@ -38,7 +38,7 @@ fn record(names: &[&str]) -> Value {
 fn schemas_have_the_same_shape_and_id_by_every_route() {
     let (_broker, client) = start(&[]);
     assert_eq!(client.get("/subjects").ok(), json!([]));
-    assert_eq!(register(&client, "a-value", &avro(json!("int"))).text(), r#"{"id":1}"#);
+    assert_eq!(id_of(&client, "a-value", &avro(json!("int"))), 1);
     assert_eq!(id_of(&client, "b%2Fc", &json!({ "schema": " \"int\" " })), 1);
     let json_schema = json!({ "schemaType": "JSON", "schema": r#"{"type":"string"}"# });
     assert_eq!(id_of(&client, "j", &json_schema), 2);
@@ -50,8 +50,12 @@ fn schemas_have_the_same_shape_and_id_by_every_route() {
         [("a-value", 1, avro(json!("int"))), ("j", 2, json_schema), ("o", 4, order)]
     {
         let by_id = client.get(&format!("/schemas/ids/{id}"));
-        assert_eq!((by_id.ok(), by_id.header("content-type")), (schema.clone(), V1));
-        let expected = with(with(with(schema.clone(), "subject", subject), "version", 1), "id", id);
+        assert_eq!((as_request(by_id.ok()), by_id.header("content-type")), (schema.clone(), V1));
+        let expected = with(by_id.ok(), "id", id);
+        let place = ["subject", "version", "deleted"].map(|name| expected[name].clone());
+        assert_eq!(place, [json!(subject), json!(1), json!(false)]);
+        assert!(expected["ts"].is_i64() && expected["schemaType"].is_string());
+        assert_eq!(with(register(&client, subject, &schema).ok(), "subject", subject), expected);
         for version in ["1", "latest", "-1"] {
             assert_eq!(
                 client.get(&format!("/subjects/{subject}/versions/{version}")).ok(),
@@ -75,13 +79,14 @@ fn schemas_have_the_same_shape_and_id_by_every_route() {
         ("/subjects/:.:a-value/versions", json!([1])),
         ("/schemas/ids/1/subjects", json!(["a-value", "b/c"])),
         ("/schemas/ids/2/versions", json!([{ "subject": "j", "version": 1 }])),
-        ("/schemas/ids/1?fetchMaxId=True&subject=x", json!({ "schema": "\"int\"", "maxId": 4 })),
+        ("/subjects?subjectPrefix=m&limit=0", json!(["money"])),
         ("/subjects/money/versions/1/referencedby", json!([4])),
         ("/schemas/types", json!(["JSON", "PROTOBUF", "AVRO"])),
         ("/contexts", json!(["."])),
     ] {
         assert_eq!(client.get(path).ok(), expected, "{path}");
     }
+    assert_eq!(client.get("/schemas/ids/1?fetchMaxId=True&subject=x").ok()["maxId"], 4);
     let serialized = client.get("/schemas/ids/3?format=serialized").ok();
     assert!(!serialized["schema"].as_str().unwrap().contains(' '));
     assert_eq!(post(&client, "/subjects/money", &serialized).ok()["schema"], MONEY);
@@ -119,21 +124,14 @@ fn errors_have_confluents_codes_and_the_accepted_media_type() {
         (42208, register(&client, "a%0Ab", &fixed(1))),
         (42208, register(&client, &"s".repeat(1025), &fixed(1))),
         (42209, register(&client, "s", &json!({ "schema": " ".repeat((1 << 20) + 1) }))),
+        (42210, register(&client, "s", &with(fixed(1), "ruleSet", rules))),
         // What is not implemented.
-        (42208, register(&client, ":.staging:s", &fixed(1))),
-        (42208, client.get("/schemas/ids/1?subject=:.staging:")),
-        (42205, client.get("/contexts/.staging/subjects")),
-        (42205, register(&client, "s", &with(fixed(1), "ruleSet", rules))),
+        (42205, client.get("/schemas/ids/1?findTags=*")),
         (
             42205,
-            register(
-                &client,
-                "s",
-                &with(fixed(1), "metadata", json!({ "properties": { "a": "b" } })),
-            ),
+            register(&client, "s", &with(fixed(1), "schemaTagsToAdd", json!([{ "tags": ["a"] }]))),
         ),
-        (42205, put(&client, "/config/s", json!({ "alias": "t" }))),
-        (42205, put(&client, "/config", json!({ "validateNewSchemas": false }))),
+        (42205, put(&client, "/config", json!({ "compatibilityPolicy": "LENIENT" }))),
     ];
     for (index, (code, reply)) in replies.into_iter().enumerate() {
         assert_eq!(reply.error(), ((code / 100) as u16, code), "{index}: {}", reply.text());
@@ -197,7 +195,7 @@ fn normalization_is_requested_by_a_parameter_or_by_the_config() {
     let a = schema(r#"{"type":"string","title":"t"}"#);
     let b = schema(r#"{"title":"t","type":"string"}"#);
     assert_eq!(post(&client, "/subjects/s/versions?normalize=true", &a).ok()["id"], 1);
-    assert_eq!(client.get("/schemas/ids/1").ok(), b);
+    assert_eq!(as_request(client.get("/schemas/ids/1").ok()), b);
     assert_eq!(post(&client, "/subjects/s", &a).error(), (404, 40403));
     assert_eq!(post(&client, "/subjects/s?normalize=true", &a).ok()["id"], 1);
     put(&client, "/config", json!({ "compatibility": "full" })).ok();
@@ -234,6 +232,7 @@ fn a_soft_deleted_schema_keeps_its_id_until_it_is_deleted_permanently() {
     assert_eq!(remove(&client, "/subjects/s?permanent=true").error(), (404, 40405));
     assert_eq!(remove(&client, "/subjects/s").ok(), json!([1, 2, 4]));
     assert_eq!(remove(&client, "/subjects/s").error(), (404, 40404));
+    assert_eq!(remove(&client, "/subjects/s/versions/latest?permanent=true").status, 404);
     assert_eq!(client.get("/subjects").ok(), json!([]));
     assert_eq!(client.get("/subjects?deleted=true").ok(), json!(["s"]));
     assert_eq!(remove(&client, "/subjects/s?permanent=true").ok(), json!([1, 2, 4]));
@@ -321,6 +320,27 @@ fn modes_forbid_changes_or_allow_given_ids_and_versions() {
     id_of(&client, "next", &imported(6, i32::MAX, i32::MAX));
     assert_eq!(register(&client, "next", &with(fixed(7), "id", 7)).error(), (422, 42205));
     assert_eq!(register(&client, "last", &fixed(7)).error(), (422, 42205));
+}
+
+#[test]
+fn requests_are_accepted_in_the_forms_that_confluent_accepts() {
+    let (_broker, client) = start(&[]);
+    let binary = client.post("/subjects/f/versions", "application/octet-stream", &fixed(1));
+    assert_eq!(binary.ok()["id"], 1);
+    let quoted = json!([{ "name": "f", "subject": "f", "version": "1" }]);
+    id_of(&client, "list", &with(avro(json!(["f"])), "references", quoted));
+    let resolved = client.get("/schemas/ids/2?format=resolved").ok();
+    assert_eq!(resolved["schema"], r#"[{"type":"fixed","name":"f","size":1}]"#);
+
+    let field = json!({ "name": "a", "type": "string", "default": null });
+    let invalid = avro(json!({ "type": "record", "name": "r", "fields": [field] }));
+    assert_eq!(register(&client, "r", &invalid).error(), (422, 42201));
+    put(&client, "/config/r", json!({ "validateNewSchemas": false })).ok();
+    id_of(&client, "r", &invalid);
+
+    let cluster = client.get("/v3/clusters").ok()["data"][0]["cluster_id"].take();
+    assert_eq!(client.get("/v1/metadata/id").ok()["scope"]["clusters"]["kafka-cluster"], cluster);
+    assert_eq!(client.get("/v1/metadata/version").ok()["version"], env!("CARGO_PKG_VERSION"));
 }
 
 #[test]

@@ -1,10 +1,14 @@
-//! The schema registry. Shapes, codes and messages are those of Confluent Schema Registry 7.9.
+//! The schema registry. Shapes, codes and messages are those of Confluent Schema Registry 8.3,
+//! with the error codes of 7.9.
 
 mod api;
 mod commands;
+mod contexts;
+mod contracts;
 mod references;
 mod rights;
 mod store;
+mod takeover;
 mod validation;
 
 use std::time::Duration;
@@ -44,6 +48,14 @@ fn register(client: &Client, subject: &str, schema: &Value) -> Reply {
 #[track_caller]
 fn id_of(client: &Client, subject: &str, schema: &Value) -> i64 {
     register(client, subject, schema).ok()["id"].as_i64().unwrap()
+}
+
+/// Only the members that a request has.
+fn as_request(mut schema: Value) -> Value {
+    let names = ["schemaType", "schema", "references", "metadata", "ruleSet"];
+    let members = schema.as_object_mut().unwrap();
+    members.retain(|name, value| names.contains(&name.as_str()) && value != "AVRO");
+    schema
 }
 
 /// Deletes softly, and then permanently.

@@ -60,7 +60,10 @@ fn no_file_or_url_that_a_schema_names_is_read() {
             json(json!({ "$ref": url })),
             json(json!({ "$dynamicRef": url })),
             json(json!({ "$id": format!("{base}/b.json"), "items": { "$ref": "a.json" } })),
-            of_type("PROTOBUF", format!("import '{base}/a.proto'; message B {{}}")),
+            of_type(
+                "PROTOBUF",
+                format!("import '{base}/a.proto'; message B {{ optional A a = 1; }}"),
+            ),
             avro(json!(url)),
         ] {
             assert_eq!(register(&client, "s", &schema).error(), (422, 42201), "{schema}");
@@ -68,10 +71,16 @@ fn no_file_or_url_that_a_schema_names_is_read() {
         // A URL is only the name of a reference, also when a record is validated.
         let schema = json(json!({ "$schema": url, "$ref": url }));
         let schema = with(schema, "references", reference(&url, "integer"));
-        let id = id_of(&client, &format!("s{index}"), &schema);
+        let id = id_of(&client, &format!("t{index}-value"), &schema);
         let statuses = [json!(1), json!("text")].map(|value| {
             let body = json!({ "value_schema_id": id, "records": [{ "value": value }] });
-            client.post("/topics/t", "application/vnd.kafka.jsonschema.v2+json", &body).status
+            client
+                .post(
+                    &format!("/topics/t{index}"),
+                    "application/vnd.kafka.jsonschema.v2+json",
+                    &body,
+                )
+                .status
         });
         assert_eq!(statuses, [200, 422]);
     }

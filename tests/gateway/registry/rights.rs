@@ -126,3 +126,27 @@ fn a_subject_follows_the_acls_of_its_topic_or_else_of_the_registrys() {
     assert_eq!(register(&pat, "other-value", &fixed(1)).error(), (403, 40301));
     assert_eq!(put(&pat, "/config", json!({ "compatibility": "NONE" })).error(), (403, 40301));
 }
+
+#[test]
+fn rights_follow_the_topic_in_every_context_and_never_select_another_schema() {
+    let (broker, admin, pat) = start();
+    id_of(&admin, "open-value", &fixed(1));
+    id_of(&admin, ":.lab:closed-value", &fixed(2));
+    put(&admin, "/config/open-key", json!({ "alias": ":.lab:closed-value" })).ok();
+    let guid = admin.get("/subjects/closed-value/versions/1").ok()["guid"].take();
+    let by_guid = format!("/schemas/guids/{}", guid.as_str().unwrap());
+    let paths = ["/schemas/ids/1?subject=closed-value", "/subjects/open-key/versions/1", &by_guid];
+    allow(&broker, WRITE, "open");
+    assert_eq!(paths.map(|path| pat.get(path).status), [404; 3]);
+    assert_eq!(pat.get(&format!("{by_guid}/ids")).ok(), json!([]));
+    assert_eq!(pat.get("/contexts").ok(), json!(["."]));
+    assert_eq!(register(&pat, "open-key", &fixed(2)).status, 403);
+    assert_eq!(put(&pat, "/config/:.lab:", json!({ "normalize": true })).status, 403);
+    assert_eq!(remove(&pat, "/contexts/.lab").status, 403);
+    assert_eq!(register(&pat, ":.lab:open-value", &fixed(2)).status, 403);
+    allow(&broker, DESCRIBE, "closed");
+    assert_eq!(paths.map(|path| pat.get(path).ok()["guid"] == guid), [true; 3]);
+    assert_eq!(pat.get("/contexts").ok(), json!([".", ".lab"]));
+    allow(&broker, CREATE, "_schemas");
+    id_of(&pat, ":.lab:open-value", &fixed(2));
+}

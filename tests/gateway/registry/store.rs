@@ -9,7 +9,8 @@ use kafka_protocol::messages::{DeleteTopicsRequest, TopicName};
 use serde_json::{Value, json};
 
 use super::{
-    avro, connect, fixed, id_of, post, purge, put, register, remove, set_config, start_in, with,
+    as_request, avro, connect, fixed, id_of, post, purge, put, register, remove, set_config,
+    start_in, with,
 };
 use crate::client::{Client, base64};
 use crate::process::run_command;
@@ -26,7 +27,7 @@ const EAGER_CLEANER: [(&str, &str); 4] = [
     ("log.cleaner.delete.retention.ms", "0"),
 ];
 
-fn start_with_topic(settings: &[(&str, &str)]) -> (TestBroker, Client) {
+pub(super) fn start_with_topic(settings: &[(&str, &str)]) -> (TestBroker, Client) {
     let topic = Topic::new("_schemas", 1).set("cleanup.policy", "compact");
     let broker = builder(settings).topic_with(topic).start().unwrap();
     let client = Client::of(&broker);
@@ -34,7 +35,7 @@ fn start_with_topic(settings: &[(&str, &str)]) -> (TestBroker, Client) {
 }
 
 /// Appends lines with a key, a tab, and a value or `null`.
-fn append(client: &Client, lines: &str) {
+pub(super) fn append(client: &Client, lines: &str) {
     let records = lines.lines().map(|line| line.split_once('\t').unwrap()).map(|(key, value)| {
         json!({ "key": base64(key), "value": (value != "null").then(|| base64(value)) })
     });
@@ -46,7 +47,7 @@ fn append(client: &Client, lines: &str) {
 }
 
 /// The records in the format of [`append`].
-fn dump(client: &Client) -> String {
+pub(super) fn dump(client: &Client) -> String {
     let text = |field: &Value| match field.as_str() {
         Some(encoded) => String::from_utf8(STANDARD.decode(encoded).unwrap()).unwrap(),
         None => "null".to_owned(),
@@ -82,24 +83,29 @@ fn the_topic_of_confluents_registry_is_taken_over() {
             ("/subjects?deletedOnly=true", json!(["old-value"])),
             ("/subjects/users-value/versions", json!([2])),
             ("/subjects/money.proto/versions/1/referencedby", json!([4])),
-            ("/schemas/ids/5", json!({ "schemaType": "JSON", "schema": r#"{"type":"string"}"# })),
             ("/config", json!({ "compatibilityLevel": "FULL" })),
             ("/config/users-value", json!({ "compatibilityLevel": "FORWARD", "normalize": true })),
             ("/mode/orders-value", json!({ "mode": "READONLY" })),
         ] {
             assert_eq!(client.get(path).ok(), expected, "{path}");
         }
+        let deleted = json!({ "schemaType": "JSON", "schema": r#"{"type":"string"}"# });
+        assert_eq!(as_request(client.get("/schemas/ids/5").ok()), deleted);
         assert_eq!(client.get("/schemas/ids/6").error(), (404, 40403));
         broker.restart().unwrap();
     }
-    let order = client.get("/schemas/ids/4?format=serialized").ok();
+    let order = as_request(client.get("/schemas/ids/4?format=serialized").ok());
     assert_eq!(post(&client, "/subjects/orders-value?normalize=true", &order).ok()["id"], 4);
-    assert_eq!(id_of(&client, "copy", &client.get("/schemas/ids/2").ok()), 2);
+    assert_eq!(id_of(&client, "copy", &as_request(client.get("/schemas/ids/2").ok())), 2);
     assert_eq!(id_of(&client, "new", &avro(json!("int"))), 42);
     // Rules are served, and never dropped by a new version.
     assert_eq!(client.get("/schemas/ids/7").ok()["ruleSet"]["domainRules"][0]["type"], "ENCRYPT");
     assert_eq!(id_of(&client, "cards-value", &avro(json!("bytes"))), 7);
-    assert_eq!(register(&client, "cards-value", &avro(json!("string"))).error(), (422, 42205));
+    let next = register(&client, "cards-value", &avro(json!("string"))).ok();
+    assert_eq!(
+        (&next["id"], &next["ruleSet"]["domainRules"][0]["type"]),
+        (&json!(43), &json!("ENCRYPT"))
+    );
     assert!(dump(&client).contains(RESERVED_ID));
 }
 
@@ -190,6 +196,8 @@ fn a_backup_of_a_running_broker_restores_the_state_and_the_used_ids() {
     let ids = [("kept", 1), ("hidden", 2), ("doomed", 3)];
     assert_eq!(ids.map(|(subject, size)| id_of(&client, subject, &fixed(size))), [1, 2, 3]);
     put(&client, "/config/kept", json!({ "compatibility": "FULL" })).ok();
+    id_of(&client, ":.lab:doomed", &fixed(1));
+    purge(&client, "/subjects/:.lab:doomed");
     put(&client, "/mode/kept", json!({ "mode": "READONLY" })).ok();
     remove(&client, "/subjects/hidden").ok();
     purge(&client, "/subjects/doomed");
@@ -205,6 +213,7 @@ fn a_backup_of_a_running_broker_restores_the_state_and_the_used_ids() {
     let restored = Client::of(&restored_broker);
     assert_eq!(paths.map(|path| restored.get(path).ok()), paths.map(|path| client.get(path).ok()));
     assert_eq!(id_of(&restored, "next", &fixed(4)), 4);
+    assert_eq!(id_of(&restored, ":.lab:next", &fixed(4)), 2);
 }
 
 #[test]
@@ -239,13 +248,14 @@ fn unusable_records_are_skipped_and_their_ids_are_not_assigned() {
         schema("truncated", json!("{")),
         schema("thief", json!({ "id": 1, "schema": "\"int\"" })),
         schema("xml", json!({ "id": 30, "schemaType": "XML", "schema": "<a/>" })),
-        schema(":.staging:s", json!({ "id": 99, "schema": "\"int\"" })),
+        schema(":.staging:s", json!({ "id": 99, "schemaType": "XML", "schema": "<a/>" })),
         schema("cycle", json!({ "id": 2, "schema": "\"n\"", "references": cycle })),
     ];
     append(&client, &lines.concat());
     assert_eq!(client.get("/subjects").ok(), json!(["cycle", "first"]));
     assert_eq!(register(&client, "cycle", &fixed(2)).error(), (422, 42201));
     assert_eq!(id_of(&client, "next", &fixed(2)), 31);
+    assert_eq!(id_of(&client, ":.staging:next", &fixed(2)), 100);
 }
 
 #[test]
@@ -274,11 +284,14 @@ fn the_state_is_bounded_by_the_memory_budget() {
     // An eighth of the budget.
     let statuses = (1..=11).map(|n| register(&client, &format!("s{n}"), &large(n)).status);
     assert_eq!(statuses.collect::<Vec<_>>(), [vec![200; 10], vec![422]].concat());
+    let probe = client.get("/readyz");
+    assert!(probe.status == 200 && probe.text().contains("the schema registry: it is full"));
     let used = used_bytes(&client);
     // The four largest parsed schemas are cached too.
     assert!((2_000_000..6 << 20).contains(&used), "{used}");
     broker.restart().unwrap();
     purge(&client, "/subjects/s1");
+    assert!(!client.get("/readyz").text().contains("schema registry"));
     id_of(&client, "s11", &large(11));
 
     for id in 100..110 {
@@ -287,6 +300,8 @@ fn the_state_is_bounded_by_the_memory_budget() {
     }
     let unavailable = client.get("/subjects");
     assert!(unavailable.status == 503 && unavailable.text().contains("highwater.memory.bytes"));
+    let probe = client.get("/readyz");
+    assert!(probe.status == 503 && probe.text().contains("the schema registry is offline"));
 }
 
 #[test]

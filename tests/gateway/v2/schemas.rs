@@ -33,7 +33,11 @@ fn records_are_stored_in_the_wire_format_and_polled_as_json() {
         .ok();
         assert_eq!((&first["key_schema_id"], &first["value_schema_id"]), (&json!(null), &json!(1)));
         assert_eq!(client.get("/subjects").ok(), json!(["t-value"]));
-        let by_id = json!({ "key_schema_id": 1, "records": [{ "key": user, "value": null }] });
+        let by_id = json!({ "key_schema_id": "1", "records": [{ "key": user, "value": null }] });
+        assert_eq!(produce(&client, format, by_id.clone()).error(), (422, 42207));
+        let schema_type = client.get("/schemas/ids/1").ok()["schemaType"].take();
+        let same = json!({ "schema": schema, "schemaType": schema_type });
+        client.post("/subjects/t-key/versions", "application/json", &same).ok();
         assert_eq!(produce(&client, format, by_id).ok()["key_schema_id"], 1);
         broker.restart().unwrap();
 

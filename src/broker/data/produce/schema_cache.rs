@@ -13,7 +13,8 @@ use futures_util::future::join_all;
 use highwater_env::{self as env, BytePermit, Clock, Pool};
 use highwater_metadata::Image;
 use highwater_metadata::leaders::SCHEMAS_TOPIC;
-use highwater_types::BrokerId;
+use highwater_records::schema_id::{Guid, SchemaId};
+use highwater_types::Uuid;
 use highwater_types::wire::wire_structs;
 use parking_lot::Mutex;
 
@@ -33,16 +34,31 @@ const ENTRIES_MAX: usize = 10_000;
 /// An upper bound, with the longest topic name.
 const ENTRY_BYTES: usize = 400;
 
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct SchemaKey {
+    pub(super) id: SchemaId,
+    pub(super) subject: Option<String>,
+}
+
 wire_structs! {
-    #[derive(Hash)]
-    struct SchemaKey {
+    struct NumberKey {
         id: i32,
         subject: Option<String>,
     }
 
     /// To the controller. The response has a [`Registration`] for each key.
     struct LookUpSchemas {
-        keys: Vec<SchemaKey>,
+        keys: Vec<NumberKey>,
+    }
+
+    struct GuidKey {
+        guid: Uuid,
+        subject: Option<String>,
+    }
+
+    /// Like [`LookUpSchemas`]. A controller of an earlier release does not support it.
+    struct LookUpGuids {
+        keys: Vec<GuidKey>,
     }
 
     /// From the controller, after a deletion.
@@ -56,6 +72,11 @@ wire_structs! {
 
 impl PeerRequest for LookUpSchemas {
     const KEY: i16 = 220;
+    type Response = Vec<i8>;
+}
+
+impl PeerRequest for LookUpGuids {
+    const KEY: i16 = 223;
     type Response = Vec<i8>;
 }
 
@@ -75,7 +96,15 @@ pub(crate) fn add_schema_routes(routes: &mut Routes) {
         let registry = registry.filter(|_| broker.partitions.is_controller());
         registry.map_or(Step::Now(None), |registry| Step::Later(registry.serve(body)))
     });
-    routes.add(look_up_schemas);
+    routes.add(|broker, _, LookUpSchemas { keys }| {
+        let look_up = |key: NumberKey| code_of(broker, SchemaId::Number(key.id), key.subject);
+        Step::Now(keys.into_iter().map(look_up).collect())
+    });
+    routes.add(|broker, _, LookUpGuids { keys }| {
+        let look_up =
+            |key: GuidKey| code_of(broker, SchemaId::Guid(Guid(key.guid.to_bytes())), key.subject);
+        Step::Now(keys.into_iter().map(look_up).collect())
+    });
     routes.add(|broker, _, ForgetSchemas {}| {
         broker.data_plane.schema_cache.iter().for_each(|cache| cache.state.lock().clear());
         Step::Now(true)
@@ -95,12 +124,12 @@ pub(crate) async fn forget_schemas(broker: &Broker) {
     let _ = cache.clock.timeout(AGE_MAX, join_all(brokers.into_iter().map(empty_cache_of))).await;
 }
 
-fn look_up_schemas(broker: &Arc<Broker>, _: BrokerId, request: LookUpSchemas) -> Step<Vec<i8>> {
-    let look_up = |key: &SchemaKey| match broker.partitions.is_controller() {
-        true => Registration::of(&broker.data_plane, key.id, key.subject.as_deref()),
+fn code_of(broker: &Broker, id: SchemaId, subject: Option<String>) -> i8 {
+    let registration = match broker.partitions.is_controller() {
+        true => Registration::of(&broker.data_plane, id, subject.as_deref()),
         false => Registration::NotLoaded,
     };
-    Step::Now(request.keys.iter().map(|key| look_up(key) as i8).collect())
+    registration as i8
 }
 
 #[derive(Debug)]
@@ -165,15 +194,41 @@ impl SchemaCache {
     pub(super) async fn look_up(&self, keys: Vec<SchemaKey>) -> Vec<(SchemaKey, Registration)> {
         let requested = self.clock.monotonic();
         let generation = self.state.lock().generation;
-        let response = self.router.call_controller(LookUpSchemas { keys: keys.clone() }).await;
-        let mut codes = response.unwrap_or_default().into_iter();
-        let mut next = || codes.next().map_or(Registration::NotLoaded, Registration::from_code);
-        let results: Vec<_> = keys.into_iter().map(|key| (key, next())).collect();
+        let results = self.call_controller(keys).await;
         let mut state = self.state.lock();
         if state.generation == generation {
             state.update(&results, requested);
         }
         results
+    }
+
+    async fn call_controller(&self, keys: Vec<SchemaKey>) -> Vec<(SchemaKey, Registration)> {
+        let mut numbers = LookUpSchemas::default();
+        let mut guids = LookUpGuids::default();
+        for SchemaKey { id, subject } in keys.iter().cloned() {
+            match id {
+                SchemaId::Number(id) => numbers.keys.push(NumberKey { id, subject }),
+                SchemaId::Guid(Guid(bytes)) => {
+                    guids.keys.push(GuidKey { guid: Uuid::from_bytes(bytes), subject });
+                }
+            }
+        }
+        let mut of_numbers = Vec::new().into_iter();
+        let mut of_guids = Vec::new().into_iter();
+        if !numbers.keys.is_empty() {
+            of_numbers = self.router.call_controller(numbers).await.unwrap_or_default().into_iter();
+        }
+        if !guids.keys.is_empty() {
+            of_guids = self.router.call_controller(guids).await.unwrap_or_default().into_iter();
+        }
+        let with_result = |key: SchemaKey| {
+            let code = match key.id {
+                SchemaId::Number(_) => of_numbers.next(),
+                SchemaId::Guid(_) => of_guids.next(),
+            };
+            (key, code.map_or(Registration::NotLoaded, Registration::from_code))
+        };
+        keys.into_iter().map(with_result).collect()
     }
 }
 

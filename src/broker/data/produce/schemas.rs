@@ -1,5 +1,5 @@
-//! The checks of records for a topic that requires schema ids. A key or value must start with
-//! Confluent's framing: a zero byte and the id as a big-endian `i32`. The rest is not examined.
+//! The checks of records for a topic that requires schema ids. A key or value must have a
+//! registered id, as its prefix or in a header. The data is not examined.
 
 use std::fmt::Debug;
 
@@ -9,6 +9,7 @@ use highwater_log::{BatchRejection, ValidatedBatch};
 use highwater_records::batch::HEADER_LEN;
 use highwater_records::reader::RecordReader;
 use highwater_records::record::Record;
+use highwater_records::schema_id::{RecordPart, SchemaId};
 
 use super::lookups::Lookups;
 use super::schema_cache::SchemaKey;
@@ -19,11 +20,14 @@ use crate::step::BoxFuture;
 /// The most records that a rejection lists.
 const LISTED_MAX: usize = 100;
 
+/// The most ids that a check remembers.
+const ACCEPTED_MAX: usize = 32;
+
 /// The schema registry, as the produce path and the other brokers see it.
 pub trait SchemaIds: Debug + Send + Sync {
     /// Whether `id` is registered, under `subject` if one is given. Returns `None` if that is not
     /// known yet. Must not block.
-    fn is_registered(&self, id: i32, subject: Option<&str>) -> Option<bool>;
+    fn is_registered(&self, id: SchemaId, subject: Option<&str>) -> Option<bool>;
 
     /// Serves a request from the registry of another broker. Returns `None` if it is malformed.
     fn serve(&self, request: Bytes) -> BoxFuture<Option<Bytes>>;
@@ -48,10 +52,10 @@ pub(super) struct SchemaCheck<'a> {
 struct FieldCheck<'a> {
     data_plane: &'a DataPlane,
     lookups: &'a Lookups,
-    field: &'static str,
+    part: RecordPart,
     subject: Option<String>,
-    /// The records of a batch usually have the same id.
-    accepted: Option<i32>,
+    /// The records of a batch usually have few ids.
+    accepted: Vec<SchemaId>,
 }
 
 pub(super) fn check_batch(
@@ -84,14 +88,14 @@ impl<'a> SchemaCheck<'a> {
         topic: &str,
         rules: SchemaValidation,
     ) -> Self {
-        let check_of = |field, requirement| {
+        let check_of = |part: RecordPart, requirement| {
             let is_of_topic = requirement == SchemaRequirement::Subject;
-            let subject = is_of_topic.then(|| format!("{topic}-{field}"));
-            FieldCheck { data_plane, lookups, field, subject, accepted: None }
+            let subject = is_of_topic.then(|| part.subject_of(topic));
+            FieldCheck { data_plane, lookups, part, subject, accepted: Vec::new() }
         };
         Self {
-            key: rules.key.map(|requirement| check_of("key", requirement)),
-            value: rules.value.map(|requirement| check_of("value", requirement)),
+            key: rules.key.map(|requirement| check_of(RecordPart::Key, requirement)),
+            value: rules.value.map(|requirement| check_of(RecordPart::Value, requirement)),
         }
     }
 
@@ -102,7 +106,7 @@ impl<'a> SchemaCheck<'a> {
     ) -> Result<Option<String>, ProduceError> {
         for (check, bytes) in [(&mut self.key, record.key), (&mut self.value, record.value)] {
             if let (Some(check), Some(bytes)) = (check, bytes)
-                && let Some(reason) = check.violation(bytes)?
+                && let Some(reason) = check.violation(record, bytes)?
             {
                 return Ok(Some(reason));
             }
@@ -112,20 +116,25 @@ impl<'a> SchemaCheck<'a> {
 }
 
 impl FieldCheck<'_> {
-    fn violation(&mut self, bytes: &[u8]) -> Result<Option<String>, ProduceError> {
-        let field = self.field;
+    fn violation(
+        &mut self,
+        record: &Record<'_>,
+        bytes: &[u8],
+    ) -> Result<Option<String>, ProduceError> {
+        let field = self.part.name();
         let config = || format!("highwater.schema.validation.{field}");
-        let Some(&[0, id @ ..]) = bytes.first_chunk::<5>() else {
+        let Some(id) = self.part.unframe(record.headers.iter(), bytes).map(|framed| framed.id)
+        else {
             return Ok(Some(format!("The {field} has no schema id, which {} requires", config())));
         };
-        let id = i32::from_be_bytes(id);
-        if self.accepted == Some(id) {
+        if self.accepted.contains(&id) {
             return Ok(None);
         }
         match self.registration(id) {
             // Without a result, the batch is checked again after the lookup.
             Some(Registration::Registered) | None => {
-                self.accepted = Some(id);
+                self.accepted.truncate(ACCEPTED_MAX - 1);
+                self.accepted.push(id);
                 return Ok(None);
             }
             Some(Registration::NotLoaded) => return Err(Unchecked::SchemaRegistry.into()),
@@ -141,7 +150,7 @@ impl FieldCheck<'_> {
     }
 
     /// Returns `None` if the controller must be asked first.
-    fn registration(&self, id: i32) -> Option<Registration> {
+    fn registration(&self, id: SchemaId) -> Option<Registration> {
         let data_plane = self.data_plane;
         let cache = data_plane.schema_cache.as_ref();
         let Some(cache) = cache.filter(|_| !data_plane.partitions.is_controller()) else {
@@ -154,7 +163,7 @@ impl FieldCheck<'_> {
 
 impl Registration {
     /// Asks the registry of this broker.
-    pub(super) fn of(data_plane: &DataPlane, id: i32, subject: Option<&str>) -> Self {
+    pub(super) fn of(data_plane: &DataPlane, id: SchemaId, subject: Option<&str>) -> Self {
         match data_plane.schema_ids.get().map(|registry| registry.is_registered(id, subject)) {
             Some(Some(true)) => Self::Registered,
             Some(Some(false)) => Self::Unregistered,

@@ -13,9 +13,9 @@ use highwater_security::acl::Operation;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::shapes::{Flag, NormalizeQuery, SchemaRequest, V1, is_set, parse_version};
-use crate::queries::subject_name;
-use crate::register::Submission;
+use super::paths::SubjectPath;
+use super::shapes::{Flag, NormalizeQuery, SchemaRequest, V1, is_set};
+use crate::candidate::Submission;
 use crate::store::Registry;
 use crate::store::model::SchemaVersion;
 use crate::{errors, rights};
@@ -51,12 +51,12 @@ struct CompatibilityVerdict {
 pub(super) async fn check_against_subject(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
-    Path(subject): Path<String>,
+    Path(path): Path<SubjectPath>,
     Query(normalize): Query<NormalizeQuery>,
     Query(verbose): Query<VerboseQuery>,
     Json(request): Json<SchemaRequest>,
 ) -> Result<Response, ApiError> {
-    let subject = readable(&session, &subject)?;
+    let subject = readable(&registry, &session, &path).await?;
     let (submission, _) = request.split(&normalize)?;
     let earlier =
         registry.query(&session, |view| Ok(view.state.live_versions(&subject).cloned().collect()));
@@ -85,14 +85,14 @@ pub(super) async fn check_against_subject(
 pub(super) async fn check_against_version(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
-    Path((subject, version)): Path<(String, String)>,
+    Path(path): Path<SubjectPath>,
     Query(normalize): Query<NormalizeQuery>,
     Query(verbose): Query<VerboseQuery>,
     Json(request): Json<SchemaRequest>,
 ) -> Result<Response, ApiError> {
-    let subject = readable(&session, &subject)?;
+    let subject = readable(&registry, &session, &path).await?;
     let (submission, _) = request.split(&normalize)?;
-    let version = parse_version(&version)?;
+    let version = path.version()?;
     let earlier = registry.query(&session, |view| match version {
         None => Ok(view.state.live_versions(&subject).next_back().cloned()),
         Some(version) => {
@@ -106,8 +106,12 @@ pub(super) async fn check_against_version(
 
 /// Anything is compatible with a missing subject, so a hidden one must not look like one. The error
 /// is the same whether or not it exists.
-fn readable(session: &Session, subject: &str) -> Result<String, ApiError> {
-    let subject = subject_name(subject)?;
+async fn readable(
+    registry: &Arc<Registry>,
+    session: &Session,
+    path: &SubjectPath,
+) -> Result<String, ApiError> {
+    let subject = path.subject(registry, session).await?;
     rights::authorize(session, Operation::Describe, &subject)?;
     Ok(subject)
 }

@@ -1,4 +1,4 @@
-//! `/config`: the compatibility level and normalization, of the registry and of subjects.
+//! `/config`: the settings of contexts and subjects.
 
 use std::sync::Arc;
 
@@ -10,31 +10,16 @@ use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Json, Path, Query};
 use highwater_gateway_service::http::reply;
 use highwater_security::acl::Operation;
-use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
-use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::shapes::{DefaultQuery, V1, has_effect, parse_name};
-use crate::queries::{new_subject_name, subject_name};
+use super::config_update::RegistryConfigUpdate;
+use super::paths::SubjectPath;
+use super::shapes::{DefaultQuery, ITEM_BYTES, V1};
+use crate::queries::check_new_name;
 use crate::store::Registry;
-use crate::store::model::{CompatibilityLevel, Config, GLOBAL};
+use crate::store::settings::Config;
 use crate::{changes, errors, rights};
-
-/// Settings that are missing keep their values.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
-struct RegistryConfigUpdate {
-    #[serde(alias = "compatibilityLevel", skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<CompatibilityLevel>)]
-    compatibility: Option<String>,
-    /// Treat every request as if it had `normalize=true`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    normalize: Option<bool>,
-    #[serde(flatten, skip_serializing)]
-    #[schema(ignore, value_type = Object)]
-    others: Map<String, Value>,
-}
 
 pub(super) fn routes() -> OpenApiRouter<Arc<Registry>> {
     OpenApiRouter::new()
@@ -55,8 +40,10 @@ pub(super) fn routes() -> OpenApiRouter<Arc<Registry>> {
 async fn get_global_config(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
+    Path(path): Path<SubjectPath>,
+    Query(query): Query<DefaultQuery>,
 ) -> Result<Response, ApiError> {
-    get_config(&registry, &session, GLOBAL.into(), DefaultQuery::GLOBAL).await
+    get_config(&registry, &session, path.scope()?, query).await
 }
 
 /// Get the config of a subject
@@ -73,10 +60,10 @@ async fn get_global_config(
 async fn get_subject_config(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
-    Path(subject): Path<String>,
+    Path(path): Path<SubjectPath>,
     Query(query): Query<DefaultQuery>,
 ) -> Result<Response, ApiError> {
-    get_config(&registry, &session, subject_name(&subject)?, query).await
+    get_config(&registry, &session, path.scope()?, query).await
 }
 
 /// Change the global config
@@ -94,9 +81,10 @@ async fn get_subject_config(
 async fn set_global_config(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
+    Path(path): Path<SubjectPath>,
     Json(request): Json<RegistryConfigUpdate>,
 ) -> Result<Response, ApiError> {
-    set_config(&registry, &session, GLOBAL.into(), request).await
+    set_config(&registry, &session, path.scope()?, request).await
 }
 
 /// Change the config of a subject
@@ -115,10 +103,10 @@ async fn set_global_config(
 async fn set_subject_config(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
-    Path(subject): Path<String>,
+    Path(path): Path<SubjectPath>,
     Json(request): Json<RegistryConfigUpdate>,
 ) -> Result<Response, ApiError> {
-    set_config(&registry, &session, new_subject_name(&subject)?, request).await
+    set_config(&registry, &session, path.scope()?, request).await
 }
 
 /// Delete the global config
@@ -134,8 +122,9 @@ async fn set_subject_config(
 async fn delete_global_config(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
+    Path(path): Path<SubjectPath>,
 ) -> Result<Response, ApiError> {
-    delete_config(&registry, &session, GLOBAL.into()).await
+    delete_config(&registry, &session, path.scope()?).await
 }
 
 /// Delete the config of a subject
@@ -152,9 +141,9 @@ async fn delete_global_config(
 async fn delete_subject_config(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
-    Path(subject): Path<String>,
+    Path(path): Path<SubjectPath>,
 ) -> Result<Response, ApiError> {
-    delete_config(&registry, &session, subject_name(&subject)?).await
+    delete_config(&registry, &session, path.scope()?).await
 }
 
 async fn get_config(
@@ -164,39 +153,35 @@ async fn get_config(
     query: DefaultQuery,
 ) -> Result<Response, ApiError> {
     rights::authorize(session, Operation::Describe, &subject)?;
-    let config = registry.query(session, |view| match view.state.config(&subject) {
-        None if !query.falls_back() => Err(errors::no_config(&subject)),
-        _ => Ok(view.state.effective_config(&subject)),
+    let config = registry.query(session, |view| match view.state.settings.configs.get(&subject) {
+        None if !query.falls_back(&subject) => Err(errors::no_config(&subject)),
+        _ => Ok(view.state.settings.effective_config(&subject)),
     });
-    Ok(reply::json(V1, &config.await?))
+    reply_with_config(session, config.await?).await
 }
 
 async fn set_config(
     registry: &Arc<Registry>,
     session: &Session,
     subject: String,
-    mut request: RegistryConfigUpdate,
+    request: RegistryConfigUpdate,
 ) -> Result<Response, ApiError> {
+    check_new_name(&subject)?;
     rights::authorize(session, Operation::AlterConfigs, &subject)?;
-    let changes_behavior = |(name, value): &(&String, &Value)| match name.as_str() {
-        "validateNewSchemas" => **value == Value::Bool(false),
-        _ => has_effect(value),
-    };
-    if let Some((name, _)) = request.others.iter().find(changes_behavior) {
-        return Err(errors::unsupported(&format!("the setting {name:?}")));
-    }
-    let parse = |name| parse_name(name).ok_or_else(errors::invalid_level);
-    let level: Option<CompatibilityLevel> =
-        request.compatibility.as_deref().map(parse).transpose()?;
-    request.compatibility = level.map(|level| level.name().to_owned());
-    let change = Config { level, normalize: request.normalize, ..Config::default() };
     let written = registry.write(session, move |registry| {
-        if registry.state().config(&subject).is_none() {
-            registry.check_capacity(subject.len())?;
+        let old = registry.state().settings.configs.get(&subject).cloned();
+        let old_bytes = old.as_ref().map(Config::content_bytes);
+        let (config, request) = request.apply_to(old.unwrap_or_default())?;
+        config.alias.iter().try_for_each(|alias| check_new_name(alias))?;
+        let bytes = config.content_bytes();
+        if old_bytes.is_none_or(|old_bytes| old_bytes < bytes) {
+            registry.check_capacity(subject.len() + bytes)?;
         }
-        changes::update_config(&registry.state(), subject, &change)
+        let (records, ()) = changes::set_config(&registry.state(), subject, config)?;
+        Ok((records, (request, bytes)))
     });
-    written.await.map(|()| reply::json(V1, &request))
+    let (request, bytes) = written.await?;
+    reply::large_json(session, V1, ITEM_BYTES + bytes, move || request).await
 }
 
 async fn delete_config(
@@ -208,5 +193,9 @@ async fn delete_config(
     let old = registry
         .write(session, |registry| changes::delete_config(&registry.state(), subject))
         .await?;
-    Ok(reply::json(V1, &old))
+    reply_with_config(session, old).await
+}
+
+async fn reply_with_config(session: &Session, config: Config) -> Result<Response, ApiError> {
+    reply::large_json(session, V1, ITEM_BYTES + config.content_bytes(), move || config).await
 }

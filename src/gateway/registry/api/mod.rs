@@ -1,8 +1,12 @@
-//! The REST API of Confluent's schema registry, as of its release 7.9.
+//! The REST API of Confluent's schema registry, as of its release 8.3. Where the error codes of
+//! 7.9 differ, it has those.
 
 mod compatibility;
 mod config;
+mod config_update;
+mod contexts;
 mod mode;
+mod paths;
 mod schemas;
 mod shapes;
 mod subjects;
@@ -16,7 +20,7 @@ use axum::middleware::{Next, from_fn};
 use axum::response::Response;
 use axum::routing::any;
 use highwater_broker::session::Session;
-use highwater_gateway_service::http::extract::negotiate;
+use highwater_gateway_service::http::extract::{self, negotiate};
 use highwater_gateway_service::http::{Routes, reply};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -25,7 +29,20 @@ use super::errors;
 use super::store::Registry;
 
 pub fn routes(registry: &Arc<Registry>) -> Routes {
-    let refuse = |feature| any(move || async move { errors::unsupported(feature) });
+    // The description lists each route once.
+    let (in_context, _) = routes_of_context().split_for_parts();
+    routes_of_context()
+        .routes(routes!(contexts::list_contexts))
+        .routes(routes!(contexts::delete_context))
+        .routes(routes!(contexts::get_registry_id))
+        .routes(routes!(contexts::get_registry_version))
+        .nest("/contexts/{context}", in_context.into())
+        .route_layer(from_fn(with_media_type))
+        .with_state(Arc::clone(registry))
+}
+
+fn routes_of_context() -> OpenApiRouter<Arc<Registry>> {
+    let refuse_tags = any(async || errors::unsupported("tags"));
     OpenApiRouter::new()
         .routes(routes!(schemas::list_schemas))
         .routes(routes!(schemas::list_schema_types))
@@ -33,28 +50,26 @@ pub fn routes(registry: &Arc<Registry>) -> Routes {
         .routes(routes!(schemas::get_schema_text))
         .routes(routes!(schemas::list_subjects_of_schema))
         .routes(routes!(schemas::list_versions_of_schema))
-        .routes(routes!(schemas::list_contexts))
+        .routes(routes!(schemas::get_schema_by_guid))
+        .routes(routes!(schemas::list_ids_of_guid))
         .routes(routes!(subjects::list_subjects))
         .routes(routes!(subjects::look_up_schema, subjects::delete_subject))
         .routes(routes!(subjects::list_subject_versions, subjects::register_schema))
         .routes(routes!(subjects::get_subject_version, subjects::delete_subject_version))
         .routes(routes!(subjects::get_subject_version_text))
         .routes(routes!(subjects::list_referrers))
+        .routes(routes!(subjects::find_by_metadata))
         .routes(routes!(compatibility::check_against_subject))
         .routes(routes!(compatibility::check_against_version))
         .merge(config::routes())
         .merge(mode::routes())
-        .route("/contexts/{*path}", refuse("contexts"))
-        .route("/subjects/{subject}/metadata", refuse("metadata"))
-        .route("/subjects/{subject}/versions/{version}/tags", refuse("tags"))
-        .route_layer(from_fn(with_media_type))
-        .with_state(Arc::clone(registry))
+        .route("/subjects/{subject}/versions/{version}/tags", refuse_tags)
 }
 
 /// Gives every response, including errors, the type that the client accepts.
 async fn with_media_type(
     Extension(session): Extension<Session>,
-    request: Request,
+    mut request: Request,
     next: Next,
 ) -> Response {
     let offers = [shapes::V1, "application/vnd.schemaregistry+json", reply::JSON];
@@ -62,6 +77,10 @@ async fn with_media_type(
         Ok(media_type) => media_type,
         Err(error) => return reply::refuse(request, error, session.clock()),
     };
+    // Some clients send their JSON with this type. A browser sends it only after a preflight.
+    if extract::media_type(request.headers()) == "application/octet-stream" {
+        request.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(reply::JSON));
+    }
     let mut response = next.run(request).await;
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type));
     response

@@ -15,11 +15,13 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use super::paths::SubjectPath;
 use super::shapes::{DefaultQuery, Flag, V1, is_set, parse_name};
 use crate::changes::{self, Existing};
-use crate::queries::{new_subject_name, subject_name};
+use crate::queries::check_new_name;
 use crate::store::Registry;
-use crate::store::model::{GLOBAL, Mode};
+use crate::store::names::{self, DEFAULT_CONTEXT};
+use crate::store::settings::Mode;
 use crate::{errors, rights};
 
 #[derive(Debug, Deserialize, ToSchema)]
@@ -41,6 +43,14 @@ struct ForceQuery {
     force: Option<Flag>,
 }
 
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct RecursiveQuery {
+    /// For a context, also delete the modes of its subjects.
+    #[param(value_type = Option<bool>)]
+    recursive: Option<Flag>,
+}
+
 pub(super) fn routes() -> OpenApiRouter<Arc<Registry>> {
     OpenApiRouter::new()
         .routes(routes!(get_global_mode, set_global_mode, delete_global_mode))
@@ -60,8 +70,10 @@ pub(super) fn routes() -> OpenApiRouter<Arc<Registry>> {
 async fn get_global_mode(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
+    Path(path): Path<SubjectPath>,
+    Query(query): Query<DefaultQuery>,
 ) -> Result<Response, ApiError> {
-    get_mode(&registry, &session, GLOBAL.into(), DefaultQuery::GLOBAL).await
+    get_mode(&registry, &session, path.scope()?, query).await
 }
 
 /// Get the mode of a subject
@@ -78,10 +90,10 @@ async fn get_global_mode(
 async fn get_subject_mode(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
-    Path(subject): Path<String>,
+    Path(path): Path<SubjectPath>,
     Query(query): Query<DefaultQuery>,
 ) -> Result<Response, ApiError> {
-    get_mode(&registry, &session, subject_name(&subject)?, query).await
+    get_mode(&registry, &session, path.scope()?, query).await
 }
 
 /// Set the global mode
@@ -99,10 +111,11 @@ async fn get_subject_mode(
 async fn set_global_mode(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
+    Path(path): Path<SubjectPath>,
     Query(query): Query<ForceQuery>,
     Json(request): Json<ModeUpdate>,
 ) -> Result<Response, ApiError> {
-    set_mode(&registry, &session, GLOBAL.into(), query, request).await
+    set_mode(&registry, &session, path.scope()?, query, request).await
 }
 
 /// Set the mode of a subject
@@ -120,11 +133,11 @@ async fn set_global_mode(
 async fn set_subject_mode(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
-    Path(subject): Path<String>,
+    Path(path): Path<SubjectPath>,
     Query(query): Query<ForceQuery>,
     Json(request): Json<ModeUpdate>,
 ) -> Result<Response, ApiError> {
-    set_mode(&registry, &session, new_subject_name(&subject)?, query, request).await
+    set_mode(&registry, &session, path.scope()?, query, request).await
 }
 
 /// Delete the global mode
@@ -132,6 +145,7 @@ async fn set_subject_mode(
     delete,
     path = "/mode",
     tag = "registry",
+    params(RecursiveQuery),
     responses(
         (status = 200, description = "The previous mode", body = ModeResponse, content_type = V1),
         (status = "default", description = "An error", body = ApiError, content_type = V1),
@@ -140,8 +154,10 @@ async fn set_subject_mode(
 async fn delete_global_mode(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
+    Path(path): Path<SubjectPath>,
+    Query(query): Query<RecursiveQuery>,
 ) -> Result<Response, ApiError> {
-    delete_mode(&registry, &session, GLOBAL.into()).await
+    delete_mode(&registry, &session, path.scope()?, query).await
 }
 
 /// Delete the mode of a subject
@@ -149,7 +165,7 @@ async fn delete_global_mode(
     delete,
     path = "/mode/{subject}",
     tag = "registry",
-    params(("subject" = String, Path)),
+    params(("subject" = String, Path), RecursiveQuery),
     responses(
         (status = 200, description = "The previous mode", body = ModeResponse, content_type = V1),
         (status = "default", description = "An error", body = ApiError, content_type = V1),
@@ -158,9 +174,10 @@ async fn delete_global_mode(
 async fn delete_subject_mode(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
-    Path(subject): Path<String>,
+    Path(path): Path<SubjectPath>,
+    Query(query): Query<RecursiveQuery>,
 ) -> Result<Response, ApiError> {
-    delete_mode(&registry, &session, subject_name(&subject)?).await
+    delete_mode(&registry, &session, path.scope()?, query).await
 }
 
 async fn get_mode(
@@ -170,9 +187,15 @@ async fn get_mode(
     query: DefaultQuery,
 ) -> Result<Response, ApiError> {
     rights::authorize(session, Operation::Describe, &subject)?;
-    let mode = registry.query(session, |view| match query.falls_back() {
-        true => Ok(view.state.effective_mode(&subject)),
-        false => view.state.mode(&subject).ok_or_else(|| errors::no_mode(&subject)),
+    let mode = registry.query(session, |view| match query.falls_back(&subject) {
+        true => Ok(view.state.settings.effective_mode(&subject)),
+        false => view
+            .state
+            .settings
+            .modes
+            .get(&subject)
+            .copied()
+            .ok_or_else(|| errors::no_mode(&subject)),
     });
     Ok(reply::json(V1, &ModeResponse { mode: mode.await? }))
 }
@@ -184,6 +207,7 @@ async fn set_mode(
     query: ForceQuery,
     request: ModeUpdate,
 ) -> Result<Response, ApiError> {
+    check_new_name(&subject)?;
     rights::authorize(session, Operation::AlterConfigs, &subject)?;
     let mode = request.mode.as_deref().and_then(parse_name).ok_or_else(errors::invalid_mode)?;
     if mode == Mode::Import {
@@ -191,7 +215,7 @@ async fn set_mode(
     }
     let existing = if is_set(query.force) { Existing::Keep } else { Existing::Refuse };
     let written = registry.write(session, move |registry| {
-        if subject != GLOBAL && registry.state().mode(&subject).is_none() {
+        if subject != DEFAULT_CONTEXT && !registry.state().settings.modes.contains_key(&subject) {
             registry.check_capacity(subject.len())?;
         }
         changes::set_mode(&registry.state(), subject, mode, existing)
@@ -203,10 +227,19 @@ async fn delete_mode(
     registry: &Arc<Registry>,
     session: &Session,
     subject: String,
+    query: RecursiveQuery,
 ) -> Result<Response, ApiError> {
     rights::authorize(session, Operation::AlterConfigs, &subject)?;
-    let mode = registry
-        .write(session, |registry| changes::delete_mode(&registry.state(), subject))
-        .await?;
-    Ok(reply::json(V1, &ModeResponse { mode }))
+    let caller = session.clone();
+    let deleted = registry.write(session, move |registry| {
+        let state = registry.state();
+        let scopes = state.settings.modes.keys().filter(|_| is_set(query.recursive));
+        let is_within = |scope: &&String| **scope != subject && names::contains(&subject, scope);
+        let within: Vec<_> = scopes.filter(is_within).cloned().collect();
+        within
+            .iter()
+            .try_for_each(|scope| rights::authorize(&caller, Operation::AlterConfigs, scope))?;
+        changes::delete_mode(&state, subject, within)
+    });
+    Ok(reply::json(V1, &ModeResponse { mode: deleted.await? }))
 }

@@ -1,5 +1,6 @@
-//! `/schemas`: schemas by id, and the list of all of them.
+//! `/schemas`: schemas by id and by GUID, and the list of all of them.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use axum::Extension;
@@ -10,17 +11,20 @@ use highwater_gateway_schema::Format;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Path, Query};
 use highwater_gateway_service::http::reply;
+use highwater_log::{Guid, SchemaId};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use super::paths::{ContextPath, GuidPath, IdPath};
 use super::shapes::{
     DeletedQuery, Flag, FormatQuery, ITEM_BYTES, PageQuery, PrefixQuery, RegisteredSchema, V1,
     is_set, reply_with_names, reply_with_text,
 };
-use crate::errors;
-use crate::queries::{Deleted, View, subject_name};
+use crate::queries::{Deleted, View};
 use crate::store::Registry;
-use crate::store::model::{Definition, SchemaVersion};
+use crate::store::model::SchemaVersion;
+use crate::store::names::{self, DEFAULT_CONTEXT};
+use crate::{errors, rights};
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -29,25 +33,42 @@ pub(super) struct ListQuery {
     /// Only the latest version of each subject.
     #[param(value_type = Option<bool>)]
     latest_only: Option<Flag>,
-    #[param(ignore)]
+    /// Only the versions that have a rule of this type.
     rule_type: Option<String>,
+    /// Also list the aliases of each subject.
+    #[param(value_type = Option<bool>)]
+    aliases: Option<Flag>,
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct IdQuery {
-    /// The subject that the client expects. It only selects the context, which must be the default.
+    /// Selects the context: a context, or the first one in which a subject of this name has the id.
     subject: Option<String>,
     /// Also return the highest id.
     #[param(value_type = Option<bool>)]
     fetch_max_id: Option<Flag>,
 }
 
+#[derive(Debug, Deserialize)]
+pub(super) struct SelectionQuery {
+    #[serde(flatten)]
+    prefix: PrefixQuery,
+    #[serde(flatten)]
+    deleted: DeletedQuery,
+}
+
 #[derive(Debug, Serialize, ToSchema)]
 struct SubjectVersion {
     subject: String,
     version: i32,
+}
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
+struct ContextId {
+    context: String,
+    id: i32,
 }
 
 /// List the versions of all subjects
@@ -65,16 +86,13 @@ struct SubjectVersion {
 pub(super) async fn list_schemas(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
-    Query(prefix): Query<PrefixQuery>,
+    Path(path): Path<ContextPath>,
+    Query(selection): Query<SelectionQuery>,
     Query(query): Query<ListQuery>,
-    Query(deleted): Query<DeletedQuery>,
     Query(page): Query<PageQuery>,
 ) -> Result<Response, ApiError> {
-    if query.rule_type.is_some_and(|name| !name.is_empty()) {
-        return Err(errors::unsupported("rule sets"));
-    }
-    let prefix = prefix.prefix()?;
-    let deleted = deleted.filter();
+    let prefix = selection.prefix.prefix(&path)?;
+    let deleted = selection.deleted.filter();
     let found = registry.scan(&session, move |view| {
         let versions = view.subjects(&prefix, Deleted::Included).flat_map(|subject| {
             let mut versions =
@@ -82,19 +100,22 @@ pub(super) async fn list_schemas(
             let latest = versions.next_back();
             versions.take(if is_set(query.latest_only) { 0 } else { usize::MAX }).chain(latest)
         });
-        page.of(versions.cloned())
+        let aliases = if is_set(query.aliases) { aliases_by_target(view) } else { BTreeMap::new() };
+        (page.of(versions.filter(|version| query.has_wanted_rule(version)).cloned()), aliases)
     });
-    let found = found.await?;
+    let (found, aliases) = found.await?;
     let size = |version: &SchemaVersion| {
-        ITEM_BYTES + version.subject.len() + version.definition.content_bytes()
+        let aliases = aliases.get(&*version.subject).into_iter().flatten();
+        let alias_bytes: usize = aliases.map(|alias| size_of::<String>() + alias.len()).sum();
+        ITEM_BYTES + version.subject.len() + version.definition.content_bytes() + alias_bytes
     };
-    reply::large_json(&session, V1, found.iter().map(size).sum(), move || {
-        found
-            .iter()
-            .map(|version| RegisteredSchema::of(version, &version.definition.text))
-            .collect::<Vec<_>>()
-    })
-    .await
+    let bytes = found.iter().map(size).sum();
+    let shape = move |version: &SchemaVersion| {
+        let mut schema = RegisteredSchema::of(version, &version.definition.text);
+        schema.aliases = aliases.get(&*version.subject).cloned().unwrap_or_default();
+        schema
+    };
+    reply::large_json(&session, V1, bytes, move || Vec::from_iter(found.iter().map(shape))).await
 }
 
 /// List the types of schemas
@@ -111,19 +132,61 @@ pub(super) async fn list_schema_types() -> Response {
     reply::json(V1, &[Format::Json, Format::Protobuf, Format::Avro])
 }
 
-/// List the contexts
+/// Get a schema by GUID
 #[utoipa::path(
     get,
-    path = "/contexts",
+    path = "/schemas/guids/{guid}",
     tag = "registry",
+    params(("guid" = String, Path), FormatQuery),
     responses(
-        (status = 200, description = "Only the default one",
-            body = Vec<String>, content_type = V1),
+        (status = 200, description = "The schema", body = RegisteredSchema, content_type = V1),
         (status = "default", description = "An error", body = ApiError, content_type = V1),
     ),
 )]
-pub(super) async fn list_contexts() -> Response {
-    reply::json(V1, &["."])
+pub(super) async fn get_schema_by_guid(
+    Extension(session): Extension<Session>,
+    State(registry): State<Arc<Registry>>,
+    Path(path): Path<GuidPath>,
+    Query(format): Query<FormatQuery>,
+) -> Result<Response, ApiError> {
+    let guid = parse_guid(&path)?;
+    let found = registry.query(&session, |view| view.by_id(guid, DEFAULT_CONTEXT).cloned()).await?;
+    let adjust = |schema: &mut RegisteredSchema| {
+        schema.subject = None;
+        schema.version = None;
+        schema.id = None;
+    };
+    format.reply(&registry, &session, found, adjust).await
+}
+
+/// List the ids that a GUID has
+#[utoipa::path(
+    get,
+    path = "/schemas/guids/{guid}/ids",
+    tag = "registry",
+    params(("guid" = String, Path)),
+    responses(
+        (status = 200, description = "By context", body = Vec<ContextId>, content_type = V1),
+        (status = "default", description = "An error", body = ApiError, content_type = V1),
+    ),
+)]
+pub(super) async fn list_ids_of_guid(
+    Extension(session): Extension<Session>,
+    State(registry): State<Arc<Registry>>,
+    Path(path): Path<GuidPath>,
+) -> Result<Response, ApiError> {
+    let guid = parse_guid(&path)?;
+    let shape = |version: &SchemaVersion| ContextId {
+        context: names::context_name(&version.definition.context).to_owned(),
+        id: version.id,
+    };
+    let list = move |view: View<'_>| {
+        let versions = view.state.versions_anywhere(guid).filter(|version| view.may_read(version));
+        BTreeSet::from_iter(versions.map(shape))
+    };
+    let ids = registry.scan(&session, list).await?;
+    let bytes = ids.iter().map(|id| ITEM_BYTES + id.context.len()).sum();
+    reply::large_json(&session, V1, bytes, move || ids).await
 }
 
 /// Get a schema by id
@@ -140,19 +203,18 @@ pub(super) async fn list_contexts() -> Response {
 pub(super) async fn get_schema(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
-    Path(id): Path<i32>,
+    Path(path): Path<IdPath>,
     Query(query): Query<IdQuery>,
     Query(format): Query<FormatQuery>,
 ) -> Result<Response, ApiError> {
-    let definition = query.find(&registry, &session, id).await?;
-    let text = format.text(&registry, &definition).await?;
-    let max_id = is_set(query.fetch_max_id).then(|| registry.state().max_id());
-    reply::large_json(&session, V1, definition.content_bytes().max(text.len()), move || {
-        let mut schema = RegisteredSchema::by_id(&definition, &text);
+    let found = query.find(&registry, &session, &path).await?;
+    let max_id = is_set(query.fetch_max_id)
+        .then(|| registry.state().ids(&found.definition.context).max_id());
+    let adjust = move |schema: &mut RegisteredSchema| {
+        schema.id = None;
         schema.max_id = max_id;
-        schema
-    })
-    .await
+    };
+    format.reply(&registry, &session, found, adjust).await
 }
 
 /// Get the text of a schema by id
@@ -170,11 +232,11 @@ pub(super) async fn get_schema(
 pub(super) async fn get_schema_text(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
-    Path(id): Path<i32>,
+    Path(path): Path<IdPath>,
     Query(query): Query<IdQuery>,
     Query(format): Query<FormatQuery>,
 ) -> Result<Response, ApiError> {
-    let definition = query.find(&registry, &session, id).await?;
+    let definition = query.find(&registry, &session, &path).await?.definition;
     Ok(reply_with_text(format.text(&registry, &definition).await?))
 }
 
@@ -192,12 +254,12 @@ pub(super) async fn get_schema_text(
 pub(super) async fn list_subjects_of_schema(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
-    Path(id): Path<i32>,
+    Path(path): Path<IdPath>,
     Query(query): Query<IdQuery>,
     Query(deleted): Query<DeletedQuery>,
     Query(page): Query<PageQuery>,
 ) -> Result<Response, ApiError> {
-    let mut found = query.versions(&registry, &session, id, deleted.filter()).await?;
+    let mut found = query.versions(&registry, &session, &path, deleted.filter()).await?;
     found.dedup_by(|a, b| a.subject == b.subject);
     reply_with_names(&session, page.of(found.into_iter().map(|version| version.subject))).await
 }
@@ -217,12 +279,12 @@ pub(super) async fn list_subjects_of_schema(
 pub(super) async fn list_versions_of_schema(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
-    Path(id): Path<i32>,
+    Path(path): Path<IdPath>,
     Query(query): Query<IdQuery>,
     Query(deleted): Query<DeletedQuery>,
     Query(page): Query<PageQuery>,
 ) -> Result<Response, ApiError> {
-    let found = query.versions(&registry, &session, id, deleted.filter()).await?;
+    let found = query.versions(&registry, &session, &path, deleted.filter()).await?;
     let found = page.of(found.into_iter());
     let bytes = found.iter().map(|version| ITEM_BYTES + version.subject.len()).sum();
     let shape = |version: SchemaVersion| SubjectVersion {
@@ -233,32 +295,57 @@ pub(super) async fn list_versions_of_schema(
         .await
 }
 
+impl ListQuery {
+    fn has_wanted_rule(&self, version: &SchemaVersion) -> bool {
+        self.rule_type.as_deref().filter(|wanted| !wanted.is_empty()).is_none_or(|wanted| {
+            version
+                .definition
+                .contract
+                .parse()
+                .is_ok_and(|contract| contract.has_rule_of_type(wanted))
+        })
+    }
+}
+
 impl IdQuery {
     async fn find(
         &self,
         registry: &Arc<Registry>,
         session: &Session,
-        id: i32,
-    ) -> Result<Arc<Definition>, ApiError> {
-        if let Some(subject) =
-            self.subject.as_deref().filter(|subject| !["", ":.:"].contains(subject))
-        {
-            subject_name(subject)?;
-        }
-        registry.query(session, |view| Ok(Arc::clone(&view.by_id(id)?.definition))).await
+        path: &IdPath,
+    ) -> Result<SchemaVersion, ApiError> {
+        let scope = path.scope(self.subject.as_deref())?;
+        let id = SchemaId::Number(path.id);
+        registry.query(session, |view| view.by_id(id, &view.follow_alias(scope)).cloned()).await
     }
 
     async fn versions(
         &self,
         registry: &Arc<Registry>,
         session: &Session,
-        id: i32,
+        path: &IdPath,
         deleted: Deleted,
     ) -> Result<Vec<SchemaVersion>, ApiError> {
-        self.find(registry, session, id).await?;
+        let SchemaVersion { id, definition, .. } = self.find(registry, session, path).await?;
         let collect = move |view: View<'_>| {
-            view.versions_with_id(id).filter(|version| deleted.admits(version)).cloned().collect()
+            let versions = view.versions_with_id(&definition.context, id);
+            versions.filter(|version| deleted.admits(version)).cloned().collect()
         };
         registry.scan(session, collect).await
     }
+}
+
+fn parse_guid(GuidPath { guid }: &GuidPath) -> Result<SchemaId, ApiError> {
+    Guid::parse(guid).map(SchemaId::Guid).ok_or_else(|| errors::id_not_found(guid))
+}
+
+fn aliases_by_target(view: View<'_>) -> BTreeMap<String, Vec<String>> {
+    let settings = &view.state.settings;
+    let mut aliases = BTreeMap::<_, Vec<_>>::new();
+    for alias in settings.configs.keys().filter(|alias| rights::may_read(view.session, alias)) {
+        if let Some(target) = settings.target_of(alias) {
+            aliases.entry(target).or_default().push(alias.clone());
+        }
+    }
+    aliases
 }

@@ -4,25 +4,29 @@ use std::sync::Arc;
 
 use axum::response::Response;
 use highwater_broker::session::Session;
-use highwater_gateway_schema::Format;
+use highwater_gateway_schema::{Format, SCHEMA_BYTES_MAX, Schema};
 use highwater_gateway_service::error::ApiError;
-use highwater_gateway_service::http::reply;
+use highwater_gateway_service::http::{quoted, reply};
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 
+use super::paths::ContextPath;
+use crate::candidate::Submission;
 use crate::errors;
-use crate::queries::{Deleted, subject_name};
-use crate::register::{Submission, Wanted};
-use crate::store::Registry;
-use crate::store::model::{Definition, SchemaReference, SchemaVersion, Spelling};
+use crate::queries::{Deleted, Prefix};
+use crate::register::{Wanted, WantedVersion};
+use crate::store::contract::{Contract, Metadata, RuleSet};
+use crate::store::likeness::Spelling;
+use crate::store::model::{Definition, SchemaReference, SchemaVersion};
+use crate::store::{Registry, names};
 
 pub(super) const V1: &str = "application/vnd.schemaregistry.v1+json";
 
 /// The approximate size of an item of a response, without its texts.
-pub(super) const ITEM_BYTES: usize = 96;
+pub(super) const ITEM_BYTES: usize = 192;
 
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
@@ -35,43 +39,55 @@ pub(super) struct SchemaRequest {
     schema_type: Option<String>,
     references: Option<Vec<SchemaReference>>,
     /// Only in the mode `IMPORT`.
+    #[serde(default, deserialize_with = "quoted::optional_integer")]
     id: Option<i32>,
-    /// Outside of the mode `IMPORT`, it must be the next version.
+    /// Outside of the mode `IMPORT`, it must be the next version, or -1 for the latest. It is then
+    /// stored as the property `confluent:version`.
+    #[serde(default, deserialize_with = "quoted::optional_integer")]
     version: Option<i32>,
-    #[schema(ignore)]
-    metadata: Option<Value>,
-    #[schema(ignore)]
-    rule_set: Option<Value>,
+    /// By default that of the latest version.
+    metadata: Option<Metadata>,
+    /// By default that of the latest version.
+    rule_set: Option<RuleSet>,
     #[schema(ignore)]
     schema_tags_to_add: Option<Value>,
     #[schema(ignore)]
     schema_tags_to_remove: Option<Value>,
+    #[schema(ignore)]
+    propagate_schema_tags: Option<Value>,
 }
 
-/// A schema. `subject`, `version` and `id` are missing if it was requested by id.
+/// A schema. By id it lacks `id`, by GUID also `subject` and `version`, and after a registration
+/// `subject`.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct RegisteredSchema {
     #[serde(skip_serializing_if = "Option::is_none")]
-    subject: Option<String>,
+    pub(super) subject: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    version: Option<i32>,
+    pub(super) version: Option<i32>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    id: Option<i32>,
-    /// Missing for Avro.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    schema_type: Option<&'static str>,
+    pub(super) id: Option<i32>,
+    guid: String,
+    schema_type: &'static str,
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
     references: Vec<SchemaReference>,
-    /// Only of a schema that another registry has stored.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<Value>)]
+    #[schema(value_type = Option<Metadata>)]
     metadata: Option<Box<RawValue>>,
-    /// Only of a schema that another registry has stored.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<Value>)]
+    #[schema(value_type = Option<RuleSet>)]
     rule_set: Option<Box<RawValue>>,
     schema: String,
+    /// When the version was last written, in milliseconds since the Unix epoch.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ts: Option<i64>,
+    deleted: bool,
+    /// With `aliases`: the subjects that stand for this one.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub(super) aliases: Vec<String>,
     /// With `fetchMaxId`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) max_id: Option<i32>,
@@ -98,7 +114,7 @@ pub(super) struct DeletedQuery {
 pub(super) struct PageQuery {
     /// The number of items to skip.
     offset: Option<u32>,
-    /// The most items to return; all if it is negative.
+    /// The most items to return; all unless it is positive.
     limit: Option<i32>,
 }
 
@@ -106,15 +122,21 @@ pub(super) struct PageQuery {
 #[into_params(parameter_in = Query)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct PrefixQuery {
-    /// Only the subjects that start with this.
+    /// Only the subjects that start with this. `:*:` stands for every context, and is the default.
     subject_prefix: Option<String>,
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
+#[serde(rename_all = "camelCase")]
 pub(super) struct FormatQuery {
-    /// `serialized` returns a Protobuf schema as a base64 `FileDescriptorProto`.
+    /// `serialized` returns a Protobuf schema as a base64 `FileDescriptorProto`, and `resolved` an
+    /// Avro schema with its references inlined.
     format: Option<String>,
+    /// `qualified` adds the context to the subjects of references.
+    reference_format: Option<String>,
+    #[param(ignore)]
+    find_tags: Option<String>,
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -129,30 +151,23 @@ pub(super) struct NormalizeQuery {
 #[into_params(parameter_in = Query)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct DefaultQuery {
-    /// Return the global setting if the subject has none.
+    /// Return the inherited setting if the subject has none.
     #[param(value_type = Option<bool>)]
     default_to_global: Option<Flag>,
 }
 
 impl DefaultQuery {
-    pub(super) const GLOBAL: Self = Self { default_to_global: Some(Flag(true)) };
-
-    pub(super) fn falls_back(&self) -> bool {
-        is_set(self.default_to_global)
+    pub(super) fn falls_back(&self, scope: &str) -> bool {
+        is_set(self.default_to_global) || crate::changes::has_defaults(scope)
     }
 }
 
 impl SchemaRequest {
     pub(super) fn split(self, query: &NormalizeQuery) -> Result<(Submission, Wanted), ApiError> {
-        for (feature, value) in [
-            ("metadata", &self.metadata),
-            ("rule sets", &self.rule_set),
-            ("tags", &self.schema_tags_to_add),
-            ("tags", &self.schema_tags_to_remove),
-        ] {
-            if value.as_ref().is_some_and(has_effect) {
-                return Err(errors::unsupported(feature));
-            }
+        let tags =
+            [&self.schema_tags_to_add, &self.schema_tags_to_remove, &self.propagate_schema_tags];
+        if tags.into_iter().flatten().any(has_effect) {
+            return Err(errors::unsupported("tags"));
         }
         let name = self.schema_type.as_deref().unwrap_or("AVRO");
         let unknown = || errors::invalid_schema(format_args!("the type {name:?} is unknown"));
@@ -160,43 +175,39 @@ impl SchemaRequest {
             format: Format::from_name(name).ok_or_else(unknown)?,
             text: self.schema.unwrap_or_default(),
             references: self.references.unwrap_or_default(),
+            contract: Contract { metadata: self.metadata, rule_set: self.rule_set },
             spelling: if is_set(query.normalize) {
                 Spelling::Normalized
             } else {
                 Spelling::Canonical
             },
         };
-        Ok((
-            submission,
-            Wanted {
-                id: self.id.filter(|id| *id >= 0),
-                version: self.version.filter(|version| *version > 0),
-            },
-        ))
+        let version = match self.version {
+            Some(version @ 1..) => WantedVersion::Number(version),
+            Some(-1) => WantedVersion::Latest,
+            _ => WantedVersion::Any,
+        };
+        Ok((submission, Wanted { id: self.id.filter(|id| *id >= 0), version }))
     }
 }
 
 impl RegisteredSchema {
-    pub(super) fn by_id(definition: &Definition, text: &str) -> Self {
-        Self {
-            subject: None,
-            version: None,
-            id: None,
-            schema_type: (definition.format != Format::Avro).then(|| definition.format.name()),
-            references: definition.references.clone(),
-            metadata: definition.contract.metadata.clone(),
-            rule_set: definition.contract.rule_set.clone(),
-            schema: text.to_owned(),
-            max_id: None,
-        }
-    }
-
     pub(super) fn of(found: &SchemaVersion, text: &str) -> Self {
+        let definition = &found.definition;
         Self {
             subject: Some(found.subject.to_string()),
             version: Some(found.version),
             id: Some(found.id),
-            ..Self::by_id(&found.definition, text)
+            guid: definition.guid.to_string(),
+            schema_type: definition.format.name(),
+            references: definition.references.clone(),
+            metadata: definition.contract.metadata.clone(),
+            rule_set: definition.contract.rule_set.clone(),
+            schema: text.to_owned(),
+            ts: found.written_at.map(|time| time.get()),
+            deleted: found.is_deleted,
+            aliases: Vec::new(),
+            max_id: None,
         }
     }
 }
@@ -223,23 +234,55 @@ impl DeletedQuery {
 
 impl PageQuery {
     pub(super) fn of<T>(&self, items: impl Iterator<Item = T>) -> Vec<T> {
-        let limit = self.limit.and_then(|limit| usize::try_from(limit).ok());
+        let limit =
+            self.limit.and_then(|limit| usize::try_from(limit).ok()).filter(|limit| *limit > 0);
         items.skip(self.offset.unwrap_or(0) as usize).take(limit.unwrap_or(usize::MAX)).collect()
     }
 }
 
 impl PrefixQuery {
-    /// `:*:` stands for all contexts, and `:.:` for the default one.
-    pub(super) fn prefix(&self) -> Result<String, ApiError> {
-        let prefix = self.subject_prefix.as_deref().unwrap_or_default();
-        match prefix.strip_prefix(":*:").unwrap_or(prefix) {
-            "" | ":.:" => Ok(String::new()),
-            prefix => subject_name(prefix),
+    pub(super) fn prefix(&self, path: &ContextPath) -> Result<Prefix, ApiError> {
+        let context = path.context()?;
+        let given = self.subject_prefix.as_deref().filter(|prefix| !prefix.is_empty());
+        let Some(given) = given else { return Ok(Prefix { context, name: String::new() }) };
+        if let Some(name) = given.strip_prefix(":*:") {
+            return Ok(Prefix { context: None, name: name.to_owned() });
         }
+        let prefix = names::qualify(&context.unwrap_or_default(), given);
+        let (context, name) = names::split(&prefix);
+        Ok(Prefix { context: Some(context.to_owned()), name: name.to_owned() })
     }
 }
 
 impl FormatQuery {
+    /// Responds with `found`, in the requested format and as changed by `adjust`.
+    pub(super) async fn reply(
+        &self,
+        registry: &Arc<Registry>,
+        session: &Session,
+        found: SchemaVersion,
+        adjust: impl FnOnce(&mut RegisteredSchema) + Send + 'static,
+    ) -> Result<Response, ApiError> {
+        if self.find_tags.as_ref().is_some_and(|tags| !tags.is_empty()) {
+            return Err(errors::unsupported("tags"));
+        }
+        let is_qualified = self
+            .reference_format
+            .as_ref()
+            .is_some_and(|name| name.eq_ignore_ascii_case("qualified"));
+        let text = self.text(registry, &found.definition).await?;
+        let bytes = found.definition.content_bytes().max(text.len());
+        let build = move || {
+            let mut schema = RegisteredSchema::of(&found, &text);
+            for reference in schema.references.iter_mut().filter(|_| is_qualified) {
+                reference.subject = found.definition.subject_of(reference);
+            }
+            adjust(&mut schema);
+            schema
+        };
+        reply::large_json(session, V1, bytes, build).await
+    }
+
     /// Returns the text of `definition` in the requested format.
     pub(super) async fn text(
         &self,
@@ -247,22 +290,25 @@ impl FormatQuery {
         definition: &Arc<Definition>,
     ) -> Result<Arc<str>, ApiError> {
         // A format that is meant for another type of schema has no effect, as in Confluent's.
-        match (self.format.as_deref().unwrap_or_default(), definition.format) {
-            ("serialized", Format::Protobuf) => {}
-            ("resolved", Format::Avro) if !definition.references.is_empty() => {
-                return Err(errors::unsupported("format=resolved"));
-            }
-            ("ignore_extensions", Format::Protobuf) => {
-                return Err(errors::unsupported("format=ignore_extensions"));
-            }
-            _ => return Ok(Arc::clone(&definition.text)),
-        }
+        let convert: fn(&Schema) -> Option<String> =
+            match (self.format.as_deref().unwrap_or_default(), definition.format) {
+                ("serialized", Format::Protobuf) => Schema::serialized,
+                ("resolved", Format::Avro) if !definition.references.is_empty() => {
+                    |schema| schema.inlined().map(str::to_owned)
+                }
+                ("ignore_extensions", Format::Protobuf) => {
+                    return Err(errors::unsupported("format=ignore_extensions"));
+                }
+                _ => return Ok(Arc::clone(&definition.text)),
+            };
         let definition = Arc::clone(definition);
-        let serialize = move |registry: &Registry| {
+        let work = move |registry: &Registry| {
             let parsed = registry.parse(&definition).map_err(errors::invalid_schema)?;
-            Ok(parsed.serialized().map_or_else(|| Arc::clone(&definition.text), Arc::from))
+            convert(&parsed)
+                .map(Arc::from)
+                .ok_or_else(|| errors::too_large("resolved schema", SCHEMA_BYTES_MAX))
         };
-        registry.work(serialize).await
+        registry.work(work).await
     }
 }
 
@@ -281,28 +327,9 @@ pub(super) fn has_effect(value: &Value) -> bool {
     }
 }
 
-/// Returns `None` for the latest version.
-pub(super) fn parse_version(text: &str) -> Result<Option<i32>, ApiError> {
-    match text.parse() {
-        _ if text.eq_ignore_ascii_case("latest") => Ok(None),
-        Ok(-1) => Ok(None),
-        Ok(version @ 1..) => Ok(Some(version)),
-        _ => Err(errors::invalid_version(text)),
-    }
-}
-
 /// Parses the name of an enum's variant, in any case.
 pub(super) fn parse_name<T: DeserializeOwned>(name: &str) -> Option<T> {
     serde_json::from_value(name.to_ascii_uppercase().into()).ok()
-}
-
-pub(super) async fn reply_with_version(
-    session: &Session,
-    found: SchemaVersion,
-    text: Arc<str>,
-) -> Result<Response, ApiError> {
-    let bytes = found.definition.content_bytes().max(text.len());
-    reply::large_json(session, V1, bytes, move || RegisteredSchema::of(&found, &text)).await
 }
 
 /// The text is the whole body, whether or not it is JSON. It shares the memory of the state.

@@ -10,16 +10,17 @@ use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Json, Path, Query};
 use highwater_gateway_service::http::reply;
 use highwater_security::acl::Operation;
-use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
+use serde::Deserialize;
+use utoipa::IntoParams;
 
+use super::paths::{ContextPath, SubjectPath};
 use super::shapes::{
     DeletedQuery, Flag, FormatQuery, NormalizeQuery, PageQuery, PrefixQuery, RegisteredSchema,
-    SchemaRequest, V1, is_set, parse_version, reply_with_names, reply_with_numbers,
-    reply_with_text, reply_with_version,
+    SchemaRequest, V1, is_set, reply_with_names, reply_with_numbers, reply_with_text,
 };
+use crate::candidate::Purpose;
 use crate::changes::{self, Deletion};
-use crate::queries::{Deleted, View, new_subject_name, subject_name};
+use crate::queries::{Deleted, View};
 use crate::store::Registry;
 use crate::store::model::SchemaVersion;
 use crate::{errors, rights};
@@ -30,11 +31,6 @@ pub(super) struct DeleteQuery {
     /// Remove what has been soft-deleted, so that its ids no longer resolve.
     #[param(value_type = Option<bool>)]
     permanent: Option<Flag>,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-struct SchemaId {
-    id: i32,
 }
 
 /// The lookup's parameters that are not about the schema in the request.
@@ -60,11 +56,12 @@ pub(super) struct LookupQuery {
 pub(super) async fn list_subjects(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
+    Path(path): Path<ContextPath>,
     Query(prefix): Query<PrefixQuery>,
     Query(deleted): Query<DeletedQuery>,
     Query(page): Query<PageQuery>,
 ) -> Result<Response, ApiError> {
-    let prefix = prefix.prefix()?;
+    let prefix = prefix.prefix(&path)?;
     let list = move |view: View<'_>| page.of(view.subjects(&prefix, deleted.filter()).cloned());
     reply_with_names(&session, registry.scan(&session, list).await?).await
 }
@@ -84,20 +81,78 @@ pub(super) async fn list_subjects(
 pub(super) async fn look_up_schema(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
-    Path(subject): Path<String>,
+    Path(path): Path<SubjectPath>,
     Query(normalize): Query<NormalizeQuery>,
     Query(query): Query<LookupQuery>,
     Json(request): Json<SchemaRequest>,
 ) -> Result<Response, ApiError> {
-    let subject = subject_name(&subject)?;
+    let subject = path.subject(&registry, &session).await?;
     let deleted = query.deleted.filter();
     let (submission, _) = request.split(&normalize)?;
-    registry.query(&session, |view| view.versions(&subject, deleted).map(drop)).await?;
-    let candidate = registry.candidate(&session, subject, submission).await?;
-    let found =
-        registry.look_up(&candidate, deleted).await?.ok_or_else(errors::schema_not_found)?;
-    let text = query.format.text(&registry, &found.definition).await?;
-    reply_with_version(&session, found, text).await
+    let namesakes = registry.query(&session, |view| {
+        let existing =
+            view.state.namesakes(&subject).filter(|name| view.versions(name, deleted).is_ok());
+        Ok(Vec::from_iter(existing.map(String::from)))
+    });
+    let mut first_error = None;
+    for namesake in namesakes.await? {
+        let found = async {
+            let candidate = registry.candidate(&session, namesake, submission.clone()).await?;
+            let found = registry.look_up(&candidate, Purpose::LookUp).await?;
+            found.filter(|found| deleted.admits(found)).ok_or_else(errors::schema_not_found)
+        };
+        match found.await {
+            Ok(found) => return query.format.reply(&registry, &session, found, |_| ()).await,
+            Err(error) => first_error = first_error.or(Some(error)),
+        }
+    }
+    Err(first_error.unwrap_or_else(|| errors::subject_not_found(&subject)))
+}
+
+/// Find the latest version of a subject that has some properties in its metadata
+#[utoipa::path(
+    get,
+    path = "/subjects/{subject}/metadata",
+    tag = "registry",
+    params(
+        ("subject" = String, Path),
+        ("key" = Option<Vec<String>>, Query, description = "The names of the properties"),
+        ("value" = Option<Vec<String>>, Query, description = "Their values, in the same order"),
+        DeletedQuery,
+        FormatQuery,
+    ),
+    responses(
+        (status = 200, description = "The version", body = RegisteredSchema, content_type = V1),
+        (status = "default", description = "An error", body = ApiError, content_type = V1),
+    ),
+)]
+pub(super) async fn find_by_metadata(
+    Extension(session): Extension<Session>,
+    State(registry): State<Arc<Registry>>,
+    Path(path): Path<SubjectPath>,
+    Query(parameters): Query<Vec<(String, String)>>,
+    Query(query): Query<LookupQuery>,
+) -> Result<Response, ApiError> {
+    let subject = path.subject(&registry, &session).await?;
+    let deleted = query.deleted.filter();
+    let find = move |view: View<'_>| {
+        let all = |wanted| {
+            parameters.iter().filter(move |(name, _)| name == wanted).map(|(_, text)| text)
+        };
+        let has_properties = |version: &&SchemaVersion| {
+            let contract = version.definition.contract.parse().unwrap_or_default();
+            contract.metadata.is_some()
+                && all("key")
+                    .zip(all("value"))
+                    .all(|(key, value)| contract.property(key) == Some(value))
+        };
+        view.versions(&subject, deleted)?
+            .rfind(has_properties)
+            .cloned()
+            .ok_or_else(errors::schema_not_found)
+    };
+    let found = registry.scan(&session, find).await??;
+    query.format.reply(&registry, &session, found, |_| ()).await
 }
 
 /// Delete a subject
@@ -114,10 +169,10 @@ pub(super) async fn look_up_schema(
 pub(super) async fn delete_subject(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
-    Path(subject): Path<String>,
+    Path(path): Path<SubjectPath>,
     Query(query): Query<DeleteQuery>,
 ) -> Result<Response, ApiError> {
-    let subject = subject_name(&subject)?;
+    let subject = path.subject(&registry, &session).await?;
     rights::authorize(&session, Operation::Delete, &subject)?;
     let deletion = query.deletion();
     let deleted = registry.write(&session, move |registry| {
@@ -140,11 +195,11 @@ pub(super) async fn delete_subject(
 pub(super) async fn list_subject_versions(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
-    Path(subject): Path<String>,
+    Path(path): Path<SubjectPath>,
     Query(deleted): Query<DeletedQuery>,
     Query(page): Query<PageQuery>,
 ) -> Result<Response, ApiError> {
-    let subject = subject_name(&subject)?;
+    let subject = path.subject(&registry, &session).await?;
     let versions = registry.query(&session, |view| {
         Ok(page.of(view.versions(&subject, deleted.filter())?.map(|version| version.version)))
     });
@@ -156,24 +211,27 @@ pub(super) async fn list_subject_versions(
     post,
     path = "/subjects/{subject}/versions",
     tag = "registry",
-    params(("subject" = String, Path), NormalizeQuery),
+    params(("subject" = String, Path), NormalizeQuery, FormatQuery),
     request_body(content = SchemaRequest, content_type = V1),
     responses(
-        (status = 200, description = "The new or existing id", body = SchemaId, content_type = V1),
+        (status = 200, description = "The new or existing version",
+            body = RegisteredSchema, content_type = V1),
         (status = "default", description = "An error", body = ApiError, content_type = V1),
     ),
 )]
 pub(super) async fn register_schema(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
-    Path(subject): Path<String>,
+    Path(path): Path<SubjectPath>,
     Query(normalize): Query<NormalizeQuery>,
+    Query(format): Query<FormatQuery>,
     Json(request): Json<SchemaRequest>,
 ) -> Result<Response, ApiError> {
     let (submission, wanted) = request.split(&normalize)?;
-    let candidate = registry.candidate(&session, new_subject_name(&subject)?, submission).await?;
-    let id = registry.register(&session, candidate, wanted).await?.id;
-    Ok(reply::json(V1, &SchemaId { id }))
+    let subject = path.subject(&registry, &session).await?;
+    let candidate = registry.candidate(&session, subject, submission).await?;
+    let found = registry.register(&session, candidate, wanted).await?;
+    format.reply(&registry, &session, found, |schema| schema.subject = None).await
 }
 
 /// Get a version of a subject
@@ -195,13 +253,12 @@ pub(super) async fn register_schema(
 pub(super) async fn get_subject_version(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
-    Path(path): Path<(String, String)>,
+    Path(path): Path<SubjectPath>,
     Query(deleted): Query<DeletedQuery>,
     Query(format): Query<FormatQuery>,
 ) -> Result<Response, ApiError> {
     let found = find(&registry, &session, &path, deleted.filter()).await?;
-    let text = format.text(&registry, &found.definition).await?;
-    reply_with_version(&session, found, text).await
+    format.reply(&registry, &session, found, |_| ()).await
 }
 
 /// Get the text of a version of a subject
@@ -224,7 +281,7 @@ pub(super) async fn get_subject_version(
 pub(super) async fn get_subject_version_text(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
-    Path(path): Path<(String, String)>,
+    Path(path): Path<SubjectPath>,
     Query(deleted): Query<DeletedQuery>,
     Query(format): Query<FormatQuery>,
 ) -> Result<Response, ApiError> {
@@ -250,11 +307,12 @@ pub(super) async fn get_subject_version_text(
 pub(super) async fn list_referrers(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
-    Path(path): Path<(String, String)>,
+    Path(path): Path<SubjectPath>,
     Query(page): Query<PageQuery>,
 ) -> Result<Response, ApiError> {
     let found = find(&registry, &session, &path, Deleted::Included).await?;
-    let ids = registry.scan(&session, move |view| page.of(view.referrers(&found))).await?;
+    let ids =
+        registry.scan(&session, move |view| page.of(view.referrers(&found).into_iter())).await?;
     reply_with_numbers(&session, ids).await
 }
 
@@ -276,17 +334,21 @@ pub(super) async fn list_referrers(
 pub(super) async fn delete_subject_version(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
-    Path((subject, version)): Path<(String, String)>,
+    Path(path): Path<SubjectPath>,
     Query(query): Query<DeleteQuery>,
 ) -> Result<Response, ApiError> {
-    let subject = subject_name(&subject)?;
-    let version = parse_version(&version)?;
+    let subject = path.subject(&registry, &session).await?;
+    let version = path.version()?;
     rights::authorize(&session, Operation::Delete, &subject)?;
     let viewer = session.clone();
     let deletion = query.deletion();
     let deleted = registry.write(&session, move |registry| {
         let view = View { state: &registry.state(), session: &viewer };
-        let old = view.version(&subject, version, Deleted::Included)?;
+        // `latest` must not remove whichever soft-deleted version is the last.
+        let is_permanent = deletion == Deletion::Permanent;
+        let deleted =
+            if version.is_none() && is_permanent { Deleted::Hidden } else { Deleted::Included };
+        let old = view.version(&subject, version, deleted)?;
         changes::delete_version(view.state, old, deletion)
     });
     Ok(reply::json(V1, &query.finish(&session, deleted.await).await?))
@@ -295,12 +357,14 @@ pub(super) async fn delete_subject_version(
 async fn find(
     registry: &Arc<Registry>,
     session: &Session,
-    (subject, version): &(String, String),
+    path: &SubjectPath,
     deleted: Deleted,
 ) -> Result<SchemaVersion, ApiError> {
-    let subject = subject_name(subject)?;
-    let version = parse_version(version)?;
-    registry.query(session, |view| view.version(&subject, version, deleted).cloned()).await
+    let subject = path.subject(registry, session).await?;
+    let version = path.version()?;
+    registry
+        .query(session, |view| view.version_in_namesakes(&subject, version, deleted).cloned())
+        .await
 }
 
 impl DeleteQuery {

@@ -2,8 +2,9 @@
 
 use highwater_broker::session::Session;
 
-use super::model::GLOBAL;
+use super::names::DEFAULT_CONTEXT;
 use super::record::Record;
+use super::settings::Config;
 
 /// One line of the audit log.
 #[derive(Debug)]
@@ -43,10 +44,7 @@ impl Change {
                 change("permanently deleted a subject", subject, String::new())
             }
             Record::Config { subject, config: Some(config) } => {
-                let level = config.level.map(|level| format!("compatibility {}", level.name()));
-                let normalize = config.normalize.map(|is_on| format!("normalize {is_on}"));
-                let settings: Vec<_> = level.into_iter().chain(normalize).collect();
-                change("set a schema registry config", subject, settings.join(", "))
+                change("set a schema registry config", subject, describe(config))
             }
             Record::Config { subject, config: None } => {
                 change("deleted a schema registry config", subject, String::new())
@@ -57,15 +55,34 @@ impl Change {
             Record::Mode { subject, mode: None } => {
                 change("deleted a schema registry mode", subject, String::new())
             }
-            Record::ReserveId { .. } | Record::Noop => None,
+            Record::Context { context, exists: false } => {
+                change("deleted a schema registry context", context, String::new())
+            }
+            Record::Context { exists: true, .. } | Record::ReserveId { .. } | Record::Noop => None,
         }
     }
 
     pub(super) fn log(&self, caller: &Session) {
         let resource = match self.subject.as_str() {
-            GLOBAL => "Registry".to_owned(),
+            DEFAULT_CONTEXT => "Registry".to_owned(),
             subject => format!("Subject:{subject}"),
         };
         caller.audit_with(self.action, resource, &self.details);
     }
+}
+
+/// Contracts may be long or sensitive, so only their presence is logged.
+fn describe(config: &Config) -> String {
+    let flag = |name, value: Option<bool>| value.map(|is_on| format!("{name} {is_on}"));
+    let settings = [
+        config.level.map(|level| format!("compatibility {}", level.name())),
+        flag("normalize", config.normalize),
+        config.alias.as_ref().map(|alias| format!("alias {alias}")),
+        flag("validateFields", config.validate_fields),
+        flag("validateNewSchemas", config.validate_new_schemas),
+        flag("validateRules", config.validate_rules),
+        config.compatibility_group.as_ref().map(|group| format!("compatibilityGroup {group}")),
+        config.has_contracts().then(|| "metadata or rules".to_owned()),
+    ];
+    settings.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }

@@ -220,7 +220,7 @@ mod tests {
     use highwater_gateway_schema::Format;
     use highwater_types::Timestamp;
 
-    use super::super::model::Definition;
+    use super::super::model::digest_of;
     use super::*;
 
     const BUDGET_BYTES: usize = 4 << 20;
@@ -234,7 +234,7 @@ mod tests {
 
     fn insert(cache: &Cache, note_bytes: usize) -> Digest {
         let text = format!(r#"{{"type":"int","note":"{}"}}"#, "n".repeat(note_bytes));
-        let key = Definition::new(Format::Avro, &text, Vec::new()).digest;
+        let key = digest_of([text.as_bytes()]);
         cache.insert(key, Schema::parse(Format::Avro, &text, &[])).unwrap();
         key
     }

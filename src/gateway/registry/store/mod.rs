@@ -7,17 +7,25 @@
 //! In a cluster, the controller leads the topic and is its only writer. Another broker does not
 //! know the end of the log, so each of its requests waits for a read that has begun after it.
 //!
-//! - `model`, `record`: the stored values, and their encoding.
-//! - `state`: the indexes.
+//! - `names`, `model`, `contract`, `guid`, `settings`: the stored values. `record` encodes them.
+//! - `state`, `ids`: the indexes.
 //! - `reader`, `writer`: the two directions.
-//! - `parser`, `cache`: resolve references, and parse and keep schemas.
+//! - `parser`, `cache`: resolve references, and parse and keep schemas. `likeness` compares them.
+//! - `health`: the capacity, and what cannot be served.
 
 mod audit;
 mod cache;
+pub(super) mod contract;
+mod guid;
+mod health;
+mod ids;
+pub(super) mod likeness;
 pub(super) mod model;
+pub(super) mod names;
 mod parser;
 mod reader;
 pub(super) mod record;
+pub(super) mod settings;
 pub(super) mod state;
 #[cfg(test)]
 mod tests;
@@ -32,6 +40,7 @@ use highwater_broker::session::{SCHEMAS_TOPIC, SchemaIds, Session, SessionFactor
 use highwater_broker::{BoxFuture, off_thread};
 use highwater_env::{self as env, Pool, Shutdown};
 use highwater_gateway_service::http::Context;
+use highwater_log::SchemaId;
 use highwater_observe::warn;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tokio::sync::{Mutex as AsyncMutex, Notify, Semaphore};
@@ -77,12 +86,27 @@ pub struct Registry {
 impl Registry {
     /// Loads the topic in the background.
     pub fn start(context: &Context) -> Arc<Self> {
-        let session = context.sessions.open_internal();
+        let registry = Self::new(&context.sessions, context.stopping.clone());
+        context.sessions.validate_schemas_with(Arc::new(ProducePath(Arc::downgrade(&registry))));
+        let task = Arc::clone(&registry);
+        // The task is detached. It ends when the gateway stops.
+        drop(env::spawn(async move {
+            tokio::select! {
+                () = task.stopping.requested() => {}
+                () = task.follow() => {}
+                () = task.cache.drop_large_schemas(task.session.clock().as_ref()) => {}
+            }
+        }));
+        registry
+    }
+
+    fn new(sessions: &SessionFactory, stopping: Shutdown) -> Arc<Self> {
+        let session = sessions.open_internal();
         let pool = session.memory_pool(Pool::Schemas);
-        let registry = Arc::new(Self {
-            sessions: context.sessions.clone(),
+        Arc::new(Self {
+            sessions: sessions.clone(),
             session,
-            stopping: context.stopping.clone(),
+            stopping,
             state: RwLock::default(),
             progress: Mutex::new(Progress::at_start_of(None)),
             reader: Arc::new(AsyncMutex::new(Reader::new(pool.empty_permit()))),
@@ -94,18 +118,7 @@ impl Registry {
             large_parser: Mutex::new(()),
             workers: Arc::new(Semaphore::new(WORKERS_MAX)),
             pool_bytes: pool.limit_bytes(),
-        });
-        context.sessions.validate_schemas_with(Arc::new(Ids(Arc::downgrade(&registry))));
-        let task = Arc::clone(&registry);
-        // The task is detached. It ends when the gateway stops.
-        drop(env::spawn(async move {
-            tokio::select! {
-                () = task.stopping.requested() => {}
-                () = task.follow() => {}
-                () = task.cache.drop_large_schemas(task.session.clock().as_ref()) => {}
-            }
-        }));
-        registry
+        })
     }
 
     /// The state as of the last [`Self::catch_up`]. Hold it briefly, and not while parsing.
@@ -160,18 +173,21 @@ impl Registry {
 
 /// The registry for the produce path. It is weak because the registry's session owns the broker.
 #[derive(Debug)]
-struct Ids(Weak<Registry>);
+struct ProducePath(Weak<Registry>);
 
-impl SchemaIds for Ids {
-    fn is_registered(&self, id: i32, subject: Option<&str>) -> Option<bool> {
+impl SchemaIds for ProducePath {
+    fn is_registered(&self, id: SchemaId, subject: Option<&str>) -> Option<bool> {
         let registry = self.0.upgrade()?;
         // Read before the state, so that they cannot be newer than it.
         let is_current = registry.request_catch_up();
         let is_loaded = registry.is_loaded();
         let state = registry.state();
         let is_registered = match subject {
-            Some(subject) => state.version_with_id(subject, id).is_some(),
-            None => state.definition(id).is_some(),
+            Some(subject) => {
+                let target = state.settings.target_of(subject);
+                state.version_in_namesakes(target.as_deref().unwrap_or(subject), id).is_some()
+            }
+            None => state.versions_anywhere(id).next().is_some(),
         };
         // A write in progress must not hold up the producers of known schemas.
         (is_current || is_loaded && is_registered).then_some(is_registered)

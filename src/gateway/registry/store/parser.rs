@@ -10,7 +10,7 @@ use highwater_gateway_schema::{
     Format, InvalidRecord, InvalidSchema, REFERENCES_MAX, Reference, Schema,
 };
 
-use super::model::{Definition, Digest, SchemaReference, Spelling, Spellings, digest_of};
+use super::model::{Definition, Digest, SchemaReference, digest_of};
 use super::state::State;
 use super::{ParsedSchema, Registry};
 
@@ -158,60 +158,6 @@ impl Registry {
         let parsed = Schema::parse(definition.format, &definition.text, &references);
         Ok(self.cache.insert(key, parsed)?)
     }
-
-    /// Whether two definitions differ only in spelling and in their contracts.
-    pub(crate) fn are_same(&self, a: &Definition, b: &Definition, spelling: Spelling) -> bool {
-        let digest = |definition| {
-            self.spellings(definition).map(|spellings| match spelling {
-                Spelling::Canonical => spellings.canonical,
-                Spelling::Normalized => spellings.normalized,
-            })
-        };
-        a.digest == b.digest || digest(a).is_some_and(|first| Some(first) == digest(b))
-    }
-
-    /// Whether looking up `sent` in a subject finds `stored`. Confluent's registry compares parsed
-    /// Avro schemas, so that neither the order of properties nor inlined references matter.
-    pub(crate) fn is_found_by(
-        &self,
-        stored: &Definition,
-        sent: &Definition,
-        spelling: Spelling,
-    ) -> bool {
-        match (stored.format, sent.format) {
-            (Format::Avro, Format::Avro) => {
-                self.spellings(stored).zip(self.spellings(sent)).is_some_and(|(stored, sent)| {
-                    stored.normalized == sent.normalized || stored.inlined == Some(sent.normalized)
-                })
-            }
-            (a, b) => a == b && self.are_same(stored, sent, spelling),
-        }
-    }
-
-    fn spellings(&self, definition: &Definition) -> Option<Spellings> {
-        if let Some(spellings) = definition.spellings.get() {
-            return Some(*spellings);
-        }
-        let parsed = self.parse(definition).ok()?;
-        let [canonical, normalized] = [Spelling::Canonical, Spelling::Normalized]
-            .map(|spelling| definition.respelled(&parsed, spelling).digest);
-        let inlined =
-            parsed.inlined().map(|text| Definition::new(Format::Avro, text, Vec::new()).digest);
-        Some(*definition.spellings.get_or_init(|| Spellings { canonical, normalized, inlined }))
-    }
-}
-
-impl Definition {
-    /// This definition in the form in which it is stored. `parsed` is its text.
-    pub(crate) fn respelled(&self, parsed: &Schema, spelling: Spelling) -> Self {
-        let mut references = self.references.clone();
-        if spelling == Spelling::Canonical {
-            return Self::new(self.format, parsed.canonical(), references);
-        }
-        references.sort();
-        references.dedup();
-        Self::new(self.format, parsed.normalized(), references)
-    }
 }
 
 impl Cost {
@@ -247,7 +193,7 @@ impl Closure {
             if self.seen.len() > REFERENCES_MAX {
                 return Err(ParseError::TooManyReferences);
             }
-            let target = state.version(&reference.subject, reference.version);
+            let target = state.version(&definition.subject_of(reference), reference.version);
             let target = target.ok_or_else(|| ParseError::MissingReference(reference.clone()))?;
             self.visit(state, &target.definition)?;
             self.found.push((reference.name.clone(), Arc::clone(&target.definition)));

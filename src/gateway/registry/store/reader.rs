@@ -1,5 +1,6 @@
 //! Reads `_schemas` and applies its records. Like Confluent's registry, it reads only partition 0.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,7 +17,8 @@ use highwater_observe::warn;
 use highwater_types::{Offset, PartitionIndex, TopicId};
 use tokio::sync::OwnedMutexGuard;
 
-use super::model::{SchemaVersion, Spelling};
+use super::likeness::Spelling;
+use super::model::{Digest, SchemaVersion, digest_of};
 use super::record::{Record, UnreadableRecord, salvage_id};
 use super::{Registry, TOPIC};
 
@@ -25,6 +27,9 @@ const READ_BYTES_MAX: usize = 1 << 20;
 
 /// After this many warnings, they are logged only when their count has doubled.
 const WARNINGS_MAX: u64 = 128;
+
+/// The most skipped records whose causes are kept.
+const SKIPPED_MAX: usize = 100;
 
 /// How much of the topic has been applied.
 #[derive(Clone, Copy, Debug)]
@@ -40,6 +45,9 @@ pub(super) struct Progress {
 pub(super) struct Reader {
     memory: BytePermit,
     warnings: u64,
+    /// The offset and the cause of each skipped record, by its key, until another record replaces
+    /// it.
+    skipped: BTreeMap<Digest, (Offset, String)>,
 }
 
 impl Progress {
@@ -50,7 +58,21 @@ impl Progress {
 
 impl Reader {
     pub(super) fn new(memory: BytePermit) -> Self {
-        Self { memory, warnings: 0 }
+        Self { memory, warnings: 0, skipped: BTreeMap::new() }
+    }
+
+    /// In the order of the log.
+    pub(super) fn skipped(&self) -> Vec<(Offset, String)> {
+        let mut skipped = Vec::from_iter(self.skipped.values().cloned());
+        skipped.sort();
+        skipped
+    }
+
+    fn skip(&mut self, key: &[u8], offset: Offset, cause: &dyn Display, consequence: &str) {
+        self.warn(offset, cause, consequence);
+        if self.skipped.len() < SKIPPED_MAX {
+            self.skipped.insert(digest_of([key]), (offset, ApiError::new(422, cause).message));
+        }
     }
 
     fn warn(&mut self, offset: Offset, cause: &dyn Display, consequence: &str) {
@@ -164,7 +186,12 @@ impl Registry {
         error: ApiError,
     ) -> Result<(), ApiError> {
         let next_offset = if let Some(next_offset) = error.next_offset {
-            reader.warn(offset, &error, "skipping an unreadable batch");
+            reader.skip(
+                &offset.get().to_be_bytes(),
+                offset,
+                &error,
+                "skipping an unreadable batch",
+            );
             Offset::new(next_offset)
         } else if error.error_code == OFFSET_OUT_OF_RANGE {
             let query = OffsetQuery::Earliest;
@@ -190,38 +217,47 @@ impl Registry {
         }
         drop(old_state);
         reader.memory.resize(0);
+        reader.skipped.clear();
+        self.report_usage();
     }
 
     fn apply_all(&self, reader: &mut Reader, read: PartitionRecords) -> Result<(), ApiError> {
         for record in read.records {
             if reader.memory.bytes() > self.pool_bytes / 4 * 3 {
-                return Err(unavailable("its schemas do not fit; raise highwater.memory.bytes"));
+                let cause = "its schemas do not fit; raise highwater.memory.bytes";
+                self.report_offline(cause);
+                return Err(unavailable(cause));
             }
-            let offset = record.offset;
-            if let Err(cause) = self.apply(reader, record) {
-                reader.warn(
-                    offset,
-                    &cause,
-                    "skipping a record that the schema registry cannot use",
-                );
+            let key = record.key.as_deref().unwrap_or_default();
+            if !reader.skipped.is_empty() {
+                reader.skipped.remove(&digest_of([key]));
+            }
+            // The tombstone of a record that was skipped needs nothing more.
+            if let (Err(cause), Some(_)) = (self.apply(reader, &record), &record.value) {
+                let consequence = "skipping a record that the schema registry cannot use";
+                reader.skip(key, record.offset, &cause, consequence);
             }
             reader.memory.resize(self.state().bytes());
-            self.progress.lock().next_offset = offset.plus(1);
+            self.progress.lock().next_offset = record.offset.plus(1);
         }
         self.progress.lock().next_offset = read.next_offset;
+        self.report_usage();
         Ok(())
     }
 
-    fn apply(&self, reader: &mut Reader, stored: OwnedRecord) -> Result<(), UnreadableRecord> {
-        let key = stored.key.unwrap_or_default();
+    fn apply(&self, reader: &mut Reader, stored: &OwnedRecord) -> Result<(), UnreadableRecord> {
+        let key = stored.key.as_deref().unwrap_or_default();
         let value = stored.value.as_deref();
-        let record = Record::decode(&key, value).inspect_err(|error| {
-            // A context has ids of its own.
-            let id = value.filter(|_| !matches!(error, UnreadableRecord::Context));
-            id.and_then(salvage_id).into_iter().for_each(|id| self.state.write().note_id(id));
+        let mut record = Record::decode(key, value).inspect_err(|_| {
+            if let Some((context, id)) = value.and_then(|value| salvage_id(key, value)) {
+                self.state.write().note_id(&context, id);
+            }
         })?;
-        match &record {
-            Record::Schema(version) => self.check_id(version)?,
+        match &mut record {
+            Record::Schema(version) => {
+                version.written_at = Some(stored.timestamp);
+                self.check_id(version)?;
+            }
             Record::Config { config: Some(config), .. } => {
                 if let Some(name) = config.unsupported.keys().next() {
                     let cause = format_args!("{name} is not supported");
@@ -233,7 +269,7 @@ impl Registry {
         let ours = record.key();
         let mut state = self.state.write();
         if ours != key && !matches!(record, Record::Noop) {
-            state.note_spelling(ours, key, value);
+            state.note_spelling(ours, key.to_vec(), value);
         }
         state.apply(record);
         Ok(())
@@ -241,7 +277,7 @@ impl Registry {
 
     /// The first schema keeps an id. Releases of Confluent's registry spell one schema differently.
     fn check_id(&self, new: &SchemaVersion) -> Result<(), UnreadableRecord> {
-        let old = self.state().definition(new.id).cloned();
+        let old = self.state().ids(&new.definition.context).definition(new.id).cloned();
         match old {
             Some(old) if !self.are_same(&old, &new.definition, Spelling::Canonical) => {
                 Err(UnreadableRecord::IdInUse(new.id))

@@ -8,22 +8,30 @@
 //! ```text
 //! {"keytype":"NOOP","reservedId":7,"magic":0}    {"version":1,"sha256":"<Definition::digest>"}
 //! ```
+//!
+//! The key of an id in a context has that context as its `subject`.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use highwater_gateway_schema::Format;
+use highwater_log::Guid;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
-use serde_json::{from_slice, from_str, json};
+use serde_json::{from_slice, json};
 
-use super::model::{Config, Contract, Definition, Digest, Mode, SchemaReference, SchemaVersion};
+use super::contract::StoredContract;
+use super::model::{Definition, Digest, SchemaReference, SchemaVersion};
+use super::names;
+use super::settings::{Config, Mode};
 
 const RESERVATION_VERSION: u32 = 1;
 
-/// A `None` is a tombstone. A subject may be [`GLOBAL`](super::model::GLOBAL).
+/// Other tenants exist only in Confluent's cloud service.
+const TENANT: &str = "default";
+
+/// A `None` is a tombstone. The subject of a config, a mode or `ClearSubject` may be any scope.
 #[derive(Clone, Debug)]
 pub(crate) enum Record {
     Schema(SchemaVersion),
@@ -49,8 +57,14 @@ pub(crate) enum Record {
         subject: String,
     },
     ReserveId {
+        context: String,
         id: i32,
         digest: Option<Digest>,
+    },
+    /// Lists a context, also while it has no subjects.
+    Context {
+        context: String,
+        exists: bool,
     },
     Noop,
 }
@@ -64,8 +78,8 @@ pub(super) enum UnreadableRecord {
     Value(#[from] serde_json::Error),
     #[error("{0}")]
     Field(&'static str),
-    #[error("contexts are not supported")]
-    Context,
+    #[error("associations are not supported")]
+    Association,
     #[error("the id {0} belongs to another schema")]
     IdInUse(i32),
 }
@@ -73,6 +87,10 @@ pub(super) enum UnreadableRecord {
 #[derive(Debug, Serialize, Deserialize)]
 struct Key {
     keytype: KeyType,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    tenant: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    context: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     subject: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -93,6 +111,7 @@ enum KeyType {
     ClearSubject,
     Noop,
     Context,
+    Assoc,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -103,6 +122,9 @@ struct SchemaValue {
     #[serde(skip_deserializing)]
     version: i32,
     id: i32,
+    /// The GUID in base64, if it cannot be derived from the rest.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    md5: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     schema_type: Option<Format>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -125,6 +147,12 @@ struct SubjectValue<T> {
     fields: T,
 }
 
+#[derive(Debug, Serialize)]
+struct ContextValue<'a> {
+    tenant: &'a str,
+    context: &'a str,
+}
+
 #[derive(Debug, Serialize, Deserialize)]
 struct ModeValue {
     mode: Mode,
@@ -141,32 +169,36 @@ struct Reservation {
     sha256: String,
 }
 
-/// Whether a subject's name starts with a context, as in `:.staging:orders-value`.
-pub(crate) fn has_context(subject: &str) -> bool {
-    subject.starts_with(":.")
-}
-
-/// The id in a value that cannot be used otherwise. It must not be assigned again.
-pub(super) fn salvage_id(value: &[u8]) -> Option<i32> {
+/// The context and the id in a record that cannot be used otherwise. The id must not be assigned
+/// again.
+pub(super) fn salvage_id(key: &[u8], value: &[u8]) -> Option<(String, i32)> {
     #[derive(Deserialize)]
     struct Id {
         id: i32,
     }
-    from_slice::<Id>(value).ok().map(|value| value.id)
+    let subject = from_slice::<Key>(key).ok().and_then(|key| key.subject).unwrap_or_default();
+    let context = names::context_of(&names::normalize(&subject)).to_owned();
+    Some((context, from_slice::<Id>(value).ok()?.id))
 }
 
 impl Record {
     pub(super) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Self, UnreadableRecord> {
         let key: Key = from_slice(key).map_err(UnreadableRecord::Key)?;
-        let subject = key.subject.unwrap_or_default();
+        let subject = names::normalize(&key.subject.unwrap_or_default());
         if key.magic > 1 {
             return Err(UnreadableRecord::Field("the magic number of the key is unknown"));
         }
         Ok(match key.keytype {
-            KeyType::Context => return Err(UnreadableRecord::Context),
-            _ if has_context(&subject) => return Err(UnreadableRecord::Context),
+            KeyType::Assoc => return Err(UnreadableRecord::Association),
+            KeyType::Context => {
+                let context = key.context.as_deref().and_then(names::parse_context);
+                let context = context.ok_or(UnreadableRecord::Field("the key lacks a context"))?;
+                Self::Context { context, exists: value.is_some() }
+            }
             KeyType::Schema => decode_schema(subject, key.version, value)?,
-            KeyType::Config => Self::Config { subject, config: value.map(config).transpose()? },
+            KeyType::Config => {
+                Self::Config { subject, config: value.map(Config::decode).transpose()? }
+            }
             KeyType::Mode => {
                 let value = value.map(from_slice::<ModeValue>).transpose()?;
                 Self::Mode { subject, mode: value.map(|value| value.mode) }
@@ -178,7 +210,11 @@ impl Record {
             KeyType::ClearSubject if value.is_some() => Self::ClearSubject { subject },
             KeyType::ClearSubject => Self::Noop,
             KeyType::Noop => match key.reserved_id {
-                Some(id) => Self::ReserveId { id, digest: value.map(reserved_digest).transpose()? },
+                Some(id) => Self::ReserveId {
+                    context: names::context_of(&subject).to_owned(),
+                    id,
+                    digest: value.map(reserved_digest).transpose()?,
+                },
                 None => Self::Noop,
             },
         })
@@ -187,7 +223,15 @@ impl Record {
     pub(super) fn key(&self) -> Vec<u8> {
         let of = |keytype, subject: &str| {
             let subject = (!subject.is_empty()).then(|| subject.to_owned());
-            Key { keytype, subject, version: None, reserved_id: None, magic: 0 }
+            Key {
+                keytype,
+                tenant: None,
+                context: None,
+                subject,
+                version: None,
+                reserved_id: None,
+                magic: 0,
+            }
         };
         let of_schema = |subject, version| Key {
             version: Some(version),
@@ -201,7 +245,14 @@ impl Record {
             Self::Mode { subject, .. } => of(KeyType::Mode, subject),
             Self::DeleteSubject { subject, .. } => of(KeyType::DeleteSubject, subject),
             Self::ClearSubject { subject } => of(KeyType::ClearSubject, subject),
-            Self::ReserveId { id, .. } => Key { reserved_id: Some(*id), ..of(KeyType::Noop, "") },
+            Self::ReserveId { context, id, .. } => {
+                Key { reserved_id: Some(*id), ..of(KeyType::Noop, context) }
+            }
+            Self::Context { context, .. } => Key {
+                tenant: Some(TENANT.to_owned()),
+                context: Some(names::context_name(context).to_owned()),
+                ..of(KeyType::Context, "")
+            },
             Self::Noop => of(KeyType::Noop, ""),
         })
     }
@@ -222,18 +273,25 @@ impl Record {
                 let sha256 = STANDARD.encode((*digest)?);
                 to_json(&Reservation { version: RESERVATION_VERSION, sha256 })
             }
-            Self::RemoveSchema { .. } | Self::Noop => return None,
+            Self::Context { context, exists: true } => {
+                to_json(&ContextValue { tenant: TENANT, context: names::context_name(context) })
+            }
+            Self::Context { exists: false, .. } | Self::RemoveSchema { .. } | Self::Noop => {
+                return None;
+            }
         })
     }
 }
 
 impl SchemaValue {
     fn of(version: &SchemaVersion) -> Self {
-        let Definition { format, text, references, contract, .. } = &*version.definition;
+        let Definition { format, text, references, contract, guid, has_stored_guid, .. } =
+            &*version.definition;
         Self {
             subject: version.subject.to_string(),
             version: version.version,
             id: version.id,
+            md5: has_stored_guid.then(|| STANDARD.encode(guid.0)),
             schema_type: Some(*format).filter(|format| *format != Format::Avro),
             references: Some(references.clone()).filter(|references| !references.is_empty()),
             metadata: contract.metadata.clone(),
@@ -249,32 +307,32 @@ fn decode_schema(
     version: Option<i32>,
     value: Option<&[u8]>,
 ) -> Result<Record, UnreadableRecord> {
-    let version = version.filter(|version| *version > 0 && !subject.is_empty());
+    let version = version.filter(|version| *version > 0 && !names::is_context(&subject));
     let version = version.ok_or(UnreadableRecord::Field("the key lacks a subject or version"))?;
     let Some(value) = value else { return Ok(Record::RemoveSchema { subject, version }) };
-    let SchemaValue { id, schema_type, references, metadata, rule_set, schema, deleted, .. } =
-        from_slice(value)?;
+    let SchemaValue {
+        id, md5, schema_type, references, metadata, rule_set, schema, deleted, ..
+    } = from_slice(value)?;
     if id < 0 {
         return Err(UnreadableRecord::Field("the id is negative"));
     }
     let format = schema_type.unwrap_or_default();
     let references = references.unwrap_or_default();
-    let contract = Contract { metadata, rule_set };
-    let definition = Arc::new(Definition::with_contract(format, &schema, references, contract));
-    let subject = subject.into();
-    Ok(Record::Schema(SchemaVersion { subject, version, id, definition, is_deleted: deleted }))
-}
-
-fn config(value: &[u8]) -> Result<Config, serde_json::Error> {
-    let mut fields: BTreeMap<String, Box<RawValue>> = from_slice(value)?;
-    let mut take = |name| fields.remove(name).map_or("null".into(), Box::<str>::from);
-    let level = from_str(&take("compatibilityLevel"))?;
-    let normalize = from_str(&take("normalize"))?;
-    fields.retain(|name, value| {
-        !["subject", "offset", "ts", "createTs"].contains(&name.as_str())
-            && !["null", "false"].contains(&value.get())
-    });
-    Ok(Config { level, normalize, unsupported: fields })
+    let contract = StoredContract { metadata, rule_set };
+    let mut definition =
+        Definition::new(names::context_of(&subject), format, &schema, references, contract);
+    if let Some(guid) = md5.and_then(|md5| STANDARD.decode(md5).ok()?.try_into().ok()) {
+        definition.guid = Guid(guid);
+        definition.has_stored_guid = true;
+    }
+    Ok(Record::Schema(SchemaVersion {
+        subject: subject.into(),
+        version,
+        id,
+        definition: Arc::new(definition),
+        written_at: None,
+        is_deleted: deleted,
+    }))
 }
 
 fn reserved_digest(value: &[u8]) -> Result<Digest, UnreadableRecord> {

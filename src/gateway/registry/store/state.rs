@@ -1,46 +1,40 @@
 //! The subjects, schemas and settings that the records of `_schemas` produce. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter::once;
 use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
 
-use super::model::{Config, Definition, Digest, GLOBAL, Mode, SchemaVersion};
+use highwater_log::{Guid, SchemaId};
+
+use super::ids::{ENTRY_BYTES, Ids};
+use super::model::{Definition, SchemaVersion};
+use super::names::{self, ALL_CONTEXTS, DEFAULT_CONTEXT};
 use super::record::Record;
+use super::settings::{Config, Settings};
 
 /// Estimates of the memory for an item in the indexes, besides its texts.
-const SCHEMA_BYTES: usize = 1024;
 const SUBJECT_BYTES: usize = 640;
-const ENTRY_BYTES: usize = 160;
+const CONTEXT_BYTES: usize = 1024;
+const CONFIG_BYTES: usize = 2 * size_of::<Config>();
 
 #[derive(Debug, Default)]
 pub(crate) struct State {
     /// No subject is without versions.
     subjects: BTreeMap<Arc<str>, BTreeMap<i32, SchemaVersion>>,
-    schemas: BTreeMap<i32, Usage>,
-    /// An import can give one definition several ids.
-    ids: BTreeSet<(Digest, i32)>,
-    /// A subject, a version, and the id of a schema that refers to them.
-    referrers: BTreeSet<(String, i32, i32)>,
-    configs: BTreeMap<String, Config>,
-    modes: BTreeMap<String, Mode>,
-    /// What the ids of removed schemas stood for.
-    reserved: BTreeMap<i32, Digest>,
-    /// Reserved ids without a record, because another registry removed their schemas.
-    unrecorded: BTreeSet<i32>,
+    /// The subjects outside of the default context, by their names without the context.
+    in_contexts: BTreeMap<String, BTreeSet<Arc<str>>>,
+    /// A context stays, because it has the highest id.
+    contexts: BTreeMap<String, Ids>,
+    /// A subject and a version, and the context and the id of a schema that refers to them.
+    referrers: BTreeSet<(String, i32, Box<str>, i32)>,
+    pub(crate) settings: Settings,
     /// Versions that a `CLEAR_SUBJECT` record removed without a tombstone. They would return if
     /// compaction removed the `DELETE_SUBJECT` record that had soft-deleted them.
     cleared: BTreeSet<(Arc<str>, i32)>,
     /// Our spelling of a key, and another that is in the topic. Both need a tombstone.
     key_spellings: BTreeSet<(Vec<u8>, Vec<u8>)>,
-    max_id: i32,
     bytes: usize,
-}
-
-/// A definition and the subjects and versions that have it; at least one.
-#[derive(Debug)]
-struct Usage {
-    definition: Arc<Definition>,
-    versions: BTreeSet<(Arc<str>, i32)>,
 }
 
 impl State {
@@ -69,71 +63,88 @@ impl State {
         following.map(|(name, _)| name).take_while(move |name| name.starts_with(prefix))
     }
 
-    pub(crate) fn definition(&self, id: i32) -> Option<&Arc<Definition>> {
-        self.schemas.get(&id).map(|usage| &usage.definition)
+    pub(crate) fn ids(&self, context: &str) -> &Ids {
+        static NONE: Ids = Ids::NONE;
+        self.contexts.get(context).unwrap_or(&NONE)
+    }
+
+    /// The contexts other than the default one that have a record or a schema, in order.
+    pub(crate) fn named_contexts(&self) -> impl Iterator<Item = &str> {
+        let listed = self.contexts.iter().filter(|(_, ids)| ids.is_recorded || ids.has_schemas());
+        listed.map(|(context, _)| context.as_str()).filter(|context| *context != DEFAULT_CONTEXT)
+    }
+
+    /// The number of contexts that have or had ids or a record, including the default one.
+    pub(crate) fn context_count(&self) -> usize {
+        self.contexts.len() + usize::from(!self.contexts.contains_key(DEFAULT_CONTEXT))
+    }
+
+    /// Returns `subject`, and unless it names a context, the subjects of that name in other ones.
+    /// Clients need not know the context of their subjects.
+    pub(crate) fn namesakes<'a>(&'a self, subject: &'a str) -> impl Iterator<Item = &'a str> {
+        let is_qualified = names::context_of(subject) != DEFAULT_CONTEXT;
+        let others = self.in_contexts.get(subject).filter(|_| !is_qualified);
+        once(subject).chain(others.into_iter().flatten().map(|other| &**other))
     }
 
     /// The versions with this id, ordered by subject.
-    pub(crate) fn versions_with_id(&self, id: i32) -> impl Iterator<Item = &SchemaVersion> {
-        let versions = self.schemas.get(&id).into_iter().flat_map(|usage| &usage.versions);
+    pub(crate) fn versions_with_id(
+        &self,
+        context: &str,
+        id: i32,
+    ) -> impl Iterator<Item = &SchemaVersion> + use<'_> {
+        let versions = self.ids(context).users(id).into_iter().flatten();
         versions.filter_map(|(subject, version)| self.version(subject, *version))
+    }
+
+    /// The versions with this id in any context, starting with the default one.
+    pub(crate) fn versions_anywhere(&self, id: SchemaId) -> impl Iterator<Item = &SchemaVersion> {
+        self.contexts.iter().flat_map(move |(context, ids)| {
+            numbers(ids, id).flat_map(|id| self.versions_with_id(context, id))
+        })
+    }
+
+    pub(crate) fn definitions_with_guid(&self, guid: Guid) -> impl Iterator<Item = &Definition> {
+        let contexts = self.contexts.values();
+        contexts
+            .flat_map(move |ids| ids.with_guid(guid).filter_map(|id| ids.definition(id)))
+            .map(Arc::as_ref)
     }
 
     /// Prefers a live version, and then a later one.
     pub(crate) fn version_with_id(&self, subject: &str, id: i32) -> Option<&SchemaVersion> {
         let (name, versions) = self.subjects.get_key_value(subject)?;
         let range = (Arc::clone(name), 0)..=(Arc::clone(name), i32::MAX);
-        let found = self.schemas.get(&id)?.versions.range(range);
+        let found = self.ids(names::context_of(subject)).users(id)?.range(range);
         found
             .filter_map(|(_, version)| versions.get(version))
             .max_by_key(|stored| !stored.is_deleted)
     }
 
-    pub(crate) fn ids_of(&self, digest: Digest) -> impl Iterator<Item = i32> {
-        self.ids.range((digest, 0)..=(digest, i32::MAX)).map(|(_, id)| *id)
+    /// Finds a version with this id in the first of the [namesakes](Self::namesakes) that has one.
+    pub(crate) fn version_in_namesakes(
+        &self,
+        subject: &str,
+        id: SchemaId,
+    ) -> Option<&SchemaVersion> {
+        self.namesakes(subject).find_map(|subject| {
+            let mut ids = numbers(self.ids(names::context_of(subject)), id);
+            ids.find_map(|id| self.version_with_id(subject, id))
+        })
     }
 
-    /// The ids of the schemas that refer to `target`, including soft-deleted ones.
-    pub(crate) fn referrers(&self, target: &SchemaVersion) -> impl Iterator<Item = i32> {
-        let bound = |id| (target.subject.to_string(), target.version, id);
-        self.referrers.range(bound(0)..=bound(i32::MAX)).map(|(.., id)| *id)
-    }
-
-    pub(crate) fn config(&self, subject: &str) -> Option<&Config> {
-        self.configs.get(subject)
-    }
-
-    /// The subject's config on top of the global one. It always has a level.
-    pub(crate) fn effective_config(&self, subject: &str) -> Config {
-        let layers = || [subject, GLOBAL].into_iter().filter_map(|name| self.config(name));
-        Config {
-            level: Some(layers().find_map(|config| config.level).unwrap_or_default()),
-            normalize: layers().find_map(|config| config.normalize),
-            unsupported: layers()
-                .next()
-                .map(|config| config.unsupported.clone())
-                .unwrap_or_default(),
-        }
-    }
-
-    pub(crate) fn mode(&self, subject: &str) -> Option<Mode> {
-        self.modes.get(subject).copied()
-    }
-
-    pub(crate) fn effective_mode(&self, subject: &str) -> Mode {
-        match self.mode(GLOBAL).unwrap_or_default() {
-            Mode::ReadOnlyOverride => Mode::ReadOnlyOverride,
-            global => self.mode(subject).unwrap_or(global),
-        }
-    }
-
-    pub(crate) fn reservation(&self, id: i32) -> Option<Digest> {
-        self.reserved.get(&id).copied()
-    }
-
-    /// The highest id that the topic has mentioned.
-    pub(crate) fn max_id(&self) -> i32 {
-        self.max_id
+    /// The versions that refer to `target`, including soft-deleted ones, by context and id.
+    pub(crate) fn referrers<'a>(
+        &'a self,
+        target: &'a SchemaVersion,
+    ) -> impl Iterator<Item = &'a SchemaVersion> {
+        let first = (target.subject.to_string(), target.version, DEFAULT_CONTEXT.into(), 0);
+        let entries = self.referrers.range(first..);
+        entries
+            .take_while(|(subject, version, ..)| {
+                **subject == *target.subject && *version == target.version
+            })
+            .flat_map(|(.., context, id)| self.versions_with_id(context, *id))
     }
 
     /// An estimate of the memory of the state.
@@ -143,8 +154,14 @@ impl State {
 
     /// The records for the reservations that have none, highest id first.
     pub(super) fn missing_reservations(&self) -> impl Iterator<Item = Record> {
-        let record = |id: &i32| Record::ReserveId { id: *id, digest: self.reservation(*id) };
-        self.unrecorded.iter().rev().map(record)
+        self.contexts.iter().flat_map(|(context, ids)| {
+            let record = |id| Record::ReserveId {
+                context: context.clone(),
+                id,
+                digest: ids.reservation(id),
+            };
+            ids.unrecorded_reservations().map(record)
+        })
     }
 
     pub(super) fn missing_tombstones(&self) -> impl Iterator<Item = Record> {
@@ -170,8 +187,8 @@ impl State {
         }
     }
 
-    pub(super) fn note_id(&mut self, id: i32) {
-        self.max_id = self.max_id.max(id);
+    pub(super) fn note_id(&mut self, context: &str, id: i32) {
+        self.change_ids(context, |ids| ids.note_id(id));
     }
 
     /// An id that is in use keeps its definition.
@@ -186,16 +203,16 @@ impl State {
                 self.forget_cleared(subject.into(), version);
             }
             Record::Config { subject, config } => {
-                let size = |config: &Config| subject.len() + config_bytes(config);
+                let size = |config: &Config| CONFIG_BYTES + subject.len() + config.content_bytes();
                 self.bytes += config.as_ref().map_or(0, size);
-                self.bytes -= self.configs.remove(&subject).as_ref().map_or(0, size);
-                self.configs.extend(config.map(|config| (subject, config)));
+                self.bytes -= self.settings.configs.remove(&subject).as_ref().map_or(0, size);
+                self.settings.configs.extend(config.map(|config| (subject, config)));
             }
             Record::Mode { subject, mode } => {
                 let size = |_| subject.len() + ENTRY_BYTES;
                 self.bytes += mode.map_or(0, size);
-                self.bytes -= self.modes.remove(&subject).map_or(0, size);
-                self.modes.extend(mode.map(|mode| (subject, mode)));
+                self.bytes -= self.settings.modes.remove(&subject).map_or(0, size);
+                self.settings.modes.extend(mode.map(|mode| (subject, mode)));
             }
             Record::DeleteSubject { subject, version: Some(last) } => {
                 let versions = self.subjects.get_mut(subject.as_str());
@@ -203,44 +220,47 @@ impl State {
                 deleted.for_each(|(_, version)| version.is_deleted = true);
             }
             Record::ClearSubject { subject } => self.clear(&subject),
-            Record::ReserveId { id, digest } => {
-                self.unrecorded.remove(&id);
-                self.reserve(id, digest);
+            Record::ReserveId { context, id, digest } => {
+                self.change_ids(&context, |ids| ids.reserve(id, digest));
+            }
+            Record::Context { context, exists } => {
+                self.change_ids(&context, |ids| ids.is_recorded = exists);
             }
             Record::DeleteSubject { version: None, .. } | Record::Noop => {}
         }
     }
 
-    /// The versions of `scope`, which is a subject or [`GLOBAL`].
+    /// The subjects of `scope`, in order.
+    pub(crate) fn subjects_in<'a>(&'a self, scope: &'a str) -> impl Iterator<Item = &'a Arc<str>> {
+        let prefix = if scope == ALL_CONTEXTS { "" } else { scope };
+        let count = if names::is_context(scope) { usize::MAX } else { 1 };
+        self.subjects(prefix).take(count).filter(move |subject| names::contains(scope, subject))
+    }
+
     pub(crate) fn versions_in<'a>(
         &'a self,
         scope: &'a str,
     ) -> impl Iterator<Item = &'a SchemaVersion> {
-        let names =
-            self.subjects(scope).take_while(move |subject| scope == GLOBAL || ***subject == *scope);
-        names.flat_map(|subject| self.versions(subject))
+        self.subjects_in(scope).flat_map(|subject| self.versions(subject))
     }
 
     fn insert(&mut self, mut new: SchemaVersion) {
         let versions = self.subjects.get_mut(&new.subject);
         match versions.and_then(|versions| versions.get_mut(&new.version)) {
-            Some(old) if old.id == new.id => return old.is_deleted = new.is_deleted,
+            Some(old) if old.id == new.id => {
+                old.is_deleted = new.is_deleted;
+                old.written_at = new.written_at;
+                return;
+            }
             Some(_) => self.remove(&new.subject, new.version),
             None => {}
         }
-        self.note_id(new.id);
         match self.subjects.get_key_value(&new.subject) {
             Some((name, _)) => new.subject = Arc::clone(name),
-            None => self.bytes += SUBJECT_BYTES + new.subject.len(),
+            None => self.index_subject(&new.subject),
         }
-        let usage = self.schemas.entry(new.id).or_insert_with(|| {
-            self.bytes += schema_bytes(&new.definition);
-            self.ids.insert((new.definition.digest, new.id));
-            self.referrers.extend(references_of(&new));
-            Usage { definition: Arc::clone(&new.definition), versions: BTreeSet::new() }
-        });
-        new.definition = Arc::clone(&usage.definition);
-        usage.versions.insert((Arc::clone(&new.subject), new.version));
+        new.definition = self.change_ids(&new.definition.context, |ids| ids.add(&new));
+        self.referrers.extend(references_of(&new));
         self.bytes += ENTRY_BYTES;
         self.subjects.entry(Arc::clone(&new.subject)).or_default().insert(new.version, new);
     }
@@ -250,24 +270,44 @@ impl State {
         let Some(old) = versions.remove(&version) else { return };
         self.bytes -= ENTRY_BYTES;
         if versions.is_empty() {
-            self.subjects.remove(subject);
-            self.bytes -= SUBJECT_BYTES + subject.len();
+            self.remove_subject(subject);
         }
-        let usage = self.schemas.get_mut(&old.id).expect("every version has a schema");
-        usage.versions.remove(&(Arc::clone(&old.subject), version));
-        if !usage.versions.is_empty() {
-            return;
+        let context = &old.definition.context;
+        self.change_ids(context, |ids| ids.remove(&old));
+        if self.ids(context).definition(old.id).is_none() {
+            references_of(&old).for_each(|reference| _ = self.referrers.remove(&reference));
         }
-        self.schemas.remove(&old.id);
-        self.bytes -= schema_bytes(&old.definition);
-        self.ids.remove(&(old.definition.digest, old.id));
-        for reference in references_of(&old) {
-            self.referrers.remove(&reference);
+    }
+
+    fn index_subject(&mut self, subject: &Arc<str>) {
+        self.bytes += subject_bytes(subject);
+        let (context, name) = names::split(subject);
+        if context != DEFAULT_CONTEXT {
+            self.in_contexts.entry(name.to_owned()).or_default().insert(Arc::clone(subject));
         }
-        if self.reservation(old.id) != Some(old.definition.digest) {
-            self.reserve(old.id, Some(old.definition.digest));
-            self.unrecorded.insert(old.id);
+    }
+
+    fn remove_subject(&mut self, subject: &str) {
+        self.subjects.remove(subject);
+        self.bytes -= subject_bytes(subject);
+        let (_, name) = names::split(subject);
+        if let Some(namesakes) = self.in_contexts.get_mut(name) {
+            namesakes.remove(subject);
+            if namesakes.is_empty() {
+                self.in_contexts.remove(name);
+            }
         }
+    }
+
+    fn change_ids<T>(&mut self, context: &str, change: impl FnOnce(&mut Ids) -> T) -> T {
+        let ids = self.contexts.entry(context.to_owned()).or_insert_with(|| {
+            self.bytes += context_bytes(context);
+            Ids::default()
+        });
+        self.bytes -= ids.bytes();
+        let result = change(ids);
+        self.bytes += ids.bytes();
+        result
     }
 
     fn clear(&mut self, scope: &str) {
@@ -286,30 +326,40 @@ impl State {
         }
     }
 
-    fn reserve(&mut self, id: i32, digest: Option<Digest>) {
-        self.bytes -= self.reserved.remove(&id).map_or(0, |_| ENTRY_BYTES);
-        if let Some(digest) = digest {
-            self.reserved.insert(id, digest);
-            self.bytes += ENTRY_BYTES;
-            self.note_id(id);
-        }
+    /// What remains of [`Self::bytes`] once everything is deleted.
+    #[cfg(test)]
+    pub(super) fn bytes_of_contexts(&self) -> usize {
+        self.contexts.keys().map(|context| context_bytes(context)).sum()
     }
 }
 
-fn references_of(version: &SchemaVersion) -> impl Iterator<Item = (String, i32, i32)> {
-    let references = version.definition.references.iter();
-    references.map(|reference| (reference.subject.clone(), reference.version, version.id))
+/// A subject in a context is in two indexes.
+fn subject_bytes(subject: &str) -> usize {
+    let indexes = if names::context_of(subject) == DEFAULT_CONTEXT { 1 } else { 2 };
+    indexes * (SUBJECT_BYTES + subject.len())
 }
 
-/// References are also in an index.
-fn schema_bytes(definition: &Definition) -> usize {
-    let indexed =
-        definition.references.iter().map(|reference| ENTRY_BYTES + reference.subject.len());
-    SCHEMA_BYTES + definition.content_bytes() + indexed.sum::<usize>()
+fn context_bytes(context: &str) -> usize {
+    CONTEXT_BYTES + context.len()
 }
 
-fn config_bytes(config: &Config) -> usize {
-    let fields = config.unsupported.iter();
-    let fields = fields.map(|(name, value)| ENTRY_BYTES + name.len() + value.get().len());
-    ENTRY_BYTES + fields.sum::<usize>()
+/// The numbers that `id` stands for in a context.
+fn numbers(ids: &Ids, id: SchemaId) -> impl Iterator<Item = i32> {
+    let (number, guid) = match id {
+        SchemaId::Number(number) => (Some(number), None),
+        SchemaId::Guid(guid) => (None, Some(guid)),
+    };
+    number.into_iter().chain(guid.into_iter().flat_map(|guid| ids.with_guid(guid)))
+}
+
+fn references_of(version: &SchemaVersion) -> impl Iterator<Item = (String, i32, Box<str>, i32)> {
+    let definition = &version.definition;
+    definition.references.iter().map(|reference| {
+        (
+            definition.subject_of(reference),
+            reference.version,
+            definition.context.clone(),
+            version.id,
+        )
+    })
 }

@@ -1,13 +1,17 @@
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use super::model::GLOBAL;
+use super::names::{ALL_CONTEXTS, DEFAULT_CONTEXT};
 use super::record::{Record, salvage_id};
 use super::state::State;
 
 fn fixture(file: &str) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
     let text = match file {
         "confluent" => include_str!("../../../../tests/golden/schema-registry/confluent.tsv"),
+        "context" => {
+            include_str!("../../../../tests/golden/schema-registry/reserved-id-in-context-v1.tsv")
+        }
+        "confluent-8" => include_str!("../../../../tests/golden/schema-registry/confluent-8.tsv"),
         _ => include_str!("../../../../tests/golden/schema-registry/reserved-id-v1.tsv"),
     };
     let fields = text.lines().map(|line| line.split_once('\t').unwrap());
@@ -40,7 +44,23 @@ fn a_removed_schema_is_reserved_in_version_1_of_the_record() {
     let mut compacted = State::default();
     let (key, value) = fixture("reserved").remove(0);
     compacted.apply(Record::decode(&key, value.as_deref()).unwrap());
-    assert_eq!((compacted.max_id(), compacted.reservation(41)), (41, state.reservation(41)));
+    let ids = compacted.ids(DEFAULT_CONTEXT);
+    assert_eq!(
+        (ids.max_id(), ids.reservation(41)),
+        (41, state.ids(DEFAULT_CONTEXT).reservation(41))
+    );
+}
+
+#[test]
+fn the_records_of_a_context_are_written_as_they_are_read() {
+    let mut state = State::default();
+    for (key, value) in [fixture("confluent-8").remove(1), fixture("context").remove(0)] {
+        let record = Record::decode(&key, value.as_deref()).unwrap();
+        assert_eq!((record.key(), record.value()), (key, value));
+        state.apply(record);
+    }
+    assert_eq!(Vec::from_iter(state.named_contexts()), [":.lab:"]);
+    assert_eq!([":.lab:", DEFAULT_CONTEXT].map(|context| state.ids(context).max_id()), [41, 0]);
 }
 
 proptest! {
@@ -50,11 +70,11 @@ proptest! {
     #[test]
     fn any_log_leaves_consistent_indexes_and_can_be_deleted(
         steps in prop::collection::vec(
-            (0..16_usize, prop::collection::vec((any::<usize>(), "[0-9\",:{}a-z-]"), 0..2)),
+            (0..27_usize, prop::collection::vec((any::<usize>(), "[0-9\",:{}a-z.-]"), 0..2)),
             0..60,
         ),
     ) {
-        let fixture = fixture("confluent");
+        let fixture = [fixture("confluent"), fixture("confluent-8")].concat();
         let mut state = State::default();
         let mut applied = Vec::new();
         for (index, changes) in steps {
@@ -64,21 +84,22 @@ proptest! {
                 let at = at % bytes.len();
                 bytes[at] = byte.as_bytes()[0];
             }
-            let _ = value.as_deref().map(salvage_id);
+            let _ = value.as_deref().map(|value| salvage_id(&key, value));
             if let Ok(record) = Record::decode(&key, value.as_deref()) {
                 state.apply(record);
                 applied.push(key);
             }
         }
-        for version in state.versions_in(GLOBAL) {
+        for version in state.versions_in(ALL_CONTEXTS) {
+            let ids = state.ids(&version.definition.context);
             prop_assert!(state.version_with_id(&version.subject, version.id).is_some());
-            prop_assert!(state.ids_of(version.definition.digest).any(|id| id == version.id));
-            prop_assert!(version.id <= state.max_id());
+            prop_assert!(ids.of(&version.definition).any(|id| id == version.id));
+            prop_assert!(version.id <= ids.max_id());
         }
         applied.iter().for_each(|key| state.apply(Record::decode(key, None).unwrap()));
         for record in state.missing_reservations().collect::<Vec<_>>() {
             state.apply(Record::decode(&record.key(), None).unwrap());
         }
-        prop_assert_eq!(state.bytes(), 0);
+        prop_assert_eq!(state.bytes(), state.bytes_of_contexts());
     }
 }

@@ -51,7 +51,7 @@ impl Registry {
         let planned = self.work(|this| {
             plan(this).map(|(records, result)| {
                 let changes = records.iter().filter_map(Change::of).collect();
-                let has_deletion = records.iter().any(removes_schema);
+                let has_deletion = records.iter().any(|record| this.withdraws_id(record));
                 Planned { records: this.encode(records), changes, has_deletion, result }
             })
         });
@@ -77,15 +77,6 @@ impl Registry {
         Ok(result)
     }
 
-    /// Refuses a write that adds about `bytes` to a full registry.
-    pub(crate) fn check_capacity(&self, bytes: usize) -> Result<(), ApiError> {
-        if self.state().bytes() + bytes <= self.pool_bytes / 2 {
-            return Ok(());
-        }
-        let remedy = "delete schemas permanently or raise highwater.memory.bytes";
-        Err(ApiError::new(42205, format_args!("The schema registry is full; {remedy}")))
-    }
-
     /// Applies everything up to the log end offset. That includes the records of a write that timed
     /// out, which may still become durable.
     async fn settle(self: &Arc<Self>) -> Result<(), ApiError> {
@@ -105,6 +96,19 @@ impl Registry {
             }
             // Only the waiting matters. The next round reads again, and handles any error.
             let _ = self.read_from(next_offset, wait).await;
+        }
+    }
+
+    /// True if some topic may no longer accept an id. A soft-deleted schema stays valid.
+    fn withdraws_id(&self, record: &Record) -> bool {
+        match record {
+            Record::RemoveSchema { .. } | Record::ClearSubject { .. } => true,
+            Record::Config { subject, config } => {
+                let alias = config.as_ref().and_then(|config| config.alias.as_ref());
+                let state = self.state();
+                alias != state.settings.configs.get(subject).and_then(|old| old.alias.as_ref())
+            }
+            _ => false,
         }
     }
 
@@ -184,9 +188,4 @@ impl Registry {
         };
         Err(ApiError::new(42205, format_args!("The topic {TOPIC} {problem}")))
     }
-}
-
-/// A soft-deleted schema stays valid.
-fn removes_schema(record: &Record) -> bool {
-    matches!(record, Record::RemoveSchema { .. } | Record::ClearSubject { .. })
 }

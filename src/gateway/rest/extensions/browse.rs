@@ -87,9 +87,11 @@ impl Browser {
             (false, PayloadFormat::Auto) => self.registry.decoder(session).await.ok(),
             (false, _) => None,
         };
-        let decode = decoder.clone().filter(|_| filters_decoded).map(to_json);
+        let decode =
+            decoder.clone().filter(|_| filters_decoded).map(|decoder| to_json(decoder, topic));
         let bytes_max = query.truncate.unwrap_or(usize::MAX);
-        let view = View { session: session.clone(), format, bytes_max, decoder };
+        let view =
+            View { session: session.clone(), format, bytes_max, decoder, topic: topic.into() };
         let cost = COMPILE_COST * query.text.as_ref().map_or(0, String::len);
         let filter = compute(cost, || query.into_filter(decode)).await?;
         Ok(Browse { selection, isolation: isolation.into(), filter, view })
@@ -127,6 +129,9 @@ impl BrowseQuery {
     }
 }
 
-fn to_json(decoder: Decoder) -> Decode {
-    Arc::new(move |bytes| decoder.decode(bytes).ok().map(|decoded| decoded.json))
+fn to_json(decoder: Decoder, topic: &str) -> Decode {
+    let topic = topic.to_owned();
+    Arc::new(move |part, framed| {
+        decoder.decode(&topic, part, framed).ok().map(|decoded| decoded.json)
+    })
 }

@@ -9,6 +9,7 @@ use axum::http::{HeaderMap, HeaderValue};
 use axum::response::Response;
 use highwater_broker::OffsetQuery;
 use highwater_broker::session::Session;
+use highwater_gateway_service::compute;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Path, Query, negotiate};
 use highwater_gateway_service::http::{Context, reply};
@@ -20,7 +21,7 @@ use highwater_types::{Offset, PartitionIndex, Timestamp};
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
-use crate::records::{BINARY_V2, ConsumedRecord};
+use crate::records::{BINARY_V2, ConsumedRecord, JSON_V2};
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -73,7 +74,8 @@ pub(super) async fn read_partition(
     Query(query): Query<ReadQuery>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    let media_type = negotiate(&headers, &[BINARY_V2, reply::JSON])?;
+    let media_type = negotiate(&headers, &[BINARY_V2, reply::JSON])
+        .or_else(|_| negotiate(&headers, &[BINARY_V2, reply::JSON, JSON_V2]))?;
     let topic = Arc::<str>::from(topic);
     let partition = PartitionIndex::new(partition);
     let options = query.options();
@@ -89,14 +91,36 @@ pub(super) async fn read_partition(
         read(&session, &position, options, &context.stopping).await?;
     let PartitionRecords { records, next_offset, end_offset } = partitions.remove(0)?;
     let bytes = records.iter().map(|record| ConsumedRecord::json_bytes(&topic, record)).sum();
-    let build = move || -> Vec<_> {
-        records.into_iter().map(|record| ConsumedRecord::new(&topic, partition, record)).collect()
+    let records =
+        records.into_iter().map(move |record| ConsumedRecord::new(&topic, partition, record));
+    let (records, next_offset) = match media_type {
+        JSON_V2 => compute(bytes, move || leading_json(records, next_offset)).await?,
+        _ => (records.collect(), next_offset),
     };
-    let mut response = reply::large_json(&session, media_type, bytes, build).await?;
+    let mut response = reply::large_json(&session, media_type, bytes, move || records).await?;
     drop(memory);
     response.headers_mut().insert("highwater-next-offset", HeaderValue::from(next_offset.get()));
     response.headers_mut().insert("highwater-end-offset", HeaderValue::from(end_offset.get()));
     Ok(response)
+}
+
+/// Returns the records before the first that is not JSON, and the offset after them.
+fn leading_json(
+    records: impl Iterator<Item = ConsumedRecord>,
+    next_offset: Offset,
+) -> Result<(Vec<ConsumedRecord>, Offset), ApiError> {
+    let mut converted = Vec::new();
+    for record in records {
+        match record.into_json() {
+            Ok(record) => converted.push(record),
+            Err(offset) if converted.is_empty() => {
+                let message = format!("the key or value at offset {offset} is not JSON");
+                return Err(ApiError::new(42203, message).continuing_at(offset.plus(1)));
+            }
+            Err(offset) => return Ok((converted, offset)),
+        }
+    }
+    Ok((converted, next_offset))
 }
 
 /// Reads the parameters `offset` and `timestamp`; `None` if there is neither.

@@ -196,6 +196,7 @@ pub(super) async fn list_dead_letters(
         cursor,
     };
     let page = dead_letters::list(&session, &of, options, &services.context.stopping).await?;
+    let topic = of.topic.to_string();
     let listed = page.dead_letters;
     let skipped = page.skipped;
     let cursor = page.cursor;
@@ -208,7 +209,7 @@ pub(super) async fn list_dead_letters(
             cursor,
         }
     };
-    services.show(&session, view, build).await
+    services.show(&session, &topic, view, build).await
 }
 
 /// Produce the records of dead letters again
@@ -266,6 +267,7 @@ fn mode(dry_run: bool) -> Mode {
 impl ShownDeadLetter {
     fn new(DeadLetter { partition, letter, state }: DeadLetter, presenter: &mut Presenter) -> Self {
         let Letter { source, delivery_count, cause, reason, record, .. } = letter;
+        let record = presenter.show_of(&source.topic, partition, record);
         Self {
             source: DeadLetterSource {
                 topic: source.topic,
@@ -276,7 +278,7 @@ impl ShownDeadLetter {
             cause: cause.name(),
             reason,
             state: state.name(),
-            record: presenter.show(partition, record),
+            record,
         }
     }
 }

@@ -67,10 +67,11 @@ pub fn routes(context: &Arc<Context>, registry: &Arc<Registry>) -> Routes {
 }
 
 impl Services {
-    /// Responds with what `build` makes of some records. It runs off the async threads.
+    /// Responds with what `build` makes of some records of `topic`. It runs off the async threads.
     async fn show<T: Serialize + Send + 'static>(
         &self,
         session: &Session,
+        topic: &str,
         query: ViewQuery,
         build: impl FnOnce(&mut Presenter) -> T + Send + 'static,
     ) -> Result<Response, ApiError> {
@@ -81,7 +82,8 @@ impl Services {
             _ => None,
         };
         let bytes_max = query.truncate.unwrap_or(usize::MAX);
-        let view = View { session: session.clone(), format, bytes_max, decoder };
+        let view =
+            View { session: session.clone(), format, bytes_max, decoder, topic: topic.into() };
         measured::json(session, off_thread(move || build(&mut Presenter::new(view))).await).await
     }
 }

@@ -124,14 +124,14 @@ pub(super) async fn receive_from_queue(
     };
     let Received { deliveries, memory: _memory } =
         services.context.receivers.receive(&session, receive).await?;
-    if deliveries.is_empty() {
+    let Some(topic) = deliveries.first().map(|delivery| delivery.topic.clone()) else {
         return Ok(reply::json(reply::JSON, &QueueRecords { records: Vec::new() }));
-    }
+    };
     let build = |presenter: &mut Presenter| {
         let records = deliveries.into_iter().map(|delivery| QueueRecord::new(delivery, presenter));
         QueueRecords { records: records.collect() }
     };
-    services.show(&session, ViewQuery { format, truncate: None }, build).await
+    services.show(&session, &topic, ViewQuery { format, truncate: None }, build).await
 }
 
 /// Accept, release, reject or renew records
@@ -206,7 +206,7 @@ impl QueueRecord {
             delivery_count: delivery.delivery_count,
             lock_expires_at: delivery.lock_expires_at.get(),
             topic: delivery.topic.to_string(),
-            record: presenter.show(delivery.partition, delivery.record),
+            record: presenter.show_of(&delivery.topic, delivery.partition, delivery.record),
         }
     }
 }

@@ -195,6 +195,11 @@ impl ShownSchedule {
             value: None,
             headers: Vec::new(),
         };
+        let unreadable = record.is_none();
+        let record = match &entry.target {
+            Some(target) => presenter.show_of(target, entry.partition, record.unwrap_or(empty)),
+            None => presenter.show(entry.partition, record.unwrap_or(empty)),
+        };
         Self {
             id: entry.id.map(|id| String::from_utf8_lossy(&id).into_owned()),
             due_at: entry.due.get(),
@@ -203,8 +208,8 @@ impl ShownSchedule {
             by_offset,
             fired_to,
             may_have_fired: false,
-            unreadable: record.is_none(),
-            record: presenter.show(entry.partition, record.unwrap_or(empty)),
+            unreadable,
+            record,
         }
     }
 }

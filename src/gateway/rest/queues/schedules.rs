@@ -76,7 +76,7 @@ pub(super) async fn list_schedules(
         let shown = schedules.into_iter().map(|schedule| ShownSchedule::new(schedule, presenter));
         SchedulePage { schedules: shown.collect(), cursor }
     };
-    services.show(&session, view, build).await
+    services.show(&session, &topic, view, build).await
 }
 
 /// Schedule records
@@ -104,7 +104,7 @@ pub(super) async fn get_schedule_by_id(
     let selector = Selector::Id(id);
     let stopping = &services.context.stopping;
     let found = schedules::get(&session, &topic, &selector, stopping).await?;
-    show(&services, &session, view, found).await
+    show(&services, &session, &topic, view, found).await
 }
 
 /// Cancel the pending record with an id
@@ -119,7 +119,7 @@ pub(super) async fn cancel_schedule_by_id(
     let selector = Selector::Id(id);
     let stopping = &services.context.stopping;
     let found = schedules::cancel(&session, &topic, &selector, stopping).await?;
-    show(&services, &session, view, found).await
+    show(&services, &session, &topic, view, found).await
 }
 
 /// Show the record at an offset of a schedule topic
@@ -132,7 +132,7 @@ pub(super) async fn get_schedule_at(
     Query(view): Query<ViewQuery>,
 ) -> Result<Response, ApiError> {
     let found = schedules::get(&session, &place.0, &at(&place), &services.context.stopping).await?;
-    show(&services, &session, view, found).await
+    show(&services, &session, &place.0, view, found).await
 }
 
 /// Cancel the pending record at an offset
@@ -147,7 +147,7 @@ pub(super) async fn cancel_schedule_at(
 ) -> Result<Response, ApiError> {
     let stopping = &services.context.stopping;
     let found = schedules::cancel(&session, &place.0, &at(&place), stopping).await?;
-    show(&services, &session, view, found).await
+    show(&services, &session, &place.0, view, found).await
 }
 
 fn at((_, partition, offset): &(String, i32, i64)) -> Selector {
@@ -157,6 +157,7 @@ fn at((_, partition, offset): &(String, i32, i64)) -> Selector {
 async fn show(
     services: &Services,
     session: &Session,
+    topic: &str,
     view: ViewQuery,
     found: Found,
 ) -> Result<Response, ApiError> {
@@ -166,5 +167,5 @@ async fn show(
         shown.may_have_fired = may_have_fired;
         shown
     };
-    services.show(session, view, build).await
+    services.show(session, topic, view, build).await
 }

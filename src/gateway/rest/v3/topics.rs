@@ -8,6 +8,7 @@ use highwater_broker::topics::Mode;
 use highwater_gateway_service::admin::acls::operation_names;
 use highwater_gateway_service::admin::topics::{self, TopicSpec, TopicSummary};
 use highwater_gateway_service::http::extract::{Path, Query};
+use highwater_gateway_service::http::quoted;
 use highwater_security::acl;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -42,7 +43,9 @@ pub(super) struct TopicQuery {
 #[serde(deny_unknown_fields)]
 pub(super) struct CreateTopicRequestData {
     topic_name: String,
+    #[serde(default, deserialize_with = "quoted::optional_integer")]
     partitions_count: Option<i32>,
+    #[serde(default, deserialize_with = "quoted::optional_integer")]
     replication_factor: Option<i16>,
     /// The broker ids of each partition. It takes precedence over the two numbers.
     #[schema(value_type = Option<BTreeMap<String, Vec<i32>>>)]
@@ -61,6 +64,7 @@ struct TopicConfigEntry {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct UpdatePartitionCountRequestData {
+    #[serde(deserialize_with = "quoted::integer")]
     partitions_count: i32,
 }
 

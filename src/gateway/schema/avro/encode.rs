@@ -1,7 +1,9 @@
 //! From Avro's JSON encoding to its binary encoding.
 
+use std::collections::HashMap;
 use std::str::FromStr;
 
+use super::super::decimal::Decimal;
 use super::super::document::{Json, Member};
 use super::super::error::InvalidRecord;
 use super::super::limits::TreeSize;
@@ -60,13 +62,17 @@ impl Encoder<'_> {
         members: &[Member<'_>],
     ) -> Result<(), InvalidRecord> {
         let mut values = vec![None; fields.entries.len()];
+        // As in Java's decoder, a member that is no field is an alias of one, or is ignored.
+        let mut others = HashMap::new();
         for (name, value) in members {
-            let Some((position, _)) = fields.find(name) else {
-                return Err(InvalidRecord::new(format_args!("unknown field '{name}'")));
-            };
-            values[position] = Some(value);
+            match fields.find(name) {
+                Some((position, _)) => values[position] = Some(value),
+                None => _ = others.insert(name.as_ref(), value),
+            }
         }
         for ((name, field), value) in fields.entries.iter().zip(values) {
+            let value = value
+                .or_else(|| field.aliases.iter().find_map(|alias| others.remove(alias.as_str())));
             let Some(value) = value else {
                 return Err(InvalidRecord::new(format_args!("missing field '{name}'")));
             };
@@ -121,13 +127,10 @@ fn scalar(of: &Type, json: &Json<'_>, output: &mut Vec<u8>) -> Result<(), Invali
     Ok(())
 }
 
-/// Accepts a fraction of zeros, as in `1.0`.
-fn integer<T: FromStr>(digits: &str, of: &Type) -> Result<T, InvalidRecord> {
-    let whole = match digits.split_once('.') {
-        Some((whole, fraction)) if fraction.bytes().all(|digit| digit == b'0') => whole,
-        _ => digits,
-    };
-    whole.parse().map_err(|_| expected(of.label(), digits))
+/// Accepts any notation of a whole number, such as `1.0` and `1e+16`.
+fn integer<T: FromStr + TryFrom<i128>>(digits: &str, of: &Type) -> Result<T, InvalidRecord> {
+    let other_notation = || Decimal::parse(digits)?.to_integer()?.try_into().ok();
+    digits.parse().ok().or_else(other_notation).ok_or_else(|| expected(of.label(), digits))
 }
 
 fn float<T: FromStr + Copy>(

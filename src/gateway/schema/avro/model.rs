@@ -1,7 +1,7 @@
 //! The types of a schema as a graph, with only what encoding and schema resolution depend on.
 //! Logical types affect neither, so they appear as their underlying types.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use super::super::error::InvalidSchema;
 
@@ -66,6 +66,15 @@ pub(super) struct Field {
 impl Model {
     pub(crate) fn record_name(&self) -> Option<&str> {
         self.types[self.root].name().map(|name| name.full.as_str())
+    }
+
+    pub(crate) fn top_level_fields(&self) -> HashSet<String> {
+        match &self.types[self.root] {
+            Type::Record(_, fields) => {
+                fields.entries.iter().map(|(name, _)| name.clone()).collect()
+            }
+            _ => HashSet::new(),
+        }
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {

@@ -1,6 +1,6 @@
 //! Builds the model from a schema's JSON. Namespaces and default values are left to `strict`.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use super::super::document::Json;
 use super::super::error::InvalidSchema;
@@ -10,13 +10,27 @@ use super::comments::blank_comments;
 use super::model::{
     Field, Model, Name, PRIMITIVES, Table, Type, TypeId, is_identifier, primitive, qualify, split,
 };
-use super::print::{Form, Referenced, print, print_inlined};
+use super::print::{Form, print, print_inlined};
 use super::strict::{self, FieldDefault};
 
 /// Uses of a type's name, and aliases. Each keeps a copy of its namespace.
 const NAMES_MAX: usize = 100_000;
 
 pub(crate) fn parse(text: &str, references: &[Reference]) -> Result<(Model, Texts), InvalidSchema> {
+    let (model, texts, has_early_use) = parse_as_written(text, references)?;
+    if !has_early_use {
+        return Ok((model, texts));
+    }
+    // The canonical text defines each type at its first use. That can nest it too deeply, or
+    // change what a name without a namespace means, and it is the text that is stored.
+    parse_as_written(&texts.canonical, references).map(|(model, texts, _)| (model, texts))
+}
+
+/// Also returns whether a type is used before its definition.
+fn parse_as_written(
+    text: &str,
+    references: &[Reference],
+) -> Result<(Model, Texts, bool), InvalidSchema> {
     let mut size = TreeSize::default();
     let text = blank_comments(text);
     let texts: Vec<_> =
@@ -30,19 +44,25 @@ pub(crate) fn parse(text: &str, references: &[Reference]) -> Result<(Model, Text
 
     let mut parser = Parser { types: PRIMITIVES.into(), ..Parser::default() };
     for (Reference { name, .. }, document) in references.iter().zip(&documents) {
-        parser.schema(document, "").map_err(|error| error.within("reference", name))?;
+        let parsed = parser.declare(document, "").and_then(|()| parser.schema(document, ""));
+        parsed.map_err(|error| error.within("reference", name))?;
         parser.referenced_types = parser.types.len();
         parser.defaults.clear();
     }
-    let referenced: Referenced<'_> =
-        parser.named.iter().map(|(name, &(_, json))| (name.clone(), json)).collect();
+    let referenced = parser.named.keys().cloned().collect();
+    parser.declare(&document, "")?;
     let root = parser.schema(&document, "")?;
-    let canonical = print(&document, &referenced, Form::Canonical);
-    let normalized = print(&document, &referenced, Form::Normalized);
-    let inlined = (!references.is_empty()).then(|| print_inlined(&document, &referenced));
+    let definitions = parser.named.iter().map(|(name, &(_, json))| (name.clone(), json)).collect();
+    let canonical = print(&document, &definitions, &referenced, Form::Canonical);
+    let normalized = print(&document, &definitions, &referenced, Form::Normalized);
+    let inlined = (!references.is_empty()).then(|| print_inlined(&document, &definitions));
     let inlined = inlined.filter(|text| text.len() <= SCHEMA_BYTES_MAX);
     let strict = strict::check(&parser.types, parser.referenced_types, &parser.defaults);
-    Ok((Model { types: parser.types, root, strict, inlined }, Texts { canonical, normalized }))
+    Ok((
+        Model { types: parser.types, root, strict, inlined },
+        Texts { canonical, normalized },
+        parser.has_early_use,
+    ))
 }
 
 #[derive(Default)]
@@ -50,6 +70,10 @@ struct Parser<'a> {
     types: Vec<Type>,
     /// The named types by full name, with their definitions.
     named: HashMap<String, (TypeId, &'a Json<'a>)>,
+    /// The named types that were declared, and whose definitions have not been read.
+    undefined: HashSet<TypeId>,
+    /// One of those was used.
+    has_early_use: bool,
     /// How many of `types` come from earlier documents.
     referenced_types: usize,
     names: usize,
@@ -57,6 +81,38 @@ struct Parser<'a> {
 }
 
 impl<'a> Parser<'a> {
+    /// Gives each named type its id, because a type may be used before its definition. What is
+    /// malformed is left to [`Self::schema`].
+    fn declare(&mut self, json: &'a Json<'a>, namespace: &str) -> Result<(), InvalidSchema> {
+        let mut inner = |key| json.get(key).map_or(Ok(()), |inner| self.declare(inner, namespace));
+        match json.get("type").and_then(Json::as_str) {
+            Some("array") => inner("items"),
+            Some("map") => inner("values"),
+            Some(kind @ ("record" | "error" | "enum" | "fixed")) => {
+                let name = self.name(json, namespace)?;
+                // It is counted again when it is defined.
+                self.names -= 1 + name.aliases.len();
+                if self.named.contains_key(&name.full) {
+                    return Ok(());
+                }
+                self.undefined.insert(self.types.len());
+                self.named.insert(name.full.clone(), (self.types.len(), json));
+                self.types.push(Type::Record(name.clone(), Table::new()));
+                let fields = json
+                    .get("fields")
+                    .and_then(Json::as_array)
+                    .filter(|_| !matches!(kind, "enum" | "fixed"));
+                let mut types = fields.into_iter().flatten().filter_map(|field| field.get("type"));
+                types.try_for_each(|inner| self.declare(inner, split(&name.full).0))
+            }
+            _ => json
+                .as_array()
+                .into_iter()
+                .flatten()
+                .try_for_each(|branch| self.declare(branch, namespace)),
+        }
+    }
+
     fn schema(&mut self, json: &'a Json<'a>, namespace: &str) -> Result<TypeId, InvalidSchema> {
         let parsed = match json {
             Json::String(name) => return self.lookup(name, namespace),
@@ -77,10 +133,15 @@ impl<'a> Parser<'a> {
         if let Some(id) = primitive(name) {
             return Ok(id);
         }
-        // Java falls back to the null namespace, which has no other notation.
+        // Java falls back to the null namespace, which has no other notation. A definition that
+        // follows does not change that.
         let full = self.qualify(name, namespace)?;
-        match self.named.get(&full).or_else(|| self.named.get(name)) {
-            Some(&(id, _)) => Ok(id),
+        let candidates = [self.named.get(&full), self.named.get(name)].into_iter().flatten();
+        match candidates.min_by_key(|(id, _)| self.undefined.contains(id)) {
+            Some(&(id, _)) => {
+                self.has_early_use |= self.undefined.contains(&id);
+                Ok(id)
+            }
             None => invalid(format_args!("undefined type '{full}'")),
         }
     }
@@ -102,16 +163,14 @@ impl<'a> Parser<'a> {
 
     fn define(&mut self, json: &'a Json<'a>, namespace: &str) -> Result<TypeId, InvalidSchema> {
         let name = self.name(json, namespace)?;
-        match self.named.get(&name.full) {
-            Some(&(id, earlier)) if id < self.referenced_types && earlier == json => return Ok(id),
-            Some(_) => return invalid(format_args!("the type '{}' is defined twice", name.full)),
-            None => {}
-        }
-        // A record's fields can refer to it, so it is registered before they are read.
-        let id = self.types.len();
         let full = name.full.clone();
-        self.types.push(Type::Record(name.clone(), Table::new()));
-        self.named.insert(full.clone(), (id, json));
+        let id = match self.named.get(&full) {
+            Some(&(id, first)) if std::ptr::eq(first, json) || first == json => id,
+            _ => return invalid(format_args!("the type '{full}' is defined twice")),
+        };
+        if !self.undefined.remove(&id) {
+            return Ok(id);
+        }
         let parsed = match text(json, "type")? {
             "enum" => enumeration(name, json),
             "fixed" => fixed(name, json),

@@ -30,24 +30,29 @@ pub(super) enum Form {
     Normalized,
 }
 
-/// The definitions of the types that references define, by full name.
-pub(super) type Referenced<'a> = HashMap<String, &'a Json<'a>>;
+/// The definitions of all named types, by full name.
+pub(super) type Definitions<'a> = HashMap<String, &'a Json<'a>>;
 
-pub(super) fn print<'a>(schema: &Json<'a>, referenced: &Referenced<'a>, form: Form) -> String {
-    let defined = referenced.keys().cloned().collect();
-    Printer { referenced, defined, form, depth: 0 }.schema(schema, "").to_string()
-}
-
-/// The normalized text, with each referenced type defined where it is first used. Beyond the limit
-/// of nesting a type stays a name, so the text equals that of no schema without references.
-pub(super) fn print_inlined<'a>(schema: &Json<'a>, referenced: &Referenced<'a>) -> String {
-    Printer { referenced, defined: HashSet::new(), form: Form::Normalized, depth: 0 }
+/// Each type is defined where it is first used, unless it is `referenced`. Beyond the limit of
+/// nesting a type stays a name.
+pub(super) fn print<'a>(
+    schema: &Json<'a>,
+    definitions: &Definitions<'a>,
+    referenced: &HashSet<String>,
+    form: Form,
+) -> String {
+    Printer { definitions, defined: referenced.clone(), form, depth: 0 }
         .schema(schema, "")
         .to_string()
 }
 
+/// The normalized text of the same schema without references.
+pub(super) fn print_inlined<'a>(schema: &Json<'a>, definitions: &Definitions<'a>) -> String {
+    print(schema, definitions, &HashSet::new(), Form::Normalized)
+}
+
 struct Printer<'r, 'a> {
-    referenced: &'r Referenced<'a>,
+    definitions: &'r Definitions<'a>,
     /// The types that are printed as names from here on.
     defined: HashSet<String>,
     form: Form,
@@ -89,9 +94,11 @@ impl<'a> Printer<'_, 'a> {
     /// The use of a named type.
     fn name(&mut self, name: &str, namespace: &str) -> Json<'a> {
         let full = qualify(name, namespace);
-        let is_known = self.defined.contains(&full) || self.referenced.contains_key(&full);
+        // As in the parser, a type that is defined by now takes precedence.
+        let is_known = self.defined.contains(&full)
+            || (self.definitions.contains_key(&full) && !self.defined.contains(name));
         let full = if is_known { full.as_str() } else { name };
-        match self.referenced.get(full).copied() {
+        match self.definitions.get(full).copied() {
             Some(json) if self.depth <= DEPTH_MAX => self.definition(json, full, namespace),
             _ => string(self.relative(full, namespace)),
         }

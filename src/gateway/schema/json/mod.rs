@@ -16,6 +16,8 @@ mod resolve;
 mod shape;
 mod validator;
 
+use std::collections::HashSet;
+
 use super::document::{self, Json};
 use super::error::{InvalidRecord, InvalidSchema};
 use super::limits::TreeSize;
@@ -58,6 +60,10 @@ impl Model {
         cost::check(&self.graph, &record)?;
         self.validator.validate(&record)?;
         Ok(json.trim().into())
+    }
+
+    pub(super) fn top_level_fields(&self) -> HashSet<String> {
+        self.graph[self.graph.root].named("properties").keys().cloned().collect()
     }
 
     pub(super) fn memory_bytes(&self) -> usize {

@@ -20,6 +20,7 @@ pub(crate) fn encode(
     json: &str,
     name: Option<&str>,
 ) -> Result<Vec<u8>, InvalidRecord> {
+    check_convertible(model)?;
     let of = match name {
         Some(name) => named_message(&model.file, name)?,
         None => first_message(&model.file)?,
@@ -38,6 +39,7 @@ pub(crate) fn decode(
     mut payload: &[u8],
     size: &mut TreeSize,
 ) -> Result<String, InvalidRecord> {
+    check_convertible(model)?;
     let mut output = Output::for_payload(payload);
     let of = read_indexes(&model.file, &mut payload)?;
     let message = read_message(&of, payload, 0, size)?;
@@ -46,6 +48,15 @@ pub(crate) fn decode(
     let mut serializer = serde_json::Serializer::new(&mut output);
     message.serialize_with_options(&mut serializer, &options).map_err(InvalidRecord::new)?;
     Ok(output.finish())
+}
+
+fn check_convertible(model: &Model) -> Result<(), InvalidRecord> {
+    let ambiguous = |name| {
+        InvalidRecord::new(format_args!(
+            "two fields or enum values of the schema have the name '{name}' in JSON"
+        ))
+    };
+    model.ambiguous_name.as_ref().map_or(Ok(()), |name| Err(ambiguous(name)))
 }
 
 fn first_message(file: &FileDescriptor) -> Result<MessageDescriptor, InvalidRecord> {

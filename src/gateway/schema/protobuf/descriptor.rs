@@ -23,17 +23,21 @@ pub(super) fn read(
     text: &str,
     linker: &mut Linker,
 ) -> Result<FileDescriptorProto, InvalidSchema> {
-    // A statement has a character that base64 lacks.
-    let printed = match STANDARD_PAD_INDIFFERENT.decode(text.trim()) {
-        Ok(bytes) if !text.trim_start().starts_with("//") => Some(to_text(name, &bytes, linker)?),
-        _ => None,
-    };
+    let printed = decode(text).map(|bytes| to_text(name, &bytes, linker)).transpose()?;
     let mut tokens = linker.tokens;
     let source = syntax::parse(name, printed.as_deref().unwrap_or(text), &mut tokens)?;
     if name != FILE_NAME {
         linker.tokens = tokens;
     }
     Ok(source)
+}
+
+/// Returns the bytes of a descriptor. A statement has a character that base64 lacks.
+pub(super) fn decode(text: &str) -> Option<Vec<u8>> {
+    STANDARD_PAD_INDIFFERENT
+        .decode(text.trim())
+        .ok()
+        .filter(|_| !text.trim_start().starts_with("//"))
 }
 
 /// Custom options can only be decoded with the files that define them, which may include this one.
@@ -66,7 +70,7 @@ fn prepare(element: &mut DynamicMessage) -> Result<(), InvalidSchema> {
         match value {
             Value::String(name) if NAMES.contains(&field.name()) => {
                 check_name(name)?;
-                if !name.chars().all(is_word) {
+                if !name.chars().all(|letter| is_word(letter) || letter == '-') {
                     return Err(InvalidSchema::new(format_args!("'{name}' is not a valid name")));
                 }
             }

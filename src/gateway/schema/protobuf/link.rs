@@ -7,7 +7,7 @@ use prost_reflect::prost_types::FileDescriptorProto;
 use prost_reflect::{DescriptorPool, DynamicMessage, FileDescriptor, ReflectMessage, Value};
 
 use super::super::error::InvalidSchema;
-use super::{known, options, syntax, walk};
+use super::{known, options, renaming, syntax, walk};
 
 #[derive(Default)]
 pub(super) struct Linker {
@@ -17,7 +17,13 @@ pub(super) struct Linker {
     exports: HashMap<String, BTreeSet<String>>,
     /// Of the references so far.
     pub(super) tokens: usize,
+    /// A name that two fields or enum values have in JSON, so that records cannot be converted.
+    pub(super) ambiguous_name: Option<String>,
 }
+
+/// Confluent's registry finds their types without an import.
+const IMPLICIT_IMPORTS: [&str; 7] =
+    ["any", "duration", "empty", "field_mask", "struct", "timestamp", "wrappers"];
 
 impl Linker {
     pub(super) fn add(
@@ -25,7 +31,7 @@ impl Linker {
         source: &FileDescriptorProto,
     ) -> Result<FileDescriptor, InvalidSchema> {
         let (file, exports) = self.prepare(source)?;
-        link(&mut self.pool, file)?;
+        link(&mut self.pool, file).map_err(|error| self.explain(error, source))?;
         self.exports.insert(source.name().to_owned(), exports);
         Ok(self.pool.get_file_by_name(source.name()).expect("the file was just added"))
     }
@@ -37,7 +43,7 @@ impl Linker {
     ) -> Result<DescriptorPool, InvalidSchema> {
         let (file, _) = self.prepare(source)?;
         let mut pool = self.pool.clone();
-        link(&mut pool, file)?;
+        link(&mut pool, file).map_err(|error| self.explain(error, source))?;
         Ok(pool)
     }
 
@@ -46,8 +52,12 @@ impl Linker {
         &mut self,
         source: &FileDescriptorProto,
     ) -> Result<(FileDescriptorProto, BTreeSet<String>), InvalidSchema> {
-        let direct: BTreeSet<&String> = source.dependency.iter().collect();
-        direct.iter().try_for_each(|name| self.import(name, source.name()))?;
+        let implicit = implicit_imports(source);
+        // An import without a reference matters only if one of its types is used.
+        let is_known = |name: &&String| self.is_known(name) && *name != source.name();
+        let direct: BTreeSet<&String> =
+            source.dependency.iter().chain(&implicit).filter(is_known).collect();
+        direct.iter().try_for_each(|name| self.import(name))?;
         if self.exports.contains_key(source.name()) {
             return Err(InvalidSchema::new(format_args!(
                 "two files are named '{}'",
@@ -59,7 +69,14 @@ impl Linker {
             names.into_iter().flat_map(visible).cloned().collect()
         };
         let at = |&index: &i32| source.dependency.get(usize::try_from(index).ok()?);
-        let exports = with_exports(source.public_dependency.iter().filter_map(at).collect());
+        let exports = with_exports(
+            source
+                .public_dependency
+                .iter()
+                .filter_map(at)
+                .filter(|name| direct.contains(name))
+                .collect(),
+        );
         let mut file = FileDescriptorProto {
             dependency: with_exports(direct).into_iter().collect(),
             public_dependency: Vec::new(),
@@ -67,21 +84,60 @@ impl Linker {
             ..source.clone()
         };
         interpret_wire_options(&mut file);
+        self.ambiguous_name = self.ambiguous_name.take().or(renaming::resolve_conflicts(&mut file));
         Ok((file, exports))
     }
 
+    fn is_known(&self, name: &str) -> bool {
+        self.exports.contains_key(name)
+            || known::standard(name).is_some()
+            || known::text(name).is_some()
+    }
+
     /// Recurses only over the built-in files.
-    fn import(&mut self, name: &str, importer: &str) -> Result<(), InvalidSchema> {
+    fn import(&mut self, name: &str) -> Result<(), InvalidSchema> {
         if self.exports.contains_key(name) {
             return Ok(());
         }
-        let source = match (known::standard(name), known::text(name)) {
-            (Some(file), _) => file,
-            (_, Some(text)) if name != importer => syntax::parse(name, &text, &mut 0)?,
-            _ => return Err(InvalidSchema::new(format_args!("no reference is named '{name}'"))),
+        let source = match known::standard(name) {
+            Some(file) => file,
+            None => syntax::parse(name, &known::text(name).unwrap_or_default(), &mut 0)?,
         };
         self.add(&source).map(drop)
     }
+
+    fn explain(&self, error: InvalidSchema, source: &FileDescriptorProto) -> InvalidSchema {
+        match source.dependency.iter().find(|name| !self.exports.contains_key(*name)) {
+            Some(name) => {
+                InvalidSchema::new(format_args!("no reference is named '{name}', and {error}"))
+            }
+            None => error,
+        }
+    }
+}
+
+/// The standard files of the types that `source` names as `google.protobuf.*`.
+fn implicit_imports(source: &FileDescriptorProto) -> Vec<String> {
+    let mut used = BTreeSet::new();
+    let mut messages = Vec::from_iter(&source.message_type);
+    while let Some(message) = messages.pop() {
+        used.extend(message.field.iter().map(|field| field.type_name()));
+        messages.extend(&message.nested_type);
+    }
+    let methods = source.service.iter().flat_map(|service| &service.method);
+    used.extend(methods.flat_map(|method| [method.input_type(), method.output_type()]));
+    let standard = used
+        .iter()
+        .filter_map(|name| name.trim_start_matches('.').strip_prefix("google.protobuf."));
+    let used = BTreeSet::from_iter(standard);
+    let defines_used = |name: &String| {
+        let file = known::standard(name).unwrap_or_default();
+        file.message_type.iter().any(|message| used.contains(message.name()))
+    };
+    let files = IMPLICIT_IMPORTS
+        .iter()
+        .filter(|_| !used.is_empty() && source.package() != "google.protobuf");
+    files.map(|name| format!("google/protobuf/{name}.proto")).filter(defines_used).collect()
 }
 
 /// Confluent does not resolve options, so stored schemas use some that they do not import. Such a
@@ -117,6 +173,7 @@ pub(super) fn encode(linked: &FileDescriptor, source: &FileDescriptorProto) -> V
     // Unlike the generated type, a dynamic message keeps custom options.
     let mut file = DynamicMessage::decode(source.descriptor(), linked.encode_to_vec().as_slice())
         .expect("prost-reflect decodes what it encoded");
+    renaming::restore(&mut file);
     let names = source.dependency.iter().cloned().map(Value::String);
     file.set_field_by_name("dependency", Value::List(names.collect()));
     let indexes = |list: &[i32]| Value::List(list.iter().copied().map(Value::I32).collect());

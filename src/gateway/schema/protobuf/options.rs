@@ -74,6 +74,20 @@ pub(super) fn take_flag(options: &mut Vec<UninterpretedOption>, wanted: &str) ->
     value
 }
 
+/// Gives a message value its normalized layout. Returns whether the option has one.
+pub(super) fn normalize_value(option: &mut UninterpretedOption) -> bool {
+    let Some(message @ Value::Message(_)) = value(option) else { return false };
+    let text = message.normalize().print();
+    option.aggregate_value = Some(text[1..text.len() - 1].to_owned());
+    true
+}
+
+/// True if Confluent's registry drops the option from a descriptor, because it has not compiled it.
+pub(super) fn is_custom(option: &UninterpretedOption) -> bool {
+    let is_confluents = |name: &str| name.trim_start_matches('.').starts_with("confluent.");
+    option.name.first().is_some_and(|part| part.is_extension && !is_confluents(&part.name_part))
+}
+
 /// One `name = value` for each option.
 pub(super) fn print(options: &[UninterpretedOption], form: Form) -> Vec<String> {
     let entries = options.iter().map(|option| {

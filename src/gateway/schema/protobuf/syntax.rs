@@ -8,6 +8,7 @@ use prost_reflect::prost_types::{DescriptorProto, FieldDescriptorProto, FileDesc
 
 use super::super::error::InvalidSchema;
 use super::super::limits::check_name;
+use super::hyphens::Hidden;
 use super::tokens::{self, Tokens};
 use super::{options, walk};
 
@@ -24,6 +25,22 @@ pub(super) fn parse(
     let with_line_feeds = (!text.contains('\n')).then(|| text.replace('\r', "\n"));
     let text = with_line_feeds.as_deref().unwrap_or(text);
     tokens::check(text, token_count)?;
+    let with_hyphens = || {
+        let hidden = Hidden::of(text)?;
+        tokens::check(&hidden.text, &mut 0).ok()?;
+        let mut file = parse_text(name, &hidden.text).ok()?;
+        hidden.restore(&mut file).then_some(file)
+    };
+    let mut file = parse_text(name, text).or_else(|error| with_hyphens().ok_or(error))?;
+    if file.syntax.is_none() && Tokens(text).next() == Some("syntax") {
+        file.syntax = Some("proto2".into());
+    }
+    check(&mut file)?;
+    walk::messages(&mut file.message_type, &mut move_generated_types_last);
+    Ok(file)
+}
+
+fn parse_text(name: &str, text: &str) -> Result<FileDescriptorProto, InvalidSchema> {
     let parsed =
         protox::file::File::from_source(name, &options::wrap_lists(text)).map_err(|error| {
             // Only the debug format has the line and the column.
@@ -31,13 +48,7 @@ pub(super) fn parse(
             let cause = located.strip_prefix(name).and_then(|rest| rest.strip_prefix(':'));
             InvalidSchema::new(cause.unwrap_or(&located).trim_start())
         })?;
-    let mut file = FileDescriptorProto { source_code_info: None, ..parsed.into() };
-    if file.syntax.is_none() && Tokens(text).next() == Some("syntax") {
-        file.syntax = Some("proto2".into());
-    }
-    check(&mut file)?;
-    walk::messages(&mut file.message_type, &mut move_generated_types_last);
-    Ok(file)
+    Ok(FileDescriptorProto { source_code_info: None, ..parsed.into() })
 }
 
 /// Whether the message comes from a `map<K, V>` field, and not from a `message` statement.

@@ -111,7 +111,10 @@ fn invalid_schemas_are_refused_with_their_cause() {
         (r#"{"type":"fixed","name":"1F","size":1}"#, "'1F' is not a valid name"),
         (r#"{"type":"fixed","name":"int","size":1}"#, "cannot be named 'int'"),
         (r#"{"type":"fixed","name":"F","size":-1}"#, "'size' must be"),
-        (&format!(r#"[{fixed},{{"type":"array","items":{fixed}}}]"#), "'F' is defined twice"),
+        (
+            &format!(r#"[{fixed},{{"type":"enum","name":"F","symbols":[]}}]"#),
+            "'F' is defined twice",
+        ),
         (&record(r#"{"name":"a","type":"int"},{"name":"a","type":"int"}"#), "'a' is defined twice"),
         (&record(r#"{"name":"a","type":"int","order":"up"}"#), "field 'a': unknown order"),
     ] {
@@ -194,7 +197,6 @@ fn a_value_of_the_wrong_type_is_refused_with_its_place() {
         (r#""id":-2"#, r#""id":"2""#, "expected long, found a string at /next/shop.Order/id"),
         (r#""id":1,"#, r#""id":1.5,"#, "expected long, found 1.5 at /id"),
         (r#""id":1,"#, "", "missing field 'id'"),
-        (r#""id":1,"#, r#""id":1,"extra":0,"#, "unknown field 'extra'"),
         (r#"["A","B"]"#, r#"["A","C"]"#, r#"a symbol of shop.State, found "C" at /tags/k/1"#),
         (r#""ab""#, r#""abc""#, "expected 2 bytes, found 3 at /hash"),
         (r#""ab""#, r#""a€""#, "U+00FF, found € at /hash"),

@@ -5,11 +5,12 @@ mod avro_compatibility;
 mod fuzz;
 mod json;
 mod json_compatibility;
+mod leniency;
 mod limits;
 mod protobuf;
 mod protobuf_compatibility;
 
-use super::{Format, Reference, Schema, frame, unframe};
+use super::{Format, Reference, Schema};
 
 fn references(named: &[(&str, &str)]) -> Vec<Reference> {
     named.iter().map(|&(name, text)| Reference { name: name.into(), text: text.into() }).collect()
@@ -43,15 +44,6 @@ fn assert_invalid(format: Format, text: &str, expected: &str) {
 fn findings(reader: &Schema, writer: &Schema) -> String {
     let found = reader.incompatibilities(writer);
     found.iter().map(|of| format!("{} {}", of.kind, of.path)).collect::<Vec<_>>().join(", ")
-}
-
-#[test]
-fn a_record_is_framed_with_a_zero_byte_and_its_schema_id() {
-    assert_eq!(frame(258, b"ab"), b"\0\0\0\x01\x02ab");
-    assert_eq!(unframe(b"\0\0\0\x01\x02ab"), Some((258, &b"ab"[..])));
-    assert_eq!(unframe(b"\0\0\0\0\x07"), Some((7, &b""[..])));
-    assert_eq!(unframe(b"\0\0\0\0"), None);
-    assert_eq!(unframe(b"\x01\0\0\0\x07"), None);
 }
 
 #[test]

@@ -168,7 +168,7 @@ fn imports_come_from_references_also_through_public_imports() {
     assert_eq!(schema.encode(r#"{"a":{"n":1}}"#, None).unwrap(), b"\0\x0a\x02\x08\x01");
     assert_invalid(Format::Protobuf, text, "no reference is named 'c.proto'");
     let cycle = references(&[("c.proto", "import public 'c.proto';")]);
-    assert_fails(Schema::parse(Format::Protobuf, text, &cycle), "no reference is named 'c.proto'");
+    assert_fails(Schema::parse(Format::Protobuf, text, &cycle), "'a.A' is not defined");
 }
 
 #[test]

@@ -5,7 +5,7 @@ mod json_path;
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use highwater_log::StoredRecord;
+use highwater_log::{Framed, RecordPart, StoredRecord};
 use highwater_types::Timestamp;
 use regex::bytes::{Regex, RegexBuilder};
 
@@ -16,7 +16,7 @@ use super::error::ApiError;
 const TEXT_BYTES_MAX: usize = 1024;
 
 /// Turns a key or value into JSON by its schema; `None` if it cannot.
-pub type Decode = Arc<dyn Fn(&[u8]) -> Option<String> + Send + Sync>;
+pub type Decode = Arc<dyn Fn(RecordPart, Framed<'_>) -> Option<String> + Send + Sync>;
 
 /// A record matches if every condition that is set holds.
 #[derive(Clone, Default)]
@@ -76,7 +76,7 @@ impl RecordFilter {
     }
 
     fn has_key(&self, record: &StoredRecord<'_>, wanted: &str) -> bool {
-        match self.decoded(record.key) {
+        match self.decoded(record, RecordPart::Key) {
             None => false,
             Some(key) if *key == *wanted.as_bytes() => true,
             Some(Cow::Borrowed(_)) => false,
@@ -88,10 +88,10 @@ impl RecordFilter {
     }
 
     fn has_content(&self, record: &StoredRecord<'_>) -> bool {
-        let value = self.decoded(record.value);
+        let value = self.decoded(record, RecordPart::Value);
         let has_text = |text: &Text| {
             text.is_in(value.as_deref())
-                || text.is_in(self.decoded(record.key).as_deref())
+                || text.is_in(self.decoded(record, RecordPart::Key).as_deref())
                 || record.headers().any(|(name, value)| text.is_in(Some(name)) || text.is_in(value))
         };
         self.text.as_ref().is_none_or(has_text)
@@ -101,9 +101,15 @@ impl RecordFilter {
                 .is_none_or(|condition| value.as_ref().is_some_and(|json| condition.holds(json)))
     }
 
-    fn decoded<'a>(&self, bytes: Option<&'a [u8]>) -> Option<Cow<'a, [u8]>> {
-        let bytes = bytes?;
-        let json = self.decode.as_ref().and_then(|decode| decode(bytes));
+    fn decoded<'a>(&self, record: &StoredRecord<'a>, part: RecordPart) -> Option<Cow<'a, [u8]>> {
+        let bytes = match part {
+            RecordPart::Key => record.key?,
+            RecordPart::Value => record.value?,
+        };
+        let json = self
+            .decode
+            .as_ref()
+            .and_then(|decode| decode(part, part.unframe(record.headers(), bytes)?));
         Some(json.map_or(Cow::Borrowed(bytes), |json| Cow::Owned(json.into_bytes())))
     }
 }

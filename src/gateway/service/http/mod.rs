@@ -5,6 +5,7 @@ pub mod authentication;
 pub mod browsers;
 pub mod extract;
 pub mod links;
+pub mod quoted;
 pub mod reply;
 pub mod scope;
 mod unread;

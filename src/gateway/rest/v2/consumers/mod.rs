@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use highwater_gateway_registry::Registry;
 use highwater_gateway_service::consumer::{Consumers, Partition};
+use highwater_gateway_service::http::quoted;
 use highwater_gateway_service::http::{Context, Routes};
 use highwater_types::PartitionIndex;
 use serde::{Deserialize, Serialize};
@@ -46,6 +47,7 @@ struct InstancePath {
 #[serde(deny_unknown_fields)]
 struct TopicAndPartition {
     topic: String,
+    #[serde(deserialize_with = "quoted::integer")]
     partition: i32,
 }
 

@@ -11,6 +11,7 @@ use highwater_broker::session::Session;
 use highwater_gateway_service::consumer::{Commit, SeekTarget};
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::Json;
+use highwater_gateway_service::http::quoted;
 use highwater_gateway_service::http::reply;
 use highwater_types::{Offset, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -46,7 +47,9 @@ pub(super) struct ConsumerSeekRequest {
 #[serde(deny_unknown_fields)]
 struct ConsumerOffset {
     topic: String,
+    #[serde(deserialize_with = "quoted::integer")]
     partition: i32,
+    #[serde(deserialize_with = "quoted::integer")]
     offset: i64,
     /// Text that is stored with a committed offset.
     metadata: Option<String>,
@@ -56,6 +59,7 @@ struct ConsumerOffset {
 #[derive(Debug, Deserialize, ToSchema)]
 struct ConsumerTimestamp {
     topic: String,
+    #[serde(deserialize_with = "quoted::integer")]
     partition: i32,
     #[schema(format = DateTime)]
     timestamp: String,

@@ -12,7 +12,7 @@ use highwater_gateway_service::compute;
 use highwater_gateway_service::consumer::{Delivery, Partition, Polled, PolledPartition};
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::reply;
-use highwater_log::OwnedRecord;
+use highwater_log::{OwnedHeader, OwnedRecord, RecordPart};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
@@ -136,8 +136,10 @@ impl Codec {
         record: OwnedRecord,
     ) -> Result<ConsumerRecord<'a>, ApiError> {
         let offset = record.offset;
-        let convert = |part: &str, bytes: Option<Vec<u8>>| {
-            bytes.map(|bytes| self.payload(bytes)).transpose().map_err(|cause| {
+        let convert = |part: RecordPart, bytes: Option<Vec<u8>>| {
+            let payload = |bytes| self.payload(&partition.topic, part, &record.headers, bytes);
+            bytes.map(payload).transpose().map_err(|cause| {
+                let part = part.name();
                 let message = format!(
                     "skipping the record at offset {offset} in {partition}: cannot convert its \
                      {part}: {cause}"
@@ -147,8 +149,8 @@ impl Codec {
         };
         Ok(ConsumerRecord {
             topic: &partition.topic,
-            key: convert("key", record.key)?,
-            value: convert("value", record.value)?,
+            key: convert(RecordPart::Key, record.key)?,
+            value: convert(RecordPart::Value, record.value)?,
             partition: partition.index.get(),
             offset: offset.get(),
             timestamp: record.timestamp.get(),
@@ -156,16 +158,28 @@ impl Codec {
         })
     }
 
-    fn payload(&self, bytes: Vec<u8>) -> Result<Payload, String> {
+    fn payload(
+        &self,
+        topic: &str,
+        part: RecordPart,
+        headers: &[OwnedHeader],
+        bytes: Vec<u8>,
+    ) -> Result<Payload, String> {
         let text = |bytes| String::from_utf8(bytes).map_err(|error| format!("not UTF-8: {error}"));
         let json = |text| RawValue::from_string(text).map_err(|error| format!("not JSON: {error}"));
         Ok(match self {
             Self::Binary => Payload::Binary(Base64(bytes)),
             Self::Text => Payload::Text(text(bytes)?),
             Self::Json => Payload::Json(json(text(bytes)?)?),
-            Self::Schema(decoder) => Payload::Json(json(
-                decoder.decode(&bytes).map_err(|error| error.to_string())?.json,
-            )?),
+            Self::Schema(decoder) => {
+                let headers = headers.iter().map(|(name, value)| (name, value.as_deref()));
+                let framed = part
+                    .unframe(headers, &bytes)
+                    .ok_or("the data does not start with a schema id")?;
+                let decoded =
+                    decoder.decode(topic, part, framed).map_err(|error| error.to_string())?;
+                Payload::Json(json(decoded.json)?)
+            }
         })
     }
 }

@@ -7,6 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT as BASE64;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::invalid_body;
+use highwater_gateway_service::http::quoted;
 use highwater_types::{PartitionIndex, Timestamp};
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -24,10 +25,12 @@ pub(super) struct ProduceRequest<P> {
     /// In a schema format: the schema of the keys, which is registered under `{topic}-key`.
     key_schema: Option<String>,
     /// Instead of `key_schema`: the id of a registered schema.
+    #[serde(default, deserialize_with = "quoted::optional_integer")]
     key_schema_id: Option<i32>,
     /// In a schema format: the schema of the values, which is registered under `{topic}-value`.
     value_schema: Option<String>,
     /// Instead of `value_schema`: the id of a registered schema.
+    #[serde(default, deserialize_with = "quoted::optional_integer")]
     value_schema_id: Option<i32>,
 }
 
@@ -39,9 +42,11 @@ struct ProduceRecord<P> {
     /// Null for a tombstone.
     value: Option<P>,
     /// By default the key decides, as in the Java client.
+    #[serde(default, deserialize_with = "quoted::optional_integer")]
     partition: Option<i32>,
     /// Milliseconds since the Unix epoch; by default the current time.
     #[schema(minimum = 0)]
+    #[serde(default, deserialize_with = "quoted::optional_integer")]
     timestamp: Option<i64>,
     headers: Option<Vec<RecordHeader>>,
 }

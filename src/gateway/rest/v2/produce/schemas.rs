@@ -8,6 +8,7 @@ use highwater_env::{BytePermit, Pool};
 use highwater_gateway_registry::{Encoder, SchemaSelector};
 use highwater_gateway_schema::Format;
 use highwater_gateway_service::error::ApiError;
+use highwater_log::RecordPart;
 use highwater_security::acl::Operation;
 
 use super::Target;
@@ -19,6 +20,7 @@ use super::response::SchemaIds;
 const KEY_SCHEMA_MISSING: u32 = 42201;
 const VALUE_SCHEMA_MISSING: u32 = 42202;
 const INVALID_SCHEMA: u32 = 42205;
+const NOT_IN_SUBJECT: u32 = 42207;
 
 /// Records in the wire format of the registry.
 #[derive(Debug)]
@@ -41,8 +43,8 @@ impl Target<'_> {
         if value_schema.is_none() && records.entries.iter().any(|entry| entry.value.is_some()) {
             return Err(missing(VALUE_SCHEMA_MISSING, "value"));
         }
-        let key = self.encoder(format, "key", key_schema).await?;
-        let value = self.encoder(format, "value", value_schema).await?;
+        let key = self.encoder(format, RecordPart::Key, key_schema).await?;
+        let value = self.encoder(format, RecordPart::Value, value_schema).await?;
         let id = |encoder: &Option<Encoder>| encoder.as_ref().map(|encoder| encoder.id);
         let pool = self.session.memory_pool(Pool::DecodedRequests);
         let mut encoded = Encoded {
@@ -58,23 +60,17 @@ impl Target<'_> {
     async fn encoder(
         self,
         format: Format,
-        part: &str,
+        part: RecordPart,
         schema: Option<GivenSchema>,
     ) -> Result<Option<Encoder>, ApiError> {
-        let selector = match schema {
+        let subject = part.subject_of(self.topic);
+        let encoder = match schema {
             None => return Ok(None),
-            Some(GivenSchema::Id(id)) => SchemaSelector::Id(id),
+            Some(GivenSchema::Id(id)) => self.encoder_by_id(subject, id).await?,
             Some(GivenSchema::Text(text)) => {
-                SchemaSelector::Text { subject: format!("{}-{part}", self.topic), format, text }
+                self.select(SchemaSelector::Text { subject, format, text }).await?
             }
         };
-        let encoder = self.registry.encoder(self.session, selector).await.map_err(|error| {
-            // The registry's codes for these have other meanings in this API.
-            match error.status().as_u16() {
-                404 | 422 => ApiError::new(INVALID_SCHEMA, error),
-                _ => error,
-            }
-        })?;
         if encoder.format != format {
             let id = encoder.id;
             let actual = encoder.format;
@@ -83,6 +79,27 @@ impl Target<'_> {
             return Err(ApiError::new(INVALID_SCHEMA, message));
         }
         Ok(Some(encoder))
+    }
+
+    /// The id of another subject would evade the compatibility check.
+    async fn encoder_by_id(self, subject: String, id: i32) -> Result<Encoder, ApiError> {
+        match self.select(SchemaSelector::IdIn { subject: subject.clone(), id }).await {
+            Err(error) if error.error_code == INVALID_SCHEMA => {}
+            found => return found,
+        }
+        let message = format!("schema {id} is not a version of the subject {subject}");
+        self.select(SchemaSelector::Id { subject, id }).await?;
+        Err(ApiError::new(NOT_IN_SUBJECT, message))
+    }
+
+    async fn select(self, selector: SchemaSelector) -> Result<Encoder, ApiError> {
+        self.registry.encoder(self.session, selector).await.map_err(|error| {
+            // The registry's codes for these have other meanings in this API.
+            match error.status().as_u16() {
+                404 | 422 => ApiError::new(INVALID_SCHEMA, error),
+                _ => error,
+            }
+        })
     }
 }
 

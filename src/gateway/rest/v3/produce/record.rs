@@ -3,6 +3,7 @@
 use highwater_gateway_registry::Encoder;
 use highwater_gateway_schema::Format;
 use highwater_gateway_service::error::ApiError;
+use highwater_gateway_service::http::quoted;
 use highwater_gateway_service::produce::NewRecord;
 use highwater_types::{PartitionIndex, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -17,6 +18,7 @@ use crate::records::Base64;
 #[serde(deny_unknown_fields)]
 pub(super) struct RecordToProduce {
     /// By default the key decides, as in the Java client.
+    #[serde(default, deserialize_with = "quoted::optional_integer")]
     pub(super) partition_id: Option<i32>,
     pub(super) headers: Option<Vec<ProduceRequestHeader>>,
     pub(super) key: Option<ProduceRequestData>,
@@ -41,7 +43,9 @@ pub(super) struct ProduceRequestData {
     pub(super) r#type: Option<EmbeddedFormat>,
     pub(super) subject: Option<String>,
     pub(super) subject_name_strategy: Option<SubjectNameStrategy>,
+    #[serde(default, deserialize_with = "quoted::optional_integer")]
     pub(super) schema_id: Option<i32>,
+    #[serde(default, deserialize_with = "quoted::optional_integer")]
     pub(super) schema_version: Option<i32>,
     /// A schema of the given `type`, which is registered if it is new.
     pub(super) schema: Option<String>,

@@ -83,7 +83,8 @@ impl<'a> Schemas<'a> {
     async fn record_name(&self, version: &Version) -> Result<String, ApiError> {
         let name = match version.clone() {
             Version::Id(id) => {
-                self.registry.encoder(self.session, SchemaSelector::Id(id)).await?.record_name()
+                let selector = SchemaSelector::Id { subject: String::new(), id };
+                self.registry.encoder(self.session, selector).await?.record_name()
             }
             Version::Text(format, text) => self.registry.record_name(format, text).await?,
             Version::Number(_) => {

@@ -1,0 +1,138 @@
+//! The ids of one context, and what they stand for. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use highwater_log::Guid;
+
+use super::model::{Definition, Digest, SchemaVersion};
+
+/// Estimates of the memory for an item in the indexes, besides its texts.
+const SCHEMA_BYTES: usize = 1024;
+pub(super) const ENTRY_BYTES: usize = 160;
+
+#[derive(Debug, Default)]
+pub(crate) struct Ids {
+    schemas: BTreeMap<i32, Usage>,
+    /// An import can give one definition several ids, and different definitions can share a GUID.
+    guids: BTreeSet<(Guid, i32)>,
+    /// What the ids of removed schemas stood for.
+    reserved: BTreeMap<i32, Digest>,
+    /// Reserved ids without a record, because another registry removed their schemas.
+    unrecorded: BTreeSet<i32>,
+    max_id: i32,
+    /// The topic has a `CONTEXT` record.
+    pub(crate) is_recorded: bool,
+    bytes: usize,
+}
+
+/// A definition and the subjects and versions that have it; at least one.
+#[derive(Debug)]
+struct Usage {
+    definition: Arc<Definition>,
+    versions: BTreeSet<(Arc<str>, i32)>,
+}
+
+impl Ids {
+    pub(super) const NONE: Self = Self {
+        schemas: BTreeMap::new(),
+        guids: BTreeSet::new(),
+        reserved: BTreeMap::new(),
+        unrecorded: BTreeSet::new(),
+        max_id: 0,
+        is_recorded: false,
+        bytes: 0,
+    };
+
+    pub(crate) fn definition(&self, id: i32) -> Option<&Arc<Definition>> {
+        self.schemas.get(&id).map(|usage| &usage.definition)
+    }
+
+    pub(crate) fn with_guid(&self, guid: Guid) -> impl Iterator<Item = i32> {
+        self.guids.range((guid, 0)..=(guid, i32::MAX)).map(|(_, id)| *id)
+    }
+
+    /// The ids that stand for exactly `wanted`.
+    pub(crate) fn of(&self, wanted: &Definition) -> impl Iterator<Item = i32> {
+        let is_same = |id: &i32| self.schemas[id].definition.digest == wanted.digest;
+        self.with_guid(wanted.guid).filter(is_same)
+    }
+
+    pub(crate) fn reservation(&self, id: i32) -> Option<Digest> {
+        self.reserved.get(&id).copied()
+    }
+
+    /// The highest id that the topic has mentioned.
+    pub(crate) fn max_id(&self) -> i32 {
+        self.max_id
+    }
+
+    pub(crate) fn has_schemas(&self) -> bool {
+        !self.schemas.is_empty()
+    }
+
+    /// The subjects and versions that have `id`.
+    pub(super) fn users(&self, id: i32) -> Option<&BTreeSet<(Arc<str>, i32)>> {
+        self.schemas.get(&id).map(|usage| &usage.versions)
+    }
+
+    /// Highest first.
+    pub(super) fn unrecorded_reservations(&self) -> impl Iterator<Item = i32> {
+        self.unrecorded.iter().rev().copied()
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn note_id(&mut self, id: i32) {
+        self.max_id = self.max_id.max(id);
+    }
+
+    /// Returns the definition of the id, which is that of `new` unless the id is in use.
+    pub(super) fn add(&mut self, new: &SchemaVersion) -> Arc<Definition> {
+        self.note_id(new.id);
+        let usage = self.schemas.entry(new.id).or_insert_with(|| {
+            self.bytes += schema_bytes(&new.definition);
+            self.guids.insert((new.definition.guid, new.id));
+            Usage { definition: Arc::clone(&new.definition), versions: BTreeSet::new() }
+        });
+        usage.versions.insert((Arc::clone(&new.subject), new.version));
+        Arc::clone(&usage.definition)
+    }
+
+    /// Reserves the id if no other version has it.
+    pub(super) fn remove(&mut self, old: &SchemaVersion) {
+        let usage = self.schemas.get_mut(&old.id).expect("every version has a schema");
+        usage.versions.remove(&(Arc::clone(&old.subject), old.version));
+        if !usage.versions.is_empty() {
+            return;
+        }
+        self.schemas.remove(&old.id);
+        self.bytes -= schema_bytes(&old.definition);
+        self.guids.remove(&(old.definition.guid, old.id));
+        if self.reservation(old.id) != Some(old.definition.digest) {
+            self.reserve(old.id, Some(old.definition.digest));
+            self.unrecorded.insert(old.id);
+        }
+    }
+
+    /// Applies a record.
+    pub(super) fn reserve(&mut self, id: i32, digest: Option<Digest>) {
+        self.unrecorded.remove(&id);
+        self.bytes -= self.reserved.remove(&id).map_or(0, |_| ENTRY_BYTES);
+        if let Some(digest) = digest {
+            self.reserved.insert(id, digest);
+            self.bytes += ENTRY_BYTES;
+            self.note_id(id);
+        }
+    }
+}
+
+/// References are also in an index, with both contexts.
+fn schema_bytes(definition: &Definition) -> usize {
+    let entry_bytes = ENTRY_BYTES + 2 * definition.context.len();
+    let indexed =
+        definition.references.iter().map(|reference| entry_bytes + reference.subject.len());
+    SCHEMA_BYTES + definition.content_bytes() + indexed.sum::<usize>()
+}

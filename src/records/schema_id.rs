@@ -1,0 +1,194 @@
+//! How Confluent's serializers name the schema of a key or value.
+//!
+//! An id is a zero byte and a big-endian `i32`, or a one and a GUID of 16 bytes. It is either the
+//! prefix of the data, or the last header `__key_schema_id` or `__value_schema_id`. Protobuf's
+//! message indexes follow the id in both places.
+
+use std::borrow::Cow;
+use std::fmt;
+
+const NUMBER_MAGIC: u8 = 0;
+const GUID_MAGIC: u8 = 1;
+
+/// The message indexes that stand for the first message of a Protobuf schema.
+const FIRST_MESSAGE: &[u8] = &[0];
+
+/// The key or the value of a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum RecordPart {
+    Key,
+    Value,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum SchemaId {
+    /// Unique within a context of the registry.
+    Number(i32),
+    /// Derived from the schema's content.
+    Guid(Guid),
+}
+
+/// Written like a UUID.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Guid(pub [u8; 16]);
+
+/// A key or value that names its schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Framed<'a> {
+    pub id: SchemaId,
+    /// What follows the id, if that is in a header.
+    header_rest: Option<&'a [u8]>,
+    payload: &'a [u8],
+}
+
+impl RecordPart {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Key => "key",
+            Self::Value => "value",
+        }
+    }
+
+    /// The subject of the default strategy, `TopicNameStrategy`.
+    pub fn subject_of(self, topic: &str) -> String {
+        format!("{topic}-{}", self.name())
+    }
+
+    pub fn header_name(self) -> &'static str {
+        match self {
+            Self::Key => "__key_schema_id",
+            Self::Value => "__value_schema_id",
+        }
+    }
+
+    /// Returns `None` if `data` has no id. A header takes precedence, also one that is malformed.
+    pub fn unframe<'a, Name: AsRef<[u8]>>(
+        self,
+        headers: impl IntoIterator<Item = (Name, Option<&'a [u8]>)>,
+        data: &'a [u8],
+    ) -> Option<Framed<'a>> {
+        let wanted = self.header_name().as_bytes();
+        let header = headers.into_iter().filter(|(name, _)| name.as_ref() == wanted).last();
+        match header.and_then(|(_, value)| value) {
+            Some(header) => SchemaId::split(header).map(|(id, rest)| Framed {
+                id,
+                header_rest: Some(rest),
+                payload: data,
+            }),
+            None => {
+                SchemaId::split(data).map(|(id, payload)| Framed { id, header_rest: None, payload })
+            }
+        }
+    }
+}
+
+impl SchemaId {
+    /// Returns the id at the start of `bytes`, and the rest.
+    pub fn split(bytes: &[u8]) -> Option<(Self, &[u8])> {
+        match bytes.split_first()? {
+            (&NUMBER_MAGIC, rest) => {
+                let (number, rest) = rest.split_first_chunk()?;
+                Some((Self::Number(i32::from_be_bytes(*number)), rest))
+            }
+            (&GUID_MAGIC, rest) => {
+                let (guid, rest) = rest.split_first_chunk()?;
+                Some((Self::Guid(Guid(*guid)), rest))
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns `payload` with this id as its prefix.
+    pub fn frame(self, payload: &[u8]) -> Vec<u8> {
+        match self {
+            Self::Number(number) => [&[NUMBER_MAGIC][..], &number.to_be_bytes(), payload].concat(),
+            Self::Guid(Guid(guid)) => [&[GUID_MAGIC][..], &guid, payload].concat(),
+        }
+    }
+}
+
+impl<'a> Framed<'a> {
+    /// True if data without a schema often starts like this: a small integer in eight bytes, or one
+    /// in 256 random values. So an unknown id is no error then.
+    pub fn may_be_accidental(&self) -> bool {
+        self.header_rest.is_none() && matches!(self.id, SchemaId::Number(0) | SchemaId::Guid(_))
+    }
+
+    /// The Avro or JSON data.
+    pub fn payload(&self) -> &'a [u8] {
+        self.payload
+    }
+
+    /// The message indexes and the Protobuf data.
+    pub fn protobuf_payload(&self) -> Cow<'a, [u8]> {
+        match self.header_rest {
+            None => self.payload.into(),
+            Some([]) => [FIRST_MESSAGE, self.payload].concat().into(),
+            Some(indexes) => [indexes, self.payload].concat().into(),
+        }
+    }
+}
+
+impl Guid {
+    /// Accepts 32 hexadecimal digits, with or without hyphens.
+    pub fn parse(text: &str) -> Option<Self> {
+        let digits = text.replace('-', "");
+        let is_valid = digits.len() == 32 && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
+        let number = u128::from_str_radix(&digits, 16).ok().filter(|_| is_valid)?;
+        Some(Self(number.to_be_bytes()))
+    }
+}
+
+impl fmt::Display for Guid {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().enumerate().try_for_each(|(index, byte)| {
+            let hyphen = if matches!(index, 4 | 6 | 8 | 10) { "-" } else { "" };
+            write!(f, "{hyphen}{byte:02x}")
+        })
+    }
+}
+
+impl fmt::Display for SchemaId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Number(number) => number.fmt(f),
+            Self::Guid(guid) => guid.fmt(f),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GUID: &str = "00010203-0405-0607-0809-0a0b0c0d0e0f";
+    const HEADER: &[u8] = &[1, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 2, 4];
+    const PREFIXED: &[u8] = &[0, 0, 0, 1, 2, 9];
+
+    fn unframe(headers: &[(&str, Option<&'static [u8]>)]) -> Option<(String, Vec<u8>)> {
+        let framed = RecordPart::Value.unframe(headers.iter().copied(), PREFIXED)?;
+        Some((framed.id.to_string(), framed.protobuf_payload().into()))
+    }
+
+    #[test]
+    fn the_last_header_of_the_part_takes_precedence_over_the_prefix() {
+        let by_prefix = Some(("258".to_owned(), vec![9]));
+        let by_header = Some((GUID.to_owned(), [&[2, 4], PREFIXED].concat()));
+        let header = |value| ("__value_schema_id", value);
+        assert_eq!(unframe(&[("__key_schema_id", Some(HEADER))]), by_prefix);
+        assert_eq!(unframe(&[header(Some(PREFIXED)), header(Some(HEADER))]), by_header);
+        assert_eq!(unframe(&[header(Some(HEADER)), header(None)]), by_prefix);
+        assert_eq!(unframe(&[header(Some(&[2, 0, 0, 0, 1]))]), None);
+    }
+
+    #[test]
+    fn no_part_of_an_id_is_an_id() {
+        for (bytes, len) in [(HEADER, 17), (PREFIXED, 5)] {
+            assert!((0..len).all(|end| SchemaId::split(&bytes[..end]).is_none()));
+            let (id, rest) = SchemaId::split(bytes).unwrap();
+            assert_eq!(id.frame(rest), bytes);
+        }
+        assert_eq!(Guid::parse(GUID).unwrap().0, HEADER[1..17]);
+        assert_eq!(Guid::parse(&GUID.replacen('0', "+", 1)), None);
+    }
+}
