@@ -34,7 +34,7 @@ class Fixtures:
             (["/queues"], self.create_queue),
             (["/schedules"], self.create_schedule),
             (["/half-messages/", "/transactions"], self.create_transaction),
-            (["/subjects", "/schemas", " /config", " /mode"], self.create_subject),
+            (["/subjects", "/schemas", "/contexts", " /config", " /mode"], self.create_subject),
             (["/users", "/quotas", "/acls"], self.create_user),
         ]:
             if any(marker in operation for marker in markers):
@@ -43,10 +43,11 @@ class Fixtures:
     def path_parameters(self, path: str) -> dict[str, Any]:
         is_of_topic = "/topics/" in path
         return {
-            **dict.fromkeys(["group", "instance", "subject", "user"], self.name),
+            **dict.fromkeys(["context", "group", "instance", "subject", "user"], self.name),
             "broker_id": self.call("GET", "/brokers")["brokers"][0],
             "cluster_id": self.cluster_id,
             "consumer_id": self.member_id,
+            "guid": self.call("GET", "/schemas/ids/1")["guid"] if "/guids/" in path else None,
             "id": 1 if path.startswith("/schemas") else self.name,
             "instance_id": self.call("GET", "/api/v1/client-metrics")["clients"][0]["instance_id"],
             "name": "retention.ms" if is_of_topic else "log.retention.ms",
@@ -152,7 +153,8 @@ class Fixtures:
     def create_subject(self, operation: str) -> None:
         for path in ["/mode", f"/mode/{self.name}", f"/config/{self.name}"]:
             self.call("PUT", path, self.body(path.replace(self.name, "{subject}")))
-        self.call("POST", f"/subjects/{self.name}/versions", SCHEMA)
+        metadata = {"properties": {"owner": self.name}} if "/metadata" in operation else None
+        self.call("POST", f"/subjects/{self.name}/versions", {**SCHEMA, "metadata": metadata})
 
     def create_user(self, operation: str) -> None:
         self.call("PUT", f"/api/v1/users/{self.name}", {"password": "secret"})
