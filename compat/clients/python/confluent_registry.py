@@ -39,6 +39,8 @@ SCHEMAS = Path(__file__).resolve().parents[1] / "schemas"
 ORDER: dict[str, Any] = {"price": {"cents": 250, "currency": "EUR"}}
 TIMEOUT_SECONDS = 20
 
+Headers = list[tuple[str, bytes]]
+
 
 def write(broker: str, url: str) -> None:
     write_orders(broker, SchemaRegistryClient({"url": url}), "python", {})
@@ -74,7 +76,7 @@ def write_orders(broker: str, registry: Any, prefix: str, conf: dict[str, Any]) 
     producer = Producer({"bootstrap.servers": broker})
     for name, (serializer, message) in cases.items():
         topic = f"{prefix}-{name}"
-        headers: list[tuple[str, bytes]] = []
+        headers: Headers = []
         value = serializer(message, SerializationContext(topic, MessageField.VALUE, headers))
         expect(len(headers), len(conf))
         expect(deliver(producer, topic, value, headers), None)
@@ -140,10 +142,12 @@ def compile_order() -> Any:
         return importlib.import_module("order_pb2").Order
 
 
-def deliver(producer: Any, topic: str, value: bytes, headers: list[tuple[str, bytes]]) -> int | None:
+def deliver(producer: Any, topic: str, value: bytes, headers: Headers) -> int | None:
     """Returns the error code, if there is one."""
     errors: list[Any] = []
-    producer.produce(topic, value, headers=headers, on_delivery=lambda error, _: errors.append(error))
+    producer.produce(
+        topic, value, headers=headers, on_delivery=lambda error, _: errors.append(error)
+    )
     expect(producer.flush(TIMEOUT_SECONDS), 0)
     return None if errors[0] is None else int(errors[0].code())
 
