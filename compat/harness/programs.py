@@ -87,16 +87,24 @@ class Rdkafka:
         return [TARGET / "debug" / "examples" / self.example]
 
 
-class Kafkajs:
-    def __init__(self, program):
-        self.folder, self.program = BUILT / "kafkajs", program
+class Node:
+    """A program in a folder with a lock file; `modules` are the files of that folder that it imports."""
+
+    def __init__(self, folder, program, *modules):
+        self.sources, self.folder = SOURCES / folder, BUILT / folder
+        self.program, self.modules = program, modules
 
     def prepare(self):
         self.folder.mkdir(parents=True, exist_ok=True)
-        for file in ("package.json", "package-lock.json", "common.mjs", self.program):
-            (self.folder / file).write_bytes((SOURCES / "kafkajs" / file).read_bytes())
+        for file in ("package.json", "package-lock.json", self.program, *self.modules):
+            (self.folder / file).write_bytes((self.sources / file).read_bytes())
         if not (self.folder / "node_modules").exists():
-            run(["npm", "ci", "--silent", "--no-audit", "--no-fund"], cwd=self.folder, timeout=600)
+            run(["npm", "ci", "--silent", "--ignore-scripts", "--no-audit", "--no-fund"], cwd=self.folder, timeout=600)
 
     def command(self):
         return ["node", self.folder / self.program]
+
+
+class Kafkajs(Node):
+    def __init__(self, program):
+        super().__init__("kafkajs", program, "common.mjs")

@@ -58,7 +58,7 @@ COMMANDS = {
     ),
     "gateway-registry": Command(
         "compat/suites/gateway_registry.py",
-        "the schema registry with confluent-kafka and franz-go",
+        "the schema registry with Python, JavaScript and Go clients, also on a cluster",
         has_help=False,
     ),
     "gssapi": Command(

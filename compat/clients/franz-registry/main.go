@@ -1,8 +1,8 @@
 // franz-go's registry client and Serde, for compat/run gateway-registry. It runs in ../schemas.
 //
-//	franz-registry write BROKER REGISTRY    one order to go-{avro,protobuf,json}
-//	franz-registry read BROKER REGISTRY     prints the orders of both clients, by topic
-//	franz-registry manage BROKER REGISTRY   checks the rest of the client
+//	franz-registry write BROKER REGISTRY                one order to go-plain-{avro,protobuf,json}
+//	franz-registry read BROKER REGISTRY COUNT TOPIC...  prints COUNT records as [topic, order]
+//	franz-registry manage BROKER REGISTRY               checks the rest of the client
 package main
 
 import (
@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"os"
 	"reflect"
+	"strconv"
 	"time"
 
 	"github.com/bufbuild/protocompile"
@@ -50,7 +51,7 @@ func main() {
 	case "write":
 		write(ctx, broker, registry)
 	case "read":
-		read(ctx, broker, registry)
+		read(ctx, broker, registry, must(strconv.Atoi(os.Args[4])), os.Args[5:])
 	case "manage":
 		manage(ctx, registry)
 	default:
@@ -61,7 +62,7 @@ func main() {
 func write(ctx context.Context, broker string, registry *sr.Client) {
 	client := must(kgo.NewClient(kgo.SeedBrokers(broker)))
 	defer client.Close()
-	sent := order{Item: "go"}
+	sent := order{Item: "go-plain"}
 	sent.Price.Cents, sent.Price.Currency = 250, "EUR"
 	for _, format := range formats {
 		load := func(name string) sr.Schema {
@@ -69,7 +70,7 @@ func write(ctx context.Context, broker string, registry *sr.Client) {
 			return sr.Schema{Schema: string(text), Type: format.schemaType}
 		}
 		money := must(registry.CreateSchema(ctx, "money."+format.extension, load("money")))
-		schema, topic := load("order"), "go-"+format.name
+		schema, topic := load("order"), "go-plain-"+format.name
 		schema.References = []sr.SchemaReference{
 			{Name: format.reference, Subject: money.Subject, Version: money.Version},
 		}
@@ -79,25 +80,20 @@ func write(ctx context.Context, broker string, registry *sr.Client) {
 	}
 }
 
-func read(ctx context.Context, broker string, registry *sr.Client) {
-	var topics []string
-	for _, format := range formats {
-		topics = append(topics, "python-"+format.name, "go-"+format.name)
-	}
+func read(ctx context.Context, broker string, registry *sr.Client, count int, topics []string) {
 	client := must(kgo.NewClient(kgo.SeedBrokers(broker), kgo.ConsumeTopics(topics...)))
 	defer client.Close()
-	orders := map[string]order{}
-	for len(orders) < len(topics) {
+	for count > 0 {
 		fetches := client.PollFetches(ctx)
 		expect(fetches.Err(), nil)
 		for _, record := range fetches.Records() {
 			id, _, err := new(sr.ConfluentHeader).DecodeID(record.Value)
 			var received order
 			expect(serdeOf(ctx, registry, must(id, err)).Decode(record.Value, &received), nil)
-			orders[record.Topic] = received
+			fmt.Println(string(must(json.Marshal([]any{record.Topic, received}))))
+			count--
 		}
 	}
-	fmt.Println(string(must(json.Marshal(orders))))
 }
 
 // serdeOf builds the codec from the texts that the registry returns.

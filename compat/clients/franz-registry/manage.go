@@ -7,14 +7,14 @@ import (
 	"github.com/twmb/franz-go/pkg/sr"
 )
 
-// manage needs the schemas that both clients have written.
+// manage needs the schemas that all clients have written.
 func manage(ctx context.Context, registry *sr.Client) {
 	expect(len(must(registry.SupportedTypes(ctx))), 3)
-	expect(must(registry.Contexts(ctx)), []string{".", ".lab"})
-	latest := must(registry.SchemaByVersion(ctx, "go-avro-value", -1))
+	expect(must(registry.Contexts(ctx)), []string{".", ".field", ".lab"})
+	latest := must(registry.SchemaByVersion(ctx, "go-plain-avro-value", -1))
 	subjects := must(registry.SubjectsByID(ctx, latest.ID))
-	expect(subjects, []string{"go-avro-value", "python-avro-value"})
-	expect(len(must(registry.SchemaReferences(ctx, "money.avsc", 1))), 2)
+	expect(subjects, []string{"go-plain-avro-value", "javascript-plain-avro-value", "python-plain-avro-value"})
+	expect(len(must(registry.SchemaReferences(ctx, "money.avsc", 1))), 3)
 	expect(must(registry.SchemaTextByID(ctx, latest.ID)), latest.Schema.Schema)
 	expect(len(must(registry.AllSchemas(sr.WithParams(ctx, sr.SubjectPrefix("go-"))))), 3)
 	expect(codeOf(registry.DeleteSchema(ctx, "money.avsc", 1, sr.SoftDelete)), 42206)

@@ -1,10 +1,11 @@
 """confluent-kafka's registry client and serializers, for compat/run gateway-registry.
 
-    confluent_registry.py write BROKER REGISTRY    one order to each {python,lab,header}-{format}
-    confluent_registry.py read BROKER REGISTRY     prints the orders of both clients, by topic
-    confluent_registry.py manage BROKER REGISTRY   checks the rest of the client
+    confluent_registry.py write BROKER REGISTRY                one order to each of its topics
+    confluent_registry.py read BROKER REGISTRY COUNT TOPIC...  prints records as [topic, order]
+    confluent_registry.py manage BROKER REGISTRY               checks the rest of the client
 
-The topics lab-* and header-* use the context .lab and metadata, and the latter GUIDs in headers.
+Its topics are python-{variant}-{format}. The variants `context` and `header` use the context .lab
+and metadata, and the latter GUIDs in headers.
 """
 
 # mypy: disable-error-code="import-not-found,import-untyped"
@@ -43,19 +44,19 @@ Headers = list[tuple[str, bytes]]
 
 
 def write(broker: str, url: str) -> None:
-    write_orders(broker, SchemaRegistryClient({"url": url}), "python", {})
+    write_orders(broker, SchemaRegistryClient({"url": url}), "plain", {})
     lab = SchemaRegistryClient({"url": f"{url}/contexts/.lab"})
-    # No schema has the id that it has in the default context.
-    lab.register_schema("first", Schema('"int"', "AVRO"))
     owner = MetadataProperties({"owner": "lab"})
     lab.set_config(config=ServerConfig(default_metadata=Metadata(None, owner, None)))
-    write_orders(broker, lab, "lab", {})
+    # No schema has the id that it has in the default context.
+    lab.register_schema("first", Schema('"int"', "AVRO"))
+    write_orders(broker, lab, "context", {})
     write_orders(broker, lab, "header", {"schema.id.serializer": header_schema_id_serializer})
-    latest = lab.get_latest_with_metadata("lab-avro-value", owner.properties)
+    latest = lab.get_latest_with_metadata("python-context-avro-value", owner.properties)
     expect(latest.schema.metadata.properties, owner)
 
 
-def write_orders(broker: str, registry: Any, prefix: str, conf: dict[str, Any]) -> None:
+def write_orders(broker: str, registry: Any, variant: str, conf: dict[str, Any]) -> None:
     def with_money(extension: str, schema_type: str, name: str) -> Any:
         subject = f"money.{extension}"
         registry.register_schema(subject, Schema((SCHEMAS / subject).read_text(), schema_type))
@@ -67,6 +68,7 @@ def write_orders(broker: str, registry: Any, prefix: str, conf: dict[str, Any]) 
     protobuf = ProtobufSerializer(order_class, registry, conf)
     avro_schema = with_money("avsc", "AVRO", "shop.Money")
     json_schema = with_money("json", "JSON", "money.json")
+    prefix = f"python-{variant}"
     order = ORDER | {"item": prefix}
     cases = {
         "avro": (AvroSerializer(registry, avro_schema, conf=conf), order),
@@ -81,9 +83,11 @@ def write_orders(broker: str, registry: Any, prefix: str, conf: dict[str, Any]) 
         expect(len(headers), len(conf))
         expect(deliver(producer, topic, value, headers), None)
         expect(deliver(producer, topic, b"no schema", []), KafkaError.INVALID_RECORD)
+        other = f"{prefix}-{'json' if name == 'avro' else 'avro'}"
+        expect(deliver(producer, other, value, headers), KafkaError.INVALID_RECORD)
 
 
-def read(broker: str, url: str) -> None:
+def read(broker: str, url: str, count: str, *topics: str) -> None:
     # A consumer does not need to know the context.
     registry = SchemaRegistryClient({"url": url})
     protobuf = ProtobufDeserializer(compile_order(), schema_registry_client=registry)
@@ -92,17 +96,14 @@ def read(broker: str, url: str) -> None:
         "json": JSONDeserializer(None, schema_registry_client=registry),
         "protobuf": lambda *arguments: json_format.MessageToDict(protobuf(*arguments)),
     }
-    prefixes = ("python", "lab", "header", "go")
-    topics = [f"{prefix}-{name}" for prefix in prefixes for name in deserializers]
     consumer = Consumer({"bootstrap.servers": broker, "group.id": "python"})
     consumer.assign([TopicPartition(topic, 0, OFFSET_BEGINNING) for topic in topics])
-    orders = {}
-    for message in consumer.consume(len(topics), TIMEOUT_SECONDS):
+    for message in consumer.consume(int(count), TIMEOUT_SECONDS):
         topic = message.topic()
         context = SerializationContext(topic, MessageField.VALUE, message.headers())
-        orders[topic] = deserializers[topic.split("-")[1]](message.value(), context)
+        order = deserializers[topic.split("-")[-1]](message.value(), context)
+        print(json.dumps([topic, order]))
     consumer.close()
-    print(json.dumps(orders))
 
 
 def manage(_: str, url: str) -> None:
@@ -166,6 +167,5 @@ def expect(actual: object, expected: object) -> None:
 
 
 if __name__ == "__main__":
-    verb, broker_address, url = sys.argv[1:]
-    verbs = {"write": write, "read": read, "manage": manage}
-    verbs[verb](broker_address, url)
+    verbs: dict[str, Callable[..., None]] = {"write": write, "read": read, "manage": manage}
+    verbs[sys.argv[1]](*sys.argv[2:])
