@@ -2,14 +2,16 @@
 
     compat/run monitoring
 
-Runs the unit tests of the alert rules. Then Prometheus scrapes a broker under load, and every query
-of the dashboard and of the rules must return data. Finally the broker is killed, which must raise
-an alert. The Compose file is validated if Docker Compose is installed; no engine is needed.
+Runs the unit tests of the alert rules, and checks the dashboard's layout. Then Prometheus scrapes a
+broker under load. Every query of the dashboard and of the rules must return data, and so must each
+of its selectors, with the labels that it names. Finally the broker is killed, which must raise an
+alert. The Compose file is validated if Docker Compose is installed; no engine is needed.
 
 Uses HIGHWATER_BIN, or else builds the release binary. Installs Debian's prometheus and kcat if they
 are missing, without starting a service.
 """
 
+import itertools
 import json
 import math
 import os
@@ -27,12 +29,16 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from harness.expect import wait_until
-from harness.tools import BUILT, ROOT, free_port, highwater_binary, need_program, run
+from harness.expect import expect, wait_until
+from harness.stores import unused_port
+from harness.tools import BUILT, CLIENTS, ROOT, free_port, highwater_binary, need_program, run
 
 DOCKER = ROOT / "docker"
+DASHBOARD = DOCKER / "grafana/dashboards/highwater.json"
+GRID_COLUMNS = 24
 TIMEOUT_SECONDS = 90
 SELECTOR = re.compile(r"\w+\{[^}]*\}")
+MATCHED_LABEL = re.compile(r'(\w+)(?:=|!=|=~|!~)"')
 COMPARISON = re.compile(r" (==|!=|<=?|>=?) ")
 
 
@@ -80,13 +86,16 @@ def main() -> None:
     run(["promtool", "check", "config", DOCKER / "prometheus/prometheus.yml"])
     run(["promtool", "test", "rules", DOCKER / "prometheus/alerts.test.yml"])
     print("ok: promtool accepts the configuration, and the tests of the rules pass")
+    check_layout()
 
     with ExitStack() as stack:
         work = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        broker, address, target = start_broker(stack, work)
+        gateway = f"127.0.0.1:{unused_port()}"
+        broker, address, target = start_broker(stack, work, gateway)
         prometheus = Prometheus(stack, work, target)
         create_lagging_group(address)
         create_dead_letter(address)
+        register_schema(gateway)
         wait_until_empty("all rules are evaluated", prometheus.not_ready)
         queries = sorted({*dashboard_queries(target), *rule_queries(prometheus.rules())})
 
@@ -139,6 +148,20 @@ def check_compose_file() -> None:
     print("ok: the Compose file is valid, and the broker accepts its settings")
 
 
+def check_layout() -> None:
+    """Grafana would silently move panels that overlap, and confuse those that share an id."""
+    panels = json.loads(DASHBOARD.read_text())["panels"]
+    expect(len({panel["id"] for panel in panels}) == len(panels), "two panels have the same id")
+    taken: set[tuple[int, int]] = set()
+    for panel in panels:
+        x, y, width, height = (panel["gridPos"][key] for key in "xywh")
+        cells = set(itertools.product(range(x, x + width), range(y, y + height)))
+        fits = x + width <= GRID_COLUMNS and taken.isdisjoint(cells)
+        expect(fits, f"the panel {panel['title']} overlaps another one, or the edge of the grid")
+        taken |= cells
+    print(f"ok: the {len(panels)} panels and rows have their own ids and places")
+
+
 def succeeds(*command: str) -> bool:
     return subprocess.run(command, capture_output=True).returncode == 0
 
@@ -152,7 +175,9 @@ def start(stack: ExitStack, work: Path, *command: str) -> "subprocess.Popen[byte
     return process
 
 
-def start_broker(stack: ExitStack, work: Path) -> tuple["subprocess.Popen[bytes]", str, str]:
+def start_broker(
+    stack: ExitStack, work: Path, gateway: str
+) -> tuple["subprocess.Popen[bytes]", str, str]:
     """Returns the process, its Kafka address and its HTTP address."""
     binary = highwater_binary()
     (work / "backups").mkdir()
@@ -162,6 +187,8 @@ def start_broker(stack: ExitStack, work: Path) -> tuple["subprocess.Popen[bytes]
         "--listen=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0",
         f"--set=ssl.keystore.location={ROOT}/tests/golden/tls/openssl-plain.p12",
         "--http=127.0.0.1:0",
+        f"--gateway={gateway}",
+        "--set=highwater.gateway.security.listener=PLAINTEXT",
         f"--set=highwater.backup.dir={work}/backups",
     ]
     broker = start(stack, work, str(binary), *options)
@@ -198,6 +225,12 @@ def create_dead_letter(address: str) -> None:
         run([highwater, "queue", *command, "--broker", address])
 
 
+def register_schema(gateway: str) -> None:
+    """The first schema creates the topic `_schemas`."""
+    register = ["schema", "register", "orders-value", CLIENTS / "schemas/money.avsc"]
+    run([highwater_binary(), *register, "--registry", f"http://{gateway}"])
+
+
 def apply_load(address: str) -> None:
     """Produces plain and transactional records, and consumes them in a group."""
     kcat = ["kcat", "-q", "-b", address]
@@ -209,7 +242,7 @@ def apply_load(address: str) -> None:
 
 def dashboard_queries(instance: str) -> Iterator[str]:
     """The queries of the panels and variables, as Grafana sends them with everything selected."""
-    text = (DOCKER / "grafana/dashboards/highwater.json").read_text()
+    text = DASHBOARD.read_text()
     values = {"$instance": instance, "$topic": ".*", "$group": ".*", "$__rate_interval": "1m"}
     for variable, value in values.items():
         text = text.replace(variable, value)
@@ -221,15 +254,24 @@ def dashboard_queries(instance: str) -> Iterator[str]:
         for target in panel.get("targets", []):
             legend_labels = re.findall(r"\{\{(\w+)\}\}", target.get("legendFormat", ""))
             yield having_labels(target["expr"], legend_labels)
+            yield from selectors(target["expr"])
 
 
 def rule_queries(rules: list[Any]) -> Iterator[str]:
-    """A rule returns nothing while all is well, so its comparisons are made to return 0 or 1. Its
-    selectors are also queried alone, because `or` would hide one that matches nothing."""
+    """A rule returns nothing while all is well, so its comparisons are made to return 0 or 1."""
     for rule in rules:
         summary_labels = re.findall(r"\$labels\.(\w+)", rule["annotations"]["summary"])
         yield having_labels(COMPARISON.sub(r" \1 bool ", rule["query"]), summary_labels)
-        yield from SELECTOR.findall(rule["query"])
+        yield from selectors(rule["query"])
+
+
+def selectors(query: str) -> Iterator[str]:
+    """Selectors are also queried alone, because `or` would hide one that matches nothing. They must
+    have their labels, because `!=` and `=~".*"` also match a series that lacks the label."""
+    for selector in SELECTOR.findall(query):
+        # Prometheus has this series only while an alert is active.
+        if not selector.startswith("ALERTS{"):
+            yield having_labels(selector, MATCHED_LABEL.findall(selector))
 
 
 def having_labels(query: str, labels: list[str]) -> str:
@@ -242,14 +284,14 @@ def having_labels(query: str, labels: list[str]) -> str:
 def check_alerts(prometheus: Prometheus, broker: "subprocess.Popen[bytes]") -> None:
     """Pending alerts count; the tests of the rules cover how long each stays pending."""
 
-    def expect(alert: str) -> None:
+    def wait_for(alert: str) -> None:
         wait_until_empty("the alert is active", lambda: list({alert} - prometheus.active_alerts()))
 
-    expect("HighwaterConsumerStalled")
+    wait_for("HighwaterConsumerStalled")
     if "HighwaterDown" in prometheus.active_alerts():
         sys.exit("HighwaterDown is active while the broker runs")
     broker.kill()
-    expect("HighwaterDown")
+    wait_for("HighwaterDown")
     print("ok: a stalled group and a killed broker raise their alerts")
 
 
