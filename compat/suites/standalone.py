@@ -103,6 +103,11 @@ COMMANDS = {
         "takeovers on secured etcd 3.4 and 3.6, MinIO behind nginx, and Azurite",
         python=python_environment,
     ),
+    "record-debezium": Command(
+        "compat/suites/record_debezium.py",
+        "records the Debezium topic of tests/golden/debezium",
+        has_help=False,
+    ),
     "released": Command(
         "compat/suites/released.sh",
         "the data, commands and APIs of earlier releases",

@@ -3,6 +3,7 @@
 import json
 import tempfile
 import threading
+from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -20,6 +21,7 @@ EVENTS_PER_PHASE = 600
 ROUND_ROWS = 10
 ROUND_SECONDS = 0.2
 TOMBSTONE = "tombstone"
+WITHOUT_SCHEMAS = {f"{part}.converter.schemas.enable": "false" for part in ("key", "value")}
 
 Event = tuple[str, str | None]
 """Debezium's `op` or `TOMBSTONE`, and the row's new value."""
@@ -74,7 +76,7 @@ class Table:
 def run(scenario: Scenario) -> str:
     table = Table(start_database(scenario))
     topic = f"{scenario.name}.public.items"
-    start_connector(scenario, table.database)
+    start_connector(scenario, table.database, PARTITIONS, WITHOUT_SCHEMAS)
     scenario.wait_for_topic(topic)
     scenario.wait_for_records(topic, SNAPSHOT_ROWS)
 
@@ -103,11 +105,14 @@ def start_database(scenario: Scenario) -> Postgres:
     return database
 
 
-def start_connector(scenario: Scenario, database: Postgres) -> None:
+def start_connector(
+    scenario: Scenario, database: Postgres, partitions: int, converters: Mapping[str, object]
+) -> None:
+    """Captures every table. `converters` are the worker's settings for its JsonConverters."""
     address = f"127.0.0.1:{unused_port()}"
     # The transactional id with which the leader of the workers writes the config topic.
     scenario.allow(acls.TRANSACTIONAL_ID, f"connect-cluster-{scenario.name}")
-    properties = scenario.properties(worker_settings(scenario, address))
+    properties = scenario.properties({**worker_settings(scenario, address), **converters})
     main = "org.apache.kafka.connect.cli.ConnectDistributed"
     scenario.start_job(["java", *JVM, "-cp", f"{jars()}/*", main, properties])
     scenario.wait_until("the worker is ready", lambda: ask(address, "/health"))
@@ -120,10 +125,10 @@ def start_connector(scenario: Scenario, database: Postgres) -> None:
         "plugin.name": "pgoutput",
         "exactly.once.support": "required",
         "topic.prefix": scenario.name,
-        "topic.creation.default.partitions": PARTITIONS,
+        "topic.creation.default.partitions": partitions,
         "topic.creation.default.replication.factor": 1,
     }
-    created = ask(address, "/connectors", {"name": "items", "config": config})
+    created = ask(address, "/connectors", {"name": "capture", "config": config})
     expect(created, "the worker did not create the connector")
 
 
@@ -140,7 +145,6 @@ def worker_settings(scenario: Scenario, address: str) -> dict[str, object]:
         settings |= {prefix + key: value for key, value in scenario.client.items()}
     for part in "key", "value":
         settings[f"{part}.converter"] = "org.apache.kafka.connect.json.JsonConverter"
-        settings[f"{part}.converter.schemas.enable"] = "false"
     for kind in "offset", "config", "status":
         settings[f"{kind}.storage.topic"] = f"{scenario.name}-{kind}"
         settings[f"{kind}.storage.replication.factor"] = 1
