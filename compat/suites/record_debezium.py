@@ -12,9 +12,9 @@ from pathlib import Path
 
 from harness.brokers import Highwater
 from harness.frameworks import debezium
-from harness.frameworks.scenario import Scenario
+from harness.frameworks.scenario import Scenario, libraries
 from harness.secured import authorizer
-from harness.tools import ROOT
+from harness.tools import CLIENTS, ROOT, run
 
 GOLDEN = ROOT / "tests/golden/debezium"
 PREFIX = "shop"
@@ -23,6 +23,11 @@ TOPIC = f"{PREFIX}.public.orders"
 
 def install() -> None:
     debezium.prepare()
+    avro_jars()
+
+
+def avro_jars() -> Path:
+    return libraries("connect-avro", "apicurio-registry-utils-converter-*.jar")
 
 
 def record(scenario: Scenario) -> None:
@@ -47,6 +52,10 @@ def write(name: str, lines: Iterable[str]) -> None:
     (GOLDEN / name).write_text("".join(f"{line}\n" for line in lines))
 
 
+def convert_to_avro() -> None:
+    run(["java", "-cp", f"{avro_jars()}/*", CLIENTS / "java/ConnectToAvro.java", GOLDEN / "orders"])
+
+
 def main() -> None:
     install()
     with ExitStack() as stack:
@@ -56,6 +65,7 @@ def main() -> None:
         stack.callback(broker.stop)
         broker.start()
         record(Scenario(stack, broker, "PLAINTEXT", work))
+    convert_to_avro()
 
 
 if __name__ == "__main__":
