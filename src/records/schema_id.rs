@@ -80,6 +80,15 @@ impl RecordPart {
             }
         }
     }
+
+    /// Like [`Self::unframe`], for the headers of an owned record.
+    pub fn unframe_owned<'a>(
+        self,
+        headers: &'a [(String, Option<Vec<u8>>)],
+        data: &'a [u8],
+    ) -> Option<Framed<'a>> {
+        self.unframe(headers.iter().map(|(name, value)| (name, value.as_deref())), data)
+    }
 }
 
 impl SchemaId {

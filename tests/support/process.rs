@@ -175,15 +175,26 @@ impl Drop for Process {
 
 /// Runs a command that must succeed, and returns its standard output.
 pub(crate) fn run_command(arguments: &[&str], input: &str) -> String {
+    let output = run_on(arguments, input, Stdio::inherit());
+    assert!(output.status.success(), "{arguments:?}: {}", output.status);
+    String::from_utf8(output.stdout).expect("text")
+}
+
+/// Runs a command that must fail on `input`, and returns its standard error.
+pub(crate) fn run_failing_on(arguments: &[&str], input: &str) -> String {
+    let output = run_on(arguments, input, Stdio::piped());
+    assert!(!output.status.success(), "{arguments:?} succeeded");
+    String::from_utf8(output.stderr).expect("text")
+}
+
+fn run_on(arguments: &[&str], input: &str, stderr: Stdio) -> std::process::Output {
     let mut command = command();
-    command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped());
+    command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(stderr);
     let mut child = command.spawn().expect("the binary starts");
     let mut stdin = child.stdin.take().expect("it is piped");
     stdin.write_all(input.as_bytes()).expect("it reads");
     drop(stdin);
-    let output = child.wait_with_output().expect("it is our child");
-    assert!(output.status.success(), "{arguments:?}: {}", output.status);
-    String::from_utf8(output.stdout).expect("text")
+    child.wait_with_output().expect("it is our child")
 }
 
 /// Runs a command that is expected to fail, and returns its exit code and standard error.

@@ -32,14 +32,15 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
     // The metadata log uses Kafka's batch format, but is not a partition of the log engine.
     ("metadata", &[BASE, &["security", "storage", "records"]]),
     ("coordinator", &[BASE, &["metadata"]]),
+    ("layouts", &[BASE, &["coordinator"]]),
     ("broker", &[BASE, &["security", "storage", "records", "log", "metadata", "coordinator"]]),
     ("kafka", &[BASE, CORE]),
     ("kafka/client", &[BASE, CORE, &["kafka"]]),
     ("monitoring", &[BASE, CORE]),
-    ("gateway/schema", &[BASE]),
+    ("gateway/schema", &[BASE, &["log"]]),
     ("gateway/service", &[BASE, CORE, &["monitoring", "gateway/schema"]]),
     ("gateway/registry", &[BASE, CORE, BELOW_ROUTES]),
-    ("gateway/rest", &[BASE, CORE, BELOW_ROUTES, &["gateway/registry"]]),
+    ("gateway/rest", &[BASE, CORE, BELOW_ROUTES, &["layouts", "gateway/registry"]]),
     ("gateway/grpc", &[BASE, CORE, BELOW_ROUTES, &["gateway/registry"]]),
     ("gateway", &[BASE, CORE, BELOW_ROUTES, ROUTES]),
 ];

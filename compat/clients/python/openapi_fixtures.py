@@ -87,6 +87,7 @@ class Fixtures:
             "/acls": self.acl(),
             "/acls:batch": {"data": [self.acl()]},
             "/records": record,
+            "/api/v1/topics/{topic}/records": {"value": {"encoding": "long", "data": 1}},
             "/records:batch": {"entries": [{"id": "a", **record}, {"id": "b", "partition_id": 9}]},
             "/delete-records": {"partitions": [{"partition": 0, "before_offset": 1}]},
             "/reset-offsets": self.reset(),

@@ -9,7 +9,7 @@ from harness.tools import ROOT
 
 TABLES = {
     "src/kafka/guard/generated/mod.rs": guard.table,
-    "src/cli/dump/decode/generated/mod.rs": dump.table,
+    "src/layouts/generated/mod.rs": dump.table,
     "src/kafka/removed_versions/generated/mod.rs": removed_versions.table,
 }
 

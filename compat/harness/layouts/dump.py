@@ -1,4 +1,4 @@
-"""The fields of each internal record, in the notation of src/cli/dump/decode/schema.rs."""
+"""The fields of each internal record, in the notation of src/layouts/schema.rs."""
 
 from collections import Counter
 
@@ -50,7 +50,7 @@ def table() -> list[str]:
         message = definitions("clients")[name].message
         # The caller reads the version that a control record starts with.
         fields = [field for field in message.root.fields if field.name != "Version"]
-        declaration = f"pub(super) const {constant_name(name)}: &[Field] = &["
+        declaration = f"pub const {constant_name(name)}: &[Field] = &["
         lines += ["", *block(declaration, struct(fields, name, 0), "];")]
     # A field that Kafka renames must not lose its special kind, which may hide a secret.
     for special, count in Counter(SPECIAL_KINDS.values()).items():
@@ -78,7 +78,7 @@ def coordinator_types(table_name: str, module: str) -> list[str]:
             f"first_flexible: {value.flexible.first},",
         ]
         rows += block("RecordType {", columns, "},")
-    return ["", *block(f"pub(super) const {table_name}: &[RecordType] = &[", rows, "];")]
+    return ["", *block(f"pub const {table_name}: &[RecordType] = &[", rows, "];")]
 
 
 def metadata_types() -> list[str]:
@@ -86,7 +86,7 @@ def metadata_types() -> list[str]:
     for record in sorted(definitions("metadata").values(), key=lambda record: record.key or 0):
         name = constant_name(record.message.name)
         rows += wrap(f'({record.key}, "{name}", ', field_list(record.message), "),")
-    declaration = "pub(super) const METADATA_TYPES: &[(u32, &str, &[Field])] = &["
+    declaration = "pub const METADATA_TYPES: &[(u32, &str, &[Field])] = &["
     comment = "/// The type id, name and fields of each metadata record."
     return ["", comment, *block(declaration, rows, "];")]
 

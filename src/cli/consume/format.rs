@@ -74,6 +74,10 @@ impl LineFormat {
         Ok(())
     }
 
+    pub(super) fn is_json(&self) -> bool {
+        self.json || self.output == Some(Format::Json)
+    }
+
     pub(crate) fn write(
         &self,
         out: &mut dyn Write,
@@ -85,7 +89,7 @@ impl LineFormat {
             let null = self.null.as_deref().unwrap_or_default();
             return template.write(out, topic, partition, record, null.as_bytes());
         }
-        if self.json || self.output == Some(Format::Json) {
+        if self.is_json() {
             return writeln!(out, "{}", record::json::encode(topic, partition, record));
         }
         for column in &self.print {

@@ -47,7 +47,8 @@ Examples:
     --print key,offset,headers
   highwater consume orders --json | jq .value
   # Avro, Protobuf and JSON Schema records as JSON
-  highwater consume orders --decode
+  highwater consume orders --readable
+  highwater consume counts --print key --value-format long
   highwater consume orders -f '%p@%o %k=%s\\n'
   # what the group has not read yet, sharing partitions with its members
   highwater consume orders --group shipping --follow")]

@@ -10,7 +10,7 @@ use crate::CommandError;
 use crate::output::progress::Progress;
 use crate::record::Record;
 #[cfg(feature = "gateway")]
-use crate::schema::RecordDecoder;
+use crate::{record::json, schema::RecordDecoder};
 
 pub(super) struct Printer<'a> {
     format: &'a LineFormat,
@@ -54,12 +54,17 @@ impl<'a> Printer<'a> {
         for record in &records[..count as usize] {
             #[cfg(feature = "gateway")]
             if let Some(decoder) = &mut self.decoder {
-                self.format.write(
-                    self.out,
-                    topic,
-                    partition,
-                    &decoder.decode(topic, record).await?,
-                )?;
+                if self.format.is_json() && decoder.has_payloads() {
+                    let payloads = decoder.payloads(topic, record).await?;
+                    writeln!(
+                        self.out,
+                        "{}",
+                        json::with_payloads(topic, partition, record, payloads)
+                    )?;
+                } else {
+                    let decoded = decoder.decode(topic, record).await?;
+                    self.format.write(self.out, topic, partition, &decoded)?;
+                }
                 continue;
             }
             self.format.write(self.out, topic, partition, record)?;

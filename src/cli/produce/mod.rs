@@ -3,6 +3,7 @@
 //! The lines of each read are sent immediately, so a typed line is produced at once and a file is
 //! sent in batches of the buffer size. One request per leader is in flight at a time.
 
+mod conversion;
 pub(super) mod parse;
 pub(super) mod sender;
 
@@ -12,6 +13,7 @@ use clap::{Args, ValueEnum};
 use highwater_config::Codec;
 use highwater_kafka_client as client;
 
+use self::conversion::Conversion;
 use self::parse::{Line, Parser};
 use self::sender::Sender;
 pub(super) use self::sender::{describe_or_create, new_batch};
@@ -36,6 +38,8 @@ Examples:
   highwater produce orders < lines.txt
   highwater produce orders --key-separator : --codec zstd < keyed.txt
   highwater produce orders --header source=shop --partition 0
+  # by the latest schema of orders-value
+  highwater produce orders --readable < orders.jsonl
   # copy a topic exactly
   highwater consume orders --json | highwater produce copy --json")]
 pub struct ProduceArguments {
@@ -78,6 +82,9 @@ pub struct ProduceArguments {
     /// Fail if the topic does not exist, even if the broker creates topics automatically
     #[arg(long)]
     no_create: bool,
+    #[cfg(feature = "gateway")]
+    #[command(flatten)]
+    encode: super::schema::EncodeArguments,
     #[command(flatten)]
     address: ConnectionArguments,
 }
@@ -153,8 +160,10 @@ pub(super) async fn produce(
     input: &mut dyn BufRead,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let mut sender = Sender::open(arguments).await?;
-    let sent = send_all(arguments, input, &mut sender).await;
+    let connection = arguments.address.resolve()?;
+    let conversion = Conversion::new(arguments, &connection);
+    let mut sender = Sender::open(arguments, connection.cluster().await?).await?;
+    let sent = send_all(arguments, input, conversion, &mut sender).await;
     sender.progress.finish();
     let written =
         format!("{} to {}", format_count(sender.progress.records(), "record"), arguments.topic);
@@ -173,6 +182,7 @@ pub(super) async fn produce(
 async fn send_all(
     arguments: &ProduceArguments,
     input: &mut dyn BufRead,
+    mut conversion: Conversion,
     sender: &mut Sender<'_>,
 ) -> Result<(), (String, u64)> {
     let mut reader = LineReader::new(if arguments.raw { Mode::Raw } else { Mode::Text });
@@ -192,7 +202,7 @@ async fn send_all(
         }
         let mut lines = Vec::new();
         let mut objects = Vec::new();
-        let parsed = reader.lines().try_for_each(|(number, line)| {
+        let mut parsed = reader.lines().try_for_each(|(number, line)| {
             match arguments.json {
                 true => objects.extend(parser.parse_json(number, line)?),
                 false => lines.extend(parser.parse(number, line)?),
@@ -200,6 +210,10 @@ async fn send_all(
             next_line = number + 1;
             Ok(())
         });
+        if let Err((number, error)) = conversion.apply(&mut lines, &mut objects).await {
+            next_line = number;
+            parsed = Err(format!("line {number}: {error}"));
+        }
         lines.extend(objects.iter().map(|(number, object)| Line::from_json(*number, object)));
         let sent = sender.send(&lines).await;
         sent.map_err(|error| (error.to_string(), sender.first_unwritten.unwrap_or(next_line)))?;

@@ -87,9 +87,11 @@ async fn warn_about_ignored_due_time(cluster: &mut Cluster, arguments: &ProduceA
 }
 
 impl<'a> Sender<'a> {
-    pub async fn open(arguments: &'a ProduceArguments) -> Result<Self, CommandError> {
+    pub async fn open(
+        arguments: &'a ProduceArguments,
+        mut cluster: Cluster,
+    ) -> Result<Self, CommandError> {
         let topic = arguments.topic.as_str();
-        let mut cluster = arguments.address.cluster().await?;
         let described = match arguments.no_create {
             true => cluster.describe(Topics::Named(&[topic])).await?,
             false => describe_or_create(&mut cluster, topic).await?,

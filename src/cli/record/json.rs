@@ -1,13 +1,16 @@
 //! The JSON form of a record, which `consume --json` writes and `produce --json` reads.
 //!
 //! `key`, `value` and `headers` hold text. If one of them is not UTF-8, `keyBase64`, `valueBase64`
-//! or `headersBase64` holds the exact bytes and takes precedence.
+//! or `headersBase64` holds the exact bytes and takes precedence. With a format, `key` and `value`
+//! are instead objects: the payloads of docs/gateway/values.md.
 
 use std::borrow::Cow;
+use std::collections::HashMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use highwater_types::{PartitionIndex, Timestamp};
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::{Header, Record};
@@ -26,14 +29,19 @@ const FIELDS: [&str; 10] = [
     "headersBase64",
 ];
 
+/// The fields that may be payloads.
+const PAYLOADS: [&str; 2] = ["key", "value"];
+
 /// A record read from JSON, in which every field is optional.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct JsonRecord {
     pub partition: Option<PartitionIndex>,
     pub timestamp: Option<Timestamp>,
     pub key: Option<Vec<u8>>,
     pub value: Option<Vec<u8>>,
     pub headers: Vec<Header>,
+    /// The JSON of a key and a value that are objects, and have yet to be encoded.
+    pub payloads: [Option<String>; 2],
 }
 
 /// How a JSON string represents bytes.
@@ -67,10 +75,38 @@ pub(crate) fn encode(topic: &str, partition: PartitionIndex, record: &Record) ->
     object
 }
 
+/// Like [`encode`], with the JSON of these payloads for the key and the value.
+#[cfg(feature = "gateway")]
+pub(crate) fn with_payloads(
+    topic: &str,
+    partition: PartitionIndex,
+    record: &Record,
+    payloads: [Option<String>; 2],
+) -> String {
+    let mut object = encode(topic, partition, record);
+    let fields = object.as_object_mut().expect("it was built as one");
+    // They stay text, because a `Value` would round their numbers.
+    let mut members = String::new();
+    for (name, payload) in PAYLOADS.into_iter().zip(payloads) {
+        let Some(payload) = payload else { continue };
+        fields.remove(name);
+        fields.remove(&format!("{name}Base64"));
+        members.extend([",\"", name, "\":", &payload]);
+    }
+    let mut line = object.to_string();
+    line.insert_str(line.len() - 1, &members);
+    line
+}
+
 /// The error is a message for the user.
 pub(crate) fn decode(line: &[u8]) -> Result<JsonRecord, String> {
-    let object: Value = serde_json::from_slice(line)
+    let mut object: Value = serde_json::from_slice(line)
         .map_err(|error| format!("invalid JSON at column {}", error.column()))?;
+    let payloads = PAYLOADS.map(|name| {
+        object.get_mut(name).filter(|field| field.is_object())?.take();
+        let fields: HashMap<String, &RawValue> = serde_json::from_slice(line).ok()?;
+        Some(fields.get(name)?.get().to_owned())
+    });
     let fields = object.as_object().ok_or("expected a JSON object")?;
     if let Some(unknown) = fields.keys().find(|name| !FIELDS.contains(&name.as_str())) {
         return Err(format!("unknown field {unknown:?}; expected {}", FIELDS.join(", ")));
@@ -86,6 +122,7 @@ pub(crate) fn decode(line: &[u8]) -> Result<JsonRecord, String> {
         key: bytes(field("key")).map_err(|cause| format!("key: {cause}"))?,
         value: bytes(field("value")).map_err(|cause| format!("value: {cause}"))?,
         headers: headers(field("headers")).map_err(|cause| format!("headers: {cause}"))?,
+        payloads,
     })
 }
 
@@ -162,7 +199,8 @@ mod tests {
             let Record { key, value, headers, .. } = record;
             let partition = Some(partition);
             let timestamp = Some(timestamp);
-            let expected = JsonRecord { partition, timestamp, key, value, headers };
+            let payloads = [None, None];
+            let expected = JsonRecord { partition, timestamp, key, value, headers, payloads };
             prop_assert_eq!(decode(&line), Ok(expected));
             *at.get_mut(&mut line) = byte;
             let _ = decode(&line);

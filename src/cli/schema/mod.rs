@@ -2,7 +2,10 @@
 
 mod client;
 mod decoder;
+mod encoder;
+mod formats;
 mod register;
+mod schemas;
 mod settings;
 mod subjects;
 
@@ -12,6 +15,7 @@ use clap::{Args, Subcommand};
 
 use self::client::RegistryClient;
 pub(super) use self::decoder::{DecodeArguments, RecordDecoder};
+pub(super) use self::encoder::{EncodeArguments, RecordEncoder};
 use super::CommandError;
 use super::connect::{self, ConnectionArguments};
 use super::output::format::OutputArguments;

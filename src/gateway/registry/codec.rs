@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use highwater_broker::session::Session;
-use highwater_gateway_schema::Format;
+use highwater_gateway_schema::payload::{Registered, Rendered};
+use highwater_gateway_schema::{Format, InvalidRecord, Notation};
 use highwater_gateway_service::error::ApiError;
-use highwater_log::{Framed, RecordPart, SchemaId};
+use highwater_log::{Framed, OwnedHeader, RecordPart, SchemaId};
 
 use super::candidate::Submission;
 use super::errors;
@@ -21,7 +22,7 @@ use super::store::{ParsedSchema, Registry};
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum SchemaSelector {
     /// Any id. The subject selects its context, as it does for a consumer.
-    Id { subject: String, id: i32 },
+    Id { subject: String, id: SchemaId },
     /// An id that must be a version of the subject.
     IdIn { subject: String, id: i32 },
     /// Without a version, the latest.
@@ -48,10 +49,11 @@ pub struct Decoder {
     session: Session,
 }
 
+/// A parsed schema with its id.
 #[derive(Debug)]
-pub struct Decoded {
-    pub schema_id: i32,
-    pub json: String,
+pub struct KnownSchema {
+    id: i32,
+    schema: Arc<ParsedSchema>,
 }
 
 #[derive(Clone, Debug, thiserror::Error)]
@@ -117,9 +119,7 @@ impl Registry {
     ) -> Result<SchemaVersion, ApiError> {
         match selector {
             SchemaSelector::Id { subject, id } => {
-                let find = |view: View<'_>| {
-                    view.by_id(SchemaId::Number(id), &view.follow_alias(subject)).cloned()
-                };
+                let find = |view: View<'_>| view.by_id(id, &view.follow_alias(subject)).cloned();
                 self.query(session, find).await
             }
             SchemaSelector::IdIn { subject, id } => {
@@ -162,6 +162,10 @@ impl Registry {
 }
 
 impl Encoder {
+    pub fn into_schema(self) -> KnownSchema {
+        KnownSchema { id: self.id, schema: self.schema }
+    }
+
     /// The name by which the record name strategies choose a subject.
     pub fn record_name(&self) -> Option<String> {
         self.schema.record_name()
@@ -187,7 +191,8 @@ impl Decoder {
         topic: &str,
         part: RecordPart,
         framed: Framed<'_>,
-    ) -> Result<Decoded, DecodeError> {
+        notation: Notation,
+    ) -> Result<(Rendered, KnownSchema), DecodeError> {
         let found = {
             let view = View { state: &self.registry.state(), session: &self.session };
             view.by_id(framed.id, &view.follow_alias(part.subject_of(topic))).cloned()
@@ -199,12 +204,23 @@ impl Decoder {
         let invalid = |cause: String| DecodeError::Invalid { schema_id, cause };
         let schema =
             self.registry.parse(&definition).map_err(|error| invalid(error.to_string()))?;
-        let payload = match definition.format {
-            Format::Protobuf => framed.protobuf_payload(),
-            Format::Avro | Format::Json => framed.payload().into(),
-        };
-        let json =
-            self.registry.decode(&schema, &payload).map_err(|error| invalid(error.to_string()))?;
-        Ok(Decoded { schema_id, json })
+        let rendered = self.registry.decode(|bytes_max| schema.render(framed, notation, bytes_max));
+        let mut rendered = rendered.map_err(|error| invalid(error.to_string()))?;
+        rendered.schema_id = Some(schema_id);
+        Ok((rendered, KnownSchema { id: schema_id, schema }))
+    }
+}
+
+impl KnownSchema {
+    pub fn registered<'a>(
+        &'a self,
+        part: RecordPart,
+        headers: &'a [OwnedHeader],
+    ) -> Registered<'a> {
+        Registered { id: self.id, schema: &self.schema, part, headers }
+    }
+
+    pub fn example(&self, now_ms: i64) -> Result<String, InvalidRecord> {
+        self.schema.example(now_ms)
     }
 }

@@ -23,5 +23,5 @@ mod rights;
 mod store;
 
 pub use self::api::routes;
-pub use self::codec::{DecodeError, Decoder, Encoder, SchemaSelector};
+pub use self::codec::{DecodeError, Decoder, Encoder, KnownSchema, SchemaSelector};
 pub use self::store::Registry;

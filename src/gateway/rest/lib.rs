@@ -9,6 +9,7 @@ pub mod extensions;
 mod measured;
 pub mod queues;
 mod records;
+mod renderer;
 mod shown;
 mod submitted;
 pub mod transactions;

@@ -5,13 +5,12 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT as BASE64;
+use highwater_gateway_schema::payload::embed;
 use highwater_log::{OwnedHeader, OwnedRecord};
 use highwater_types::{Offset, PartitionIndex};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
-
-use crate::shown;
 
 pub(super) const V2: &str = "application/vnd.kafka.v2+json";
 pub(super) const BINARY_V2: &str = "application/vnd.kafka.binary.v2+json";
@@ -73,7 +72,7 @@ impl ConsumedRecord {
     pub(super) fn into_json(self) -> Result<Self, Offset> {
         let convert = |part| match part {
             Some(Embedded::Binary(Base64(bytes))) => {
-                let json = str::from_utf8(&bytes).ok().and_then(shown::embed);
+                let json = str::from_utf8(&bytes).ok().and_then(embed);
                 json.map(|json| Some(Embedded::Json(json))).ok_or(Offset::new(self.offset))
             }
             other => Ok(other),

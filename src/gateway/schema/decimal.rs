@@ -1,10 +1,11 @@
 //! The exact value of a number in JSON's notation.
 
+use std::cmp::Ordering;
 use std::fmt;
 
 /// `digits` times ten to the power of `exponent`. Equal values are equal structs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Decimal {
+pub struct Decimal {
     pub(super) is_negative: bool,
     /// Without leading or trailing zeros, so empty for zero.
     pub(super) digits: String,
@@ -13,7 +14,7 @@ pub(super) struct Decimal {
 
 impl Decimal {
     /// Returns `None` for anything but a number with an exponent of 32 bits.
-    pub(super) fn parse(text: &str) -> Option<Self> {
+    pub fn parse(text: &str) -> Option<Self> {
         let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
         let exponent: i32 = exponent.parse().ok()?;
         let unsigned = mantissa.strip_prefix('-').unwrap_or(mantissa);
@@ -38,6 +39,21 @@ impl Decimal {
         let digits: i128 = if self.digits.is_empty() { 0 } else { self.digits.parse().ok()? };
         let magnitude = digits.checked_mul(10_i128.checked_pow(self.exponent.try_into().ok()?)?)?;
         Some(if self.is_negative { -magnitude } else { magnitude })
+    }
+}
+
+impl Ord for Decimal {
+    fn cmp(&self, other: &Self) -> Ordering {
+        let magnitude = |of: &Self| (!of.digits.is_empty(), of.digits.len() as i64 + of.exponent);
+        let by_size = magnitude(self).cmp(&magnitude(other)).then(self.digits.cmp(&other.digits));
+        let by_sign = other.is_negative.cmp(&self.is_negative);
+        by_sign.then(if self.is_negative { by_size.reverse() } else { by_size })
+    }
+}
+
+impl PartialOrd for Decimal {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
     }
 }
 

@@ -74,6 +74,11 @@ pub(super) fn with_plain_numbers(json: &str) -> String {
     plain
 }
 
+/// Whether two valid JSON texts differ only in white space.
+pub(super) fn is_same(first: &str, second: &str) -> bool {
+    Tokens(first).eq(Tokens(second))
+}
+
 impl<'a> Json<'a> {
     pub(super) fn parse(text: &'a str, size: &mut TreeSize) -> Result<Json<'a>, InvalidJson> {
         check(text, size)?;
@@ -90,6 +95,11 @@ impl<'a> Json<'a> {
 
     pub(super) fn as_str(&self) -> Option<&str> {
         if let Json::String(text) = self { Some(text) } else { None }
+    }
+
+    /// The digits of a number, or the text of a string.
+    pub(super) fn as_number_or_str(&self) -> Option<&str> {
+        if let Json::Number(digits) = self { Some(digits) } else { self.as_str() }
     }
 
     pub(super) fn as_array(&self) -> Option<&[Json<'a>]> {

@@ -43,6 +43,10 @@ impl InvalidRecord {
         InvalidRecord { cause: abbreviate(&cause.to_string()), pointer: String::new() }
     }
 
+    pub(super) fn expected(expected: impl Display, found: impl Display) -> Self {
+        Self::new(format_args!("expected {expected}, found {found}"))
+    }
+
     /// Adds the key or index under which the enclosing value holds the invalid one.
     pub(super) fn within(self, key: impl Display) -> Self {
         InvalidRecord { pointer: abbreviate(&format!("/{key}{}", self.pointer)), ..self }

@@ -12,9 +12,15 @@ mod compatibility;
 mod decimal;
 mod document;
 mod error;
+mod example;
 mod json;
 mod limits;
+mod logical;
+mod notation;
+pub mod payload;
 mod protobuf;
+mod records;
+mod scalar;
 mod source;
 #[cfg(test)]
 mod tests;
@@ -26,9 +32,12 @@ use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 pub(crate) use compatibility::Incompatibility;
+pub use decimal::Decimal;
 pub use error::InvalidRecord;
 pub use error::InvalidSchema;
 pub use limits::{REFERENCES_MAX, SCHEMA_BYTES_MAX};
+pub use notation::Notation;
+pub use records::NotRendered;
 pub use source::Reference;
 use source::Texts;
 
@@ -223,44 +232,6 @@ impl Schema {
                 vec![Incompatibility::new("SCHEMA_TYPE_CHANGED", "/", "", &problem)]
             }
         }
-    }
-
-    /// Converts JSON to the payload that follows the schema id. `message` is the full name of a
-    /// Protobuf message, by default the first of the schema; the other formats ignore it.
-    pub fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, InvalidRecord> {
-        contain_panic(InvalidRecord::new, || match &self.model {
-            Model::Avro(model) => avro::encode(model, json),
-            Model::Protobuf(model) => protobuf::encode(model, json, message),
-            Model::Json(model) => model.encode(json),
-        })
-    }
-
-    /// Converts the payload that follows the schema id to JSON.
-    pub fn decode(&self, payload: &[u8]) -> Result<String, InvalidRecord> {
-        self.decode_counting(payload, &mut limits::TreeSize::default())
-    }
-
-    /// As [`Self::decode`], but fails if the tree from which the JSON is written would exceed
-    /// `tree_bytes_max`. The flag of an error is true in that case.
-    pub fn decode_within(
-        &self,
-        payload: &[u8],
-        tree_bytes_max: usize,
-    ) -> Result<String, (InvalidRecord, bool)> {
-        let mut size = limits::TreeSize::within(tree_bytes_max);
-        self.decode_counting(payload, &mut size).map_err(|error| (error, size.exceeds_memory()))
-    }
-
-    fn decode_counting(
-        &self,
-        payload: &[u8],
-        size: &mut limits::TreeSize,
-    ) -> Result<String, InvalidRecord> {
-        contain_panic(InvalidRecord::new, || match &self.model {
-            Model::Avro(model) => avro::decode(model, payload),
-            Model::Protobuf(model) => protobuf::decode(model, payload, size),
-            Model::Json(_) => json::decode(payload),
-        })
     }
 
     /// An estimate of the heap memory that this value holds.

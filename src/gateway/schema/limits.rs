@@ -104,6 +104,19 @@ impl Output {
         Ok(())
     }
 
+    /// Returns the JSON that was pushed since the length was `start`.
+    pub(super) fn since(&self, start: usize) -> &str {
+        str::from_utf8(&self.json[start..]).expect("only JSON text was written")
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.json.len()
+    }
+
+    pub(super) fn truncate(&mut self, len: usize) {
+        self.json.truncate(len);
+    }
+
     pub(super) fn finish(self) -> String {
         String::from_utf8(self.json).expect("only JSON text was written")
     }

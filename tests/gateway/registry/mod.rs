@@ -10,6 +10,7 @@ mod rights;
 mod store;
 mod takeover;
 mod validation;
+mod values;
 
 use std::time::Duration;
 

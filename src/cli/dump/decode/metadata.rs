@@ -1,13 +1,13 @@
 //! Decodes the records of the metadata log and its snapshots, and the control records of any log.
 
 use highwater_config::{ListenerKey, Setting, table};
+use highwater_layouts::generated::{self, METADATA_TYPES};
+use highwater_layouts::schema::{self, Field, Secrets};
 use highwater_metadata::records::Versioned;
 use highwater_types::wire::{StructReader, WireError};
 use serde_json::{Value, json};
 
 use super::Decoded;
-use super::generated::{self, METADATA_TYPES};
-use super::schema::{self, Field, Secrets};
 
 /// The type id, name and fields of each control record. Its value starts with a version.
 const CONTROL_TYPES: &[(i16, &str, &[Field])] = &[

@@ -6,8 +6,9 @@ use std::iter::once;
 use std::sync::Arc;
 
 use highwater_env::Pool;
+use highwater_gateway_schema::payload::Rendered;
 use highwater_gateway_schema::{
-    Format, InvalidRecord, InvalidSchema, REFERENCES_MAX, Reference, Schema,
+    Format, InvalidRecord, InvalidSchema, NotRendered, REFERENCES_MAX, Reference, Schema,
 };
 
 use super::model::{Definition, Digest, SchemaReference, digest_of};
@@ -64,10 +65,13 @@ const SMALL_TREE_BYTES: usize = 128 << 10;
 
 impl Registry {
     /// A small tree is outside the budget, and a larger one takes at most half of it. Blocks.
-    pub(crate) fn decode(&self, schema: &Schema, payload: &[u8]) -> Result<String, InvalidRecord> {
-        match schema.decode_within(payload, SMALL_TREE_BYTES) {
-            Err((_, true)) => {}
-            result => return result.map_err(|(error, _)| error),
+    pub(crate) fn decode(
+        &self,
+        render: impl Fn(usize) -> Result<Rendered, NotRendered>,
+    ) -> Result<Rendered, InvalidRecord> {
+        match render(SMALL_TREE_BYTES) {
+            Err(error) if error.needs_memory => {}
+            result => return result.map_err(|error| error.cause),
         }
         let _turn = self.large_parser.lock();
         let pool = self.session.memory_pool(Pool::Decompression);
@@ -77,9 +81,9 @@ impl Registry {
         loop {
             bytes = bytes.saturating_mul(4).min(pool.limit_bytes());
             memory.resize(bytes);
-            match schema.decode_within(payload, bytes) {
-                Err((_, true)) if bytes < pool.limit_bytes() => {}
-                result => return result.map_err(|(error, _)| error),
+            match render(bytes) {
+                Err(error) if error.needs_memory && bytes < pool.limit_bytes() => {}
+                result => return result.map_err(|error| error.cause),
             }
         }
     }

@@ -3,27 +3,29 @@
 use std::sync::Arc;
 
 use highwater_broker::session::Session;
-use highwater_gateway_registry::{Decoder, Registry};
+use highwater_gateway_registry::Registry;
 use highwater_gateway_service::compute;
 use highwater_gateway_service::cursor::Selection;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::filter::{
-    Case, Decode, HeaderCondition, JsonCondition, RecordFilter, Text,
+    Case, Decode, HeaderCondition, JsonCondition, RecordFilter, Text, parse_conditions,
 };
 use highwater_gateway_service::http::Context;
+use highwater_gateway_service::http::extract::Query;
 use highwater_gateway_service::streams::StreamLimit;
-use highwater_log::Isolation;
+use highwater_log::{Isolation, RecordPart};
 use highwater_types::PartitionIndex;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::read::IsolationLevel;
-use crate::shown::{PayloadFormat, View};
+use crate::renderer::{Part, Renderer, ViewQuery};
+use crate::shown::View;
 
 /// Compiling a byte of a filter takes about as long as processing this many bytes of records.
 const COMPILE_COST: usize = 1024;
 
-/// The state of both routes.
+/// The state of the routes under `/api/v1/topics`.
 pub(super) struct Browser {
     pub(super) context: Arc<Context>,
     pub(super) registry: Arc<Registry>,
@@ -39,11 +41,6 @@ pub(super) struct BrowseQuery {
     /// `read_committed` by default.
     #[param(inline)]
     isolation: Option<IsolationLevel>,
-    /// How keys, values and headers are shown; `auto` by default.
-    #[param(inline)]
-    format: Option<PayloadFormat>,
-    /// Shows at most this many bytes of each key, value and header.
-    truncate: Option<usize>,
     /// The key is exactly this text.
     key: Option<String>,
     /// The record has a header of this name.
@@ -58,9 +55,14 @@ pub(super) struct BrowseQuery {
     path: Option<String>,
     /// Something that `path` selects is this string or this JSON value.
     equals: Option<String>,
-    /// Whether `key`, `text` and `path` see keys and values as decoded by their schema.
+    /// Comparisons that are joined by `and`, such as `customer = "Ada" and amount > 100`.
+    r#where: Option<String>,
+    /// Whether the conditions see keys and values as they are decoded. By default they do with the
+    /// format `readable` and those of serializers.
     decode: Option<bool>,
 }
+
+pub(super) type CommonQuery = (Query<BrowseQuery>, Query<ViewQuery>);
 
 /// What to read, and how to show it.
 pub(super) struct Browse {
@@ -75,23 +77,21 @@ impl Browser {
         &self,
         session: &Session,
         topic: &str,
-        query: BrowseQuery,
+        (Query(query), Query(view)): CommonQuery,
     ) -> Result<Browse, ApiError> {
         let selection = Selection::new(session, topic, query.partitions()?)?;
-        let format = query.format.unwrap_or_default();
         let isolation = query.isolation.unwrap_or_default();
-        let filters_decoded = query.decode == Some(true);
-        let decoder = match (filters_decoded, format) {
-            (true, _) => Some(self.registry.decoder(session).await?),
-            // Records can be shown without the registry.
-            (false, PayloadFormat::Auto) => self.registry.decoder(session).await.ok(),
-            (false, _) => None,
+        let formats = view.formats().for_filter();
+        let decode = if query.decode.unwrap_or(formats.any_reversible() && query.has_content()) {
+            let decoder = match formats.use_schemas() {
+                true => Some(self.registry.decoder(session).await?),
+                false => None,
+            };
+            Some(to_json(Renderer { formats, decoder }, topic))
+        } else {
+            None
         };
-        let decode =
-            decoder.clone().filter(|_| filters_decoded).map(|decoder| to_json(decoder, topic));
-        let bytes_max = query.truncate.unwrap_or(usize::MAX);
-        let view =
-            View { session: session.clone(), format, bytes_max, decoder, topic: topic.into() };
+        let view = View::new(&self.registry, session, topic, view).await;
         let cost = COMPILE_COST * query.text.as_ref().map_or(0, String::len);
         let filter = compute(cost, || query.into_filter(decode)).await?;
         Ok(Browse { selection, isolation: isolation.into(), filter, view })
@@ -107,6 +107,10 @@ impl BrowseQuery {
         parsed.transpose().map_err(|_| ApiError::new(400, "partitions must be a list such as 0,2"))
     }
 
+    fn has_content(&self) -> bool {
+        [&self.key, &self.text, &self.path, &self.r#where].iter().any(|given| given.is_some())
+    }
+
     fn into_filter(self, decode: Option<Decode>) -> Result<RecordFilter, ApiError> {
         if self.header_value.is_some() && self.header.is_none() {
             return Err(ApiError::new(400, "header_value needs header"));
@@ -115,23 +119,27 @@ impl BrowseQuery {
             return Err(ApiError::new(400, "equals needs path"));
         }
         let case = if self.ignore_case == Some(true) { Case::Insensitive } else { Case::Sensitive };
+        let mut json = self.r#where.as_deref().map_or(Ok(Vec::new()), parse_conditions)?;
+        if let Some(path) = &self.path {
+            json.push((RecordPart::Value, JsonCondition::new(path, self.equals.as_deref())?));
+        }
         Ok(RecordFilter {
             key: self.key,
             header: self.header.map(|name| HeaderCondition { name, value: self.header_value }),
             text: self.text.map(|text| Text::new(&text, case)).transpose()?,
-            json: self
-                .path
-                .map(|path| JsonCondition::new(&path, self.equals.as_deref()))
-                .transpose()?,
+            json,
             decode,
             ..RecordFilter::default()
         })
     }
 }
 
-fn to_json(decoder: Decoder, topic: &str) -> Decode {
+fn to_json(renderer: Renderer, topic: &str) -> Decode {
     let topic = topic.to_owned();
-    Arc::new(move |part, framed| {
-        decoder.decode(&topic, part, framed).ok().map(|decoded| decoded.json)
+    Arc::new(move |record, part, bytes| {
+        let framed = part.unframe(record.headers(), bytes);
+        let rendering =
+            renderer.render(Part { topic: &topic, part, key: record.key, bytes, framed });
+        Some(rendering?.ok()?.rendered.json)
     })
 }

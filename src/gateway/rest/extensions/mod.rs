@@ -1,6 +1,7 @@
-//! The routes that read without a consumer instance, which Confluent's REST proxy does not have.
+//! The routes for browsing records, which Confluent's REST proxy does not have.
 
 mod browse;
+mod produce;
 mod read;
 mod search;
 mod tail;
@@ -22,6 +23,8 @@ pub fn routes(context: &Arc<Context>, registry: &Arc<Registry>) -> Routes {
     let browsing = OpenApiRouter::new()
         .routes(routes!(search::search_topic))
         .routes(routes!(tail::tail_topic))
+        .routes(routes!(produce::produce_shown_record))
+        .routes(routes!(produce::get_example_record))
         .with_state(Arc::new(browser));
     OpenApiRouter::new()
         .routes(routes!(read::read_partition))

@@ -16,8 +16,9 @@ use highwater_types::Offset;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::browse::{Browse, BrowseQuery, Browser};
+use super::browse::{Browse, BrowseQuery, Browser, CommonQuery};
 use super::read::timestamp;
+use crate::renderer::ViewQuery;
 use crate::shown::{Presenter, ShownRecord, SkippedOffsets, View};
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -81,7 +82,7 @@ enum StoppedBy {
     get,
     path = "/api/v1/topics/{topic}/search",
     tag = "reading",
-    params(("topic" = String, Path), BrowseQuery, SearchQuery),
+    params(("topic" = String, Path), BrowseQuery, ViewQuery, SearchQuery),
     responses(
         (status = 200, description = "One page of matches", body = SearchPage),
         (status = "default", description = "The topic cannot be searched", body = ApiError),
@@ -91,7 +92,7 @@ pub(super) async fn search_topic(
     Extension(session): Extension<Session>,
     State(browser): State<Arc<Browser>>,
     Path(topic): Path<String>,
-    Query(common): Query<BrowseQuery>,
+    common: CommonQuery,
     Query(query): Query<SearchQuery>,
 ) -> Result<Response, ApiError> {
     let browse = browser.resolve(&session, &topic, common).await?;

@@ -25,8 +25,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use utoipa::IntoParams;
 
-use super::browse::{Browse, BrowseQuery, Browser};
+use super::browse::{Browse, BrowseQuery, Browser, CommonQuery};
 use super::read::parse_start;
+use crate::renderer::ViewQuery;
 use crate::shown::{Presenter, SkippedOffsets, View};
 
 /// The longest silence. An idle tail also checks its rights this often.
@@ -68,6 +69,7 @@ pub(super) struct TailQuery {
         ("topic" = String, Path),
         ("Last-Event-ID" = Option<String>, Header, nullable = false, description = "Overrides `cursor`"),
         BrowseQuery,
+        ViewQuery,
         TailQuery,
     ),
     responses(
@@ -79,7 +81,7 @@ pub(super) async fn tail_topic(
     Extension(session): Extension<Session>,
     State(browser): State<Arc<Browser>>,
     Path(topic): Path<String>,
-    Query(common): Query<BrowseQuery>,
+    common: CommonQuery,
     Query(query): Query<TailQuery>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {

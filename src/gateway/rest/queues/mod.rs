@@ -14,30 +14,20 @@ use highwater_broker::session::Session;
 use highwater_gateway_registry::Registry;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::{Context, Routes};
-use serde::{Deserialize, Serialize};
-use utoipa::IntoParams;
+use serde::Serialize;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::conventions::{complete_description, limit_reads};
 use super::measured;
-use super::shown::{PayloadFormat, Presenter, View};
+use super::renderer::ViewQuery;
+use super::shown::{Presenter, View};
 
 /// The state of all routes.
 #[derive(Clone)]
 struct Services {
     context: Arc<Context>,
     registry: Arc<Registry>,
-}
-
-#[derive(Clone, Copy, Debug, Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-struct ViewQuery {
-    /// How keys, values and headers are shown; `auto` by default.
-    #[param(inline)]
-    format: Option<PayloadFormat>,
-    /// Shows at most this many bytes of each key, value and header.
-    truncate: Option<usize>,
 }
 
 pub fn routes(context: &Arc<Context>, registry: &Arc<Registry>) -> Routes {
@@ -75,15 +65,7 @@ impl Services {
         query: ViewQuery,
         build: impl FnOnce(&mut Presenter) -> T + Send + 'static,
     ) -> Result<Response, ApiError> {
-        let format = query.format.unwrap_or_default();
-        // Records can be shown without the registry.
-        let decoder = match format {
-            PayloadFormat::Auto => self.registry.decoder(session).await.ok(),
-            _ => None,
-        };
-        let bytes_max = query.truncate.unwrap_or(usize::MAX);
-        let view =
-            View { session: session.clone(), format, bytes_max, decoder, topic: topic.into() };
+        let view = View::new(&self.registry, session, topic, query).await;
         measured::json(session, off_thread(move || build(&mut Presenter::new(view))).await).await
     }
 }

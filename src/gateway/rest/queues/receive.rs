@@ -7,6 +7,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use highwater_broker::session::Session;
+use highwater_gateway_schema::payload::PayloadFormat;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Json, Path, Query};
 use highwater_gateway_service::http::reply;
@@ -17,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::{Services, ViewQuery};
-use crate::shown::{PayloadFormat, Presenter, ShownRecord};
+use crate::shown::{Presenter, ShownRecord};
 
 /// The approximate size of the result of one acknowledgement.
 const RESULT_BYTES: usize = 300;
@@ -131,7 +132,7 @@ pub(super) async fn receive_from_queue(
         let records = deliveries.into_iter().map(|delivery| QueueRecord::new(delivery, presenter));
         QueueRecords { records: records.collect() }
     };
-    services.show(&session, &topic, ViewQuery { format, truncate: None }, build).await
+    services.show(&session, &topic, ViewQuery::of_format(format), build).await
 }
 
 /// Accept, release, reject or renew records

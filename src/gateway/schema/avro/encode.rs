@@ -1,34 +1,51 @@
-//! From Avro's JSON encoding to its binary encoding.
+//! From JSON to Avro's binary encoding.
 
 use std::collections::HashMap;
-use std::str::FromStr;
 
-use super::super::decimal::Decimal;
+use super::super::Notation;
 use super::super::document::{Json, Member};
 use super::super::error::InvalidRecord;
 use super::super::limits::TreeSize;
-use super::super::varint::{write_size, write_zigzag};
+use super::super::scalar::{base64, float, integer};
+use super::super::varint::{read_bytes, write_bytes, write_size, write_zigzag};
+use super::branch::{BRANCHES_MAX, Union};
 use super::model::{Field, Model, Table, Type, TypeId};
 
-pub(crate) fn encode(model: &Model, json: &str) -> Result<Vec<u8>, InvalidRecord> {
+pub(crate) fn encode(
+    model: &Model,
+    json: &str,
+    notation: Notation,
+) -> Result<Vec<u8>, InvalidRecord> {
     let json = Json::parse(json, &mut TreeSize::default())?;
-    // Confluent's serializers write a schema of plain bytes without the length.
-    if let (Type::Bytes, Json::String(text)) = (&model.types[model.root], &json) {
-        return latin1(text);
-    }
-    let mut encoder = Encoder { model, output: Vec::new() };
+    let mut encoder = Encoder { model, notation, output: Vec::new(), work: TreeSize::default() };
     encoder.value(model.root, &json)?;
-    Ok(encoder.output)
+    into_payload(model, encoder.output)
+}
+
+/// Confluent's serializers write a schema of bytes without the length.
+pub(super) fn into_payload(model: &Model, encoded: Vec<u8>) -> Result<Vec<u8>, InvalidRecord> {
+    match model.types[model.root] {
+        Type::Bytes => read_bytes(&mut encoded.as_slice()).map(<[u8]>::to_vec),
+        _ => Ok(encoded),
+    }
 }
 
 /// Recurses along the JSON, whose depth is limited.
 struct Encoder<'a> {
     model: &'a Model,
+    notation: Notation,
     output: Vec<u8>,
+    /// Counts what the size of the JSON does not bound: defaults, and the search for branches.
+    work: TreeSize,
 }
 
 impl Encoder<'_> {
     fn value(&mut self, id: TypeId, json: &Json<'_>) -> Result<(), InvalidRecord> {
+        if self.notation == Notation::Readable
+            && let Some(logical) = self.model.logical_types.get(&id)
+        {
+            return logical.write(json, &mut self.output);
+        }
         match (&self.model.types[id], json) {
             (Type::Array(of), Json::Array(items)) => self.block(items, |encoder, index, item| {
                 encoder.value(*of, item).map_err(|error| error.within(index))
@@ -38,8 +55,8 @@ impl Encoder<'_> {
                 encoder.value(*of, &entry.1).map_err(|error| error.within(&entry.0))
             }),
             (Type::Record(_, fields), Json::Object(members)) => self.record(fields, members),
-            (Type::Union(branches), _) => self.union(branches, json),
-            (other, _) => scalar(other, json, &mut self.output),
+            (Type::Union(branches), _) => self.union(Union { model: self.model, branches }, json),
+            (other, _) => scalar(other, json, self.notation, &mut self.output),
         }
     }
 
@@ -62,103 +79,112 @@ impl Encoder<'_> {
         members: &[Member<'_>],
     ) -> Result<(), InvalidRecord> {
         let mut values = vec![None; fields.entries.len()];
-        // As in Java's decoder, a member that is no field is an alias of one, or is ignored.
+        // As in Java's decoder, a member that is no field is an alias of one, or is ignored. In
+        // the readable notation it would be a misspelled field, which then gets its default.
         let mut others = HashMap::new();
         for (name, value) in members {
             match fields.find(name) {
                 Some((position, _)) => values[position] = Some(value),
+                None if self.notation == Notation::Readable => {
+                    return Err(InvalidRecord::new(format_args!("unknown field '{name}'")));
+                }
                 None => _ = others.insert(name.as_ref(), value),
             }
         }
         for ((name, field), value) in fields.entries.iter().zip(values) {
             let value = value
                 .or_else(|| field.aliases.iter().find_map(|alias| others.remove(alias.as_str())));
-            let Some(value) = value else {
-                return Err(InvalidRecord::new(format_args!("missing field '{name}'")));
-            };
-            self.value(field.type_id, value).map_err(|error| error.within(name))?;
+            match (value, &field.simple_default) {
+                (Some(value), _) => {
+                    self.value(field.type_id, value).map_err(|error| error.within(name))?;
+                }
+                (None, Some(default)) if self.notation == Notation::Readable => {
+                    self.work.add_values(1 + default.len() / 16)?;
+                    self.output.extend(default);
+                }
+                (None, _) => {
+                    return Err(InvalidRecord::new(format_args!("missing field '{name}'")));
+                }
+            }
         }
         Ok(())
     }
 
-    fn union(&mut self, branches: &Table<TypeId>, json: &Json<'_>) -> Result<(), InvalidRecord> {
-        let branch = match (json, json.members()) {
-            (Json::Null, _) => Some(("null", json)),
-            (_, [(label, value)]) => Some((label.as_ref(), value)),
-            _ => None,
+    fn union(&mut self, union: Union<'_>, json: &Json<'_>) -> Result<(), InvalidRecord> {
+        let (index, value) = match self.notation {
+            Notation::Standard => union.labelled(json).ok_or_else(|| union.expected_label())?,
+            Notation::Readable => union.select(json, &mut self.work)?,
         };
-        if let Some((label, value)) = branch
-            && let Some((index, &id)) = branches.find(label)
-        {
-            write_size(index, &mut self.output);
-            return self.value(id, value).map_err(|error| error.within(label));
-        }
-        let notation = |(label, _): &(String, TypeId)| match label.as_str() {
-            "null" => "null".to_owned(),
-            _ => format!("{{\"{label}\": ...}}"),
-        };
-        let expected: Vec<String> = branches.entries.iter().map(notation).collect();
-        Err(InvalidRecord::new(format_args!("expected a union: {}", expected.join(" or "))))
+        let (label, id) = &union.branches.entries[index];
+        write_size(index, &mut self.output);
+        let is_labelled = !std::ptr::eq(value, json);
+        self.value(*id, value)
+            .map_err(|error| if is_labelled { error.within(label) } else { error })
     }
 }
 
-fn scalar(of: &Type, json: &Json<'_>, output: &mut Vec<u8>) -> Result<(), InvalidRecord> {
+pub(super) fn scalar(
+    of: &Type,
+    json: &Json<'_>,
+    notation: Notation,
+    output: &mut Vec<u8>,
+) -> Result<(), InvalidRecord> {
     match (of, json) {
         (Type::Null, Json::Null) => {}
         (Type::Boolean, Json::Bool(value)) => output.push(u8::from(*value)),
         (Type::Int, Json::Number(digits)) => {
-            write_zigzag(integer::<i32>(digits, of)?.into(), output)
+            write_zigzag(integer::<i32>(digits, "int")?.into(), output)
         }
-        (Type::Long, Json::Number(digits)) => write_zigzag(integer(digits, of)?, output),
-        (Type::Float, _) => output.extend(float(json, of, f32::is_finite)?.to_le_bytes()),
-        (Type::Double, _) => output.extend(float(json, of, f64::is_finite)?.to_le_bytes()),
+        (Type::Long, Json::Number(digits)) => write_zigzag(integer(digits, "long")?, output),
+        (Type::Float, _) => output.extend(float::<f32>(json, "float")?.to_le_bytes()),
+        (Type::Double, _) => output.extend(float::<f64>(json, "double")?.to_le_bytes()),
         (Type::String, Json::String(text)) => write_bytes(text.as_bytes(), output),
-        (Type::Bytes, Json::String(text)) => write_bytes(&latin1(text)?, output),
-        (Type::Fixed(_, size), Json::String(text)) => match latin1(text)? {
+        (Type::Bytes, Json::String(_)) => write_bytes(&bytes(json, notation)?, output),
+        (Type::Fixed(_, size), Json::String(_)) => match bytes(json, notation)? {
             bytes if bytes.len() == *size => output.extend(bytes),
-            bytes => return Err(expected(format_args!("{size} bytes"), bytes.len())),
+            bytes => {
+                return Err(InvalidRecord::expected(format_args!("{size} bytes"), bytes.len()));
+            }
         },
         (Type::Enum { name, symbols, .. }, Json::String(symbol)) => match symbols.find(symbol) {
             Some((index, ())) => write_size(index, output),
-            None => return Err(expected(format_args!("a symbol of {}", name.full), json)),
+            None => {
+                return Err(InvalidRecord::expected(
+                    format_args!("a symbol of {}", name.full),
+                    json,
+                ));
+            }
         },
-        _ => return Err(expected(of.label(), json.kind())),
+        _ => return Err(InvalidRecord::expected(of.label(), json.kind())),
     }
     Ok(())
 }
 
-/// Accepts any notation of a whole number, such as `1.0` and `1e+16`.
-fn integer<T: FromStr + TryFrom<i128>>(digits: &str, of: &Type) -> Result<T, InvalidRecord> {
-    let other_notation = || Decimal::parse(digits)?.to_integer()?.try_into().ok();
-    digits.parse().ok().or_else(other_notation).ok_or_else(|| expected(of.label(), digits))
-}
-
-fn float<T: FromStr + Copy>(
-    json: &Json<'_>,
-    of: &Type,
-    is_finite: fn(T) -> bool,
-) -> Result<T, InvalidRecord> {
-    let value = match json {
-        Json::Number(digits) => digits.parse().ok().filter(|&value| is_finite(value)),
-        Json::String(name) if ["NaN", "Infinity", "-Infinity"].contains(&name.as_ref()) => {
-            name.parse().ok()
+/// Encodes the default of a field. A union's default belongs to the first branch that it fits.
+pub(super) fn simple_default(types: &[Type], id: TypeId, json: &Json<'_>) -> Option<Box<[u8]>> {
+    let write = |id: TypeId, mut output: Vec<u8>| {
+        match (&types[id], json) {
+            (Type::Array(_), Json::Array(items)) if items.is_empty() => output.push(0),
+            (Type::Map(_), Json::Object(entries)) if entries.is_empty() => output.push(0),
+            (of, _) => scalar(of, json, Notation::Standard, &mut output).ok()?,
         }
-        _ => return Err(expected(of.label(), json.kind())),
+        Some(output.into())
     };
-    value.ok_or_else(|| expected(of.label(), json))
+    let Type::Union(branches) = &types[id] else { return write(id, Vec::new()) };
+    let mut branches = branches.entries.iter().take(BRANCHES_MAX).enumerate();
+    branches.find_map(|(index, (_, id))| {
+        let mut output = Vec::new();
+        write_size(index, &mut output);
+        write(*id, output)
+    })
 }
 
-/// Each character is one byte.
-fn latin1(text: &str) -> Result<Vec<u8>, InvalidRecord> {
-    let byte = |c: char| u8::try_from(c).map_err(|_| expected("bytes as U+0000 to U+00FF", c));
-    text.chars().map(byte).collect()
-}
-
-fn write_bytes(bytes: &[u8], output: &mut Vec<u8>) {
-    write_size(bytes.len(), output);
-    output.extend_from_slice(bytes);
-}
-
-fn expected(expected: impl std::fmt::Display, found: impl std::fmt::Display) -> InvalidRecord {
-    InvalidRecord::new(format_args!("expected {expected}, found {found}"))
+fn bytes(json: &Json<'_>, notation: Notation) -> Result<Vec<u8>, InvalidRecord> {
+    let byte = |c: char| {
+        u8::try_from(c).map_err(|_| InvalidRecord::expected("bytes as U+0000 to U+00FF", c))
+    };
+    match notation {
+        Notation::Standard => json.as_str().unwrap_or_default().chars().map(byte).collect(),
+        Notation::Readable => base64(json),
+    }
 }

@@ -4,10 +4,13 @@
 //! serves only as a second implementation in the tests
 //! (docs/internals/decisions/23-schema-libraries.md).
 
+mod branch;
 mod comments;
 mod compatibility;
 mod decode;
 mod encode;
+mod example;
+mod logical;
 mod model;
 mod parse;
 mod print;
@@ -16,5 +19,6 @@ mod strict;
 pub(super) use compatibility::compare;
 pub(super) use decode::decode;
 pub(super) use encode::encode;
+pub(super) use example::example;
 pub(super) use model::Model;
 pub(super) use parse::parse;

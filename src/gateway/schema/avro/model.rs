@@ -1,9 +1,10 @@
 //! The types of a schema as a graph, with only what encoding and schema resolution depend on.
-//! Logical types affect neither, so they appear as their underlying types.
+//! Logical types affect neither, so they appear as their underlying types, and are noted beside.
 
 use std::collections::{HashMap, HashSet};
 
 use super::super::error::InvalidSchema;
+use super::logical::Logical;
 
 pub(super) type TypeId = usize;
 
@@ -22,6 +23,7 @@ pub(super) const PRIMITIVES: [Type; 8] = [
 pub(crate) struct Model {
     pub(super) types: Vec<Type>,
     pub(super) root: TypeId,
+    pub(super) logical_types: HashMap<TypeId, Logical>,
     /// The result of the checks that only a new schema must pass.
     pub(crate) strict: Result<(), InvalidSchema>,
     /// The normalized text with the references inlined, if there are any and it is not too large.
@@ -61,6 +63,8 @@ pub(super) struct Field {
     pub(super) type_id: TypeId,
     pub(super) aliases: Vec<String>,
     pub(super) has_default: bool,
+    /// The encoded default, unless it is a record, or an array or map with content.
+    pub(super) simple_default: Option<Box<[u8]>>,
 }
 
 impl Model {
@@ -86,7 +90,9 @@ impl Model {
         });
         let names = self.types.iter().filter_map(Type::name).map(|name| name.full.len());
         let inlined = self.inlined.as_ref().map_or(0, String::len);
-        self.types.capacity() * size_of::<Type>() + inlined + entries.chain(names).sum::<usize>()
+        let logical = 2 * self.logical_types.capacity() * size_of::<Logical>();
+        let types = self.types.capacity() * size_of::<Type>();
+        types + logical + inlined + entries.chain(names).sum::<usize>()
     }
 }
 

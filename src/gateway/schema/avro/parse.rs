@@ -7,6 +7,8 @@ use super::super::error::InvalidSchema;
 use super::super::limits::{SCHEMA_BYTES_MAX, TreeSize, check_name};
 use super::super::source::{Reference, Texts};
 use super::comments::blank_comments;
+use super::encode::simple_default;
+use super::logical::Logical;
 use super::model::{
     Field, Model, Name, PRIMITIVES, Table, Type, TypeId, is_identifier, primitive, qualify, split,
 };
@@ -59,7 +61,7 @@ fn parse_as_written(
     let inlined = inlined.filter(|text| text.len() <= SCHEMA_BYTES_MAX);
     let strict = strict::check(&parser.types, parser.referenced_types, &parser.defaults);
     Ok((
-        Model { types: parser.types, root, strict, inlined },
+        Model { types: parser.types, root, logical_types: parser.logical_types, strict, inlined },
         Texts { canonical, normalized },
         parser.has_early_use,
     ))
@@ -68,6 +70,7 @@ fn parse_as_written(
 #[derive(Default)]
 struct Parser<'a> {
     types: Vec<Type>,
+    logical_types: HashMap<TypeId, Logical>,
     /// The named types by full name, with their definitions.
     named: HashMap<String, (TypeId, &'a Json<'a>)>,
     /// The named types that were declared, and whose definitions have not been read.
@@ -121,12 +124,21 @@ impl<'a> Parser<'a> {
                 "array" => Type::Array(self.schema(attribute(json, "items")?, namespace)?),
                 "map" => Type::Map(self.schema(attribute(json, "values")?, namespace)?),
                 "record" | "error" | "enum" | "fixed" => return self.define(json, namespace),
-                name => return self.lookup(name, namespace),
+                name => return self.lookup(name, namespace).map(|id| self.annotate(id, json)),
             },
             other => return invalid(format_args!("expected a type, found {}", other.kind())),
         };
         self.types.push(parsed);
         Ok(self.types.len() - 1)
+    }
+
+    /// A primitive with a logical type gets an id of its own.
+    fn annotate(&mut self, id: TypeId, json: &Json<'_>) -> TypeId {
+        let Some(primitive) = PRIMITIVES.into_iter().nth(id) else { return id };
+        let Some(logical) = Logical::of(json, &primitive, &self.types) else { return id };
+        self.logical_types.insert(self.types.len(), logical);
+        self.types.push(primitive);
+        self.types.len() - 1
     }
 
     fn lookup(&mut self, name: &str, namespace: &str) -> Result<TypeId, InvalidSchema> {
@@ -177,6 +189,8 @@ impl<'a> Parser<'a> {
             _ => self.record(name, json),
         };
         self.types[id] = parsed.map_err(|error| error.within("type", &full))?;
+        let logical = Logical::of(json, &self.types[id], &self.types);
+        self.logical_types.extend(logical.map(|logical| (id, logical)));
         Ok(id)
     }
 
@@ -233,6 +247,9 @@ impl<'a> Parser<'a> {
             type_id,
             aliases: aliases(json)?.into_iter().map(str::to_owned).collect(),
             has_default: json.get("default").is_some(),
+            simple_default: json
+                .get("default")
+                .and_then(|default| simple_default(&self.types, type_id, default)),
         })
     }
 }

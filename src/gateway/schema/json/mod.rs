@@ -8,6 +8,7 @@
 mod compatibility;
 mod content;
 mod cost;
+mod example;
 mod graph;
 mod keywords;
 mod parse;
@@ -20,6 +21,7 @@ use std::collections::HashSet;
 
 use super::document::{self, Json};
 use super::error::{InvalidRecord, InvalidSchema};
+use super::example::Example;
 use super::limits::TreeSize;
 use super::source::{Reference, Texts};
 pub(super) use compatibility::compare;
@@ -60,6 +62,10 @@ impl Model {
         cost::check(&self.graph, &record)?;
         self.validator.validate(&record)?;
         Ok(json.trim().into())
+    }
+
+    pub(super) fn example(&self, now_ms: i64) -> Result<String, InvalidRecord> {
+        example::example(&self.graph, Example::new(now_ms))
     }
 
     pub(super) fn top_level_fields(&self) -> HashSet<String> {

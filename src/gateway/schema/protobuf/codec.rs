@@ -21,10 +21,7 @@ pub(crate) fn encode(
     name: Option<&str>,
 ) -> Result<Vec<u8>, InvalidRecord> {
     check_convertible(model)?;
-    let of = match name {
-        Some(name) => named_message(&model.file, name)?,
-        None => first_message(&model.file)?,
-    };
+    let of = message_or_first(&model.file, name)?;
     document::check(json, &mut TreeSize::default())?;
     let mut deserializer = serde_json::Deserializer::from_str(json);
     let message = DynamicMessage::deserialize(of.clone(), &mut deserializer);
@@ -59,18 +56,22 @@ fn check_convertible(model: &Model) -> Result<(), InvalidRecord> {
     model.ambiguous_name.as_ref().map_or(Ok(()), |name| Err(ambiguous(name)))
 }
 
-fn first_message(file: &FileDescriptor) -> Result<MessageDescriptor, InvalidRecord> {
+pub(super) fn first_message(file: &FileDescriptor) -> Result<MessageDescriptor, InvalidRecord> {
     file.messages().next().ok_or_else(|| InvalidRecord::new("the schema defines no message"))
 }
 
-fn named_message(file: &FileDescriptor, name: &str) -> Result<MessageDescriptor, InvalidRecord> {
+pub(super) fn message_or_first(
+    file: &FileDescriptor,
+    name: Option<&str>,
+) -> Result<MessageDescriptor, InvalidRecord> {
+    let Some(name) = name else { return first_message(file) };
     let message = file.parent_pool().get_message_by_name(name);
     message
         .filter(|message| message.parent_file() == *file)
         .ok_or_else(|| InvalidRecord::new(format_args!("the schema defines no message '{name}'")))
 }
 
-fn indexes(of: &MessageDescriptor) -> Vec<u8> {
+pub(super) fn indexes(of: &MessageDescriptor) -> Vec<u8> {
     // The descriptor's path alternates between a field number of descriptor.proto and an index.
     let path: Vec<i32> = of.path().iter().copied().skip(1).step_by(2).collect();
     let path = if path == [0] { &[] } else { &path[..] };
@@ -80,7 +81,7 @@ fn indexes(of: &MessageDescriptor) -> Vec<u8> {
     bytes
 }
 
-fn read_indexes(
+pub(super) fn read_indexes(
     file: &FileDescriptor,
     input: &mut &[u8],
 ) -> Result<MessageDescriptor, InvalidRecord> {

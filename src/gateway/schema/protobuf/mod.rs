@@ -12,6 +12,7 @@ mod link;
 mod normalize;
 mod options;
 mod print;
+mod readable;
 mod renaming;
 mod syntax;
 mod tokens;
@@ -31,6 +32,7 @@ pub(super) use codec::{decode, encode};
 pub(super) use compatibility::compare;
 use link::Linker;
 use options::Form;
+pub(super) use readable::{compose, example, render};
 
 /// The file name that Confluent gives to every schema.
 const FILE_NAME: &str = "default";
@@ -92,6 +94,11 @@ fn with_normalized_options(mut source: FileDescriptorProto) -> Option<String> {
 impl Model {
     pub(super) fn record_name(&self) -> Option<String> {
         self.file.messages().next().map(|message| message.full_name().to_owned())
+    }
+
+    #[cfg(test)]
+    pub(super) fn first_message(&self) -> prost_reflect::MessageDescriptor {
+        codec::first_message(&self.file).expect("the schema has a message")
     }
 
     pub(super) fn top_level_fields(&self) -> HashSet<String> {

@@ -15,6 +15,11 @@ pub(super) fn original(name: &str) -> &str {
     name.split(SUFFIX).next().unwrap_or(name)
 }
 
+/// `number` is that of a field, or the index of a value's enum.
+pub(super) fn renamed(name: &str, number: impl std::fmt::Display) -> String {
+    format!("{name}{SUFFIX}{number}")
+}
+
 /// Undoes the renaming in a descriptor.
 pub(super) fn restore(element: &mut DynamicMessage) {
     for (field, value) in element.fields_mut() {
@@ -57,13 +62,12 @@ fn rename_fields(message: &mut DescriptorProto) -> Option<String> {
         if !names.insert(name.clone()) {
             continue;
         }
-        let suffix = format!("{SUFFIX}{}", field.number());
         if !folded_names.insert(name.replace('_', "").to_ascii_lowercase()) {
-            field.name = Some(format!("{name}{suffix}"));
+            field.name = Some(renamed(&name, field.number()));
             field.json_name = Some(json_name.clone());
         }
         if !json_names.insert(json_name.clone()) {
-            field.json_name = Some(json_name + &suffix);
+            field.json_name = Some(renamed(&json_name, field.number()));
             ambiguous.get_or_insert(name);
         }
     }
@@ -78,7 +82,7 @@ fn rename_enum_values(enums: &mut [EnumDescriptorProto]) -> Option<String> {
         let own: Vec<String> = of.value.iter().map(|value| value.name().to_owned()).collect();
         for value in of.value.iter_mut().filter(|value| earlier.contains(value.name())) {
             ambiguous.get_or_insert_with(|| value.name().to_owned());
-            value.name = Some(format!("{}{SUFFIX}{index}", value.name()));
+            value.name = Some(renamed(value.name(), index));
         }
         earlier.extend(own);
     }

@@ -37,12 +37,15 @@ fn proto2() {
     fuzz(Format::Protobuf, protobuf::LEGACY, LEGACY_JSON);
 }
 
+pub(super) fn setting(name: &str, default: u64) -> u64 {
+    std::env::var(name).map_or(default, |of| of.parse().unwrap())
+}
+
 fn fuzz(format: Format, text: &str, record: &str) {
-    let setting = |name, default| std::env::var(name).map_or(default, |of| of.parse().unwrap());
-    let mut random = Random(setting("HIGHWATER_TEST_SEED", 1));
-    println!("HIGHWATER_TEST_SEED={}", random.0);
+    let mut random = Random::seeded();
     let original = parse(format, text);
     let payload = original.encode(record, None).unwrap();
+    let shown = readable::show(&original, &payload).unwrap();
     let descriptor = original.serialized().map(|base64| STANDARD.decode(base64).unwrap());
     let mut accepted = 0;
     for round in 0..setting("FUZZ_ROUNDS", 150) {
@@ -56,6 +59,7 @@ fn fuzz(format: Format, text: &str, record: &str) {
             check_texts(schema, &mutant);
             schema.incompatibilities(&original);
             original.incompatibilities(schema);
+            no_panic(schema.example(0), schema);
         }
         for schema in schema.iter().chain([&original]) {
             check_payload(schema, &payload);
@@ -63,6 +67,10 @@ fn fuzz(format: Format, text: &str, record: &str) {
             let json = random.mutate_tokens(record);
             if let Some(payload) = no_panic(schema.encode(&json, None), &(schema, &json)) {
                 schema.decode(&payload).unwrap();
+            }
+            let json = random.mutate_tokens(&shown);
+            if let Some(payload) = no_panic(readable::store(schema, &json), &(schema, &json)) {
+                readable::show(schema, &payload).unwrap();
             }
         }
     }
@@ -84,6 +92,10 @@ fn check_payload(schema: &Schema, payload: &[u8]) {
     if let Some(json) = no_panic(schema.decode(payload), &(schema, payload)) {
         serde_json::from_str::<serde::de::IgnoredAny>(&json).unwrap();
     }
+    if let Some(json) = no_panic(readable::show(schema, payload), &(schema, payload)) {
+        serde_json::from_str::<serde::de::IgnoredAny>(&json).unwrap();
+        no_panic(readable::store(schema, &json), &(schema, &json));
+    }
 }
 
 fn no_panic<T>(result: Result<T, impl ToString>, input: &impl std::fmt::Debug) -> Option<T> {
@@ -91,17 +103,23 @@ fn no_panic<T>(result: Result<T, impl ToString>, input: &impl std::fmt::Debug) -
 }
 
 /// SplitMix64.
-struct Random(u64);
+pub(super) struct Random(u64);
 
 impl Random {
-    fn below(&mut self, bound: usize) -> usize {
+    pub(super) fn seeded() -> Self {
+        let seed = setting("HIGHWATER_TEST_SEED", 1);
+        println!("HIGHWATER_TEST_SEED={seed}");
+        Self(seed)
+    }
+
+    pub(super) fn below(&mut self, bound: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         (mixed ^ (mixed >> 31)) as usize % bound
     }
 
-    fn mutate_bytes(&mut self, bytes: &[u8]) -> Vec<u8> {
+    pub(super) fn mutate_bytes(&mut self, bytes: &[u8]) -> Vec<u8> {
         let mut bytes = bytes.to_vec();
         for _ in 0..=self.below(2) {
             let at = self.below(bytes.len());
@@ -116,7 +134,7 @@ impl Random {
     }
 
     /// Mostly replaces a word with another one, which often keeps the syntax valid.
-    fn mutate_tokens(&mut self, text: &str) -> String {
+    pub(super) fn mutate_tokens(&mut self, text: &str) -> String {
         const ODD: [&str; 8] = ["", "0", "-1", "2147483647", "1e999", ".", "é", "\\u0000"];
         let characters: Vec<char> = text.chars().collect();
         let tokens = characters.chunk_by(|a, b| a.is_alphanumeric() && b.is_alphanumeric());

@@ -3,7 +3,10 @@
 
 use super::super::varint::write_size;
 use super::super::{REFERENCES_MAX, SCHEMA_BYTES_MAX};
+use highwater_log::{RecordPart, SchemaId};
+
 use super::*;
+use crate::Notation;
 
 fn nest(open: &str, inner: &str, close: &str, depth: usize) -> String {
     format!("{}{inner}{}", open.repeat(depth), close.repeat(depth))
@@ -180,9 +183,15 @@ fn wide_alternatives_are_compared_within_a_limit() {
 #[test]
 fn a_protobuf_tree_is_measured_before_it_is_built() {
     let schema = parse(Format::Protobuf, "syntax = \"proto3\"; message A { repeated A a = 1; }");
-    let payload = [&[0][..], &[0x0a, 0].repeat(1_000)].concat();
-    let (error, is_too_large) = schema.decode_within(&payload, 100_000).unwrap_err();
-    assert!(is_too_large && error.to_string().contains("highwater.memory.bytes"), "{error}");
-    assert_eq!(schema.decode_within(&payload, 1 << 20).unwrap(), schema.decode(&payload).unwrap());
-    assert!(!schema.decode_within(&[0, 0x0a], 100_000).unwrap_err().1);
+    let render = |message: &[u8], notation, bytes_max| {
+        let bytes = SchemaId::Number(1).frame(&[&[0], message].concat());
+        schema.render(RecordPart::Value.unframe_owned(&[], &bytes).unwrap(), notation, bytes_max)
+    };
+    let message = [0x0a, 0].repeat(2_000);
+    for notation in [Notation::Standard, Notation::Readable] {
+        let error = render(&message, notation, 100_000).unwrap_err();
+        assert!(error.needs_memory && error.cause.to_string().contains("highwater.memory.bytes"));
+        assert_eq!(render(&message, notation, 2 << 20).unwrap().json.matches("[]").count(), 2_000);
+        assert!(!render(&[0x0a], notation, 100_000).unwrap_err().needs_memory);
+    }
 }

@@ -9,6 +9,7 @@ mod leniency;
 mod limits;
 mod protobuf;
 mod protobuf_compatibility;
+mod readable;
 
 use super::{Format, Reference, Schema};
 

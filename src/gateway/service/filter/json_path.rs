@@ -4,22 +4,18 @@
 use std::fmt;
 
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess};
-use serde_json::Value;
 use serde_json::value::RawValue;
 
+use super::comparison::{Comparison, Operator};
 use crate::error::ApiError;
 
 const STEPS_MAX: usize = 32;
 
-/// Longer JSON text equals nothing, so that it is never parsed into a tree.
-const COMPARED_BYTES_MAX: usize = 64 * 1024;
-
-/// A path selects something, which equals a value if one is given.
+/// A path selects something, which satisfies the comparison if there is one.
 #[derive(Clone, Debug)]
 pub struct JsonCondition {
     steps: Vec<Step>,
-    /// Any of these.
-    equals: Option<Vec<Value>>,
+    pub(super) comparison: Option<Comparison>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,10 +30,13 @@ impl JsonCondition {
     pub fn new(path: &str, equals: Option<&str>) -> Result<Self, ApiError> {
         let steps =
             parse(path).map_err(|error| ApiError::new(400, format!("invalid path: {error}")))?;
-        let meanings = |text: &str| {
-            serde_json::from_str(text).into_iter().chain([Value::from(text)]).collect()
-        };
-        Ok(Self { steps, equals: equals.map(meanings) })
+        let comparison = equals.map(|text| Comparison::new(Operator::Identical, text));
+        Ok(Self { steps, comparison })
+    }
+
+    /// Returns the path at the start of `text`, and what follows it.
+    pub(super) fn read_path(text: &str) -> Result<(Self, &str), String> {
+        read_steps(text).map(|(steps, rest)| (Self { steps, comparison: None }, rest))
     }
 
     /// False if `document` is not JSON.
@@ -48,36 +47,33 @@ impl JsonCondition {
     }
 
     fn accepts(&self, selected: &str) -> bool {
-        let Some(equals) = &self.equals else { return true };
-        selected.len() <= COMPARED_BYTES_MAX
-            && serde_json::from_str(selected)
-                .is_ok_and(|selected| equals.iter().any(|expected| is_equal(expected, &selected)))
-    }
-}
-
-/// Unlike `==`, takes 1 and 1.0 for the same number.
-fn is_equal(a: &Value, b: &Value) -> bool {
-    match (a, b) {
-        (Value::Number(a), Value::Number(b)) if a.is_f64() || b.is_f64() => {
-            a.as_f64() == b.as_f64()
-        }
-        _ => a == b,
+        self.comparison.as_ref().is_none_or(|comparison| comparison.accepts(selected))
     }
 }
 
 fn parse(path: &str) -> Result<Vec<Step>, String> {
-    let mut rest = path.strip_prefix('$').ok_or("it must start with $")?;
+    match read_steps(path)? {
+        (steps, "") => Ok(steps),
+        (_, rest) => Err(expected_step(rest)),
+    }
+}
+
+fn read_steps(text: &str) -> Result<(Vec<Step>, &str), String> {
+    let mut rest = text.strip_prefix('$').ok_or("it must start with $")?;
     let mut steps = Vec::new();
-    while !rest.is_empty() {
+    while rest.starts_with(['.', '[']) {
         if steps.len() == STEPS_MAX {
             return Err(format!("it has more than {STEPS_MAX} steps"));
         }
-        let (step, after) = parse_step(rest)
-            .ok_or_else(|| format!("expected .name, ['name'], [0] or [*] at `{rest}`"))?;
+        let (step, after) = parse_step(rest).ok_or_else(|| expected_step(rest))?;
         steps.push(step);
         rest = after;
     }
-    Ok(steps)
+    Ok((steps, rest))
+}
+
+fn expected_step(rest: &str) -> String {
+    format!("expected .name, ['name'], [0] or [*] at `{rest}`")
 }
 
 fn parse_step(text: &str) -> Option<(Step, &str)> {
@@ -202,6 +198,7 @@ impl serde::de::Visitor<'_> for &Step {
 #[cfg(test)]
 mod tests {
     use highwater_env::{Random, SeededRandom};
+    use serde_json::Value;
 
     use super::*;
 

@@ -1,22 +1,26 @@
 //! The conditions by which a search or a tail selects records, evaluated on the stored bytes.
 
+mod comparison;
+mod conditions;
 mod json_path;
 
 use std::borrow::Cow;
+use std::cell::LazyCell;
 use std::sync::Arc;
 
-use highwater_log::{Framed, RecordPart, StoredRecord};
+use highwater_log::{RecordPart, StoredRecord};
 use highwater_types::Timestamp;
 use regex::bytes::{Regex, RegexBuilder};
 
+pub use self::conditions::parse_conditions;
 pub use self::json_path::JsonCondition;
 use super::error::ApiError;
 
 /// Bounds the time to compile a search for text.
 const TEXT_BYTES_MAX: usize = 1024;
 
-/// Turns a key or value into JSON by its schema; `None` if it cannot.
-pub type Decode = Arc<dyn Fn(RecordPart, Framed<'_>) -> Option<String> + Send + Sync>;
+/// Turns a key or value of a record into JSON; `None` if it stands for itself.
+pub type Decode = Arc<dyn Fn(&StoredRecord<'_>, RecordPart, &[u8]) -> Option<String> + Send + Sync>;
 
 /// A record matches if every condition that is set holds.
 #[derive(Clone, Default)]
@@ -27,8 +31,7 @@ pub struct RecordFilter {
     pub key: Option<String>,
     pub header: Option<HeaderCondition>,
     pub text: Option<Text>,
-    /// Applies to the value.
-    pub json: Option<JsonCondition>,
+    pub json: Vec<(RecordPart, JsonCondition)>,
     /// If set, the conditions see the decoded form of the keys and values that have one.
     pub decode: Option<Decode>,
 }
@@ -72,7 +75,7 @@ impl RecordFilter {
             && self.to.is_none_or(|to| record.timestamp <= to)
             && self.header.as_ref().is_none_or(|header| header.matches(record))
             && self.key.as_ref().is_none_or(|key| self.has_key(record, key))
-            && (self.text.is_none() && self.json.is_none() || self.has_content(record))
+            && (self.text.is_none() && self.json.is_empty() || self.has_content(record))
     }
 
     fn has_key(&self, record: &StoredRecord<'_>, wanted: &str) -> bool {
@@ -88,17 +91,18 @@ impl RecordFilter {
     }
 
     fn has_content(&self, record: &StoredRecord<'_>) -> bool {
-        let value = self.decoded(record, RecordPart::Value);
+        let key = LazyCell::new(|| self.decoded(record, RecordPart::Key));
+        let value = LazyCell::new(|| self.decoded(record, RecordPart::Value));
         let has_text = |text: &Text| {
             text.is_in(value.as_deref())
-                || text.is_in(self.decoded(record, RecordPart::Key).as_deref())
+                || text.is_in(key.as_deref())
                 || record.headers().any(|(name, value)| text.is_in(Some(name)) || text.is_in(value))
         };
-        self.text.as_ref().is_none_or(has_text)
-            && self
-                .json
-                .as_ref()
-                .is_none_or(|condition| value.as_ref().is_some_and(|json| condition.holds(json)))
+        let holds = |(part, condition): &(RecordPart, JsonCondition)| {
+            let json = if *part == RecordPart::Key { key.as_deref() } else { value.as_deref() };
+            json.is_some_and(|json| condition.holds(json))
+        };
+        self.text.as_ref().is_none_or(has_text) && self.json.iter().all(holds)
     }
 
     fn decoded<'a>(&self, record: &StoredRecord<'a>, part: RecordPart) -> Option<Cow<'a, [u8]>> {
@@ -106,10 +110,7 @@ impl RecordFilter {
             RecordPart::Key => record.key?,
             RecordPart::Value => record.value?,
         };
-        let json = self
-            .decode
-            .as_ref()
-            .and_then(|decode| decode(part, part.unframe(record.headers(), bytes)?));
+        let json = self.decode.as_ref().and_then(|decode| decode(record, part, bytes));
         Some(json.map_or(Cow::Borrowed(bytes), |json| Cow::Owned(json.into_bytes())))
     }
 }

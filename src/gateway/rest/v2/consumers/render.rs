@@ -8,6 +8,7 @@ use bytes::Bytes;
 use highwater_broker::off_thread;
 use highwater_broker::session::Session;
 use highwater_gateway_registry::Decoder;
+use highwater_gateway_schema::Notation;
 use highwater_gateway_service::compute;
 use highwater_gateway_service::consumer::{Delivery, Partition, Polled, PolledPartition};
 use highwater_gateway_service::error::ApiError;
@@ -172,12 +173,12 @@ impl Codec {
             Self::Text => Payload::Text(text(bytes)?),
             Self::Json => Payload::Json(json(text(bytes)?)?),
             Self::Schema(decoder) => {
-                let headers = headers.iter().map(|(name, value)| (name, value.as_deref()));
                 let framed = part
-                    .unframe(headers, &bytes)
+                    .unframe_owned(headers, &bytes)
                     .ok_or("the data does not start with a schema id")?;
-                let decoded =
-                    decoder.decode(topic, part, framed).map_err(|error| error.to_string())?;
+                let (decoded, _) = decoder
+                    .decode(topic, part, framed, Notation::Standard)
+                    .map_err(|error| error.to_string())?;
                 Payload::Json(json(decoded.json)?)
             }
         })

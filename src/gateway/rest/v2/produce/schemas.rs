@@ -9,6 +9,7 @@ use highwater_gateway_registry::{Encoder, SchemaSelector};
 use highwater_gateway_schema::Format;
 use highwater_gateway_service::error::ApiError;
 use highwater_log::RecordPart;
+use highwater_log::SchemaId;
 use highwater_security::acl::Operation;
 
 use super::Target;
@@ -88,7 +89,7 @@ impl Target<'_> {
             found => return found,
         }
         let message = format!("schema {id} is not a version of the subject {subject}");
-        self.select(SchemaSelector::Id { subject, id }).await?;
+        self.select(SchemaSelector::Id { subject, id: SchemaId::Number(id) }).await?;
         Err(ApiError::new(NOT_IN_SUBJECT, message))
     }
 

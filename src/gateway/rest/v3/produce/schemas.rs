@@ -7,6 +7,7 @@ use highwater_broker::session::Session;
 use highwater_gateway_registry::{Encoder, Registry, SchemaSelector};
 use highwater_gateway_schema::Format;
 use highwater_gateway_service::error::ApiError;
+use highwater_log::SchemaId;
 
 use super::record::{EmbeddedFormat, Encoding, ProduceRequestData, SubjectNameStrategy};
 
@@ -83,7 +84,8 @@ impl<'a> Schemas<'a> {
     async fn record_name(&self, version: &Version) -> Result<String, ApiError> {
         let name = match version.clone() {
             Version::Id(id) => {
-                let selector = SchemaSelector::Id { subject: String::new(), id };
+                let selector =
+                    SchemaSelector::Id { subject: String::new(), id: SchemaId::Number(id) };
                 self.registry.encoder(self.session, selector).await?.record_name()
             }
             Version::Text(format, text) => self.registry.record_name(format, text).await?,

@@ -7,7 +7,7 @@
 
 use super::schema::{Field, Kind, RecordType, field};
 
-pub(super) const GROUP_TYPES: &[RecordType] = &[
+pub const GROUP_TYPES: &[RecordType] = &[
     RecordType {
         type_id: 0,                     // LegacyOffsetCommit
         key: &[
@@ -289,7 +289,7 @@ pub(super) const GROUP_TYPES: &[RecordType] = &[
     },
 ];
 
-pub(super) const SHARE_STATE_TYPES: &[RecordType] = &[
+pub const SHARE_STATE_TYPES: &[RecordType] = &[
     RecordType {
         type_id: 0,                     // ShareSnapshot
         key: &[
@@ -339,7 +339,7 @@ pub(super) const SHARE_STATE_TYPES: &[RecordType] = &[
     },
 ];
 
-pub(super) const TRANSACTION_TYPES: &[RecordType] = &[
+pub const TRANSACTION_TYPES: &[RecordType] = &[
     RecordType {
         type_id: 0,                     // TransactionLog
         key: &[
@@ -367,7 +367,7 @@ pub(super) const TRANSACTION_TYPES: &[RecordType] = &[
 ];
 
 /// The type id, name and fields of each metadata record.
-pub(super) const METADATA_TYPES: &[(u32, &str, &[Field])] = &[
+pub const METADATA_TYPES: &[(u32, &str, &[Field])] = &[
     (0, "REGISTER_BROKER_RECORD", &[
         field("brokerId", Kind::I32),
         field("isMigratingZkBroker", Kind::Bool).since(2),
@@ -541,7 +541,7 @@ pub(super) const METADATA_TYPES: &[(u32, &str, &[Field])] = &[
     ]),
 ];
 
-pub(super) const CONSUMER_PROTOCOL_ASSIGNMENT: &[Field] = &[
+pub const CONSUMER_PROTOCOL_ASSIGNMENT: &[Field] = &[
     field("assignedPartitions", Kind::Array(&Kind::Struct(&[
         field("topic", Kind::Text),
         field("partitions", Kind::Array(&Kind::I32)),
@@ -549,7 +549,7 @@ pub(super) const CONSUMER_PROTOCOL_ASSIGNMENT: &[Field] = &[
     field("userData", Kind::NullableBytes),
 ];
 
-pub(super) const CONSUMER_PROTOCOL_SUBSCRIPTION: &[Field] = &[
+pub const CONSUMER_PROTOCOL_SUBSCRIPTION: &[Field] = &[
     field("topics", Kind::Array(&Kind::Text)),
     field("userData", Kind::NullableBytes),
     field("ownedPartitions", Kind::Array(&Kind::Struct(&[
@@ -560,15 +560,15 @@ pub(super) const CONSUMER_PROTOCOL_SUBSCRIPTION: &[Field] = &[
     field("rackId", Kind::NullableText).since(3),
 ];
 
-pub(super) const END_TXN_MARKER: &[Field] = &[
+pub const END_TXN_MARKER: &[Field] = &[
     field("coordinatorEpoch", Kind::I32),
 ];
 
-pub(super) const KRAFT_VERSION_RECORD: &[Field] = &[
+pub const KRAFT_VERSION_RECORD: &[Field] = &[
     field("kRaftVersion", Kind::I16),
 ];
 
-pub(super) const LEADER_CHANGE_MESSAGE: &[Field] = &[
+pub const LEADER_CHANGE_MESSAGE: &[Field] = &[
     field("leaderId", Kind::I32),
     field("voters", Kind::Array(&Kind::Struct(&[
         field("voterId", Kind::I32),
@@ -580,14 +580,14 @@ pub(super) const LEADER_CHANGE_MESSAGE: &[Field] = &[
     ]))),
 ];
 
-pub(super) const SNAPSHOT_FOOTER_RECORD: &[Field] = &[
+pub const SNAPSHOT_FOOTER_RECORD: &[Field] = &[
 ];
 
-pub(super) const SNAPSHOT_HEADER_RECORD: &[Field] = &[
+pub const SNAPSHOT_HEADER_RECORD: &[Field] = &[
     field("lastContainedLogTimestamp", Kind::I64),
 ];
 
-pub(super) const VOTERS_RECORD: &[Field] = &[
+pub const VOTERS_RECORD: &[Field] = &[
     field("voters", Kind::Array(&Kind::Struct(&[
         field("voterId", Kind::I32),
         field("voterDirectoryId", Kind::Uuid),

@@ -1,20 +1,20 @@
 //! A table-driven decoder for the subset of Kafka's message definitions that records use.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use highwater_coordinator::transactions::TransactionState;
 use highwater_types::wire::{StructReader, TagUse, WireError};
 use serde_json::{Map, Number, Value};
 
-use crate::dump::entry::base64;
-
 /// Whether [`Kind::Secret`] fields are shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Secrets {
+pub enum Secrets {
     Shown,
     Hidden,
 }
 
 /// The schema of a coordinator record type.
-pub(super) struct RecordType {
+pub struct RecordType {
     pub type_id: i16,
     pub key: &'static [Field],
     pub value: &'static [Field],
@@ -25,7 +25,7 @@ pub(super) struct RecordType {
 
 /// A field: its name in Kafka's definition, its type, and the versions that have it.
 #[derive(Debug)]
-pub(super) struct Field {
+pub struct Field {
     name: &'static str,
     kind: Kind,
     since: i16,
@@ -35,7 +35,7 @@ pub(super) struct Field {
 
 /// The type of a field.
 #[derive(Debug)]
-pub(super) enum Kind {
+pub enum Kind {
     Bool,
     I8,
     I16,
@@ -87,7 +87,7 @@ impl Field {
 }
 
 /// Reads a struct with its tagged fields. Tagged fields that are not in the table are skipped.
-pub(super) fn read(
+pub fn read(
     fields: &'static [Field],
     version: i16,
     r: &mut StructReader<'_>,
@@ -145,6 +145,10 @@ fn value(
         Kind::TransactionState => state(r.i8()?),
         Kind::Message(fields) => message(fields, r.bytes()?, secrets),
     })
+}
+
+fn base64(bytes: &[u8]) -> String {
+    STANDARD.encode(bytes)
 }
 
 /// JSON has no infinity or NaN, so those become strings.

@@ -1,0 +1,133 @@
+//! Turns the keys and values of `produce` into bytes by their formats.
+
+use std::collections::HashMap;
+
+use clap::Args;
+use highwater_gateway_schema::payload::{Encoding, Payload, PayloadFormat};
+use highwater_records::schema_id::{RecordPart, SchemaId};
+use serde_json::value::RawValue;
+
+use super::client::RegistryArguments;
+use super::formats::FormatArguments;
+use super::schemas::Schemas;
+use crate::connect::Connection;
+use crate::output::progress::note;
+use crate::output::table::printable;
+use crate::record::Header;
+use crate::record::json::JsonRecord;
+
+#[derive(Clone, Debug, Args)]
+#[group(skip)]
+pub(crate) struct EncodeArguments {
+    #[command(flatten)]
+    pub(crate) formats: FormatArguments,
+    #[command(flatten)]
+    registry: RegistryArguments,
+}
+
+pub(crate) struct RecordEncoder {
+    topic: String,
+    formats: FormatArguments,
+    /// Those of `--header`.
+    headers: Vec<Header>,
+    schemas: Schemas,
+    /// The id of each subject's latest version when it was first needed, if it has one.
+    latest: HashMap<RecordPart, Option<SchemaId>>,
+}
+
+impl EncodeArguments {
+    pub(crate) fn encoder(
+        &self,
+        connection: &Connection,
+        topic: &str,
+        headers: &[Header],
+    ) -> RecordEncoder {
+        RecordEncoder {
+            topic: topic.to_owned(),
+            formats: self.formats.clone(),
+            headers: headers.to_vec(),
+            schemas: Schemas::new(self.registry.client(connection)),
+            latest: HashMap::new(),
+        }
+    }
+}
+
+impl RecordEncoder {
+    /// A payload says its own encoding. Text has the format of the options.
+    pub(crate) async fn encode(&mut self, record: &mut JsonRecord) -> Result<(), String> {
+        let [key_payload, value_payload] = std::mem::take(&mut record.payloads);
+        for (part, json, bytes) in [
+            (RecordPart::Key, key_payload, &mut record.key),
+            (RecordPart::Value, value_payload, &mut record.value),
+        ] {
+            let invalid = |cause: String| format!("invalid {}: {}", part.name(), printable(&cause));
+            let payload = match (json, bytes.as_deref()) {
+                (Some(json), _) => {
+                    Some(serde_json::from_str(&json).map_err(|error| invalid(error.to_string()))?)
+                }
+                (None, Some(text)) => self.payload_of(part, text).await.map_err(invalid)?,
+                (None, None) => None,
+            };
+            if let Some(payload) = payload {
+                let headers = [record.headers.as_slice(), &self.headers].concat();
+                *bytes = Some(self.bytes_of(part, &payload, &headers).await.map_err(invalid)?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns `None` if the text is produced unchanged.
+    async fn payload_of(
+        &mut self,
+        part: RecordPart,
+        text: &[u8],
+    ) -> Result<Option<Payload>, String> {
+        let encoding = match self.formats.of(part) {
+            Some(PayloadFormat::Readable) => self.latest(part).await?.map(|_| Encoding::Readable),
+            Some(PayloadFormat::Base64) => Some(Encoding::Base64),
+            format => format.and_then(PayloadFormat::serializer),
+        };
+        let Some(encoding) = encoding else { return Ok(None) };
+        let text = str::from_utf8(text).map_err(|_| "it is not UTF-8")?.trim();
+        Ok(Some(match (encoding, RawValue::from_string(text.to_owned())) {
+            (Encoding::Readable, Err(error)) => return Err(format!("it is not JSON: {error}")),
+            (Encoding::Base64, _) | (_, Err(_)) => Payload::string(encoding, text),
+            (_, Ok(json)) => Payload::new(encoding, json),
+        }))
+    }
+
+    async fn bytes_of(
+        &mut self,
+        part: RecordPart,
+        payload: &Payload,
+        headers: &[Header],
+    ) -> Result<Vec<u8>, String> {
+        if payload.encoding != Encoding::Readable {
+            return payload.to_bytes(None).map_err(|error| error.to_string());
+        }
+        let subject = part.subject_of(&self.topic);
+        let id = match payload.wanted_schema(part, headers) {
+            Some(id) => id,
+            None => self.latest(part).await?.ok_or_else(|| format!("{subject} has no schema"))?,
+        };
+        let found = self.schemas.get(subject, id).await.map_err(|error| error.to_string())?;
+        let schema = found.as_ref().map_err(String::clone)?.registered(part, headers);
+        payload.to_bytes(Some(schema)).map_err(|error| error.to_string())
+    }
+
+    async fn latest(&mut self, part: RecordPart) -> Result<Option<SchemaId>, String> {
+        if let Some(known) = self.latest.get(&part) {
+            return Ok(*known);
+        }
+        let subject = part.subject_of(&self.topic);
+        let id = self.schemas.latest(&subject).await.map_err(|error| error.to_string())?;
+        if id.is_none() {
+            note(&format!(
+                "the subject {subject} does not exist, so {}s are not encoded",
+                part.name()
+            ));
+        }
+        self.latest.insert(part, id);
+        Ok(id)
+    }
+}

@@ -1,0 +1,156 @@
+//! Fetches schemas with their references, and keeps them parsed.
+
+use std::collections::{HashMap, HashSet};
+
+use highwater_gateway_schema::payload::Registered;
+use highwater_gateway_schema::{Format, REFERENCES_MAX, Reference, Schema};
+use highwater_records::schema_id::{RecordPart, SchemaId};
+use serde_json::Value;
+
+use super::client::{RegistryClient, escape};
+use super::subjects::type_of;
+use crate::CommandError;
+use crate::record::Header;
+
+/// The cache is emptied when it has this many ids.
+const CACHED_MAX: usize = 1024;
+
+pub(super) struct Schemas {
+    /// An invalid address is an error only when a schema is needed.
+    client: Result<RegistryClient, CommandError>,
+    /// A schema, or why it cannot be used. The subject selects the context of the id.
+    schemas: HashMap<(String, SchemaId), Result<KnownSchema, String>>,
+}
+
+pub(super) struct KnownSchema {
+    pub(super) id: i32,
+    pub(super) schema: Schema,
+}
+
+impl KnownSchema {
+    pub(super) fn registered<'a>(
+        &'a self,
+        part: RecordPart,
+        headers: &'a [Header],
+    ) -> Registered<'a> {
+        Registered { id: self.id, schema: &self.schema, part, headers }
+    }
+}
+
+impl Schemas {
+    pub(super) fn new(client: Result<RegistryClient, CommandError>) -> Self {
+        Self { client, schemas: HashMap::new() }
+    }
+
+    pub(super) async fn latest(&self, subject: &str) -> Result<Option<SchemaId>, CommandError> {
+        let found = self.fetch(&format!("/subjects/{}/versions/latest", escape(subject))).await?;
+        let id = found.ok().and_then(|version| version["id"].as_i64()?.try_into().ok());
+        Ok(id.map(SchemaId::Number))
+    }
+
+    pub(super) async fn get(
+        &mut self,
+        subject: String,
+        id: SchemaId,
+    ) -> Result<&Result<KnownSchema, String>, CommandError> {
+        let key = (subject, id);
+        if !self.schemas.contains_key(&key) {
+            let schema = self.load(&key.0, id).await?;
+            if self.schemas.len() == CACHED_MAX {
+                self.schemas.clear();
+            }
+            self.schemas.insert(key.clone(), schema);
+        }
+        Ok(&self.schemas[&key])
+    }
+
+    /// Fetches the references depth first, so that dependencies come before their users.
+    async fn load(
+        &self,
+        subject: &str,
+        id: SchemaId,
+    ) -> Result<Result<KnownSchema, String>, CommandError> {
+        let mut references = Vec::new();
+        let mut seen = HashSet::new();
+        let (id, root) = match self.fetch_root(subject, id).await? {
+            Ok(found) => found,
+            Err(cause) => return Ok(Err(cause)),
+        };
+        let mut path = vec![(String::new(), root)];
+        loop {
+            let (name, schema) = path.pop().expect("the root ends the loop");
+            let name_of =
+                |reference: &Value| reference["name"].as_str().unwrap_or_default().to_owned();
+            let mut direct = schema["references"].as_array().into_iter().flatten();
+            let next = direct
+                .find(|reference| seen.len() <= REFERENCES_MAX && seen.insert(name_of(reference)));
+            let text = schema["schema"].as_str().unwrap_or_default();
+            let Some(next) = next else {
+                if path.is_empty() {
+                    let parsed = parse(type_of(&schema), text, &references);
+                    return Ok(parsed.map(|schema| KnownSchema { id, schema }));
+                }
+                references.push(Reference { name, text: text.into() });
+                continue;
+            };
+            let subject = escape(&subject_in_context_of(&schema, next));
+            let next_name = name_of(next);
+            let version = next["version"].as_i64().unwrap_or(-1);
+            match self
+                .fetch(&format!("/subjects/{subject}/versions/{version}?deleted=true"))
+                .await?
+            {
+                Ok(found) => path.extend([(name, schema), (next_name, found)]),
+                Err(cause) => return Ok(Err(cause)),
+            }
+        }
+    }
+
+    /// Returns the number too. The context of the response's subject is that of its references.
+    async fn fetch_root(
+        &self,
+        subject: &str,
+        id: SchemaId,
+    ) -> Result<Result<(i32, Value), String>, CommandError> {
+        let (number, scope) = match id {
+            SchemaId::Number(number) => (number, subject.to_owned()),
+            SchemaId::Guid(guid) => {
+                let ids =
+                    self.fetch(&format!("/schemas/guids/{guid}/ids")).await?.unwrap_or_default();
+                let number = ids[0]["id"].as_i64().and_then(|number| number.try_into().ok());
+                match number.zip(ids[0]["context"].as_str()) {
+                    Some((number, context)) => (number, format!(":{context}:")),
+                    None => return Ok(Err(format!("Schema {guid} not found"))),
+                }
+            }
+        };
+        let root = self.fetch(&format!("/schemas/ids/{number}?subject={}", escape(&scope))).await?;
+        Ok(root.map(|root| (number, root)))
+    }
+
+    /// The inner error is for a schema that the registry does not have.
+    async fn fetch(&self, path: &str) -> Result<Result<Value, String>, CommandError> {
+        let client =
+            self.client.as_ref().map_err(|error| CommandError::Usage(error.to_string()))?;
+        match client.try_call("GET", path, None).await? {
+            Ok(schema) => Ok(Ok(schema)),
+            Err(refusal) if (40401..=40403).contains(&refusal.code) => Ok(Err(refusal.message)),
+            Err(refusal) => Err(refusal.into()),
+        }
+    }
+}
+
+fn subject_in_context_of(schema: &Value, reference: &Value) -> String {
+    let subject = reference["subject"].as_str().unwrap_or_default();
+    let parent = schema["subject"].as_str().and_then(|parent| parent.strip_prefix(":."));
+    match parent.and_then(|rest| rest.split_once(':')) {
+        Some((context, _)) if !subject.starts_with(":.") => format!(":.{context}:{subject}"),
+        _ => subject.to_owned(),
+    }
+}
+
+fn parse(schema_type: &str, text: &str, references: &[Reference]) -> Result<Schema, String> {
+    let format = Format::from_name(schema_type);
+    let format = format.ok_or_else(|| format!("the schema type {schema_type} is unknown"))?;
+    Schema::parse(format, text, references).map_err(|error| error.to_string())
+}

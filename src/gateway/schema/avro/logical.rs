@@ -1,0 +1,147 @@
+//! Logical types in the readable notation. As the specification demands, one that is unknown or
+//! invalid is ignored.
+
+use super::super::document::Json;
+use super::super::error::InvalidRecord;
+use super::super::logical::scaled::{self, Bounds};
+use super::super::logical::{self, Temporal, Unit};
+use super::super::scalar::quote;
+use super::super::varint::{
+    read_bytes, read_int, read_slice, read_zigzag, write_bytes, write_zigzag,
+};
+use super::model::Type;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Logical {
+    Temporal(Temporal),
+    /// In bytes, or in a fixed of this size.
+    Decimal {
+        scale: i32,
+        precision: usize,
+        size: Option<usize>,
+    },
+    /// Bytes that hold the unscaled bytes and the scale.
+    BigDecimal,
+    /// Debezium's record of the scale and the unscaled bytes.
+    VariableScaleDecimal,
+    /// Debezium's timestamp in text, which may also be `infinity`.
+    ZonedTimestamp,
+    TextUuid,
+    BinaryUuid,
+}
+
+impl Logical {
+    /// `json` is the definition of `underlying`.
+    pub(super) fn of(json: &Json<'_>, underlying: &Type, types: &[Type]) -> Option<Self> {
+        let name = json.get("logicalType").or_else(|| json.get("connect.name"));
+        match (name.and_then(Json::as_str).unwrap_or_default(), underlying) {
+            ("decimal", Type::Bytes) => decimal(json, None),
+            ("decimal", Type::Fixed(_, size @ 1..=scaled::BYTES_MAX)) => decimal(json, Some(*size)),
+            ("big-decimal", Type::Bytes) => Some(Self::BigDecimal),
+            ("uuid" | "io.debezium.data.Uuid", Type::String) => Some(Self::TextUuid),
+            ("io.debezium.time.ZonedTimestamp", Type::String) => Some(Self::ZonedTimestamp),
+            ("uuid", Type::Fixed(_, 16)) => Some(Self::BinaryUuid),
+            (name, Type::Int | Type::Long) => temporal(name)
+                .filter(|temporal| temporal.is_narrow() == matches!(underlying, Type::Int))
+                .map(Self::Temporal),
+            (_, Type::Record(name, fields)) if name.full == logical::VARIABLE_SCALE_DECIMAL => {
+                let labels = fields.entries.iter().map(|(_, field)| types[field.type_id].label());
+                labels.eq(["int", "bytes"]).then_some(Self::VariableScaleDecimal)
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the JSON of the value at the start of `input`.
+    pub(super) fn read(self, input: &mut &[u8]) -> Result<String, InvalidRecord> {
+        match self {
+            Self::Temporal(temporal) if temporal.is_narrow() => {
+                Ok(quote(&temporal.show(read_int(input)?.into())))
+            }
+            Self::Temporal(temporal) => Ok(quote(&temporal.show(read_zigzag(input)?))),
+            Self::Decimal { scale, size: Some(size), .. } => {
+                scaled::show(read_slice(input, size)?, scale)
+            }
+            Self::Decimal { scale, .. } => scaled::show(read_bytes(input)?, scale),
+            Self::BigDecimal => {
+                let mut inner = read_bytes(input)?;
+                let unscaled = read_bytes(&mut inner)?;
+                scaled::show(unscaled, read_int(&mut inner)?)
+            }
+            Self::VariableScaleDecimal => {
+                let scale = read_int(input)?;
+                scaled::show(read_bytes(input)?, scale)
+            }
+            Self::TextUuid | Self::ZonedTimestamp => {
+                Ok(quote(&String::from_utf8_lossy(read_bytes(input)?)))
+            }
+            Self::BinaryUuid => {
+                Ok(logical::show_uuid(read_slice(input, 16)?.try_into().expect("16 bytes")))
+            }
+        }
+    }
+
+    pub(super) fn write(self, json: &Json<'_>, output: &mut Vec<u8>) -> Result<(), InvalidRecord> {
+        match self {
+            Self::Temporal(temporal) => write_zigzag(temporal.parse(json)?, output),
+            Self::Decimal { scale, precision, size } => {
+                let bounds = Bounds { scale: Some(scale), precision: Some(precision) };
+                let decimal = scaled::parse(json, bounds)?;
+                match size {
+                    None => write_bytes(&decimal.unscaled, output),
+                    Some(size) => output.extend(decimal.padded(size).ok_or_else(|| {
+                        InvalidRecord::expected(format_args!("a decimal of {size} bytes"), json)
+                    })?),
+                }
+            }
+            Self::BigDecimal => {
+                let decimal = scaled::parse(json, Bounds::default())?;
+                let mut inner = Vec::new();
+                write_bytes(&decimal.unscaled, &mut inner);
+                write_zigzag(decimal.scale.into(), &mut inner);
+                write_bytes(&inner, output);
+            }
+            Self::VariableScaleDecimal => {
+                let decimal = scaled::parse(json, Bounds::default())?;
+                write_zigzag(decimal.scale.into(), output);
+                write_bytes(&decimal.unscaled, output);
+            }
+            Self::ZonedTimestamp => {
+                let text =
+                    json.as_str().ok_or_else(|| InvalidRecord::expected("string", json.kind()))?;
+                write_bytes(text.as_bytes(), output);
+            }
+            Self::TextUuid => {
+                logical::uuid(json)?;
+                write_bytes(json.as_str().unwrap_or_default().as_bytes(), output);
+            }
+            Self::BinaryUuid => output.extend(logical::uuid(json)?),
+        }
+        Ok(())
+    }
+}
+
+fn decimal(json: &Json<'_>, size: Option<usize>) -> Option<Logical> {
+    let number = |key| json.get(key).map(|number| number.as_number_or_str()?.parse::<usize>().ok());
+    let precision = number("precision")?.filter(|precision| *precision > 0)?;
+    let scale = number("scale").unwrap_or(Some(0)).filter(|scale| *scale <= precision)?;
+    Some(Logical::Decimal { scale: scale.try_into().ok()?, precision, size })
+}
+
+fn temporal(name: &str) -> Option<Temporal> {
+    let Some((kind, unit)) = name.rsplit_once('-') else {
+        return if name == "date" { Some(Temporal::Date) } else { Temporal::of_connect(name) };
+    };
+    let unit = match unit {
+        "millis" => Unit::Milli,
+        "micros" => Unit::Micro,
+        "nanos" => Unit::Nano,
+        _ => return None,
+    };
+    match kind {
+        "time" => Some(Temporal::Time(unit)),
+        "timestamp" => Some(Temporal::Instant(unit)),
+        "local-timestamp" => Some(Temporal::Local(unit)),
+        _ => None,
+    }
+}

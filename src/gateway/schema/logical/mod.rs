@@ -1,0 +1,27 @@
+//! Values that a format stores as integers or bytes, in the notation that people know.
+
+pub(super) mod scaled;
+mod temporal;
+
+use super::document::Json;
+use super::error::InvalidRecord;
+pub(super) use temporal::{Temporal, Unit};
+
+/// The name of Debezium's decimal whose scale is part of each value.
+pub(super) const VARIABLE_SCALE_DECIMAL: &str = "io.debezium.data.VariableScaleDecimal";
+pub(super) const EXAMPLE_UUID: &str = "123e4567-e89b-42d3-a456-426614174000";
+
+/// Returns JSON.
+pub(super) fn show_uuid(bytes: [u8; 16]) -> String {
+    format!("\"{}\"", uuid::Uuid::from_bytes(bytes))
+}
+
+/// Accepts only the form with hyphens.
+pub(super) fn parse_uuid(text: &str) -> Option<[u8; 16]> {
+    text.parse::<uuid::fmt::Hyphenated>().ok().map(|uuid| uuid.into_uuid().into_bytes())
+}
+
+pub(super) fn uuid(json: &Json<'_>) -> Result<[u8; 16], InvalidRecord> {
+    let expected = || InvalidRecord::expected(format_args!("a UUID such as {EXAMPLE_UUID}"), json);
+    json.as_str().and_then(parse_uuid).ok_or_else(expected)
+}

@@ -1,0 +1,137 @@
+//! Dates and times in ISO 8601. A count beyond the calendar is shown with its unit, as `-1 ms`.
+
+use jiff::Timestamp;
+use jiff::civil::{Date, DateTime, Time};
+use jiff::tz::Offset;
+
+use crate::document::Json;
+use crate::error::InvalidRecord;
+
+const DAY_NANOS: i128 = 86_400_000_000_000;
+
+/// What an integer counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Temporal {
+    /// Days since 1970.
+    Date,
+    /// Since midnight.
+    Time(Unit),
+    /// Since 1970 in UTC.
+    Instant(Unit),
+    /// Since 1970 in a time zone that is not recorded.
+    Local(Unit),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Unit {
+    Milli,
+    Micro,
+    Nano,
+}
+
+impl Temporal {
+    /// The meaning of a schema name of Kafka Connect or Debezium.
+    pub(crate) fn of_connect(name: &str) -> Option<Self> {
+        Some(match name {
+            "org.apache.kafka.connect.data.Date" | "io.debezium.time.Date" => Self::Date,
+            "org.apache.kafka.connect.data.Time" | "io.debezium.time.Time" => {
+                Self::Time(Unit::Milli)
+            }
+            "org.apache.kafka.connect.data.Timestamp" => Self::Instant(Unit::Milli),
+            "io.debezium.time.MicroTime" => Self::Time(Unit::Micro),
+            "io.debezium.time.NanoTime" => Self::Time(Unit::Nano),
+            "io.debezium.time.Timestamp" => Self::Local(Unit::Milli),
+            "io.debezium.time.MicroTimestamp" => Self::Local(Unit::Micro),
+            "io.debezium.time.NanoTimestamp" => Self::Local(Unit::Nano),
+            _ => return None,
+        })
+    }
+
+    /// Whether the count is stored in 32 bits.
+    pub(crate) fn is_narrow(self) -> bool {
+        matches!(self, Self::Date | Self::Time(Unit::Milli))
+    }
+
+    /// The count for a moment, in UTC.
+    pub(crate) fn at(self, now: Timestamp) -> i64 {
+        let nanos = i128::from(now.as_second()) * 1_000_000_000;
+        let nanos = if let Self::Time(_) = self { nanos.rem_euclid(DAY_NANOS) } else { nanos };
+        (nanos / self.unit().0).try_into().unwrap_or_default()
+    }
+
+    pub(crate) fn show(self, count: i64) -> String {
+        let (unit_nanos, unit) = self.unit();
+        self.show_nanos(i128::from(count) * unit_nanos).unwrap_or_else(|| format!("{count} {unit}"))
+    }
+
+    /// Returns `None` beyond the years -9999 to 9999, or beyond one day.
+    pub(crate) fn show_nanos(self, nanos: i128) -> Option<String> {
+        let range = Timestamp::MIN.as_nanosecond()..=Timestamp::MAX.as_nanosecond();
+        let instant = range.contains(&nanos).then(|| Timestamp::from_nanosecond(nanos))?.ok()?;
+        let civil = Offset::UTC.to_datetime(instant);
+        match self {
+            Self::Date => Some(civil.date().to_string()),
+            Self::Time(_) => (0..DAY_NANOS).contains(&nanos).then(|| civil.time().to_string()),
+            Self::Instant(_) => Some(instant.to_string()),
+            Self::Local(_) => Some(civil.to_string()),
+        }
+    }
+
+    /// A bare number is refused, because it does not tell its unit.
+    pub(crate) fn parse(self, json: &Json<'_>) -> Result<i64, InvalidRecord> {
+        let (unit_nanos, unit) = self.unit();
+        let counted = json.as_str().and_then(|text| text.strip_suffix(unit)?.strip_suffix(' '));
+        let count = match counted {
+            Some(digits) => digits.parse().ok(),
+            None => {
+                let nanos = self.parse_nanos(json)?;
+                if nanos % unit_nanos != 0 {
+                    return Err(InvalidRecord::expected(format_args!("whole {unit}"), json));
+                }
+                i64::try_from(nanos / unit_nanos).ok()
+            }
+        };
+        let count = count.filter(|count| !self.is_narrow() || i32::try_from(*count).is_ok());
+        count.ok_or_else(|| InvalidRecord::expected("a value within the type's range", json))
+    }
+
+    /// jiff drops the parts of a text that the type lacks, so those are refused first.
+    pub(crate) fn parse_nanos(self, json: &Json<'_>) -> Result<i128, InvalidRecord> {
+        let text = json.as_str().unwrap_or_default();
+        let has_only = |marks: &str| text.chars().all(|c| c.is_ascii_digit() || marks.contains(c));
+        let instant = text.parse::<Timestamp>().ok();
+        let civil = match self {
+            Self::Instant(_) => instant.map(|instant| Offset::UTC.to_datetime(instant)),
+            Self::Date if has_only("-") => text.parse::<Date>().ok().map(DateTime::from),
+            Self::Time(_) if has_only(":.") && text.contains(':') => {
+                text.parse::<Time>().ok().map(|time| time.on(1970, 1, 1))
+            }
+            Self::Local(_) if has_only("-T :.") && instant.is_none() => text.parse().ok(),
+            _ => None,
+        };
+        let nanos = civil.and_then(|civil| Offset::UTC.to_timestamp(civil).ok());
+        let expected = || InvalidRecord::expected(self.description(), json);
+        nanos.map(Timestamp::as_nanosecond).ok_or_else(expected)
+    }
+
+    /// The length of the unit in nanoseconds, and its symbol.
+    fn unit(self) -> (i128, &'static str) {
+        match self {
+            Self::Date => (DAY_NANOS, "days"),
+            Self::Time(unit) | Self::Instant(unit) | Self::Local(unit) => match unit {
+                Unit::Milli => (1_000_000, "ms"),
+                Unit::Micro => (1000, "us"),
+                Unit::Nano => (1, "ns"),
+            },
+        }
+    }
+
+    fn description(self) -> &'static str {
+        match self {
+            Self::Date => r#"a date such as "2026-12-28""#,
+            Self::Time(_) => r#"a time of day such as "14:30:00""#,
+            Self::Instant(_) => r#"a timestamp with an offset, such as "2026-12-28T14:30:00Z""#,
+            Self::Local(_) => r#"a timestamp without an offset, such as "2026-12-28T14:30:00""#,
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! From stored bytes to a payload. Any bytes can be shown, if only as base64, and the result is
+//! JSON on one line that every parser accepts.
+
+use std::fmt::Display;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::value::to_raw_value;
+
+use super::{Encoding, Payload, PayloadFormat, Registered, Rendered, connect, embed, serializers};
+use crate::error::InvalidRecord;
+
+/// Encoding builds a tree outside the memory budget, so larger data is not tried.
+const CHECKED_BYTES_MAX: usize = 64 << 10;
+
+impl Rendered {
+    pub fn may_be_connect(bytes: &[u8]) -> bool {
+        bytes.starts_with(connect::PREFIX.as_bytes())
+    }
+
+    /// Renders what needs no registry. Returns `None` if `format` leaves the bytes as they are.
+    pub fn of(bytes: &[u8], format: PayloadFormat) -> Option<Result<Self, InvalidRecord>> {
+        match format.serializer() {
+            Some(encoding) => {
+                Some(serializers::show(encoding, bytes).map(|json| Self::new(encoding, json)))
+            }
+            None if format == PayloadFormat::Readable => connect::render(bytes).map(Ok),
+            None => None,
+        }
+    }
+}
+
+impl Payload {
+    /// Shows at most `bytes_max` of `bytes` as JSON, text or base64.
+    pub fn plain(bytes: &[u8], format: PayloadFormat, bytes_max: usize) -> Self {
+        let is_printable = |text: &str| {
+            !text.bytes().any(|byte| byte.is_ascii_control() && !byte.is_ascii_whitespace())
+        };
+        let text = str::from_utf8(bytes).ok().filter(|text| match format {
+            PayloadFormat::Json | PayloadFormat::Text => true,
+            PayloadFormat::Base64 => false,
+            _ => is_printable(text),
+        });
+        let truncated = bytes.len() > bytes_max;
+        let may_be_json = |text: &&str| match format {
+            PayloadFormat::Json => !truncated,
+            PayloadFormat::Text | PayloadFormat::Base64 => false,
+            _ => !truncated && text.trim_start().starts_with(['{', '[']),
+        };
+        let payload = match (text.filter(may_be_json).and_then(embed), text) {
+            (Some(json), _) => Self::new(Encoding::Json, json),
+            (None, Some(text)) => {
+                Self::string(Encoding::Text, &text[..text.floor_char_boundary(bytes_max)])
+            }
+            (None, None) => Self::string(
+                Encoding::Base64,
+                &STANDARD.encode(&bytes[..bytes.len().min(bytes_max)]),
+            ),
+        };
+        let is_altered =
+            payload.encoding == Encoding::Json && payload.data.get().as_bytes() != bytes;
+        let stored = (is_altered && format.is_reversible()).then(|| STANDARD.encode(bytes));
+        Self { size: bytes.len(), stored, truncated, ..payload }
+    }
+
+    pub fn string(encoding: Encoding, text: &str) -> Self {
+        Self::new(encoding, to_raw_value(text).expect("a string is JSON"))
+    }
+
+    /// Shows `bytes` as they were rendered. JSON that is too long or too deep becomes text.
+    pub fn rendered(bytes: &[u8], rendered: Rendered, bytes_max: usize) -> Self {
+        let Rendered { encoding, json, schema_id, message, schema } = rendered;
+        let payload = match (json.len() <= bytes_max).then(|| embed(&json)).flatten() {
+            Some(data) => Self { message, schema, ..Self::new(encoding, data) },
+            None if encoding == Encoding::Connect && json.len() <= bytes_max => {
+                Self::plain(bytes, PayloadFormat::Text, bytes_max)
+            }
+            None => Self::plain(json.as_bytes(), PayloadFormat::Auto, bytes_max),
+        };
+        Self { size: bytes.len(), schema_id, ..payload }
+    }
+
+    pub fn with_error(self, error: impl Display) -> Self {
+        Self { error: Some(error.to_string()), ..self }
+    }
+
+    /// Adds the stored `bytes` if encoding the data would give others, as for a writer that orders
+    /// the fields differently.
+    pub fn reproducing(self, bytes: &[u8], schema: Option<Registered<'_>>) -> Self {
+        if matches!(self.encoding, Encoding::Schema | Encoding::Internal | Encoding::Text) {
+            return self;
+        }
+        let is_exact = self.data.get().len() <= CHECKED_BYTES_MAX
+            && self.to_bytes(schema).is_ok_and(|encoded| encoded == bytes);
+        Self { stored: (!is_exact).then(|| STANDARD.encode(bytes)), ..self }
+    }
+}

@@ -1,0 +1,161 @@
+//! The parameter `where`: comparisons that are joined by `and`, as in
+//! `after.customer = "Ada Lovelace" and after.amount > 100`.
+
+use highwater_log::RecordPart;
+
+use super::comparison::{Comparison, Operator};
+use super::json_path::JsonCondition;
+use crate::error::ApiError;
+
+/// Each condition parses the record again.
+const CONDITIONS_MAX: usize = 16;
+
+/// The longer of two with the same start comes first.
+const OPERATORS: [(&str, Operator); 7] = [
+    ("!=", Operator::NotEqual),
+    ("<=", Operator::AtMost),
+    (">=", Operator::AtLeast),
+    ("=", Operator::Equal),
+    ("<", Operator::Less),
+    (">", Operator::Greater),
+    ("contains ", Operator::Contains),
+];
+
+pub fn parse_conditions(text: &str) -> Result<Vec<(RecordPart, JsonCondition)>, ApiError> {
+    parse(text).map_err(|cause| ApiError::new(400, format_args!("invalid condition: {cause}")))
+}
+
+fn parse(text: &str) -> Result<Vec<(RecordPart, JsonCondition)>, String> {
+    let mut rest = text.trim();
+    let mut conditions = Vec::new();
+    while conditions.len() < CONDITIONS_MAX {
+        let (part, root) = read_root(&mut rest);
+        let path = format!("{root}{rest}");
+        let (mut condition, after) = JsonCondition::read_path(&path)?;
+        rest = rest[rest.len() - after.len()..].trim_start();
+        condition.comparison = read_comparison(&mut rest)?;
+        conditions.push((part, condition));
+        if rest.is_empty() {
+            return Ok(conditions);
+        }
+        let (word, next) = rest.trim_start().split_once(' ').unwrap_or_default();
+        if !word.eq_ignore_ascii_case("and") {
+            return Err(format!(
+                "expected `and` at `{}`; put text with spaces in quotes",
+                rest.trim()
+            ));
+        }
+        rest = next.trim_start();
+    }
+    Err(format!("there are more than {CONDITIONS_MAX}"))
+}
+
+/// Returns what makes a JSON path of the rest. `$` stands for the value, and may be left out.
+fn read_root(rest: &mut &str) -> (RecordPart, &'static str) {
+    if let Some(path) = rest.strip_prefix("$key") {
+        *rest = path;
+        return (RecordPart::Key, "$");
+    }
+    match rest.chars().next() {
+        Some('$') => (RecordPart::Value, ""),
+        Some('[') => (RecordPart::Value, "$"),
+        _ => (RecordPart::Value, "$."),
+    }
+}
+
+fn read_comparison(rest: &mut &str) -> Result<Option<Comparison>, String> {
+    if let Some(after) = rest.strip_prefix("exists") {
+        *rest = after;
+        return Ok(None);
+    }
+    let found = OPERATORS
+        .iter()
+        .find_map(|(symbol, operator)| Some((operator, rest.strip_prefix(symbol)?)));
+    let expected = || format!("expected =, !=, <, <=, >, >=, contains or exists at `{rest}`");
+    let (operator, after) = found.ok_or_else(expected)?;
+    let after = after.trim_start();
+    let len = if after.starts_with('"') {
+        let mut strings = serde_json::Deserializer::from_str(after).into_iter::<String>();
+        strings.next().and_then(Result::ok).map_or(0, |_| strings.byte_offset())
+    } else {
+        after.find(char::is_whitespace).unwrap_or(after.len())
+    };
+    if len == 0 || after.starts_with(['=', '<', '>', '\'']) {
+        return Err(format!("expected a number, a word or text in double quotes at `{after}`"));
+    }
+    *rest = &after[len..];
+    Ok(Some(Comparison::new(*operator, &after[..len])))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const ORDER: &str = r#"{"customer": "Ada Lovelace", "amount": 1200.50, "id": "9007199254740993",
+        "on": "2026-12-28", "at": "2026-12-28T10:00:00.5Z", "note": null, "paid": true,
+        "items": [{"n": 1}, {"n": 5}], "a b": -0.1}"#;
+
+    fn holds(text: &str) -> bool {
+        parse(text).unwrap().iter().all(|(_, condition)| condition.holds(ORDER.as_bytes()))
+    }
+
+    #[test]
+    fn numbers_times_and_text_are_compared_by_their_meaning() {
+        for (text, expected) in [
+            (r#"customer = "Ada Lovelace" and amount > 1000"#, true),
+            (r#"customer = "Ada Lovelace" AND amount>1200.5"#, false),
+            ("amount >= 1.2005e3 and amount <= 1200.500 and amount = 1200.5", true),
+            ("amount < 1200.50000000000000000001 and amount > 999", true),
+            ("amount != 1200.50000000000000000001", true),
+            ("id > 9007199254740992 and id < 10000000000000000", true),
+            ("['a b'] < 0 and ['a b'] > -0.11 and ['a b'] < -0.09", true),
+            ("at > 2026-12-28T10:00:00Z and at < 2026-12-28T11:00:01+01:00", true),
+            ("at = 2026-12-28T11:00:00.500+01:00", true),
+            ("at > 2026-12-28 and on >= 2026-12-28 and on < 2027-01-01", true),
+            ("customer contains lovelace and customer < B", true),
+            ("customer > 5", false),
+            ("amount < x", false),
+            ("note = null and paid = true and note exists and $.paid != false", true),
+            ("note < 1", false),
+            ("missing != 1", false),
+            ("items[*].n > 4 and items[0].n < 2", true),
+        ] {
+            assert_eq!(holds(text), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn the_key_has_its_own_root() {
+        let parts = parse("$key.id = 1 and $key > 2 and key = 3 and $ exists").unwrap();
+        let parts: Vec<_> = parts.iter().map(|(part, _)| part.name()).collect();
+        assert_eq!(parts, ["key", "key", "value", "value"]);
+    }
+
+    #[test]
+    fn an_error_says_what_was_expected() {
+        for (text, expected) in [
+            ("", "expected .name"),
+            ("a", "expected =, !="),
+            ("a == 1", "expected a number"),
+            ("a = 'x'", "double quotes"),
+            ("a = \"x", "double quotes"),
+            ("a = Ada Lovelace", "put text with spaces in quotes"),
+            ("a = 1 or a = 2", "expected `and`"),
+            (&["a = 1"; 17].join(" and "), "more than 16"),
+        ] {
+            let error = parse(text).unwrap_err();
+            assert!(error.contains(expected), "{text}: {error}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn no_text_panics(text in r#"(a|é|\$|\$key|\.|\[|\]|'|"|\\| |and|=|>|1|e|-|exists){0,12}"#) {
+            for (_, condition) in parse(&text).unwrap_or_default() {
+                condition.holds(ORDER.as_bytes());
+            }
+        }
+    }
+}
