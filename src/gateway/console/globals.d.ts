@@ -7,5 +7,6 @@ interface JSON {
     text: string,
     reviver: (key: string, value: unknown, context: { source?: string }) => unknown,
   ): unknown;
+  isRawJSON(value: unknown): boolean;
   rawJSON(text: string): unknown;
 }

@@ -4,6 +4,7 @@ import "./lib.js";
 import "./pages.js";
 import "./topics.js";
 import "./messages.js";
+import "./values.js";
 import "./groups.js";
 import "./delivery.js";
 import "./clients.js";

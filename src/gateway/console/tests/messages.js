@@ -44,7 +44,6 @@ suite("messages", { options, prepare }, (test) => {
       [{ Search: "needle" }, ["7"]],
       [{ "Look in": "Key", Search: "k11" }, ["11"]],
       [{ "Look in": "Header", Search: "shard", Equals: "5" }, ["65", "5"]],
-      [{ "Look in": "JSON path", Search: "$.user.id", Equals: "3" }, ["103", "53", "3"]],
     ];
     for (const [values, offsets] of searches) {
       await ui.enter(values, ui.main);
@@ -52,6 +51,9 @@ suite("messages", { options, prepare }, (test) => {
       await ui.column("Offset", offsets);
     }
     await ui.visit(new URL(ui.page.url()).hash.slice("#/".length));
+    await ui.column("Offset", ["65", "5"]);
+    // A link of a release.
+    await ui.visit("topics/events?in=path&find=$.user.id&equals=3&format=text");
     await ui.column("Offset", ["103", "53", "3"]);
   });
 

@@ -24,9 +24,6 @@ suite("schemas", { options: ["--topic", "users", "--topic", "prices"] }, (test) 
     // The wire format: 0, the schema's id, and 2^53 + 1 as a zigzag varint.
     const [record] = await broker.request("GET", "/topics/users/partitions/0/records?offset=0");
     assert.equal(Buffer.from(record.value, "base64").toString("hex"), "00000000018280808080808020");
-    await ui.enter({ "Look in": "JSON path", Search: "$.id", Equals: "9007199254740993" }, ui.main);
-    await ui.press("Search");
-    await ui.column("Offset", ["0"]);
     await ui.press("Details");
     await ui.main.getByRole("link", { name: "Schema 1" }).click();
     await ui.main.getByRole("heading", { name: "users-value" }).waitFor();

@@ -46,6 +46,7 @@ export function path(literals, ...values) {
  * @typedef {object} Options
  * @property {Parameters} [query]
  * @property {unknown} [body]
+ * @property {string} [json] the text of the body, instead of `body`
  * @property {AbortSignal} [signal]
  * @property {string} [accept]
  * @property {(text: string) => unknown} [parser]
@@ -99,10 +100,11 @@ function fieldOf(block, name) {
  * @param {string} route
  * @param {Options} options
  */
-async function send(method, route, { query = {}, body, signal, accept = "application/json" }) {
+async function send(method, route, options) {
+  const { query = {}, body, json = stringify(body), signal, accept = "application/json" } = options;
   const headers = new Headers({ accept });
-  if (body !== undefined) headers.set("content-type", "application/json");
-  const init = { method, headers, signal, body: stringify(body) };
+  if (json !== undefined) headers.set("content-type", "application/json");
+  const init = { method, headers, signal, body: json };
   const response = await fetch(BASE + route.slice(1) + queryString(query), init).catch((error) => {
     throw signal?.aborted ? error : new ApiError(0, "the broker cannot be reached");
   });

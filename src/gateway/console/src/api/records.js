@@ -1,23 +1,37 @@
 // Reading and producing records.
 
 /** @import { Parameters } from "../lib/location.js" */
-import { textToBase64 } from "../lib/bytes.js";
-import { parseKeepingData } from "../lib/json.js";
-import { v3 } from "./broker.js";
+import { parseKeepingData, parseKeepingNumbers, stringify } from "../lib/json.js";
 import { ApiError, events, path, request } from "./http.js";
 
 /** A list has at most this much of each key, value and header. */
-export const PREVIEW_BYTES = 16 * 1024;
+const PREVIEW_BYTES = 16 * 1024;
+
+/** How a list asks for its records. */
+export const PREVIEW = { format: "readable", truncate: PREVIEW_BYTES };
+
+/** The formats of Kafka's serializers. */
+export const SERIALIZERS = {
+  short: "Short",
+  int: "Integer",
+  long: "Long",
+  float: "Float",
+  double: "Double",
+  uuid: "UUID",
+  uuid_binary: "UUID in 16 bytes",
+};
 
 const RECONNECT_MS = 1000;
 
 /**
  * @typedef {object} Payload
- * @property {"text" | "json" | "base64" | "schema"} encoding
+ * @property {"text" | "json" | "base64" | "readable" | "connect" | "internal" | keyof typeof SERIALIZERS} encoding
  * @property {string} data JSON text, which for `text` and `base64` is a quoted string
  * @property {number} size
  * @property {number} [schema_id]
- * @property {string} [error] why decoding by schema failed
+ * @property {string} [stored] the bytes in base64, if encoding the data may give others
+ * @property {string} [error] why decoding failed
+ * @property {boolean} [deferred] it is decoded in a shorter list
  * @property {boolean} [truncated]
  */
 
@@ -43,7 +57,7 @@ const RECONNECT_MS = 1000;
 
 /** @typedef {{ isConnected: boolean, records: StoredRecord[], skipped: Skipped[] }} TailBatch */
 
-/** @typedef {{ type: "BINARY", data: string } | { schema_id: number, data: unknown }} Data */
+/** @typedef {{ version: number, payload: Payload }} Example */
 
 /**
  * @param {string} topic
@@ -60,10 +74,11 @@ export function search(topic, query, signal) {
  * Returns one record, without truncation.
  * @param {string} topic
  * @param {{ partition: number, offset: Int64 }} position
- * @param {string} [format]
+ * @param {Parameters} [formats]
  */
-export async function getRecord(topic, { partition, offset }, format) {
-  const query = { partitions: partition, offset, limit: 1, format, isolation: "read_uncommitted" };
+export async function getRecord(topic, { partition, offset }, formats) {
+  const position = { partitions: partition, offset, limit: 1, isolation: "read_uncommitted" };
+  const query = { ...position, format: PREVIEW.format, ...formats };
   const [record] = (await search(topic, query)).records;
   if (record?.offset !== offset) throw new Error("the record has been deleted");
   return record;
@@ -114,17 +129,47 @@ function* tailBatch(batch) {
 
 /**
  * @param {string} topic
- * @param {{ partition?: number, key?: Data, value?: Data, headers: [string, string][] }} record
+ * @returns {Promise<{ key: Example | null, value: Example | null }>}
  */
-export async function produce(topic, { partition, key, value, headers }) {
-  const body = {
-    partition_id: partition,
-    key,
-    value,
-    headers: headers.map(([name, value]) => ({ name, value: textToBase64(value) })),
-  };
-  /** @type {{ error_code: number, message: string, partition_id: number, offset: Int64 }} */
-  const result = await request("POST", await v3(path`/topics/${topic}/records`), { body });
-  if (result.error_code !== 200) throw new ApiError(result.error_code, result.message);
-  return result;
+export function getExample(topic) {
+  return request("GET", path`/api/v1/topics/${topic}/example`, { parser: parseKeepingData });
+}
+
+/**
+ * @param {string} topic
+ * @param {Pick<StoredRecord, "key" | "value" | "headers"> & { partition?: number }} record
+ * @returns {Promise<{ partition: number, offset: Int64 }>}
+ */
+export function produce(topic, { partition, key, value, headers }) {
+  const pairs = headers.map(
+    (it) => `{"key":${stringify(it.key)},"value":${payloadJson(it.value)}}`,
+  );
+  const parts = `"key":${payloadJson(key)},"value":${payloadJson(value)},"headers":[${pairs}]`;
+  const json = `{"partition":${partition ?? null},${parts}}`;
+  return request("POST", path`/api/v1/topics/${topic}/records`, { json });
+}
+
+/**
+ * The data stays text, because parsing it would reorder its keys.
+ * @param {Payload | null} payload
+ */
+export function payloadJson(payload) {
+  if (!payload) return "null";
+  const { encoding, data, ...rest } = payload;
+  return `{"encoding":"${encoding}","data":${data},${stringify(rest).slice(1)}`;
+}
+
+/**
+ * Returns the text of a payload; for binary data that is base64.
+ * @param {Payload} payload
+ * @returns {string}
+ */
+export function textOf({ encoding, data }) {
+  const isString = encoding === "text" || encoding === "base64" || encoding in SERIALIZERS;
+  return isString && data.startsWith('"') ? JSON.parse(data) : data;
+}
+
+/** @param {Payload | null} payload */
+export function contentOf(payload) {
+  return payload && parseKeepingNumbers(payload.data);
 }

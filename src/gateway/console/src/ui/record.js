@@ -2,8 +2,9 @@
 
 /** @import { Payload, StoredRecord } from "../api/records.js" */
 /** @import { Content } from "../lib/dom.js" */
+/** @import { Parameters } from "../lib/location.js" */
 /** @import { Column } from "./table.js" */
-import { getRecord } from "../api/records.js";
+import { getRecord, SERIALIZERS, textOf } from "../api/records.js";
 import { fromBase64, hexDump, toHex } from "../lib/bytes.js";
 import { fill, h } from "../lib/dom.js";
 import { bytes, dateTime, visible } from "../lib/format.js";
@@ -18,7 +19,15 @@ const CELL_CHARACTERS_MAX = 240;
 const SHOWN_CHARACTERS_MAX = 1024 * 1024;
 const DUMPED_BYTES_MAX = 64 * 1024;
 
-const ENCODINGS = { text: "Text", json: "JSON", base64: "Binary", schema: "Schema" };
+const ENCODINGS = {
+  text: "Text",
+  json: "JSON",
+  base64: "Binary",
+  readable: "Schema",
+  connect: "Kafka Connect",
+  internal: "Internal",
+  ...SERIALIZERS,
+};
 
 /** @type {Column<StoredRecord>[]} */
 export const KEY_AND_VALUE = [
@@ -42,37 +51,31 @@ export function recordLink({ topic, partition, offset }, label) {
 }
 
 /**
- * Everything in a record. What the list has truncated is loaded again.
+ * Everything in a record. What the list has truncated or not decoded is loaded again.
  * @param {string} topic
  * @param {StoredRecord} record
  * @param {AbortSignal} signal
- * @param {string} [format]
+ * @param {{ formats?: Parameters, actions?: (whole: StoredRecord) => Content }} [options]
  */
-export function recordDetails(topic, record, signal, format) {
+export function recordDetails(topic, record, signal, { formats, actions } = {}) {
   const payloads = [record.key, record.value, ...record.headers.map((it) => it.value)];
-  if (!payloads.some((it) => it?.truncated)) return fullRecord(topic, record);
-  const whole = new Live(signal, () => getRecord(topic, record, format));
-  return whole.whenLoaded((it) => fullRecord(topic, it));
-}
-
-/**
- * Returns the text of a payload; for binary data that is base64.
- * @param {Payload} payload
- * @returns {string}
- */
-export function textOf({ encoding, data }) {
-  return encoding === "text" || encoding === "base64" ? JSON.parse(data) : data;
+  /** @param {StoredRecord} whole */
+  const show = (whole) => fullRecord(topic, whole, actions?.(whole));
+  if (!payloads.some((it) => it?.truncated || it?.deferred)) return show(record);
+  return new Live(signal, () => getRecord(topic, record, formats)).whenLoaded(show);
 }
 
 /**
  * @param {string} topic
  * @param {StoredRecord} record
+ * @param {Content} actions
  */
-function fullRecord(topic, record) {
+function fullRecord(topic, record, actions) {
   const headers = record.headers.map(({ key, value }) =>
     h("div", {}, h("dt", {}, visible(key)), h("dd", {}, oneLine(value, DUMPED_BYTES_MAX))),
   );
   const side = stack(
+    actions && h("div", { class: "actions" }, actions),
     record.key && payloadSection(topic, record, "key"),
     headers.length > 0 && section("Headers", h("dl", { class: "facts headers" }, headers)),
     facts({
@@ -96,8 +99,11 @@ function payloadSection(topic, record, part) {
   const { encoding, size, schema_id: id, error } = payload;
   const problem = h("div", { class: "contents" }, error && notice("warning", error));
   const download = () =>
-    getRecord(topic, record, "base64").then(
-      (raw) => save(`${topic}-${recordKey(record)}.${part}`, raw[part]),
+    getRecord(topic, record, { format: "base64" }).then(
+      (raw) =>
+        save(`${topic}-${recordKey(record)}.${part}`, [
+          fromBase64(raw[part] ? textOf(raw[part]) : ""),
+        ]),
       (failure) => fill(problem, notice("danger", failure.message)),
     );
   const schema = id !== undefined && h("a", { href: href(["schemas"], { id }) }, `Schema ${id}`);
@@ -155,11 +161,10 @@ function leadingBytes(base64, count) {
 
 /**
  * @param {string} name
- * @param {Payload | null} payload in base64
+ * @param {BlobPart[]} content
  */
-function save(name, payload) {
-  const content = fromBase64(payload ? textOf(payload) : "");
-  const address = URL.createObjectURL(new Blob([content], { type: "application/octet-stream" }));
+export function save(name, content) {
+  const address = URL.createObjectURL(new Blob(content, { type: "application/octet-stream" }));
   h("a", { href: address, download: name }).click();
   URL.revokeObjectURL(address);
 }

@@ -70,13 +70,23 @@ export class Broker {
    * Runs a client command, which uses the Kafka protocol, and returns its output.
    * @param {string[]} words
    */
-  async cli(...words) {
+  cli(...words) {
+    return this.cliWith("", ...words);
+  }
+
+  /**
+   * @param {string} input
+   * @param {string[]} words
+   */
+  async cliWith(input, ...words) {
     const env = {
       ...process.env,
       HIGHWATER_BROKER: this.#addresses.bootstrap,
       HIGHWATER_PROFILE: "",
     };
-    return (await promisify(execFile)(BINARY, words, { env })).stdout;
+    const running = promisify(execFile)(BINARY, words, { env });
+    running.child.stdin?.end(input || undefined);
+    return (await running).stdout;
   }
 
   /**

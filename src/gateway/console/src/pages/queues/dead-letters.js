@@ -2,7 +2,7 @@
 /** @import { Tone } from "../../ui/parts.js" */
 /** @import { Column } from "../../ui/table.js" */
 import { alterQueue, listDeadLetters, purge, redrive } from "../../api/queues.js";
-import { PREVIEW_BYTES } from "../../api/records.js";
+import { PREVIEW } from "../../api/records.js";
 import { createTopic, listTopics } from "../../api/topics.js";
 import { h } from "../../lib/dom.js";
 import { count, dateTime, words } from "../../lib/format.js";
@@ -60,7 +60,7 @@ export function deadLetters({ group, dead_letter_topic: topic }, signal) {
       ),
       async step(position, signal) {
         const { cause, contains } = filter;
-        const query = { cause, contains, ...position, truncate: PREVIEW_BYTES };
+        const query = { cause, contains, ...position, ...PREVIEW };
         const page = await listDeadLetters(group, query, signal);
         return { rows: page.dead_letters, cursor: page.cursor };
       },

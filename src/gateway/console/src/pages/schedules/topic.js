@@ -4,7 +4,7 @@
 /** @import { Visit } from "../../lib/location.js" */
 /** @import { Tone } from "../../ui/parts.js" */
 /** @import { Column } from "../../ui/table.js" */
-import { PREVIEW_BYTES } from "../../api/records.js";
+import { PREVIEW } from "../../api/records.js";
 import { cancelSchedule, createSchedule, listSchedules } from "../../api/schedules.js";
 import { h } from "../../lib/dom.js";
 import { dateTime, relative, UNKNOWN, words } from "../../lib/format.js";
@@ -68,7 +68,7 @@ export function scheduleTopicPage(topic, { path, signal }) {
         "Schedule a record here, or produce one with the header x-deliver-at.",
       ),
       async step(position, signal) {
-        const query = { state, ...position, truncate: PREVIEW_BYTES };
+        const query = { state, ...position, ...PREVIEW };
         const page = await listSchedules(topic, query, signal);
         return { rows: page.schedules, cursor: page.cursor };
       },

@@ -2,13 +2,23 @@
 
 /** @import { Topic } from "../../api/topics.js" */
 /** @import { Parameters } from "../../lib/location.js" */
-import { PREVIEW_BYTES } from "../../api/records.js";
+import { PREVIEW, SERIALIZERS } from "../../api/records.js";
 import { remember } from "../../lib/location.js";
 import { field, input, integerInput, select, shownFor, timeInput } from "../../ui/form.js";
+import { Conditions, formatCondition } from "./conditions.js";
 
 const STARTS = { newest: "Newest", oldest: "Oldest", offset: "Offset", time: "Time" };
-const FIELDS = { text: "Anywhere", key: "Key", header: "Header", path: "JSON path" };
-const FORMATS = { auto: "Detected", text: "Text", base64: "Hex" };
+const FIELDS = { text: "Anywhere", key: "Key", header: "Header" };
+const FORMATS = { readable: "Detected", text: "Text", base64: "Hex", ...SERIALIZERS };
+const PERIODS = {
+  any: "Any time",
+  "15m": "Last 15 minutes",
+  "1h": "Last hour",
+  "24h": "Last 24 hours",
+  "7d": "Last 7 days",
+};
+/** @type {Record<string, number>} */
+const PERIOD_MINUTES = { "15m": 15, "1h": 60, "24h": 24 * 60, "7d": 7 * 24 * 60 };
 const ISOLATIONS = { read_committed: "Committed", read_uncommitted: "All" };
 
 /** @type {Record<string, string>} */
@@ -16,25 +26,28 @@ const PLACEHOLDERS = {
   text: "Text in the key, value or headers",
   key: "The exact key",
   header: "Name",
-  path: "$.customer.id",
 };
 
 /**
  * @param {Topic} topic
- * @param {URLSearchParams} query
+ * @param {URLSearchParams} address
  */
-export function messageQuery(topic, query) {
+export function messageQuery(topic, address) {
+  const query = upgraded(address);
+  const conditions = new Conditions(query.get("where") ?? "");
   /** @type {[string, string][]} */
   const partitions = topic.partitions.map((it) => [`${it.partition}`, `${it.partition}`]);
   const controls = {
     start: select(STARTS, query.get("start")),
     offset: integerInput({ required: true, value: query.get("offset"), size: 10 }),
     time: timeInput({ required: true, value: query.get("time") }),
+    period: select(PERIODS, query.get("period")),
     partition: select([["", "All"], ...partitions], query.get("partition")),
     in: select(FIELDS, query.get("in")),
     find: input({ type: "search", value: query.get("find"), "data-filter": true }),
     equals: input({ value: query.get("equals"), placeholder: "Any value", size: 12 }),
-    format: select(FORMATS, query.get("format")),
+    key_format: select(FORMATS, query.get("key_format")),
+    value_format: select(FORMATS, query.get("value_format")),
     isolation: select(ISOLATIONS, query.get("isolation")),
   };
   const hint = () =>
@@ -44,16 +57,20 @@ export function messageQuery(topic, query) {
 
   const search = field("Search", controls.find);
   search.classList.add("grow");
-  const fields = [
+  const scope = [
     field("Start at", controls.start),
     shownFor(controls.start, ["offset"], field("Offset", controls.offset)),
     shownFor(controls.start, ["time"], field("Time", controls.time)),
+    shownFor(controls.start, ["newest", "oldest", "offset"], field("Period", controls.period)),
     field("Partition", controls.partition),
     field("Transactions", controls.isolation),
-    field("Show as", controls.format),
+    field("Key as", controls.key_format),
+    field("Value as", controls.value_format),
+  ];
+  const filter = [
     field("Look in", controls.in),
     search,
-    shownFor(controls.in, ["header", "path"], field("Equals", controls.equals)),
+    shownFor(controls.in, ["header"], field("Equals", controls.equals)),
   ];
 
   /** Stores the values in the address, and returns them as parameters of the API. */
@@ -63,32 +80,56 @@ export function messageQuery(topic, query) {
       return [name, isDefault || control.matches(":disabled") ? "" : control.value];
     });
     /** @type {Record<string, string>} */
-    const chosen = Object.fromEntries(values);
+    const chosen = { ...Object.fromEntries(values), where: `${conditions}`, format: "" };
     remember(chosen);
-    return { start: startOf(chosen), filter: filterOf(chosen), isFiltered: chosen.find !== "" };
+    const isFiltered = Boolean(chosen.find || chosen.where || chosen.period);
+    return { start: startOf(chosen), filter: filterOf(chosen), isFiltered };
   };
-  return { fields, submit };
+  return { scope, filter, conditions, submit };
+}
+
+/**
+ * Saved links can have one `format` for the key and the value, and a search by a JSON path.
+ * @param {URLSearchParams} address
+ */
+function upgraded(address) {
+  const query = new URLSearchParams(address);
+  const { format, find: path, equals: value = "" } = Object.fromEntries(address);
+  if (format) for (const name of ["key_format", "value_format"]) query.set(name, format);
+  if (path && address.get("in") === "path") {
+    query.set("where", formatCondition({ path, operator: value ? "=" : "exists", value }));
+    query.delete("find");
+  }
+  return query;
 }
 
 /**
  * @param {Record<string, string>} chosen
  * @returns {Parameters}
  */
-function startOf({ start, offset, time }) {
-  return { order: start ? "oldest" : "newest", offset, from: time && new Date(time).getTime() };
+function startOf({ start, offset, time, period = "" }) {
+  const minutes = PERIOD_MINUTES[period];
+  const from = minutes ? Date.now() - minutes * 60_000 : time && new Date(time).getTime();
+  return { order: start ? "oldest" : "newest", offset, from };
 }
 
 /**
  * @param {Record<string, string>} chosen
  * @returns {Parameters}
  */
-function filterOf({ partition, format, isolation, find, equals, in: where }) {
-  const common = { partitions: partition, format, isolation, truncate: PREVIEW_BYTES };
+function filterOf({
+  partition,
+  key_format,
+  value_format,
+  isolation,
+  where,
+  find,
+  equals,
+  in: place,
+}) {
+  const common = { ...PREVIEW, partitions: partition, key_format, value_format, isolation, where };
   if (!find) return common;
-  // The filter looks at what is shown.
-  const filtered = { ...common, decode: !format };
-  if (where === "key") return { ...filtered, key: find };
-  if (where === "header") return { ...filtered, header: find, header_value: equals };
-  if (where === "path") return { ...filtered, path: find, equals };
-  return { ...filtered, text: find, ignore_case: true };
+  if (place === "key") return { ...common, key: find };
+  if (place === "header") return { ...common, header: find, header_value: equals };
+  return { ...common, text: find, ignore_case: true };
 }

@@ -5,17 +5,26 @@
 /** @import { Parameters, Visit } from "../../lib/location.js" */
 /** @import { Live } from "../../ui/live.js" */
 /** @import { Column } from "../../ui/table.js" */
+/** @import { Conditions } from "./conditions.js" */
 import { messageOf } from "../../api/http.js";
 import { search, tail } from "../../api/records.js";
 import { fill, h } from "../../lib/dom.js";
-import { count, dateTime } from "../../lib/format.js";
+import { count, dateTime, visible } from "../../lib/format.js";
+import { stringify } from "../../lib/json.js";
 import { href } from "../../lib/location.js";
 import { icon } from "../../ui/icons.js";
 import { button, empty, notice } from "../../ui/parts.js";
 import { KEY_AND_VALUE, recordDetails, recordKey } from "../../ui/record.js";
 import { Scan } from "../../ui/scan.js";
 import { Table } from "../../ui/table.js";
+import { fieldsOf } from "./conditions.js";
+import { openExport } from "./export.js";
 import { messageQuery } from "./message-query.js";
+import { openProduce } from "./produce.js";
+
+/** The fields of this many conditions get a column each. */
+const FIELD_COLUMNS_MAX = 3;
+const FIELD_CHARACTERS_MAX = 60;
 
 const TAIL_ROWS = 100;
 const TAIL_DRAW_MS = 200;
@@ -24,11 +33,10 @@ const TAIL_DRAW_MS = 200;
 const SEARCH_STEP_MS = 1000;
 
 /** @type {Column<StoredRecord>[]} */
-const COLUMNS = [
+const POSITION = [
   { title: "Time", cell: (it) => dateTime(it.timestamp), class: "time optional" },
   { title: "Partition", cell: (it) => it.partition, class: "number optional" },
   { title: "Offset", cell: (it) => it.offset, class: "number" },
-  ...KEY_AND_VALUE,
 ];
 
 /**
@@ -42,6 +50,10 @@ export function messages(topic, live, visit, appends) {
   const results = h("div", { class: "stack" });
   const hidden = live.render(heldBack);
   const toggle = button("", () => (isTailing ? stop() : run("tail")));
+  /** @type {Parameters} */
+  let shown = {};
+  const exporter = button("Export", () => openExport(topic.name, shown));
+  const produced = () => appends.dispatchEvent(new Event("append"));
   let running = new AbortController();
   let isTailing = false;
 
@@ -60,7 +72,8 @@ export function messages(topic, live, visit, appends) {
     running = new AbortController();
     const signal = AbortSignal.any([visit.signal, running.signal]);
     const { start, filter, isFiltered } = query.submit();
-    const view = new MessageView(topic.name, filter, visit.signal);
+    const view = new MessageView(topic, filter, query.conditions, visit.signal, produced);
+    shown = { ...start, ...filter };
     setTailing(mode === "tail");
     hidden.hidden = Boolean(filter.isolation);
     fill(results, isTailing ? view.tail(signal, stop) : view.search(start, isFiltered, signal));
@@ -75,8 +88,22 @@ export function messages(topic, live, visit, appends) {
   const onchange = ({ target }) => {
     if (target instanceof HTMLSelectElement && form.checkValidity()) form.requestSubmit();
   };
-  const buttons = h("div", { class: "actions" }, h("button", {}, icon("search"), "Search"), toggle);
-  const form = h("form", { class: "toolbar", onsubmit, onchange }, query.fields, buttons);
+  const submitter = h("button", {}, icon("search"), "Search");
+  const buttons = h(
+    "div",
+    { class: "actions" },
+    query.conditions.adder,
+    submitter,
+    toggle,
+    exporter,
+  );
+  const form = h(
+    "form",
+    { class: "message-query", onsubmit, onchange },
+    h("div", { class: "toolbar" }, query.scope),
+    h("div", { class: "toolbar" }, query.filter, buttons),
+    query.conditions.element,
+  );
   appends.addEventListener("append", () => isTailing || run("search"));
   run("search");
   return [form, hidden, results];
@@ -93,25 +120,54 @@ function heldBack({ partitions }) {
   return blocked.length > 0 && notice("info", text);
 }
 
+/**
+ * @param {string} path
+ * @returns {Column<StoredRecord>}
+ */
+function fieldColumn(path) {
+  /** @param {StoredRecord} record */
+  const cell = (record) => {
+    const value = fieldsOf(record).get(path.replace(/^\$\./, ""));
+    const text = typeof value === "string" ? value : (stringify(value) ?? "");
+    const more = text.length > FIELD_CHARACTERS_MAX ? "…" : "";
+    return visible(text.slice(0, FIELD_CHARACTERS_MAX) + more);
+  };
+  return { title: path, cell, class: "field-value" };
+}
+
 /** The results of one search or tail. */
 class MessageView {
   #problems = h("div", { class: "contents" });
   #skipped = 0;
   #topic;
   #filter;
+  #conditions;
   #tableOptions;
 
   /**
-   * @param {string} topic
+   * @param {Topic} topic
    * @param {Parameters} filter
+   * @param {Conditions} conditions
    * @param {AbortSignal} pageSignal
+   * @param {() => unknown} produced
    */
-  constructor(topic, filter, pageSignal) {
-    this.#topic = topic;
+  constructor({ name, is_internal }, filter, conditions, pageSignal, produced) {
+    this.#topic = name;
     this.#filter = filter;
+    this.#conditions = conditions;
+    const formats = { key_format: filter.key_format, value_format: filter.value_format };
+    /** @param {StoredRecord} whole */
+    const actions = (whole) =>
+      !is_internal && button("Edit and send again", () => openProduce(name, produced, whole));
     /** @param {StoredRecord} record */
-    const details = (record) => recordDetails(topic, record, pageSignal, `${filter.format}`);
-    this.#tableOptions = { label: "Messages", columns: COLUMNS, key: recordKey, details };
+    const details = (record) => recordDetails(name, record, pageSignal, { formats, actions });
+    const paths = conditions.paths.filter((path) => !/^\$(key)?$|\[[\d*]|\*/.test(path));
+    const columns = [
+      ...POSITION,
+      ...paths.slice(0, FIELD_COLUMNS_MAX).map(fieldColumn),
+      ...KEY_AND_VALUE,
+    ];
+    this.#tableOptions = { label: "Messages", columns, key: recordKey, details };
   }
 
   /**
@@ -131,6 +187,7 @@ class MessageView {
       const query = { ...start, ...this.#filter, ...position, timeout: SEARCH_STEP_MS };
       const page = await search(this.#topic, query, signal);
       this.#report(page.skipped);
+      this.#conditions.suggest(page.records);
       return {
         rows: page.records,
         cursor: page.cursor,

@@ -1,42 +1,38 @@
-// The dialog that produces one record.
+// The dialog that produces one record: a new one, or a copy that can be edited.
 
-/** @import { Data } from "../../api/records.js" */
+/** @import { Example, Payload, StoredRecord } from "../../api/records.js" */
 import { messageOf } from "../../api/http.js";
-import { produce } from "../../api/records.js";
-import { listLatest } from "../../api/schemas.js";
-import { textToBase64 } from "../../lib/bytes.js";
+import { getExample, produce, SERIALIZERS, textOf } from "../../api/records.js";
 import { h } from "../../lib/dom.js";
-import { parseKeepingNumbers } from "../../lib/json.js";
+import { indent, isJson } from "../../lib/json.js";
 import { openForm } from "../../ui/dialog.js";
-import { field, input, integerInput, pairs, row, select, textarea } from "../../ui/form.js";
+import { field, integerInput, pairs, row, select, textarea } from "../../ui/form.js";
 
-/** Any other format is the id of a schema. */
-const FORMATS = { text: "Text", json: "JSON", base64: "Base64", null: "Null" };
+const FORMATS = { text: "Text", json: "JSON", base64: "Base64", null: "Null", ...SERIALIZERS };
+const ROWS_MAX = 16;
 
 /**
  * @param {string} topic
  * @param {() => unknown} done
+ * @param {StoredRecord} [original] not truncated
  */
-export async function openProduce(topic, done) {
-  const key = input({ placeholder: "None" });
-  const value = textarea("", { rows: 8 });
-  const formats = { key: select(FORMATS), value: select(FORMATS) };
-  const partition = integerInput({ placeholder: "By key" });
-  const headers = pairs("Header");
-  formats.key.addEventListener("change", () =>
-    key.toggleAttribute("disabled", formats.key.value === "null"),
-  );
-  formats.value.addEventListener("change", () =>
-    value.toggleAttribute("disabled", formats.value.value === "null"),
-  );
+export async function openProduce(topic, done, original) {
+  const key = new PartEditor("Key", 1, original?.key);
+  const value = new PartEditor("Value", 8, original?.value);
+  const partition = integerInput({ placeholder: "By key", value: original?.partition });
+  // Another key may belong to another partition.
+  key.text.addEventListener("input", () => {
+    if (original && partition.value === partition.defaultValue) partition.value = "";
+  });
+  const headers = headerEditor(original?.headers ?? []);
   const { submitter } = openForm({
     title: `Produce to ${topic}`,
     content: [
-      field("Key", key),
-      field("Value", value),
+      field("Key", key.text),
+      field("Value", value.text),
       row(
-        field("Key format", formats.key),
-        field("Value format", formats.value),
+        field("Key format", key.format),
+        field("Value format", value.format),
         field("Partition", partition),
       ),
       headers.element,
@@ -45,12 +41,12 @@ export async function openProduce(topic, done) {
     wide: true,
     async action() {
       const written = await produce(topic, {
-        key: key.value === "" ? undefined : encode("key", key.value, formats.key.value),
-        value: encode("value", value.value, formats.value.value),
+        key: key.text.value === "" && !original?.key ? null : key.payload(),
+        value: value.payload(),
         partition: partition.value ? Number(partition.value) : undefined,
         headers: headers.values(),
       });
-      return `Produced to partition ${written.partition_id} at offset ${written.offset}`;
+      return `Produced to partition ${written.partition} at offset ${written.offset}`;
     },
     done,
   });
@@ -58,39 +54,132 @@ export async function openProduce(topic, done) {
   // Until the schemas are known, the record could be written as text by mistake.
   submitter.disabled = true;
   // Without access to the registry, the other formats still work.
-  const versions = await listLatest({ subjectPrefix: `${topic}-` }).catch(() => []);
+  const examples = await getExample(topic).catch(() => undefined);
   submitter.disabled = false;
-  for (const [part, format] of Object.entries(formats)) {
-    const latest = versions.find((it) => it.subject === `${topic}-${part}`);
-    if (!latest) continue;
-    const attributes = { value: latest.id, selected: format.selectedIndex === 0 };
-    format.append(h("option", attributes, `Schema, version ${latest.version}`));
+  if (examples?.key) key.offer(examples.key);
+  if (examples?.value) value.offer(examples.value);
+}
+
+/** The text and the format of a key or value. */
+class PartEditor {
+  format = select(FORMATS);
+  /** What the formats with a schema add to the data. @type {Map<string, Payload>} */
+  #templates = new Map();
+  #name;
+  #original;
+  /** The format and the text with which the original was shown. */
+  #unedited = "";
+
+  /**
+   * @param {string} name
+   * @param {number} rows
+   * @param {Payload | null} [original]
+   */
+  constructor(name, rows, original) {
+    this.#name = name.toLowerCase();
+    this.#original = original;
+    this.text = textarea("", { rows, placeholder: name === "Key" && "None" });
+    this.format.addEventListener("change", () => this.#update());
+    if (original) this.#show(original);
+    else if (original === null && name === "Value") this.format.value = "null";
+    this.#unedited = this.#state;
+    this.#update();
+  }
+
+  /** @param {Example} example */
+  offer({ version, payload }) {
+    const isUntouched = this.#original === undefined && this.#state === this.#unedited;
+    const isTyped = this.#original === undefined && this.format.selectedIndex === 0;
+    const value = this.#addFormat(payload, `Schema, version ${version}`);
+    if (isUntouched && !payload.error) this.#setText(indent(payload.data));
+    if (isTyped) this.format.value = value;
+  }
+
+  /** @returns {Payload | null} */
+  payload() {
+    if (this.#original && this.#state === this.#unedited) return this.#original;
+    const { value: format } = this.format;
+    const { value: text } = this.text;
+    const template = this.#templates.get(format);
+    if (format === "null") return null;
+    if (format === "base64") return quoted(format, text.replace(/\s/g, ""));
+    if (format in SERIALIZERS) {
+      const encoding = /** @type {Payload["encoding"]} */ (format);
+      return isJson(text) ? { encoding, data: text, size: 0 } : quoted(encoding, text.trim());
+    }
+    if (format !== "text") this.#checkJson(text);
+    // JSON without a schema is stored as it was typed.
+    return template ? { ...template, data: text, error: undefined } : quoted("text", text);
+  }
+
+  get #state() {
+    return `${this.format.value}\n${this.text.value}`;
+  }
+
+  /** @param {Payload} payload */
+  #show(payload) {
+    const { encoding, schema_id: id } = payload;
+    const hasSchema = encoding === "readable" || encoding === "connect";
+    const label = encoding === "connect" ? "JSON with its Connect schema" : `Schema ${id}`;
+    this.format.value = hasSchema ? this.#addFormat(payload, label) : encoding;
+    this.#setText(hasSchema ? indent(payload.data) : textOf(payload));
+  }
+
+  /**
+   * @param {Payload} template
+   * @param {string} label
+   */
+  #addFormat(template, label) {
+    const value = `${template.encoding}-${template.schema_id}`;
+    if (this.#templates.has(value)) return value;
+    this.#templates.set(value, template);
+    this.format.append(h("option", { value }, label));
+    return value;
+  }
+
+  /** @param {string} text */
+  #setText(text) {
+    this.text.value = text;
+    this.text.rows = Math.max(this.text.rows, Math.min(text.split("\n").length, ROWS_MAX));
+    this.text.setSelectionRange(0, 0);
+  }
+
+  #update() {
+    this.text.disabled = this.format.value === "null";
+  }
+
+  /** @param {string} text */
+  #checkJson(text) {
+    try {
+      JSON.parse(text);
+    } catch (error) {
+      throw new Error(`The ${this.#name} is not valid JSON: ${messageOf(error)}`);
+    }
   }
 }
 
 /**
- * @param {string} part
- * @param {string} text
- * @param {string} format
- * @returns {Data | undefined}
+ * A header that is left as it is keeps its bytes, even if they are no text.
+ * @param {StoredRecord["headers"]} originals
  */
-function encode(part, text, format) {
-  if (format === "null") return undefined;
-  if (format === "base64") return { type: "BINARY", data: text.replace(/\s/g, "") };
-  const data = format === "text" ? text : parseJson(part, text);
-  // JSON is stored as it was typed.
-  if (format in FORMATS) return { type: "BINARY", data: textToBase64(text) };
-  return { schema_id: Number(format), data };
+function headerEditor(originals) {
+  /** @type {(header: StoredRecord["headers"][number]) => [string, string]} */
+  const shown = ({ key, value }) => [key, value ? textOf(value).replace(/[\r\n]/g, "") : ""];
+  const { element, values } = pairs("Header", originals.map(shown));
+  /** @param {[string, string]} pair */
+  const header = ([key, text]) =>
+    originals.find((original) => original.key === key && shown(original)[1] === text) ?? {
+      key,
+      value: quoted("text", text),
+    };
+  return { element, values: () => values().map(header) };
 }
 
 /**
- * @param {string} part
+ * @param {Payload["encoding"]} encoding
  * @param {string} text
+ * @returns {Payload}
  */
-function parseJson(part, text) {
-  try {
-    return parseKeepingNumbers(text);
-  } catch (error) {
-    throw new Error(`The ${part} is not valid JSON: ${messageOf(error)}`);
-  }
+function quoted(encoding, text) {
+  return { encoding, data: JSON.stringify(text), size: 0 };
 }
