@@ -219,7 +219,9 @@ impl Worker {
         let clock = Arc::clone(self.wal.incarnation.clock());
         loop {
             let next_round = self.leaders.next_round().unwrap_or(Duration::MAX);
-            let limit = next_round.saturating_sub(clock.monotonic()).min(CHECK_INTERVAL);
+            let next_retry = self.postponed.next_retry().unwrap_or(Duration::MAX);
+            let next_attempt = next_round.min(next_retry);
+            let limit = next_attempt.saturating_sub(clock.monotonic()).min(CHECK_INTERVAL);
             let Ok(is_due) = self.wal.queue.wait_for_summary(limit) else { return };
             let now = clock.monotonic();
             if self.postponed.expire(now) || next_round <= now {

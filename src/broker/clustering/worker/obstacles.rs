@@ -56,6 +56,10 @@ impl Postponed {
         self.logs.extract_if(|_, until| *until <= now).count() > 0
     }
 
+    pub(super) fn next_retry(&self) -> Option<Duration> {
+        self.logs.values().copied().min()
+    }
+
     pub(super) fn due(&self, mut adoptions: Adoptions) -> Adoptions {
         for partitions in adoptions.values_mut() {
             partitions.retain(|(topic, index)| !self.logs.contains_key(&(topic.id, *index)));

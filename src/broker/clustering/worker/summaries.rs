@@ -28,6 +28,9 @@ use crate::partition::Partition;
 const FREE_PARTS: u64 = 8;
 /// What is not uploaded by then is carried in the summary.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long that wait may delay a round of a hand-over. It is not zero, because the partitions may
+/// pause for a summary, which the uploads shorten.
+const ROUND_DELAY_MAX: Duration = Duration::from_secs(1);
 /// How often that wait checks whether a failover or a move needs this thread.
 const UPLOAD_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// A summary aims to carry at most one part in this many of `highwater.wal.replay.bytes`.
@@ -121,16 +124,24 @@ impl Worker {
     fn wait_for_uploads(&self) {
         self.wal.incarnation.clock().block_for(UPLOAD_TIMEOUT, |step| {
             let is_idle = self.tiering.wait_until_idle_for(step.min(UPLOAD_CHECK_INTERVAL));
-            let has_moves = || {
-                let adoptions = self.failovers();
-                let hand_overs = self.plan().hand_overs;
-                !self.postponed.due(adoptions).is_empty() || !hand_overs.is_empty()
-            };
-            let is_needed = self.members.has_changed().unwrap_or(true)
-                || self.outgoing.has_expired()
-                || self.wal.queue.is_woken() && has_moves();
-            (is_idle || is_needed).then_some(())
+            (is_idle || self.is_needed_for_partitions()).then_some(())
         });
+    }
+
+    /// True if a failover or a move is waiting for this thread. Only new work wakes it: a round
+    /// that has begun, and any retry, is known by its time.
+    fn is_needed_for_partitions(&self) -> bool {
+        let now = self.wal.incarnation.clock().monotonic();
+        let is_round_late =
+            self.leaders.next_round().is_some_and(|round| round + ROUND_DELAY_MAX <= now);
+        let has_moves = || {
+            !self.postponed.due(self.failovers()).is_empty() || !self.plan().hand_overs.is_empty()
+        };
+        self.members.has_changed().unwrap_or(true)
+            || self.outgoing.has_expired()
+            || self.postponed.next_retry().is_some_and(|retry| retry <= now)
+            || !self.wal.stand_in_requests.lock().is_empty()
+            || (self.wal.queue.is_woken() || is_round_late) && has_moves()
     }
 
     /// Writes and commits a summary with the open logs, and with whatever `extend` adds.

@@ -81,6 +81,8 @@ const ALL: &[Race] = races! {
     writing::stalled_wal_store,
     markers::marker_of_a_former_coordinator,
     writing::adopter_without_the_wal_store,
+    outages::return_behind_uploads,
+    outages::retried_failover_behind_uploads,
 };
 
 impl Race {

@@ -73,6 +73,56 @@ pub fn move_behind_uploads(stage: &mut Stage<'_>) -> Option<()> {
     Some(())
 }
 
+/// Nor does a move that needs a summary, when no later change of the metadata wakes the adopter.
+pub fn return_behind_uploads(stage: &mut Stage<'_>) -> Option<()> {
+    let adopter = stage.second;
+    stage.gather(adopter)?;
+    // It sees both moves at once, and so its write-ahead log still has the partition.
+    let summary = stage.trap_next(adopter, Call::Put(Object::Summary));
+    stage.until_caught(summary)?;
+    let uploads = stage.trap_all(adopter, Call::Put(Object::Segment));
+    // These are too many to be carried in the next summary.
+    stage.until_written(5)?;
+    stage.until_caught(uploads)?;
+    stage.move_to(PLAIN, stage.first)?;
+    stage.assign(PLAIN, adopter)?;
+    stage.pass(300);
+    stage.open(summary);
+    // The uploads get this time.
+    stage.pass(1_000);
+    stage.outside.gates.set_pace(Pace::Slow);
+    assert!(stage.until_led_by(PLAIN, adopter).is_some(), "a round waits for uploads");
+    Some(())
+}
+
+/// Nor does a failover whose source WAL was unreadable at first.
+pub fn retried_failover_behind_uploads(stage: &mut Stage<'_>) -> Option<()> {
+    let [leader, adopter] = [stage.first, stage.second];
+    let at = TopicPartition { topic: "untiered", index: 0 };
+    admin::create_topic(&mut stage.world.node, at.topic, 1, &admin::configs(&[])).ok()?;
+    stage.assign(at, adopter)?;
+    stage.gather(stage.controller)?;
+    stage.retry(|node| admin::reassign(node, PLAIN, &[leader, adopter]))?;
+    stage.settle();
+    let uploads = stage.trap_all(adopter, Call::Put(Object::Segment));
+    let read = stage.trap_next(adopter, Call::Read(Object::Summary));
+    let scope = Scope { sender: Some(stage.process(adopter)), service: Some(Service::Store) };
+    let trouble = Trouble::RefuseReads(Object::Summary, Refusal::Forbidden);
+    // It ends before the second attempt, which follows after a second.
+    stage.outside.gates.trouble(scope, trouble, 900);
+    stage.crash(leader);
+    stage.until_caught(read)?;
+    stage.open(read);
+    // It makes a summary due, and is too large to be carried in that.
+    let batch = [Message::new("x".repeat(5_000))];
+    stage.retry(|node| messages::produce(node, at, &batch, BatchTemplate::default()))?;
+    stage.until_caught(uploads)?;
+    stage.pass(1_000);
+    stage.outside.gates.set_pace(Pace::Slow);
+    assert!(stage.until_led_by(PLAIN, adopter).is_some(), "a failover waits for uploads");
+    Some(())
+}
+
 /// A broker whose credentials have worked keeps trying to join.
 pub fn expired_credentials(stage: &mut Stage<'_>) -> Option<()> {
     let sender = Some(stage.process(stage.first));

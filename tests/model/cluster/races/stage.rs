@@ -201,6 +201,11 @@ impl<'a> Stage<'a> {
     #[track_caller]
     pub fn move_to(&mut self, at: TopicPartition, node: i32) -> Option<()> {
         self.assign(at, node)?;
+        self.until_led_by(at, node)
+    }
+
+    #[track_caller]
+    pub fn until_led_by(&mut self, at: TopicPartition, node: i32) -> Option<()> {
         self.until(|stage| {
             let leader = stage.brokers().choose(Recipient::NewestLeader(at));
             leader.is_some_and(|leader| {
