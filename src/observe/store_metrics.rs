@@ -66,7 +66,7 @@ impl StoreMetrics {
     pub fn write_to(&self, out: &mut dyn MetricSink) {
         let help = "Duration of requests to the object store, including their retries.";
         write_family(out, "highwater_store_request_seconds", help, &self.requests);
-        let help = "Requests to the object store that failed after their retries.";
+        let help = "Requests to the object store that failed after their retries. A missing object counts only if it must exist.";
         write_family(out, "highwater_store_request_failures_total", help, &self.failures);
         let help = "Bytes of segments and summaries uploaded to the object store.";
         write_family(out, "highwater_store_uploaded_bytes_total", help, &self.uploaded_bytes);

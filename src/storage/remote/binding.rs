@@ -227,7 +227,11 @@ impl Binding {
         let number = self.renewals_started.fetch_add(1, Ordering::SeqCst) + 1;
         let now = self.env.clock.monotonic();
         claim.renewed_at = None;
-        if Marker::read(&self.store)?.is_none_or(|marker| marker.store_id != claim.state.store_id) {
+        let marker = Marker::read(&self.store)?;
+        if marker.is_none() {
+            self.store.count_failed_probe();
+        }
+        if marker.is_none_or(|marker| marker.store_id != claim.state.store_id) {
             self.was_confirmed.store(false, Ordering::Release);
             let text = format!("{} does not hold this node's `{MARKER}` object", self.store.url());
             return Err(StoreError::Rejected(text).into());

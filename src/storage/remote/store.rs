@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::TryFutureExt as _;
 use highwater_config::{StoreUrl, WalStoreSettings, WalStoreUrl};
 use highwater_env::{Clock, IoRuntime, Shutdown, SystemClock};
 use highwater_observe::{StoreMetrics, StoreOperation};
@@ -186,9 +187,9 @@ impl Store {
         timeout: Duration,
     ) -> Result<Option<Bytes>, StoreError> {
         let request = self.objects.get(name, 0..SMALL_BYTES_MAX);
-        match self.start(StoreOperation::Get, self.within(timeout, request)).wait() {
+        match self.start_probe(self.within(timeout, request)).wait() {
             Err(StoreError::NotFound(_)) => Ok(None),
-            result => result.map(Some),
+            result => result.map(Some).inspect_err(|_| self.count_failed_probe()),
         }
     }
 
@@ -254,8 +255,32 @@ impl Store {
         Pending(self.runtime.spawn(self.measured(operation, request)))
     }
 
-    /// Adds metrics and cancellation to a request. Does not block.
+    /// Starts a read of an object or a range that need not exist. Only the caller knows whether the
+    /// result is a failure, and then calls [`Self::count_failed_probe`]. Does not block.
+    pub(super) fn start_probe(&self, request: Request<Bytes>) -> Pending<Bytes> {
+        Pending(self.runtime.spawn(self.timed(StoreOperation::Get, request)))
+    }
+
+    /// Does not block.
+    pub(super) fn count_failed_probe(&self) {
+        if !self.closed.is_requested() {
+            self.metrics.failures.of(StoreOperation::Get).increment();
+        }
+    }
+
+    /// As [`Self::timed`], and counts any error of the request as a failure.
     pub(super) fn measured<T: Send + 'static>(
+        &self,
+        operation: StoreOperation,
+        request: Request<T>,
+    ) -> Request<T> {
+        let metrics = Arc::clone(&self.metrics);
+        let counted = request.inspect_err(move |_| metrics.failures.of(operation).increment());
+        self.timed(operation, Box::pin(counted))
+    }
+
+    /// Records the duration of a request, and adds cancellation to it. Does not block.
+    fn timed<T: Send + 'static>(
         &self,
         operation: StoreOperation,
         request: Request<T>,
@@ -266,7 +291,6 @@ impl Store {
             let started = clock.monotonic();
             let result = request.await;
             metrics.requests.of(operation).observe(clock.monotonic().saturating_sub(started));
-            metrics.failures.of(operation).add(u64::from(result.is_err()));
             result
         }))
     }

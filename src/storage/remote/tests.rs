@@ -12,6 +12,7 @@ use highwater_config::StoreUrl;
 use highwater_env::{
     ByteBudget, Disk, Env, FileSystem, ManualClock, OpenMode, Overlay, SeededRandom, spawn_thread,
 };
+use highwater_observe::StoreOperation;
 use highwater_types::Timestamp;
 use parking_lot::{Mutex, MutexGuard};
 use proptest::prelude::*;
@@ -631,6 +632,25 @@ fn a_node_starts_during_an_outage_only_with_its_last_url() {
     bucket.contents().objects.clear();
     assert!(owner.renew(&binding).unwrap_err().to_string().contains("`cluster` object"));
     assert!(bucket.names().is_empty(), "a store without the marker was changed");
+}
+
+#[test]
+fn a_missing_object_is_a_failed_request_only_if_it_must_exist() {
+    let node = Node::new();
+    let bucket = Bucket::default();
+    let store = bucket.store();
+    let failed_reads = || store.metrics.failures.of(StoreOperation::Get).get();
+    let binding = node.start_on(Arc::clone(&store)).unwrap();
+    assert_eq!(failed_reads(), 0, "a new store has no marker");
+    store.get("segment", 0..1).unwrap_err();
+    assert_eq!(failed_reads(), 1);
+    bucket.fail("get");
+    node.renew(&binding).unwrap_err();
+    assert_eq!(failed_reads(), 2);
+    bucket.recover();
+    bucket.contents().objects.clear();
+    node.renew(&binding).unwrap_err();
+    assert_eq!(failed_reads(), 3);
 }
 
 #[test]

@@ -17,6 +17,9 @@ mod replay;
 mod rows;
 mod source;
 mod store_requests;
+#[cfg(test)]
+#[cfg(feature = "store")]
+mod tests;
 mod write;
 
 use highwater_env::Mistake;

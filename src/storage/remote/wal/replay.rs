@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 
 use bytes::{Buf, Bytes};
 use highwater_env::Mistake;
-use highwater_observe::{StoreOperation, warn};
+use highwater_observe::warn;
 
 use super::IN_FLIGHT_MAX;
 use super::format::{self, Damage, Section, Visit, damaged};
@@ -18,7 +18,7 @@ use crate::remote::wal_names::{self as names, AdoptedId, SummaryId, WalId};
 use crate::remote::{Store, StoreError};
 
 /// Objects are downloaded in ranges of this size, which most log objects fit in.
-const PART_BYTES: u64 = 9 << 20;
+pub(super) const PART_BYTES: u64 = 9 << 20;
 /// The parts of one object that are downloaded at a time, once it is known to have several.
 const PARTS_AHEAD: usize = 4;
 const OBJECTS_AHEAD_MAX: usize = 32;
@@ -145,6 +145,7 @@ impl ListedLog<'_> {
             }
             let name = self.wal.object(missing);
             if self.listed.contains(&missing) {
+                self.store.count_failed_probe();
                 let text =
                     format!("{name} was listed, and the store now says that it does not exist");
                 return Err(StoreError::Unavailable(text).into());
@@ -165,6 +166,7 @@ impl ListedLog<'_> {
                 }
                 return Ok(missing);
             };
+            self.store.count_failed_probe();
             visit(Err(damaged(&name, reason)))?;
             let Some(resumed) = later.next() else { return Ok(missing) };
             next = *resumed;
@@ -231,12 +233,13 @@ pub(super) fn read_object(
 ) -> io::Result<Option<u64>> {
     let mut download = Download::start(store, name.clone());
     if !download.exists()? {
+        store.count_failed_probe();
         return visit(Err(damaged(&name, "it does not exist"))).map(|()| None);
     }
     format::decode(&name, &mut download, visit)
 }
 
-/// A sequential read of one object.
+/// A sequential read of one object. An error counts as a failed request once its part is needed.
 struct Download<'a> {
     store: &'a Store,
     name: String,
@@ -254,11 +257,11 @@ impl<'a> Download<'a> {
         download
     }
 
-    /// Must precede the first read.
+    /// Must precede the first read. The caller decides whether a missing object is a failure.
     fn exists(&mut self) -> Result<bool, StoreError> {
         match self.receive_part() {
             Err(StoreError::NotFound(_)) => Ok(false),
-            received => received.map(|()| true),
+            received => received.map(|()| true).inspect_err(|_| self.store.count_failed_probe()),
         }
     }
 
@@ -266,7 +269,7 @@ impl<'a> Download<'a> {
         let range = self.requested_bytes..self.requested_bytes + PART_BYTES;
         self.requested_bytes = range.end;
         let request = self.store.objects.get(&self.name, range);
-        self.requests.push_back(self.store.start(StoreOperation::Get, request));
+        self.requests.push_back(self.store.start_probe(request));
     }
 
     fn receive_part(&mut self) -> Result<(), StoreError> {
@@ -286,7 +289,7 @@ impl<'a> Download<'a> {
 impl Read for Download<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.part.is_empty() {
-            self.receive_part()?;
+            self.receive_part().inspect_err(|_| self.store.count_failed_probe())?;
         }
         let len = buffer.len().min(self.part.len());
         self.part.copy_to_slice(&mut buffer[..len]);
