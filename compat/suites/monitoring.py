@@ -11,6 +11,7 @@ Uses HIGHWATER_BIN, or else builds the release binary. Installs Debian's prometh
 are missing, without starting a service.
 """
 
+import http.client
 import itertools
 import json
 import math
@@ -25,7 +26,7 @@ import urllib.error
 import urllib.parse
 import urllib.request
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
 
@@ -101,6 +102,7 @@ def main() -> None:
 
         def queries_without_data() -> list[str]:
             apply_load(address)
+            send_refused_request(gateway)
             return list(filter(prometheus.lacks_data, queries))
 
         wait_until_empty("all queries return data", queries_without_data)
@@ -229,6 +231,13 @@ def register_schema(gateway: str) -> None:
     """The first schema creates the topic `_schemas`."""
     register = ["schema", "register", "orders-value", CLIENTS / "schemas/money.avsc"]
     run([highwater_binary(), *register, "--registry", f"http://{gateway}"])
+
+
+def send_refused_request(gateway: str) -> None:
+    """The panel of the gateway's errors has only the series that grow."""
+    with closing(http.client.HTTPConnection(gateway, timeout=TIMEOUT_SECONDS)) as connection:
+        connection.request("GET", "/topics/missing")
+        expect(connection.getresponse().status == 404, "the gateway has found a missing topic")
 
 
 def apply_load(address: str) -> None:

@@ -41,7 +41,8 @@ Set `highwater.http.listen`, for example to `127.0.0.1:9644`, and scrape `/metri
 format.
 
 - A histogram has `_bucket`, `_sum` and `_count` series, with buckets from 50 microseconds to 10 seconds.
-- Series by `api` and `version` appear after the first such request.
+- Series by Kafka API and version appear after the first such request.
+- The `highwater_gateway_` metrics appear if the [gateway](../operations/monitoring.md#gateway-requests) is enabled.
 - Partition offsets and sizes appear once the partition's log has been opened. A scrape opens no logs.
 - The `highwater_tls_` metrics appear if a listener uses TLS, and those of SASL logins if one uses SASL.
 - The `highwater_quota_tenant_` metrics appear once a client has been charged to a [quota](../security/quotas.md#metrics).
@@ -64,7 +65,7 @@ const SECTIONS: [(&str, &str, &str); 3] = [
     ("process_", "Process metrics", "These are the standard Prometheus process metrics."),
 ];
 
-/// A family with one of these labels has no fixed set of label values.
+/// A family with one of these labels has no fixed set of label values, unless it is the gateway's.
 const UNBOUNDED_LABELS: [&str; 8] =
     ["address", "api", "client_id", "consumergroup", "listener", "path", "topic", "version"];
 
@@ -113,6 +114,8 @@ async fn scrape_active_broker() -> String {
             concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden/tls/openssl-plain.p12"),
         ),
         ("highwater.http.listen", "127.0.0.1:0"),
+        ("highwater.gateway.listen", "127.0.0.1:0"),
+        ("highwater.gateway.security.listener", "PLAINTEXT"),
         ("highwater.backup.dir", directory.path().to_str().unwrap()),
         ("log.dirs", directory.path().to_str().unwrap()),
         ("offsets.topic.num.partitions", "1"),
@@ -219,8 +222,9 @@ impl Family {
         }
     }
 
-    fn describe_labels(&self) -> String {
-        let is_unbounded = self.labels.iter().any(|(key, _)| UNBOUNDED_LABELS.contains(&&**key));
+    fn describe_labels(&self, name: &str) -> String {
+        let is_unbounded = !name.starts_with("highwater_gateway_")
+            && self.labels.iter().any(|(key, _)| UNBOUNDED_LABELS.contains(&&**key));
         let describe = |(key, values): &(String, Vec<String>)| match is_unbounded {
             true => format!("`{key}`"),
             false => format!("`{key}`: {}", values.join(", ")),
@@ -254,7 +258,7 @@ fn render(families: &BTreeMap<String, Family>) -> String {
         page.push_str("| name | type | labels | description |\n|---|---|---|---|\n");
         for (name, family) in families.iter().filter(|(name, _)| name.starts_with(prefix)) {
             let Family { kind, help, .. } = family;
-            writeln!(page, "| `{name}` | {kind} | {} | {help} |", family.describe_labels())
+            writeln!(page, "| `{name}` | {kind} | {} | {help} |", family.describe_labels(name))
                 .unwrap();
         }
     }

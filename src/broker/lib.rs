@@ -76,7 +76,7 @@ use highwater_coordinator::runtime::StateMemory;
 use highwater_env::{ByteBudget, Env, Shutdown};
 use highwater_metadata::MetadataStore;
 use highwater_metadata::tokens::TokenStore;
-use highwater_observe::{Health, Metrics};
+use highwater_observe::{GatewayMetrics, Health, Metrics};
 use highwater_security::sasl::SaslListeners;
 use highwater_security::tls::TlsListeners;
 use parking_lot::Mutex;
@@ -184,11 +184,13 @@ pub struct Broker {
     /// Ends the incarnation of a broker that is dropped without being closed.
     wal: OnceLock<clustering::StopOnDrop>,
     outgoing: OnceLock<Arc<clustering::Outgoing>>,
+    /// Set when the gateway starts.
+    gateway_metrics: OnceLock<Arc<GatewayMetrics>>,
 }
 
 highwater_env::thread_safe! { Broker {
     env, settings, in_force, metadata, budget, answer_memory, coordinator_memory, metrics, health,
     changes, admin_turns, partitions, fetch_sessions, moves, shutdown, tls, sasl, router, quotas,
     telemetry, tokens, bootstrap_loops, data_plane, coordinators, dead_letters, share_delivery,
-    background, sync_threads, persistence, wal, outgoing,
+    background, sync_threads, persistence, wal, outgoing, gateway_metrics,
 }}

@@ -11,6 +11,7 @@ mod console;
 mod forwarding;
 mod limits;
 mod port;
+mod request_metrics;
 mod request_spans;
 mod router;
 mod tasks;

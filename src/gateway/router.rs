@@ -29,6 +29,7 @@ use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, Secur
 use utoipa::openapi::{Info, OpenApi};
 
 use super::forwarding::{forward_to_controller, forward_to_coordinator};
+use super::request_metrics::{Meter, measure};
 use super::{console, request_spans};
 
 /// What the APIs keep between requests, and their routes.
@@ -38,6 +39,7 @@ pub(crate) struct Services {
     registry: Arc<Registry>,
     consumers: Arc<Consumers>,
     metrics: MethodRouter,
+    meter: Arc<Meter>,
     /// Built for the first connection, because that takes longer than the startup of a broker.
     router: OnceLock<Router>,
     /// Lets only one blocking thread wait for `router`.
@@ -53,6 +55,7 @@ impl Services {
             registry: Registry::start(context),
             consumers: Consumers::new(context.layers(), tasks, stopping),
             metrics: routes::metrics_route(&**sessions.clock()),
+            meter: Meter::start(context),
             router: OnceLock::new(),
             building: Arc::default(),
         })
@@ -81,6 +84,7 @@ impl Services {
         let context = &self.context;
         let (apis, description) = self.apis().split_for_parts();
         let description = ([(header::CONTENT_TYPE, reply::JSON)], describe(description));
+        let guard = from_fn_with_state(Policy::new(context), browsers::guard);
         let authenticated = apis
             .route("/openapi.json", get(move || ready(description.clone())))
             .route("/metrics", self.metrics.clone().layer(from_fn(may_monitor)))
@@ -90,11 +94,13 @@ impl Services {
             .layer(from_fn(request_spans::trace))
             .layer(from_fn_with_state(Arc::clone(context), forward_to_coordinator))
             .layer(from_fn_with_state(Authenticator::new(context), authenticate))
-            .layer(from_fn(forward_to_controller));
+            .layer(from_fn(forward_to_controller))
+            .layer(guard.clone())
+            .layer(from_fn_with_state(Arc::clone(&self.meter), measure));
         let probes =
             routes::probes().route_layer(from_fn(hide_causes)).merge(grpc::health_routes(context));
         let public = routes::anonymously(probes, context.sessions.clone());
-        authenticated.merge(public).layer(from_fn_with_state(Policy::new(context), browsers::guard))
+        authenticated.merge(public.layer(guard))
     }
 
     /// Every request for these routes is authenticated.

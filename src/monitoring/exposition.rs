@@ -88,6 +88,9 @@ pub(crate) fn write(
     log_dirs::expose(out, session);
     super::tiering::expose(out, session);
     session.rack_bytes().write_to(out);
+    if let Some(gateway) = session.gateway_metrics() {
+        gateway.write_to(out);
+    }
     let now = session.clock().wall();
     groups::expose(out, coordinator_stats.groups.as_ref(), now);
     if let Some(scrape) = &coordinator_stats.groups {

@@ -11,6 +11,7 @@ mod compat;
 mod delivery_metrics;
 #[doc(hidden)]
 pub mod events;
+mod gateway_metrics;
 mod health;
 mod log_interval;
 mod loggers;
@@ -27,6 +28,8 @@ mod text_encoder;
 
 pub use api_names::api_name;
 pub use delivery_metrics::DeliveryMetrics;
+#[doc(hidden)]
+pub use gateway_metrics::{GatewayApi, GatewayMetrics, StatusClass};
 pub use health::{Health, OfflineDirectory, Phase};
 pub use log_interval::LogInterval;
 pub use loggers::{ROOT_LOGGER, logger_levels, set_logger_level};

@@ -244,9 +244,9 @@ impl Expose for PerVersion {
 impl<L: Label, T: Expose> Expose for PerLabel<L, T> {
     const KIND: MetricKind = T::KIND;
 
-    fn expose(&self, _labels: &[SampleLabel<'_>], out: &mut dyn MetricSink) {
+    fn expose(&self, labels: &[SampleLabel<'_>], out: &mut dyn MetricSink) {
         for label in L::ALL {
-            self.of(*label).expose(&[(L::NAME, &label.text())], out);
+            self.of(*label).expose(&[labels, &[(L::NAME, &label.text())]].concat(), out);
         }
     }
 }

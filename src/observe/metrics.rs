@@ -134,6 +134,7 @@ macro_rules! label {
         }
     };
 }
+pub(super) use label;
 
 label! {
     /// Why the broker closed a connection.

@@ -12,6 +12,7 @@ mod dev;
 mod grpc;
 mod limits;
 mod logins;
+mod metrics;
 mod port;
 mod queues;
 mod quotas;

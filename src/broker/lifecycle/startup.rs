@@ -163,6 +163,7 @@ impl Broker {
             router: context.router,
             wal: OnceLock::new(),
             outgoing: OnceLock::new(),
+            gateway_metrics: OnceLock::new(),
             persistence: context.persistence,
         }
     }

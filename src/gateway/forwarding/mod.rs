@@ -29,15 +29,12 @@ pub(crate) use self::groups::forward_to_coordinator;
 pub(crate) use self::link::Link;
 use self::link::{Destination, Sender};
 
-/// The paths that the controller serves, with everything below them.
-const CONTROLLER_PATHS: [&str; 11] = [
-    // The schema registry.
-    "/compatibility",
-    "/config",
-    "/contexts",
-    "/mode",
-    "/schemas",
-    "/subjects",
+/// The paths of the schema registry that the controller serves, with everything below them.
+pub(crate) const REGISTRY_PATHS: [&str; 6] =
+    ["/compatibility", "/config", "/contexts", "/mode", "/schemas", "/subjects"];
+
+/// The other paths that the controller serves.
+const CONTROLLER_PATHS: [&str; 5] = [
     // Half messages.
     "/api/v1/half-messages",
     "/api/v1/transactions",
@@ -53,12 +50,18 @@ const BROKER_FAILED: &str = "the broker to which the request was forwarded faile
 /// The code of gRPC for a call that can be repeated later.
 const UNAVAILABLE: HeaderValue = HeaderValue::from_static("14");
 
+/// In the extensions of a request that another broker has forwarded.
+#[derive(Clone, Copy)]
+pub(crate) struct Forwarded;
+
 /// Precedes authentication. A request without a [`Link`] in its extensions is served here.
 pub(crate) async fn forward_to_controller(mut request: Request, next: Next) -> Response {
     let Some(link) = request.extensions_mut().remove::<Arc<Link>>() else {
         return next.run(request).await;
     };
-    let needs_controller = is_below_any(request.uri().path(), &CONTROLLER_PATHS);
+    let path = request.uri().path();
+    let needs_controller =
+        is_below_any(path, &REGISTRY_PATHS) || is_below_any(path, &CONTROLLER_PATHS);
     if !link.may_serve(needs_controller) {
         let in_progress = connection_of(&request).peer.begin_request();
         match link.open(Destination::Controller, request.version()).await {
@@ -102,7 +105,7 @@ fn connection_of(request: &Request) -> &Connection {
     request.extensions().get().expect("each request has its connection")
 }
 
-fn is_below_any(path: &str, prefixes: &[&str]) -> bool {
+pub(crate) fn is_below_any(path: &str, prefixes: &[&str]) -> bool {
     let is_below = |prefix: &&str| {
         path.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     };

@@ -26,8 +26,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
 use super::security;
-use crate::forwarding::Link;
 use crate::forwarding::preface::Origin;
+use crate::forwarding::{Forwarded, Link};
 use crate::limits::{HEADER_BYTES_MAX, IDLE_PERIOD};
 use crate::router::Services;
 use crate::tasks::Tasks;
@@ -57,6 +57,15 @@ pub(super) struct Server {
     /// For each broker that has links to this one, the signal that it is stopping. Only those of a
     /// release that forwards whole connections send it.
     pub(super) drains: Mutex<HashMap<BrokerId, Shutdown>>,
+}
+
+/// The other end of a connection.
+pub(super) enum Remote {
+    Client,
+    /// After `drain`, only the requests in progress are completed.
+    Broker {
+        drain: Shutdown,
+    },
 }
 
 impl Server {
@@ -114,15 +123,15 @@ impl Server {
                 .map(|listener| listener.advertised_host.clone())
                 .collect(),
         };
-        let drain = Shutdown::default();
         let Some(tls) = tls else {
-            return self.exchange(Box::new(socket), origin, peer, tasks, &drain).await;
+            return self.exchange(Box::new(socket), origin, peer, tasks, Remote::Client).await;
         };
         let (stream, principal, _memory) = tokio::select! {
             accepted = security::handshake(&self.context, &session, tls, socket) => accepted?,
             () = stopping.requested() => return Ok(()),
         };
-        self.exchange(Box::new(stream), Origin { principal, ..origin }, peer, tasks, &drain).await
+        self.exchange(Box::new(stream), Origin { principal, ..origin }, peer, tasks, Remote::Client)
+            .await
     }
 
     /// A single node needs none.
@@ -141,15 +150,20 @@ impl Server {
         Connection { peer: peer.clone(), local_address, has_tls, hosts: hosts.into(), session }
     }
 
-    /// Serves requests. After `drain`, only those in progress are completed.
+    /// Serves the requests of one connection.
     pub(super) async fn exchange(
         &self,
         stream: Box<dyn Stream>,
         origin: Origin,
         peer: &Peer,
         tasks: Tasks,
-        drain: &Shutdown,
+        remote: Remote,
     ) -> io::Result<()> {
+        let is_forwarded = matches!(remote, Remote::Broker { .. });
+        let drain = match remote {
+            Remote::Client => Shutdown::default(),
+            Remote::Broker { drain } => drain,
+        };
         let routes = TowerToHyperService::new(self.services.router().await);
         let connection = self.connection(peer, origin.clone());
         let link = self.link(origin, &tasks, &connection.session);
@@ -159,6 +173,9 @@ impl Server {
             request.extensions_mut().insert(connection.clone());
             if let Some(link) = &link {
                 request.extensions_mut().insert(Arc::clone(link));
+            }
+            if is_forwarded {
+                request.extensions_mut().insert(Forwarded);
             }
             remove_final_slash(request.uri_mut());
             routes.call(request)

@@ -9,7 +9,7 @@ use highwater_monitoring::connections::Connections;
 use highwater_observe::debug;
 use highwater_types::BrokerId;
 
-use super::connection::Server;
+use super::connection::{Remote, Server};
 use crate::forwarding::preface::{self, Origin, Verdict};
 use crate::tasks::Tasks;
 
@@ -35,7 +35,8 @@ impl Server {
         let peer = connections.admit(origin.client);
         let tasks = Tasks { close: peer.close.clone(), ..tasks };
         tasks.clone().spawn(async move {
-            let served = self.exchange(Box::new(stream), origin, &peer, tasks, &drain).await;
+            let remote = Remote::Broker { drain };
+            let served = self.exchange(Box::new(stream), origin, &peer, tasks, remote).await;
             Self::close(&peer, served);
         });
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use highwater_broker::session::Session;
 use highwater_config::Layers;
+use highwater_observe::Gauge;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::error::ApiError;
@@ -16,6 +17,7 @@ const TOO_MANY: u32 = 42902;
 #[derive(Debug)]
 pub struct StreamLimit {
     permits: Arc<Semaphore>,
+    open_count: Arc<Gauge>,
     limit: usize,
     setting: &'static str,
 }
@@ -24,22 +26,43 @@ pub struct StreamLimit {
 #[derive(Debug)]
 pub struct StreamPermit {
     _permit: OwnedSemaphorePermit,
+    open_count: Arc<Gauge>,
 }
 
 impl StreamLimit {
     /// The limit is the value of `setting`.
     pub fn new(layers: Layers<'_>, setting: &'static str) -> Self {
         let limit = layers.size(setting).min(Semaphore::MAX_PERMITS);
-        Self { permits: Arc::new(Semaphore::new(limit)), limit, setting }
+        Self {
+            permits: Arc::new(Semaphore::new(limit)),
+            open_count: Arc::default(),
+            limit,
+            setting,
+        }
+    }
+
+    pub fn limit(&self) -> usize {
+        self.limit
+    }
+
+    pub fn open_count(&self) -> &Arc<Gauge> {
+        &self.open_count
     }
 
     /// Fails at once with 429 if the limit is reached.
     pub fn open(&self) -> Result<StreamPermit, ApiError> {
-        let Self { permits, limit, setting } = self;
+        let Self { permits, open_count, limit, setting } = self;
         let permit = Arc::clone(permits).try_acquire_owned().map_err(|_| {
             ApiError::new(TOO_MANY, format!("the limit of {limit} is reached ({setting})"))
         })?;
-        Ok(StreamPermit { _permit: permit })
+        open_count.increment();
+        Ok(StreamPermit { _permit: permit, open_count: Arc::clone(open_count) })
+    }
+}
+
+impl Drop for StreamPermit {
+    fn drop(&mut self) {
+        self.open_count.decrement();
     }
 }
 

@@ -3,6 +3,7 @@
 use axum::body::Body;
 
 use super::*;
+use crate::metrics::{counts, requests};
 
 const GROUPS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
@@ -17,6 +18,14 @@ fn commit(client: &Client, group: &str, offset: i64) {
     let path = format!("/consumers/{group}/instances/{}", created["instance_id"].as_str().unwrap());
     let offsets = json!({ "offsets": [{ "topic": "t", "partition": 0, "offset": offset - 1 }] });
     assert!(client.post(&format!("{path}/offsets"), V2, &offsets).status < 300);
+}
+
+#[test]
+fn a_forwarded_request_is_counted_only_by_the_broker_of_its_client() {
+    let (cluster, client) = start(&[]);
+    client.get("/subjects").ok();
+    assert_eq!(requests(&client), counts([("registry 2xx", 1)]));
+    assert_eq!(requests(&client_of(&cluster, 1)), counts([]));
 }
 
 #[test]

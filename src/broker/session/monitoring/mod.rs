@@ -11,13 +11,13 @@ use std::sync::Arc;
 use highwater_env::DiskSpace;
 use highwater_metadata::PartitionState;
 use highwater_metadata::leaders::NO_LEADER;
-use highwater_observe::{DeliveryMetrics, Health, Metrics, StoreMetrics};
+use highwater_observe::{DeliveryMetrics, GatewayMetrics, Health, Metrics, StoreMetrics};
 use highwater_security::tls::TlsListener;
 use highwater_storage::backup_series::Series;
 use highwater_storage::journal::JournalStats;
 use highwater_types::{Offset, PartitionIndex, Timestamp, TopicPartition};
 
-use super::{MetadataView, Session};
+use super::{MetadataView, Session, SessionFactory};
 use crate::cluster::LeaderState;
 use crate::{BoxFuture, DeadLetterCounts, GroupScrape, OpenTransactions};
 
@@ -69,6 +69,14 @@ pub struct PartitionStats {
     pub size_bytes: u64,
 }
 
+impl SessionFactory {
+    /// Only the first call counts.
+    #[doc(hidden)]
+    pub fn export_gateway_metrics(&self, metrics: Arc<GatewayMetrics>) {
+        let _ = self.broker.gateway_metrics.set(metrics);
+    }
+}
+
 impl Session {
     /// The dead letters of each share group since the start.
     pub fn dead_letter_counts(&self) -> Vec<(Arc<str>, DeadLetterCounts)> {
@@ -85,6 +93,12 @@ impl Session {
 
     pub fn delivery_metrics(&self) -> &DeliveryMetrics {
         &self.broker().partitions.delivery_context.metrics
+    }
+
+    /// `None` without a gateway.
+    #[doc(hidden)]
+    pub fn gateway_metrics(&self) -> Option<&Arc<GatewayMetrics>> {
+        self.broker().gateway_metrics.get()
     }
 
     pub fn tls_listeners(&self) -> &[TlsListener] {

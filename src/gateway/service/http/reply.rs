@@ -11,8 +11,10 @@ use bytes::Bytes;
 use highwater_broker::session::Session;
 use highwater_broker::{ResponsePermit, off_thread};
 use highwater_env::{self as env, Clock, Pool};
+use highwater_observe::StatusClass;
 use http_body_util::BodyExt as _;
 use serde::Serialize;
+use tonic::Code;
 
 use crate::compute;
 use crate::error::ApiError;
@@ -108,6 +110,29 @@ pub fn is_grpc(headers: &HeaderMap) -> bool {
     headers
         .get(header::CONTENT_TYPE)
         .is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
+}
+
+/// A gRPC call that fails before its first message has HTTP status 200, and its code in the
+/// headers. That code has the class that `google.rpc.Code` gives it.
+pub fn status_class(response: &Response) -> StatusClass {
+    let code = response.headers().get("grpc-status").map(|code| Code::from_bytes(code.as_bytes()));
+    match code {
+        None | Some(Code::Ok) => match response.status().as_u16() {
+            ..300 => StatusClass::Success,
+            300..400 => StatusClass::Redirection,
+            400..500 => StatusClass::ClientError,
+            500.. => StatusClass::ServerError,
+        },
+        Some(
+            Code::Unknown
+            | Code::DeadlineExceeded
+            | Code::Unimplemented
+            | Code::Internal
+            | Code::Unavailable
+            | Code::DataLoss,
+        ) => StatusClass::ServerError,
+        Some(_) => StatusClass::ClientError,
+    }
 }
 
 /// Reads the rest of a refused request for a while. Otherwise a client that is still sending would
