@@ -11,6 +11,9 @@ use crate::limits::TreeSize;
 use crate::scalar::base64;
 use crate::{Notation, Schema};
 
+/// Stored bytes with a larger tree are not those of the data, whose size the caller has charged.
+const TREE_BYTES_PER_DATA_BYTE: usize = 64;
+
 /// The schema of a key or value, and the record's headers, which may hold its id.
 #[derive(Clone, Copy, Debug)]
 pub struct Registered<'a> {
@@ -63,7 +66,8 @@ impl Payload {
     fn render_by(&self, registered: Registered<'_>, stored: &[u8]) -> Option<String> {
         let framed = registered.part.unframe_owned(registered.headers, stored)?;
         let is_other = matches!(framed.id, SchemaId::Number(id) if id != registered.id);
-        let rendered = registered.schema.render(framed, Notation::Readable, usize::MAX).ok()?;
+        let tree_bytes_max = TREE_BYTES_PER_DATA_BYTE * self.data.get().len().max(1024);
+        let rendered = registered.schema.render(framed, Notation::Readable, tree_bytes_max).ok()?;
         (!is_other && rendered.message == self.message).then_some(rendered.json)
     }
 
