@@ -58,6 +58,7 @@ fn a_caller_without_rights_cannot_tell_that_a_subject_exists() {
             "/config/t-value",
             "/mode",
             "/mode/t-value",
+            "/api/v1/topics/t/example",
         ];
         let deletions = [
             "/subjects/t-value",
@@ -149,4 +150,19 @@ fn rights_follow_the_topic_in_every_context_and_never_select_another_schema() {
     assert_eq!(pat.get("/contexts").ok(), json!([".", ".lab"]));
     allow(&broker, CREATE, "_schemas");
     id_of(&pat, ":.lab:open-value", &fixed(2));
+}
+
+#[test]
+fn a_readable_record_needs_the_right_to_write_and_a_schema_that_the_caller_may_read() {
+    let (broker, admin, pat) = start();
+    id_of(&admin, "t-value", &avro(json!("long")));
+    let hidden = id_of(&admin, "secret-value", &avro(json!("int")));
+    let produce = |schema_id: Option<i64>| {
+        let value = json!({ "encoding": "readable", "data": 1, "schema_id": schema_id });
+        pat.post("/api/v1/topics/t/records", "application/json", &json!({ "value": value }))
+    };
+    assert_eq!(produce(None).error().0, 403);
+    allow(&broker, WRITE, "t");
+    assert_eq!(produce(Some(hidden)).error(), (404, 40403));
+    assert_eq!(produce(None).ok()["offset"], 0);
 }
