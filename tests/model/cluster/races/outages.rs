@@ -12,6 +12,8 @@ use crate::cluster::writers::PLAIN;
 use crate::support::scheduling::Message;
 
 const HOUR_MS: i64 = 3_600_000;
+/// How long the uploads may delay a round of a hand-over. The slow clock would take long for that.
+const ROUND_DELAY_MS: i64 = 1_000;
 
 /// A broker that knows of a change of the metadata and cannot read it stops acknowledging.
 pub fn unreadable_metadata(stage: &mut Stage<'_>) -> Option<()> {
@@ -62,18 +64,20 @@ pub fn failover_behind_a_stalled_log(stage: &mut Stage<'_>) -> Option<()> {
     Some(())
 }
 
-/// A move does not wait for the uploads of its adopter.
+/// A move waits only briefly for the uploads of its adopter.
 pub fn move_behind_uploads(stage: &mut Stage<'_>) -> Option<()> {
     stage.gather(stage.second)?;
     stage.move_to(PLAIN, stage.first)?;
     let uploads = stage.trap_all(stage.second, Call::Put(Object::Segment));
     stage.until_caught(uploads)?;
+    stage.assign(PLAIN, stage.second)?;
+    stage.pass(ROUND_DELAY_MS);
     stage.outside.gates.set_pace(Pace::Slow);
-    assert!(stage.move_to(PLAIN, stage.second).is_some(), "an adoption waits for uploads");
+    assert!(stage.until_led_by(PLAIN, stage.second).is_some(), "an adoption waits for uploads");
     Some(())
 }
 
-/// Nor does a move that needs a summary, when no later change of the metadata wakes the adopter.
+/// The same for a move that needs a summary, when nothing wakes the adopter again.
 pub fn return_behind_uploads(stage: &mut Stage<'_>) -> Option<()> {
     let adopter = stage.second;
     stage.gather(adopter)?;
@@ -88,14 +92,13 @@ pub fn return_behind_uploads(stage: &mut Stage<'_>) -> Option<()> {
     stage.assign(PLAIN, adopter)?;
     stage.pass(300);
     stage.open(summary);
-    // The uploads get this time.
-    stage.pass(1_000);
+    stage.pass(ROUND_DELAY_MS);
     stage.outside.gates.set_pace(Pace::Slow);
     assert!(stage.until_led_by(PLAIN, adopter).is_some(), "a round waits for uploads");
     Some(())
 }
 
-/// Nor does a failover whose source WAL was unreadable at first.
+/// A failover whose source WAL was unreadable at first does not wait for the adopter's uploads.
 pub fn retried_failover_behind_uploads(stage: &mut Stage<'_>) -> Option<()> {
     let [leader, adopter] = [stage.first, stage.second];
     let at = TopicPartition { topic: "untiered", index: 0 };
