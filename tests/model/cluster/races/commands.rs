@@ -9,13 +9,14 @@ use highwater::cli::CommandLine;
 use highwater_app::cluster::Network;
 
 use super::stage::Stage;
+use crate::client::admin;
 use crate::cluster::brokers::{STORE_URL, WAL_STORE_URL};
 use crate::cluster::calls::{Call, Object};
 use crate::cluster::gates::{Refusal, Scope, Service, Trouble};
 use crate::cluster::process::Ending;
 use crate::cluster::start_misconfigured;
 use crate::cluster::traps::{Catch, TrapId};
-use crate::cluster::writers::PLAIN;
+use crate::cluster::writers::{COMPACTED, PLAIN};
 use crate::support::scheduling::decode;
 
 const MARKER: &str = "bucket/cluster/cluster";
@@ -116,6 +117,8 @@ fn exported_end(directory: &Path) -> i64 {
 /// A command that has begun its work waits out an outage of either service.
 pub fn export_through_an_outage(stage: &mut Stage<'_>) -> Option<()> {
     let survivor = stage.controller;
+    // Beside one broker, only this delay keeps the segments that the cleaner replaces meanwhile.
+    set_delete_delay(stage, "60000")?;
     for node in (1..=stage.brokers().count).filter(|node| *node != survivor) {
         stage.brokers().end(node, Ending::Stop);
     }
@@ -137,7 +140,14 @@ pub fn export_through_an_outage(stage: &mut Stage<'_>) -> Option<()> {
     stage.skip(5_000);
     let outcome = export.join().unwrap();
     assert!(outcome.is_ok(), "{outcome:?}");
-    is_caught
+    set_delete_delay(stage, "0").and(is_caught)
+}
+
+fn set_delete_delay(stage: &mut Stage<'_>, delay_ms: &str) -> Option<()> {
+    let configs = admin::configs(&[("file.delete.delay.ms", delay_ms)]);
+    [PLAIN, COMPACTED]
+        .iter()
+        .try_for_each(|at| stage.retry(|node| admin::alter_configs(node, at.topic, &configs)))
 }
 
 /// A check reports no damage although the log that it reads is adopted and deleted meanwhile.
