@@ -108,6 +108,11 @@ pub(crate) fn decode(line: &[u8]) -> Result<JsonRecord, String> {
         Some(fields.get(name)?.get().to_owned())
     });
     let fields = object.as_object().ok_or("expected a JSON object")?;
+    for (name, _) in PAYLOADS.iter().zip(&payloads).filter(|(_, payload)| payload.is_some()) {
+        if fields.contains_key(&format!("{name}Base64")) {
+            return Err(format!("{name}: an object and {name}Base64 exclude each other"));
+        }
+    }
     if let Some(unknown) = fields.keys().find(|name| !FIELDS.contains(&name.as_str())) {
         return Err(format!("unknown field {unknown:?}; expected {}", FIELDS.join(", ")));
     }

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use highwater_gateway_schema::payload::Registered;
 use highwater_gateway_schema::{Format, REFERENCES_MAX, Reference, Schema};
-use highwater_records::schema_id::{RecordPart, SchemaId};
+use highwater_records::schema_id::{Guid, RecordPart, SchemaId};
 use serde_json::Value;
 
 use super::client::{RegistryClient, escape};
@@ -24,6 +24,7 @@ pub(super) struct Schemas {
 
 pub(super) struct KnownSchema {
     pub(super) id: i32,
+    guid: Option<Guid>,
     pub(super) schema: Schema,
 }
 
@@ -33,7 +34,7 @@ impl KnownSchema {
         part: RecordPart,
         headers: &'a [Header],
     ) -> Registered<'a> {
-        Registered { id: self.id, schema: &self.schema, part, headers }
+        Registered { id: self.id, guid: self.guid, schema: &self.schema, part, headers }
     }
 }
 
@@ -76,6 +77,7 @@ impl Schemas {
             Ok(found) => found,
             Err(cause) => return Ok(Err(cause)),
         };
+        let guid = root["guid"].as_str().and_then(Guid::parse);
         let mut path = vec![(String::new(), root)];
         loop {
             let (name, schema) = path.pop().expect("the root ends the loop");
@@ -88,7 +90,7 @@ impl Schemas {
             let Some(next) = next else {
                 if path.is_empty() {
                     let parsed = parse(type_of(&schema), text, &references);
-                    return Ok(parsed.map(|schema| KnownSchema { id, schema }));
+                    return Ok(parsed.map(|schema| KnownSchema { id, guid, schema }));
                 }
                 references.push(Reference { name, text: text.into() });
                 continue;

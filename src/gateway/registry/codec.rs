@@ -6,7 +6,7 @@ use highwater_broker::session::Session;
 use highwater_gateway_schema::payload::{Registered, Rendered};
 use highwater_gateway_schema::{Format, InvalidRecord, Notation};
 use highwater_gateway_service::error::ApiError;
-use highwater_log::{Framed, OwnedHeader, RecordPart, SchemaId};
+use highwater_log::{Framed, Guid, OwnedHeader, RecordPart, SchemaId};
 
 use super::candidate::Submission;
 use super::errors;
@@ -39,6 +39,7 @@ pub struct Encoder {
     /// For [`SchemaSelector::Id`], it may be any subject with that id that the caller may read.
     pub subject: String,
     pub version: i32,
+    guid: Guid,
     schema: Arc<ParsedSchema>,
 }
 
@@ -53,6 +54,7 @@ pub struct Decoder {
 #[derive(Debug)]
 pub struct KnownSchema {
     id: i32,
+    guid: Guid,
     schema: Arc<ParsedSchema>,
 }
 
@@ -74,13 +76,14 @@ impl Registry {
     ) -> Result<Encoder, ApiError> {
         let SchemaVersion { subject, version, id, definition, .. } =
             self.select(session, selector).await?;
-        let format = definition.format;
+        let Definition { format, guid, .. } = *definition;
         let schema = self.work(move |this| this.parse(&definition)).await;
         Ok(Encoder {
             id,
             format,
             subject: subject.to_string(),
             version,
+            guid,
             schema: schema.map_err(errors::invalid_schema)?,
         })
     }
@@ -163,7 +166,7 @@ impl Registry {
 
 impl Encoder {
     pub fn into_schema(self) -> KnownSchema {
-        KnownSchema { id: self.id, schema: self.schema }
+        KnownSchema { id: self.id, guid: self.guid, schema: self.schema }
     }
 
     /// The name by which the record name strategies choose a subject.
@@ -207,7 +210,7 @@ impl Decoder {
         let rendered = self.registry.decode(|bytes_max| schema.render(framed, notation, bytes_max));
         let mut rendered = rendered.map_err(|error| invalid(error.to_string()))?;
         rendered.schema_id = Some(schema_id);
-        Ok((rendered, KnownSchema { id: schema_id, schema }))
+        Ok((rendered, KnownSchema { id: schema_id, guid: definition.guid, schema }))
     }
 }
 
@@ -217,7 +220,7 @@ impl KnownSchema {
         part: RecordPart,
         headers: &'a [OwnedHeader],
     ) -> Registered<'a> {
-        Registered { id: self.id, schema: &self.schema, part, headers }
+        Registered { id: self.id, guid: Some(self.guid), schema: &self.schema, part, headers }
     }
 
     pub fn example(&self, now_ms: i64) -> Result<String, InvalidRecord> {

@@ -164,8 +164,10 @@ impl Presenter {
 
     /// Returns whether there is memory for what `payload` adds to its stored size.
     fn charge(&mut self, payload: &Payload) -> bool {
-        let texts = payload.schema.iter().chain(&payload.stored).map(String::len);
-        let shown_bytes = payload.data.get().len() + texts.sum::<usize>();
+        // An envelope's schema is part of the stored bytes.
+        let schema_bytes = payload.envelope.as_ref().map_or(0, |_| payload.size);
+        let stored_bytes = payload.stored.as_ref().map_or(0, String::len);
+        let shown_bytes = payload.data.get().len() + schema_bytes + stored_bytes;
         self.growth.try_grow(self.growth.bytes() + shown_bytes.saturating_sub(payload.size))
     }
 

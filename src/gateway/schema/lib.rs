@@ -36,6 +36,7 @@ pub use decimal::Decimal;
 pub use error::InvalidRecord;
 pub use error::InvalidSchema;
 pub use limits::{REFERENCES_MAX, SCHEMA_BYTES_MAX};
+pub use logical::parse_instant;
 pub use notation::Notation;
 pub use records::NotRendered;
 pub use source::Reference;

@@ -28,14 +28,10 @@ impl Schema {
     }
 
     /// Like [`Self::encode`], for readable JSON. Returns Protobuf's message indexes, and the rest.
-    pub(crate) fn compose(
-        &self,
-        json: &str,
-        message: Option<&str>,
-    ) -> Result<[Vec<u8>; 2], InvalidRecord> {
+    pub(crate) fn compose(&self, json: &str) -> Result<[Vec<u8>; 2], InvalidRecord> {
         contain_panic(InvalidRecord::new, || match &self.model {
             Model::Avro(model) => Ok([Vec::new(), avro::encode(model, json, Notation::Readable)?]),
-            Model::Protobuf(model) => protobuf::compose(model, json, message),
+            Model::Protobuf(model) => protobuf::compose(model, json),
             Model::Json(model) => Ok([Vec::new(), model.encode(json)?]),
         })
     }
@@ -75,8 +71,7 @@ impl Schema {
         contain_panic(InvalidRecord::new, || {
             let json = match &self.model {
                 Model::Protobuf(model) if notation == Notation::Readable => {
-                    let (json, message) = protobuf::render(model, payload, size)?;
-                    return Ok(Rendered { message, ..Rendered::new(encoding, json) });
+                    protobuf::render(model, payload, size)?
                 }
                 Model::Protobuf(model) => protobuf::decode(model, payload, size)?,
                 Model::Avro(model) => avro::decode(model, payload, notation)?,

@@ -79,7 +79,7 @@ fn a_search_and_a_tail_show_and_filter_values_as_people_know_them() {
     for reply in [search(&client, "t", formats), tail] {
         let key = r#""key":{"encoding":"long","data":9007199254740993,"size":8}"#;
         let value =
-            format!(r#"{{"encoding":"readable","data":{ORDER_JSON},"size":15,"schema_id":1}}"#);
+            format!(r#"{{"encoding":"readable","data":{ORDER_JSON},"size":15,"schema_id":1,"#);
         assert!(reply.text().contains(&format!(r#"{key},"value":{value}"#)), "{}", reply.text());
     }
     for (filter, expected) in [
@@ -190,4 +190,21 @@ fn committed_offsets_are_decoded() {
     let printed = run(&broker, "consume __consumer_offsets --readable", "");
     assert!(printed.contains(&found["value"]["data"].to_string()), "{printed}");
     assert_eq!(produce(&client, &json!({ "value": found["value"] })).error(), (422, 422));
+}
+
+#[test]
+fn a_payload_is_not_produced_with_the_schema_that_has_its_id_in_another_context() {
+    let (broker, client) = start();
+    assert_eq!(id_of(&client, ":.lab:readings-value", &avro(json!("string"))), 1);
+    client.produce("readings", json!([{ "value": base64([0, 0, 0, 0, 1, 2, b'x']) }])).ok();
+    let value = search(&client, "readings", "format=readable").ok()["records"][0]["value"].take();
+    let refused = produce(&client, &json!({ "value": value }));
+    assert!(refused.text().contains("read with another schema"), "{}", refused.text());
+
+    let lines = run(&broker, "consume readings --json --readable", "");
+    let arguments = command(&broker, "produce t --json");
+    let error = run_failing_on(&Vec::from_iter(arguments.iter().map(String::as_str)), &lines);
+    assert!(error.contains("read with another schema"), "{error}");
+    run(&broker, "produce readings --json", &lines);
+    assert_eq!(stored(&client, "readings")[1], stored(&client, "readings")[0]);
 }

@@ -3,6 +3,8 @@
 /** @import { Console } from "./support/browser.js" */
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
+import { it } from "node:test";
+import { csvLine } from "../src/lib/csv.js";
 import { suite } from "./support/suite.js";
 
 const EVENTS = new URL("../../../../tests/golden/debezium/orders.tsv", import.meta.url);
@@ -91,6 +93,11 @@ suite("values", { options, prepare }, (test) => {
     assert.ok(rows[2]?.includes(",-1.28,"));
   });
 
+  test("are found by a link of a release, whose path is in the standard JSON", async (ui) => {
+    await ui.visit("topics/orders?in=path&find=$.payload.op&equals=u");
+    await ui.column("Offset", ["9"]);
+  });
+
   test("are exported as JSON Lines that the command produces again", async (ui, broker) => {
     await ui.visit(`topics/orders?start=oldest&${ADA}`);
     const lines = await exported(ui, "JSON Lines, which can be produced again");
@@ -142,4 +149,29 @@ suite("values", { options, prepare }, (test) => {
     const [first, second] = await stored(broker, "counts");
     assert.deepEqual(second, { ...first, value: btoa("\x40\0\0\0\0\0\0\0") });
   });
+});
+
+// The formulas are those of OWASP's page on CSV injection.
+it("marks the text in CSV that a spreadsheet would evaluate or convert", () => {
+  for (const text of [
+    "=1",
+    "+1",
+    "-1",
+    "@a",
+    "\tx",
+    " =1",
+    "＝1",
+    "007",
+    "1-2",
+    "12:30",
+    "50%",
+    "1e5",
+    "TRUE",
+    "MAR1",
+  ]) {
+    assert.ok(csvLine([text]).startsWith(`"'`), text);
+  }
+  assert.equal(csvLine(["a;=1+1", "a\n@b"]), `"a;'=1+1","a\n'@b"\r\n`);
+  const plain = csvLine(["Ada", "2026-12-28", "12 Main St", -1, true, null, {}]);
+  assert.equal(plain, `"Ada","2026-12-28","12 Main St",-1,true,,"{}"\r\n`);
 });

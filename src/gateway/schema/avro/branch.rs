@@ -32,13 +32,19 @@ impl Union<'_> {
         self.branches.find(label).map(|(index, _)| (index, value))
     }
 
+    /// Null needs no label, so `{"null": null}` is a map or a record.
+    fn labelled_readably<'j>(self, json: &'j Json<'j>) -> Option<Selected<'j>> {
+        self.labelled(json).filter(|_| json.get("null").is_none())
+    }
+
     /// Selects in the readable notation. Only the outer level of `json` counts.
     pub(super) fn select<'j>(
         self,
         json: &'j Json<'j>,
         work: &mut TreeSize,
     ) -> Result<Selected<'j>, InvalidRecord> {
-        if let Some(selected) = self.labelled(json).or(self.only_branch().map(|only| (only, json)))
+        if let Some(selected) =
+            self.labelled_readably(json).or(self.only_branch().map(|only| (only, json)))
         {
             return Ok(selected);
         }
@@ -87,7 +93,7 @@ impl Union<'_> {
 
     fn selects(self, id: TypeId, json: &Json<'_>) -> bool {
         let selected = self.select(json, &mut TreeSize::default());
-        self.labelled(json).is_none()
+        self.labelled_readably(json).is_none()
             && selected.is_ok_and(|(index, _)| self.branches.entries[index].1 == id)
     }
 

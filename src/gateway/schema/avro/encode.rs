@@ -44,7 +44,10 @@ impl Encoder<'_> {
         if self.notation == Notation::Readable
             && let Some(logical) = self.model.logical_types.get(&id)
         {
-            return logical.write(json, &mut self.output);
+            let start = self.output.len();
+            logical.write(json, &mut self.output)?;
+            // A decimal can be much longer than its text.
+            return Ok(self.work.add_values((self.output.len() - start) / 16)?);
         }
         match (&self.model.types[id], json) {
             (Type::Array(of), Json::Array(items)) => self.block(items, |encoder, index, item| {

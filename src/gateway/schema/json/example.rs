@@ -1,5 +1,5 @@
 //! Makes up a document that shows the structure of a schema. It follows types, enumerations,
-//! formats and lower bounds, but need not satisfy a pattern or a negation.
+//! formats and lower bounds, but need not satisfy the other keywords.
 
 use serde_json::{Map, Value, json};
 
@@ -111,13 +111,22 @@ impl Writer<'_> {
     }
 }
 
+/// The multiple of `multipleOf`, or else the integer, that is nearest to zero within the bounds. If
+/// there is none, the middle of the bounds.
 fn number(node: &Node) -> Value {
     let bound = |keyword| node.assertions.get(keyword).and_then(Value::as_f64);
-    let lowest = bound("minimum").map(f64::ceil);
-    let lowest = lowest.or(bound("exclusiveMinimum").map(|bound| bound.floor() + 1.0));
-    let highest = bound("maximum").map(f64::floor);
-    let highest = highest.or(bound("exclusiveMaximum").map(|bound| bound.ceil() - 1.0));
-    json!(lowest.unwrap_or(0.0).max(0.0).min(highest.unwrap_or(f64::MAX)) as i64)
+    let step = bound("multipleOf").filter(|step| step.fract() == 0.0).unwrap_or(1.0);
+    let lowest = bound("minimum").map(|bound| (bound / step).ceil());
+    let lowest = lowest.or(bound("exclusiveMinimum").map(|bound| (bound / step).floor() + 1.0));
+    let highest = bound("maximum").map(|bound| (bound / step).floor());
+    let highest = highest.or(bound("exclusiveMaximum").map(|bound| (bound / step).ceil() - 1.0));
+    if lowest.zip(highest).is_some_and(|(lowest, highest)| lowest > highest) {
+        let bounds = ["minimum", "exclusiveMinimum", "maximum", "exclusiveMaximum"].map(bound);
+        return json!(
+            bounds.iter().flatten().sum::<f64>() / bounds.iter().flatten().count() as f64
+        );
+    }
+    json!((lowest.unwrap_or(0.0).max(0.0).min(highest.unwrap_or(f64::MAX)) * step) as i64)
 }
 
 fn count(node: &Node, keyword: &str) -> Option<usize> {

@@ -5,7 +5,8 @@ mod temporal;
 
 use super::document::Json;
 use super::error::InvalidRecord;
-pub(super) use temporal::{Temporal, Unit};
+pub use temporal::parse_instant;
+pub(super) use temporal::{Temporal, Unit, nanos_of};
 
 /// The name of Debezium's decimal whose scale is part of each value.
 pub(super) const VARIABLE_SCALE_DECIMAL: &str = "io.debezium.data.VariableScaleDecimal";

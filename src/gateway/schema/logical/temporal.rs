@@ -1,12 +1,14 @@
 //! Dates and times in ISO 8601. A count beyond the calendar is shown with its unit, as `-1 ms`.
 
-use jiff::Timestamp;
-use jiff::civil::{Date, DateTime, Time};
-use jiff::tz::Offset;
+use jiff::civil::{self, DateTime, Time};
+use jiff::fmt::temporal::Pieces;
+use jiff::{SignedDuration, Timestamp};
 
 use crate::document::Json;
 use crate::error::InvalidRecord;
 
+/// Everything is computed in civil time, because jiff's timestamps end before 9999-12-31.
+const EPOCH: DateTime = civil::datetime(1970, 1, 1, 0, 0, 0, 0);
 const DAY_NANOS: i128 = 86_400_000_000_000;
 
 /// What an integer counts.
@@ -66,13 +68,13 @@ impl Temporal {
 
     /// Returns `None` beyond the years -9999 to 9999, or beyond one day.
     pub(crate) fn show_nanos(self, nanos: i128) -> Option<String> {
-        let range = Timestamp::MIN.as_nanosecond()..=Timestamp::MAX.as_nanosecond();
-        let instant = range.contains(&nanos).then(|| Timestamp::from_nanosecond(nanos))?.ok()?;
-        let civil = Offset::UTC.to_datetime(instant);
+        let seconds = (nanos / 1_000_000_000).try_into().ok()?;
+        let civil =
+            EPOCH.checked_add(SignedDuration::new(seconds, (nanos % 1_000_000_000) as i32)).ok()?;
         match self {
             Self::Date => Some(civil.date().to_string()),
             Self::Time(_) => (0..DAY_NANOS).contains(&nanos).then(|| civil.time().to_string()),
-            Self::Instant(_) => Some(instant.to_string()),
+            Self::Instant(_) => Some(format!("{civil}Z")),
             Self::Local(_) => Some(civil.to_string()),
         }
     }
@@ -84,7 +86,7 @@ impl Temporal {
         let count = match counted {
             Some(digits) => digits.parse().ok(),
             None => {
-                let nanos = self.parse_nanos(json)?;
+                let nanos = nanos_of(self.parse_civil(json)?);
                 if nanos % unit_nanos != 0 {
                     return Err(InvalidRecord::expected(format_args!("whole {unit}"), json));
                 }
@@ -95,23 +97,24 @@ impl Temporal {
         count.ok_or_else(|| InvalidRecord::expected("a value within the type's range", json))
     }
 
-    /// jiff drops the parts of a text that the type lacks, so those are refused first.
-    pub(crate) fn parse_nanos(self, json: &Json<'_>) -> Result<i128, InvalidRecord> {
-        let text = json.as_str().unwrap_or_default();
-        let has_only = |marks: &str| text.chars().all(|c| c.is_ascii_digit() || marks.contains(c));
-        let instant = text.parse::<Timestamp>().ok();
-        let civil = match self {
-            Self::Instant(_) => instant.map(|instant| Offset::UTC.to_datetime(instant)),
-            Self::Date if has_only("-") => text.parse::<Date>().ok().map(DateTime::from),
-            Self::Time(_) if has_only(":.") && text.contains(':') => {
-                text.parse::<Time>().ok().map(|time| time.on(1970, 1, 1))
-            }
-            Self::Local(_) if has_only("-T :.") && instant.is_none() => text.parse().ok(),
-            _ => None,
+    /// Returns an instant in UTC, and a time of day on the first day of 1970. jiff drops the parts
+    /// of a text that a type lacks, and leap seconds, so those are refused first.
+    pub(crate) fn parse_civil(self, json: &Json<'_>) -> Result<DateTime, InvalidRecord> {
+        let text = json.as_str().filter(|text| !text.contains(":60")).unwrap_or_default();
+        let is_time =
+            text.contains(':') && text.chars().all(|c| c.is_ascii_digit() || ":.".contains(c));
+        let has_its_parts = |pieces: &Pieces<'_>| match self {
+            Self::Instant(_) => pieces.offset().is_some(),
+            Self::Local(_) => pieces.offset().is_none(),
+            Self::Date | Self::Time(_) => pieces.time().is_none(),
         };
-        let nanos = civil.and_then(|civil| Offset::UTC.to_timestamp(civil).ok());
-        let expected = || InvalidRecord::expected(self.description(), json);
-        nanos.map(Timestamp::as_nanosecond).ok_or_else(expected)
+        let civil = match self {
+            Self::Time(_) => {
+                text.parse::<Time>().ok().filter(|_| is_time).map(|time| time.on(1970, 1, 1))
+            }
+            _ => Pieces::parse(text).ok().filter(has_its_parts).and_then(|pieces| in_utc(&pieces)),
+        };
+        civil.ok_or_else(|| InvalidRecord::expected(self.description(), json))
     }
 
     /// The length of the unit in nanoseconds, and its symbol.
@@ -134,4 +137,25 @@ impl Temporal {
             Self::Local(_) => r#"a timestamp without an offset, such as "2026-12-28T14:30:00""#,
         }
     }
+}
+
+/// The nanoseconds since 1970 of a date, or of a timestamp that is in UTC unless it has an offset.
+pub fn parse_instant(text: &str) -> Option<i128> {
+    // Eight digits would be a date too.
+    let pieces = text.contains('-').then(|| Pieces::parse(text))?.ok()?;
+    in_utc(&pieces).map(nanos_of)
+}
+
+pub(crate) fn nanos_of(civil: DateTime) -> i128 {
+    civil.duration_since(EPOCH).as_nanos()
+}
+
+/// Returns `None` for a time zone's name without an offset.
+fn in_utc(pieces: &Pieces<'_>) -> Option<DateTime> {
+    let offset = match pieces.to_numeric_offset() {
+        Some(offset) => offset.seconds(),
+        None => pieces.time_zone_annotation().is_none().then_some(0)?,
+    };
+    let civil = pieces.date().to_datetime(pieces.time().unwrap_or_default());
+    civil.checked_sub(SignedDuration::from_secs(offset.into())).ok()
 }

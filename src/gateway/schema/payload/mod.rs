@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
+pub use self::connect::Envelope;
 pub use self::embed::embed;
 pub use self::format::PayloadFormat;
 pub use self::store::Registered;
@@ -31,12 +32,13 @@ pub struct Payload {
     pub size: usize,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub schema_id: Option<i32>,
-    /// The full name of the Protobuf message, unless it is the first of the schema.
+    /// Tells whether the id means the same schema where the payload is produced.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub message: Option<String>,
-    /// For `connect`, the JSON text of the schema that is stored with the data.
+    pub schema_guid: Option<String>,
+    /// For the encoding `connect`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub schema: Option<String>,
+    #[schema(inline)]
+    pub envelope: Option<Envelope>,
     /// The stored bytes in base64, if encoding `data` may give other ones. They are produced unless
     /// `data` has been changed.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -80,13 +82,12 @@ pub struct Rendered {
     pub encoding: Encoding,
     pub json: String,
     pub schema_id: Option<i32>,
-    pub(crate) message: Option<String>,
-    pub(crate) schema: Option<String>,
+    envelope: Option<Envelope>,
 }
 
 impl Rendered {
     pub fn new(encoding: Encoding, json: String) -> Self {
-        Self { encoding, json, schema_id: None, message: None, schema: None }
+        Self { encoding, json, schema_id: None, envelope: None }
     }
 }
 
@@ -97,8 +98,8 @@ impl Payload {
             data,
             size: 0,
             schema_id: None,
-            message: None,
-            schema: None,
+            schema_guid: None,
+            envelope: None,
             stored: None,
             error: None,
             deferred: false,

@@ -15,7 +15,7 @@ const CHECKED_BYTES_MAX: usize = 64 << 10;
 
 impl Rendered {
     pub fn may_be_connect(bytes: &[u8]) -> bool {
-        bytes.starts_with(connect::PREFIX.as_bytes())
+        connect::may_be_envelope(bytes)
     }
 
     /// Renders what needs no registry. Returns `None` if `format` leaves the bytes as they are.
@@ -24,7 +24,7 @@ impl Rendered {
             Some(encoding) => {
                 Some(serializers::show(encoding, bytes).map(|json| Self::new(encoding, json)))
             }
-            None if format == PayloadFormat::Readable => connect::render(bytes).map(Ok),
+            None if format == PayloadFormat::Readable => connect::render(bytes),
             None => None,
         }
     }
@@ -67,13 +67,15 @@ impl Payload {
         Self::new(encoding, to_raw_value(text).expect("a string is JSON"))
     }
 
-    /// Shows `bytes` as they were rendered. JSON that is too long or too deep becomes text.
+    /// Shows `bytes` as they were rendered. JSON that is too long is truncated as text.
     pub fn rendered(bytes: &[u8], rendered: Rendered, bytes_max: usize) -> Self {
-        let Rendered { encoding, json, schema_id, message, schema } = rendered;
+        let Rendered { encoding, json, schema_id, envelope } = rendered;
         let payload = match (json.len() <= bytes_max).then(|| embed(&json)).flatten() {
-            Some(data) => Self { message, schema, ..Self::new(encoding, data) },
-            None if encoding == Encoding::Connect && json.len() <= bytes_max => {
-                Self::plain(bytes, PayloadFormat::Text, bytes_max)
+            Some(data) => Self { envelope, ..Self::new(encoding, data) },
+            // As text it would be produced again as text.
+            None if encoding != Encoding::Schema && json.len() <= bytes_max => {
+                let cause = "the JSON is nested too deeply, or has too large a number";
+                return Self::plain(bytes, PayloadFormat::Base64, bytes_max).with_error(cause);
             }
             None => Self::plain(json.as_bytes(), PayloadFormat::Auto, bytes_max),
         };
@@ -84,14 +86,18 @@ impl Payload {
         Self { error: Some(error.to_string()), ..self }
     }
 
-    /// Adds the stored `bytes` if encoding the data would give others, as for a writer that orders
-    /// the fields differently.
+    /// Adds the schema's GUID, and the stored `bytes` if encoding the data would give others, as
+    /// for a writer that orders the fields differently.
     pub fn reproducing(self, bytes: &[u8], schema: Option<Registered<'_>>) -> Self {
-        if matches!(self.encoding, Encoding::Schema | Encoding::Internal | Encoding::Text) {
+        if matches!(
+            self.encoding,
+            Encoding::Schema | Encoding::Internal | Encoding::Text | Encoding::Base64
+        ) {
             return self;
         }
         let is_exact = self.data.get().len() <= CHECKED_BYTES_MAX
             && self.to_bytes(schema).is_ok_and(|encoded| encoded == bytes);
-        Self { stored: (!is_exact).then(|| STANDARD.encode(bytes)), ..self }
+        let schema_guid = schema.and_then(|schema| schema.guid).map(|guid| guid.to_string());
+        Self { schema_guid, stored: (!is_exact).then(|| STANDARD.encode(bytes)), ..self }
     }
 }

@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use highwater_log::{Framed, RecordPart, SchemaId};
+use highwater_log::{Framed, Guid, RecordPart, SchemaId};
 
 use super::{Encoding, Payload, connect, serializers};
 use crate::document::{Json, is_same};
@@ -18,6 +18,8 @@ const TREE_BYTES_PER_DATA_BYTE: usize = 64;
 #[derive(Clone, Copy, Debug)]
 pub struct Registered<'a> {
     pub id: i32,
+    /// Older registries have none.
+    pub guid: Option<Guid>,
     pub schema: &'a Schema,
     pub part: RecordPart,
     pub headers: &'a [(String, Option<Vec<u8>>)],
@@ -42,10 +44,29 @@ impl Payload {
         if self.schema_id.is_some() && self.encoding != Encoding::Readable {
             return Err(InvalidRecord::new("only the encoding readable takes a schema_id"));
         }
+        if self.envelope.is_some() && self.encoding != Encoding::Connect {
+            return Err(InvalidRecord::new("only the encoding connect takes an envelope"));
+        }
+        if let Some(registered) = schema.filter(|registered| !self.means(*registered)) {
+            return Err(InvalidRecord::new(format_args!(
+                "the {} was read with another schema than the one with the id {} in this topic's \
+                 context; without schema_id and schema_guid, the latest of the subject is used",
+                registered.part.name(),
+                registered.id
+            )));
+        }
         let stored = self.stored.as_ref().map(|text| STANDARD.decode(text)).transpose();
         match stored.map_err(|_| InvalidRecord::new("stored is not base64"))? {
             Some(stored) if self.is_rendering_of(&stored, schema) => Ok(stored),
             _ => self.encode(schema),
+        }
+    }
+
+    /// Each context and each registry has its own ids.
+    fn means(&self, registered: Registered<'_>) -> bool {
+        match self.schema_guid.as_deref().zip(registered.guid) {
+            Some((wanted, found)) => Guid::parse(wanted) == Some(found),
+            None => self.schema_id.is_none_or(|wanted| wanted == registered.id),
         }
     }
 
@@ -54,7 +75,8 @@ impl Payload {
             Encoding::Schema | Encoding::Internal | Encoding::Text | Encoding::Base64 => None,
             Encoding::Readable => schema.and_then(|schema| self.render_by(schema, stored)),
             Encoding::Connect => connect::render(stored)
-                .filter(|rendered| rendered.schema == self.schema)
+                .and_then(Result::ok)
+                .filter(|rendered| rendered.envelope == self.envelope)
                 .map(|rendered| rendered.json),
             Encoding::Json => super::embed(str::from_utf8(stored).unwrap_or_default())
                 .map(|json| json.get().to_owned()),
@@ -68,7 +90,7 @@ impl Payload {
         let is_other = matches!(framed.id, SchemaId::Number(id) if id != registered.id);
         let tree_bytes_max = TREE_BYTES_PER_DATA_BYTE * self.data.get().len().max(1024);
         let rendered = registered.schema.render(framed, Notation::Readable, tree_bytes_max).ok()?;
-        (!is_other && rendered.message == self.message).then_some(rendered.json)
+        (!is_other).then_some(rendered.json)
     }
 
     fn encode(&self, schema: Option<Registered<'_>>) -> Result<Vec<u8>, InvalidRecord> {
@@ -78,7 +100,7 @@ impl Payload {
         match self.encoding {
             Encoding::Readable => self.encode_by(schema.ok_or_else(|| missing("a registry"))?),
             Encoding::Connect => {
-                connect::encode(self.schema.as_deref().ok_or_else(|| missing("a schema"))?, data)
+                connect::encode(self.envelope.as_ref().ok_or_else(|| missing("an envelope"))?, data)
             }
             Encoding::Schema => Err(InvalidRecord::new(
                 "the encoding schema cannot be produced; read the record with format=readable",
@@ -97,17 +119,15 @@ impl Payload {
     }
 
     fn encode_by(&self, registered: Registered<'_>) -> Result<Vec<u8>, InvalidRecord> {
-        let Registered { id, schema, part, headers } = registered;
-        let [indexes, body] = schema.compose(self.data.get(), self.message.as_deref())?;
-        let names_these = |header: Framed<'_>| {
-            self.schema_id.is_none_or(|wanted| wanted == id)
-                && (indexes.is_empty() || *header.protobuf_payload() == indexes)
-        };
+        let Registered { id, schema, part, headers, .. } = registered;
+        let [indexes, body] = schema.compose(self.data.get())?;
+        let names_these =
+            |header: Framed<'_>| indexes.is_empty() || *header.protobuf_payload() == indexes;
         match part.unframe_owned(headers, &[]) {
             None => Ok(SchemaId::Number(id).frame(&[indexes, body].concat())),
             Some(header) if names_these(header) => Ok(body),
             Some(_) => Err(InvalidRecord::new(format_args!(
-                "the header {} names another schema or message",
+                "the header {} names another message",
                 part.header_name()
             ))),
         }

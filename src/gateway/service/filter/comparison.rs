@@ -2,10 +2,8 @@
 
 use std::cmp::Ordering;
 
-use highwater_gateway_schema::Decimal;
-use jiff::Timestamp;
-use jiff::civil::DateTime;
-use jiff::tz::Offset;
+use highwater_gateway_schema::{Decimal, parse_instant};
+use serde::de::IgnoredAny;
 use serde_json::Value;
 
 /// A longer object or array equals nothing, so that it is never parsed into a tree.
@@ -13,7 +11,7 @@ const TREE_BYTES_MAX: usize = 64 * 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Operator {
-    /// The parameter `equals`, for which a time is only text.
+    /// The parameter `equals`: it compares fractions as doubles, and times as text.
     Identical,
     Equal,
     NotEqual,
@@ -32,7 +30,7 @@ pub(super) struct Comparison {
     text: String,
     /// Unless it was in quotes.
     number: Option<Decimal>,
-    instant: Option<Timestamp>,
+    instant: Option<i128>,
     /// The text, and the JSON value that it spells.
     values: Vec<Value>,
 }
@@ -41,23 +39,33 @@ impl Comparison {
     pub(super) fn new(operator: Operator, written: &str) -> Self {
         let spelled = serde_json::from_str::<Value>(written).ok();
         let text = spelled.as_ref().and_then(Value::as_str).unwrap_or(written);
-        let is_numeric = operator != Operator::Identical || spelled.is_some();
         Self {
             operator,
             text: if operator == Operator::Contains { text.to_lowercase() } else { text.into() },
-            number: Decimal::parse(written.trim()).filter(|_| is_numeric),
-            instant: instant(text).filter(|_| operator != Operator::Identical),
+            number: Decimal::parse(written),
+            instant: parse_instant(text),
             values: spelled.iter().cloned().chain([Value::from(written)]).collect(),
         }
     }
 
+    /// Whether it orders by text that looks like a mistyped number or time.
+    pub(super) fn is_doubtful(&self) -> bool {
+        use Operator::{AtLeast, AtMost, Greater, Less};
+        matches!(self.operator, Less | AtMost | Greater | AtLeast)
+            && self.number.is_none()
+            && self.instant.is_none()
+            && self.text.starts_with(|c: char| c.is_ascii_digit() || "+-".contains(c))
+    }
+
     /// `json` is valid.
     pub(super) fn accepts(&self, json: &str) -> bool {
+        let json = if self.operator == Operator::Identical { json } else { without_label(json) };
         let text =
             json.starts_with('"').then(|| serde_json::from_str::<String>(json).ok()).flatten();
         let order = || self.order(json, text.as_deref());
         match self.operator {
-            Operator::Identical | Operator::Equal => self.equals(json, text.as_deref()),
+            Operator::Identical => self.is_any_value(json),
+            Operator::Equal => self.equals(json, text.as_deref()),
             Operator::NotEqual => !self.equals(json, text.as_deref()),
             Operator::Less => order().is_some_and(Ordering::is_lt),
             Operator::AtMost => order().is_some_and(Ordering::is_le),
@@ -74,23 +82,40 @@ impl Comparison {
         if let Some(number) = Decimal::parse(json) {
             return self.number == Some(number);
         }
-        self.instant.is_some() && self.instant == text.and_then(instant)
-            || json.len() <= TREE_BYTES_MAX
-                && serde_json::from_str(json).is_ok_and(|value| self.values.contains(&value))
+        self.instant.is_some() && self.instant == text.and_then(parse_instant)
+            || self.is_any_value(json)
+    }
+
+    fn is_any_value(&self, json: &str) -> bool {
+        // Unlike `==`, this takes 1 and 1.0 for the same number.
+        let is_equal = |a: &Value, b: &Value| match (a, b) {
+            (Value::Number(a), Value::Number(b)) if a.is_f64() || b.is_f64() => {
+                a.as_f64() == b.as_f64()
+            }
+            _ => a == b,
+        };
+        let value =
+            (json.len() <= TREE_BYTES_MAX).then(|| serde_json::from_str(json).ok()).flatten();
+        value.is_some_and(|value| self.values.iter().any(|wanted| is_equal(wanted, &value)))
     }
 
     /// A number is compared only with numbers, also in quotes, and a time only with times.
     fn order(&self, json: &str, text: Option<&str>) -> Option<Ordering> {
         match (&self.number, &self.instant) {
             (Some(number), _) => Some(Decimal::parse(text.unwrap_or(json))?.cmp(number)),
-            (None, Some(wanted)) => Some(instant(text?)?.cmp(wanted)),
+            (None, Some(wanted)) => Some(parse_instant(text?)?.cmp(wanted)),
             (None, None) => Some(text?.cmp(&self.text)),
         }
     }
 }
 
-/// A time without an offset is in UTC, and a date is its midnight.
-fn instant(text: &str) -> Option<Timestamp> {
-    let civil = || Offset::UTC.to_timestamp(text.parse::<DateTime>().ok()?).ok();
-    text.contains('-').then(|| text.parse().ok().or_else(civil))?
+/// The value inside the label of an Avro union, which it has only where it is ambiguous.
+fn without_label(json: &str) -> &str {
+    const LABELS: [&str; 6] = ["int", "long", "float", "double", "string", "bytes"];
+    let inner = || {
+        let (label, value) = json.strip_prefix("{\"")?.strip_suffix('}')?.split_once("\":")?;
+        let is_alone = || serde_json::from_str::<IgnoredAny>(value).is_ok();
+        (LABELS.contains(&label) && is_alone()).then(|| value.trim())
+    };
+    inner().unwrap_or(json)
 }

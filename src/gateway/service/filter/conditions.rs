@@ -83,8 +83,13 @@ fn read_comparison(rest: &mut &str) -> Result<Option<Comparison>, String> {
     if len == 0 || after.starts_with(['=', '<', '>', '\'']) {
         return Err(format!("expected a number, a word or text in double quotes at `{after}`"));
     }
+    let written = &after[..len];
+    let comparison = Comparison::new(*operator, written);
+    if comparison.is_doubtful() && !written.starts_with('"') {
+        return Err(format!("`{written}` is no number or timestamp; put text in double quotes"));
+    }
     *rest = &after[len..];
-    Ok(Some(Comparison::new(*operator, &after[..len])))
+    Ok(Some(comparison))
 }
 
 #[cfg(test)]
@@ -95,7 +100,7 @@ mod tests {
 
     const ORDER: &str = r#"{"customer": "Ada Lovelace", "amount": 1200.50, "id": "9007199254740993",
         "on": "2026-12-28", "at": "2026-12-28T10:00:00.5Z", "note": null, "paid": true,
-        "items": [{"n": 1}, {"n": 5}], "a b": -0.1}"#;
+        "items": [{"n": 1}, {"n": 5}], "a b": -0.1, "u": {"int":1}, "until": "9999-12-31"}"#;
 
     fn holds(text: &str) -> bool {
         parse(text).unwrap().iter().all(|(_, condition)| condition.holds(ORDER.as_bytes()))
@@ -115,6 +120,8 @@ mod tests {
             ("at = 2026-12-28T11:00:00.500+01:00", true),
             ("at > 2026-12-28 and on >= 2026-12-28 and on < 2027-01-01", true),
             ("customer contains lovelace and customer < B", true),
+            ("u > 0 and u = 1 and u.int = 1", true),
+            ("until > 2027-01-01 and until = 9999-12-31", true),
             ("customer > 5", false),
             ("amount < x", false),
             ("note = null and paid = true and note exists and $.paid != false", true),
@@ -123,6 +130,15 @@ mod tests {
             ("items[*].n > 4 and items[0].n < 2", true),
         ] {
             assert_eq!(holds(text), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn plain_text_is_a_string() {
+        for (text, expected) in
+            [("$ = user-1", true), ("$ contains USER", true), ("a exists", false)]
+        {
+            assert_eq!(parse(text).unwrap()[0].1.holds(b"user-1"), expected, "{text}");
         }
     }
 
@@ -142,6 +158,8 @@ mod tests {
             ("a = 'x'", "double quotes"),
             ("a = \"x", "double quotes"),
             ("a = Ada Lovelace", "put text with spaces in quotes"),
+            ("a > 1,000", "no number or timestamp"),
+            ("a < 2026-13-45", "no number or timestamp"),
             ("a = 1 or a = 2", "expected `and`"),
             (&["a = 1"; 17].join(" and "), "more than 16"),
         ] {

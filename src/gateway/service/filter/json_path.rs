@@ -4,6 +4,7 @@
 use std::fmt;
 
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess};
+use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::comparison::{Comparison, Operator};
@@ -16,6 +17,8 @@ const STEPS_MAX: usize = 32;
 pub struct JsonCondition {
     steps: Vec<Step>,
     pub(super) comparison: Option<Comparison>,
+    /// Text that is no JSON counts as a string.
+    accepts_text: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,19 +34,25 @@ impl JsonCondition {
         let steps =
             parse(path).map_err(|error| ApiError::new(400, format!("invalid path: {error}")))?;
         let comparison = equals.map(|text| Comparison::new(Operator::Identical, text));
-        Ok(Self { steps, comparison })
+        Ok(Self { steps, comparison, accepts_text: false })
     }
 
     /// Returns the path at the start of `text`, and what follows it.
     pub(super) fn read_path(text: &str) -> Result<(Self, &str), String> {
-        read_steps(text).map(|(steps, rest)| (Self { steps, comparison: None }, rest))
+        read_steps(text)
+            .map(|(steps, rest)| (Self { steps, comparison: None, accepts_text: true }, rest))
     }
 
-    /// False if `document` is not JSON.
     pub(super) fn holds(&self, document: &[u8]) -> bool {
         let mut parser = serde_json::Deserializer::from_slice(document);
         let found = Seek { condition: self, depth: 0 }.deserialize(&mut parser);
-        matches!(found, Ok(true)) && parser.end().is_ok()
+        match found.and_then(|found| parser.end().map(|()| found)) {
+            Ok(found) => found,
+            Err(_) if self.accepts_text && self.steps.is_empty() => {
+                self.accepts(&Value::from(String::from_utf8_lossy(document)).to_string())
+            }
+            Err(_) => false,
+        }
     }
 
     fn accepts(&self, selected: &str) -> bool {
@@ -198,7 +207,6 @@ impl serde::de::Visitor<'_> for &Step {
 #[cfg(test)]
 mod tests {
     use highwater_env::{Random, SeededRandom};
-    use serde_json::Value;
 
     use super::*;
 

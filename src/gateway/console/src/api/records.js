@@ -25,7 +25,7 @@ const RECONNECT_MS = 1000;
 
 /**
  * @typedef {object} Payload
- * @property {"text" | "json" | "base64" | "readable" | "connect" | "internal" | keyof typeof SERIALIZERS} encoding
+ * @property {"text" | "json" | "base64" | "schema" | "readable" | "connect" | "internal" | keyof typeof SERIALIZERS} encoding
  * @property {string} data JSON text, which for `text` and `base64` is a quoted string
  * @property {number} size
  * @property {number} [schema_id]

@@ -5,11 +5,18 @@ import { stringify } from "./json.js";
 /** Without it, Excel does not read UTF-8. */
 export const BYTE_ORDER_MARK = "\ufeff";
 
-/** The start of a formula, also in the full-width characters that spreadsheets convert. */
-const FORMULA = /^\s*[=+\-@＝＋－＠]|^[\t\r\n]/;
+/**
+ * The start of a formula, also in the full-width characters that spreadsheets convert. One that
+ * expects semicolons ignores the quotes, so for it a cell starts after those and after line breaks.
+ */
+const FORMULA = /(^|[;\t\r\n])(?=[\s"]{0,20}[=+\-@＝＋－＠])|^(?=\s)/g;
 
-/** As a number, such text would lose its leading zeros or its last digits. */
-const NUMBER = /^\s*[\d.,]*\d[\d.,]*(e[+-]?\d+)?\s*$/i;
+/** Text that would become a number, a date or a truth value: `007`, `1-2`, `50%`, `MAR1`. */
+const CONVERTED =
+  /^(?:true|false|(?:[^\p{L}]|e|[ap]m|jan|feb|ma[ry]|apr|ju[nl]|aug|sep|oct|nov|dec){1,40})$/iu;
+
+/** Dates and times of a schema are meant to be converted. */
+const ISO_8601 = /^(?:\d{4}-\d\d-\d\d|\d\d:\d\d:\d\d(?:\.\d+)?)$/;
 
 /** @param {unknown[]} values from `parseKeepingNumbers` */
 export function csvLine(values) {
@@ -19,13 +26,15 @@ export function csvLine(values) {
 /** @param {unknown} value */
 function cell(value) {
   if (value === null || value === undefined) return "";
-  if (typeof value === "string") {
-    return quote(FORMULA.test(value) || NUMBER.test(value) ? `'${value}` : value);
-  }
-  return Array.isArray(value) ? quote(stringify(value)) : stringify(value);
+  if (typeof value === "string") return quote(value);
+  const json = stringify(value);
+  return /^[[{]/.test(json) ? quote(json) : json;
 }
 
 /** @param {string} text */
 function quote(text) {
-  return `"${text.replaceAll('"', '""')}"`;
+  const guarded = text.replace(FORMULA, "$1'");
+  const isConverted = CONVERTED.test(text) && /\d|true|false/i.test(text) && !ISO_8601.test(text);
+  const mark = isConverted && !guarded.startsWith("'") ? "'" : "";
+  return `"${mark}${guarded.replaceAll('"', '""')}"`;
 }

@@ -23,6 +23,7 @@ const ENCODINGS = {
   text: "Text",
   json: "JSON",
   base64: "Binary",
+  schema: "Schema",
   readable: "Schema",
   connect: "Kafka Connect",
   internal: "Internal",
@@ -142,7 +143,8 @@ function preview(payload) {
  */
 function oneLine(payload, length) {
   if (!payload) return h("i", { class: "muted" }, "null");
-  if (payload.size === 0) return h("i", { class: "muted" }, "empty");
+  if (payload.size === 0 && payload.schema_id === undefined)
+    return h("i", { class: "muted" }, "empty");
   const text = textOf(payload);
   if (payload.encoding === "base64") return muted(toHex(leadingBytes(text, length / 3)));
   const start = text.length > length ? `${text.slice(0, length)}…` : text;

@@ -17,7 +17,7 @@ pub(crate) use write::compose;
 
 /// The member that holds the extensions and the fields that the schema lacks, in base64.
 const UNKNOWN_FIELDS: &str = "@unknown";
-/// The member that names the type of an `Any`.
+/// The member that names the type of an `Any`, or of a record that is not the first message.
 const TYPE_URL: &str = "@type";
 
 const ANY: &str = "google.protobuf.Any";

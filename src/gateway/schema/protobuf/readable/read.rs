@@ -20,17 +20,21 @@ use crate::protobuf::{Model, renaming};
 use crate::scalar::{quote, show_base64, show_float};
 use crate::varint::{read_unsigned, read_zigzag};
 
-/// Also returns the full name of the message, unless it is the first of the schema.
 pub(crate) fn render(
     model: &Model,
     mut payload: &[u8],
     size: &mut TreeSize,
-) -> Result<(String, Option<String>), InvalidRecord> {
+) -> Result<String, InvalidRecord> {
     let mut reader = Reader { output: Output::for_payload(payload), size };
     let of = read_indexes(&model.file, &mut payload)?;
-    reader.message(&of, payload, 0)?;
-    let message = (of != first_message(&model.file)?).then(|| of.full_name().to_owned());
-    Ok((reader.output.finish(), message))
+    if of == first_message(&model.file)? {
+        reader.message(&of, payload, 0)?;
+    } else {
+        reader.output.push("{")?;
+        reader.typed(&of, of.full_name(), payload, 1)?;
+        reader.output.push("}")?;
+    }
+    Ok(reader.output.finish())
 }
 
 struct Reader<'a> {
@@ -63,7 +67,7 @@ impl Reader<'_> {
         self.output.push("{")?;
         let any = (of.full_name() == ANY).then(|| self.unpack(of, bytes)).transpose()?.flatten();
         match any {
-            Some((packed, any)) => self.any(&packed, &any, depth)?,
+            Some((packed, any)) => self.typed(&packed, &any.type_url, &any.value, depth)?,
             None => self.members(of, &fields, "", depth)?,
         }
         Ok(self.output.push("}")?)
@@ -80,20 +84,22 @@ impl Reader<'_> {
         Ok(packed_type(of, &any.type_url).map(|packed| (packed, any)))
     }
 
-    fn any(
+    /// Writes the members of a message whose type the schema does not imply.
+    fn typed(
         &mut self,
         of: &MessageDescriptor,
-        any: &Any,
+        url: &str,
+        bytes: &[u8],
         depth: usize,
     ) -> Result<(), InvalidRecord> {
         self.key("", TYPE_URL)?;
-        self.output.push(quote(&any.type_url))?;
+        self.output.push(quote(url))?;
         if is_ordinary(of) {
-            let fields = Fields::split(of, &any.value, self.size)?;
+            let fields = Fields::split(of, bytes, self.size)?;
             return self.members(of, &fields, ",", depth);
         }
         self.key(",", "value")?;
-        self.message(of, &any.value, depth)
+        self.message(of, bytes, depth)
     }
 
     /// An absent field is null if it has presence. Of a oneof, only the chosen member is shown.

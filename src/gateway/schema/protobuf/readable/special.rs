@@ -9,7 +9,7 @@ use prost_reflect::prost_types::{Duration, FieldMask, Timestamp};
 use crate::document::Json;
 use crate::error::InvalidRecord;
 use crate::logical::scaled::{self, Bounds};
-use crate::logical::{Temporal, Unit};
+use crate::logical::{Temporal, Unit, nanos_of};
 use crate::scalar::quote;
 
 const SECOND_NANOS: i128 = 1_000_000_000;
@@ -80,7 +80,7 @@ impl Special {
                 INSTANT.show_nanos(i128::from(seconds) * SECOND_NANOS + nanos)?
             }
             Self::Duration => {
-                let duration = Duration::decode(bytes).ok()?;
+                let duration = Duration::decode(bytes).ok().filter(is_in_range)?;
                 Some(duration.to_string()).filter(|text| text.parse().ok() == Some(duration))?
             }
             Self::FieldMask => {
@@ -111,12 +111,18 @@ impl Special {
         let expected = |what| InvalidRecord::expected(what, json);
         Ok(match self {
             Self::Timestamp => {
-                let nanos = INSTANT.parse_nanos(json)?;
+                let nanos = nanos_of(INSTANT.parse_civil(json)?);
                 let seconds = nanos.div_euclid(SECOND_NANOS) as i64;
                 Timestamp { seconds, nanos: nanos.rem_euclid(SECOND_NANOS) as i32 }.encode_to_vec()
             }
             Self::Duration => {
-                let duration = json.as_str().and_then(|text| text.parse::<Duration>().ok());
+                let is_exact =
+                    |text: &&str| text.split_once('.').is_none_or(|(_, rest)| rest.len() <= 10);
+                let duration = json
+                    .as_str()
+                    .filter(is_exact)
+                    .and_then(|text| text.parse().ok())
+                    .filter(is_in_range);
                 duration.ok_or_else(|| expected(r#"a duration such as "1.5s""#))?.encode_to_vec()
             }
             Self::FieldMask => {
@@ -125,12 +131,12 @@ impl Special {
                     .encode_to_vec()
             }
             Self::Date => {
-                let date = to_civil(Temporal::Date, json)?;
+                let date = Temporal::Date.parse_civil(json)?;
                 let year = date.year().into();
                 Date { year, month: date.month().into(), day: date.day().into() }.encode_to_vec()
             }
             Self::TimeOfDay => {
-                let time = to_civil(TIME, json)?;
+                let time = TIME.parse_civil(json)?;
                 let [hours, minutes, seconds] =
                     [time.hour(), time.minute(), time.second()].map(i32::from);
                 TimeOfDay { hours, minutes, seconds, nanos: time.subsec_nanosecond() }
@@ -157,8 +163,8 @@ impl Special {
     }
 }
 
-fn to_civil(temporal: Temporal, json: &Json<'_>) -> Result<civil::DateTime, InvalidRecord> {
-    let instant =
-        Instant::from_nanosecond(temporal.parse_nanos(json)?).map_err(InvalidRecord::new)?;
-    Ok(jiff::tz::Offset::UTC.to_datetime(instant))
+/// From duration.proto.
+fn is_in_range(duration: &Duration) -> bool {
+    duration.seconds.unsigned_abs() <= 315_576_000_000
+        && i128::from(duration.nanos).abs() < SECOND_NANOS
 }

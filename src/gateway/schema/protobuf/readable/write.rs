@@ -8,7 +8,7 @@ use prost::encoding::{WireType, encode_key, encode_varint};
 use prost_reflect::prost_types::Any;
 use prost_reflect::{EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor};
 
-use super::fields::wire_type;
+use super::fields::{Fields, wire_type};
 use super::special::Special;
 use super::{
     ANY, NULL_VALUE, TYPE_URL, UNKNOWN_FIELDS, VALUE, holds_null, is_ordinary, packed_type,
@@ -23,14 +23,12 @@ use crate::scalar::{base64, float, integer};
 use crate::varint::write_zigzag;
 
 /// Returns the message indexes and the message.
-pub(crate) fn compose(
-    model: &Model,
-    json: &str,
-    name: Option<&str>,
-) -> Result<[Vec<u8>; 2], InvalidRecord> {
-    let of = message_or_first(&model.file, name)?;
+pub(crate) fn compose(model: &Model, json: &str) -> Result<[Vec<u8>; 2], InvalidRecord> {
     let json = Json::parse(json, &mut TreeSize::default())?;
-    let parts = [indexes(&of), message(&of, &json, &mut TreeSize::default())?];
+    let name = json.get(TYPE_URL).map(|name| name.as_str().unwrap_or_default());
+    let of = message_or_first(&model.file, name)?;
+    let write = if name.is_some() { typed } else { message };
+    let parts = [indexes(&of), write(&of, &json, &mut TreeSize::default())?];
     // Nothing is written that could not be read.
     super::render(model, &parts.concat(), &mut TreeSize::default())?;
     Ok(parts)
@@ -77,13 +75,33 @@ fn any(
     let type_url = url.as_str().unwrap_or_default().to_owned();
     let packed = packed_type(of, &type_url);
     let packed = packed.ok_or_else(|| InvalidRecord::expected("a type of the schema", url))?;
+    Ok(Any { type_url, value: typed(&packed, json, work)? }.encode_to_vec())
+}
+
+/// Writes a message whose JSON also names its type.
+fn typed(
+    of: &MessageDescriptor,
+    json: &Json<'_>,
+    work: &mut TreeSize,
+) -> Result<Vec<u8>, InvalidRecord> {
     let others = json.members().iter().filter(|(name, _)| name != TYPE_URL);
-    let value = match json.get("value") {
-        _ if is_ordinary(&packed) => members(&packed, others, work)?,
-        Some(value) if others.count() == 1 => message(&packed, value, work)?,
-        _ => return Err(InvalidRecord::new("expected the members '@type' and 'value'")),
-    };
-    Ok(Any { type_url, value }.encode_to_vec())
+    match json.get("value") {
+        _ if is_ordinary(of) => members(of, others, work),
+        Some(value) if others.count() == 1 => message(of, value, work),
+        _ => Err(InvalidRecord::new("expected the members '@type' and 'value'")),
+    }
+}
+
+fn unknown_fields(
+    of: &MessageDescriptor,
+    json: &Json<'_>,
+    work: &mut TreeSize,
+) -> Result<Vec<u8>, InvalidRecord> {
+    let bytes = base64(json)?;
+    if Fields::split(of, &bytes, work)?.unknown != bytes {
+        return Err(InvalidRecord::new("it has a field of the schema"));
+    }
+    Ok(bytes)
 }
 
 fn members<'j>(
@@ -99,7 +117,10 @@ fn members<'j>(
     let mut given = HashMap::new();
     for (name, value) in members {
         if name == UNKNOWN_FIELDS {
-            encoded.insert(u32::MAX, base64(value).map_err(|error| error.within(name))?);
+            encoded.insert(
+                u32::MAX,
+                unknown_fields(of, value, work).map_err(|error| error.within(name))?,
+            );
             continue;
         }
         // A field has its name in the schema, or else that of Protobuf's JSON mapping.
@@ -174,7 +195,14 @@ fn map_entry(
     let value_field = of.map_entry_value_field();
     let key = match (key_field.kind(), key.parse()) {
         (Kind::Bool, Ok(key)) => Json::Bool(key),
-        _ => Json::String(key.into()),
+        (Kind::String, _) => Json::String(key.into()),
+        // With other notations, two keys could be the same.
+        _ if key.parse::<i128>().is_ok_and(|number| number.to_string() == key) => {
+            Json::Number(key.into())
+        }
+        (kind, _) => {
+            return Err(InvalidRecord::new(format_args!("expected a key of type {kind:?}")));
+        }
     };
     let mut output = Vec::new();
     write_field(&key_field, &value(&key_field.kind(), &key, work)?, &mut output);

@@ -22,7 +22,7 @@ pub(super) fn show(schema: &Schema, payload: &[u8]) -> Result<String, InvalidRec
 }
 
 pub(super) fn store(schema: &Schema, json: &str) -> Result<Vec<u8>, InvalidRecord> {
-    schema.compose(json, None).map(|parts| parts.concat())
+    schema.compose(json).map(|parts| parts.concat())
 }
 
 #[track_caller]

@@ -112,17 +112,15 @@ fn an_unusual_encoding_is_kept_until_the_data_is_changed() {
     let header =
         [(RecordPart::Value.header_name().to_owned(), Some(SchemaId::Number(7).frame(&[2, 2])))];
     for (headers, prefix) in [(&header[..], ""), (&[], "00000000070202")] {
-        let registered = Registered { id: 7, schema: &schema, part: RecordPart::Value, headers };
+        let registered =
+            Registered { id: 7, guid: None, schema: &schema, part: RecordPart::Value, headers };
         // The second field comes first.
         let bytes = hex(&format!("{prefix}10050804"));
         let framed = RecordPart::Value.unframe_owned(headers, &bytes).unwrap();
         let rendered = schema.render(framed, Notation::Readable, usize::MAX).unwrap();
         let payload =
             Payload::rendered(&bytes, rendered, usize::MAX).reproducing(&bytes, Some(registered));
-        assert_eq!(
-            (payload.data.get(), payload.message.as_deref()),
-            (r#"{"x":4,"y":5}"#, Some("B"))
-        );
+        assert_eq!(payload.data.get(), r#"{"@type":"B","x":4,"y":5}"#);
         assert_eq!(payload.to_bytes(Some(registered)).unwrap(), bytes);
         let changed = edited(&payload, r#""x":4"#, r#""x":6"#).to_bytes(Some(registered));
         assert_eq!(changed.unwrap(), hex(&format!("{prefix}08061005")));
@@ -136,4 +134,66 @@ fn what_cannot_give_the_stored_bytes_is_refused() {
     assert_fails(standard.to_bytes(None), "format=readable");
     let too_deep = Payload { schema_id: Some(1), ..Payload::string(Encoding::Text, "[[]]") };
     assert_fails(too_deep.to_bytes(None), "only the encoding readable");
+}
+
+fn envelope(of: &str, payload: &str) -> String {
+    format!(
+        r#"{{"schema":{{"type":"struct","fields":[{{{of},"field":"f"}}]}},"payload":{payload}}}"#
+    )
+}
+
+fn connect_decimal(scale: i32) -> String {
+    let name = r#""type":"bytes","name":"org.apache.kafka.connect.data.Decimal""#;
+    format!(r#"{name},"parameters":{{"scale":"{scale}"}}"#)
+}
+
+/// `JsonConverter` fails on each of these, or silently reads another value.
+#[test]
+fn an_envelope_takes_only_data_of_its_schema() {
+    for (of, valid, invalid, expected) in [
+        (r#""type":"int8""#, "-128", "128", "expected int8, found 128 at /f"),
+        (r#""type":"int64""#, "2", "1.5", "expected int64"),
+        (r#""type":"int64""#, "2", "null", "expected int64, found null"),
+        (r#""type":"double""#, r#""NaN""#, r#""abc""#, "expected a number"),
+        (r#""type":"bytes""#, r#""AA==""#, r#""no!""#, "base64"),
+    ] {
+        let valid = format!(r#"{{"f":{valid}}}"#);
+        let payload = shown(envelope(of, &valid).as_bytes(), PayloadFormat::Readable);
+        let invalid = format!(r#"{{"f":{invalid}}}"#);
+        assert_fails(edited(&payload, &valid, &invalid).to_bytes(None), expected);
+        assert_fails(edited(&payload, &valid, "{}").to_bytes(None), "missing field 'f'");
+    }
+}
+
+#[test]
+fn an_envelope_keeps_numeric_decimals_and_is_found_in_any_layout() {
+    let numeric = envelope(&connect_decimal(2), r#"{"f":19.99}"#);
+    let payload = shown(numeric.as_bytes(), PayloadFormat::Readable);
+    let bytes = edited(&payload, "19.99", "5").to_bytes(None).unwrap();
+    assert_eq!(bytes, numeric.replace("19.99", "5.00").as_bytes());
+
+    let spaced = format!(r#"{{ "payload": "B88=", "schema": {{{}}} }}"#, connect_decimal(2));
+    assert_eq!(shown(spaced.as_bytes(), PayloadFormat::Readable).data.get(), "19.99");
+}
+
+#[test]
+fn short_decimals_cannot_bloat_a_record() {
+    let items = |text: &str| format!("[{}]", vec![text; 40_000].join(","));
+    let of = |scale| format!(r#""type":"array","items":{{{}}}"#, connect_decimal(scale));
+    let stored = envelope(&of(1200), &format!(r#"{{"f":{}}}"#, items(r#""""#)));
+    assert_fails(Rendered::of(stored.as_bytes(), PayloadFormat::Readable).unwrap(), "too long");
+    let payload = shown(envelope(&of(0), r#"{"f":[]}"#).as_bytes(), PayloadFormat::Readable);
+    assert_fails(edited(&payload, "[]", &items("1e1199")).to_bytes(None), "too long");
+
+    let fixed = r#"{"type":"fixed","name":"F","size":512,"logicalType":"decimal","precision":9}"#;
+    let avro = parse(Format::Avro, &format!(r#"{{"type":"array","items":{fixed}}}"#));
+    assert_fails(store(&avro, &items("0")), "exceeds the limit");
+}
+
+#[test]
+fn a_record_that_is_too_deep_for_clients_is_shown_as_its_bytes() {
+    let rendered = Rendered::new(Encoding::Readable, "[".repeat(70) + &"]".repeat(70));
+    let payload = Payload::rendered(b"\0\x01", rendered, usize::MAX);
+    assert!(payload.error.is_some());
+    assert_eq!(payload.to_bytes(None).unwrap(), b"\0\x01");
 }

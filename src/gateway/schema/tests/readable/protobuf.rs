@@ -115,6 +115,11 @@ fn bad_input_is_refused_with_the_name_of_its_field() {
         (r#"{"order_id":1,"orderId":2}"#, "'order_id' and 'orderId' exclude each other"),
         (r#"{"lines":[{"cuont":1}]}"#, "unknown field 'cuont' at /lines/0"),
         (r#"{"stock":{"a":2147483648}}"#, "expected int32, found 2147483648 at /stock/a"),
+        (r#"{"took":"1.0000000001s"}"#, "a duration"),
+        (r#"{"took":"999999999999999s"}"#, "a duration"),
+        (r#"{"flags":{"yes":{}}}"#, "a key of type bool"),
+        (r#"{"@unknown":"CAE="}"#, "a field of the schema"),
+        (r#"{"@type":"Other"}"#, "no message 'Other'"),
         (r#"{"token":"19.99"}"#, "base64"),
         (r#"{"@unknown":"/w=="}"#, "varint"),
     ] {
@@ -201,7 +206,8 @@ fn random_field(field: &FieldDescriptor, random: &mut Random, depth: usize) -> V
 }
 
 fn random_value(kind: &Kind, random: &mut Random, depth: usize) -> Value {
-    let bits = [0, 1, 12, 2026, u64::MAX, random.below(usize::MAX) as u64][random.below(6)];
+    let bits =
+        [0, 1, 12, 2026, u64::MAX, 1 << 63, random.below(usize::MAX) as u64][random.below(7)];
     match kind {
         Kind::Double => Value::F64(bits as f64 / 7.0),
         Kind::Float => Value::F32(bits as f32 / 7.0),

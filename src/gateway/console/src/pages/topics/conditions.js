@@ -82,7 +82,11 @@ export class Conditions {
       placeholder: "Value",
       "aria-label": "Compared with",
     });
-    const read = () => ({ path: path.value.trim(), operator: operator.value, value: value.value });
+    const read = () => ({
+      path: path.value.trim(),
+      operator: operator.value,
+      value: value.value.trim(),
+    });
     const remove = () => {
       const { form } = path;
       this.#rows.delete(read);
@@ -142,6 +146,6 @@ function parse(where) {
   }
   return matches.map(([, path = "", operator = "exists", value = ""]) => {
     const text = value.startsWith('"') && isJson(value) ? JSON.parse(value) : value;
-    return { path, operator, value: needsQuotes(text) ? text : value };
+    return { path, operator, value: needsQuotes(text) && text === text.trim() ? text : value };
   });
 }

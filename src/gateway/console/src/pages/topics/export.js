@@ -115,22 +115,27 @@ function base64Of(payload) {
  * @param {StoredRecord[]} records
  */
 function csv(records) {
-  let rows = records.map((record) =>
-    row(record, (payload, name) => leaves(contentOf(payload), name)),
-  );
-  if (columnsOf(rows).length > COLUMNS_MAX) {
-    rows = records.map((record) =>
-      row(record, (payload, name) => [[name, payload && textOf(payload)]]),
-    );
-  }
+  let rows = records.map((record) => row(record, fieldCells));
+  if (columnsOf(rows).length > COLUMNS_MAX) rows = records.map((record) => row(record, wholeCell));
   const columns = columnsOf(rows);
   const lines = rows.map((cells) => csvLine(columns.map((name) => cells.get(name))));
   return [BYTE_ORDER_MARK, csvLine(columns), ...lines];
 }
 
+/** @typedef {(payload: Payload | null, name: string) => [string, unknown][]} Cells */
+
+/** @type {Cells} */
+const fieldCells = (payload, name) =>
+  payload?.encoding === "base64" ? wholeCell(payload, name) : leaves(contentOf(payload), name);
+
+/** @type {Cells} */
+const wholeCell = (payload, name) => [
+  [payload?.encoding === "base64" ? `${name} (base64)` : name, payload && textOf(payload)],
+];
+
 /**
  * @param {StoredRecord} record
- * @param {(payload: Payload | null, name: string) => [string, unknown][]} cells
+ * @param {Cells} cells
  * @returns {Map<string, unknown>}
  */
 function row({ partition, offset, timestamp, key, value, headers }, cells) {

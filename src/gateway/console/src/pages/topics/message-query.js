@@ -3,13 +3,20 @@
 /** @import { Topic } from "../../api/topics.js" */
 /** @import { Parameters } from "../../lib/location.js" */
 import { PREVIEW, SERIALIZERS } from "../../api/records.js";
+import { dateTime } from "../../lib/format.js";
 import { remember } from "../../lib/location.js";
 import { field, input, integerInput, select, shownFor, timeInput } from "../../ui/form.js";
 import { Conditions, formatCondition } from "./conditions.js";
 
 const STARTS = { newest: "Newest", oldest: "Oldest", offset: "Offset", time: "Time" };
 const FIELDS = { text: "Anywhere", key: "Key", header: "Header" };
-const FORMATS = { readable: "Detected", text: "Text", base64: "Hex", ...SERIALIZERS };
+const FORMATS = {
+  readable: "Detected",
+  auto: "Standard JSON",
+  text: "Text",
+  base64: "Hex",
+  ...SERIALIZERS,
+};
 const PERIODS = {
   any: "Any time",
   "15m": "Last 15 minutes",
@@ -40,7 +47,7 @@ export function messageQuery(topic, address) {
   const controls = {
     start: select(STARTS, query.get("start")),
     offset: integerInput({ required: true, value: query.get("offset"), size: 10 }),
-    time: timeInput({ required: true, value: query.get("time") }),
+    time: timeInput({ required: true, value: localTime(query.get("time")) }),
     period: select(PERIODS, query.get("period")),
     partition: select([["", "All"], ...partitions], query.get("partition")),
     in: select(FIELDS, query.get("in")),
@@ -81,15 +88,23 @@ export function messageQuery(topic, address) {
     });
     /** @type {Record<string, string>} */
     const chosen = { ...Object.fromEntries(values), where: `${conditions}`, format: "" };
-    remember(chosen);
+    // The link may be opened in another time zone.
+    remember({ ...chosen, time: chosen.time && new Date(chosen.time).toJSON() });
     const isFiltered = Boolean(chosen.find || chosen.where || chosen.period);
     return { start: startOf(chosen), filter: filterOf(chosen), isFiltered };
   };
   return { scope, filter, conditions, submit };
 }
 
+/** @param {string | null} time */
+function localTime(time) {
+  const timestamp = Date.parse(time ?? "");
+  return Number.isNaN(timestamp) ? "" : dateTime(timestamp).slice(0, 19).replace(" ", "T");
+}
+
 /**
- * Saved links can have one `format` for the key and the value, and a search by a JSON path.
+ * Saved links can have one `format` for the key and the value, and a JSON path into the standard
+ * JSON of the value.
  * @param {URLSearchParams} address
  */
 function upgraded(address) {
@@ -98,6 +113,7 @@ function upgraded(address) {
   if (format) for (const name of ["key_format", "value_format"]) query.set(name, format);
   if (path && address.get("in") === "path") {
     query.set("where", formatCondition({ path, operator: value ? "=" : "exists", value }));
+    query.set("value_format", format || "auto");
     query.delete("find");
   }
   return query;
@@ -127,7 +143,9 @@ function filterOf({
   equals,
   in: place,
 }) {
-  const common = { ...PREVIEW, partitions: partition, key_format, value_format, isolation, where };
+  const decode = key_format === "auto" || value_format === "auto" || undefined;
+  const formats = { ...PREVIEW, key_format, value_format, decode };
+  const common = { ...formats, partitions: partition, isolation, where };
   if (!find) return common;
   if (place === "key") return { ...common, key: find };
   if (place === "header") return { ...common, header: find, header_value: equals };

@@ -128,6 +128,7 @@ function fieldColumn(path) {
   /** @param {StoredRecord} record */
   const cell = (record) => {
     const value = fieldsOf(record).get(path.replace(/^\$\./, ""));
+    if (value === undefined && record.value?.truncated) return "…";
     const text = typeof value === "string" ? value : (stringify(value) ?? "");
     const more = text.length > FIELD_CHARACTERS_MAX ? "…" : "";
     return visible(text.slice(0, FIELD_CHARACTERS_MAX) + more);
@@ -156,9 +157,11 @@ class MessageView {
     this.#filter = filter;
     this.#conditions = conditions;
     const formats = { key_format: filter.key_format, value_format: filter.value_format };
+    // Standard JSON cannot be produced again.
+    const isEditable = !is_internal && !Object.values(formats).includes("auto");
     /** @param {StoredRecord} whole */
     const actions = (whole) =>
-      !is_internal && button("Edit and send again", () => openProduce(name, produced, whole));
+      isEditable && button("Edit and send again", () => openProduce(name, produced, whole));
     /** @param {StoredRecord} record */
     const details = (record) => recordDetails(name, record, pageSignal, { formats, actions });
     const paths = conditions.paths.filter((path) => !/^\$(key)?$|\[[\d*]|\*/.test(path));

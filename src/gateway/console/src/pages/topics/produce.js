@@ -3,6 +3,7 @@
 /** @import { Example, Payload, StoredRecord } from "../../api/records.js" */
 import { messageOf } from "../../api/http.js";
 import { getExample, produce, SERIALIZERS, textOf } from "../../api/records.js";
+import { fromBase64 } from "../../lib/bytes.js";
 import { h } from "../../lib/dom.js";
 import { indent, isJson } from "../../lib/json.js";
 import { openForm } from "../../ui/dialog.js";
@@ -69,6 +70,7 @@ class PartEditor {
   #original;
   /** The format and the text with which the original was shown. */
   #unedited = "";
+  #usesCrlf = false;
 
   /**
    * @param {string} name
@@ -99,7 +101,8 @@ class PartEditor {
   payload() {
     if (this.#original && this.#state === this.#unedited) return this.#original;
     const { value: format } = this.format;
-    const { value: text } = this.text;
+    // The control has turned each CRLF into LF.
+    const text = this.#usesCrlf ? this.text.value.replaceAll("\n", "\r\n") : this.text.value;
     const template = this.#templates.get(format);
     if (format === "null") return null;
     if (format === "base64") return quoted(format, text.replace(/\s/g, ""));
@@ -122,7 +125,10 @@ class PartEditor {
     const hasSchema = encoding === "readable" || encoding === "connect";
     const label = encoding === "connect" ? "JSON with its Connect schema" : `Schema ${id}`;
     this.format.value = hasSchema ? this.#addFormat(payload, label) : encoding;
-    this.#setText(hasSchema ? indent(payload.data) : textOf(payload));
+    const stored = encoding === "json" && payload.stored && fromBase64(payload.stored);
+    const text = stored ? new TextDecoder().decode(stored) : textOf(payload);
+    this.#usesCrlf = text.includes("\r\n") && !/(?<!\r)\n/.test(text);
+    this.#setText(hasSchema ? indent(text) : text);
   }
 
   /**
@@ -166,13 +172,16 @@ function headerEditor(originals) {
   /** @type {(header: StoredRecord["headers"][number]) => [string, string]} */
   const shown = ({ key, value }) => [key, value ? textOf(value).replace(/[\r\n]/g, "") : ""];
   const { element, values } = pairs("Header", originals.map(shown));
-  /** @param {[string, string]} pair */
-  const header = ([key, text]) =>
-    originals.find((original) => original.key === key && shown(original)[1] === text) ?? {
-      key,
-      value: quoted("text", text),
-    };
-  return { element, values: () => values().map(header) };
+  const current = () => {
+    const unused = [...originals];
+    return values().map(([key, text]) => {
+      const index = unused.findIndex((it) => it.key === key && shown(it)[1] === text);
+      return (index >= 0 && unused.splice(index, 1)[0]) || { key, value: quoted("text", text) };
+    });
+  };
+  // Kafka allows a header without a name.
+  for (const control of element.querySelectorAll("input")) control.required = false;
+  return { element, values: current };
 }
 
 /**
