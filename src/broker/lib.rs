@@ -9,6 +9,7 @@
 //! The modules form layers; each uses only those listed before it:
 //!
 //! - `log_dir`: the state of a log directory.
+//! - `traffic`: what a topic or a client has written and read in an interval.
 //! - `partition`: an open partition, its offsets, and its purgatory of delayed fetches.
 //! - `sync`, `scheduler`: the sync threads, and the queue of timed jobs.
 //! - `persistence`: syncs on a single node and the write-ahead log in a cluster, as one interface.
@@ -20,6 +21,7 @@
 //! - `background`, `admin`, `coordinators`, `data`: the four components of a [`Broker`].
 //! - `quotas`: measures the usage of clients against their quotas.
 //! - `telemetry`: the metrics that clients push.
+//! - `activity`: the connections of clients, and the history of the load.
 //! - `share`: record delivery to share groups.
 //! - `redrive`: the rules for reading and redriving dead letters.
 //! - `recall`: makes a tiered topic local again.
@@ -31,6 +33,8 @@
 
 #![deny(unsafe_code)]
 
+#[doc(hidden)]
+pub mod activity;
 mod admin;
 mod background;
 mod bootstrap_loops;
@@ -68,6 +72,7 @@ mod sync;
 pub mod telemetry;
 #[cfg(test)]
 mod test_broker;
+mod traffic;
 
 use std::sync::{Arc, OnceLock};
 
@@ -171,6 +176,8 @@ pub struct Broker {
     router: Arc<router::Router>,
     quotas: Arc<quotas::Quotas>,
     telemetry: telemetry::Telemetry,
+    /// `None` without a gateway.
+    activity: Option<activity::Activity>,
     /// `None` if delegation tokens are disabled.
     tokens: Option<Arc<TokenStore>>,
     bootstrap_loops: Mutex<bootstrap_loops::BootstrapLoops>,
@@ -192,5 +199,5 @@ highwater_env::thread_safe! { Broker {
     env, settings, in_force, metadata, budget, answer_memory, coordinator_memory, metrics, health,
     changes, admin_turns, partitions, fetch_sessions, moves, shutdown, tls, sasl, router, quotas,
     telemetry, tokens, bootstrap_loops, data_plane, coordinators, dead_letters, share_delivery,
-    background, sync_threads, persistence, wal, outgoing, gateway_metrics,
+    background, sync_threads, persistence, wal, outgoing, gateway_metrics, activity,
 }}

@@ -17,6 +17,7 @@ use tokio::sync::Semaphore;
 use super::OpenBroker;
 use super::discovery::{Discovered, start_directories};
 use super::recovery::DirectoryRecovery;
+use crate::activity::Activity;
 use crate::admin::topics::{CreateTopicError, check_letter_case};
 use crate::background::Background;
 use crate::background::moves::Move;
@@ -142,6 +143,7 @@ impl Broker {
             sasl: OnceLock::new(),
             quotas: Quotas::new(&context),
             telemetry: Telemetry::new(&context),
+            activity: Activity::configured(&context),
             tokens: TokenStore::configured(&context.env, &context.settings, &context.metadata),
             env: context.env,
             settings: context.settings,

@@ -81,6 +81,7 @@ pub(crate) use self::wal::UnloggedChanges;
 use crate::internal_topics::is_internal;
 use crate::log_dir::LogDir;
 use crate::log_dir::open_logs::ListKey;
+use crate::traffic::{Sampled, Traffic};
 
 /// A partition whose log is open.
 #[derive(Debug)]
@@ -105,6 +106,7 @@ pub struct Partition {
     visible_bytes: AtomicU64,
     /// Bytes that consumers have read since the log was opened.
     read_bytes: AtomicU64,
+    sampled: Sampled,
     last_stable_offset: AtomicI64,
     sync_lane: SyncLane,
     sync_lock: Mutex<()>,
@@ -132,7 +134,7 @@ highwater_env::thread_safe! { Partition {
     this, topic, slot, directory, leader_epoch, prepared_epoch, appender, view, high_watermark,
     synced_offset, visible_bytes, read_bytes, last_stable_offset, sync_lane, sync_lock, queued,
     sync_retries, open_logs_key, state, was_read, cleaning, sync_waiters, adopted_at_ms, delay, holds,
-    tiering,
+    tiering, sampled,
 }}
 
 /// The state guarded by the partition's lock.
@@ -194,6 +196,7 @@ impl Partition {
             synced_offset: AtomicI64::new(end_offset.get()),
             visible_bytes: AtomicU64::new(0),
             read_bytes: AtomicU64::new(0),
+            sampled: Sampled::new(Traffic { count: end_offset.get(), ..Traffic::default() }),
             last_stable_offset: AtomicI64::new(last_stable_offset.get()),
             sync_lane,
             sync_lock: Mutex::new(()),
@@ -218,6 +221,15 @@ impl Partition {
     /// The bytes that were written and read since the log was opened.
     pub(crate) fn traffic_bytes(&self) -> u64 {
         self.visible_bytes.load(Ordering::Relaxed) + self.read_bytes.load(Ordering::Relaxed)
+    }
+
+    /// What was written and read since the previous call, or since the log was opened.
+    pub(crate) fn take_traffic(&self) -> Traffic {
+        self.sampled.advance(Traffic {
+            bytes_in: self.visible_bytes.load(Ordering::Relaxed).cast_signed(),
+            bytes_out: self.read_bytes.load(Ordering::Relaxed).cast_signed(),
+            count: self.high_watermark.load(Ordering::Relaxed),
+        })
     }
 
     pub fn topic(&self) -> &Arc<TopicPartitions> {

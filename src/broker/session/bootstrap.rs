@@ -50,6 +50,9 @@ impl Session {
         let bounded = |text: &str| text[..text.floor_char_boundary(SOFTWARE_BYTES_MAX)].to_owned();
         if !name.is_empty() {
             *self.inner.hints.software.lock() = Some(Arc::new((bounded(name), bounded(version))));
+            if let Some(connection) = self.connection() {
+                connection.set_software(&format!("{} {}", bounded(name), bounded(version)));
+            }
         }
         // kcat reports the name of its library. The bindings for other languages report their own.
         if name == "librdkafka" {

@@ -10,6 +10,7 @@
 //! [`Broker`]. Protocol versions and error codes stay in the front end.
 
 mod acls;
+mod activity;
 mod admin;
 mod audit;
 mod bootstrap;
@@ -32,7 +33,7 @@ mod users;
 
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use highwater_env::Clock;
@@ -41,6 +42,8 @@ use highwater_security::Principal;
 pub use highwater_metadata::leaders::SCHEMAS_TOPIC;
 
 pub use self::acls::{AclError, AclReader};
+#[doc(hidden)]
+pub use self::activity::Reported;
 pub use self::admin::topics::{GrowthError, TopicChanges, TopicGrowth};
 pub use self::cluster::{NoLeader, Node, PartitionView, Topology};
 pub use self::data::fetch::FetchOptions;
@@ -72,6 +75,7 @@ pub use self::transactions::{
 };
 pub use self::users::ScramUsers;
 use crate::Broker;
+use crate::activity::ClientConnection;
 use crate::data::produce::Refusals;
 pub use crate::data::produce::SchemaIds;
 use crate::router::Reach;
@@ -99,6 +103,7 @@ struct Inner {
     /// `None` if ACLs are not enforced.
     subject: Option<rights::Subject>,
     hints: bootstrap::ClientHints,
+    connection: OnceLock<Arc<ClientConnection>>,
     throttling: Throttling,
     share_sessions: OwnedSessions,
     commit_lines: parking_lot::Mutex<audit::CommitLines>,
@@ -114,6 +119,7 @@ impl Session {
             caller,
             subject,
             hints: bootstrap::ClientHints::default(),
+            connection: OnceLock::new(),
             throttling: Throttling::default(),
             share_sessions: OwnedSessions::default(),
             commit_lines: Default::default(),

@@ -66,6 +66,9 @@ impl Session {
         let session = Self::new(Arc::clone(self.broker()), caller);
         session.inner.hints.adopt(&self.inner.hints);
         session.inner.share_sessions.adopt(&self.inner.share_sessions);
+        if let Some(connection) = self.connection() {
+            session.join_connection(connection);
+        }
         session
     }
 

@@ -127,7 +127,7 @@ impl Authenticator {
             Transport::Plain(socket)
         };
         if protocol.uses_sasl() {
-            let metrics = self.metrics.clone();
+            let metrics = self.metrics.clone().of_connection(dispatch.connection());
             let memory = &self.login_memory;
             let outbox = Outbox::new(Arc::clone(&self.response_memory));
             Login { stream: &mut stream, dispatch, metrics, outbox, memory }.run().await?;

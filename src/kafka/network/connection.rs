@@ -126,7 +126,8 @@ impl Connection {
                 budget_bytes: broker.budget.limit_bytes(),
             }),
             responses: ResponseQueue::new(
-                RequestMetrics::new(Arc::clone(&broker.metrics), Arc::clone(&broker.env.clock)),
+                RequestMetrics::new(Arc::clone(&broker.metrics), Arc::clone(&broker.env.clock))
+                    .of_connection(dispatch.connection()),
                 broker.budget.pool(Pool::DecodedRequests),
             ),
             outbox: Outbox::new(Arc::clone(&broker.answer_memory)),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use highwater_broker::activity::{ClientConnection, Protocol, TrackedConnection};
 use highwater_broker::session::{Caller, Session};
 use highwater_broker::{BoxFuture, Broker};
 use highwater_env::{ByteBudget, Pool};
@@ -47,6 +48,8 @@ pub struct Started {
 #[derive(Debug)]
 pub struct Dispatch {
     session: Session,
+    /// `None` without a gateway.
+    connection: Option<TrackedConnection>,
     find: FindApi,
     /// On a SASL listener, decides which requests reach their handlers.
     gate: Option<Box<Gate>>,
@@ -73,6 +76,7 @@ impl Dispatch {
         let decoded_requests = session.memory_pool(Pool::DecodedRequests);
         Self {
             gate: session.sasl_listener().map(|listener| Box::new(Gate::new(Arc::clone(listener)))),
+            connection: session.track_connection(Protocol::Kafka),
             session,
             find,
             decoded_requests,
@@ -85,6 +89,10 @@ impl Dispatch {
 
     pub fn caller(&self) -> &Caller {
         self.session.caller()
+    }
+
+    pub fn connection(&self) -> Option<&Arc<ClientConnection>> {
+        self.connection.as_deref()
     }
 
     /// Continues as the principal of a client certificate.
@@ -243,6 +251,9 @@ impl Dispatch {
     fn client_id(&mut self, bytes: &[u8]) -> Arc<str> {
         if self.client_id.0 != bytes {
             self.client_id = (bytes.to_vec(), String::from_utf8_lossy(bytes).into());
+            if let Some(connection) = &self.connection {
+                connection.set_client_id(&self.client_id.1);
+            }
         }
         Arc::clone(&self.client_id.1)
     }

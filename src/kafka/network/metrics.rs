@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_broker::activity::ClientConnection;
 use highwater_env::Clock;
 use highwater_observe::{CloseCause, Metrics};
 
@@ -18,17 +19,27 @@ const LENGTH_BYTES: usize = 4;
 pub struct RequestMetrics {
     metrics: Arc<Metrics>,
     clock: Arc<dyn Clock>,
+    connection: Option<Arc<ClientConnection>>,
 }
 
 impl RequestMetrics {
     pub fn new(metrics: Arc<Metrics>, clock: Arc<dyn Clock>) -> Self {
-        Self { metrics, clock }
+        Self { metrics, clock, connection: None }
+    }
+
+    /// Also counts for `connection`, if the broker tracks it.
+    pub fn of_connection(self, connection: Option<&Arc<ClientConnection>>) -> Self {
+        Self { connection: connection.cloned(), ..self }
     }
 
     /// Records a request of `bytes`, excluding its length prefix.
     pub fn record_request(&self, api: Option<&Api>, version: i16, bytes: usize) {
         self.metrics.requests.of(key(api), version).increment();
         self.metrics.request_bytes.add(as_u64(bytes + LENGTH_BYTES));
+        if let Some(connection) = &self.connection {
+            connection.count_request();
+            connection.count_received(bytes + LENGTH_BYTES);
+        }
     }
 
     /// Records a response of `bytes`, including its length prefix, to a request read at `read_at`.
@@ -36,6 +47,9 @@ impl RequestMetrics {
         let latency = self.clock.monotonic().saturating_sub(read_at);
         self.metrics.request_seconds.of(key(api)).observe(latency);
         self.metrics.response_bytes.add(as_u64(bytes));
+        if let Some(connection) = &self.connection {
+            connection.count_sent(bytes);
+        }
     }
 }
 

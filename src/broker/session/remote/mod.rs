@@ -40,6 +40,7 @@ pub(crate) fn add_routes(routes: &mut Routes) {
         routes.add(configs::describe);
         routes.add(configs::alter);
     }
+    super::activity::add_routes(routes);
 }
 
 impl Session {
