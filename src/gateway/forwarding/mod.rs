@@ -34,13 +34,15 @@ pub(crate) const REGISTRY_PATHS: [&str; 6] =
     ["/compatibility", "/config", "/contexts", "/mode", "/schemas", "/subjects"];
 
 /// The other paths that the controller serves.
-const CONTROLLER_PATHS: [&str; 5] = [
+const CONTROLLER_PATHS: [&str; 7] = [
+    "/api/v1/subjects",
     // Half messages.
     "/api/v1/half-messages",
     "/api/v1/transactions",
     "/highwater.v1.Transactions",
-    // The console derives rates from these counters, so they must come from one broker.
+    // What is polled must come from one broker.
     "/api/v1/client-metrics",
+    "/api/v1/history/lag",
     "/api/v1/overview",
 ];
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use axum::http::Uri;
+use axum::http::{Uri, header};
 use highwater_broker::ConnectionVerdict;
 use highwater_broker::session::{Caller, Session};
 use highwater_env::Shutdown;
@@ -25,6 +25,7 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
+use super::counted::counted;
 use super::security;
 use crate::forwarding::preface::Origin;
 use crate::forwarding::{Forwarded, Link};
@@ -166,9 +167,16 @@ impl Server {
         };
         let routes = TowerToHyperService::new(self.services.router().await);
         let connection = self.connection(peer, origin.clone());
+        // The broker that has accepted a client lists and counts its connection.
+        let stream = if is_forwarded { stream } else { counted(stream, &connection.session) };
         let link = self.link(origin, &tasks, &connection.session);
         let service = service_fn(move |mut request: hyper::Request<Incoming>| {
             connection.peer.touch();
+            if let Some(counters) = connection.session.connection() {
+                counters.count_request();
+                let agent = request.headers().get(header::USER_AGENT);
+                counters.set_software(agent.and_then(|text| text.to_str().ok()).unwrap_or(""));
+            }
             request.extensions_mut().insert(connection.peer.clone());
             request.extensions_mut().insert(connection.clone());
             if let Some(link) = &link {

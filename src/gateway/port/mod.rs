@@ -4,6 +4,7 @@
 //! requests go to the broker that has it, where `forwarded` receives them.
 
 mod connection;
+mod counted;
 mod forwarded;
 mod security;
 
@@ -118,6 +119,8 @@ async fn accept_all(listener: ListeningSocket, server: Arc<Server>, tasks: Tasks
         () = context.stopping.requested() => {}
         () = accept_forwarded(&server, &served, &tasks) => {}
         () = resume_half_messages(&server) => {}
+        () = context.sessions.record_history() => {}
+        () = context.lag_history.record(&context.sessions) => {}
         () = port => {}
     }
     // The port must be free once `tasks` is dropped.

@@ -10,6 +10,7 @@ pub mod dead_letters;
 pub mod error;
 pub mod filter;
 pub mod http;
+pub mod lag_history;
 pub mod produce;
 pub mod queue;
 pub mod quotas;

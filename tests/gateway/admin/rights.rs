@@ -84,7 +84,7 @@ fn without_rights_nothing_is_changed_and_a_hidden_resource_looks_missing() {
             assert_eq!(reply.text().replace("hidden", "absent"), other.text(), "{hidden:?}");
         }
     }
-    for path in ["/api/v1/users", "/api/v1/quotas", "~/acls", "~/broker-configs"] {
+    for path in ["/api/v1/users", "/api/v1/quotas", "/api/v1/acls", "~/acls", "~/broker-configs"] {
         assert_eq!(pat.get(path).error(), (403, 40301), "{path}");
     }
 }

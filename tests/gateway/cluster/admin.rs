@@ -93,3 +93,33 @@ fn the_metrics_of_a_broker_cover_its_own_partitions() {
     assert!(series.contains(&"kafka_topic_partition_leader{topic=\"t\",partition=\"2\"} 3"));
     assert!(series.iter().all(|line| line.contains("topic=\"t\",partition=\"2\"")), "{series:?}");
 }
+
+#[test]
+fn every_broker_shows_the_history_and_the_connections_of_all() {
+    let (cluster, client) = start(&[]);
+    for (partition, count) in [(0, 1), (1, 2), (2, 4)] {
+        (0..count).for_each(|_| drop(send(&client, partition, "v").ok()));
+    }
+    let records = |client: &Client, query: &str| -> i64 {
+        let history = client.get(&format!("/api/v1/history?{query}")).ok();
+        let samples = history["samples"].as_array().unwrap().iter();
+        samples.map(|sample| sample["records_in"].as_i64().unwrap()).sum()
+    };
+    cluster.wait_until("the interval has ended", || records(&client, "") == 7);
+    let mut connections = [1, 2, 3].map(|id| cluster.connect(id));
+    for connection in &mut connections {
+        let request = kafka_protocol::messages::ApiVersionsRequest::default()
+            .with_client_software_name("probe".into())
+            .with_client_software_version("1".into());
+        connection.call(3, &request).unwrap();
+    }
+    for client in [1, 2, 3].map(|id| client_of(&cluster, id)) {
+        assert_eq!([1, 2, 3].map(|id| records(&client, &format!("broker={id}"))), [1, 2, 4]);
+        let topic = client.get("/api/v1/history/busiest").ok()["topics"][0].take();
+        assert_eq!(json!([topic["topic"], topic["total"]["count"]]), json!(["t", 7]));
+        let listed = client.get("/api/v1/connections?filter=probe").ok();
+        assert_eq!(column(&listed["connections"], "broker"), json!([1, 2, 3]));
+        assert_eq!(client.get("/api/v1/history?broker=9").ok()["missing_brokers"], json!([9]));
+        assert_eq!(client.get("/api/v1/subjects").ok()["total"], 0);
+    }
+}

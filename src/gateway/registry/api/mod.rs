@@ -10,6 +10,7 @@ mod paths;
 mod schemas;
 mod shapes;
 mod subjects;
+mod summaries;
 
 use std::sync::Arc;
 
@@ -38,6 +39,7 @@ pub fn routes(registry: &Arc<Registry>) -> Routes {
         .routes(routes!(contexts::get_registry_version))
         .nest("/contexts/{context}", in_context.into())
         .route_layer(from_fn(with_media_type))
+        .routes(routes!(summaries::list_subject_summaries))
         .with_state(Arc::clone(registry))
 }
 

@@ -8,6 +8,7 @@ use highwater_broker::session::Session;
 use highwater_broker::topics::Mode;
 use highwater_gateway_service::admin::groups::{self, GroupDescription, GroupListing};
 use highwater_gateway_service::admin::lag::{self, PartitionLag};
+use highwater_gateway_service::admin::page::{Page, Truncation};
 use highwater_gateway_service::admin::reset::{
     OffsetReset, ResetTarget, TopicScope, reset_offsets,
 };
@@ -16,7 +17,6 @@ use highwater_gateway_service::http::extract::{Json, Path, Query};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::page::Page;
 use crate::measured;
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -35,6 +35,23 @@ enum GroupOrder {
     Name,
     Lag,
     Members,
+    State,
+    Type,
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct PartitionsQuery {
+    /// The order of the partitions; `name`, which is `TOPIC-PARTITION`, by default.
+    #[param(inline)]
+    sort: Option<PartitionOrder>,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum PartitionOrder {
+    Name,
+    Lag,
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -60,6 +77,13 @@ struct GroupDetails {
     /// Present and true if `lag` leaves out partitions that have records but no committed offset.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     is_lag_partial: bool,
+    /// Those of all its partitions.
+    topics: Vec<String>,
+    /// Present if `truncate` has left out this many.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    omitted_topics: Option<usize>,
+    /// The number of matching partitions on all pages.
+    total: usize,
     partitions: Vec<PartitionLag>,
 }
 
@@ -94,42 +118,63 @@ pub(crate) struct GroupResetResponse {
 }
 
 /// List consumer groups with their total lag
-#[utoipa::path(get, path = "/api/v1/groups", params(GroupsQuery, Page),
+#[utoipa::path(get, path = "/api/v1/groups", params(GroupsQuery, Page, Truncation),
     responses((status = 200, description = "One page of groups", body = GroupPage)))]
 pub(super) async fn list_group_lags(
     Extension(session): Extension<Session>,
     Query(query): Query<GroupsQuery>,
     Query(page): Query<Page>,
+    Query(truncation): Query<Truncation>,
 ) -> Result<Response, ApiError> {
     let mut groups = groups::list_in(&session, query.topic).await?;
     let listed = off_thread(move || {
-        let matches = page.matcher();
-        groups.retain(|group| matches(&group.id));
+        let matcher = page.matcher();
+        groups.retain(|group| matcher.matches_with(&group.id, &group.topics));
         let total = groups.len();
-        let groups = match query.sort.unwrap_or(GroupOrder::Name) {
-            GroupOrder::Name => page.by_name(groups),
+        let mut groups = match query.sort.unwrap_or(GroupOrder::Name) {
+            GroupOrder::Name => page.by_name(groups, |group| &group.id),
             GroupOrder::Lag => page.by_key(groups, |group| group.lag),
             GroupOrder::Members => page.by_key(groups, |group| Some(group.members)),
+            GroupOrder::State => page.by_key(groups, |group| Some(group.state.clone())),
+            GroupOrder::Type => page.by_key(groups, |group| Some(group.group_type.clone())),
         };
+        for group in &mut groups {
+            group.omitted_topics = truncation.apply(&mut group.topics);
+        }
         GroupPage { total, groups }
     });
     measured::json(&session, listed.await).await
 }
 
 /// Get a consumer group with its members and the lag in each partition
-#[utoipa::path(get, path = "/api/v1/groups/{group}", params(GroupId),
+#[utoipa::path(get, path = "/api/v1/groups/{group}",
+    params(GroupId, PartitionsQuery, Page, Truncation),
     responses((status = 200, description = "The group", body = GroupDetails)))]
 pub(super) async fn get_group_details(
     Extension(session): Extension<Session>,
     Path(id): Path<String>,
     Query(exact): Query<GroupId>,
+    Query(query): Query<PartitionsQuery>,
+    Query(page): Query<Page>,
+    Query(truncation): Query<Truncation>,
 ) -> Result<Response, ApiError> {
-    let group = groups::describe(&session, &exact.id.unwrap_or(id)).await?;
+    let mut group = groups::describe(&session, &exact.id.unwrap_or(id)).await?;
     let partitions = lag::of_group(&session, &group).await?;
     let total = lag::total(&session, &partitions).await;
     let lag = total.records;
     let is_lag_partial = total.is_partial;
-    measured::json(&session, GroupDetails { group, lag, is_lag_partial, partitions }).await
+    let details = off_thread(move || {
+        for member in &mut group.members {
+            member.omitted_partitions = truncation.apply(&mut member.assignment);
+        }
+        let by_topic = partitions.chunk_by(|a, b| a.topic == b.topic);
+        let mut topics = by_topic.map(|partitions| partitions[0].topic.clone()).collect();
+        let omitted_topics = truncation.apply(&mut topics);
+        let (total, partitions) =
+            query.cut(page, partitions, |row| (&row.topic, row.partition, row.lag));
+        GroupDetails { group, lag, is_lag_partial, topics, omitted_topics, total, partitions }
+    });
+    measured::json(&session, details.await).await
 }
 
 /// Delete a consumer group that has no members
@@ -172,6 +217,29 @@ pub(super) async fn reset_group_offsets(
     let (scopes, target, mode) = request.into_parts()?;
     let partitions = reset_offsets(&session, &id, scopes, target, mode).await?;
     measured::json(&session, GroupResetResponse { dry_run, partitions }).await
+}
+
+impl PartitionsQuery {
+    /// Returns the number of matching partitions, and the page of them. `describe` gives the topic,
+    /// the partition and the lag of a row.
+    pub(crate) fn cut<T>(
+        &self,
+        page: Page,
+        mut rows: Vec<T>,
+        describe: fn(&T) -> (&str, i32, Option<i64>),
+    ) -> (usize, Vec<T>) {
+        let page = page.unlimited_by_default();
+        let matcher = page.matcher();
+        rows.retain(|row| {
+            let (topic, partition, _) = describe(row);
+            matcher.matches(&format!("{topic}-{partition}"))
+        });
+        let total = rows.len();
+        match self.sort.unwrap_or(PartitionOrder::Name) {
+            PartitionOrder::Name => (total, page.by_name(rows, |row| describe(row).0)),
+            PartitionOrder::Lag => (total, page.by_key(rows, |row| describe(row).2)),
+        }
+    }
 }
 
 impl GroupResetRequest {

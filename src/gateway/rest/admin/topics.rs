@@ -2,10 +2,11 @@
 
 use axum::Extension;
 use axum::response::Response;
-use highwater_broker::session::{DescribableLogs, MetadataView, Session, Sizes};
+use highwater_broker::session::{DescribableLogs, MetadataView, SCHEMAS_TOPIC, Session, Sizes};
 use highwater_broker::topics::is_internal;
 use highwater_config::share::accepts_dead_letters;
 use highwater_config::{Delivery, DescribedConfig, Overrides};
+use highwater_gateway_service::admin::page::Page;
 use highwater_gateway_service::admin::topics::{PartitionDescription, TopicSummary};
 use highwater_gateway_service::admin::{blocking, offsets, topics};
 use highwater_gateway_service::error::ApiError;
@@ -15,7 +16,6 @@ use highwater_types::PartitionIndex;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::page::Page;
 use crate::measured;
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -23,6 +23,10 @@ use crate::measured;
 pub(super) struct TopicsQuery {
     /// Whether to list internal topics too; false by default.
     internal: Option<bool>,
+    /// Whether to list the schema registry's `_schemas`; true by default.
+    registry: Option<bool>,
+    /// Whether to add `sums`; false by default.
+    sums: Option<bool>,
     /// `name` by default.
     #[param(inline)]
     sort: Option<TopicOrder>,
@@ -35,6 +39,8 @@ enum TopicOrder {
     Partitions,
     Records,
     Size,
+    Retention,
+    CleanupPolicy,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -42,6 +48,17 @@ struct TopicPage {
     /// The number of matching topics on all pages.
     total: usize,
     topics: Vec<TopicUsage>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    sums: Option<TopicSums>,
+}
+
+/// Over the matching topics on all pages. A sum is null if one of its parts is unknown.
+#[derive(Debug, Serialize, ToSchema)]
+struct TopicSums {
+    partitions: usize,
+    records: Option<i64>,
+    size_bytes: Option<u64>,
 }
 
 /// A null is unknown. The last three fields need `DescribeConfigs`.
@@ -131,15 +148,19 @@ pub(super) async fn list_topic_usage(
 impl TopicsQuery {
     fn filter(&self, page: &Page) -> impl Fn(&Topic) -> bool + use<> {
         let lists_internal = self.internal == Some(true);
-        let matches = page.matcher();
+        let lists_registry = self.registry != Some(false);
+        let matcher = page.matcher();
         move |topic| {
-            (lists_internal || !is_internal(topic.name.as_str())) && matches(topic.name.as_str())
+            let name = topic.name.as_str();
+            (lists_internal || !is_internal(name))
+                && (lists_registry || name != SCHEMAS_TOPIC)
+                && matcher.matches(name)
         }
     }
 }
 
-/// Opens no log. On a single node, only sorting by size reads the directories of topics outside the
-/// page.
+/// Opens no log. On a single node, only the sums and sorting by size read the directories of topics
+/// outside the page.
 fn list(
     session: &Session,
     metadata: &MetadataView,
@@ -151,31 +172,28 @@ fn list(
     let is_listed = query.filter(page);
     topics.retain(|topic| is_listed(topic));
     let total = topics.len();
+    let sums = (query.sums == Some(true)).then(|| TopicSums {
+        partitions: topics.iter().map(|topic| topic.partitions.len()).sum(),
+        records: topics.iter().map(|topic| records(logs, topic)).sum(),
+        size_bytes: topics.iter().map(|topic| size_bytes(logs, topic)).sum(),
+    });
+    let defaults = session.topic_defaults(metadata);
+    let policy = |topic: &Topic| Policy::of(session, metadata, &defaults, topic);
     let topics = match query.sort.unwrap_or(TopicOrder::Name) {
-        TopicOrder::Name => page.by_name(topics),
+        TopicOrder::Name => page.by_name(topics, |topic| topic.name.as_str()),
         TopicOrder::Partitions => page.by_key(topics, |topic| Some(topic.partitions.len())),
         TopicOrder::Records => page.by_key(topics, |topic| records(logs, topic)),
         TopicOrder::Size => page.by_key(topics, |topic| size_bytes(logs, topic)),
+        TopicOrder::Retention => page.by_key(topics, |topic| policy(topic).retained_ms()),
+        TopicOrder::CleanupPolicy => page.by_key(topics, |topic| policy(topic).cleanup_policy),
     };
-    let defaults = session.topic_defaults(metadata);
-    let topics = topics.into_iter().map(|topic| usage(session, metadata, logs, &defaults, topic));
-    TopicPage { total, topics: topics.collect() }
+    let topics = topics.into_iter().map(|topic| usage(logs, topic, policy(topic)));
+    TopicPage { total, topics: topics.collect(), sums }
 }
 
-fn usage(
-    session: &Session,
-    metadata: &MetadataView,
-    logs: &DescribableLogs,
-    defaults: &[DescribedConfig],
-    topic: &Topic,
-) -> TopicUsage {
+fn usage(logs: &DescribableLogs, topic: &Topic, policy: Policy) -> TopicUsage {
     let TopicSummary { name, id, is_internal, partitions, replication_factor } =
         TopicSummary::of(topic);
-    let overrides = session.topic_overrides(metadata, topic);
-    let config = |name: &str| {
-        let default = || defaults.iter().find(|config| config.name == name)?.value.as_ref();
-        overrides.as_ref()?.get(name).or_else(default).map(|value| value.trim())
-    };
     TopicUsage {
         name,
         id,
@@ -184,9 +202,42 @@ fn usage(
         replication_factor,
         records: records(logs, topic),
         size_bytes: size_bytes(logs, topic),
-        cleanup_policy: config("cleanup.policy").map(str::to_owned),
-        retention_ms: config("retention.ms").and_then(|value| value.parse().ok()),
-        kind: overrides.as_deref().map(kind),
+        cleanup_policy: policy.cleanup_policy,
+        retention_ms: policy.retention_ms,
+        kind: policy.kind,
+    }
+}
+
+/// What a list shows of a topic's configs; nothing without `DescribeConfigs`.
+struct Policy {
+    cleanup_policy: Option<String>,
+    retention_ms: Option<i64>,
+    kind: Option<&'static str>,
+}
+
+impl Policy {
+    fn of(
+        session: &Session,
+        metadata: &MetadataView,
+        defaults: &[DescribedConfig],
+        topic: &Topic,
+    ) -> Self {
+        let overrides = session.topic_overrides(metadata, topic);
+        let config = |name: &str| {
+            let default = || defaults.iter().find(|config| config.name == name)?.value.as_ref();
+            overrides.as_ref()?.get(name).or_else(default).map(|value| value.trim())
+        };
+        Self {
+            cleanup_policy: config("cleanup.policy").map(str::to_owned),
+            retention_ms: config("retention.ms").and_then(|value| value.parse().ok()),
+            kind: overrides.as_deref().map(kind),
+        }
+    }
+
+    /// The maximum if records are never deleted for their age.
+    fn retained_ms(&self) -> Option<i64> {
+        let is_compacted = self.cleanup_policy.as_deref() == Some("compact");
+        self.retention_ms.map(|time| if time < 0 || is_compacted { i64::MAX } else { time })
     }
 }
 

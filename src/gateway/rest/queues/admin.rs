@@ -12,23 +12,44 @@ use highwater_broker::topics::Mode;
 use highwater_config::{DescribedConfig, Source};
 use highwater_gateway_service::admin::configs::{self, ConfigOwner};
 use highwater_gateway_service::admin::groups::GroupMember;
+use highwater_gateway_service::admin::page::{Page, Truncation};
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Json, Path, Query};
 use highwater_gateway_service::queue::describe::{self, Queue, QueuePartition};
 use highwater_gateway_service::queue::{change, check_group_id};
-use highwater_types::lag::TotalLag;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::Services;
-use crate::admin::groups::{GroupResetRequest, GroupResetResponse};
+use crate::admin::groups::{GroupResetRequest, GroupResetResponse, PartitionsQuery};
 use crate::measured;
 
 /// The group configs that apply to share groups start with one of these.
 const CONFIG_PREFIXES: [&str; 3] = ["share.", "errors.deadletterqueue.", "highwater.share."];
 
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct QueuesQuery {
+    /// `name` by default.
+    #[param(inline)]
+    sort: Option<QueueOrder>,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum QueueOrder {
+    Name,
+    State,
+    Members,
+    InFlight,
+    Lag,
+}
+
 #[derive(Debug, Serialize, ToSchema)]
 struct QueueList {
+    /// With `limit`: the number of matching queues on all pages.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    total: Option<usize>,
     queues: Vec<QueueSummary>,
 }
 
@@ -40,6 +61,9 @@ struct QueueSummary {
     state: String,
     member_count: usize,
     topics: Vec<String>,
+    /// Present if `truncate` has left out this many.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    omitted_topics: Option<usize>,
     /// Null if no partition has a known lag.
     lag: Option<i64>,
     /// Present and true if `lag` leaves out partitions whose lag is unknown.
@@ -58,6 +82,8 @@ struct QueueDetails {
     #[serde(flatten)]
     summary: QueueSummary,
     members: Vec<GroupMember>,
+    /// The number of matching partitions on all pages.
+    total: usize,
     partitions: Vec<QueuePartition>,
 }
 
@@ -90,27 +116,59 @@ pub(super) struct QueueConfigChanges {
 }
 
 /// List queues (share groups)
-#[utoipa::path(get, path = "/api/v1/queues",
-    responses((status = 200, description = "The queues, sorted by group id", body = QueueList)))]
+#[utoipa::path(get, path = "/api/v1/queues", params(QueuesQuery, Page, Truncation),
+    responses((status = 200, description = "The queues", body = QueueList)))]
 pub(super) async fn list_queues(
     Extension(session): Extension<Session>,
+    Query(query): Query<QueuesQuery>,
+    Query(page): Query<Page>,
+    Query(truncation): Query<Truncation>,
 ) -> Result<Response, ApiError> {
     let queues = describe::list(&session).await?;
-    let queues = off_thread(move || queues.iter().map(QueueSummary::of).collect()).await;
-    measured::json(&session, QueueList { queues }).await
+    let listed = off_thread(move || {
+        let page = page.unlimited_by_default();
+        let matcher = page.matcher();
+        let mut queues: Vec<_> = queues.iter().map(QueueSummary::of).collect();
+        queues.retain(|queue| matcher.matches_with(&queue.group, &queue.topics));
+        let total = page.total_if_limited(queues.len());
+        let mut queues = match query.sort.unwrap_or(QueueOrder::Name) {
+            QueueOrder::Name => page.by_name(queues, |queue| &queue.group),
+            QueueOrder::State => page.by_key(queues, |queue| Some(queue.state.clone())),
+            QueueOrder::Members => page.by_key(queues, |queue| Some(queue.member_count)),
+            QueueOrder::InFlight => page.by_key(queues, |queue| Some(queue.in_flight)),
+            QueueOrder::Lag => page.by_key(queues, |queue| queue.lag),
+        };
+        for queue in &mut queues {
+            queue.omitted_topics = truncation.apply(&mut queue.topics);
+        }
+        QueueList { total, queues }
+    });
+    measured::json(&session, listed.await).await
 }
 
 /// Describe a queue, its members and its partitions
-#[utoipa::path(get, path = "/api/v1/queues/{group}",
+#[utoipa::path(get, path = "/api/v1/queues/{group}", params(PartitionsQuery, Page, Truncation),
     responses((status = 200, description = "The queue", body = QueueDetails)))]
 pub(super) async fn get_queue(
     Extension(session): Extension<Session>,
     Path(group): Path<String>,
+    Query(query): Query<PartitionsQuery>,
+    Query(page): Query<Page>,
+    Query(truncation): Query<Truncation>,
 ) -> Result<Response, ApiError> {
     let queue = describe::describe(&session, &group).await?;
-    let summary = QueueSummary::of(&queue);
-    let Queue { members, partitions, .. } = queue;
-    measured::json(&session, QueueDetails { summary, members, partitions }).await
+    let details = off_thread(move || {
+        let mut summary = QueueSummary::of(&queue);
+        summary.omitted_topics = truncation.apply(&mut summary.topics);
+        let Queue { mut members, partitions, .. } = queue;
+        for member in &mut members {
+            member.omitted_partitions = truncation.apply(&mut member.assignment);
+        }
+        let (total, partitions) =
+            query.cut(page, partitions, |row| (&row.topic, row.partition, row.lag));
+        QueueDetails { summary, members, total, partitions }
+    });
+    measured::json(&session, details.await).await
 }
 
 /// Delete a queue that has no members
@@ -181,13 +239,13 @@ impl QueueSummary {
         let sum = |field: fn(&QueuePartition) -> Option<i64>| {
             queue.partitions.iter().filter_map(field).reduce(i64::saturating_add)
         };
-        let lag = TotalLag::of(queue.partitions.iter().map(|partition| partition.lag));
-        let topics = queue.partitions.chunk_by(|a, b| a.topic == b.topic);
+        let lag = queue.lag();
         Self {
             group: queue.group.clone(),
             state: queue.state.clone(),
             member_count: queue.members.len(),
-            topics: topics.map(|partitions| partitions[0].topic.clone()).collect(),
+            topics: queue.topics(),
+            omitted_topics: None,
             lag: lag.records,
             is_lag_partial: lag.is_partial,
             in_flight: sum(|partition| Some(partition.in_flight)).unwrap_or(0),

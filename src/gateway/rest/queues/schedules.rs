@@ -3,7 +3,9 @@
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
+use highwater_broker::off_thread;
 use highwater_broker::session::Session;
+use highwater_gateway_service::admin::page;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Json, Path, Query};
 use highwater_gateway_service::schedules::{
@@ -18,8 +20,26 @@ use super::{Services, ViewQuery};
 use crate::measured;
 use crate::shown::Presenter;
 
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct ScheduleTopicsQuery {
+    /// `name` by default.
+    #[param(inline)]
+    sort: Option<ScheduleTopicOrder>,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum ScheduleTopicOrder {
+    Name,
+    Pending,
+}
+
 #[derive(Debug, Serialize, ToSchema)]
 struct ScheduleTopics {
+    /// With `limit`: the number of matching topics on all pages.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    total: Option<usize>,
     topics: Vec<ScheduleTopic>,
 }
 
@@ -50,12 +70,26 @@ struct SchedulePage {
 }
 
 /// List schedule topics
-#[utoipa::path(get, path = "/api/v1/schedules",
-    responses((status = 200, description = "The topics, sorted by name", body = ScheduleTopics)))]
+#[utoipa::path(get, path = "/api/v1/schedules", params(ScheduleTopicsQuery, page::Page),
+    responses((status = 200, description = "The topics", body = ScheduleTopics)))]
 pub(super) async fn list_schedule_topics(
     Extension(session): Extension<Session>,
+    Query(query): Query<ScheduleTopicsQuery>,
+    Query(page): Query<page::Page>,
 ) -> Result<Response, ApiError> {
-    measured::json(&session, ScheduleTopics { topics: schedules::topics(&session).await }).await
+    let mut topics = schedules::topics(&session).await;
+    let listed = off_thread(move || {
+        let page = page.unlimited_by_default();
+        let matcher = page.matcher();
+        topics.retain(|listed| matcher.matches_with(&listed.topic, &listed.target));
+        let total = page.total_if_limited(topics.len());
+        let topics = match query.sort.unwrap_or(ScheduleTopicOrder::Name) {
+            ScheduleTopicOrder::Name => page.by_name(topics, |listed| &listed.topic),
+            ScheduleTopicOrder::Pending => page.by_key(topics, |listed| listed.pending),
+        };
+        ScheduleTopics { total, topics }
+    });
+    measured::json(&session, listed.await).await
 }
 
 /// List the records of a schedule topic in order of due time

@@ -41,6 +41,9 @@ pub struct GroupListing {
     pub members: usize,
     /// The topics in which it has committed offsets.
     pub topics: Vec<String>,
+    /// Present if `truncate` has left out this many.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub omitted_topics: Option<usize>,
     /// Null if it has no committed offset, or the end of a partition is unknown.
     pub lag: Option<i64>,
     /// Present and true if `lag` leaves out partitions that have records but no committed offset.
@@ -74,6 +77,9 @@ pub struct GroupMember {
     pub uses_classic_protocol: bool,
     /// Sorted, and without the topics that the caller may not describe.
     pub assignment: Vec<AssignedPartition>,
+    /// Present if `truncate` has left out this many.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub omitted_partitions: Option<usize>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
@@ -130,6 +136,7 @@ fn listing(logs: &DescribableLogs, metadata: &MetadataView, group: ListedGroup) 
         state: group.state,
         members: group.members.try_into().unwrap_or(0),
         topics: consumed.into_keys().collect(),
+        omitted_topics: None,
         lag: records,
         is_lag_partial: is_partial,
     }
@@ -221,6 +228,7 @@ fn member(metadata: &MetadataView, member: DescribedMember) -> GroupMember {
         |(topic, partition): (&String, i32)| AssignedPartition { topic: topic.clone(), partition };
     GroupMember {
         assignment: partitions.into_iter().map(assigned).collect(),
+        omitted_partitions: None,
         member_id: member.member_id,
         instance_id: member.instance_id,
         client_id: member.client_id,

@@ -9,6 +9,7 @@ pub mod configs;
 pub mod groups;
 pub mod lag;
 pub mod offsets;
+pub mod page;
 pub mod quotas;
 pub mod reset;
 pub mod topics;

@@ -23,6 +23,7 @@ use highwater_monitoring::connections::Peer;
 use tokio::sync::Semaphore;
 
 use crate::dead_letters::Redrives;
+use crate::lag_history::LagHistory;
 use crate::queue::Receivers;
 use crate::streams::StreamLimit;
 use crate::tasks::BackgroundTasks;
@@ -45,6 +46,7 @@ pub struct Context {
     pub streams: StreamLimit,
     pub receivers: Arc<Receivers>,
     pub redrives: Redrives,
+    pub lag_history: LagHistory,
     /// One permit for each handshake or password check that may compute at the same time.
     processors: Arc<Semaphore>,
 }
@@ -74,6 +76,7 @@ impl Context {
         let receivers = Receivers::new(layers, Arc::clone(sessions.clock()), stopping.clone());
         let redrives = Redrives::default();
         Self {
+            lag_history: LagHistory::new(&sessions),
             sessions,
             settings,
             stopping,

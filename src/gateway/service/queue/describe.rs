@@ -7,7 +7,7 @@ use highwater_coordinator::forwarding::listings::{ListGroups, ListedGroup};
 use highwater_coordinator::share::{ShareGroupCommand, ShareGroupReply};
 use highwater_security::acl::{Operation, Resource};
 use highwater_types::error_code::ErrorCode;
-use highwater_types::lag::between;
+use highwater_types::lag::{TotalLag, between};
 use highwater_types::{Offset, PartitionIndex};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -52,6 +52,17 @@ pub struct QueuePartition {
     /// The records from the start offset on that were given up on or skipped. Null until the first
     /// fetch or a reset.
     pub archived: Option<i64>,
+}
+
+impl Queue {
+    pub fn lag(&self) -> TotalLag {
+        TotalLag::of(self.partitions.iter().map(|partition| partition.lag))
+    }
+
+    pub fn topics(&self) -> Vec<String> {
+        let topics = self.partitions.chunk_by(|a, b| a.topic == b.topic);
+        topics.map(|partitions| partitions[0].topic.clone()).collect()
+    }
 }
 
 /// The share groups that the caller may describe, sorted by id.
@@ -145,6 +156,7 @@ pub(super) async fn members(
             client_host: member.client_host.to_string(),
             uses_classic_protocol: false,
             assignment,
+            omitted_partitions: None,
         });
     }
     members.sort_unstable_by(|a, b| a.member_id.cmp(&b.member_id));

@@ -34,12 +34,12 @@ pub struct Schedule {
 /// A topic with `highwater.delivery.mode=schedule`.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub struct ScheduleTopic {
-    pub(crate) topic: String,
+    pub topic: String,
     /// The default target. Also null without DescribeConfigs on the topic.
-    pub(crate) target: Option<String>,
-    pub(crate) partitions: usize,
+    pub target: Option<String>,
+    pub partitions: usize,
     /// The number of pending records, which can lag by a moment. Null while it is being computed.
-    pub(crate) pending: Option<u64>,
+    pub pending: Option<u64>,
 }
 
 /// The schedule topics that the caller may describe, sorted by name.

@@ -1,0 +1,130 @@
+//! Searching, ordering and paging a list.
+
+use std::cmp::Reverse;
+
+use serde::Deserialize;
+use utoipa::{IntoParams, ToSchema};
+
+const DEFAULT_LIMIT: usize = 100;
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct Page {
+    /// Only names that contain this text, in any case.
+    search: Option<String>,
+    /// Only entries that contain each of these words, in any case, in their name or other text.
+    filter: Option<String>,
+    /// `asc` by default. Unknown values come last in either order. `relevance` orders names by how
+    /// well they match `search`: those that start with it first, and shorter before longer.
+    #[param(inline)]
+    order: Option<Order>,
+    /// The number of entries to skip.
+    offset: Option<usize>,
+    /// By default 100 topics, groups, subjects, connections or ACLs, and all of any other list.
+    limit: Option<usize>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum Order {
+    Asc,
+    Desc,
+    Relevance,
+}
+
+/// The test of `search` and `filter`.
+#[derive(Debug)]
+pub struct Matcher {
+    search: String,
+    words: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct Truncation {
+    /// Lists at most this many topics of a group, and partitions of a member.
+    truncate: Option<usize>,
+}
+
+impl Page {
+    /// For a list that is complete unless the caller sets a limit.
+    pub fn unlimited_by_default(self) -> Self {
+        Self { limit: self.limit.or(Some(usize::MAX)), ..self }
+    }
+
+    /// For a response that has a total only if the caller has set a limit.
+    pub fn total_if_limited(&self, total: usize) -> Option<usize> {
+        self.limit.filter(|limit| *limit < usize::MAX).map(|_| total)
+    }
+
+    pub fn matcher(&self) -> Matcher {
+        let lower = |text: &Option<String>| text.as_deref().unwrap_or_default().to_lowercase();
+        let mut words: Vec<_> = lower(&self.filter).split_whitespace().map(str::to_owned).collect();
+        words.sort_unstable();
+        words.dedup();
+        Matcher { search: lower(&self.search), words }
+    }
+
+    /// The page of `entries`, which are sorted by name.
+    pub fn by_name<T>(&self, mut entries: Vec<T>, name: impl Fn(&T) -> &str) -> Vec<T> {
+        match self.order {
+            None | Some(Order::Asc) => {}
+            Some(Order::Desc) => entries.reverse(),
+            Some(Order::Relevance) => {
+                let search = self.matcher().search;
+                entries.sort_by_cached_key(|entry| {
+                    (!name(entry).to_lowercase().starts_with(&search), name(entry).len())
+                });
+            }
+        }
+        self.cut(entries)
+    }
+
+    /// The page of `entries` in the order of `key`, which is computed once. Ties keep their order.
+    pub fn by_key<T, K: Ord>(&self, mut entries: Vec<T>, key: impl Fn(&T) -> Option<K>) -> Vec<T> {
+        match self.order {
+            Some(Order::Desc) => entries.sort_by_cached_key(|entry| Reverse(key(entry))),
+            _ => entries.sort_by_cached_key(|entry| Reverse(key(entry).map(Reverse))),
+        }
+        self.cut(entries)
+    }
+
+    fn cut<T>(&self, entries: Vec<T>) -> Vec<T> {
+        let rest = entries.into_iter().skip(self.offset.unwrap_or(0));
+        rest.take(self.limit.unwrap_or(DEFAULT_LIMIT)).collect()
+    }
+}
+
+impl Matcher {
+    pub fn matches(&self, name: &str) -> bool {
+        self.matches_with(name, std::iter::empty::<&str>())
+    }
+
+    /// The words of the filter may also be in `texts`.
+    pub fn matches_with(
+        &self,
+        name: &str,
+        texts: impl IntoIterator<Item = impl AsRef<str>>,
+    ) -> bool {
+        if self.search.is_empty() && self.words.is_empty() {
+            return true;
+        }
+        let mut text = name.to_lowercase();
+        if !text.contains(&self.search) {
+            return false;
+        }
+        for other in texts {
+            text.push(' ');
+            text.push_str(&other.as_ref().to_lowercase());
+        }
+        self.words.iter().all(|word| text.contains(word))
+    }
+}
+
+impl Truncation {
+    /// Returns how many entries were removed, if any.
+    pub fn apply<T>(self, entries: &mut Vec<T>) -> Option<usize> {
+        let count = self.truncate.filter(|count| *count < entries.len())?;
+        Some(entries.drain(count..).len())
+    }
+}
