@@ -1,7 +1,7 @@
 """Type-checks and lints the web console, and tests it in headless Chromium.
 
     compat/run console                     the checks and the tests
-    compat/run console --large             also the test with 10,000 topics
+    compat/run console --large             test the page sizes with 10,000 topics
     compat/run console --from-disk         serve the sources to the browser, without a new build
     compat/run console --screenshots DIR   only capture each page: empty, light, dark, narrow
 

@@ -6,7 +6,7 @@
 /** @import { Visit } from "./lib/location.js" */
 import { fill } from "./lib/dom.js";
 import { currentLocation } from "./lib/location.js";
-import { clientPage, clientsPage } from "./pages/clients.js";
+import { clientsPage, clientsSubpage } from "./pages/clients/page.js";
 import { groupPage } from "./pages/groups/group.js";
 import { groupsPage } from "./pages/groups/list.js";
 import { overviewPage } from "./pages/overview/page.js";
@@ -36,7 +36,7 @@ const PAGES = new Map([
   ["queues", [queuesPage, queuePage]],
   ["schedules", [schedulesPage, scheduleTopicPage]],
   ["transactions", [transactionsPage]],
-  ["clients", [clientsPage, clientPage]],
+  ["clients", [clientsPage, clientsSubpage]],
   ["schemas", [schemasPage, subjectPage]],
   ["security", [securityPage]],
 ]);

@@ -9,7 +9,7 @@ const PAYLOAD = new URL("../../../../tests/golden/telemetry/librdkafka-2.16.otlp
 
 suite("clients", { prepare: pushMetrics }, (test) => {
   test("lists subscriptions and clients, and shows the series of one", async (ui) => {
-    await ui.visit("clients");
+    await ui.visit("clients/metrics");
     await ui.sees("org.apache.kafka.producer.node.");
     await ui.row(MARKUP).getByRole("link").click();
     await ui.column("Metric", [

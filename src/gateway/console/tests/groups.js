@@ -72,6 +72,22 @@ suite("groups", { options: ["--topic=orders", "--topic=refunds"], prepare }, (te
     await ui.page.unrouteAll({ behavior: "wait" });
   });
 
+  test("mark a lag that leaves out partitions, in the total and in the chart", async (ui, broker) => {
+    await broker.createTopic("wide", 2);
+    await broker.produce(
+      "wide",
+      [0, 0, 1].map((partition) => ({ value: "", partition })),
+    );
+    const reset = { to: "earliest", topics: [{ topic: "wide", partitions: [0] }], dry_run: false };
+    await broker.request("POST", "/api/v1/groups/half/reset-offsets", reset);
+    await ui.visit("groups?filter=wide");
+    await ui.column("Lag", ["≥ 2"]);
+    await ui.visit("groups/half");
+    await ui.sees("≥ 2");
+    await ui.sees("At least 2", ui.main.getByRole("figure"));
+    await ui.sees("Lag –", ui.main.getByRole("figure"));
+  });
+
   test("forget a topic", async (ui, broker) => {
     // The group needs a second topic, because the broker soon deletes a group without offsets.
     await broker.produce("refunds", [{ value: "0" }]);

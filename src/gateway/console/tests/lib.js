@@ -3,9 +3,10 @@
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import { diff } from "../src/lib/diff.js";
-import { bytes, duration, sum, visible } from "../src/lib/format.js";
+import { bytes, duration, visible } from "../src/lib/format.js";
 import { quantile } from "../src/lib/histogram.js";
 import { compactTokens, indent, parseKeepingData } from "../src/lib/json.js";
+import { DURATION, parseAmount, SIZE, withUnit } from "../src/lib/units.js";
 
 const SEED = Number(process.env.SEED ?? 1);
 
@@ -19,6 +20,41 @@ describe(`library, with SEED=${SEED}`, () => {
       assert.equal(indent(JSON.stringify(value)), indented);
       assert.equal(indent(JSON.stringify(value, null, "\t")), indented);
     }
+  });
+
+  it("reads durations and sizes exactly, and refuses what is ambiguous", () => {
+    const durations = { "3d": 259_200_000n, "1 h 30 min": 5_400_000n, "1.5H": 5_400_000n };
+    const more = { "2 weeks": 1_209_600_000n, "5ms": 5n, "5m": 300_000n, " -1 ": -1n };
+    for (const [text, ms] of Object.entries({ ...durations, ...more })) {
+      assert.equal(parseAmount(text, DURATION), ms, text);
+    }
+    const sizes = { "1.5 GiB": 1_610_612_736n, "100mb": 100_000_000n, "8191 PiB": 8191n << 50n };
+    for (const [text, size] of Object.entries(sizes)) assert.equal(parseAmount(text, SIZE), size);
+    for (const text of [
+      "",
+      "d",
+      "3 d 4",
+      "-3d",
+      "1,5h",
+      "1.5",
+      "3M",
+      "3 GiB",
+      "0.1ms",
+      "1constructor",
+    ]) {
+      assert.equal(parseAmount(text, DURATION), undefined, text);
+    }
+    for (const text of ["1G", "10m", "3d"]) assert.equal(parseAmount(text, SIZE), undefined, text);
+  });
+
+  it("writes an amount so that it is read back unchanged", () => {
+    for (const quantity of [DURATION, SIZE]) {
+      for (const size of [...Object.values(quantity.units), 2n ** 63n - 1n, 0n, -1n]) {
+        const amount = size * 90n;
+        assert.equal(parseAmount(withUnit(`${amount}`, quantity), quantity), amount);
+      }
+    }
+    assert.equal(withUnit("604800000", DURATION), "7 d");
   });
 
   it("keeps numbers, the order of keys and repeated keys as written", () => {
@@ -86,7 +122,6 @@ describe("figures", () => {
   it("tells unknown from zero", () => {
     assert.deepEqual([bytes(null), bytes(0), bytes(1536)], ["–", "0 B", "1.5 KiB"]);
     assert.deepEqual([duration(null), duration(0), duration(604_800_000)], ["–", "0 ms", "7 d"]);
-    assert.deepEqual([sum([null]), sum([]), sum([2 ** 53 - 1, 2])], [null, 0n, 2n ** 53n + 1n]);
   });
 });
 

@@ -8,6 +8,7 @@ import "./values.js";
 import "./groups.js";
 import "./delivery.js";
 import "./clients.js";
+import "./history.js";
 import "./schemas.js";
 import "./security.js";
 import "./large.js";

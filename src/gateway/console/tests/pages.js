@@ -126,7 +126,7 @@ suite("a new broker", {}, (test) => {
       queues: "highwater queue receive",
       schedules: "x-deliver-after",
       transactions: "No transactions",
-      clients: "No subscriptions",
+      "clients/metrics": "No subscriptions",
       schemas: "schema.registry.url=http://127.0.0.1",
       "security/users": "No SCRAM users",
       "security/acls": "authorizer.class.name",

@@ -68,3 +68,61 @@ suite("schemas", { options: ["--topic", "users", "--topic", "prices"] }, (test) 
     assert.deepEqual(await broker.request("GET", "/subjects?deleted=true"), ["prices-value"]);
   });
 });
+
+/** @param {import("./support/broker.js").Broker} broker */
+async function prepare(broker) {
+  const fields = Array.from({ length: 60 }, (_, it) => ({ name: `field${it}`, type: "long" }));
+  await broker.register("readings-key", '"string"');
+  await broker.register("readings-value", schema(...fields));
+  await broker.register(
+    "readings-value",
+    schema(...fields, { name: "last", type: "int", default: 0 }),
+  );
+  await broker.register("readings-eu-value", '"string"');
+  await broker.register(":.lab:unit", { type: "enum", name: "Unit", symbols: ["C"] });
+  const rule = { name: "positive", kind: "CONDITION", mode: "WRITE", type: "CEL", expr: "id > 0" };
+  await broker.request("POST", "/subjects/:.lab:readings-value/versions", {
+    schema: schema({ name: "unit", type: "Unit" }),
+    references: [{ name: "Unit", subject: "unit", version: 1 }],
+    metadata: {
+      properties: { owner: MARKUP, token: "s3cret" },
+      sensitive: ["token"],
+      tags: { "User.id": ["PII"] },
+    },
+    ruleSet: { domainRules: [rule] },
+  });
+}
+
+suite("the schemas of a topic", { options: ["--topic", "readings"], prepare }, (test) => {
+  test("are one click from it, and it from them", async (ui) => {
+    await ui.visit("topics/readings");
+    await ui.sees("schemas readings-key, readings-value, readings-value .lab");
+    await ui.main.getByRole("link", { name: "readings-key" }).click();
+    await ui.main.getByRole("heading", { name: "readings-key" }).waitFor();
+    await ui.main.getByRole("link", { name: "readings", exact: true }).click();
+    await ui.sees("1 partition");
+  });
+
+  test("scroll to the first change", async (ui) => {
+    await ui.visit("schemas/readings-value");
+    await ui.enter({ "Compare with": "Changes since 1" }, ui.main);
+    await ui.page.waitForFunction(() => {
+      const box = document.querySelector("ins, del")?.getBoundingClientRect();
+      return box && scrollY > 0 && box.top > 0 && box.bottom < innerHeight;
+    });
+  });
+
+  test("show their context, metadata and rules", async (ui) => {
+    await ui.visit("schemas?filter=.lab");
+    await ui.column("Subject", ["readings-value .lab", "unit .lab"]);
+    await ui.main.getByRole("link", { name: "readings-value" }).click();
+    for (const text of ["Context .lab", MARKUP, "Tags of User.id", "PII", "id > 0"]) {
+      await ui.sees(text);
+    }
+    assert.doesNotMatch(await ui.main.innerText(), /s3cret/);
+    await ui.main.getByRole("link", { name: "unit, version 1" }).click();
+    await ui.page.waitForURL(/%3A\.lab%3Aunit/);
+    await ui.visit("schemas?id=2&subject=:.lab:readings-value");
+    await ui.sees("Tags of User.id");
+  });
+});

@@ -9,9 +9,15 @@ suite("topics", {}, (test) => {
     await ui.enter({ Name: "no spaces", Partitions: "3", Retention: "1 d" });
     await ui.press("Create", ui.dialog);
     await ui.sees("no spaces", ui.dialog.getByRole("alert"));
-    await ui.submit("Create", { Name: "prices" });
+    await ui.press("Add config", ui.dialog);
+    await ui.submit("Create", {
+      Name: "prices",
+      "Config name": "segment.bytes",
+      "Config value": "64MiB",
+    });
     await ui.sees("3 partitions");
     assert.match(await broker.cli("topic", "configs", "prices"), /retention\.ms\s+86400000/);
+    assert.match(await broker.cli("topic", "configs", "prices"), /segment\.bytes\s+67108864/);
   });
 
   test("are configured", async (ui, broker) => {
@@ -24,6 +30,24 @@ suite("topics", {}, (test) => {
     const configs = await broker.cli("topic", "configs", "prices");
     assert.match(configs, /max\.message\.bytes\s+54321/);
     assert.doesNotMatch(configs, /^retention\.ms\s+86400000/m);
+  });
+
+  test("take durations and sizes with units", async (ui, broker) => {
+    await ui.visit("topics/prices");
+    await ui.press("retention 7 d");
+    await ui.page.keyboard.type("3 dys");
+    await ui.press("Save", ui.dialog);
+    await ui.sees('retention.ms cannot be "3 dys"', ui.dialog);
+    await ui.enter({ Value: "3d" });
+    await ui.sees("259,200,000 ms", ui.dialog);
+    await ui.submit("Save");
+    await ui.sees("retention 3 d");
+    await ui.visit("topics/prices/configuration");
+    await ui.press("Set a config");
+    await ui.submit("Save", { Name: "retention.bytes", Value: "1.5 GiB" });
+    const configs = await broker.cli("topic", "configs", "prices");
+    assert.match(configs, /^retention\.ms\s+259200000\b/m);
+    assert.match(configs, /^retention\.bytes\s+1610612736\b/m);
   });
 
   test("gain partitions and lose records", async (ui, broker) => {
@@ -55,7 +79,7 @@ suite("topics", {}, (test) => {
   });
 
   test("are sorted and paged, and a refresh keeps the focus", async (ui, broker) => {
-    const names = Array.from({ length: 52 }, (_, number) => `t${number}`);
+    const names = Array.from({ length: 52 }, (_, number) => `t${`${number}`.padStart(2, "0")}`);
     await broker.createTopics(names);
     await ui.visit("topics");
     await ui.press("Next");

@@ -19,21 +19,11 @@ import { path, request } from "./http.js";
  */
 
 /**
- * The counters are totals since startup.
  * @typedef {object} Stats
  * @property {string[]} listeners
- * @property {number} connections
  * @property {number} offline_partitions
- * @property {Int64} records_in
- * @property {Int64} bytes_in
- * @property {Int64} bytes_out
- * @property {Int64} produce_requests
- * @property {Int64} fetch_requests
- * @property {Int64} failed_requests
- * @property {number} cpu_seconds
  * @property {Disk[]} disks
  * @property {{ limit_bytes: number, used_bytes: number, resident_bytes: number | null }} memory
- * @property {{ bounds_us: number[], produce: Histogram, fsync: Histogram }} latency
  * @property {Cluster | null} cluster null on a single node
  */
 
@@ -56,7 +46,6 @@ import { path, request } from "./http.js";
  */
 
 /** @typedef {{ path: string, total_bytes: number, available_bytes: number }} Disk */
-/** @typedef {{ counts: number[] }} Histogram by bucket, with one more than there are bounds */
 
 /**
  * @typedef {object} Config

@@ -1,4 +1,15 @@
+/** @import { Page } from "./http.js" */
 import { path, request } from "./http.js";
+
+/**
+ * @typedef {{ client_id: string, principal: string, host: string, software: string,
+ *   protocol: "kafka" | "http" }} ClientIdentity
+ */
+
+/**
+ * @typedef {ClientIdentity & { broker: number, port: number, connected_ms: number,
+ *   requests: number, bytes_in: number, bytes_out: number }} Connection
+ */
 
 /**
  * @typedef {object} Client
@@ -22,6 +33,15 @@ import { path, request } from "./http.js";
  * @property {"gauge" | "counter"} kind
  * @property {number | null} value
  */
+
+/**
+ * @param {Page} query
+ * @param {AbortSignal} signal
+ * @returns {Promise<{ total: number, connections: Connection[], missing_brokers: number[] }>}
+ */
+export function listConnections(query, signal) {
+  return request("GET", "/api/v1/connections", { query, signal });
+}
 
 /**
  * @param {AbortSignal} signal

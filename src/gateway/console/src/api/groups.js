@@ -1,6 +1,11 @@
 // Consumer groups. The id is in the query, because a path cannot hold every string.
 
+/** @import { Page } from "./http.js" */
+import { queryString } from "../lib/location.js";
 import { path, request } from "./http.js";
+
+/** A group can consume thousands of topics. A list names this many, and its own page more. */
+export const TRUNCATE = { list: 3, details: 50 };
 
 /**
  * @typedef {object} GroupSummary
@@ -9,6 +14,7 @@ import { path, request } from "./http.js";
  * @property {string} state
  * @property {number} members
  * @property {string[]} topics
+ * @property {number} [omitted_topics]
  * @property {Int64 | null} lag
  * @property {boolean} [is_lag_partial]
  */
@@ -21,6 +27,9 @@ import { path, request } from "./http.js";
  * @property {Int64 | null} lag
  * @property {boolean} [is_lag_partial]
  * @property {Member[]} members
+ * @property {string[]} topics
+ * @property {number} [omitted_topics]
+ * @property {number} total the number of partitions on all pages
  * @property {PartitionLag[]} partitions
  */
 
@@ -33,6 +42,7 @@ import { path, request } from "./http.js";
  * @property {string} client_id
  * @property {string} client_host
  * @property {TopicPartition[]} assignment
+ * @property {number} [omitted_partitions]
  */
 
 /**
@@ -56,21 +66,23 @@ import { path, request } from "./http.js";
 /** @typedef {(reset: Reset) => Promise<{ partitions: PartitionReset[] }>} ResetOffsets */
 
 /**
- * @param {{ search?: string, topic?: string, limit?: number }} query
+ * @param {Page & { topic?: string }} query
  * @param {AbortSignal} [signal]
  * @returns {Promise<{ total: number, groups: GroupSummary[] }>}
  */
 export function listGroups(query, signal) {
-  return request("GET", "/api/v1/groups", { query: { limit: 100_000, ...query }, signal });
+  return request("GET", "/api/v1/groups", { query: { ...query, truncate: TRUNCATE.list }, signal });
 }
 
 /**
  * @param {string} id
+ * @param {Page} page of the partitions
  * @param {AbortSignal} signal
  * @returns {Promise<Group>}
  */
-export function getGroup(id, signal) {
-  return request("GET", `/api/v1/groups/-${idQuery(id)}`, { signal });
+export function getGroup(id, page, signal) {
+  const rest = queryString({ ...page, truncate: TRUNCATE.details }).slice(1);
+  return request("GET", `/api/v1/groups/-${idQuery(id)}&${rest}`, { signal });
 }
 
 /** @param {string} id */

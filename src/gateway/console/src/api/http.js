@@ -53,6 +53,22 @@ export function path(literals, ...values) {
  */
 
 /**
+ * Which part of a list the broker returns.
+ * @typedef {{ search?: string, filter?: string, sort?: string,
+ *   order?: "asc" | "desc" | "relevance", offset?: number, limit: number }} Page
+ */
+
+/**
+ * The page with the names that match `search` best. An exact match is the first.
+ * @param {string} search
+ * @param {number} limit
+ * @returns {Page}
+ */
+export function bestMatches(search, limit) {
+  return { search, order: "relevance", limit };
+}
+
+/**
  * Returns the JSON of the response, which is trusted to have the type that the caller names.
  * @template T
  * @param {"GET" | "POST" | "PUT" | "PATCH" | "DELETE"} method

@@ -3,8 +3,10 @@
 /** @import { Parameters } from "../lib/location.js" */
 /** @import { Config, Configs } from "./broker.js" */
 /** @import { Member, ResetOffsets, TopicPartition } from "./groups.js" */
+/** @import { Page } from "./http.js" */
 /** @import { StoredRecord } from "./records.js" */
 import { parseKeepingData } from "../lib/json.js";
+import { TRUNCATE } from "./groups.js";
 import { path, request } from "./http.js";
 
 /**
@@ -19,7 +21,7 @@ import { path, request } from "./http.js";
 
 /**
  * @typedef {Backlog & { group: string, state: string, member_count: number, topics: string[],
- *   dead_letter_topic: string | null }} QueueSummary
+ *   omitted_topics?: number, dead_letter_topic: string | null }} QueueSummary
  */
 
 /**
@@ -27,7 +29,9 @@ import { path, request } from "./http.js";
  *   QueuePartition
  */
 
-/** @typedef {QueueSummary & { members: Member[], partitions: QueuePartition[] }} Queue */
+/**
+ * @typedef {QueueSummary & { members: Member[], total: number, partitions: QueuePartition[] }} Queue
+ */
 
 /**
  * @typedef {StoredRecord & { source: TopicPartition & { offset: Int64 }, delivery_count: number,
@@ -44,20 +48,23 @@ import { path, request } from "./http.js";
  */
 
 /**
+ * @param {Page} page
  * @param {AbortSignal} [signal]
- * @returns {Promise<{ queues: QueueSummary[] }>}
+ * @returns {Promise<{ total: number, queues: QueueSummary[] }>}
  */
-export function listQueues(signal) {
-  return request("GET", "/api/v1/queues", { signal });
+export function listQueues(page, signal) {
+  return request("GET", "/api/v1/queues", { query: { ...page, truncate: TRUNCATE.list }, signal });
 }
 
 /**
  * @param {string} group
+ * @param {Page} page of the partitions
  * @param {AbortSignal} signal
  * @returns {Promise<Queue>}
  */
-export async function getQueue(group, signal) {
-  return request("GET", path`/api/v1/queues/${group}`, { signal });
+export async function getQueue(group, page, signal) {
+  const query = { ...page, truncate: TRUNCATE.details };
+  return request("GET", path`/api/v1/queues/${group}`, { query, signal });
 }
 
 /** @param {string} group */

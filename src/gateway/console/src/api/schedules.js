@@ -1,5 +1,6 @@
 /** @import { Parameters } from "../lib/location.js" */
 /** @import { TopicPartition } from "./groups.js" */
+/** @import { Page } from "./http.js" */
 /** @import { StoredRecord } from "./records.js" */
 import { parseKeepingData } from "../lib/json.js";
 import { path, request } from "./http.js";
@@ -29,11 +30,12 @@ import { path, request } from "./http.js";
  */
 
 /**
+ * @param {Page} query
  * @param {AbortSignal} signal
- * @returns {Promise<{ topics: ScheduleTopic[] }>}
+ * @returns {Promise<{ total: number, topics: ScheduleTopic[] }>}
  */
-export function listScheduleTopics(signal) {
-  return request("GET", "/api/v1/schedules", { signal });
+export function listScheduleTopics(query, signal) {
+  return request("GET", "/api/v1/schedules", { query, signal });
 }
 
 /**

@@ -1,5 +1,6 @@
 // The schema registry, through Confluent's API.
 
+/** @import { Page } from "./http.js" */
 import { ApiError, path, request } from "./http.js";
 
 /** @typedef {{ name: string, subject: string, version: number }} Reference */
@@ -11,30 +12,37 @@ import { ApiError, path, request } from "./http.js";
  * @property {Reference[]} [references]
  */
 
-/** @typedef {Schema & { subject: string, version: number, id: number }} Version */
+/**
+ * A registry that was taken over may have stored null for any part.
+ * @typedef {object} Metadata
+ * @property {Record<string, string> | null} [properties]
+ * @property {Record<string, string[] | null> | null} [tags] by path
+ * @property {string[] | null} [sensitive] names of properties
+ */
 
 /**
- * Returns the latest version of each subject.
- * @param {{ subjectPrefix?: string }} query
+ * @typedef {{ name: string, doc?: string, kind?: string, mode?: string, type?: string,
+ *   tags?: string[], expr?: string, disabled?: boolean }} Rule
+ */
+
+/**
+ * @typedef {Schema & { subject: string, version: number, id: number, guid: string,
+ *   metadata?: Metadata, ruleSet?: Record<string, Rule[] | null> }} Version
+ */
+
+/**
+ * @typedef {{ subject: string, topic: string | null, format: string, version: number, id: number }}
+ *   SubjectSummary
+ */
+
+/**
+ * Lists the subjects of all contexts, without their schemas.
+ * @param {Page & { topic?: string, deleted?: boolean }} query
  * @param {AbortSignal} [signal]
- * @returns {Promise<Version[]>}
+ * @returns {Promise<{ total: number, subjects: SubjectSummary[] }>}
  */
-export function listLatest(query, signal) {
-  return request("GET", "/schemas", { query: { ...query, latestOnly: true }, signal });
-}
-
-/** @returns {Promise<string[]>} */
-export function listSubjects() {
-  return request("GET", "/subjects");
-}
-
-/**
- * Returns the subjects of which every version is soft-deleted.
- * @param {AbortSignal} signal
- * @returns {Promise<string[]>}
- */
-export function listDeletedSubjects(signal) {
-  return request("GET", "/subjects", { query: { deletedOnly: true }, signal });
+export function listSubjects(query, signal) {
+  return request("GET", "/api/v1/subjects", { query, signal });
 }
 
 /**
@@ -58,11 +66,12 @@ export function getVersion(subject, version, signal) {
 
 /**
  * @param {string} id
+ * @param {string | null} subject finds the context of the id
  * @param {AbortSignal} signal
  * @returns {Promise<{ subject: string, version: number }[]>}
  */
-export function versionsWithId(id, signal) {
-  return request("GET", path`/schemas/ids/${id}/versions`, { signal });
+export function versionsWithId(id, subject, signal) {
+  return request("GET", path`/schemas/ids/${id}/versions`, { query: { subject }, signal });
 }
 
 /**

@@ -1,5 +1,6 @@
 // Users, ACLs and quotas.
 
+/** @import { Page } from "./http.js" */
 import { v3 } from "./broker.js";
 import { path, request } from "./http.js";
 
@@ -44,11 +45,12 @@ export async function deleteUser(name) {
 }
 
 /**
+ * @param {Page} query
  * @param {AbortSignal} signal
- * @returns {Promise<{ data: Acl[] }>}
+ * @returns {Promise<{ total: number, acls: Acl[] }>}
  */
-export async function listAcls(signal) {
-  return request("GET", await v3("/acls"), { signal });
+export function listAcls(query, signal) {
+  return request("GET", "/api/v1/acls", { query, signal });
 }
 
 /** @param {Acl} body */

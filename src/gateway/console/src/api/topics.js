@@ -1,5 +1,6 @@
+/** @import { Page } from "./http.js" */
 import { v3, v3Configs } from "./broker.js";
-import { path, request } from "./http.js";
+import { bestMatches, path, request } from "./http.js";
 
 /** The schema registry's log. As in Kafka, the broker treats it as an ordinary topic. */
 const SCHEMAS_TOPIC = "_schemas";
@@ -36,16 +37,29 @@ const SCHEMAS_TOPIC = "_schemas";
  * @property {Int64 | null} size_bytes
  */
 
+/** @typedef {{ partitions: number, records: Int64 | null, size_bytes: Int64 | null }} TopicSums */
+
 /**
- * @param {{ search?: string, limit?: number }} query
+ * @param {Page & { internal?: boolean, sums?: boolean }} page
  * @param {AbortSignal} [signal]
  */
-export async function listTopics({ search, limit = 100_000 }, signal) {
-  const query = { search, limit, internal: true };
-  /** @type {{ total: number, topics: TopicSummary[] }} */
+export async function listTopics({ internal = false, ...page }, signal) {
+  const query = { ...page, internal, registry: internal };
+  /** @type {{ total: number, topics: TopicSummary[], sums?: TopicSums }} */
   const listing = await request("GET", "/api/v1/topics", { query, signal });
   for (const topic of listing.topics) topic.is_internal ||= topic.name === SCHEMAS_TOPIC;
   return listing;
+}
+
+/**
+ * Unlike {@link getTopic}, this does not fail for a topic that does not exist.
+ * @param {string} name
+ * @param {AbortSignal} [signal]
+ */
+export async function findTopic(name, signal) {
+  // Names that differ only in case match equally well.
+  const { topics } = await listTopics({ ...bestMatches(name, 10), internal: true }, signal);
+  return topics.find((topic) => topic.name === name);
 }
 
 /**

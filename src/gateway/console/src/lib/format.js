@@ -48,6 +48,16 @@ export function bytes(value) {
   return `${SHORT.format(scaled)} ${BYTE_UNITS[unit]}`;
 }
 
+/** @param {Int64 | null | undefined} value */
+export function bytesPerSecond(value) {
+  return `${bytes(value)}/s`;
+}
+
+/** @param {Int64 | null | undefined} value */
+export function perSecond(value) {
+  return `${compact(Number(value))}/s`;
+}
+
 /**
  * From a minute on it has two units, as in `5 h 30 min`.
  * @param {Int64 | null | undefined} milliseconds
@@ -96,16 +106,6 @@ export function relative(timestamp) {
 export function words(name) {
   const spaced = name.replace(/([a-z])([A-Z])/g, "$1 $2").replace(/[_-]/g, " ");
   return spaced.charAt(0).toUpperCase() + spaced.slice(1).toLowerCase();
-}
-
-/**
- * Adds the values that are known. The sum is unknown if there are values and none is known.
- * @param {(Int64 | null | undefined)[]} values
- */
-export function sum(values) {
-  const known = values.filter((value) => value !== null && value !== undefined);
-  if (known.length === 0 && values.length > 0) return null;
-  return known.reduce((/** @type {bigint} */ total, value) => total + BigInt(value), 0n);
 }
 
 /**

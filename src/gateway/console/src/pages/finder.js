@@ -1,6 +1,7 @@
 // Goes to a section, topic, group, queue or subject by a part of its name.
 
 import { listGroups } from "../api/groups.js";
+import { bestMatches } from "../api/http.js";
 import { listQueues } from "../api/queues.js";
 import { listSubjects } from "../api/schemas.js";
 import { listTopics } from "../api/topics.js";
@@ -13,21 +14,15 @@ import { muted } from "../ui/parts.js";
 
 const RESULTS_MAX = 10;
 
-/** The broker returns matches in order of name, so the best need not be among the first. */
-const CANDIDATES_MAX = 200;
-
 /** @typedef {{ path: string[], name: string, kind: string }} Place */
 
 /** @param {readonly string[]} sections */
 export function openFinder(sections) {
   const results = h("nav", { "aria-label": "Results" });
   const pages = sections.map((name) => ({ path: [name], name: words(name), kind: "Page" }));
-  const known = queuesAndSubjects();
   const update = async () => {
     const search = text.value;
-    const found = search
-      ? best([...pages, ...(await topicsAndGroups(search)), ...(await known)], search)
-      : pages;
+    const found = search ? best([...pages, ...(await candidates(search))], search) : pages;
     if (search !== text.value) return;
     fill(results, found.length > 0 ? found.map(result) : muted("No match"));
   };
@@ -60,25 +55,19 @@ export function openFinder(sections) {
 }
 
 /**
- * The names that are loaded once: the broker cannot search them.
- * @returns {Promise<Place[]>}
- */
-function queuesAndSubjects() {
-  return fulfilled([
-    listQueues().then((it) => it.queues.map(({ group }) => place("queues", group, "Queue"))),
-    listSubjects().then((it) => it.map((name) => place("schemas", name, "Subject"))),
-  ]);
-}
-
-/**
  * @param {string} search
  * @returns {Promise<Place[]>}
  */
-function topicsAndGroups(search) {
-  const query = { search, limit: CANDIDATES_MAX };
+function candidates(search) {
+  const query = bestMatches(search, RESULTS_MAX);
+  const topics = listTopics({ ...query, internal: true });
   return fulfilled([
-    listTopics(query).then((it) => it.topics.map(({ name }) => place("topics", name, "Topic"))),
+    topics.then((it) => it.topics.map(({ name }) => place("topics", name, "Topic"))),
     listGroups(query).then((it) => it.groups.map(({ id }) => place("groups", id, "Group"))),
+    listQueues(query).then((it) => it.queues.map(({ group }) => place("queues", group, "Queue"))),
+    listSubjects(query).then((it) =>
+      it.subjects.map(({ subject }) => place("schemas", subject, "Subject")),
+    ),
   ]);
 }
 

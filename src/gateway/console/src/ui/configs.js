@@ -4,6 +4,8 @@
 /** @import { Column } from "./table.js" */
 import { h } from "../lib/dom.js";
 import { bytes, duration, words } from "../lib/format.js";
+import { SIZE } from "../lib/units.js";
+import { amountHint, configValue, editable, quantityOf } from "./amounts.js";
 import { confirm, openForm } from "./dialog.js";
 import { field, input } from "./form.js";
 import { Live, SLOW_INTERVAL_MS } from "./live.js";
@@ -17,20 +19,22 @@ const DELETION_WARNING = "Records that the new value does not retain are deleted
 /**
  * @param {Configs} configs
  * @param {AbortSignal} signal
+ * @param {() => unknown} [loaded] runs after each load, which follows each change
  */
-export function configTable(configs, signal) {
+export function configTable(configs, signal, loaded) {
   const live = new Live(signal, configs.list, SLOW_INTERVAL_MS);
   const table = new Table({
     label: "Configs",
     columns: columns(configs, live),
     key: (config) => config.name,
     search: (config) => `${config.name} ${config.value}`,
-    tools: button("Set a config", () => edit(configs, undefined, live.refresh)),
+    tools: button("Set a config", () => editConfig(configs, undefined, live.refresh)),
     empty: empty("No configs", "There is nothing to configure here."),
     pageRows: 100,
   });
   // What was set is what people look for.
   live.subscribe((all) => table.setRows(all.toSorted((a, b) => +a.is_default - +b.is_default)));
+  if (loaded) live.subscribe(loaded);
   return live.whenLoaded(() => table.element);
 }
 
@@ -57,7 +61,7 @@ function columns(configs, live) {
       configs.isOverride(config) &&
         button("Reset", () => reset(configs, config.name, live.refresh)),
       !config.is_read_only &&
-        button("Edit", () => edit(configs, current(config.name), live.refresh)),
+        button("Edit", () => editConfig(configs, current(config.name), live.refresh)),
     ]),
   ];
 }
@@ -66,7 +70,8 @@ function columns(configs, live) {
 function shownValue({ name, value, is_sensitive }) {
   if (is_sensitive) return muted("hidden");
   if (!value) return muted(value === null ? "not set" : "empty");
-  const format = name.endsWith(".ms") ? duration : name.endsWith(".bytes") && bytes;
+  const quantity = quantityOf(name);
+  const format = quantity && (quantity === SIZE ? bytes : duration);
   const isLarge = Number(value) >= 1000 && Number.isSafeInteger(Number(value));
   return [code(value), format && isLarge && h("small", {}, format(Number(value)))];
 }
@@ -78,12 +83,13 @@ function sourceOf({ is_default, source = "SET" }) {
 
 /**
  * @param {Configs} configs
- * @param {Config | undefined} config
+ * @param {Omit<Config, "is_default"> | undefined} config
  * @param {() => unknown} done
  */
-function edit(configs, config, done) {
+export function editConfig(configs, config, done) {
   const name = input({ required: true, value: config?.name });
-  const value = input({ value: config?.value, type: config?.is_sensitive ? "password" : "text" });
+  const initial = config?.value && editable(config.name, config.value);
+  const value = input({ value: initial, type: config?.is_sensitive ? "password" : "text" });
   const warning = notice("warning", DELETION_WARNING);
   const warn = () => warning.toggleAttribute("hidden", !DELETES_RECORDS.test(name.value));
   name.addEventListener("input", warn);
@@ -92,13 +98,18 @@ function edit(configs, config, done) {
     title: config?.name ?? "Set a config",
     content: [
       !config && field("Name", name),
-      field("Value", value, config?.documentation),
+      field("Value", value, amountHint(value, name)),
+      config?.documentation && muted(config.documentation),
       warning,
     ],
     submit: "Save",
-    action: () => configs.set(name.value, value.value).then(() => `Set ${name.value}`),
+    async action() {
+      await configs.set(name.value, configValue(name.value, value.value));
+      return `Set ${name.value}`;
+    },
     done,
   });
+  if (config) value.select();
 }
 
 /**

@@ -73,17 +73,19 @@ export function checkbox(label, checked = false) {
 
 /**
  * Shows a field only while `choice` has one of `values`. A hidden field is not validated.
- * @param {HTMLSelectElement} choice
- * @param {string[]} values
+ * @param {HTMLSelectElement | HTMLInputElement} choice
+ * @param {string[] | ((value: string) => boolean)} values
  * @param {Content} content
  */
 export function shownFor(choice, values, content) {
   const group = h("fieldset", { class: "contents" }, content);
   const update = () => {
-    group.disabled = !values.includes(choice.value);
+    const isShown = Array.isArray(values) ? values.includes(choice.value) : values(choice.value);
+    group.disabled = !isShown;
     group.hidden = group.disabled;
   };
   choice.addEventListener("change", update);
+  choice.addEventListener("input", update);
   update();
   return group;
 }

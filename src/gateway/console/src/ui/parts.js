@@ -3,7 +3,7 @@
 /** @import { Content } from "../lib/dom.js" */
 /** @import { IconName } from "./icons.js" */
 import { h } from "../lib/dom.js";
-import { visible, words } from "../lib/format.js";
+import { integer, visible, words } from "../lib/format.js";
 import { href } from "../lib/location.js";
 import { keepFocus } from "./focus.js";
 import { icon } from "./icons.js";
@@ -125,11 +125,12 @@ export function link(sectionName, name) {
  * Links to the first few of `names`.
  * @param {string} sectionName
  * @param {string[]} names
+ * @param {number} [omitted] how many there are beyond `names`
  */
-export function links(sectionName, names) {
+export function links(sectionName, names, omitted = 0) {
   const shown = names.slice(0, 3).map((name) => link(sectionName, name));
-  const more = names.length - shown.length;
-  return h("span", { class: "inline" }, shown, more > 0 && muted(`and ${more} more`));
+  const more = names.length - shown.length + omitted;
+  return h("span", { class: "inline" }, shown, more > 0 && muted(`and ${integer(more)} more`));
 }
 
 /**

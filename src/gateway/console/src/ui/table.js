@@ -1,11 +1,13 @@
 // A table that sorts, filters and pages its rows. Only one page is in the document, so the number
-// of rows hardly matters.
+// of rows hardly matters. For a list that can be long, the broker does that instead.
 
+/** @import { Page } from "../api/http.js" */
 /** @import { Content } from "../lib/dom.js" */
 import { arrange, fill, h, patch } from "../lib/dom.js";
 import { integer } from "../lib/format.js";
 import { currentLocation, remember } from "../lib/location.js";
 import { icon } from "./icons.js";
+import { Live } from "./live.js";
 import { button, empty } from "./parts.js";
 
 const PAGE_ROWS = 50;
@@ -36,6 +38,14 @@ const COLLATOR = new Intl.Collator("en", { numeric: true });
  * @property {(row: Row) => Content} [details] makes rows expandable
  */
 
+/**
+ * For a table whose rows are one page of a list on the broker.
+ * @typedef {object} Remote
+ * @property {Record<string, string>} sorts the broker's name of each sortable column, by title
+ * @property {() => unknown} reload loads {@link Table.page}
+ * @property {boolean} hasFilter
+ */
+
 /** @template Row */
 export class Table {
   /** @type {Row[]} */
@@ -49,6 +59,7 @@ export class Table {
    * @type {WeakMap<Element, Row>}
    */
   #drawn = new WeakMap();
+  #total = 0;
   #page = 0;
   #descending = false;
   #head = h("tr");
@@ -62,9 +73,14 @@ export class Table {
   #options;
   #pageRows;
   #sorted;
+  #remote;
 
-  /** @param {Options<Row>} options */
-  constructor(options) {
+  /**
+   * @param {Options<Row>} options
+   * @param {Remote} [remote]
+   */
+  constructor(options, remote) {
+    this.#remote = remote;
     this.#options = options;
     this.#pageRows = options.pageRows ?? PAGE_ROWS;
     this.#sorted = options.columns.find((column) => column.title === options.sortBy);
@@ -77,13 +93,37 @@ export class Table {
     );
     const scroller = h("div", { class: "scroller" }, table);
     const card = h("div", { class: "card table" }, scroller, this.#footer);
-    this.element = h("div", { class: "stack" }, options.search && this.#toolbar(), card);
+    const hasFilter = remote ? remote.hasFilter : options.search;
+    this.element = h("div", { class: "stack" }, hasFilter && this.#toolbar(), card);
     fill(this.#head, options.details && h("td"), options.columns.map(this.#heading));
   }
 
-  /** @param {Row[]} rows */
-  setRows = (rows) => {
+  /**
+   * The part of the list that the user has chosen.
+   * @returns {Page}
+   */
+  get page() {
+    return {
+      filter: this.#filter.value,
+      sort: this.#sorted && this.#remote?.sorts[this.#sorted.title],
+      order: this.#descending ? "desc" : "asc",
+      offset: this.#page * this.#pageRows,
+      limit: this.#pageRows,
+    };
+  }
+
+  /**
+   * @param {Row[]} rows
+   * @param {number} [total] the number of rows on all pages of a remote list
+   */
+  setRows = (rows, total = rows.length) => {
+    // The list may have become shorter than the page that was chosen.
+    if (this.#remote && rows.length === 0 && total > 0) {
+      this.#turnTo(Math.ceil(total / this.#pageRows) - 1);
+      return this;
+    }
     this.#rows = rows;
+    this.#total = total;
     this.#sort();
     this.#draw();
     return this;
@@ -107,7 +147,8 @@ export class Table {
       this.#sort();
       this.#turnTo(0);
     };
-    const label = column.order ? button(column.title, sort) : column.title;
+    const isSortable = this.#remote ? column.title in this.#remote.sorts : column.order;
+    const label = isSortable ? button(column.title, sort) : column.title;
     return h(column.title ? "th" : "td", { class: column.class }, label);
   };
 
@@ -117,21 +158,24 @@ export class Table {
     [...this.#head.cells].slice(details ? 1 : 0).forEach((cell, index) => {
       cell.ariaSort = columns[index] === this.#sorted ? direction : null;
     });
-    const order = this.#sorted?.order;
+    const order = !this.#remote && this.#sorted?.order;
     const sign = this.#descending ? -1 : 1;
     if (order) this.#rows = this.#rows.toSorted((a, b) => sign * compare(order(a), order(b)));
   }
 
   /** @param {number} page */
   #turnTo(page) {
-    this.#page = page;
-    this.#draw();
+    this.#page = Math.max(0, page);
+    if (this.#remote) this.#remote.reload();
+    else this.#draw();
   }
 
   #draw() {
     const rows = this.#matching();
-    this.#page = Math.max(0, Math.min(this.#page, Math.ceil(rows.length / this.#pageRows) - 1));
-    const page = rows.slice(this.#page * this.#pageRows, (this.#page + 1) * this.#pageRows);
+    const total = this.#remote ? this.#total : rows.length;
+    this.#page = Math.max(0, Math.min(this.#page, Math.ceil(total / this.#pageRows) - 1));
+    const first = this.#remote ? 0 : this.#page * this.#pageRows;
+    const page = rows.slice(first, first + this.#pageRows);
     this.#shown = new Map(page.map((row) => [this.#options.key(row), this.#row(row)]));
     for (const key of this.#expanded.keys()) {
       if (!this.#shown.has(key)) this.#expanded.delete(key);
@@ -139,7 +183,7 @@ export class Table {
     const lines = [...this.#shown].flatMap(([key, line]) => [line, this.#expanded.get(key) ?? []]);
     arrange(this.#body, lines.flat());
     this.#head.hidden = rows.length === 0;
-    this.#drawFooter(rows.length);
+    this.#drawFooter(total);
   }
 
   #matching() {
@@ -189,7 +233,8 @@ export class Table {
   #drawFooter(total) {
     if (total === 0) {
       const noMatch = empty("No match", "Nothing contains every word of the filter.");
-      patch(this.#footer, this.#rows.length > 0 ? noMatch : this.#options.empty);
+      const isFiltered = this.#remote ? this.#filter.value.trim() : this.#rows.length > 0;
+      patch(this.#footer, isFiltered ? noMatch : this.#options.empty);
       return;
     }
     const first = this.#page * this.#pageRows;
@@ -199,6 +244,30 @@ export class Table {
     this.#next.disabled = last === total;
     arrange(this.#footer, total > this.#pageRows ? [this.#pager] : []);
   }
+}
+
+/**
+ * A table of a list that the broker filters, sorts and pages, and the data that it keeps current.
+ * @template Row
+ * @template {{ total: number }} T
+ * @param {AbortSignal} signal
+ * @param {(page: Page, signal: AbortSignal) => Promise<T>} load
+ * @param {number | undefined} intervalMs
+ * @param {Omit<Options<Row>, "search"> & { rows: (value: T) => Row[], sorts: Remote["sorts"],
+ *   hasFilter?: boolean }} options
+ */
+export function pagedTable(
+  signal,
+  load,
+  intervalMs,
+  { rows, sorts, hasFilter = true, ...options },
+) {
+  /** @type {Table<Row>} */
+  const table = new Table(options, { sorts, hasFilter, reload: () => live.refresh() });
+  /** @type {Live<T>} */
+  const live = new Live(signal, (signal) => load(table.page, signal), intervalMs);
+  live.subscribe((value) => table.setRows(rows(value), value.total));
+  return { live, element: table.element };
 }
 
 /**

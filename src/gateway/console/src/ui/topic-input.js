@@ -1,4 +1,5 @@
 /** @import { Attributes } from "../lib/dom.js" */
+import { bestMatches } from "../api/http.js";
 import { listTopics } from "../api/topics.js";
 import { fill, h, uniqueId } from "../lib/dom.js";
 import { field, input } from "./form.js";
@@ -14,8 +15,8 @@ export function topicField(label, attributes = {}, hint) {
   const suggest = async () => {
     const search = control.value;
     // Without suggestions the field still works.
-    const { topics } = await listTopics({ search, limit: 20 }).catch(() => ({ topics: [] }));
-    const options = topics.filter((it) => !it.is_internal).map((it) => h("option", {}, it.name));
+    const { topics } = await listTopics(bestMatches(search, 20)).catch(() => ({ topics: [] }));
+    const options = topics.map((it) => h("option", {}, it.name));
     if (search === control.value) fill(suggestions, options);
   };
   const control = input({

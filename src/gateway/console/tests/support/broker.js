@@ -67,6 +67,38 @@ export class Broker {
   }
 
   /**
+   * Advances the broker's clock. Reading the history then takes the samples that are due.
+   * @param {number} ms
+   */
+  async passTime(ms) {
+    const advance = { method: "POST", body: JSON.stringify({ ms }) };
+    const response = await fetch(`${this.#addresses.control}/clock/advance`, advance);
+    assert.ok(response.ok, await response.text());
+    await this.request("GET", `/api/v1/history?from=${Number.MAX_SAFE_INTEGER}`);
+    await this.request("GET", "/api/v1/history/lag?group=-");
+  }
+
+  /**
+   * Opens a Kafka connection, and sends version 0 of ApiVersions.
+   * @param {string} clientId in ASCII
+   */
+  async connectAs(clientId) {
+    const frame = Buffer.concat([Buffer.alloc(14), Buffer.from(clientId)]);
+    frame.writeInt32BE(frame.length - 4, 0);
+    frame.writeInt16BE(18, 4);
+    frame.writeInt16BE(clientId.length, 12);
+    const socket = this.#connect();
+    socket.write(frame);
+    await once(socket, "data");
+    return socket;
+  }
+
+  #connect() {
+    const { hostname, port } = new URL(`tcp://${this.bootstrap.split(",")[0]}`);
+    return connect(Number(port), hostname);
+  }
+
+  /**
    * Runs a client command, which uses the Kafka protocol, and returns its output.
    * @param {string[]} words
    */
@@ -140,9 +172,8 @@ export class Broker {
    * @param {string[]} names
    */
   async createTopics(names) {
-    const { hostname, port } = new URL(`tcp://${this.#addresses.bootstrap}`);
     for (let at = 0; at < names.length; at += TOPICS_PER_REQUEST) {
-      const socket = connect(Number(port), hostname);
+      const socket = this.#connect();
       socket.write(createTopicsRequest(names.slice(at, at + TOPICS_PER_REQUEST)));
       await once(socket, "data");
       socket.destroy();

@@ -182,8 +182,7 @@ export class Console {
    */
   async column(title, expected, within = this.main) {
     const deadline = Date.now() + TIMEOUT_MS;
-    const root = await within.elementHandle();
-    const read = () => root?.evaluate(cellsAfterNextFrame, title);
+    const read = () => within.evaluate(cellsAfterNextFrame, title);
     let cells = await read();
     while (JSON.stringify(cells) !== JSON.stringify(expected) && Date.now() < deadline) {
       cells = await read();

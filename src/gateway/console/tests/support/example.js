@@ -27,6 +27,8 @@ export const PAGES = {
   schedules: "reminders",
   "schedules/reminders": "cart-2",
   transactions: "checkout-4711",
+  clients: "Browser",
+  "clients/metrics": "No subscriptions",
   schemas: "payments-value",
   "schemas/payments-value": '"currency"',
   "schemas/payments-value?compare=1": '"currency"',

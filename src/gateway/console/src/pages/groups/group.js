@@ -6,13 +6,17 @@ import { h } from "../../lib/dom.js";
 import { integer, UNKNOWN } from "../../lib/format.js";
 import { href, navigate } from "../../lib/location.js";
 import { confirm } from "../../ui/dialog.js";
-import { field, select } from "../../ui/form.js";
-import { Live } from "../../ui/live.js";
 import { button, code, empty, header, stack, stats, tabs } from "../../ui/parts.js";
 import { recordLink } from "../../ui/record.js";
-import { numberColumn, Table } from "../../ui/table.js";
-import { chartedLag, lagChart, totalLag } from "./lag.js";
-import { memberTable, partitionKey, stateBadge, TOPIC_AND_PARTITION } from "./parts.js";
+import { numberColumn, pagedTable } from "../../ui/table.js";
+import { lagChart, partialLagNotice, totalLag } from "./lag.js";
+import {
+  memberTable,
+  partitionKey,
+  stateBadge,
+  TOPIC_AND_PARTITION,
+  topicChoice,
+} from "./parts.js";
 import { openReset } from "./reset.js";
 
 /**
@@ -20,20 +24,20 @@ import { openReset } from "./reset.js";
  * @param {Visit} visit
  */
 export function groupPage(id, { path, signal }) {
-  const live = new Live(signal, (signal) => getGroup(id, signal), 2000);
-  const topics = () => [...new Set(live.value?.partitions.map((it) => it.topic))];
+  const forget = button("Delete a topic's offsets", () =>
+    removeOffsets(id, live.value, live.refresh),
+  );
+  const { live, element: offsets } = offsetTable(id, forget, signal);
   const actions = live.render(() => [
     button("Delete", () => remove(id), { kind: "danger" }),
-    button("Reset offsets", () => openReset(groupReset(id), topics(), live.refresh)),
+    button("Reset offsets", () => openReset(groupReset(id), live.value, live.refresh)),
   ]);
-  const forget = button("Delete a topic's offsets", () =>
-    removeOffsets(id, topics(), live.refresh),
-  );
   const content = () => [
     live.render(summary),
-    lagChart(id, live, { Lag: chartedLag }),
+    live.render(partialLagNotice),
+    lagChart(id, live, signal),
     tabs(["groups", id], path[2], {
-      offsets: ["Offsets", () => offsetTable(live, forget)],
+      offsets: ["Offsets", () => offsets],
       members: ["Members", () => memberTable(live)],
     }),
   ];
@@ -52,10 +56,11 @@ function summary({ state, lag, is_lag_partial, members, type, assignor }) {
 }
 
 /**
- * @param {Live<Group>} live
+ * @param {string} id
  * @param {HTMLElement} tools
+ * @param {AbortSignal} signal
  */
-function offsetTable(live, tools) {
+function offsetTable(id, tools, signal) {
   /** @type {Map<string | null, string>} */
   let clients = new Map();
   /** @param {PartitionLag} it */
@@ -69,21 +74,20 @@ function offsetTable(live, tools) {
     numberColumn("End offset", (it) => it.end_offset, { optional: true }),
     numberColumn("Lag", (it) => it.lag),
   ];
-  const table = new Table({
+  return pagedTable(signal, (page, signal) => getGroup(id, page, signal), 2000, {
     label: "Offsets",
     columns,
+    rows: (/** @type {Group} */ { members, topics, partitions }) => {
+      clients = new Map(members.map((it) => [it.member_id, it.client_id]));
+      tools.hidden = topics.length === 0;
+      return partitions;
+    },
     key: partitionKey,
+    sorts: { Topic: "name", Lag: "lag" },
     sortBy: "Topic",
-    search: partitionKey,
     tools,
     empty: empty("No offsets", "The group has not committed any."),
   });
-  live.subscribe(({ members, partitions }) => {
-    clients = new Map(members.map((it) => [it.member_id, it.client_id]));
-    tools.hidden = partitions.length === 0;
-    table.setRows(partitions);
-  });
-  return table.element;
 }
 
 /** @param {string} id */
@@ -99,11 +103,11 @@ function remove(id) {
 
 /**
  * @param {string} id
- * @param {string[]} topics
+ * @param {Group | undefined} group
  * @param {() => unknown} done
  */
-function removeOffsets(id, topics, done) {
-  const topic = select(topics.map((name) => [name, name]));
+function removeOffsets(id, group, done) {
+  const { control: topic, element } = topicChoice(group);
   const effect = [
     "If the group reads the topic again, it starts at its ",
     code("auto.offset.reset"),
@@ -111,7 +115,7 @@ function removeOffsets(id, topics, done) {
   ];
   confirm({
     title: "Delete offsets",
-    content: stack(field("Topic", topic), h("p", {}, effect)),
+    content: stack(element, h("p", {}, effect)),
     submit: "Delete",
     action: () =>
       deleteOffsets(id, topic.value).then(() => `Deleted the offsets in ${topic.value}`),

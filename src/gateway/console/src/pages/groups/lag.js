@@ -1,49 +1,93 @@
-// The lag of groups and queues over time. The lists and the page of a group add to one history.
+// The lag of groups and queues over time: the broker's samples, and the finer ones that the lists
+// and the page of a group add while they are open.
 
 /** @import { Point } from "../../ui/chart.js" */
 /** @import { Live } from "../../ui/live.js" */
 /** @import { Column } from "../../ui/table.js" */
+import { getLagHistory } from "../../api/history.js";
 import { integer } from "../../lib/format.js";
 import { Chart, SPAN_MS_MAX, sparkline } from "../../ui/chart.js";
+import { notice } from "../../ui/parts.js";
 import { numberColumn } from "../../ui/table.js";
 
-/** A list records this many groups: those with the most lag. */
-const LISTED_MAX = 100;
 const HISTORIES_MAX = 300;
 
+/** A sample of the broker is left out if the page has one that is this close. */
+const NEAR_MS = 10_000;
+
+/** A sum that leaves out partitions is only a lower bound, and has a line of its own. */
+const SERIES = ["Lag", "In flight", "At least"];
+
+/** @typedef {{ lag: Int64 | null, is_lag_partial?: boolean, in_flight?: number }} Total */
+
 /**
- * By group, the least recently updated first. The first value of a point is the lag.
+ * By group, the least recently updated first.
  * @type {Map<string, Point[]>}
  */
 const histories = new Map();
 
-/** @param {[group: string, values: (Int64 | null)[]][]} samples */
-export function recordLags(samples) {
-  const time = Date.now();
-  const largest = samples.toSorted(([, a], [, b]) => Number(b[0]) - Number(a[0]));
-  for (const [group, values] of largest.slice(0, LISTED_MAX)) {
-    const points = (histories.get(group) ?? []).filter((it) => it.time > time - SPAN_MS_MAX);
-    points.push({ time, values: values.map((it) => (it === null ? null : Number(it))) });
-    histories.delete(group);
-    histories.set(group, points);
-  }
-  for (const group of [...histories.keys()].slice(0, -HISTORIES_MAX)) histories.delete(group);
+/**
+ * @param {string} group
+ * @param {Total} total
+ */
+export function recordLag(group, total) {
+  add(group, [pointOf(Date.now(), total)]);
 }
 
 /**
- * A chart of the values that `live` loads.
- * @template T
- * @param {string} group
- * @param {Live<T>} live
- * @param {Record<string, (value: T) => Int64 | null>} series
+ * Adds the broker's samples. If there are none to be had, a chart begins when its page opens.
+ * @param {string | undefined} only
+ * @param {AbortSignal} signal
  */
-export function lagChart(group, live, series) {
-  const chart = new Chart("Lag over time", Object.keys(series), integer);
-  live.record((value) => {
-    recordLags([[group, Object.values(series).map((measure) => measure(value))]]);
-    chart.setPoints(histories.get(group) ?? []);
+export async function loadLagHistory(only, signal) {
+  const history = await getLagHistory(only, signal).catch(() => undefined);
+  const skew = Date.now() - (history?.now_ms ?? 0);
+  for (const { group, points } of history?.groups ?? []) {
+    const own = histories.get(group) ?? [];
+    const isNew = (/** @type {Point} */ { time }) =>
+      own.every((it) => Math.abs(it.time - time) > NEAR_MS);
+    add(group, points.map((it) => pointOf(it.time_ms + skew, it)).filter(isNew));
+  }
+}
+
+/**
+ * A chart of the lag that `live` loads.
+ * @param {string} group
+ * @param {Pick<Live<Total>, "record">} live
+ * @param {AbortSignal} signal
+ */
+export function lagChart(group, live, signal) {
+  const chart = new Chart("Lag over time", SERIES, integer);
+  const draw = () => chart.setPoints(histories.get(group) ?? []);
+  void loadLagHistory(group, signal).then(draw);
+  live.record((total) => {
+    recordLag(group, total);
+    draw();
   });
   return chart.element;
+}
+
+/**
+ * @param {number} time
+ * @param {Total} total
+ * @returns {Point}
+ */
+function pointOf(time, { lag, is_lag_partial, in_flight }) {
+  const known = lag === null ? null : Number(lag);
+  return { time, values: is_lag_partial ? [null, in_flight, known] : [known, in_flight] };
+}
+
+/**
+ * @param {string} group
+ * @param {Point[]} points
+ */
+function add(group, points) {
+  const start = Date.now() - SPAN_MS_MAX;
+  const all = [...(histories.get(group) ?? []), ...points].filter((it) => it.time > start);
+  all.sort((a, b) => a.time - b.time);
+  histories.delete(group);
+  histories.set(group, all);
+  for (const oldest of [...histories.keys()].slice(0, -HISTORIES_MAX)) histories.delete(oldest);
 }
 
 /**
@@ -66,14 +110,11 @@ export function totalLag(lag, isPartial) {
   return isPartial ? `≥ ${integer(lag)}` : integer(lag);
 }
 
-/** @typedef {{ lag: Int64 | null, is_lag_partial?: boolean }} Total */
-
-/**
- * A chart cannot mark a lower bound, so it has a gap instead.
- * @param {Total} total
- */
-export function chartedLag({ lag, is_lag_partial }) {
-  return is_lag_partial ? null : lag;
+/** @param {Total} total */
+export function partialLagNotice({ is_lag_partial }) {
+  const text =
+    "The lag leaves out partitions whose lag is unknown, such as those without an offset.";
+  return is_lag_partial && notice("info", text);
 }
 
 /** @type {Column<Total>} */

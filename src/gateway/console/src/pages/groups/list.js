@@ -1,12 +1,12 @@
 /** @import { GroupSummary } from "../../api/groups.js" */
+/** @import { Page } from "../../api/http.js" */
 /** @import { Visit } from "../../lib/location.js" */
 /** @import { Column } from "../../ui/table.js" */
 import { listGroups } from "../../api/groups.js";
-import { Live } from "../../ui/live.js";
 import { badge, empty, header, link, links } from "../../ui/parts.js";
-import { numberColumn, Table, textColumn } from "../../ui/table.js";
+import { numberColumn, pagedTable, textColumn } from "../../ui/table.js";
 import { commandLine } from "../overview/status.js";
-import { chartedLag, LAG_COLUMN, recordLags, trendColumn } from "./lag.js";
+import { LAG_COLUMN, loadLagHistory, recordLag, trendColumn } from "./lag.js";
 import { stateBadge } from "./parts.js";
 
 /** @type {Column<GroupSummary>[]} */
@@ -14,7 +14,11 @@ const COLUMNS = [
   textColumn("Group", (group) => group.id, { format: (id) => link("groups", id) }),
   textColumn("State", (group) => group.state, { format: stateBadge }),
   textColumn("Protocol", (group) => group.type, { format: badge, optional: true }),
-  { title: "Topics", cell: (group) => links("topics", group.topics), class: "optional" },
+  {
+    title: "Topics",
+    cell: (group) => links("topics", group.topics, group.omitted_topics),
+    class: "optional",
+  },
   numberColumn("Members", (group) => group.members, { optional: true }),
 ];
 
@@ -32,22 +36,25 @@ export function groupsPage({ signal }) {
  * @param {string} [topic] lists only the groups with offsets in it, and their lag in it
  */
 export function groupTable(signal, topic) {
-  const live = new Live(signal, (signal) => listGroups({ topic }, signal), 3000);
-  const table = new Table({
+  /** @type {(page: Page, signal: AbortSignal) => ReturnType<typeof listGroups>} */
+  const load = async (page, signal) => {
+    const listed = await listGroups({ ...page, topic }, signal);
+    if (!topic) for (const group of listed.groups) recordLag(group.id, group);
+    return listed;
+  };
+  const { live, element } = pagedTable(signal, load, 3000, {
     label: "Groups",
     columns: [...COLUMNS, ...(topic ? [LAG_COLUMN] : [TREND, LAG_COLUMN])],
+    rows: (page) => page.groups,
     key: (group) => group.id,
+    sorts: { Group: "name", State: "state", Protocol: "type", Members: "members", Lag: "lag" },
     sortBy: "Lag",
-    search: (group) => `${group.id} ${group.topics.join(" ")}`,
     empty: empty(
       "No consumer groups",
       "A group appears when a consumer joins it or commits an offset.",
       commandLine(`highwater consume ${topic ?? "orders"} --group billing --follow`, signal),
     ),
   });
-  live.subscribe(({ groups }) => {
-    if (!topic) recordLags(groups.map((it) => [it.id, [chartedLag(it)]]));
-    table.setRows(groups);
-  });
-  return live.whenLoaded(() => table.element);
+  if (!topic) void loadLagHistory(undefined, signal).then(live.refresh);
+  return live.whenLoaded(() => element);
 }

@@ -4,9 +4,11 @@
 /** @import { Live } from "../../ui/live.js" */
 /** @import { Column } from "../../ui/table.js" */
 import { h } from "../../lib/dom.js";
-import { words } from "../../lib/format.js";
+import { count, words } from "../../lib/format.js";
+import { field, select } from "../../ui/form.js";
 import { badge, empty, link, muted } from "../../ui/parts.js";
 import { Table, textColumn } from "../../ui/table.js";
+import { topicField } from "../../ui/topic-input.js";
 
 /** @param {string} state */
 export function stateBadge(state) {
@@ -35,7 +37,7 @@ export function memberTable(live) {
       order: (it) => it.client_id,
     },
     textColumn("Host", (it) => it.client_host.replace(/^\//, ""), { optional: true }),
-    { title: "Assignment", cell: (it) => partitionList(it.assignment) },
+    { title: "Assignment", cell: assignmentOf },
   ];
   const table = new Table({
     label: "Members",
@@ -46,6 +48,26 @@ export function memberTable(live) {
   });
   live.subscribe((group) => table.setRows(group.members));
   return table.element;
+}
+
+/** @param {Member} member */
+function assignmentOf({ assignment, omitted_partitions: more }) {
+  return [partitionList(assignment), more && muted(`and ${count(more, "more partition")}`)];
+}
+
+/** @typedef {{ topics: string[], omitted_topics?: number }} Consumed */
+
+/**
+ * A choice among the topics of a group. If it has too many to list, the name is typed.
+ * @param {Consumed | undefined} group
+ * @param {string} [none] the label of choosing none, if that is allowed
+ */
+export function topicChoice(group, none) {
+  if (group?.omitted_topics) return topicField("Topic", { placeholder: none, required: !none });
+  /** @type {[string, string][]} */
+  const choices = (group?.topics ?? []).map((name) => [name, name]);
+  const control = select(none ? [["", none], ...choices] : choices);
+  return { control, element: field("Topic", control) };
 }
 
 /** @param {TopicPartition[]} partitions */

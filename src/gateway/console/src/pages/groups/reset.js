@@ -2,6 +2,7 @@
 
 /** @import { PartitionReset, ResetOffsets } from "../../api/groups.js" */
 /** @import { Column } from "../../ui/table.js" */
+/** @import { Consumed } from "./parts.js" */
 import { h } from "../../lib/dom.js";
 import { count, integer } from "../../lib/format.js";
 import { openForm } from "../../ui/dialog.js";
@@ -9,7 +10,7 @@ import { field, input, integerInput, row, select, shownFor, timeInput } from "..
 import { muted } from "../../ui/parts.js";
 import { preview } from "../../ui/preview.js";
 import { numberColumn, Table } from "../../ui/table.js";
-import { partitionKey } from "./parts.js";
+import { partitionKey, topicChoice } from "./parts.js";
 
 const TARGETS = {
   earliest: "Earliest",
@@ -32,18 +33,15 @@ const COLUMNS = [
 
 /**
  * @param {ResetOffsets} reset
- * @param {string[]} topics
+ * @param {Consumed | undefined} group
  * @param {() => unknown} done
  */
-export function openReset(reset, topics, done) {
+export function openReset(reset, group, done) {
   const to = select(TARGETS);
   const time = timeInput({ required: true });
   const offset = integerInput({ required: true });
   const shift = input({ required: true, pattern: "-?[0-9]+", placeholder: "-100" });
-  const topic = select([
-    ["", "All"],
-    ...topics.map((it) => /** @type {[string, string]} */ ([it, it])),
-  ]);
+  const { control: topic, element: topicElement } = topicChoice(group, "All");
   const partitions = input({ pattern: "[0-9]+(, ?[0-9]+)*", placeholder: "All, or 0, 2" });
 
   const value = () => {
@@ -67,7 +65,7 @@ export function openReset(reset, topics, done) {
         shownFor(to, ["offset"], field("Offset", offset)),
         shownFor(to, ["shift"], field("Records", shift)),
       ),
-      row(field("Topic", topic), shownFor(topic, topics, field("Partitions", partitions))),
+      row(topicElement, shownFor(topic, Boolean, field("Partitions", partitions))),
     ],
     submit: "Reset",
     danger: true,

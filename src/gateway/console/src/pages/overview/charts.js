@@ -1,99 +1,122 @@
-// The charts of the overview. Rates and latencies are differences between consecutive samples.
+// The charts of the overview, from the history that the brokers keep.
 
-/** @import { Stats } from "../../api/broker.js" */
-/** @import { Sample } from "./status.js" */
+/** @import { History, Sample } from "../../api/history.js" */
+/** @import { Period } from "../../ui/chart.js" */
+import { getHistory } from "../../api/history.js";
 import { h } from "../../lib/dom.js";
-import { bytes, compact, duration } from "../../lib/format.js";
+import { bytes, bytesPerSecond, compact, duration, perSecond } from "../../lib/format.js";
 import { quantile } from "../../lib/histogram.js";
-import { Chart } from "../../ui/chart.js";
-import { broker, samples } from "./status.js";
+import { remember } from "../../lib/location.js";
+import { Chart, SPAN_MS_MAX } from "../../ui/chart.js";
+import { Live } from "../../ui/live.js";
+import { missingBrokers } from "./brokers.js";
+import { busiest } from "./busiest.js";
 
-/** @typedef {(now: Sample, before: Sample | undefined) => number | null} Measure */
+const INTERVAL_MS = 2500;
 
-/** @param {AbortSignal} signal */
-export function charts(signal) {
-  const elements = [
-    chart("Throughput", (it) => `${bytes(it)}/s`, 1024, {
-      In: rate((it) => it.bytes_in),
-      Out: rate((it) => it.bytes_out),
-    }),
-    chart("Records", perSecond, 1000, { In: rate((it) => it.records_in) }),
-    chart("Requests", perSecond, 1000, {
-      Produce: rate((it) => it.produce_requests),
-      Fetch: rate((it) => it.fetch_requests),
-      Failed: rate((it) => it.failed_requests),
-    }),
-    chart("Kafka produce latency", microseconds, 1000, percentiles("produce")),
-    chart("Fsync latency", microseconds, 1000, percentiles("fsync")),
-    chart("Kafka connections", compact, 1000, { Open: ({ stats }) => stats.connections }),
-    chart("CPU", percent, 1000, { "Of one core": rate((it) => it.cpu_seconds * 100) }),
-    chart("Memory", bytes, 1024, {
-      Resident: ({ stats }) => stats.memory.resident_bytes,
-      "Budget used": ({ stats }) => stats.memory.used_bytes,
-    }),
-    chart("Fullest disk", percent, 1000, {
-      Used: ({ stats }) => diskPercent(stats),
-    }),
-  ];
-  return h("div", { class: "charts" }, elements);
+/** @typedef {(sample: Sample, history: History) => number | null} Measure */
 
-  /**
-   * @param {string} title
-   * @param {(value: number) => string} format
-   * @param {1000 | 1024} base
-   * @param {Record<string, Measure>} series
-   */
-  function chart(title, format, base, series) {
-    const view = new Chart(title, Object.keys(series), format, base);
-    broker.watch(() => view.setPoints(points(Object.values(series))), signal);
-    return view.element;
-  }
-}
+/** @type {[title: string, format: (value: number) => string, 1000 | 1024, Record<string, Measure>][]} */
+const CHARTS = [
+  ["Throughput", bytesPerSecond, 1024, { In: rate("bytes_in"), Out: rate("bytes_out") }],
+  ["Records", perSecond, 1000, { In: rate("records_in") }],
+  [
+    "Requests",
+    perSecond,
+    1000,
+    {
+      Produce: rate("produce_requests"),
+      Fetch: rate("fetch_requests"),
+      Failed: rate("failed_requests"),
+    },
+  ],
+  ["Kafka produce latency", microseconds, 1000, percentiles("produce_latency")],
+  ["Fsync latency", microseconds, 1000, percentiles("fsync_latency")],
+  ["Kafka connections", compact, 1000, { Open: (it) => it.connections }],
+  ["CPU", percent, 1000, { "Of one core": (it) => it.cpu_us / it.duration_ms / 10 }],
+  [
+    "Memory",
+    bytes,
+    1024,
+    { Resident: (it) => it.resident_bytes, "Budget used": (it) => it.memory_used_bytes },
+  ],
+  ["Fullest disk", percent, 1000, { Used: (it) => it.disk_used_percent }],
+];
 
-/** @param {Measure[]} measures */
-function points(measures) {
-  return samples.map((now, index) => {
-    const previous = samples[index - 1];
-    // A restart resets the counters. It shows as less uptime than has passed.
-    const isSameRun = previous && now.uptimeMs - previous.uptimeMs > (now.time - previous.time) / 2;
-    const before = isSameRun ? previous : undefined;
-    return { time: now.time, values: measures.map((measure) => measure(now, before)) };
+/**
+ * @param {URLSearchParams} query may have a `broker`, and the period `from` and `to`
+ * @param {AbortSignal} signal
+ */
+export function charts(query, signal) {
+  const broker = query.get("broker");
+  const live = new Live(signal, historyLoader(broker), INTERVAL_MS);
+  const [from, to] = [Number(query.get("from")), Number(query.get("to"))];
+  const initial = from > 0 && to >= from ? { from, to } : undefined;
+  /** @param {Period | undefined} period */
+  const choose = (period) => {
+    remember({ from: period?.from, to: period?.to });
+    for (const chart of views) chart.setSelection(period);
+    sources.show(period);
+  };
+  const sources = busiest(broker, initial, choose, signal);
+  const views = CHARTS.map(([title, format, base, series]) => {
+    const chart = new Chart(title, Object.keys(series), format, base);
+    chart.setSelection(initial);
+    chart.onSelect(choose);
+    live.subscribe((history) => chart.setPoints(points(history, Object.values(series))));
+    return chart;
   });
+  const [throughput, ...others] = views.map((chart) => chart.element);
+  return live.whenLoaded(() => [
+    live.render((history) => missingBrokers(history.missing_brokers)),
+    throughput,
+    sources.element,
+    h("div", { class: "charts" }, others),
+  ]);
 }
 
 /**
- * @param {(stats: Stats) => Int64} counter
+ * Each load asks only for the samples that are new.
+ * @param {string | null} broker
+ * @returns {(signal: AbortSignal) => Promise<History>}
+ */
+function historyLoader(broker) {
+  /** @type {Sample[]} */
+  let known = [];
+  return async (signal) => {
+    const earlier = known;
+    const history = await getHistory({ broker, from: (earlier.at(-1)?.end_ms ?? 0) + 1 }, signal);
+    const all = [...earlier, ...history.samples];
+    const start = (all.at(-1)?.end_ms ?? 0) - SPAN_MS_MAX;
+    known = all.filter((sample) => sample.end_ms >= start);
+    return { ...history, samples: known };
+  };
+}
+
+/**
+ * @param {History} history
+ * @param {Measure[]} measures
+ */
+function points(history, measures) {
+  return history.samples.map((sample) => ({
+    time: sample.end_ms,
+    values: measures.map((measure) => measure(sample, history)),
+  }));
+}
+
+/**
+ * @param {"bytes_in" | "bytes_out" | "records_in" | `${"produce" | "fetch" | "failed"}_requests`} name
  * @returns {Measure}
  */
-function rate(counter) {
-  return (now, before) => {
-    if (!before) return null;
-    const growth = Number(counter(now.stats)) - Number(counter(before.stats));
-    return growth < 0 ? null : (growth * 1000) / (now.uptimeMs - before.uptimeMs);
-  };
+function rate(name) {
+  return (sample) => (sample[name] * 1000) / sample.duration_ms;
 }
 
-/** @param {"produce" | "fsync"} name */
+/** @param {"produce_latency" | "fsync_latency"} name */
 function percentiles(name) {
   /** @type {(rank: number) => Measure} */
-  const at = (rank) => (now, before) => {
-    if (!before) return null;
-    const earlier = before.stats.latency[name].counts;
-    const counts = now.stats.latency[name].counts.map((count, i) => count - (earlier[i] ?? 0));
-    return quantile(rank, now.stats.latency.bounds_us, counts);
-  };
+  const at = (rank) => (sample, history) => quantile(rank, history.bounds_us, sample[name]);
   return { p99: at(0.99), p50: at(0.5) };
-}
-
-/** @param {Stats} stats */
-function diskPercent({ disks }) {
-  const used = disks.map((disk) => 100 - (100 * disk.available_bytes) / (disk.total_bytes || 1));
-  return used.length > 0 ? Math.max(...used) : null;
-}
-
-/** @param {number} value */
-function perSecond(value) {
-  return `${compact(value)}/s`;
 }
 
 /** @param {number} value */

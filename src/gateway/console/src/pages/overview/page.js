@@ -7,17 +7,17 @@ import { bytes, dateTime, duration, integer, UNKNOWN } from "../../lib/format.js
 import { href } from "../../lib/location.js";
 import { configTable } from "../../ui/configs.js";
 import { code, facts, header, meter, notice, section, stats, tabs } from "../../ui/parts.js";
-import { brokerTable } from "./brokers.js";
+import { brokerChoice, brokerTable } from "./brokers.js";
 import { charts } from "./charts.js";
 import { broker, statusBadge } from "./status.js";
 
 /** @param {Visit} visit */
-export function overviewPage({ path, signal }) {
+export function overviewPage({ path, query, signal }) {
   /** @param {Overview} first */
   const content = (first) => [
     broker.render(summary, signal),
     tabs(["overview"], path[1], {
-      metrics: ["Metrics", () => metrics(first, signal)],
+      metrics: ["Metrics", () => metrics(first, query, signal)],
       configuration: ["Configuration", () => configTable(brokerConfigs(first.node_id), signal)],
     }),
   ];
@@ -49,19 +49,22 @@ function summary({ health, uptime_ms, topics, partitions, stats: counters, addre
 
 /**
  * @param {Overview} first
+ * @param {URLSearchParams} query
  * @param {AbortSignal} signal
  */
-function metrics(first, signal) {
+function metrics(first, query, signal) {
   const cards = [identity(signal), broker.render((it) => it.stats && capacity(it.stats), signal)];
   if (first.stats?.cluster) cards.push(cluster(signal));
   return [
+    first.stats?.cluster &&
+      h("div", { class: "actions" }, brokerChoice(first.stats.cluster.brokers, query)),
+    first.stats
+      ? charts(query, signal)
+      : notice("info", "Metrics need the right Describe on the cluster."),
     first.stats?.cluster && [
       brokerTable(signal),
-      notice("info", "The charts, the capacity and the configuration are those of the controller."),
+      notice("info", "The capacity and the configuration are those of the controller."),
     ],
-    first.stats
-      ? charts(signal)
-      : notice("info", "Metrics need the right Describe on the cluster."),
     h("div", { class: "columns" }, cards),
   ];
 }

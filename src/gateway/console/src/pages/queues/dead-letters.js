@@ -3,7 +3,7 @@
 /** @import { Column } from "../../ui/table.js" */
 import { alterQueue, listDeadLetters, purge, redrive } from "../../api/queues.js";
 import { PREVIEW } from "../../api/records.js";
-import { createTopic, listTopics } from "../../api/topics.js";
+import { createTopic, findTopic } from "../../api/topics.js";
 import { h } from "../../lib/dom.js";
 import { count, dateTime, words } from "../../lib/format.js";
 import { navigate } from "../../lib/location.js";
@@ -162,8 +162,7 @@ function openEnable(group) {
     submit: "Turn on",
     async action() {
       const name = topic.control.value;
-      const { topics } = await listTopics({ search: name });
-      if (!topics.some((it) => it.name === name)) {
+      if (!(await findTopic(name))) {
         await createTopic(name, undefined, [["errors.deadletterqueue.group.enable", "true"]]);
       }
       await alterQueue(group, {

@@ -6,10 +6,9 @@ import { count, integer } from "../../lib/format.js";
 import { href, navigate } from "../../lib/location.js";
 import { configTable } from "../../ui/configs.js";
 import { confirm } from "../../ui/dialog.js";
-import { Live } from "../../ui/live.js";
 import { button, code, empty, header, notice, stats, tabs } from "../../ui/parts.js";
-import { numberColumn, Table } from "../../ui/table.js";
-import { chartedLag, lagChart, totalLag } from "../groups/lag.js";
+import { numberColumn, pagedTable } from "../../ui/table.js";
+import { lagChart, partialLagNotice, totalLag } from "../groups/lag.js";
 import { memberTable, partitionKey, stateBadge, TOPIC_AND_PARTITION } from "../groups/parts.js";
 import { openReset } from "../groups/reset.js";
 import { deadLetters } from "./dead-letters.js";
@@ -30,19 +29,20 @@ const COLUMNS = [
  * @param {Visit} visit
  */
 export function queuePage(group, { path, signal }) {
-  const live = new Live(signal, (signal) => getQueue(group, signal), 2000);
-  const reset = () => openReset(queueReset(group), live.value?.topics ?? [], live.refresh);
+  const { live, element: partitions } = partitionTable(group, signal);
+  const reset = () => openReset(queueReset(group), live.value, live.refresh);
   const actions = live.render(() => [
     button("Delete", () => remove(group), { kind: "danger" }),
     button("Reset offsets", reset),
   ]);
   /** @param {Queue} queue */
   const content = (queue) => {
-    const chart = lagChart(group, live, { Lag: chartedLag, "In flight": (it) => it.in_flight });
+    const chart = lagChart(group, live, signal);
     return [
       live.render(summary),
+      live.render(partialLagNotice),
       tabs(["queues", group], path[2], {
-        partitions: ["Partitions", () => [chart, partitionTable(live)]],
+        partitions: ["Partitions", () => [chart, partitions]],
         "dead-letters": ["Dead letters", () => deadLetters(queue, signal)],
         members: ["Members", () => memberTable(live)],
         configuration: ["Configuration", () => configTable(queueConfigs(group), signal)],
@@ -78,17 +78,21 @@ function summary({
   ];
 }
 
-/** @param {Live<Queue>} live */
-function partitionTable(live) {
-  const table = new Table({
+/**
+ * @param {string} group
+ * @param {AbortSignal} signal
+ */
+function partitionTable(group, signal) {
+  return pagedTable(signal, (page, signal) => getQueue(group, page, signal), 2000, {
     label: "Partitions",
     columns: COLUMNS,
+    rows: (/** @type {Queue} */ queue) => queue.partitions,
     key: partitionKey,
+    sorts: { Topic: "name", Lag: "lag" },
     sortBy: "Topic",
+    hasFilter: false,
     empty: empty("No partitions", "They appear when a worker subscribes to a topic."),
   });
-  live.subscribe((queue) => table.setRows(queue.partitions));
-  return table.element;
 }
 
 /** @param {string} group */

@@ -6,9 +6,8 @@ import { createTopic } from "../../api/topics.js";
 import { href, navigate } from "../../lib/location.js";
 import { openForm } from "../../ui/dialog.js";
 import { field, input } from "../../ui/form.js";
-import { Live } from "../../ui/live.js";
 import { button, empty, header, link, muted } from "../../ui/parts.js";
-import { numberColumn, Table, textColumn } from "../../ui/table.js";
+import { numberColumn, pagedTable, textColumn } from "../../ui/table.js";
 import { topicField } from "../../ui/topic-input.js";
 import { commandLine } from "../overview/status.js";
 
@@ -24,24 +23,23 @@ const COLUMNS = [
 
 /** @param {Visit} visit */
 export function schedulesPage({ signal }) {
-  const live = new Live(signal, listScheduleTopics, 3000);
-  const table = new Table({
+  const { live, element } = pagedTable(signal, listScheduleTopics, 3000, {
     label: "Schedule topics",
     columns: COLUMNS,
+    rows: (page) => page.topics,
     key: (it) => it.topic,
+    sorts: { "Schedule topic": "name", Pending: "pending" },
     sortBy: "Schedule topic",
-    search: (it) => `${it.topic} ${it.target ?? ""}`,
     empty: empty(
       "No schedule topics",
       "Create one, then produce to it with the header x-deliver-at or x-deliver-after.",
       commandLine("echo ship | highwater produce reminders --header x-deliver-after=PT15M", signal),
     ),
   });
-  live.subscribe(({ topics }) => table.setRows(topics));
   const about =
     "A schedule topic holds each record until it is due, then writes it to a target topic.";
   const actions = button("Create schedule topic", create, { kind: "primary", icon: "plus" });
-  return [header("Schedules", { about, actions }), live.whenLoaded(() => table.element)];
+  return [header("Schedules", { about, actions }), live.whenLoaded(() => element)];
 }
 
 function create() {

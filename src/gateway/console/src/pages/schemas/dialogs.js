@@ -18,7 +18,7 @@ const LEVELS = ["BACKWARD", "FORWARD", "FULL"].flatMap((it) => [it, `${it}_TRANS
 
 const CHOICES = { compatibility: [...LEVELS, "NONE"], mode: ["READWRITE", "READONLY", "IMPORT"] };
 
-/** @param {Schema} schema */
+/** @param {Pick<Schema, "schemaType">} schema */
 export function formatOf({ schemaType = "AVRO" }) {
   return FORMATS[schemaType] ?? schemaType;
 }

@@ -1,25 +1,21 @@
-/** @import { Version } from "../../api/schemas.js" */
+/** @import { Page } from "../../api/http.js" */
+/** @import { SubjectSummary } from "../../api/schemas.js" */
 /** @import { Visit } from "../../lib/location.js" */
 /** @import { Column } from "../../ui/table.js" */
-import {
-  deleteSubject,
-  getSettings,
-  listDeletedSubjects,
-  listLatest,
-  versionsWithId,
-} from "../../api/schemas.js";
-import { h } from "../../lib/dom.js";
+import { deleteSubject, getSettings, listSubjects, versionsWithId } from "../../api/schemas.js";
 import { href } from "../../lib/location.js";
 import { confirm } from "../../ui/dialog.js";
 import { Live, SLOW_INTERVAL_MS } from "../../ui/live.js";
 import { badge, button, code, empty, header, link, section } from "../../ui/parts.js";
-import { actionColumn, numberColumn, Table, textColumn } from "../../ui/table.js";
+import { actionColumn, numberColumn, pagedTable, textColumn } from "../../ui/table.js";
 import { formatOf, openRegister, openSettings } from "./dialogs.js";
+import { subjectLink } from "./names.js";
 
-/** @type {Column<Version>[]} */
+/** @type {Column<SubjectSummary>[]} */
 const COLUMNS = [
-  textColumn("Subject", (it) => it.subject, { format: (name) => link("schemas", name) }),
-  textColumn("Format", formatOf, { format: (name) => badge(name) }),
+  { title: "Subject", cell: (it) => subjectLink(it.subject) },
+  { title: "Topic", cell: (it) => it.topic && link("topics", it.topic), class: "optional" },
+  { title: "Format", cell: (it) => badge(formatOf({ schemaType: it.format })) },
   numberColumn("Latest version", (it) => it.version),
   numberColumn("Schema id", (it) => it.id, { format: String, optional: true }),
 ];
@@ -27,22 +23,21 @@ const COLUMNS = [
 /** @param {Visit} visit */
 export function schemasPage({ query, signal }) {
   const id = query.get("id");
-  if (id) return schemaById(id, signal);
-  const live = new Live(signal, (signal) => listLatest({}, signal), SLOW_INTERVAL_MS);
+  if (id) return schemaById(id, query.get("subject"), signal);
   const settings = new Live(signal, (signal) => getSettings(undefined, signal));
-  const table = new Table({
+  const { live, element } = pagedTable(signal, listSubjects, SLOW_INTERVAL_MS, {
     label: "Subjects",
     columns: COLUMNS,
+    rows: (page) => page.subjects,
     key: (it) => it.subject,
+    sorts: { Subject: "name", Format: "format", "Latest version": "version", "Schema id": "id" },
     sortBy: "Subject",
-    search: (it) => it.subject,
     empty: empty(
       "No schemas",
       "Register one here, or let a serializer do it. Confluent's clients need only this setting:",
       `schema.registry.url=${location.origin}`,
     ),
   });
-  live.subscribe(table.setRows);
   const about = settings.render(
     (it) => `Global compatibility ${it.compatibility} · mode ${it.mode}`,
   );
@@ -54,13 +49,12 @@ export function schemasPage({ query, signal }) {
   ];
   return [
     header("Schemas", { about, actions }),
-    live.whenLoaded(() => [table.element, deletedSubjects(signal)]),
+    live.whenLoaded(() => [element, deletedSubjects(signal)]),
   ];
 }
 
 /** @param {AbortSignal} signal */
 function deletedSubjects(signal) {
-  const live = new Live(signal, listDeletedSubjects);
   /** @param {string} subject */
   const erase = (subject) =>
     confirm({
@@ -81,11 +75,20 @@ function deletedSubjects(signal) {
     textColumn("Subject", String),
     actionColumn((subject) => button("Delete permanently", () => erase(subject))),
   ];
-  const table = new Table({ label: "Deleted subjects", columns, key: String, empty: "" });
-  const element = section("Deleted subjects", table.element);
+  /** @type {(page: Page, signal: AbortSignal) => ReturnType<typeof listSubjects>} */
+  const load = (page, signal) => listSubjects({ ...page, deleted: true }, signal);
+  const { live, element: table } = pagedTable(signal, load, undefined, {
+    label: "Deleted subjects",
+    columns,
+    rows: (page) => page.subjects.map((it) => it.subject),
+    key: String,
+    sorts: { Subject: "name" },
+    hasFilter: false,
+    empty: "",
+  });
+  const element = section("Deleted subjects", table);
   live.watch(() => {
-    table.setRows(live.value ?? []);
-    element.hidden = !live.value?.length;
+    element.hidden = !live.value?.total;
   });
   return element;
 }
@@ -93,15 +96,17 @@ function deletedSubjects(signal) {
 /**
  * A record names only the id of its schema. This goes on to the subject if there is just one.
  * @param {string} id
+ * @param {string | null} hint the subject of the record, which tells the context of the id
  * @param {AbortSignal} signal
  */
-function schemaById(id, signal) {
-  const live = new Live(signal, (signal) => versionsWithId(id, signal));
+function schemaById(id, hint, signal) {
+  const live = new Live(signal, (signal) => versionsWithId(id, hint, signal));
   const content = live.whenLoaded((versions) => {
-    const choices = versions.map(({ subject, version }) =>
-      h("a", { href: href(["schemas", subject], { version }) }, `${subject}, version ${version}`),
-    );
-    if (choices.length === 1 && choices[0]) location.replace(choices[0].hash);
+    const choices = versions.map(({ subject, version }) => subjectLink(subject, version));
+    const [only] = versions;
+    if (versions.length === 1 && only) {
+      location.replace(href(["schemas", only.subject], { version: only.version }));
+    }
     return choices.length > 0 ? choices : empty("No subject", "Its versions have been deleted.");
   });
   return [header(`Schema ${id}`, { parent: "schemas" }), content];

@@ -1,13 +1,16 @@
 /** @import { Version } from "../../api/schemas.js" */
 /** @import { Visit } from "../../lib/location.js" */
+import { bestMatches } from "../../api/http.js";
 import {
   deleteSubject,
   deleteVersion,
   getSettings,
   getVersion,
+  listSubjects,
   listVersions,
 } from "../../api/schemas.js";
 import { h } from "../../lib/dom.js";
+import { visible } from "../../lib/format.js";
 import { isJson } from "../../lib/json.js";
 import { href, navigate } from "../../lib/location.js";
 import { copyButton, diffBlock, jsonBlock, textBlock } from "../../ui/code.js";
@@ -15,8 +18,10 @@ import { confirm } from "../../ui/dialog.js";
 import { keepFocus } from "../../ui/focus.js";
 import { select } from "../../ui/form.js";
 import { Live } from "../../ui/live.js";
-import { button, code, header, section, stats } from "../../ui/parts.js";
+import { button, code, header, link, notice, section, stats } from "../../ui/parts.js";
+import { contractText, metadataSection, ruleSection } from "./contract.js";
 import { formatOf, openRegister, openSettings, readable } from "./dialogs.js";
+import { referredSubject, splitSubject, subjectLink } from "./names.js";
 
 const SOFT_DELETION = " Its schemas stay readable by id, so existing records can still be decoded.";
 
@@ -44,10 +49,30 @@ export function subjectPage(name, { query, signal }) {
       Compatibility: settings.render((it) => it.compatibility),
       Mode: settings.render((it) => it.mode),
     }),
+    metadataSection(subject.shown),
     schemaSection(subject),
+    ruleSection(subject.shown),
     references(subject.shown),
   ];
-  return [header(name, { parent: "schemas", actions }), live.whenLoaded(content)];
+  const { context, name: title } = splitSubject(name);
+  const about = [
+    context ? ["Context ", code(visible(context))] : "Default context",
+    topicLink(name, signal),
+    live.render(({ shown }) => [" · GUID ", code(shown.guid)]),
+  ].flat();
+  return [header(title, { parent: "schemas", about, actions }), live.whenLoaded(content)];
+}
+
+/**
+ * @param {string} subject
+ * @param {AbortSignal} signal
+ */
+function topicLink(subject, signal) {
+  const live = new Live(signal, (signal) => listSubjects(bestMatches(subject, 10), signal));
+  return live.render(({ subjects }) => {
+    const topic = subjects.find((it) => it.subject === subject)?.topic;
+    return topic ? [" · topic ", link("topics", topic)] : undefined;
+  });
 }
 
 /**
@@ -83,7 +108,7 @@ function schemaSection({ versions, shown, compared }) {
   compare.addEventListener("change", open);
 
   const plain = isJson(shown.schema) ? jsonBlock : textBlock;
-  const block = compared ? diffBlock(readable(compared), readable(shown)) : plain(shown.schema);
+  const block = compared ? changes(compared, shown) : plain(shown.schema);
   block.classList.add("whole");
   const hasOthers = versions.length > 1;
   return section("Schema", block, [
@@ -94,14 +119,28 @@ function schemaSection({ versions, shown, compared }) {
   ]);
 }
 
+/**
+ * Scrolls to the first change once it is shown.
+ * @param {Version} before
+ * @param {Version} after
+ */
+function changes(before, after) {
+  const text = (/** @type {Version} */ version) => readable(version) + contractText(version);
+  const block = diffBlock(text(before), text(after));
+  const first = block.querySelector("ins, del");
+  if (!first)
+    return notice("info", `Versions ${before.version} and ${after.version} read the same.`);
+  requestAnimationFrame(() => {
+    const isInView = first.getBoundingClientRect().bottom < innerHeight;
+    if (!isInView) first.scrollIntoView({ block: "center" });
+  });
+  return block;
+}
+
 /** @param {Version} version */
-function references({ references = [] }) {
+function references({ subject: referrer, references = [] }) {
   const lines = references.map(({ name, subject, version }) => {
-    const target = h(
-      "a",
-      { href: href(["schemas", subject], { version }) },
-      `${subject}, version ${version}`,
-    );
+    const target = subjectLink(referredSubject(subject, referrer), version);
     return h("div", {}, h("dt", {}, name), h("dd", {}, target));
   });
   return lines.length > 0 && section("References", h("dl", { class: "facts" }, lines));

@@ -5,9 +5,9 @@ import { fill, h } from "../../lib/dom.js";
 import { count, words } from "../../lib/format.js";
 import { confirm, openForm } from "../../ui/dialog.js";
 import { checkbox, field, input, row, select, shownFor } from "../../ui/form.js";
-import { Live, SLOW_INTERVAL_MS } from "../../ui/live.js";
+import { SLOW_INTERVAL_MS } from "../../ui/live.js";
 import { badge, button, code, empty, muted } from "../../ui/parts.js";
-import { actionColumn, Table, textColumn } from "../../ui/table.js";
+import { actionColumn, pagedTable, textColumn } from "../../ui/table.js";
 import { broker } from "../overview/status.js";
 
 const CONFIGS = ["DESCRIBE_CONFIGS", "ALTER_CONFIGS"];
@@ -30,11 +30,7 @@ const COLUMNS = [
     format: (it) => badge(words(it), it === "ALLOW" ? "good" : "danger"),
   }),
   textColumn("Operation", (acl) => words(acl.operation)),
-  {
-    title: "Resource",
-    cell: resourceOf,
-    order: (acl) => `${acl.resource_type} ${acl.resource_name}`,
-  },
+  { title: "Resource", cell: resourceOf },
   textColumn("Host", (acl) => acl.host, { optional: true }),
 ];
 
@@ -53,34 +49,30 @@ export function acls(signal) {
 
 /** @param {AbortSignal} signal */
 function aclTable(signal) {
-  const live = new Live(signal, listAcls, SLOW_INTERVAL_MS);
-  /** @param {Acl} acl */
-  const text = (acl) => [
-    acl.principal,
-    acl.permission,
-    acl.operation,
-    acl.resource_type,
-    acl.pattern_type,
-    acl.resource_name,
-    acl.host,
-  ];
-  const table = new Table({
+  /** @type {() => unknown} */
+  const refresh = () => live.refresh();
+  /** @type {Column<Acl>} */
+  const deletion = actionColumn((acl) => button("Delete", () => remove(acl, refresh)));
+  const { live, element } = pagedTable(signal, listAcls, SLOW_INTERVAL_MS, {
     label: "ACLs",
-    columns: [
-      ...COLUMNS,
-      actionColumn((/** @type {Acl} */ acl) => button("Delete", () => remove(acl, live.refresh))),
-    ],
-    key: (acl) => JSON.stringify(text(acl)),
+    columns: [...COLUMNS, deletion],
+    rows: (page) => page.acls,
+    key: (acl) => JSON.stringify(acl),
+    sorts: {
+      Principal: "principal",
+      Permission: "permission",
+      Operation: "operation",
+      Resource: "name",
+      Host: "host",
+    },
     sortBy: "Principal",
-    search: (acl) => text(acl).join(" "),
-    tools: button("Create ACLs", () => create(live.refresh), { kind: "primary", icon: "plus" }),
+    tools: button("Create ACLs", () => create(refresh), { kind: "primary", icon: "plus" }),
     empty: empty(
       "No ACLs",
       "Only super users have access, unless allow.everyone.if.no.acl.found is set.",
     ),
   });
-  live.subscribe(({ data }) => table.setRows(data));
-  return live.whenLoaded(() => table.element);
+  return live.whenLoaded(() => element);
 }
 
 /** @param {Acl} acl */

@@ -2,7 +2,8 @@
 /** @import { Column } from "../../ui/table.js" */
 import { alterQuota, listQuotas } from "../../api/security.js";
 import { h } from "../../lib/dom.js";
-import { bytes, integer, UNKNOWN } from "../../lib/format.js";
+import { bytesPerSecond, integer, UNKNOWN } from "../../lib/format.js";
+import { configValue, editable, quantityOf } from "../../ui/amounts.js";
 import { confirm, openForm } from "../../ui/dialog.js";
 import { field, input, row, select, shownFor } from "../../ui/form.js";
 import { Live, SLOW_INTERVAL_MS } from "../../ui/live.js";
@@ -21,14 +22,14 @@ const LIMITS = [
   {
     key: "producer_byte_rate",
     title: "Produce",
-    unit: "Bytes a second",
-    format: (it) => `${bytes(it)}/s`,
+    unit: "A second, such as 10 MiB",
+    format: bytesPerSecond,
   },
   {
     key: "consumer_byte_rate",
     title: "Fetch",
-    unit: "Bytes a second",
-    format: (it) => `${bytes(it)}/s`,
+    unit: "A second, such as 10 MiB",
+    format: bytesPerSecond,
   },
   {
     key: "request_percentage",
@@ -112,9 +113,9 @@ function edit(quota, done) {
   });
   const limits = LIMITS.map(({ key, title, unit }) => {
     const control = input({
-      pattern: "[0-9]+([.][0-9]+)?",
+      pattern: !quantityOf(key) && "[0-9]+([.][0-9]+)?",
       placeholder: "No limit",
-      value: `${quota?.values[key] ?? ""}`,
+      value: editable(key, `${quota?.values[key] ?? ""}`),
     });
     const kinds = key === "connection_creation_rate" ? ["ip"] : CLIENT_KINDS;
     return { key, control, element: shownFor(kind, kinds, field(title, control, unit)) };
@@ -143,7 +144,7 @@ function edit(quota, done) {
       if (changed.length === 0) throw new Error("Enter at least one limit.");
       const values = changed.map(({ key, control }) => [
         key,
-        control.value ? Number(control.value) : null,
+        control.value ? Number(configValue(key, control.value)) : null,
       ]);
       await alterQuota({
         entity: quota?.entity ?? Object.fromEntries(entity),

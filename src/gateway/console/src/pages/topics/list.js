@@ -1,18 +1,18 @@
-/** @import { TopicSummary } from "../../api/topics.js" */
+/** @import { TopicSummary, TopicSums } from "../../api/topics.js" */
+/** @import { Page } from "../../api/http.js" */
 /** @import { Visit } from "../../lib/location.js" */
 /** @import { Column } from "../../ui/table.js" */
 import { createTopic, listTopics } from "../../api/topics.js";
-import { h } from "../../lib/dom.js";
-import { bytes, duration, integer, sum, UNKNOWN, words } from "../../lib/format.js";
+import { h, patch } from "../../lib/dom.js";
+import { bytes, duration, integer, UNKNOWN, words } from "../../lib/format.js";
 import { href, navigate, remember } from "../../lib/location.js";
+import { amountHint, configValue } from "../../ui/amounts.js";
 import { openForm } from "../../ui/dialog.js";
 import { checkbox, field, input, integerInput, pairs, row, select } from "../../ui/form.js";
 import { Live } from "../../ui/live.js";
-import { badge, button, empty, header, link, notice, stats } from "../../ui/parts.js";
-import { numberColumn, Table, textColumn } from "../../ui/table.js";
+import { badge, button, empty, header, link, stats } from "../../ui/parts.js";
+import { numberColumn, pagedTable, textColumn } from "../../ui/table.js";
 import { commandLine } from "../overview/status.js";
-
-const DAY_MS = 86_400_000;
 
 /** @type {Column<TopicSummary>[]} */
 const COLUMNS = [
@@ -20,10 +20,7 @@ const COLUMNS = [
   numberColumn("Partitions", (topic) => topic.partitions, { optional: true }),
   numberColumn("Records", (topic) => topic.records),
   numberColumn("Size", (topic) => topic.size_bytes, { format: bytes }),
-  numberColumn("Retention", retentionOf, {
-    format: (ms) => (ms === Infinity ? "Unlimited" : duration(ms)),
-    optional: true,
-  }),
+  { title: "Retention", cell: retentionOf, class: "number optional" },
   textColumn("Cleanup", (topic) => topic.cleanup_policy ?? UNKNOWN, {
     format: badge,
     optional: true,
@@ -32,14 +29,24 @@ const COLUMNS = [
 
 /** @param {Visit} visit */
 export function topicsPage({ query, signal }) {
-  const live = new Live(signal, (signal) => listTopics({}, signal), 5000);
   const internal = checkbox("Show internal topics", query.has("internal"));
-  const table = new Table({
+  /** @type {(page: Page, signal: AbortSignal) => ReturnType<typeof listTopics>} */
+  const load = (page, signal) =>
+    listTopics({ ...page, internal: internal.control.checked }, signal);
+  const { live, element } = pagedTable(signal, load, 5000, {
     label: "Topics",
     columns: COLUMNS,
+    rows: (page) => page.topics,
     key: (topic) => topic.name,
+    sorts: {
+      Name: "name",
+      Partitions: "partitions",
+      Records: "records",
+      Size: "size",
+      Retention: "retention",
+      Cleanup: "cleanup_policy",
+    },
     sortBy: "Name",
-    search: (topic) => topic.name,
     tools: internal.element,
     empty: empty(
       "No topics",
@@ -47,36 +54,34 @@ export function topicsPage({ query, signal }) {
       commandLine("highwater topic create orders", signal),
     ),
   });
-  const show = () => {
-    const topics = live.value?.topics ?? [];
-    table.setRows(topics.filter((topic) => internal.control.checked || !topic.is_internal));
-  };
-  live.subscribe(show);
+  // The sums visit every log, so they do not hold up the list.
+  const sums = new Live(signal, (signal) => listTopics({ limit: 0, sums: true }, signal), 5000);
   internal.control.addEventListener("change", () => {
     remember({ internal: internal.control.checked || undefined });
-    show();
+    void live.refresh();
   });
   return [
     header("Topics", {
       actions: button("Create topic", create, { kind: "primary", icon: "plus" }),
     }),
-    live.whenLoaded(() => [live.render(totals), table.element]),
+    live.whenLoaded(() => [totals(sums), element]),
   ];
 }
 
-/** @param {{ total: number, topics: TopicSummary[] }} listing */
-function totals({ total, topics }) {
-  const own = topics.filter((topic) => !topic.is_internal);
-  return [
-    stats({
-      Topics: integer(own.length),
-      Partitions: integer(sum(own.map((topic) => topic.partitions))),
-      Records: integer(sum(own.map((topic) => topic.records))),
-      Size: bytes(sum(own.map((topic) => topic.size_bytes))),
-    }),
-    total > topics.length &&
-      notice("warning", `Only ${integer(topics.length)} of ${integer(total)} topics are listed.`),
-  ];
+/** @param {Live<{ total: number, sums?: TopicSums }>} live */
+function totals(live) {
+  const element = h("div", { class: "contents" });
+  live.watch(() => {
+    const { total, sums } = live.value ?? {};
+    const figures = stats({
+      Topics: integer(total),
+      Partitions: integer(sums?.partitions),
+      Records: integer(sums?.records),
+      Size: bytes(sums?.size_bytes),
+    });
+    patch(element, figures);
+  });
+  return element;
 }
 
 /** @param {TopicSummary} topic */
@@ -92,8 +97,8 @@ function nameOf({ name, is_internal, kind }) {
 }
 
 /** @param {TopicSummary} topic */
-function retentionOf({ cleanup_policy, retention_ms }) {
-  return retention_ms === -1 || cleanup_policy === "compact" ? Infinity : retention_ms;
+export function retentionOf({ cleanup_policy, retention_ms }) {
+  return retention_ms === -1 || cleanup_policy === "compact" ? "Unlimited" : duration(retention_ms);
 }
 
 function create() {
@@ -105,30 +110,27 @@ function create() {
     compact: "Compact",
     "compact,delete": "Both",
   });
-  const retention = select([
-    ["", "Default"],
-    ...[DAY_MS / 24, DAY_MS, 7 * DAY_MS, 30 * DAY_MS, 365 * DAY_MS].map(
-      (ms) => /** @type {[string, string]} */ ([`${ms}`, duration(ms)]),
-    ),
-    ["-1", "Unlimited"],
-  ]);
+  const retention = input({ placeholder: "Default" });
   const configs = pairs("Config");
   openForm({
     title: "Create topic",
     content: [
       field("Name", name, "Letters, digits, periods, underscores and hyphens."),
-      row(
-        field("Partitions", partitions),
-        field("Retention", retention),
-        field("Cleanup", cleanup),
-      ),
+      row(field("Partitions", partitions), field("Cleanup", cleanup)),
+      field("Retention", retention, amountHint(retention, "retention.ms")),
       configs.element,
     ],
     submit: "Create",
     async action() {
       const chosen = { "cleanup.policy": cleanup.value, "retention.ms": retention.value };
       const all = [...Object.entries(chosen).filter(([, value]) => value), ...configs.values()];
-      await createTopic(name.value, partitions.value ? Number(partitions.value) : undefined, all);
+      /** @type {[string, string][]} */
+      const values = all.map(([name, text]) => [name, configValue(name, text)]);
+      await createTopic(
+        name.value,
+        partitions.value ? Number(partitions.value) : undefined,
+        values,
+      );
       return `Created ${name.value}`;
     },
     done: () => navigate(href(["topics", name.value])),

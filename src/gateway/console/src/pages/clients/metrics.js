@@ -1,12 +1,12 @@
-/** @import { Client, Series } from "../api/clients.js" */
-/** @import { Visit } from "../lib/location.js" */
-/** @import { Column } from "../ui/table.js" */
-import { getClient, listClients } from "../api/clients.js";
-import { relative, UNKNOWN } from "../lib/format.js";
-import { Live } from "../ui/live.js";
-import { badge, empty, facts, header, link, section } from "../ui/parts.js";
-import { numberColumn, Table, textColumn } from "../ui/table.js";
-import { broker } from "./overview/status.js";
+/** @import { Client, Series } from "../../api/clients.js" */
+/** @import { Visit } from "../../lib/location.js" */
+/** @import { Column } from "../../ui/table.js" */
+import { getClient, listClients } from "../../api/clients.js";
+import { relative, UNKNOWN } from "../../lib/format.js";
+import { Live } from "../../ui/live.js";
+import { badge, empty, facts, header, link, section } from "../../ui/parts.js";
+import { numberColumn, Table, textColumn } from "../../ui/table.js";
+import { broker } from "../overview/status.js";
 
 const VALUE = new Intl.NumberFormat("en-US", { maximumFractionDigits: 3 });
 
@@ -39,8 +39,8 @@ const SERIES_COLUMNS = [
   },
 ];
 
-/** @param {Visit} visit */
-export function clientsPage({ signal }) {
+/** @param {AbortSignal} signal */
+export function pushedMetrics(signal) {
   const live = new Live(signal, listClients, 3000);
   const clients = new Table({
     label: "Clients",
@@ -69,10 +69,7 @@ export function clientsPage({ signal }) {
     clients.setRows(it.clients);
     subscriptions.setRows(Object.entries(it.subscriptions));
   });
-  return [
-    header("Clients", { about: "The metrics that producers and consumers push to this broker." }),
-    live.whenLoaded(() => [clients.element, section("Subscriptions", subscriptions.element)]),
-  ];
+  return live.whenLoaded(() => [clients.element, section("Subscriptions", subscriptions.element)]);
 }
 
 /**
