@@ -63,6 +63,9 @@ const PAGES = {
 
 suite(`${TOPICS} topics and ${SUBJECTS} subjects`, { options: OPTIONS, prepare }, (test) => {
   test("are loaded a page at a time", async (ui, broker) => {
+    const devTools = await ui.page.context().newCDPSession(ui.page);
+    await devTools.send("Network.enable");
+    await devTools.send("Network.setCacheDisabled", { cacheDisabled: true });
     for (const [path, text] of Object.entries(PAGES)) {
       await ui.page.goto("about:blank");
       await assertLight(ui, path, async () => {
@@ -112,7 +115,9 @@ async function assertLight(ui, name, step) {
   const responses = [];
   /** @param {import("playwright-core").Response} response */
   const count = (response) => {
-    responses.push([response.url(), Number(response.headers()["content-length"] ?? 0)]);
+    // A body without a length must not pass as empty.
+    const length = response.headers()["content-length"] ?? Infinity;
+    if (response.status() === 200) responses.push([response.url(), Number(length)]);
   };
   ui.page.on("response", count);
   await step();

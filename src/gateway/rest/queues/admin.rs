@@ -124,7 +124,8 @@ pub(super) async fn list_queues(
     Query(page): Query<Page>,
     Query(truncation): Query<Truncation>,
 ) -> Result<Response, ApiError> {
-    let queues = describe::list(&session).await?;
+    let matcher = page.matcher();
+    let queues = describe::list_where(&session, move |id| matcher.may_match(id)).await?;
     let listed = off_thread(move || {
         let page = page.unlimited_by_default();
         let matcher = page.matcher();

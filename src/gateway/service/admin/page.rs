@@ -100,6 +100,11 @@ impl Matcher {
         self.matches_with(name, std::iter::empty::<&str>())
     }
 
+    /// Tests only `search`, for a name whose other texts are expensive to find.
+    pub fn may_match(&self, name: &str) -> bool {
+        name.to_lowercase().contains(&self.search)
+    }
+
     /// The words of the filter may also be in `texts`.
     pub fn matches_with(
         &self,

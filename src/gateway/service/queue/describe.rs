@@ -67,7 +67,16 @@ impl Queue {
 
 /// The share groups that the caller may describe, sorted by id.
 pub async fn list(session: &Session) -> Result<Vec<Queue>, ApiError> {
-    let ids = visible_groups(session, |_, group_type| group_type == "share").await?;
+    list_where(session, |_| true).await
+}
+
+/// Like [`list`], but describes only the groups whose id `is_wanted`.
+pub async fn list_where(
+    session: &Session,
+    is_wanted: impl Fn(&str) -> bool + Send + Sync + 'static,
+) -> Result<Vec<Queue>, ApiError> {
+    let is_listed = move |id: &str, group_type: &str| group_type == "share" && is_wanted(id);
+    let ids = visible_groups(session, is_listed).await?;
     let described = futures_util::stream::iter(ids).map(|id| {
         let session = session.clone();
         async move { describe(&session, &id).await }

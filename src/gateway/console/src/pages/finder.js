@@ -10,6 +10,7 @@ import { visible, words } from "../lib/format.js";
 import { href } from "../lib/location.js";
 import { openDialog } from "../ui/dialog.js";
 import { input } from "../ui/form.js";
+import { coalesced } from "../ui/live.js";
 import { muted } from "../ui/parts.js";
 
 const RESULTS_MAX = 10;
@@ -20,12 +21,13 @@ const RESULTS_MAX = 10;
 export function openFinder(sections) {
   const results = h("nav", { "aria-label": "Results" });
   const pages = sections.map((name) => ({ path: [name], name: words(name), kind: "Page" }));
-  const update = async () => {
+  const update = coalesced(async () => {
     const search = text.value;
     const found = search ? best([...pages, ...(await candidates(search))], search) : pages;
     if (search !== text.value) return;
     fill(results, found.length > 0 ? found.map(result) : muted("No match"));
-  };
+  });
+  /** @type {Promise<unknown>} */
   let updated = Promise.resolve();
   const oninput = () => {
     updated = update();

@@ -139,6 +139,26 @@ export class Live {
   }
 }
 
+/**
+ * Runs `task` once at a time. All calls during a run lead to one more, so typing cannot queue up
+ * requests. A call's promise settles after a run that began after it.
+ * @param {() => Promise<unknown>} task
+ */
+export function coalesced(task) {
+  /** @type {Promise<unknown>} */
+  let latest = Promise.resolve();
+  let isQueued = false;
+  const run = () => {
+    isQueued = false;
+    return task();
+  };
+  return () => {
+    if (!isQueued) latest = latest.then(run, run);
+    isQueued = true;
+    return latest;
+  };
+}
+
 export function loading() {
   return h("div", { class: "loading", role: "status" }, "Loading…");
 }

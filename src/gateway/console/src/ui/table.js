@@ -7,7 +7,7 @@ import { arrange, fill, h, patch } from "../lib/dom.js";
 import { integer } from "../lib/format.js";
 import { currentLocation, remember } from "../lib/location.js";
 import { icon } from "./icons.js";
-import { Live } from "./live.js";
+import { coalesced, Live } from "./live.js";
 import { button, empty } from "./parts.js";
 
 const PAGE_ROWS = 50;
@@ -119,7 +119,7 @@ export class Table {
   setRows = (rows, total = rows.length) => {
     // The list may have become shorter than the page that was chosen.
     if (this.#remote && rows.length === 0 && total > 0) {
-      this.#turnTo(Math.ceil(total / this.#pageRows) - 1);
+      this.#turnTo(Math.min(this.#page, Math.ceil(total / this.#pageRows) - 1));
       return this;
     }
     this.#rows = rows;
@@ -263,7 +263,7 @@ export function pagedTable(
   { rows, sorts, hasFilter = true, ...options },
 ) {
   /** @type {Table<Row>} */
-  const table = new Table(options, { sorts, hasFilter, reload: () => live.refresh() });
+  const table = new Table(options, { sorts, hasFilter, reload: coalesced(() => live.refresh()) });
   /** @type {Live<T>} */
   const live = new Live(signal, (signal) => load(table.page, signal), intervalMs);
   live.subscribe((value) => table.setRows(rows(value), value.total));
