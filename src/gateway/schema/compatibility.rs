@@ -109,6 +109,10 @@ impl<P> Conditions<P> {
         self.work = self.work.saturating_add(work);
     }
 
+    pub(super) fn work_left(&self) -> usize {
+        WORK_MAX.saturating_sub(self.work)
+    }
+
     pub(super) fn is_exhausted(&self) -> bool {
         self.work > WORK_MAX
     }

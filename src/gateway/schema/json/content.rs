@@ -7,6 +7,7 @@ use super::super::compatibility::{Condition, Conditions};
 use super::compatibility::{Comparison, Pair};
 use super::graph::{ANY, NEVER, Node, NodeId};
 use super::keywords::names;
+use super::pattern::Undecided;
 use super::shape::{Shape, Term, Terms};
 
 /// The keywords of a content model, each with the kinds to report when the reader closes it and
@@ -180,8 +181,13 @@ fn unlisted_property(
     out: &mut Conditions<Pair>,
 ) -> Term {
     for (pattern, id) in &node.pattern_properties {
-        out.charge(1 + name.len() * pattern.work_per_byte);
-        if out.is_exhausted() || pattern.matches(name) {
+        let mut work_left = out.work_left();
+        let matches = pattern.matches(name, &mut work_left);
+        out.charge(match matches {
+            Err(Undecided::TooCostly) => usize::MAX,
+            _ => 1 + out.work_left() - work_left,
+        });
+        if out.is_exhausted() || matches == Ok(true) {
             return terms.of(*id);
         }
     }

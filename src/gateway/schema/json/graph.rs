@@ -115,11 +115,6 @@ impl Index<NodeId> for Graph {
 }
 
 impl Node {
-    /// Whether it contains no other subschema, though it may refer to one.
-    pub(super) fn is_leaf(&self) -> bool {
-        self.pattern_properties.is_empty() && self.applicators.iter().all(|(of, _)| *of == "$ref")
-    }
-
     fn applicator(&self, keyword: &str) -> Option<&Subschemas> {
         self.applicators.iter().find(|(of, _)| *of == keyword).map(|(_, subschemas)| subschemas)
     }

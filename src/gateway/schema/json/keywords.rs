@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use serde_json::Value;
 
 use super::super::compatibility::{Condition, Conditions};
+use super::assertions::{decimal_of, is_multiple};
 use super::graph::{Node, Type};
 
 /// A keyword, and the kinds to report when the reader adds it and when it tightens it.
@@ -51,25 +52,22 @@ fn tightening(keyword: &str, read: &Value, written: Option<&Value>) -> Option<&'
         (Some(&(_, _, decreased)), _, _) => (number < written_number).then_some(decreased),
         (_, Some(&(_, _, increased)), _) => (number > written_number).then_some(increased),
         _ if written == Some(read) => None,
-        _ => match (keyword, number.zip(written_number)) {
+        _ => match (keyword, written) {
             ("pattern", _) if written.is_none() => Some("PATTERN_ADDED"),
             ("pattern", _) => Some("PATTERN_CHANGED"),
             ("uniqueItems", _) if read == true => Some("UNIQUE_ITEMS_ADDED"),
             ("multipleOf", None) => Some("MULTIPLE_OF_ADDED"),
-            ("multipleOf", Some((read, written))) if divides(read, written) => None,
-            ("multipleOf", Some((read, written))) if divides(written, read) => {
-                Some("MULTIPLE_OF_EXPANDED")
-            }
+            ("multipleOf", Some(written)) if divides(read, written) => None,
+            ("multipleOf", Some(written)) if divides(written, read) => Some("MULTIPLE_OF_EXPANDED"),
             ("multipleOf", _) => Some("MULTIPLE_OF_CHANGED"),
             _ => None,
         },
     }
 }
 
-/// Allows for the rounding of decimal fractions: 0.3 / 0.1 is not 3 in binary.
-fn divides(divisor: f64, multiple: f64) -> bool {
-    let quotient = multiple / divisor;
-    (quotient - quotient.round()).abs() <= quotient * 4.0 * f64::EPSILON
+fn divides(divisor: &Value, multiple: &Value) -> bool {
+    let both = decimal_of(multiple).zip(decimal_of(divisor));
+    both.is_some_and(|(multiple, divisor)| is_multiple(&multiple, &divisor))
 }
 
 fn dependencies<P>(read: &Value, written: &Value, out: &mut Conditions<P>) {

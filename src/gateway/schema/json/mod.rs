@@ -1,18 +1,21 @@
 //! JSON Schema, drafts 4 to 2020-12. Without `$schema`, a schema is draft 7, as in Confluent.
 //!
 //! `parse` resolves every `$ref` among the schema and its references, and builds one graph in the
-//! terms of draft 2020-12. Compatibility is decided on that graph. boon validates records against
-//! a document generated from it, so it never resolves a URI of the user's, and the graph tells
-//! exactly how much work a record can cause.
+//! terms of draft 2020-12. Compatibility is decided on that graph, and `validator` applies it to
+//! records, so no URI of the user's is ever fetched.
 
+mod assertions;
+mod backtrack;
 mod compatibility;
 mod content;
-mod cost;
 mod example;
+mod failure;
+mod formats;
 mod graph;
 mod keywords;
 mod parse;
 mod pattern;
+mod program;
 mod resolve;
 mod shape;
 mod validator;
@@ -26,11 +29,9 @@ use super::limits::TreeSize;
 use super::source::{Reference, Texts};
 pub(super) use compatibility::compare;
 use graph::Graph;
-use validator::Validator;
 
 pub(super) struct Model {
     graph: Graph,
-    validator: Validator,
     pub(super) title: Option<String>,
 }
 
@@ -49,18 +50,16 @@ pub(super) fn parse(text: &str, references: &[Reference]) -> Result<(Model, Text
         documents.push((name.as_str(), value));
     }
     let graph = parse::graph(&root, &documents)?;
-    let validator = Validator::compile(&graph)?;
     let title = json.get("title").and_then(Json::as_str).map(str::to_owned);
-    Ok((Model { graph, validator, title }, texts))
+    Ok((Model { graph, title }, texts))
 }
 
 impl Model {
     /// The payload is the text itself, so no number is rounded and no member is moved.
     pub(super) fn encode(&self, json: &str) -> Result<Vec<u8>, InvalidRecord> {
-        document::check(json, &mut TreeSize::default())?;
-        let record = serde_json::from_str(json).map_err(document::InvalidJson::from)?;
-        cost::check(&self.graph, &record)?;
-        self.validator.validate(&record)?;
+        let mut record = Json::parse(json, &mut TreeSize::default())?;
+        record.sort_members();
+        validator::validate(&self.graph, &record)?;
         Ok(json.trim().into())
     }
 
@@ -73,7 +72,7 @@ impl Model {
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        let nodes = self.graph.nodes.iter().map(|node| 3072 + 256 * node.weight);
+        let nodes = self.graph.nodes.iter().map(|node| 1024 + 256 * node.weight);
         nodes.sum::<usize>() + 2 * self.graph.pattern_bytes
     }
 }

@@ -6,28 +6,12 @@ use serde_json::{Map, Value};
 
 use super::super::error::{InvalidSchema, abbreviate};
 use super::super::limits::{DEPTH_MAX, Exceeded};
+use super::formats::FORMATS;
 use super::graph::{ANY, Graph, NEVER, Node, NodeId, Subschemas, Type, weight};
 use super::pattern::Patterns;
 use super::resolve::{Resolver, Scope};
 
-/// boon's compiler takes quadratic time in this number.
 const SUBSCHEMAS_MAX: usize = 10_000;
-
-/// The formats that Confluent validates, except `regex`, which takes quadratic time in boon.
-const FORMATS: [&str; 12] = [
-    "date-time",
-    "date",
-    "time",
-    "email",
-    "hostname",
-    "ipv4",
-    "ipv6",
-    "uri",
-    "uri-reference",
-    "uri-template",
-    "json-pointer",
-    "relative-json-pointer",
-];
 
 pub(super) fn graph(root: &Value, references: &[(&str, Value)]) -> Result<Graph, InvalidSchema> {
     let mut resolver = Resolver::default();
@@ -115,6 +99,7 @@ impl<'a> Parser<'a> {
                 assertion(node, keywords, keyword, value, scope);
             }
         }
+        node.assertions.iter().try_for_each(|(keyword, value)| check_form(keyword, value))?;
         if let Some(Value::String(pattern)) = node.assertions.get("pattern") {
             node.pattern = Some(self.patterns.compile(pattern)?);
         }
@@ -157,6 +142,9 @@ impl<'a> Parser<'a> {
                 }
             }
             Subschemas::List(ids) if ids.is_empty() && matches!(name, "prefixItems" | "allOf") => {}
+            Subschemas::List(ids) if ids.is_empty() => {
+                return Err(must_be(name, "a non-empty array"));
+            }
             _ if node.applicators.iter().any(|(of, _)| *of == name) => {}
             _ => node.applicators.push((name, subschemas)),
         }
@@ -199,7 +187,7 @@ fn applicator_form(
     })
 }
 
-/// Copies a keyword without subschemas. boon checks its value.
+/// Copies a keyword without subschemas.
 fn assertion(node: &mut Node, keywords: &Keywords, keyword: &str, value: &Value, scope: &Scope) {
     let is_set = |flag| keywords.get(flag) == Some(&Value::Bool(true));
     let (name, value) = match (keyword, value) {
@@ -231,7 +219,27 @@ fn assertion(node: &mut Node, keywords: &Keywords, keyword: &str, value: &Value,
     node.assertions.insert(name.to_owned(), value);
 }
 
-/// Confluent accepts a name that is listed twice, and boon does not.
+/// Checks the value of a keyword that [`assertion`] has copied.
+fn check_form(keyword: &str, value: &Value) -> Result<(), InvalidSchema> {
+    let are_names = |of: &Value| of.as_array().is_some_and(|all| all.iter().all(Value::is_string));
+    let is_count = |number: f64| number >= 0.0 && number.fract() == 0.0;
+    let (is_valid, expected) = match keyword {
+        "const" | "format" => return Ok(()),
+        "enum" => (value.is_array(), "an array"),
+        "pattern" => (value.is_string(), "a string"),
+        "uniqueItems" => (value.is_boolean(), "a boolean"),
+        "required" => (are_names(value), "an array of strings"),
+        "dependentRequired" => {
+            (value.as_object().is_some_and(|of| of.values().all(are_names)), "arrays of strings")
+        }
+        "multipleOf" => (value.as_f64().is_some_and(|number| number > 0.0), "a positive number"),
+        _ if Type::of_keyword(keyword) == Some(Type::Number) => (value.is_number(), "a number"),
+        _ => (value.as_f64().is_some_and(is_count), "a non-negative integer"),
+    };
+    if is_valid { Ok(()) } else { Err(must_be(keyword, expected)) }
+}
+
+/// Confluent accepts a name that is listed twice.
 fn distinct(names: &Value) -> Value {
     let mut names = names.clone();
     if let Value::Array(names) = &mut names {

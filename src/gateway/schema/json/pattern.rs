@@ -1,87 +1,235 @@
-//! The regular expressions of a schema. They run in linear time, so look-around and backreferences
-//! cannot be evaluated. A schema may still have them, as it may in Confluent's registry.
+//! The regular expressions of a schema. The regex crate runs most of them, in linear time. Those
+//! with look-around or backreferences, and those whose automaton would be too large, backtrack.
+//!
+//! A schema may also have a pattern that neither can run, as it may in Confluent's registry.
+
+use std::fmt::Write as _;
 
 use regex::{Regex, RegexBuilder};
 use regex_syntax::ast::ErrorKind;
 
 use super::super::error::InvalidSchema;
+use super::program::{Group, Program, Scope};
 
 const PATTERN_BYTES_MAX: usize = 4096;
-/// The regex crate does not tell a program's size, only whether it fits a limit.
-const PROGRAM_SIZES: [usize; 3] = [16 << 10, 128 << 10, 1 << 20];
-/// All programs of one schema.
-const PROGRAM_BYTES_MAX: usize = 16 << 20;
+/// The regex crate does not tell an automaton's size, only whether it fits a limit.
+const AUTOMATON_SIZES: [usize; 3] = [16 << 10, 128 << 10, 1 << 20];
+/// For each engine, all patterns of one schema.
+const COMPILED_BYTES_MAX: usize = 16 << 20;
 
-pub(super) struct Pattern {
-    /// `None` if the pattern is too large or uses what the regex crate lacks.
-    pub(super) regex: Option<Regex>,
-    /// Proportional to the worst time to match one byte.
-    pub(super) work_per_byte: usize,
+/// How the groups start that regex-syntax cannot parse.
+const SPECIAL_GROUPS: [(&str, Scope); 5] = [
+    ("?=", Scope::Ahead),
+    ("?!", Scope::NotAhead),
+    ("?<=", Scope::Behind),
+    ("?<!", Scope::NotBehind),
+    ("?>", Scope::Atomic),
+];
+
+pub(super) enum Pattern {
+    Linear {
+        regex: Regex,
+        /// Proportional to the worst time to match one byte.
+        work_per_byte: usize,
+    },
+    Backtracking(Program),
+    /// It is too large, or has syntax that only other dialects have.
+    Unsupported,
+}
+
+/// Why it is not known whether a text matches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Undecided {
+    Unsupported,
+    TooCostly,
 }
 
 impl Pattern {
-    pub(super) fn matches(&self, text: &str) -> bool {
-        self.regex.as_ref().is_some_and(|regex| regex.is_match(text))
+    /// Takes its work from `work_left`, whose unit is comparing 16 bytes.
+    pub(super) fn matches(&self, text: &str, work_left: &mut usize) -> Result<bool, Undecided> {
+        match self {
+            Pattern::Linear { regex, work_per_byte } => {
+                let work = (text.len() + 1).saturating_mul(*work_per_byte);
+                *work_left = work_left.checked_sub(work).ok_or(Undecided::TooCostly)?;
+                Ok(regex.is_match(text))
+            }
+            Pattern::Backtracking(program) => program.matches(text, work_left),
+            Pattern::Unsupported => Err(Undecided::Unsupported),
+        }
     }
 }
 
 #[derive(Default)]
 pub(super) struct Patterns {
+    /// The memory of all compiled patterns.
     pub(super) bytes: usize,
+    /// The size of the automata, including the abandoned ones. It bounds the time to compile.
+    attempted_bytes: usize,
+    program_bytes: usize,
 }
 
 impl Patterns {
     pub(super) fn compile(&mut self, source: &str) -> Result<Pattern, InvalidSchema> {
-        let unsupported = Pattern { regex: None, work_per_byte: 0 };
         if source.len() > PATTERN_BYTES_MAX {
-            return Ok(unsupported);
+            return Ok(Pattern::Unsupported);
         }
-        let translated = translate(source);
-        if let Err(error) = regex_syntax::ast::parse::Parser::new().parse(&translated) {
+        let Translation { text, groups, .. } = Translation::of(source);
+        let is_regular = groups.iter().all(|group| matches!(group, Group::Capture(_)));
+        if let Err(error) = regex_syntax::ast::parse::Parser::new().parse(&text) {
             return match error.kind() {
-                // These are errors in every dialect.
+                // These are errors in every dialect. Earlier releases have stored them behind a
+                // look-around.
                 kind @ (ErrorKind::GroupUnclosed
                 | ErrorKind::GroupUnopened
-                | ErrorKind::ClassUnclosed) => {
+                | ErrorKind::ClassUnclosed)
+                    if is_regular =>
+                {
                     Err(InvalidSchema::new(kind).within("pattern", source))
                 }
-                _ => Ok(unsupported),
+                _ => Ok(Pattern::Unsupported),
             };
         }
-        for size in PROGRAM_SIZES {
-            if self.bytes + size > PROGRAM_BYTES_MAX {
+        let linear = if is_regular { self.linear(&text) } else { None };
+        Ok(linear.or_else(|| self.backtracking(&text, &groups)).unwrap_or(Pattern::Unsupported))
+    }
+
+    fn linear(&mut self, text: &str) -> Option<Pattern> {
+        for size in AUTOMATON_SIZES {
+            if self.attempted_bytes + size > COMPILED_BYTES_MAX {
                 break;
             }
-            self.bytes += size;
-            if let Ok(regex) = RegexBuilder::new(&translated).size_limit(size).build() {
-                return Ok(Pattern { regex: Some(regex), work_per_byte: size >> 12 });
+            self.attempted_bytes += size;
+            if let Ok(regex) = RegexBuilder::new(text).size_limit(size).build() {
+                self.bytes += size;
+                return Some(Pattern::Linear { regex, work_per_byte: size >> 12 });
             }
         }
-        Ok(unsupported)
+        None
+    }
+
+    fn backtracking(&mut self, text: &str, groups: &[Group]) -> Option<Pattern> {
+        if self.program_bytes > COMPILED_BYTES_MAX {
+            return None;
+        }
+        // Unicode's classes can take long to build, even if little of them remains.
+        self.program_bytes += 16 * text.len();
+        let program = Program::compile(&regex_syntax::parse(text).ok()?, groups)?;
+        self.program_bytes += program.memory_bytes();
+        if self.program_bytes > COMPILED_BYTES_MAX {
+            return None;
+        }
+        self.bytes += program.memory_bytes();
+        Some(Pattern::Backtracking(program))
     }
 }
 
-/// Spells out the escapes whose meaning in the regex crate is not the ASCII one. boon would do the
-/// same, but it parses the pattern again for each.
-fn translate(source: &str) -> String {
-    let mut translated = String::new();
-    let mut chars = source.chars();
-    while let Some(c) = chars.next() {
-        if c != '\\' {
-            translated.push(c);
-            continue;
+/// A pattern in the syntax of the regex crate. What that lacks has become a capturing group.
+#[derive(Default)]
+struct Translation<'a> {
+    text: String,
+    /// What each capturing group of `text` stands for.
+    groups: Vec<Group>,
+    /// The name of each capturing group of the source, or an empty one.
+    names: Vec<&'a str>,
+    /// The source that is not translated yet.
+    rest: &'a str,
+    class_depth: usize,
+    /// Backreferences cannot ignore case.
+    may_ignore_case: bool,
+}
+
+impl<'a> Translation<'a> {
+    fn of(source: &'a str) -> Self {
+        let mut this =
+            Self { rest: source, may_ignore_case: source.contains("(?i"), ..Self::default() };
+        while let Some(next) = this.take_char() {
+            match next {
+                '\\' => this.escape(),
+                '[' => this.class(),
+                '(' if this.class_depth == 0 => this.group(),
+                _ => {
+                    this.class_depth = this.class_depth.saturating_sub(usize::from(next == ']'));
+                    this.text.push(next);
+                }
+            }
         }
-        match chars.next() {
-            Some('d') => translated.push_str("[0-9]"),
-            Some('D') => translated.push_str("[^0-9]"),
-            Some('w') => translated.push_str("[0-9A-Za-z_]"),
-            Some('W') => translated.push_str("[^0-9A-Za-z_]"),
-            Some('s') => translated.push_str(r"[\t-\r ]"),
-            Some('S') => translated.push_str(r"[^\t-\r ]"),
-            Some('a') => translated.push_str(r"\x07"),
-            Some(literal @ ('<' | '>')) => translated.push(literal),
-            other => translated.extend(['\\'].into_iter().chain(other)),
+        this
+    }
+
+    /// Spells out the escapes whose meaning in the regex crate is not the ASCII one.
+    fn escape(&mut self) {
+        if let Some(number) = self.backreference() {
+            self.groups.push(Group::Backreference(number));
+            // The parser would drop the repetition of an empty group.
+            return self.text.push_str("(.)");
+        }
+        match self.take_char() {
+            Some('d') => self.text.push_str("[0-9]"),
+            Some('D') => self.text.push_str("[^0-9]"),
+            Some('w') => self.text.push_str("[0-9A-Za-z_]"),
+            Some('W') => self.text.push_str("[^0-9A-Za-z_]"),
+            Some('s') => self.text.push_str(r"[\t-\r ]"),
+            Some('S') => self.text.push_str(r"[^\t-\r ]"),
+            Some('a') => self.text.push_str(r"\x07"),
+            Some(literal @ ('<' | '>')) => self.text.push(literal),
+            Some(other) => _ = write!(self.text, "\\{other}"),
+            None => self.text.push('\\'),
         }
     }
-    translated
+
+    /// Takes the number or the name of an earlier group, and returns its number.
+    fn backreference(&mut self) -> Option<usize> {
+        if self.class_depth > 0 || self.may_ignore_case {
+            return None;
+        }
+        let (number, rest) = match self.rest.strip_prefix("k<") {
+            Some(named) => {
+                let (name, rest) = named.split_once('>')?;
+                (1 + self.names.iter().position(|of| *of == name)?, rest)
+            }
+            None => {
+                let len = self.rest.bytes().take_while(u8::is_ascii_digit).count();
+                let (digits, rest) = self.rest.split_at(len);
+                (digits.parse().ok().filter(|_| !digits.starts_with('0'))?, rest)
+            }
+        };
+        (number <= self.names.len()).then(|| {
+            self.rest = rest;
+            number
+        })
+    }
+
+    /// A bracket at the start of a class does not close it.
+    fn class(&mut self) {
+        self.class_depth += 1;
+        self.text.push('[');
+        for start in ["^", "]"] {
+            if self.take(start) {
+                self.text.push_str(start);
+            }
+        }
+    }
+
+    fn group(&mut self) {
+        self.text.push('(');
+        if let Some((_, scope)) = SPECIAL_GROUPS.iter().find(|(start, _)| self.take(start)) {
+            return self.groups.push(Group::Scope(*scope));
+        }
+        let named = ["?<", "?P<"].iter().find_map(|start| self.rest.strip_prefix(start));
+        if named.is_some() || !self.rest.starts_with('?') {
+            let name = named.and_then(|named| named.split_once('>')).map_or("", |(name, _)| name);
+            self.names.push(name);
+            self.groups.push(Group::Capture(self.names.len()));
+        }
+    }
+
+    fn take(&mut self, prefix: &str) -> bool {
+        self.rest.strip_prefix(prefix).map(|rest| self.rest = rest).is_some()
+    }
+
+    fn take_char(&mut self) -> Option<char> {
+        let next = self.rest.chars().next()?;
+        self.rest = &self.rest[next.len_utf8()..];
+        Some(next)
+    }
 }

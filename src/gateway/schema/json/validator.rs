@@ -1,159 +1,223 @@
-//! Validates records with boon, against a flat draft 2020-12 document generated from the graph.
+//! Validates a record by applying the subschemas of the graph to it, as draft 2020-12 specifies.
+//! `assertions` has the keywords without subschemas.
+//!
+//! A small schema can apply exponentially many subschemas to one value, so all work is counted.
 
-use std::collections::BTreeSet;
-use std::error::Error;
+use super::super::document::{Json, Member};
+use super::super::error::InvalidRecord;
+use super::assertions;
+use super::failure::{Failure, Outcome, Place, Work, mismatch};
+use super::graph::{Graph, NEVER, Node, NodeId, Subschemas};
 
-use boon::{
-    CompileError, Compiler, Draft, Format, SchemaIndex, Schemas, SchemeUrlLoader, ValidationError,
-};
-use serde_json::{Map, Value, json};
+/// The depth of the recursion: a `$ref` for each level of the deepest record, and some more.
+const NESTING_MAX: usize = 256;
 
-use super::super::error::{InvalidRecord, InvalidSchema};
-use super::graph::{ANY, Graph, NEVER, Node, NodeId, Subschemas};
-
-const DOCUMENT: &str = "urn:schema";
-
-/// boon tests `multipleOf` by dividing floats, by which 19.99 is no multiple of 0.01. The powers of
-/// ten are therefore formats that count digits.
-const DECIMAL_PLACES: [(f64, Format); 6] = [
-    (1e-1, Format { name: "multiple of 0.1", func: has_places::<1> }),
-    (1e-2, Format { name: "multiple of 0.01", func: has_places::<2> }),
-    (1e-3, Format { name: "multiple of 0.001", func: has_places::<3> }),
-    (1e-4, Format { name: "multiple of 0.0001", func: has_places::<4> }),
-    (1e-5, Format { name: "multiple of 0.00001", func: has_places::<5> }),
-    (1e-6, Format { name: "multiple of 0.000001", func: has_places::<6> }),
-];
-
-pub(super) struct Validator {
-    schemas: Schemas,
-    root: SchemaIndex,
+/// The members of each object of `record` must be sorted.
+pub(super) fn validate(graph: &Graph, record: &Json<'_>) -> Result<(), InvalidRecord> {
+    let mut validator = Validator { graph, work: Work::default(), nesting: 0 };
+    validator.apply_alone(graph.root, record).map_err(InvalidRecord::from)
 }
 
-impl Validator {
-    pub(super) fn compile(graph: &Graph) -> Result<Validator, InvalidSchema> {
-        let mut compiler = Compiler::new();
-        // The default loader reads files. This one has no scheme, so it loads nothing.
-        compiler.use_loader(Box::new(SchemeUrlLoader::new()));
-        compiler.set_default_draft(Draft::V2020_12);
-        compiler.enable_format_assertions();
-        DECIMAL_PLACES.into_iter().for_each(|(_, format)| compiler.register_format(format));
-        let mut schemas = Schemas::new();
-        let invalid = |error: CompileError| invalid_keyword(graph, &error);
-        compiler.add_resource(DOCUMENT, Document::generate(graph)).map_err(invalid)?;
-        let root = compiler.compile(DOCUMENT, &mut schemas).map_err(invalid)?;
-        Ok(Validator { schemas, root })
-    }
-
-    pub(super) fn validate(&self, record: &Value) -> Result<(), InvalidRecord> {
-        self.schemas.validate(record, self.root).map_err(|error| {
-            let cause = deepest_cause(&error);
-            let location = cause.instance_location.to_string();
-            let error = InvalidRecord::new(&cause.kind);
-            location.strip_prefix('/').into_iter().fold(error, InvalidRecord::within)
-        })
-    }
-}
-
-/// Of several alternatives, the one that matched furthest is probably the intended one.
-fn deepest_cause<'e, 's, 'v>(error: &'e ValidationError<'s, 'v>) -> &'e ValidationError<'s, 'v> {
-    let causes = error.causes.iter().rev().map(deepest_cause);
-    causes.max_by_key(|cause| cause.instance_location.tokens.len()).unwrap_or(error)
-}
-
-/// Translates a location in the generated document, `/$defs/7/minimum`, back to the user's.
-fn invalid_keyword(graph: &Graph, error: &CompileError) -> InvalidSchema {
-    let CompileError::ValidationError { src, .. } = error else { return InvalidSchema::new(error) };
-    let cause = deepest_cause(src);
-    let location = cause.instance_location.to_string();
-    let original = location.strip_prefix("/$defs/").and_then(|rest| {
-        let (id, keyword) = rest.split_once('/')?;
-        Some(format!("{}/{keyword}", graph.nodes.get(id.parse::<NodeId>().ok()?)?.location))
-    });
-    InvalidSchema::new(&cause.kind).within("keyword", &original.unwrap_or(location))
-}
-
-/// Each subschema is a definition named by its id, or is inlined if it is a leaf.
-struct Document<'a> {
+struct Validator<'a> {
     graph: &'a Graph,
+    work: Work,
+    nesting: usize,
 }
 
-impl Document<'_> {
-    fn generate(graph: &Graph) -> Value {
-        let inner = (0..graph.nodes.len()).filter(|&id| !graph[id].is_leaf());
-        let targets = graph.nodes.iter().filter_map(|node| node.one("$ref"));
-        let defined: BTreeSet<NodeId> = inner.chain(targets).chain([graph.root]).collect();
-        let definition = |id: NodeId| (id.to_string(), Document { graph }.body(id));
-        let definitions: Value = defined.into_iter().map(definition).collect();
-        json!({ "$ref": pointer(graph.root), "$defs": definitions })
-    }
+/// Which items or members of a value some keyword has evaluated. It is empty unless
+/// `unevaluatedItems` or `unevaluatedProperties` needs to know.
+#[derive(Default)]
+struct Evaluated(Vec<bool>);
 
-    fn subschema(&self, id: NodeId) -> Value {
-        if self.graph[id].is_leaf() { self.body(id) } else { json!({ "$ref": pointer(id) }) }
-    }
-
-    fn body(&self, id: NodeId) -> Value {
-        if id == ANY || id == NEVER {
-            return Value::Bool(id == ANY);
-        }
+impl<'a> Validator<'a> {
+    /// Adds to `outer` only if the value is valid.
+    fn apply(&mut self, id: NodeId, value: &'a Json<'a>, outer: &mut Evaluated) -> Outcome<'a> {
         let node = &self.graph[id];
-        let mut keywords = assertions(node);
+        self.work.charge_application()?;
+        if id == NEVER {
+            return mismatch(|| "false schema".to_owned());
+        }
+        assertions::check(node, value, &mut self.work)?;
+        if self.nesting == NESTING_MAX {
+            let cause = format!("validation exceeds the limit of {NESTING_MAX} nested subschemas");
+            return Err(Failure::Abort(InvalidRecord::new(cause)));
+        }
+        let (rest, len) = match value {
+            Json::Array(items) => (node.one("unevaluatedItems"), items.len()),
+            Json::Object(members) => (node.one("unevaluatedProperties"), members.len()),
+            _ => (None, 0),
+        };
+        self.work.charge(len)?;
+        let mut own = Evaluated(vec![false; if rest.is_some() { len } else { outer.0.len() }]);
+        self.nesting += 1;
+        let outcome = self.apply_subschemas(node, value, &mut own).and_then(|()| match rest {
+            Some(rest) => self.unevaluated(rest, value, &mut own),
+            None => Ok(()),
+        });
+        self.nesting -= 1;
+        outcome.map(|()| outer.0.iter_mut().zip(own.0).for_each(|(outer, own)| *outer |= own))
+    }
+
+    fn apply_alone(&mut self, id: NodeId, value: &'a Json<'a>) -> Outcome<'a> {
+        self.apply(id, value, &mut Evaluated::default())
+    }
+
+    fn apply_subschemas(
+        &mut self,
+        node: &'a Node,
+        value: &'a Json<'a>,
+        own: &mut Evaluated,
+    ) -> Outcome<'a> {
+        match value {
+            Json::Array(items) => self.array(node, items, own)?,
+            Json::Object(members) => self.object(node, members, value, own)?,
+            _ => {}
+        }
         for (keyword, subschemas) in &node.applicators {
-            let value = match subschemas {
-                Subschemas::One(id) if *keyword == "$ref" => pointer(*id),
-                Subschemas::One(id) => self.subschema(*id),
-                Subschemas::List(ids) => ids.iter().map(|id| self.subschema(*id)).collect(),
-                Subschemas::Named(ids) => {
-                    ids.iter().map(|(key, id)| (key, self.subschema(*id))).collect()
+            match (*keyword, subschemas) {
+                ("$ref", Subschemas::One(id)) => self.apply(*id, value, own)?,
+                ("not", Subschemas::One(id)) if holds(self.apply_alone(*id, value))? => {
+                    return mismatch(|| "not failed".to_owned());
                 }
-            };
-            keywords.insert((*keyword).to_owned(), value);
-        }
-        let mut patterns = Map::new();
-        for (pattern, id) in &node.pattern_properties {
-            let Some(regex) = &pattern.regex else { continue };
-            let mut key = regex.to_string();
-            // `\d` and `[0-9]` have the same translation.
-            while patterns.contains_key(&key) {
-                key.push_str("()");
+                ("if", Subschemas::One(id)) => {
+                    let branch = if holds(self.apply(*id, value, own))? { "then" } else { "else" };
+                    node.one(branch).map_or(Ok(()), |id| self.apply(id, value, own))?;
+                }
+                ("allOf", Subschemas::List(ids)) => {
+                    ids.iter().try_for_each(|id| self.apply(*id, value, own))?;
+                }
+                ("anyOf" | "oneOf", Subschemas::List(ids)) => {
+                    self.alternatives(keyword, ids, value, own)?;
+                }
+                _ => {}
             }
-            patterns.insert(key, self.subschema(*id));
         }
-        if !patterns.is_empty() {
-            keywords.insert("patternProperties".into(), patterns.into());
+        Ok(())
+    }
+
+    fn alternatives(
+        &mut self,
+        keyword: &str,
+        ids: &[NodeId],
+        value: &'a Json<'a>,
+        own: &mut Evaluated,
+    ) -> Outcome<'a> {
+        let is_exclusive = keyword == "oneOf";
+        let mut matched = None;
+        let mut closest: Option<Failure<'a>> = None;
+        for (index, id) in ids.iter().enumerate() {
+            match (self.apply(*id, value, own), matched) {
+                (Ok(()), _) if !is_exclusive && own.0.is_empty() => return Ok(()),
+                (Ok(()), Some(first)) if is_exclusive => {
+                    let what = "oneOf failed, subschemas";
+                    return mismatch(move || format!("{what} {first}, {index} matched"));
+                }
+                (Ok(()), _) => matched = Some(index),
+                (Err(abort @ Failure::Abort(_)), _) => return Err(abort),
+                // The alternative that matched furthest is probably the intended one.
+                (Err(failure), _) => {
+                    let deeper = closest.filter(|closest| closest.depth() >= failure.depth());
+                    closest = deeper.or(Some(failure));
+                }
+            }
         }
-        keywords.into()
+        closest.filter(|_| matched.is_none()).map_or(Ok(()), Err)
+    }
+
+    fn array(&mut self, node: &'a Node, items: &'a [Json<'a>], own: &mut Evaluated) -> Outcome<'a> {
+        let prefix = node.list("prefixItems");
+        let rest = node.one("items");
+        for (index, item) in items.iter().enumerate() {
+            let Some(id) = prefix.get(index).copied().or(rest) else { break };
+            self.item(id, index, item)?;
+            own.add(index);
+        }
+        let Some(id) = node.one("contains") else { return Ok(()) };
+        let mut count = 0;
+        for (index, item) in items.iter().enumerate() {
+            if holds(self.item(id, index, item))? {
+                count += 1;
+                own.add(index);
+            }
+        }
+        assertions::check_contained(node, count)
+    }
+
+    fn object(
+        &mut self,
+        node: &'a Node,
+        members: &'a [Member<'a>],
+        object: &'a Json<'a>,
+        own: &mut Evaluated,
+    ) -> Outcome<'a> {
+        for (index, member @ (key, _)) in members.iter().enumerate() {
+            self.work.charge(1 + key.len() / 16)?;
+            let mut ids = Vec::from_iter(node.named("properties").get(&**key).copied());
+            for (pattern, id) in &node.pattern_properties {
+                ids.extend(self.work.matches(node, pattern, key)?.then_some(id));
+            }
+            if ids.is_empty() {
+                ids.extend(node.one("additionalProperties"));
+                if ids == [NEVER] {
+                    return mismatch(move || format!("additionalProperties '{key}' not allowed"));
+                }
+            }
+            for id in ids {
+                self.member(id, member)?;
+                own.add(index);
+            }
+            if let Some(id) = node.one("propertyNames") {
+                self.name(id, key)?;
+            }
+            if let Some(id) = node.named("dependentSchemas").get(&**key) {
+                self.apply(*id, object, own)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn unevaluated(&mut self, id: NodeId, value: &'a Json<'a>, own: &mut Evaluated) -> Outcome<'a> {
+        for (index, is_evaluated) in own.0.iter_mut().enumerate() {
+            match (value, std::mem::replace(is_evaluated, true)) {
+                (Json::Array(items), false) => self.item(id, index, &items[index])?,
+                (Json::Object(members), false) => self.member(id, &members[index])?,
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn item(&mut self, id: NodeId, index: usize, item: &'a Json<'a>) -> Outcome<'a> {
+        self.apply_alone(id, item).map_err(|failure| failure.within(Place::Item(index)))
+    }
+
+    fn member(&mut self, id: NodeId, (key, value): &'a Member<'a>) -> Outcome<'a> {
+        self.apply_alone(id, value).map_err(|failure| failure.within(Place::Member(key)))
+    }
+
+    /// The name is a value that is not part of the record, so its failure cannot be kept.
+    fn name(&mut self, id: NodeId, key: &'a str) -> Outcome<'a> {
+        let name = Json::String(key.into());
+        let mut inner = Validator { graph: self.graph, work: self.work, nesting: self.nesting };
+        let is_valid = holds(inner.apply_alone(id, &name));
+        self.work = inner.work;
+        if is_valid? { Ok(()) } else { mismatch(move || format!("invalid property '{key}'")) }
     }
 }
 
-fn assertions(node: &Node) -> Map<String, Value> {
-    let mut keywords = node.assertions.clone();
-    if !node.types.is_empty() {
-        keywords.insert("type".into(), node.types.iter().map(|of| of.name()).collect());
+impl Evaluated {
+    fn add(&mut self, index: usize) {
+        if let Some(is_evaluated) = self.0.get_mut(index) {
+            *is_evaluated = true;
+        }
     }
-    match node.pattern.as_ref().map(|pattern| &pattern.regex) {
-        Some(Some(regex)) => _ = keywords.insert("pattern".into(), regex.as_str().into()),
-        // `cost` refuses the records that such a pattern applies to.
-        Some(None) => _ = keywords.remove("pattern"),
-        None => {}
-    }
-    let divisor = keywords.get("multipleOf").and_then(Value::as_f64);
-    if let Some((_, format)) = DECIMAL_PLACES.iter().find(|(of, _)| divisor == Some(*of))
-        && !keywords.contains_key("format")
-    {
-        keywords.remove("multipleOf");
-        keywords.insert("format".into(), format.name.into());
-    }
-    keywords
 }
 
-fn pointer(id: NodeId) -> Value {
-    format!("#/$defs/{id}").into()
-}
-
-fn has_places<const N: usize>(value: &Value) -> Result<(), Box<dyn Error>> {
-    let digits = value.as_f64().unwrap_or_default().to_string();
-    match digits.split_once('.') {
-        Some((_, fraction)) if fraction.len() > N => Err("too many decimal places".into()),
-        _ => Ok(()),
+/// Fails only if validation is aborted.
+fn holds(outcome: Outcome<'_>) -> Result<bool, InvalidRecord> {
+    match outcome {
+        Ok(()) => Ok(true),
+        Err(Failure::Mismatch { .. }) => Ok(false),
+        Err(Failure::Abort(error)) => Err(error),
     }
 }

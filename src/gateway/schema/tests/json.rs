@@ -26,7 +26,14 @@ fn invalid_schemas_are_refused_with_their_cause() {
         ("[]", "'#' is not a schema"),
         (r#"{"properties":{"a":{"type":"text"}}}"#, r#"'#/properties/a': unknown type "text""#),
         (r#"{"properties":{"a":1}}"#, "'#/properties/a' is not a schema"),
-        (r#"{"items":{"properties":{"a":{"minLength":-1}}}}"#, "'#/items/properties/a/minLength'"),
+        (
+            r#"{"items":{"properties":{"a":{"minLength":-1}}}}"#,
+            "'#/items/properties/a': 'minLength' must be",
+        ),
+        (r#"{"multipleOf":0}"#, "'multipleOf' must be a positive number"),
+        (r#"{"maximum":"1"}"#, "'maximum' must be a number"),
+        (r#"{"required":[1]}"#, "'required' must be an array of strings"),
+        (r#"{"anyOf":[]}"#, "'anyOf' must be a non-empty array"),
         (r#"{"oneOf":{}}"#, "'oneOf' must be an array"),
         (r#"{"pattern":"(a"}"#, "pattern '(a': unclosed group"),
         (r##"{"$ref":"#/definitions/a"}"##, "neither the schema nor its references"),
@@ -86,7 +93,23 @@ fn each_draft_keeps_its_meaning() {
             r#"{"a":1}"#,
             r#"{"b":1}"#,
         ),
-        ("", r#""multipleOf":0.01"#, "19.99", "19.999"),
+        (
+            V2020,
+            r#""anyOf":[{"prefixItems":[true]},{"contains":{"const":2}}],"unevaluatedItems":false"#,
+            "[1,2]",
+            "[1,3]",
+        ),
+        (V2020, r#""contains":{"const":1},"minContains":0,"maxContains":1"#, "[]", "[1,1.0]"),
+        ("", r#""contains":{"const":{"a":[1]}}"#, r#"[0,{"a":[1.0]}]"#, r#"[{"a":[2]}]"#),
+        ("", r#""enum":[1,"a",null]"#, "null", "true"),
+        ("", r#""uniqueItems":true"#, r#"[1,"1"]"#, r#"[{"a":1,"b":2},{"b":2.0,"a":1}]"#),
+        ("", r#""type":"integer""#, "1.0e2", "1.5"),
+        ("", r#""maximum":9007199254740992"#, "9007199254740992", "9007199254740993"),
+        ("", r#""maxLength":1"#, r#""😀""#, r#""ab""#),
+        ("", r#""propertyNames":{"maxLength":1}"#, r#"{"a":1}"#, r#"{"ab":1}"#),
+        ("", r#""oneOf":[{"minimum":1},{"maximum":2}]"#, "3", "2"),
+        ("", r#""not":{"type":"null"}"#, "1", "null"),
+        ("", r#""if":{"minimum":5},"then":{"maximum":6},"else":{"const":1}"#, "6", "2"),
         ("", r#""pattern":"^\\d[\\w]$""#, r#""1a""#, r#""٣a""#),
         ("", r#""type":"string","required":true"#, r#""a""#, "1"),
     ] {
@@ -110,9 +133,85 @@ fn a_record_is_stored_as_written_and_an_invalid_one_is_refused_with_its_place() 
     assert_fails(schema.decode(b"{"), "invalid JSON");
 }
 
+/// The right verdicts are those of decimal arithmetic.
+#[test]
+fn multiples_are_exact() {
+    for (divisor, valid, invalid) in [
+        ("0.05", "1.15", "1.16"),
+        ("0.01", "19.99", "19.999"),
+        ("0.05", "-123456789012345678901234.55", "123456789012345678901234.56"),
+        ("3", "9007199254740993", "9007199254740992"),
+        ("1e-30", "7e-30", "7e-31"),
+        ("2.5", "1e400", "1e-400"),
+        ("70", "0.0", "1e2000000000"),
+    ] {
+        let schema = json(&format!(r#"{{"multipleOf":{divisor},"format":"date"}}"#));
+        assert!(is_valid(&schema, valid) && !is_valid(&schema, invalid), "{divisor}");
+    }
+    let cents = json(r#"{"multipleOf":0.07}"#);
+    for amount in 0..2_000 {
+        let text = format!("{}.{:02}", amount / 100, amount % 100);
+        assert_eq!(is_valid(&cents, &text), amount % 7 == 0, "{text}");
+    }
+}
+
+fn with_pattern(pattern: &str) -> Schema {
+    json(&serde_json::json!({ "pattern": pattern }).to_string())
+}
+
+fn quoted(text: &str) -> String {
+    serde_json::json!(text).to_string()
+}
+
+/// The verdicts are those of `java.util.regex`, which Confluent's validator uses.
+#[test]
+fn patterns_may_look_around_refer_back_and_repeat_often() {
+    for (pattern, valid, invalid) in [
+        (r"^(?!\s*$).+", format!(" {}", "x".repeat(500_000)).as_str(), " \t"),
+        (r"^[\p{L} ]{1,255}$", &"é ".repeat(127), "é".repeat(256).as_str()),
+        (r"^(\p{Lu}\p{Ll}{1,60} ?){2,90}$", "Émile Zola", "Émile"),
+        (r"^(?=.*\d)(?=.*[A-Z]).{8,}$", "passWord1", "password1"),
+        (r"(?<=\$|EUR )\d+(?<!0)\b", "EUR 15", "$10 or 5"),
+        (r"^(?:(?!\.\.).)*$", "a.b.c", "a..b"),
+        (r"^(?!x)(a|b)\1{2}$", "bbb", "bb"),
+        (r"^(?<q>['`]).*?\k<q>$", "'a`b'", "'a`"),
+        (r"^(?>a+|b)a?b$", "bab", "a"),
+        (r"^(?>a+)a|c", "c", "aa"),
+        (r"^[(?!][]x](?!y)", "(]z", "!xy"),
+    ] {
+        let schema = with_pattern(pattern);
+        assert_eq!(schema.encode(&quoted(valid), None).err(), None, "{pattern}");
+        assert_fails(schema.encode(&quoted(invalid), None), "does not match");
+    }
+    let names = json(r#"{"patternProperties":{"^(?!x-)":{"type":"integer"}}}"#);
+    assert!(is_valid(&names, r#"{"a":1,"x-a":""}"#) && !is_valid(&names, r#"{"a":""}"#));
+}
+
+/// An empty look-ahead changes only the engine.
+#[test]
+fn backtracking_agrees_with_the_regex_crate() {
+    let atoms = ["a", "[aé]", "(a|ab)", "(b?)", "(a*b|é)", r"(\b|.)"];
+    let repetitions = ["", "*", "+?", "{2}", "{1,2}"];
+    let parts = atoms.map(|atom| repetitions.map(|repetition| format!("{atom}{repetition}")));
+    let parts = parts.concat();
+    let texts = ["", "a", "b", "é", "aa", "ab", "aab", "abab", "aéa", "ba b", "aaaab", "ébé"];
+    for (first, second) in parts.iter().flat_map(|a| parts.iter().map(move |b| (a, b))) {
+        let pattern = format!("^({first}{second}){{1,2}}$|b{second}é");
+        let expected = regex::Regex::new(&pattern).unwrap();
+        let schema = with_pattern(&format!("(?=){pattern}"));
+        for text in texts {
+            assert_eq!(
+                is_valid(&schema, &quoted(text)),
+                expected.is_match(text),
+                "{pattern} {text}"
+            );
+        }
+    }
+}
+
 #[test]
 fn a_pattern_that_cannot_be_evaluated_refuses_only_the_records_that_need_it() {
-    let schema = json(r#"{"properties":{"a":{"pattern":"^(?!x)"}}}"#);
+    let schema = json(r#"{"properties":{"a":{"not":{"pattern":"\\p{javaLowerCase}"}}}}"#);
     assert!(is_valid(&schema, r#"{"b":"y"}"#));
-    assert_fails(schema.encode(r#"{"a":"y"}"#, None), "a pattern at '#/properties/a'");
+    assert_fails(schema.encode(r#"{"a":"y"}"#, None), "a pattern at '#/properties/a/not'");
 }

@@ -35,8 +35,9 @@ fn nesting_is_accepted_up_to_its_limit() {
     let avro = parse(Format::Avro, &arrays(100));
     assert_eq!(avro.decode(&avro.encode(&record, None).unwrap()).unwrap(), record);
     let json = parse(Format::Json, &nest(r#"{"items":"#, "true", "}", 100));
-    assert!(json.encode(&nest("[", "", "]", 64), None).is_ok());
-    assert_fails(json.encode(&nest("[", "", "]", 65), None), "nested subschemas");
+    assert!(json.encode(&record, None).is_ok());
+    let recursive = parse(Format::Json, r##"{"items":{"$ref":"#"},"minimum":2}"##);
+    assert_fails(recursive.encode(&record, None), "must be >=2");
     parse(Format::Protobuf, &nest("message M {", "", "}", 31));
 
     assert_invalid(Format::Avro, &arrays(101), "nesting exceeds");
@@ -154,17 +155,43 @@ fn json_chain(count: usize, fan_out: usize, last: &str) -> Schema {
 }
 
 #[test]
-fn json_validation_is_limited_before_it_starts() {
+fn json_validation_is_limited() {
     let string = r#"{"type":"string"}"#;
-    assert_fails(json_chain(63, 1, string).encode("1", None), "want string");
-    assert_fails(json_chain(64, 1, string).encode("1", None), "nested subschemas");
+    assert_fails(json_chain(127, 1, string).encode("1", None), "want string");
+    assert_fails(json_chain(128, 1, string).encode("\"\"", None), "nested subschemas");
     let exponential = json_chain(40, 2, string);
-    assert_fails(exponential.encode("1", None), "applied subschemas");
+    assert_fails(exponential.encode("\"\"", None), "applied subschemas");
     assert_eq!(findings(&exponential, &exponential), "");
     let cycle = parse(Format::Json, r##"{"anyOf":[{"$ref":"#"},{"type":"null"}]}"##);
     assert_fails(cycle.encode("1", None), "nested subschemas");
-    let program = parse(Format::Json, r#"{"pattern":"((a{100}){100}){100}"}"#);
-    assert_fails(program.encode(r#""a""#, None), "too large");
+}
+
+#[test]
+fn patterns_are_limited_in_time_memory_and_depth() {
+    let with = |pattern: &str| parse(Format::Json, &format!(r#"{{"pattern":"{pattern}"}}"#));
+    let text = |count| format!(r#""{}""#, "a".repeat(count));
+    assert_fails(with("^(a+)+b").encode(&text(10_000), None), "does not match");
+    for (pattern, count) in [
+        ("^(?!b)(a+)+b", 100),
+        ("(?=.*b)", 100_000),
+        ("((a{100}){100}){100}", 1_000_000),
+        ("(?!b)(a?){4000000000}", 1),
+    ] {
+        assert_fails(with(pattern).encode(&text(count), None), "too many steps");
+    }
+    let deep = format!(r#"{{"pattern":"{}"}}"#, nest("(?<=", "a", ")", 240));
+    assert!(json_chain(127, 1, &deep).encode(&text(1), None).is_ok());
+    assert_fails(with(&nest("(?=", "a", ")", 1_000)).encode(&text(1), None), "too large");
+
+    let large = format!(r#"{{"pattern":"(?=){}"}}"#, r"\\pL".repeat(1_000));
+    let many =
+        parse(Format::Json, &format!(r#"{{"anyOf":[{}]}}"#, join(20, ",", |_| large.clone())));
+    assert!(many.memory_bytes() < 33 << 20);
+    assert_fails(many.encode(&text(1), None), "too large");
+
+    let slow = parse(Format::Json, r#"{"patternProperties":{"^(?!b)(a+)+b":{}}}"#);
+    let named = parse(Format::Json, &format!(r#"{{"properties":{{{}:{{}}}}}}"#, text(100)));
+    assert_eq!(findings(&slow, &named), "COMPARISON_TOO_COMPLEX #/");
 }
 
 #[test]

@@ -1,0 +1,247 @@
+//! Checks a value against the keywords that have no subschemas. `parse` has checked their form.
+
+use std::cmp::Ordering;
+use std::collections::HashMap;
+
+use serde_json::{Number, Value};
+
+use super::super::decimal::Decimal;
+use super::super::document::{Json, Member, with_plain_numbers};
+use super::super::error::InvalidRecord;
+use super::failure::{Outcome, Work, mismatch};
+use super::formats;
+use super::graph::{Node, Type};
+
+pub(super) fn check<'a>(node: &'a Node, value: &'a Json<'a>, work: &mut Work) -> Outcome<'a> {
+    if let Json::Number(digits) = value {
+        // Each keyword may convert the number.
+        work.charge(digits.len() / 16 * (1 + node.assertions.len()))?;
+    }
+    if !node.types.is_empty() && !node.types.iter().any(|of| has_type(value, *of)) {
+        return mismatch(move || {
+            let names: Vec<_> = node.types.iter().map(|of| of.name()).collect();
+            format!("want {}, but got {}", names.join(" or "), type_of(value).name())
+        });
+    }
+    work.charge(node.weight)?;
+    for (keyword, argument) in &node.assertions {
+        match (keyword.as_str(), value) {
+            ("const", _) if !equals(value, argument, work)? => {
+                return mismatch(move || format!("value must be {argument}"));
+            }
+            ("enum", _) => check_enum(argument, value, work)?,
+            (_, Json::Number(digits)) => check_number(keyword, argument, digits)?,
+            (_, Json::String(text)) => check_string(node, keyword, argument, text, work)?,
+            (_, Json::Array(items)) => check_array(keyword, argument, items, work)?,
+            (_, Json::Object(members)) => check_object(keyword, argument, members)?,
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// `count` items match the subschema of `contains`.
+pub(super) fn check_contained(node: &Node, count: usize) -> Outcome<'_> {
+    if count == 0 && !node.assertions.contains_key("minContains") {
+        return mismatch(|| "no items match contains schema".to_owned());
+    }
+    let mut bounds = node.assertions.iter().filter(|(keyword, _)| keyword.ends_with("Contains"));
+    bounds.try_for_each(|(keyword, bound)| {
+        check_size("the number of items that match contains", keyword, bound, count)
+    })
+}
+
+/// Decides `multipleOf` in decimal arithmetic, in which 1.15 is a multiple of 0.05.
+pub(super) fn is_multiple(number: &Decimal, divisor: &Decimal) -> bool {
+    let Ok(modulus @ 1..) = divisor.digits.parse::<u64>().map(u128::from) else { return false };
+    // The digits have no trailing zero, so a larger power of ten does not divide them.
+    let Ok(shift) = usize::try_from(number.exponent - divisor.exponent) else {
+        return number.digits.is_empty();
+    };
+    // More zeros add no factor 2 or 5 that the modulus has.
+    let zeros = std::iter::repeat_n(b'0', shift.min(64));
+    let digits = number.digits.bytes().chain(zeros).map(|digit| u128::from(digit - b'0'));
+    digits.fold(0, |remainder, digit| (10 * remainder + digit) % modulus) == 0
+}
+
+/// A number of a schema. A float is taken to have the 15 digits that it is sure to keep.
+pub(super) fn decimal_of(number: &Value) -> Option<Decimal> {
+    let text =
+        if number.is_f64() { format!("{:.14e}", number.as_f64()?) } else { number.to_string() };
+    Decimal::parse(&text)
+}
+
+fn check_enum<'a>(allowed: &'a Value, value: &Json<'_>, work: &mut Work) -> Outcome<'a> {
+    for candidate in allowed.as_array().into_iter().flatten() {
+        if equals(value, candidate, work)? {
+            return Ok(());
+        }
+    }
+    mismatch(move || format!("value must be one of {allowed}"))
+}
+
+fn check_number<'a>(keyword: &str, argument: &'a Value, digits: &'a str) -> Outcome<'a> {
+    let (holds, relation): (fn(Ordering) -> bool, _) = match keyword {
+        "minimum" => (Ordering::is_ge, ">="),
+        "maximum" => (Ordering::is_le, "<="),
+        "exclusiveMinimum" => (Ordering::is_gt, ">"),
+        "exclusiveMaximum" => (Ordering::is_lt, "<"),
+        "multipleOf" => {
+            return match Decimal::parse(digits).zip(decimal_of(argument)) {
+                Some((number, divisor)) if is_multiple(&number, &divisor) => Ok(()),
+                _ => mismatch(move || format!("{digits} is not multipleOf {argument}")),
+            };
+        }
+        _ => return Ok(()),
+    };
+    if argument.as_number().and_then(|bound| compare(digits, bound)).is_some_and(holds) {
+        return Ok(());
+    }
+    mismatch(move || format!("must be {relation}{argument}, but got {digits}"))
+}
+
+fn check_string<'a>(
+    node: &Node,
+    keyword: &str,
+    argument: &'a Value,
+    text: &'a str,
+    work: &mut Work,
+) -> Outcome<'a> {
+    match (keyword, &node.pattern) {
+        ("minLength" | "maxLength", _) => {
+            work.charge(text.len() / 128)?;
+            check_size("length", keyword, argument, text.chars().count())
+        }
+        ("pattern", Some(pattern)) if !work.matches(node, pattern, text)? => {
+            mismatch(move || format!("{text:?} does not match pattern {argument}"))
+        }
+        ("format", _) => {
+            work.charge(text.len())?;
+            let problem = formats::problem(argument.as_str().unwrap_or_default(), text);
+            problem.map_or(Ok(()), |problem| mismatch(|| problem))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn check_array<'a>(
+    keyword: &str,
+    argument: &'a Value,
+    items: &[Json<'_>],
+    work: &mut Work,
+) -> Outcome<'a> {
+    match keyword {
+        "minItems" | "maxItems" => {
+            check_size("the number of items", keyword, argument, items.len())
+        }
+        "uniqueItems" if argument == true => {
+            let mut seen = HashMap::new();
+            for (index, item) in items.iter().enumerate() {
+                let plain = with_plain_numbers(&item.to_string());
+                work.charge(8 + plain.len())?;
+                if let Some(first) = seen.insert(plain, index) {
+                    return mismatch(move || format!("items at {first} and {index} are equal"));
+                }
+            }
+            Ok(())
+        }
+        _ => Ok(()),
+    }
+}
+
+fn check_object<'a>(keyword: &str, argument: &'a Value, members: &'a [Member<'a>]) -> Outcome<'a> {
+    let require = |names: &'a Value| {
+        let names = names.as_array().into_iter().flatten().filter_map(Value::as_str);
+        let mut missing = names.filter(move |name| find(members, name).is_none()).peekable();
+        if missing.peek().is_none() {
+            return Ok(());
+        }
+        mismatch(move || format!("missing properties '{}'", Vec::from_iter(missing).join("', '")))
+    };
+    match keyword {
+        "minProperties" | "maxProperties" => {
+            check_size("the number of properties", keyword, argument, members.len())
+        }
+        "required" => require(argument),
+        "dependentRequired" => {
+            let dependencies = argument.as_object().into_iter().flatten();
+            let mut present = dependencies.filter(|(name, _)| find(members, name).is_some());
+            present.try_for_each(|(_, names)| require(names))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn check_size<'a>(what: &'static str, keyword: &str, bound: &'a Value, size: usize) -> Outcome<'a> {
+    // A bound may be written as 2.0.
+    let limit = bound.as_f64().unwrap_or_default();
+    let relation = match keyword.starts_with("min") {
+        true if (size as f64) < limit => ">=",
+        false if size as f64 > limit => "<=",
+        _ => return Ok(()),
+    };
+    mismatch(move || format!("{what} must be {relation}{bound}, but got {size}"))
+}
+
+/// The weight of the node covers all but the digits of the numbers inside `value`.
+fn equals(value: &Json<'_>, wanted: &Value, work: &mut Work) -> Result<bool, InvalidRecord> {
+    Ok(match (value, wanted) {
+        (Json::Null, Value::Null) => true,
+        (Json::Bool(value), Value::Bool(wanted)) => value == wanted,
+        (Json::String(text), Value::String(wanted)) => text == wanted,
+        (Json::Number(digits), Value::Number(wanted)) => {
+            work.charge(digits.len() / 16)?;
+            compare(digits, wanted) == Some(Ordering::Equal)
+        }
+        (Json::Array(items), Value::Array(wanted)) if items.len() == wanted.len() => {
+            let mut pairs = items.iter().zip(wanted);
+            pairs.try_fold(true, |are_equal, (item, wanted)| {
+                Ok::<_, InvalidRecord>(are_equal && equals(item, wanted, work)?)
+            })?
+        }
+        (Json::Object(members), Value::Object(wanted)) if members.len() == wanted.len() => {
+            wanted.iter().try_fold(true, |are_equal, (key, wanted)| match find(members, key) {
+                Some(value) if are_equal => equals(value, wanted, work),
+                _ => Ok(false),
+            })?
+        }
+        _ => false,
+    })
+}
+
+/// Integers of 64 bits are compared exactly. Others are rounded as those of the schema have been.
+fn compare(digits: &str, other: &Number) -> Option<Ordering> {
+    let Ok(number) = digits.parse::<Number>() else {
+        return digits.parse::<f64>().ok()?.partial_cmp(&other.as_f64()?);
+    };
+    match number.as_i128().zip(other.as_i128()) {
+        Some((number, other)) => Some(number.cmp(&other)),
+        None => number.as_f64().partial_cmp(&other.as_f64()),
+    }
+}
+
+fn find<'m, 'a>(members: &'m [Member<'a>], key: &str) -> Option<&'m Json<'a>> {
+    let index = members.binary_search_by(|(name, _)| (**name).cmp(key)).ok()?;
+    Some(&members[index].1)
+}
+
+fn has_type(value: &Json<'_>, wanted: Type) -> bool {
+    match (value, wanted) {
+        (Json::Number(digits), Type::Integer) => {
+            !digits.contains(['.', 'e', 'E'])
+                || Decimal::parse(digits).is_some_and(|number| number.exponent >= 0)
+        }
+        _ => type_of(value) == wanted,
+    }
+}
+
+fn type_of(value: &Json<'_>) -> Type {
+    match value {
+        Json::Null => Type::Null,
+        Json::Bool(_) => Type::Boolean,
+        Json::Number(_) => Type::Number,
+        Json::String(_) => Type::String,
+        Json::Array(_) => Type::Array,
+        Json::Object(_) => Type::Object,
+    }
+}
