@@ -3,6 +3,9 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::print_stdout, reason = "tests")]
 
 mod admin;
+#[expect(dead_code, reason = "the wire tests use the rest")]
+#[path = "../wire/allocations.rs"]
+mod allocations;
 mod audit;
 mod browsers;
 mod client;

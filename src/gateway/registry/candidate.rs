@@ -70,7 +70,10 @@ impl Registry {
         if submission.text.len() > SCHEMA_BYTES_MAX {
             return Err(errors::too_large("schema", SCHEMA_BYTES_MAX));
         }
-        self.query(session, |view| complete(view, &subject, &mut submission)).await?;
+        let latest = self.query(session, |view| complete(view, &subject, &mut submission)).await?;
+        if let Some(latest) = latest {
+            submission.text = self.text(&latest).await?.to_string();
+        }
         let Submission { format, text, references, contract, spelling } = submission;
         let names = references.iter().map(|reference| reference.name.len());
         // The size of a contract is not known before it is encoded.
@@ -112,11 +115,10 @@ impl Registry {
         &self,
         candidate: &Candidate,
     ) -> Result<Arc<ParsedSchema>, ApiError> {
-        if candidate.definition.text.trim().is_empty() {
+        if candidate.definition.held_text().trim().is_empty() {
             return Err(errors::invalid_schema("it is empty"));
         }
-        self.parse_sent(Some(&candidate.subject), &candidate.definition)
-            .map_err(errors::invalid_schema)
+        Ok(self.parse_sent(Some(&candidate.subject), &candidate.definition)?)
     }
 
     /// Prefers a live version, then the preferred one, the contract that was sent, the closest text
@@ -134,8 +136,7 @@ impl Registry {
         }
         let contracts = candidate.accepted_contracts(&self.state(), purpose)?;
         let accepts_any = purpose == Purpose::LookUp && candidate.contract.is_empty();
-        let rank = |version: &SchemaVersion| {
-            let likeness = self.likeness(&version.definition, definition, *spelling);
+        let rank = |version: &SchemaVersion, likeness: Option<Likeness>| {
             let likeness = likeness
                 .filter(|likeness| purpose == Purpose::LookUp || *likeness > Likeness::SameTypes)?;
             let stored = version.definition.contract.parse().ok();
@@ -147,8 +148,12 @@ impl Registry {
             Some((!version.is_deleted, is_preferred, Reverse(position), likeness))
         };
         let versions: Vec<_> = self.state().versions(subject).cloned().collect();
-        let ranked = versions.into_iter().filter_map(|version| Some((rank(&version)?, version)));
-        Ok(ranked.max_by_key(|(rank, _)| *rank).map(|(_, version)| version))
+        let mut ranked = Vec::new();
+        for version in versions {
+            let likeness = self.likeness(&version.definition, definition, *spelling)?;
+            ranked.extend(rank(&version, likeness).map(|rank| (rank, version)));
+        }
+        Ok(ranked.into_iter().max_by_key(|(rank, _)| *rank).map(|(_, version)| version))
     }
 }
 
@@ -229,20 +234,27 @@ pub(super) fn missing(SchemaReference { subject, version, .. }: &SchemaReference
     errors::invalid_schema(format_args!("{what} \"{subject}\" and version {version}"))
 }
 
-/// Adds what the subject implies. A contract without a schema is for the latest schema.
-fn complete(view: View<'_>, subject: &str, submission: &mut Submission) -> Result<(), ApiError> {
+/// Adds what the subject implies. A contract without a schema is for the latest schema, which is
+/// then returned for its text.
+fn complete(
+    view: View<'_>,
+    subject: &str,
+    submission: &mut Submission,
+) -> Result<Option<Arc<Definition>>, ApiError> {
+    let mut implied = None;
     if submission.text.trim().is_empty()
         && submission.contract != Contract::default()
         && let Ok(latest) = view.version(subject, None, Deleted::Hidden)
     {
         submission.format = latest.definition.format;
-        submission.text = latest.definition.text.to_string();
         submission.references = latest.definition.references.clone();
+        implied = Some(Arc::clone(&latest.definition));
     }
     if view.state.settings.effective_config(subject).normalize == Some(true) {
         submission.spelling = Spelling::Normalized;
     }
-    resolve(view, names::context_of(subject), &mut submission.references)
+    resolve(view, names::context_of(subject), &mut submission.references)?;
+    Ok(implied)
 }
 
 /// Replaces the version -1 with the latest. A soft-deleted target is accepted here, so that a

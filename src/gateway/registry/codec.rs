@@ -78,14 +78,7 @@ impl Registry {
             self.select(session, selector).await?;
         let Definition { format, guid, .. } = *definition;
         let schema = self.work(move |this| this.parse(&definition)).await;
-        Ok(Encoder {
-            id,
-            format,
-            subject: subject.to_string(),
-            version,
-            guid,
-            schema: schema.map_err(errors::invalid_schema)?,
-        })
+        Ok(Encoder { id, format, subject: subject.to_string(), version, guid, schema: schema? })
     }
 
     /// Waits until the registry is loaded.

@@ -7,10 +7,10 @@ use highwater_gateway_service::error::ApiError;
 
 use super::candidate::Candidate;
 use super::errors;
-use super::store::Registry;
 use super::store::contract::Contract;
 use super::store::model::SchemaVersion;
 use super::store::settings::{CompatibilityLevel, Config};
+use super::store::{ParseError, Registry};
 
 /// The most of an earlier schema that a message quotes, as in Confluent's registry.
 const QUOTED_BYTES_MAX: usize = 10 * 1024;
@@ -55,12 +55,14 @@ impl Registry {
             Vec::new()
         };
         let level = config.level.unwrap_or_default();
+        let mut pass = self.pass();
         for old in earlier.iter().rev().filter(|old| new.is_in_group_of(old)).take(level.depth()) {
-            let found = self.incompatibilities(new.schema, old, level)?;
+            let parsed = pass.parse(&old.definition).map_err(|cause| incomparable(old, cause))?;
+            let found = incompatibilities(new.schema, &parsed, level);
             if !found.is_empty() {
                 messages.extend(found);
                 messages.push(format!("{{oldSchemaVersion: {}}}", old.version));
-                messages.push(quote(&old.definition.text));
+                messages.push(quote(&self.blocking_text(&old.definition)?));
                 break;
             }
         }
@@ -70,23 +72,6 @@ impl Registry {
                 "{{validateFields: '{validates_fields}', compatibility: '{level}'}}"
             ));
         }
-        Ok(messages)
-    }
-
-    fn incompatibilities(
-        &self,
-        new: &Schema,
-        SchemaVersion { version, definition, .. }: &SchemaVersion,
-        level: CompatibilityLevel,
-    ) -> Result<Vec<String>, ApiError> {
-        let old = self.parse(definition).map_err(|cause| {
-            errors::invalid_schema(format_args!("cannot compare with version {version}: {cause}"))
-        })?;
-        let forward = level.is_forward().then(|| old.incompatibilities(new));
-        let backward = level.is_backward().then(|| new.incompatibilities(&old));
-        let found = forward.into_iter().chain(backward).flatten();
-        let mut messages: Vec<_> = found.map(|violation| violation.to_string()).collect();
-        messages.dedup();
         Ok(messages)
     }
 }
@@ -114,6 +99,23 @@ impl Successor<'_> {
             format!("The new schema has field that conflicts with the reserved field {name}.")
         });
         released.chain(used).collect()
+    }
+}
+
+fn incompatibilities(new: &Schema, old: &Schema, level: CompatibilityLevel) -> Vec<String> {
+    let forward = level.is_forward().then(|| old.incompatibilities(new));
+    let backward = level.is_backward().then(|| new.incompatibilities(old));
+    let found = forward.into_iter().chain(backward).flatten();
+    let mut messages: Vec<_> = found.map(|violation| violation.to_string()).collect();
+    messages.dedup();
+    messages
+}
+
+fn incomparable(old: &SchemaVersion, cause: ParseError) -> ApiError {
+    let message = format!("cannot compare with version {}: {cause}", old.version);
+    match cause {
+        ParseError::Text(_) => ApiError::new(503, message),
+        _ => errors::invalid_schema(message),
     }
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use highwater_broker::session::Session;
 use highwater_gateway_service::error::ApiError;
+use highwater_types::Offset;
 
 use super::candidate::{Candidate, Purpose, missing, to_stored};
 use super::compatibility::Successor;
@@ -90,8 +91,9 @@ impl Registry {
         session: &Session,
         candidate: &Candidate,
     ) -> Result<SchemaVersion, ApiError> {
-        let Definition { format, text, .. } = &*candidate.definition;
-        self.register_at_controller(session, &candidate.subject, *format, text).await?;
+        let Candidate { subject, definition, .. } = candidate;
+        self.register_at_controller(session, subject, definition.format, definition.held_text())
+            .await?;
         // The controller may have created the topic for it.
         if let Some(confirmed) = session.confirm_leadership() {
             confirmed.await.map_err(|deposed| ApiError::new(503, deposed))?;
@@ -118,21 +120,21 @@ impl Registry {
         let contract = new_contract(&self.state(), candidate, wanted, version)?;
         let new =
             candidate.definition.respelled(&parsed, candidate.spelling, to_stored(&contract)?);
-        self.check_cost_of_new(&candidate.definition).map_err(errors::invalid_schema)?;
-        self.check_capacity(new.content_bytes())?;
+        self.check_cost_of_new(&candidate.definition)?;
+        self.check_capacity(new.resident_bytes())?;
         let id = match wanted.id {
             Some(id) => self.check_imported_id(id, &new, candidate)?,
             None => {
                 check_guid(&self.state(), &new, &contract)?;
                 self.require_compatibility(subject, &parsed, &contract)?;
                 // The text of a soft-deleted version may be that of another printer.
-                let is_same = |old: &SchemaVersion| {
-                    has_contract(&old.definition, &contract)
-                        && self.are_same(&old.definition, &candidate.definition, candidate.spelling)
-                };
-                found
-                    .filter(is_same)
-                    .map_or_else(|| assign_id(&self.state(), &new), |old| Ok(old.id))?
+                let sent = &candidate.definition;
+                match found.filter(|old| has_contract(&old.definition, &contract)) {
+                    Some(old) if self.are_same(&old.definition, sent, candidate.spelling)? => {
+                        old.id
+                    }
+                    _ => assign_id(&self.state(), &new)?,
+                }
             }
         };
         let state = self.state();
@@ -144,6 +146,7 @@ impl Registry {
             id,
             definition,
             written_at: None,
+            offset: Offset::NONE,
             is_deleted: false,
         };
         Ok((records_of(&state, &new), new))
@@ -158,7 +161,7 @@ impl Registry {
         let old = self.state().ids(&new.context).definition(id).cloned();
         let is_free = match old {
             Some(old) => {
-                self.are_same(&old, new, candidate.spelling)
+                self.are_same(&old, new, candidate.spelling)?
                     && (new.contract.is_empty() || has_contract(&old, &candidate.contract))
             }
             None => self
@@ -271,7 +274,9 @@ fn new_contract(
 fn check_guid(state: &State, new: &Definition, contract: &Contract) -> Result<(), ApiError> {
     let differs = |old: &Definition| {
         let has_same_parts = || {
-            old.text == new.text && old.references == new.references && has_contract(old, contract)
+            old.has_text(new.held_text())
+                && old.references == new.references
+                && has_contract(old, contract)
         };
         old.digest != new.digest && !old.has_stored_guid && !has_same_parts()
     };

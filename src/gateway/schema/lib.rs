@@ -35,7 +35,7 @@ pub(crate) use compatibility::Incompatibility;
 pub use decimal::Decimal;
 pub use error::InvalidRecord;
 pub use error::InvalidSchema;
-pub use limits::{REFERENCES_MAX, SCHEMA_BYTES_MAX};
+pub use limits::{REFERENCES_MAX, SCHEMA_BYTES_MAX, TOTAL_BYTES_MAX};
 pub use logical::parse_instant;
 pub use notation::Notation;
 pub use records::NotRendered;

@@ -5,7 +5,7 @@ use std::io;
 /// The text of one schema.
 pub const SCHEMA_BYTES_MAX: usize = 1 << 20;
 /// A schema and all that it references.
-pub(super) const TOTAL_BYTES_MAX: usize = 4 << 20;
+pub const TOTAL_BYTES_MAX: usize = 4 << 20;
 /// Direct and indirect references of one schema.
 pub const REFERENCES_MAX: usize = 256;
 /// Nesting of JSON and of records, and so of every recursion over them.

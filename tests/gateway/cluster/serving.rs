@@ -4,6 +4,7 @@ use axum::body::Body;
 
 use super::*;
 use crate::metrics::{counts, requests};
+use crate::registry::texts::{SMALL_BUDGET, evict_texts};
 
 const GROUPS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
@@ -71,6 +72,19 @@ fn every_broker_has_a_schema_as_soon_as_any_has_registered_it() {
         }
     }
     assert_eq!(send_avro(&clients[2], "\"string\"", json!("x")).error(), (409, 409));
+}
+
+#[test]
+fn a_broker_reads_the_texts_that_it_has_evicted_from_the_leader() {
+    let (cluster, client) = start(&[SMALL_BUDGET]);
+    for (subject, schema) in [("other", "\"int\""), ("t-value", "\"bytes\"")] {
+        let path = format!("/subjects/{subject}/versions");
+        client_of(&cluster, 1).post(&path, JSON, &json!({ "schema": schema })).ok();
+    }
+    evict_texts(&client, 100);
+    assert_eq!(client.get("/schemas/ids/1").ok()["schema"], "\"int\"");
+    let records = json!({ "value_schema_id": 2, "records": [{ "value": "b" }] });
+    client.post("/topics/t", "application/vnd.kafka.avro.v2+json", &records).ok();
 }
 
 #[test]

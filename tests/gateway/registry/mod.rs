@@ -9,6 +9,7 @@ mod references;
 mod rights;
 mod store;
 mod takeover;
+pub(crate) mod texts;
 mod validation;
 mod values;
 

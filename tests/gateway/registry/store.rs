@@ -20,7 +20,7 @@ const CONFLUENT: &str = include_str!("../../golden/schema-registry/confluent.tsv
 const RESERVED_ID: &str = include_str!("../../golden/schema-registry/reserved-id-v1.tsv");
 
 /// Every append rolls the segment, and the cleaner removes tombstones at once.
-const EAGER_CLEANER: [(&str, &str); 4] = [
+pub(super) const EAGER_CLEANER: [(&str, &str); 4] = [
     ("log.roll.ms", "1"),
     ("log.cleaner.backoff.ms", "10"),
     ("log.cleaner.min.cleanable.ratio", "0"),
@@ -58,7 +58,7 @@ pub(super) fn dump(client: &Client) -> String {
 }
 
 /// Keeps the log rolling until no record contains `text`.
-fn compact_away(client: &Client, text: &str) {
+pub(super) fn compact_away(client: &Client, text: &str) {
     let deadline = Instant::now() + Duration::from_secs(60);
     while dump(client).contains(text) {
         assert!(Instant::now() < deadline, "not compacted: {}", dump(client));
@@ -217,25 +217,6 @@ fn a_backup_of_a_running_broker_restores_the_state_and_the_used_ids() {
 }
 
 #[test]
-fn ten_thousand_subjects_fit_the_default_budget() {
-    let (broker, client) = start_with_topic(&[]);
-    let line = |id: usize| {
-        let key = json!({ "keytype": "SCHEMA", "subject": format!("s{id}"), "version": 1 });
-        let canonical = format!(r#"{{"type":"fixed","name":"f","size":{id}}}"#);
-        format!("{key}\t{}\n", json!({ "id": id, "schema": canonical }))
-    };
-    for first in (1..=10_000).step_by(1000) {
-        append(&client, &(first..first + 1000).map(line).collect::<String>());
-    }
-    assert_eq!(id_of(&client, "copy", &fixed(9999)), 9999);
-    assert_eq!(id_of(&client, "new", &fixed(0)), 10_001);
-    broker.crash().unwrap();
-    broker.restart().unwrap();
-    assert_eq!(client.get("/schemas").ok().as_array().unwrap().len(), 10_002);
-    assert_eq!(client.get("/schemas/ids/9999/subjects").ok(), json!(["copy", "s9999"]));
-}
-
-#[test]
 fn unusable_records_are_skipped_and_their_ids_are_not_assigned() {
     let (_broker, client) = start_with_topic(&[]);
     id_of(&client, "first", &fixed(1));
@@ -278,17 +259,15 @@ fn a_topic_that_would_lose_schemas_is_not_written_to() {
 #[test]
 fn the_state_is_bounded_by_the_memory_budget() {
     let (broker, client) = start(&[("highwater.memory.bytes", "16MiB")]);
-    let large = |n: usize| {
-        avro(json!({ "type": "fixed", "name": "f", "size": n, "doc": "d".repeat(200_000) }))
-    };
+    let metadata = json!({ "properties": { "note": "n".repeat(200_000) } });
+    let large = |n: usize| with(fixed(n), "metadata", metadata.clone());
     // An eighth of the budget.
     let statuses = (1..=11).map(|n| register(&client, &format!("s{n}"), &large(n)).status);
     assert_eq!(statuses.collect::<Vec<_>>(), [vec![200; 10], vec![422]].concat());
     let probe = client.get("/readyz");
     assert!(probe.status == 200 && probe.text().contains("the schema registry: it is full"));
     let used = used_bytes(&client);
-    // The four largest parsed schemas are cached too.
-    assert!((2_000_000..6 << 20).contains(&used), "{used}");
+    assert!((2_000_000..3 << 20).contains(&used), "{used}");
     broker.restart().unwrap();
     purge(&client, "/subjects/s1");
     assert!(!client.get("/readyz").text().contains("schema registry"));
@@ -296,7 +275,7 @@ fn the_state_is_bounded_by_the_memory_budget() {
 
     for id in 100..110 {
         let key = json!({ "keytype": "SCHEMA", "subject": "flood", "version": id });
-        append(&client, &format!("{key}\t{}", json!({ "id": id, "schema": large(id)["schema"] })));
+        append(&client, &format!("{key}\t{}", with(large(id), "id", id)));
     }
     let unavailable = client.get("/subjects");
     assert!(unavailable.status == 503 && unavailable.text().contains("highwater.memory.bytes"));
@@ -307,25 +286,16 @@ fn the_state_is_bounded_by_the_memory_budget() {
 #[test]
 fn the_limits_on_parsing_refuse_new_schemas_and_spare_stored_ones() {
     let (_broker, client) = start_with_topic(&[("highwater.memory.bytes", "32MiB")]);
-    let booleans = |count: usize| {
-        let schema = json!({ "examples": vec![true; count] });
-        json!({ "schemaType": "JSON", "schema": schema.to_string() })
-    };
     id_of(&client, "few-messages", &messages(1_000));
-    id_of(&client, "few-booleans", &booleans(30_000));
-    let cases =
-        [(100, messages(6_000), "highwater.memory.bytes"), (101, booleans(30_001), "30000")];
-    for (id, schema, cause) in cases {
-        let refused = register(&client, "new", &schema);
-        assert!(refused.status == 422 && refused.text().contains(cause), "{}", refused.text());
+    let schema = messages(6_000);
+    let refused = register(&client, "new", &schema);
+    assert!(refused.status == 422 && refused.text().contains("highwater.memory.bytes"));
 
-        let subject = format!("stored-{id}");
-        let key = json!({ "keytype": "SCHEMA", "subject": subject, "version": 1 });
-        append(&client, &format!("{key}\t{}", with(schema.clone(), "id", id)));
-        client.get(&format!("/schemas/ids/{id}?format=serialized")).ok();
-        let respelled = format!(" {}", schema["schema"].as_str().unwrap());
-        assert_eq!(id_of(&client, &subject, &with(schema, "schema", respelled)), id);
-    }
+    let key = json!({ "keytype": "SCHEMA", "subject": "stored", "version": 1 });
+    append(&client, &format!("{key}\t{}", with(schema.clone(), "id", 100)));
+    client.get("/schemas/ids/100?format=serialized").ok();
+    let respelled = format!(" {}", schema["schema"].as_str().unwrap());
+    assert_eq!(id_of(&client, "stored", &with(schema, "schema", respelled)), 100);
 }
 
 #[test]

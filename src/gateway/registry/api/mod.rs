@@ -5,6 +5,7 @@ mod compatibility;
 mod config;
 mod config_update;
 mod contexts;
+mod listing;
 mod mode;
 mod paths;
 mod schemas;

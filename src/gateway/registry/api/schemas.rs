@@ -1,6 +1,6 @@
 //! `/schemas`: schemas by id and by GUID, and the list of all of them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::Extension;
@@ -15,10 +15,11 @@ use highwater_log::{Guid, SchemaId};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use super::listing::{self, Aliases};
 use super::paths::{ContextPath, GuidPath, IdPath};
 use super::shapes::{
     DeletedQuery, Flag, FormatQuery, ITEM_BYTES, PageQuery, PrefixQuery, RegisteredSchema, V1,
-    is_set, reply_with_names, reply_with_text,
+    is_set, reply_with_names,
 };
 use crate::queries::{Deleted, View};
 use crate::store::Registry;
@@ -100,22 +101,11 @@ pub(super) async fn list_schemas(
             let latest = versions.next_back();
             versions.take(if is_set(query.latest_only) { 0 } else { usize::MAX }).chain(latest)
         });
-        let aliases = if is_set(query.aliases) { aliases_by_target(view) } else { BTreeMap::new() };
+        let aliases = if is_set(query.aliases) { aliases_by_target(view) } else { Aliases::new() };
         (page.of(versions.filter(|version| query.has_wanted_rule(version)).cloned()), aliases)
     });
     let (found, aliases) = found.await?;
-    let size = |version: &SchemaVersion| {
-        let aliases = aliases.get(&*version.subject).into_iter().flatten();
-        let alias_bytes: usize = aliases.map(|alias| size_of::<String>() + alias.len()).sum();
-        ITEM_BYTES + version.subject.len() + version.definition.content_bytes() + alias_bytes
-    };
-    let bytes = found.iter().map(size).sum();
-    let shape = move |version: &SchemaVersion| {
-        let mut schema = RegisteredSchema::of(version, &version.definition.text);
-        schema.aliases = aliases.get(&*version.subject).cloned().unwrap_or_default();
-        schema
-    };
-    reply::large_json(&session, V1, bytes, move || Vec::from_iter(found.iter().map(shape))).await
+    listing::reply(registry, &session, found, aliases).await
 }
 
 /// List the types of schemas
@@ -237,7 +227,7 @@ pub(super) async fn get_schema_text(
     Query(format): Query<FormatQuery>,
 ) -> Result<Response, ApiError> {
     let definition = query.find(&registry, &session, &path).await?.definition;
-    Ok(reply_with_text(format.text(&registry, &definition).await?))
+    format.reply_with_text(&registry, &session, &definition).await
 }
 
 /// List the subjects that have a schema
@@ -339,9 +329,9 @@ fn parse_guid(GuidPath { guid }: &GuidPath) -> Result<SchemaId, ApiError> {
     Guid::parse(guid).map(SchemaId::Guid).ok_or_else(|| errors::id_not_found(guid))
 }
 
-fn aliases_by_target(view: View<'_>) -> BTreeMap<String, Vec<String>> {
+fn aliases_by_target(view: View<'_>) -> Aliases {
     let settings = &view.state.settings;
-    let mut aliases = BTreeMap::<_, Vec<_>>::new();
+    let mut aliases = Aliases::new();
     for alias in settings.configs.keys().filter(|alias| rights::may_read(view.session, alias)) {
         if let Some(target) = settings.target_of(alias) {
             aliases.entry(target).or_default().push(alias.clone());

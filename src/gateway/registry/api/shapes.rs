@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use axum::response::Response;
+use highwater_broker::ResponsePermit;
 use highwater_broker::session::Session;
 use highwater_gateway_schema::{Format, SCHEMA_BYTES_MAX, Schema};
+use highwater_gateway_service::compute;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::{quoted, reply};
 use serde::de::{DeserializeOwned, Error as _};
@@ -270,21 +272,53 @@ impl FormatQuery {
             .reference_format
             .as_ref()
             .is_some_and(|name| name.eq_ignore_ascii_case("qualified"));
-        let text = self.text(registry, &found.definition).await?;
-        let bytes = found.definition.content_bytes().max(text.len());
-        let build = move || {
-            let mut schema = RegisteredSchema::of(&found, &text);
+        let definition = Arc::clone(&found.definition);
+        let build = move |text: &str| {
+            let mut schema = RegisteredSchema::of(&found, text);
             for reference in schema.references.iter_mut().filter(|_| is_qualified) {
                 reference.subject = found.definition.subject_of(reference);
             }
             adjust(&mut schema);
-            schema
+            serde_json::to_vec(&schema).map_err(|error| ApiError::new(500, error))
         };
-        reply::large_json(session, V1, bytes, build).await
+        self.reply_from_text(registry, session, &definition, build).await
+    }
+
+    /// The text is the whole body, whether or not it is JSON.
+    pub(super) async fn reply_with_text(
+        &self,
+        registry: &Arc<Registry>,
+        session: &Session,
+        definition: &Arc<Definition>,
+    ) -> Result<Response, ApiError> {
+        self.reply_from_text(registry, session, definition, |text| Ok(text.into())).await
+    }
+
+    /// The text is read only once the response has its memory.
+    async fn reply_from_text(
+        &self,
+        registry: &Arc<Registry>,
+        session: &Session,
+        definition: &Arc<Definition>,
+        build: impl FnOnce(&str) -> Result<Vec<u8>, ApiError> + Send + 'static,
+    ) -> Result<Response, ApiError> {
+        let memory = response_memory(session, definition.content_bytes()).await?;
+        let text = self.text(registry, definition).await?;
+        let bytes = definition.content_bytes().max(text.len());
+        // A converted text can be much larger than the stored one.
+        let memory = match memory {
+            None => response_memory(session, bytes).await?,
+            taken => taken,
+        };
+        let body = compute(bytes, move || build(&text)).await?;
+        Ok(Response::new(match memory {
+            Some(memory) => reply::charged(body, memory).into(),
+            None => body.into(),
+        }))
     }
 
     /// Returns the text of `definition` in the requested format.
-    pub(super) async fn text(
+    async fn text(
         &self,
         registry: &Arc<Registry>,
         definition: &Arc<Definition>,
@@ -299,11 +333,11 @@ impl FormatQuery {
                 ("ignore_extensions", Format::Protobuf) => {
                     return Err(errors::unsupported("format=ignore_extensions"));
                 }
-                _ => return Ok(Arc::clone(&definition.text)),
+                _ => return Ok(registry.text(definition).await?),
             };
         let definition = Arc::clone(definition);
         let work = move |registry: &Registry| {
-            let parsed = registry.parse(&definition).map_err(errors::invalid_schema)?;
+            let parsed = registry.parse(&definition)?;
             convert(&parsed)
                 .map(Arc::from)
                 .ok_or_else(|| errors::too_large("resolved schema", SCHEMA_BYTES_MAX))
@@ -332,9 +366,15 @@ pub(super) fn parse_name<T: DeserializeOwned>(name: &str) -> Option<T> {
     serde_json::from_value(name.to_ascii_uppercase().into()).ok()
 }
 
-/// The text is the whole body, whether or not it is JSON. It shares the memory of the state.
-pub(super) fn reply_with_text(text: Arc<str>) -> Response {
-    Response::new(bytes::Bytes::from_owner(Arc::<[u8]>::from(text)).into())
+/// Returns `None` if a response of this size is not charged.
+pub(super) async fn response_memory(
+    session: &Session,
+    bytes: usize,
+) -> Result<Option<ResponsePermit>, ApiError> {
+    if bytes <= reply::UNCOUNTED_BYTES_MAX {
+        return Ok(None);
+    }
+    session.response_memory().take(bytes).await.map(Some).ok_or_else(ApiError::no_memory)
 }
 
 pub(super) async fn reply_with_numbers(

@@ -16,7 +16,7 @@ use utoipa::IntoParams;
 use super::paths::{ContextPath, SubjectPath};
 use super::shapes::{
     DeletedQuery, Flag, FormatQuery, NormalizeQuery, PageQuery, PrefixQuery, RegisteredSchema,
-    SchemaRequest, V1, is_set, reply_with_names, reply_with_numbers, reply_with_text,
+    SchemaRequest, V1, is_set, reply_with_names, reply_with_numbers,
 };
 use crate::candidate::Purpose;
 use crate::changes::{self, Deletion};
@@ -286,7 +286,7 @@ pub(super) async fn get_subject_version_text(
     Query(format): Query<FormatQuery>,
 ) -> Result<Response, ApiError> {
     let found = find(&registry, &session, &path, deleted.filter()).await?;
-    Ok(reply_with_text(format.text(&registry, &found.definition).await?))
+    format.reply_with_text(&registry, &session, &found.definition).await
 }
 
 /// List the schemas that refer to a version of a subject

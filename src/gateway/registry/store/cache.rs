@@ -36,6 +36,14 @@ pub(crate) struct ParsedSchema {
     memory: Mutex<BytePermit>,
 }
 
+/// Whether a small schema is cached once it is parsed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Retention {
+    Keep,
+    /// For a pass over many schemas, which would otherwise evict those that are in use.
+    Discard,
+}
+
 type Parsed = Result<Arc<ParsedSchema>, InvalidSchema>;
 
 /// A key covers the referenced texts, so it is never stale. Failures are cached too, since every
@@ -71,6 +79,11 @@ impl Deref for ParsedSchema {
 }
 
 impl ParsedSchema {
+    /// What it takes in the cache.
+    pub(super) fn cached_bytes(&self) -> usize {
+        ENTRY_BYTES + self.bytes
+    }
+
     /// Charges up to `bytes_max` more, and returns the bytes that remain uncharged.
     fn charge_up_to(&self, bytes_max: usize) -> usize {
         let mut memory = self.memory.lock();
@@ -110,20 +123,31 @@ impl Cache {
         Some(Ok(large))
     }
 
-    pub(super) fn insert(&self, key: Digest, result: Result<Schema, InvalidSchema>) -> Parsed {
-        let small_bytes_max = self.pool.limit_bytes() / 4;
+    pub(super) fn small_bytes_max(&self) -> usize {
+        self.pool.limit_bytes() / 4
+    }
+
+    pub(super) fn insert(
+        &self,
+        key: Digest,
+        result: Result<Schema, InvalidSchema>,
+        retention: Retention,
+    ) -> Parsed {
+        let small_bytes_max = self.small_bytes_max();
         let parsed = result.map(|schema| {
             let bytes = schema.memory_bytes();
             Arc::new(ParsedSchema { schema, bytes, memory: Mutex::new(self.pool.empty_permit()) })
         });
         if let Ok(schema) = &parsed {
-            if ENTRY_BYTES + schema.bytes > small_bytes_max / 2 {
+            if schema.cached_bytes() > small_bytes_max / 2 {
                 self.insert_large(key, schema);
                 return parsed;
             }
             schema.charge_up_to(usize::MAX);
         }
-        self.entries.lock().insert_small(key, parsed.clone(), small_bytes_max);
+        if retention == Retention::Keep || parsed.is_err() {
+            self.entries.lock().insert_small(key, parsed.clone(), small_bytes_max);
+        }
         parsed
     }
 
@@ -211,7 +235,7 @@ impl Entries {
 }
 
 fn entry_bytes(parsed: &Parsed) -> usize {
-    ENTRY_BYTES + parsed.as_ref().map_or(0, |schema| schema.bytes)
+    parsed.as_ref().map_or(ENTRY_BYTES, |schema| schema.cached_bytes())
 }
 
 #[cfg(test)]
@@ -235,7 +259,7 @@ mod tests {
     fn insert(cache: &Cache, note_bytes: usize) -> Digest {
         let text = format!(r#"{{"type":"int","note":"{}"}}"#, "n".repeat(note_bytes));
         let key = digest_of([text.as_bytes()]);
-        cache.insert(key, Schema::parse(Format::Avro, &text, &[])).unwrap();
+        cache.insert(key, Schema::parse(Format::Avro, &text, &[]), Retention::Keep).unwrap();
         key
     }
 

@@ -7,13 +7,20 @@ use highwater_log::Guid;
 
 use super::model::{Definition, Digest, SchemaVersion};
 
-/// Estimates of the memory for an item in the indexes, besides its texts.
-const SCHEMA_BYTES: usize = 1024;
+/// Estimates of the memory for an item in the indexes, besides its texts. The nodes of a B-tree are
+/// about half full.
+const SCHEMA_BYTES: usize = size_of::<Definition>() + 96;
 pub(super) const ENTRY_BYTES: usize = 160;
 
 #[derive(Debug, Default)]
 pub(crate) struct Ids {
-    schemas: BTreeMap<i32, Usage>,
+    /// Each has at least one user.
+    schemas: BTreeMap<i32, Arc<Definition>>,
+    /// An id, and the subject and the number of a version that has it.
+    users: BTreeSet<(i32, Arc<str>, i32)>,
+    /// The texts that compaction may remove from the topic, because a later record has given their
+    /// id another text.
+    pinned: BTreeMap<i32, Arc<str>>,
     /// An import can give one definition several ids, and different definitions can share a GUID.
     guids: BTreeSet<(Guid, i32)>,
     /// What the ids of removed schemas stood for.
@@ -26,16 +33,11 @@ pub(crate) struct Ids {
     bytes: usize,
 }
 
-/// A definition and the subjects and versions that have it; at least one.
-#[derive(Debug)]
-struct Usage {
-    definition: Arc<Definition>,
-    versions: BTreeSet<(Arc<str>, i32)>,
-}
-
 impl Ids {
     pub(super) const NONE: Self = Self {
         schemas: BTreeMap::new(),
+        users: BTreeSet::new(),
+        pinned: BTreeMap::new(),
         guids: BTreeSet::new(),
         reserved: BTreeMap::new(),
         unrecorded: BTreeSet::new(),
@@ -45,7 +47,7 @@ impl Ids {
     };
 
     pub(crate) fn definition(&self, id: i32) -> Option<&Arc<Definition>> {
-        self.schemas.get(&id).map(|usage| &usage.definition)
+        self.schemas.get(&id)
     }
 
     pub(crate) fn with_guid(&self, guid: Guid) -> impl Iterator<Item = i32> {
@@ -54,7 +56,7 @@ impl Ids {
 
     /// The ids that stand for exactly `wanted`.
     pub(crate) fn of(&self, wanted: &Definition) -> impl Iterator<Item = i32> {
-        let is_same = |id: &i32| self.schemas[id].definition.digest == wanted.digest;
+        let is_same = |id: &i32| self.schemas[id].digest == wanted.digest;
         self.with_guid(wanted.guid).filter(is_same)
     }
 
@@ -71,9 +73,20 @@ impl Ids {
         !self.schemas.is_empty()
     }
 
-    /// The subjects and versions that have `id`.
-    pub(super) fn users(&self, id: i32) -> Option<&BTreeSet<(Arc<str>, i32)>> {
-        self.schemas.get(&id).map(|usage| &usage.versions)
+    /// The subjects and versions that have `id`, in order, starting with the subject `first`.
+    pub(super) fn users(&self, id: i32, first: Arc<str>) -> impl Iterator<Item = (&str, i32)> {
+        let users = self.users.range((id, first, 0)..).take_while(move |(of, ..)| *of == id);
+        users.map(|(_, subject, version)| (&**subject, *version))
+    }
+
+    pub(super) fn pinned_text(&self, id: i32) -> Option<Arc<str>> {
+        self.pinned.get(&id).cloned()
+    }
+
+    /// Keeps the text of `id` for as long as the id is in use.
+    pub(super) fn pin(&mut self, id: i32, text: Arc<str>) {
+        self.bytes += pinned_bytes(&text);
+        self.bytes -= self.pinned.insert(id, text).as_deref().map_or(0, pinned_bytes);
     }
 
     /// Highest first.
@@ -92,24 +105,23 @@ impl Ids {
     /// Returns the definition of the id, which is that of `new` unless the id is in use.
     pub(super) fn add(&mut self, new: &SchemaVersion) -> Arc<Definition> {
         self.note_id(new.id);
-        let usage = self.schemas.entry(new.id).or_insert_with(|| {
+        self.users.insert((new.id, Arc::clone(&new.subject), new.version));
+        Arc::clone(self.schemas.entry(new.id).or_insert_with(|| {
             self.bytes += schema_bytes(&new.definition);
             self.guids.insert((new.definition.guid, new.id));
-            Usage { definition: Arc::clone(&new.definition), versions: BTreeSet::new() }
-        });
-        usage.versions.insert((Arc::clone(&new.subject), new.version));
-        Arc::clone(&usage.definition)
+            Arc::new(new.definition.without_text())
+        }))
     }
 
     /// Reserves the id if no other version has it.
     pub(super) fn remove(&mut self, old: &SchemaVersion) {
-        let usage = self.schemas.get_mut(&old.id).expect("every version has a schema");
-        usage.versions.remove(&(Arc::clone(&old.subject), old.version));
-        if !usage.versions.is_empty() {
+        self.users.remove(&(old.id, Arc::clone(&old.subject), old.version));
+        if self.users(old.id, Arc::default()).next().is_some() {
             return;
         }
         self.schemas.remove(&old.id);
         self.bytes -= schema_bytes(&old.definition);
+        self.bytes -= self.pinned.remove(&old.id).as_deref().map_or(0, pinned_bytes);
         self.guids.remove(&(old.definition.guid, old.id));
         if self.reservation(old.id) != Some(old.definition.digest) {
             self.reserve(old.id, Some(old.definition.digest));
@@ -134,5 +146,9 @@ fn schema_bytes(definition: &Definition) -> usize {
     let entry_bytes = ENTRY_BYTES + 2 * definition.context.len();
     let indexed =
         definition.references.iter().map(|reference| entry_bytes + reference.subject.len());
-    SCHEMA_BYTES + definition.content_bytes() + indexed.sum::<usize>()
+    SCHEMA_BYTES + definition.resident_bytes() + indexed.sum::<usize>()
+}
+
+fn pinned_bytes(text: &str) -> usize {
+    ENTRY_BYTES + text.len()
 }

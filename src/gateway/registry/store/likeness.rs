@@ -3,9 +3,9 @@
 
 use highwater_gateway_schema::{Format, Schema};
 
-use super::Registry;
 use super::contract::StoredContract;
-use super::model::{Definition, Digest, SchemaReference, content_digest};
+use super::model::{Definition, SchemaReference, content_digest};
+use super::{ParseError, Registry, Retention, TextError};
 
 /// Which differences between two texts are ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,21 +26,31 @@ pub(crate) enum Likeness {
     Same,
 }
 
-/// The digests of a definition's comparable texts.
+/// Half of a digest, since the state has three for each schema.
+type Fingerprint = [u8; 16];
+
+/// The fingerprints of a definition's comparable texts.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Spellings {
-    canonical: Digest,
-    normalized: Digest,
-    /// Of an Avro schema with references: the normalized text without them.
-    inlined: Option<Digest>,
-    /// Of a Protobuf descriptor: the normalized text of what Confluent's registry stores of it.
-    without_custom_options: Option<Digest>,
+    canonical: Fingerprint,
+    normalized: Fingerprint,
+    /// The normalized text of an Avro schema with its references inlined, or of what Confluent's
+    /// registry stores of a Protobuf descriptor.
+    alternative: Option<Fingerprint>,
 }
 
 impl Registry {
-    pub(crate) fn are_same(&self, a: &Definition, b: &Definition, spelling: Spelling) -> bool {
-        let digest = |definition| self.spellings(definition).map(|all| all.get(spelling));
-        a.digest == b.digest || digest(a).is_some_and(|first| Some(first) == digest(b))
+    pub(crate) fn are_same(
+        &self,
+        a: &Definition,
+        b: &Definition,
+        spelling: Spelling,
+    ) -> Result<bool, TextError> {
+        if a.digest == b.digest {
+            return Ok(true);
+        }
+        let both = self.spellings(a)?.zip(self.spellings(b)?);
+        Ok(both.is_some_and(|(a, b)| a.get(spelling) == b.get(spelling)))
     }
 
     /// Returns `None` for different schemas.
@@ -49,56 +59,71 @@ impl Registry {
         stored: &Definition,
         sent: &Definition,
         spelling: Spelling,
-    ) -> Option<Likeness> {
-        let format = Some(stored.format).filter(|format| *format == sent.format)?;
-        if self.are_same(stored, sent, spelling) {
-            return Some(Likeness::Same);
+    ) -> Result<Option<Likeness>, TextError> {
+        if stored.format != sent.format {
+            return Ok(None);
         }
-        let (stored, sent) = self.spellings(stored).zip(self.spellings(sent))?;
-        let has_same_types = stored.normalized == sent.normalized;
-        match (format, sent.without_custom_options) {
-            // Confluent's registry compares parsed Avro schemas.
-            (Format::Avro, _) => (has_same_types || stored.inlined == Some(sent.normalized))
-                .then_some(Likeness::Equivalent),
-            // Nobody has written the text of a descriptor, so its spelling means nothing.
-            (Format::Protobuf, Some(_)) if has_same_types => Some(Likeness::Same),
-            (Format::Protobuf, Some(plain)) => {
-                (stored.normalized == plain).then_some(Likeness::Equivalent)
-            }
-            (Format::Protobuf, None) => has_same_types.then_some(Likeness::SameTypes),
-            (Format::Json, _) => None,
+        if self.are_same(stored, sent, spelling)? {
+            return Ok(Some(Likeness::Same));
         }
+        let format = sent.format;
+        let both = self.spellings(stored)?.zip(self.spellings(sent)?);
+        Ok(both.and_then(|(stored, sent)| stored.resemblance(sent, format)))
     }
 
-    fn spellings(&self, definition: &Definition) -> Option<Spellings> {
+    /// Returns `None` for a schema that is invalid or gone.
+    fn spellings(&self, definition: &Definition) -> Result<Option<Spellings>, TextError> {
         if let Some(spellings) = definition.spellings.get() {
-            return Some(*spellings);
+            return Ok(Some(*spellings));
         }
-        let parsed = self.parse(definition).ok()?;
-        Some(*definition.spellings.get_or_init(|| Spellings::of(definition, &parsed)))
+        match self.parse_stored(definition, Retention::Discard) {
+            Ok(parsed) => {
+                Ok(Some(*definition.spellings.get_or_init(|| Spellings::of(definition, &parsed))))
+            }
+            Err(ParseError::Text(error @ TextError::Read(_))) => Err(error),
+            Err(_) => Ok(None),
+        }
     }
 }
 
 impl Spellings {
     fn of(definition: &Definition, parsed: &Schema) -> Self {
-        let digest = |text: &str, references: &[SchemaReference]| {
-            content_digest(definition.format, text, references, &StoredContract::default())
+        let fingerprint = |text: &str, references: &[SchemaReference]| -> Fingerprint {
+            let digest =
+                content_digest(definition.format, text, references, &StoredContract::default());
+            std::array::from_fn(|index| digest[index])
         };
         let sorted = definition.references_in(Spelling::Normalized);
+        let inlined = parsed.inlined().map(|text| fingerprint(text, &[]));
+        let plain = parsed.without_custom_options().map(|text| fingerprint(text, &sorted));
         Self {
-            canonical: digest(&parsed.comparable(), &definition.references),
-            normalized: digest(&parsed.comparable_normalized(), &sorted),
-            inlined: parsed.inlined().map(|text| digest(text, &[])),
-            without_custom_options: parsed
-                .without_custom_options()
-                .map(|text| digest(text, &sorted)),
+            canonical: fingerprint(&parsed.comparable(), &definition.references),
+            normalized: fingerprint(&parsed.comparable_normalized(), &sorted),
+            alternative: inlined.or(plain),
         }
     }
 
-    fn get(self, spelling: Spelling) -> Digest {
+    fn get(self, spelling: Spelling) -> Fingerprint {
         match spelling {
             Spelling::Canonical => self.canonical,
             Spelling::Normalized => self.normalized,
+        }
+    }
+
+    /// Compares a stored schema with one that was sent in another spelling.
+    fn resemblance(self, sent: Self, format: Format) -> Option<Likeness> {
+        let has_same_types = self.normalized == sent.normalized;
+        match (format, sent.alternative) {
+            // Confluent's registry compares parsed Avro schemas.
+            (Format::Avro, _) => (has_same_types || self.alternative == Some(sent.normalized))
+                .then_some(Likeness::Equivalent),
+            // Nobody has written the text of a descriptor, so its spelling means nothing.
+            (Format::Protobuf, Some(_)) if has_same_types => Some(Likeness::Same),
+            (Format::Protobuf, Some(plain)) => {
+                (self.normalized == plain).then_some(Likeness::Equivalent)
+            }
+            (Format::Protobuf, None) => has_same_types.then_some(Likeness::SameTypes),
+            (Format::Json, _) => None,
         }
     }
 }

@@ -10,6 +10,7 @@
 //! - `names`, `model`, `contract`, `guid`, `settings`: the stored values. `record` encodes them.
 //! - `state`, `ids`: the indexes.
 //! - `reader`, `writer`: the two directions.
+//! - `text_cache`, `read_back`: the texts of schemas, which the state leaves in the topic.
 //! - `parser`, `cache`: resolve references, and parse and keep schemas. `likeness` compares them.
 //! - `health`: the capacity, and what cannot be served.
 
@@ -23,12 +24,14 @@ pub(super) mod likeness;
 pub(super) mod model;
 pub(super) mod names;
 mod parser;
+mod read_back;
 mod reader;
 pub(super) mod record;
 pub(super) mod settings;
 pub(super) mod state;
 #[cfg(test)]
 mod tests;
+mod text_cache;
 mod writer;
 
 use std::sync::atomic::AtomicU64;
@@ -38,7 +41,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use highwater_broker::session::{SCHEMAS_TOPIC, SchemaIds, Session, SessionFactory};
 use highwater_broker::{BoxFuture, off_thread};
-use highwater_env::{self as env, Pool, Shutdown};
+use highwater_env::{self as env, IoRuntime, Pool, Shutdown};
 use highwater_gateway_service::http::Context;
 use highwater_log::SchemaId;
 use highwater_observe::warn;
@@ -46,9 +49,12 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tokio::sync::{Mutex as AsyncMutex, Notify, Semaphore};
 
 use self::cache::Cache;
-pub(super) use self::cache::ParsedSchema;
+pub(super) use self::cache::{ParsedSchema, Retention};
+pub(super) use self::parser::ParseError;
+pub(super) use self::read_back::TextError;
 use self::reader::{Progress, Reader};
 use self::state::State;
+use self::text_cache::TextCache;
 
 pub(super) const TOPIC: &str = SCHEMAS_TOPIC;
 
@@ -74,12 +80,16 @@ pub struct Registry {
     writer: Arc<AsyncMutex<()>>,
     /// Makes the background task catch up, for callers that cannot wait.
     is_behind: Notify,
+    texts: Mutex<TextCache>,
+    /// Started by the first blocking caller that has to read a text, and held while one does.
+    read_back_runtime: Mutex<Option<IoRuntime>>,
     cache: Cache,
     /// Held while a large schema is parsed, or a large record decoded.
     large_parser: Mutex<()>,
     workers: Arc<Semaphore>,
-    /// The size of the memory pool. The cache gets a quarter and the state the rest, but our own
-    /// writes stop at half, so that whatever they have written can be loaded again.
+    /// The size of the memory pool. Parsed schemas get a quarter and the state the rest, but our
+    /// own writes stop at half, so that whatever they have written can be loaded again. Texts get
+    /// what the state leaves of five eighths.
     pool_bytes: usize,
 }
 
@@ -114,6 +124,8 @@ impl Registry {
             completed_reads: AtomicU64::new(0),
             writer: Arc::default(),
             is_behind: Notify::new(),
+            texts: Mutex::new(TextCache::new(pool.empty_permit())),
+            read_back_runtime: Mutex::new(None),
             cache: Cache::new(Arc::clone(&pool)),
             large_parser: Mutex::new(()),
             workers: Arc::new(Semaphore::new(WORKERS_MAX)),

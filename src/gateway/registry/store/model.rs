@@ -2,10 +2,10 @@
 
 use std::sync::{Arc, OnceLock};
 
-use highwater_gateway_schema::Format;
+use highwater_gateway_schema::{Format, Schema};
 use highwater_gateway_service::http::quoted;
 use highwater_log::Guid;
-use highwater_types::Timestamp;
+use highwater_types::{Offset, Timestamp};
 use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -22,7 +22,7 @@ pub(crate) struct Definition {
     /// The context of the id, and of the references that name none.
     pub(crate) context: Box<str>,
     pub(crate) format: Format,
-    pub(crate) text: Arc<str>,
+    pub(super) text: Text,
     pub(crate) references: Vec<SchemaReference>,
     pub(crate) contract: StoredContract,
     /// Identifies all of the above except the context. It is stored, so its input must not change.
@@ -32,6 +32,14 @@ pub(crate) struct Definition {
     pub(crate) has_stored_guid: bool,
     /// Set when the text is first compared.
     pub(super) spellings: OnceLock<Spellings>,
+}
+
+#[derive(Debug)]
+pub(super) enum Text {
+    /// In a request or a record.
+    Held(Arc<str>),
+    /// In the state, which knows only sizes. [`super::Registry::text`] returns the text.
+    InLog { bytes: usize, parsing_bytes: usize },
 }
 
 /// Another schema that a schema imports.
@@ -54,6 +62,8 @@ pub(crate) struct SchemaVersion {
     pub(crate) definition: Arc<Definition>,
     /// That of its last record; `None` until it is read from the topic.
     pub(crate) written_at: Option<Timestamp>,
+    /// That of its last record; [`Offset::NONE`] until it is read from the topic.
+    pub(crate) offset: Offset,
     /// Soft-deleted: hidden from lists and checks, but its id still resolves.
     pub(crate) is_deleted: bool,
 }
@@ -69,7 +79,7 @@ impl Definition {
         Self {
             context: context.into(),
             format,
-            text: text.into(),
+            text: Text::Held(text.into()),
             digest: content_digest(format, text, &references, &contract),
             guid: guid::derive(text, &references, &contract),
             has_stored_guid: false,
@@ -83,14 +93,62 @@ impl Definition {
         names::qualify(&self.context, &reference.subject)
     }
 
+    /// The text of a definition that is not from the state.
+    pub(crate) fn held_text(&self) -> &Arc<str> {
+        let held = if let Text::Held(text) = &self.text { Some(text) } else { None };
+        held.expect("the definitions of requests and records hold their text")
+    }
+
+    /// Whether `text` is its text, which need not be read for that.
+    pub(crate) fn has_text(&self, text: &str) -> bool {
+        content_digest(self.format, text, &self.references, &self.contract) == self.digest
+    }
+
+    pub(crate) fn text_bytes(&self) -> usize {
+        match &self.text {
+            Text::Held(text) => text.len(),
+            Text::InLog { bytes, .. } => *bytes,
+        }
+    }
+
     /// The size of everything that has no fixed size.
     pub(crate) fn content_bytes(&self) -> usize {
+        self.text_bytes() + self.resident_bytes()
+    }
+
+    /// The part of [`Self::content_bytes`] that the state keeps.
+    pub(crate) fn resident_bytes(&self) -> usize {
         const REFERENCE_BYTES: usize = 64;
         let bytes_of = |reference: &SchemaReference| {
             REFERENCE_BYTES + reference.name.len() + reference.subject.len()
         };
         let references: usize = self.references.iter().map(bytes_of).sum();
-        self.context.len() + self.text.len() + references + self.contract.bytes()
+        self.context.len() + references + self.contract.bytes()
+    }
+
+    /// An estimate of the peak memory for parsing the text.
+    pub(super) fn parsing_bytes(&self) -> usize {
+        match &self.text {
+            Text::Held(text) => Schema::parsing_bytes(self.format, text),
+            Text::InLog { parsing_bytes, .. } => *parsing_bytes,
+        }
+    }
+
+    /// This definition as the state keeps it.
+    pub(super) fn without_text(&self) -> Self {
+        self.with(Text::InLog { bytes: self.text_bytes(), parsing_bytes: self.parsing_bytes() })
+    }
+
+    /// `text` must be its own.
+    pub(super) fn with(&self, text: Text) -> Self {
+        Self {
+            context: self.context.clone(),
+            text,
+            references: self.references.clone(),
+            contract: self.contract.clone(),
+            spellings: self.spellings.clone(),
+            ..*self
+        }
     }
 }
 

@@ -8,19 +8,18 @@ use std::sync::Arc;
 use highwater_env::Pool;
 use highwater_gateway_schema::payload::Rendered;
 use highwater_gateway_schema::{
-    Format, InvalidRecord, InvalidSchema, NotRendered, REFERENCES_MAX, Reference, Schema,
+    InvalidRecord, InvalidSchema, NotRendered, REFERENCES_MAX, Reference, Schema, TOTAL_BYTES_MAX,
 };
+use highwater_gateway_service::error::ApiError;
 
 use super::model::{Definition, Digest, SchemaReference, digest_of};
 use super::state::State;
-use super::{ParsedSchema, Registry};
+use super::{ParsedSchema, Registry, Retention, TextError};
+use crate::errors;
 
 /// Work that needs more memory is done one at a time, since any number of readers may need the same
 /// schema at once.
 const LARGE_BYTES: usize = 1 << 20;
-
-/// `true` and `false` can be subschemas, and compiling a JSON Schema takes quadratic time in those.
-const BOOLEANS_MAX: usize = 30_000;
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum ParseError {
@@ -28,29 +27,32 @@ pub(crate) enum ParseError {
     MissingReference(SchemaReference),
     #[error("the schema has more than {REFERENCES_MAX} direct and indirect references")]
     TooManyReferences,
-    #[error(transparent)]
-    TooCostly(#[from] TooCostly),
-    #[error(transparent)]
-    Invalid(#[from] InvalidSchema),
-}
-
-/// A limit on the schemas that clients send. Stored schemas are exempt, because they may have been
-/// registered under a larger budget, or by another registry.
-#[derive(Clone, Copy, Debug, thiserror::Error)]
-pub(crate) enum TooCostly {
+    /// A limit on the schemas that clients send. Stored schemas are exempt, because they may have
+    /// been registered under a larger budget, or by another registry.
     #[error(
         "parsing the schema would take about {0} bytes of memory, more than half of the budget; raise highwater.memory.bytes"
     )]
-    Memory(usize),
-    #[error("the schema has the words true and false more than {BOOLEANS_MAX} times")]
-    Booleans,
+    TooCostly(usize),
+    #[error(transparent)]
+    Invalid(#[from] InvalidSchema),
+    #[error(transparent)]
+    Text(#[from] TextError),
 }
 
-/// What parsing a schema takes, or may take.
-#[derive(Clone, Copy)]
-struct Cost {
-    bytes: usize,
-    booleans: usize,
+impl From<ParseError> for ApiError {
+    fn from(error: ParseError) -> Self {
+        match error {
+            ParseError::Text(error) => error.into(),
+            cause => errors::invalid_schema(cause),
+        }
+    }
+}
+
+/// Parses many stored schemas once each. The first ones are cached, up to half of the cache, so
+/// that a repeated pass finds those and evicts nothing.
+pub(crate) struct Pass<'a> {
+    registry: &'a Registry,
+    parsed_bytes: usize,
 }
 
 /// The direct and indirect references of a definition, dependencies first.
@@ -97,27 +99,28 @@ impl Registry {
         definition: &Definition,
     ) -> Result<Arc<ParsedSchema>, ParseError> {
         let closure = Closure::of(&self.state(), definition)?;
-        let cost = closure.cost(definition);
+        let cost = closure.parsing_bytes(definition);
         let limit = self.cost_limit();
-        if cost.check(limit).is_err() {
-            let beyond = self.stored_costs(subject).filter(|stored| stored.check(limit).is_err());
-            cost.check(beyond.fold(limit, Cost::raised_for))?;
+        // A quarter more is for comments and white space.
+        let admits = |stored: usize| stored > limit && cost <= stored + stored / 4;
+        if cost > limit && !self.stored_costs(subject).any(admits) {
+            return Err(ParseError::TooCostly(cost));
         }
-        self.parse_with(definition, closure)
+        self.parse_with(definition, closure, Retention::Keep)
     }
 
     /// A new version gets no exemption, or each one would raise the limits for the next.
     pub(crate) fn check_cost_of_new(&self, definition: &Definition) -> Result<(), ParseError> {
         let closure = Closure::of(&self.state(), definition)?;
-        Ok(closure.cost(definition).check(self.cost_limit())?)
+        let cost = closure.parsing_bytes(definition);
+        if cost > self.cost_limit() { Err(ParseError::TooCostly(cost)) } else { Ok(()) }
     }
 
-    fn cost_limit(&self) -> Cost {
-        let bytes = self.session.memory_pool(Pool::Decompression).limit_bytes().max(LARGE_BYTES);
-        Cost { bytes, booleans: BOOLEANS_MAX }
+    fn cost_limit(&self) -> usize {
+        self.session.memory_pool(Pool::Decompression).limit_bytes().max(LARGE_BYTES)
     }
 
-    fn stored_costs(&self, subject: Option<&str>) -> impl Iterator<Item = Cost> {
+    fn stored_costs(&self, subject: Option<&str>) -> impl Iterator<Item = usize> {
         let versions: Vec<_> = {
             let state = self.state();
             let subjects = state.subjects(subject.unwrap_or_default());
@@ -126,20 +129,33 @@ impl Registry {
         };
         versions.into_iter().filter_map(|version| {
             let closure = Closure::of(&self.state(), &version.definition).ok()?;
-            Some(closure.cost(&version.definition))
+            Some(closure.parsing_bytes(&version.definition))
         })
     }
 
     /// Parses a schema that is stored, or has passed [`Self::parse_sent`].
     pub(crate) fn parse(&self, definition: &Definition) -> Result<Arc<ParsedSchema>, ParseError> {
+        self.parse_stored(definition, Retention::Keep)
+    }
+
+    pub(crate) fn pass(&self) -> Pass<'_> {
+        Pass { registry: self, parsed_bytes: 0 }
+    }
+
+    pub(super) fn parse_stored(
+        &self,
+        definition: &Definition,
+        retention: Retention,
+    ) -> Result<Arc<ParsedSchema>, ParseError> {
         let closure = Closure::of(&self.state(), definition)?;
-        self.parse_with(definition, closure)
+        self.parse_with(definition, closure, retention)
     }
 
     fn parse_with(
         &self,
         definition: &Definition,
         closure: Closure,
+        retention: Retention,
     ) -> Result<Arc<ParsedSchema>, ParseError> {
         let key = closure.key(definition);
         let cached = || self.cache.get(key);
@@ -151,33 +167,40 @@ impl Registry {
         if let Some(parsed) = cached() {
             return Ok(parsed?);
         }
-        let reference = |(name, definition): (String, Arc<Definition>)| Reference {
-            name,
-            text: Arc::clone(&definition.text),
-        };
-        let references: Vec<_> = closure.found.into_iter().map(reference).collect();
+        let text = self.blocking_text(definition)?;
+        let references = self.read_references(closure)?;
         // Stored schemas must stay readable under load, so others wait for this memory instead.
         let mut memory = self.session.memory_pool(Pool::Decompression).empty_permit();
         memory.resize(bytes);
-        let parsed = Schema::parse(definition.format, &definition.text, &references);
-        Ok(self.cache.insert(key, parsed)?)
+        let parsed = Schema::parse(definition.format, &text, &references);
+        Ok(self.cache.insert(key, parsed, retention)?)
+    }
+
+    /// Stops once they are too large, which parsing then reports.
+    fn read_references(&self, closure: Closure) -> Result<Vec<Reference>, TextError> {
+        let mut references = Vec::new();
+        let mut bytes = 0;
+        for (name, definition) in closure.found {
+            references.push(Reference { name, text: self.blocking_text(&definition)? });
+            bytes += definition.text_bytes();
+            if bytes > TOTAL_BYTES_MAX {
+                break;
+            }
+        }
+        Ok(references)
     }
 }
 
-impl Cost {
-    fn check(self, limit: Self) -> Result<(), TooCostly> {
-        if self.bytes > limit.bytes {
-            return Err(TooCostly::Memory(self.bytes));
-        }
-        if self.booleans > limit.booleans { Err(TooCostly::Booleans) } else { Ok(()) }
-    }
-
-    /// Returns a limit that admits `stored`, with a quarter more for comments and white space.
-    fn raised_for(self, stored: Self) -> Self {
-        Self {
-            bytes: self.bytes.max(stored.bytes + stored.bytes / 4),
-            booleans: self.booleans.max(stored.booleans + stored.booleans / 4),
-        }
+impl Pass<'_> {
+    pub(crate) fn parse(
+        &mut self,
+        definition: &Definition,
+    ) -> Result<Arc<ParsedSchema>, ParseError> {
+        let has_room = self.parsed_bytes < self.registry.cache.small_bytes_max() / 2;
+        let retention = if has_room { Retention::Keep } else { Retention::Discard };
+        let parsed = self.registry.parse_stored(definition, retention)?;
+        self.parsed_bytes += parsed.cached_bytes();
+        Ok(parsed)
     }
 }
 
@@ -212,15 +235,8 @@ impl Closure {
         digest_of(self.definitions(definition).map(|found| found.digest.as_slice()))
     }
 
-    fn cost(&self, root: &Definition) -> Cost {
-        let texts = self.definitions(root).filter(|_| root.format == Format::Json);
-        let booleans = texts
-            .map(|found| found.text.matches("true").count() + found.text.matches("false").count());
-        Cost { bytes: self.parsing_bytes(root), booleans: booleans.sum() }
-    }
-
     fn parsing_bytes(&self, root: &Definition) -> usize {
-        self.definitions(root).map(|found| Schema::parsing_bytes(root.format, &found.text)).sum()
+        self.definitions(root).map(Definition::parsing_bytes).sum()
     }
 
     fn definitions<'a>(&'a self, root: &'a Definition) -> impl Iterator<Item = &'a Definition> {

@@ -20,10 +20,10 @@ use tokio::sync::OwnedMutexGuard;
 use super::likeness::Spelling;
 use super::model::{Digest, SchemaVersion, digest_of};
 use super::record::{Record, UnreadableRecord, salvage_id};
-use super::{Registry, TOPIC};
+use super::{Registry, TOPIC, TextError};
 
 const PARTITION: PartitionIndex = PartitionIndex::new(0);
-const READ_BYTES_MAX: usize = 1 << 20;
+pub(super) const READ_BYTES_MAX: usize = 1 << 20;
 
 /// After this many warnings, they are logged only when their count has doubled.
 const WARNINGS_MAX: u64 = 128;
@@ -48,6 +48,16 @@ pub(super) struct Reader {
     /// The offset and the cause of each skipped record, by its key, until another record replaces
     /// it.
     skipped: BTreeMap<Digest, (Offset, String)>,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum NotApplied {
+    /// The record is skipped.
+    #[error(transparent)]
+    Unreadable(#[from] UnreadableRecord),
+    /// The next read starts with the record.
+    #[error(transparent)]
+    Text(#[from] TextError),
 }
 
 impl Progress {
@@ -134,7 +144,8 @@ impl Registry {
         let mut target = None;
         while topic_id.is_some() {
             let offset = self.progress.lock().next_offset;
-            let (read, memory) = match self.read_from(offset, Duration::ZERO).await {
+            let (read, memory) = match self.read_from(offset, READ_BYTES_MAX, Duration::ZERO).await
+            {
                 Ok(read) => read,
                 Err(error) => {
                     self.recover(&mut reader, offset, error).await?;
@@ -164,12 +175,13 @@ impl Registry {
     pub(super) async fn read_from(
         &self,
         offset: Offset,
+        bytes_max: usize,
         wait: Duration,
     ) -> Result<(PartitionRecords, BytePermit), ApiError> {
         let position = [Position { topic: TOPIC.into(), partition: PARTITION, offset }];
         let options = ReadOptions {
             records_max: usize::MAX,
-            bytes_max: READ_BYTES_MAX,
+            bytes_max,
             wait,
             isolation: Isolation::ReadCommitted,
             filter: None,
@@ -216,6 +228,7 @@ impl Registry {
             warn!("{TOPIC} was deleted; the schema registry has lost its schemas and ids");
         }
         drop(old_state);
+        self.texts.lock().set_limit(0);
         reader.memory.resize(0);
         reader.skipped.clear();
         self.report_usage();
@@ -228,14 +241,20 @@ impl Registry {
                 self.report_offline(cause);
                 return Err(unavailable(cause));
             }
+            let room = (self.pool_bytes / 8 * 5).saturating_sub(reader.memory.bytes());
+            self.texts.lock().set_limit(room);
             let key = record.key.as_deref().unwrap_or_default();
             if !reader.skipped.is_empty() {
                 reader.skipped.remove(&digest_of([key]));
             }
-            // The tombstone of a record that was skipped needs nothing more.
-            if let (Err(cause), Some(_)) = (self.apply(reader, &record), &record.value) {
-                let consequence = "skipping a record that the schema registry cannot use";
-                reader.skip(key, record.offset, &cause, consequence);
+            match self.apply(reader, &record) {
+                Err(NotApplied::Text(error)) => return Err(unavailable(error)),
+                // The tombstone of a record that was skipped needs nothing more.
+                Err(NotApplied::Unreadable(cause)) if record.value.is_some() => {
+                    let consequence = "skipping a record that the schema registry cannot use";
+                    reader.skip(key, record.offset, &cause, consequence);
+                }
+                _ => {}
             }
             reader.memory.resize(self.state().bytes());
             self.progress.lock().next_offset = record.offset.plus(1);
@@ -245,7 +264,7 @@ impl Registry {
         Ok(())
     }
 
-    fn apply(&self, reader: &mut Reader, stored: &OwnedRecord) -> Result<(), UnreadableRecord> {
+    fn apply(&self, reader: &mut Reader, stored: &OwnedRecord) -> Result<(), NotApplied> {
         let key = stored.key.as_deref().unwrap_or_default();
         let value = stored.value.as_deref();
         let mut record = Record::decode(key, value).inspect_err(|_| {
@@ -256,7 +275,10 @@ impl Registry {
         match &mut record {
             Record::Schema(version) => {
                 version.written_at = Some(stored.timestamp);
+                version.offset = stored.offset;
                 self.check_id(version)?;
+                let definition = &version.definition;
+                self.texts.lock().insert(definition.digest, Arc::clone(definition.held_text()));
             }
             Record::Config { config: Some(config), .. } => {
                 if let Some(name) = config.unsupported.keys().next() {
@@ -276,14 +298,25 @@ impl Registry {
     }
 
     /// The first schema keeps an id. Releases of Confluent's registry spell one schema differently.
-    fn check_id(&self, new: &SchemaVersion) -> Result<(), UnreadableRecord> {
-        let old = self.state().ids(&new.definition.context).definition(new.id).cloned();
-        match old {
-            Some(old) if !self.are_same(&old, &new.definition, Spelling::Canonical) => {
-                Err(UnreadableRecord::IdInUse(new.id))
+    fn check_id(&self, new: &SchemaVersion) -> Result<(), NotApplied> {
+        let context = &new.definition.context;
+        let old = self.state().ids(context).definition(new.id).cloned();
+        let Some(old) = old.filter(|old| old.digest != new.definition.digest) else {
+            return Ok(());
+        };
+        match self.blocking_text(&old) {
+            Ok(text) => self.state.write().pin_text(context, new.id, text),
+            // Compaction has overtaken us. Whoever loads the topic now finds the id free.
+            Err(TextError::Deleted | TextError::Lost(_)) => {
+                self.state.write().remove_id(context, new.id);
+                return Ok(());
             }
-            _ => Ok(()),
+            Err(error) => return Err(error.into()),
         }
+        if !self.are_same(&old, &new.definition, Spelling::Canonical)? {
+            return Err(UnreadableRecord::IdInUse(new.id).into());
+        }
+        Ok(())
     }
 }
 

@@ -17,6 +17,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use highwater_gateway_schema::Format;
 use highwater_log::Guid;
+use highwater_types::Offset;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{from_slice, json};
@@ -34,6 +35,7 @@ const TENANT: &str = "default";
 /// A `None` is a tombstone. The subject of a config, a mode or `ClearSubject` may be any scope.
 #[derive(Clone, Debug)]
 pub(crate) enum Record {
+    /// To be encoded, its definition must hold its text.
     Schema(SchemaVersion),
     RemoveSchema {
         subject: String,
@@ -285,7 +287,7 @@ impl Record {
 
 impl SchemaValue {
     fn of(version: &SchemaVersion) -> Self {
-        let Definition { format, text, references, contract, guid, has_stored_guid, .. } =
+        let Definition { format, references, contract, guid, has_stored_guid, .. } =
             &*version.definition;
         Self {
             subject: version.subject.to_string(),
@@ -296,7 +298,7 @@ impl SchemaValue {
             references: Some(references.clone()).filter(|references| !references.is_empty()),
             metadata: contract.metadata.clone(),
             rule_set: contract.rule_set.clone(),
-            schema: text.to_string(),
+            schema: version.definition.held_text().to_string(),
             deleted: version.is_deleted,
         }
     }
@@ -331,6 +333,7 @@ fn decode_schema(
         id,
         definition: Arc::new(definition),
         written_at: None,
+        offset: Offset::NONE,
         is_deleted: deleted,
     }))
 }

@@ -14,16 +14,17 @@ use super::record::Record;
 use super::settings::{Config, Settings};
 
 /// Estimates of the memory for an item in the indexes, besides its texts.
-const SUBJECT_BYTES: usize = 640;
+const SUBJECT_BYTES: usize = 112;
+const VERSION_BYTES: usize = 2 * size_of::<SchemaVersion>();
 const CONTEXT_BYTES: usize = 1024;
 const CONFIG_BYTES: usize = 2 * size_of::<Config>();
 
 #[derive(Debug, Default)]
 pub(crate) struct State {
-    /// No subject is without versions.
-    subjects: BTreeMap<Arc<str>, BTreeMap<i32, SchemaVersion>>,
-    /// The subjects outside of the default context, by their names without the context.
-    in_contexts: BTreeMap<String, BTreeSet<Arc<str>>>,
+    /// No subject is without versions. They are sorted, in a vector because most subjects have few.
+    subjects: BTreeMap<Arc<str>, Vec<SchemaVersion>>,
+    /// The subjects outside of the default context, sorted, by their names without the context.
+    in_contexts: BTreeMap<Box<str>, Vec<Arc<str>>>,
     /// A context stays, because it has the highest id.
     contexts: BTreeMap<String, Ids>,
     /// A subject and a version, and the context and the id of a schema that refers to them.
@@ -43,7 +44,7 @@ impl State {
         &self,
         subject: &str,
     ) -> impl DoubleEndedIterator<Item = &SchemaVersion> + use<'_> {
-        self.subjects.get(subject).into_iter().flat_map(BTreeMap::values)
+        self.subjects.get(subject).into_iter().flatten()
     }
 
     pub(crate) fn live_versions(
@@ -54,7 +55,8 @@ impl State {
     }
 
     pub(crate) fn version(&self, subject: &str, version: i32) -> Option<&SchemaVersion> {
-        self.subjects.get(subject)?.get(&version)
+        let versions = self.subjects.get(subject)?;
+        position(versions, version).ok().map(|index| &versions[index])
     }
 
     /// The subjects that start with `prefix`, in order.
@@ -93,8 +95,8 @@ impl State {
         context: &str,
         id: i32,
     ) -> impl Iterator<Item = &SchemaVersion> + use<'_> {
-        let versions = self.ids(context).users(id).into_iter().flatten();
-        versions.filter_map(|(subject, version)| self.version(subject, *version))
+        let versions = self.ids(context).users(id, Arc::default());
+        versions.filter_map(|(subject, version)| self.version(subject, version))
     }
 
     /// The versions with this id in any context, starting with the default one.
@@ -114,10 +116,10 @@ impl State {
     /// Prefers a live version, and then a later one.
     pub(crate) fn version_with_id(&self, subject: &str, id: i32) -> Option<&SchemaVersion> {
         let (name, versions) = self.subjects.get_key_value(subject)?;
-        let range = (Arc::clone(name), 0)..=(Arc::clone(name), i32::MAX);
-        let found = self.ids(names::context_of(subject)).users(id)?.range(range);
-        found
-            .filter_map(|(_, version)| versions.get(version))
+        let users = self.ids(names::context_of(subject)).users(id, Arc::clone(name));
+        users
+            .take_while(|(user, _)| *user == subject)
+            .filter_map(|(_, version)| Some(&versions[position(versions, version).ok()?]))
             .max_by_key(|stored| !stored.is_deleted)
     }
 
@@ -191,6 +193,17 @@ impl State {
         self.change_ids(context, |ids| ids.note_id(id));
     }
 
+    pub(super) fn pin_text(&mut self, context: &str, id: i32, text: Arc<str>) {
+        self.change_ids(context, |ids| ids.pin(id, text));
+    }
+
+    /// Removes the versions with this id.
+    pub(super) fn remove_id(&mut self, context: &str, id: i32) {
+        for old in Vec::from_iter(self.versions_with_id(context, id).cloned()) {
+            self.remove(&old.subject, old.version);
+        }
+    }
+
     /// An id that is in use keeps its definition.
     pub(super) fn apply(&mut self, record: Record) {
         match record {
@@ -216,8 +229,8 @@ impl State {
             }
             Record::DeleteSubject { subject, version: Some(last) } => {
                 let versions = self.subjects.get_mut(subject.as_str());
-                let deleted = versions.into_iter().flat_map(|versions| versions.range_mut(..=last));
-                deleted.for_each(|(_, version)| version.is_deleted = true);
+                let deleted = versions.into_iter().flatten().take_while(|old| old.version <= last);
+                deleted.for_each(|version| version.is_deleted = true);
             }
             Record::ClearSubject { subject } => self.clear(&subject),
             Record::ReserveId { context, id, digest } => {
@@ -245,11 +258,14 @@ impl State {
     }
 
     fn insert(&mut self, mut new: SchemaVersion) {
-        let versions = self.subjects.get_mut(&new.subject);
-        match versions.and_then(|versions| versions.get_mut(&new.version)) {
+        let old = self.subjects.get_mut(&new.subject).and_then(|versions| {
+            position(versions, new.version).ok().map(|index| &mut versions[index])
+        });
+        match old {
             Some(old) if old.id == new.id => {
                 old.is_deleted = new.is_deleted;
                 old.written_at = new.written_at;
+                old.offset = new.offset;
                 return;
             }
             Some(_) => self.remove(&new.subject, new.version),
@@ -261,14 +277,17 @@ impl State {
         }
         new.definition = self.change_ids(&new.definition.context, |ids| ids.add(&new));
         self.referrers.extend(references_of(&new));
-        self.bytes += ENTRY_BYTES;
-        self.subjects.entry(Arc::clone(&new.subject)).or_default().insert(new.version, new);
+        self.bytes += VERSION_BYTES;
+        let versions = self.subjects.entry(Arc::clone(&new.subject)).or_default();
+        let index = versions.partition_point(|old| old.version < new.version);
+        insert_tightly(versions, index, new);
     }
 
     fn remove(&mut self, subject: &str, version: i32) {
         let Some(versions) = self.subjects.get_mut(subject) else { return };
-        let Some(old) = versions.remove(&version) else { return };
-        self.bytes -= ENTRY_BYTES;
+        let Ok(index) = position(versions, version) else { return };
+        let old = remove_tightly(versions, index);
+        self.bytes -= VERSION_BYTES;
         if versions.is_empty() {
             self.remove_subject(subject);
         }
@@ -283,7 +302,9 @@ impl State {
         self.bytes += subject_bytes(subject);
         let (context, name) = names::split(subject);
         if context != DEFAULT_CONTEXT {
-            self.in_contexts.entry(name.to_owned()).or_default().insert(Arc::clone(subject));
+            let namesakes = self.in_contexts.entry(name.into()).or_default();
+            let index = namesakes.partition_point(|other| other < subject);
+            insert_tightly(namesakes, index, Arc::clone(subject));
         }
     }
 
@@ -291,8 +312,10 @@ impl State {
         self.subjects.remove(subject);
         self.bytes -= subject_bytes(subject);
         let (_, name) = names::split(subject);
-        if let Some(namesakes) = self.in_contexts.get_mut(name) {
-            namesakes.remove(subject);
+        if let Some(namesakes) = self.in_contexts.get_mut(name)
+            && let Ok(index) = namesakes.binary_search_by_key(&subject, |other| other)
+        {
+            remove_tightly(namesakes, index);
             if namesakes.is_empty() {
                 self.in_contexts.remove(name);
             }
@@ -331,6 +354,26 @@ impl State {
     pub(super) fn bytes_of_contexts(&self) -> usize {
         self.contexts.keys().map(|context| context_bytes(context)).sum()
     }
+}
+
+fn position(versions: &[SchemaVersion], version: i32) -> Result<usize, usize> {
+    versions.binary_search_by_key(&version, |stored| stored.version)
+}
+
+/// Grows by an eighth, where [`Vec::insert`] would start at four items and then double.
+fn insert_tightly<T>(items: &mut Vec<T>, index: usize, item: T) {
+    if items.len() == items.capacity() {
+        items.reserve_exact(1 + items.len() / 8);
+    }
+    items.insert(index, item);
+}
+
+fn remove_tightly<T>(items: &mut Vec<T>, index: usize) -> T {
+    let item = items.remove(index);
+    if items.capacity() > items.len() + items.len() / 4 {
+        items.shrink_to_fit();
+    }
+    item
 }
 
 /// A subject in a context is in two indexes.

@@ -12,8 +12,9 @@ use highwater_gateway_service::produce::{NewRecord, produce};
 use highwater_types::PartitionIndex;
 
 use super::audit::Change;
+use super::model::Text;
 use super::record::Record;
-use super::{Registry, TOPIC};
+use super::{Registry, TOPIC, TextError};
 
 /// `flush.messages` makes writes durable whatever `highwater.durability` is. JSON's escapes can
 /// make a record several times as large as its schema.
@@ -49,10 +50,15 @@ impl Registry {
         let turn = Arc::clone(&self.writer).lock_owned().await;
         self.settle().await?;
         let planned = self.work(|this| {
-            plan(this).map(|(records, result)| {
-                let changes = records.iter().filter_map(Change::of).collect();
-                let has_deletion = records.iter().any(|record| this.withdraws_id(record));
-                Planned { records: this.encode(records), changes, has_deletion, result }
+            let (mut records, result) = plan(this)?;
+            records.iter_mut().try_for_each(|record| this.add_text(record))?;
+            let changes = records.iter().filter_map(Change::of).collect();
+            let has_deletion = records.iter().any(|record| this.withdraws_id(record));
+            Ok::<_, ApiError>(Planned {
+                records: this.encode(records),
+                changes,
+                has_deletion,
+                result,
             })
         });
         let Planned { records, changes, has_deletion, result } = planned.await?;
@@ -95,7 +101,7 @@ impl Registry {
                 return Err(ApiError::new(503, format!("offset {next_offset} of {TOPIC} {cause}")));
             }
             // Only the waiting matters. The next round reads again, and handles any error.
-            let _ = self.read_from(next_offset, wait).await;
+            let _ = self.read_from(next_offset, 1, wait).await;
         }
     }
 
@@ -110,6 +116,14 @@ impl Registry {
             }
             _ => false,
         }
+    }
+
+    fn add_text(&self, record: &mut Record) -> Result<(), TextError> {
+        if let Record::Schema(version) = record {
+            let text = Text::Held(self.blocking_text(&version.definition)?);
+            version.definition = Arc::new(version.definition.with(text));
+        }
+        Ok(())
     }
 
     fn encode(&self, records: Vec<Record>) -> Vec<NewRecord> {
