@@ -1,4 +1,5 @@
-//! The registry has exactly the acknowledged schemas, and never gives an id to a second schema.
+//! The registry has exactly the acknowledged schemas, and never gives an id of a context to a
+//! second schema.
 
 use std::collections::BTreeMap;
 
@@ -7,12 +8,13 @@ use serde_json::{Value, json};
 use crate::trace;
 use crate::world::World;
 
-/// Each schema has a unique number, which is the default value of its field.
+/// Each schema has a unique number, which is the default value of its field. The number also
+/// decides its context and its metadata.
 #[derive(Clone, Debug, Default)]
 pub struct Schemas {
     by_number: BTreeMap<i64, Schema>,
-    /// Also has the ids of deleted schemas.
-    numbers_by_id: BTreeMap<i64, i64>,
+    /// By context and id. Also has the ids of deleted schemas.
+    numbers_by_id: BTreeMap<(&'static str, i64), i64>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -25,7 +27,7 @@ struct Schema {
 pub fn register(world: &mut World, subject: usize) -> Option<()> {
     let number = world.next_id();
     world.ledger.gateway.schemas.by_number.insert(number, Schema { subject, exists: None });
-    let request = format!("POST /subjects/s{subject}/versions");
+    let request = format!("POST /subjects/{}/versions", name(subject, number));
     let registered =
         world.request(&request, |world| world.node.http(&request, Some(&body(number))))?;
     trace::cover("schemas registered");
@@ -39,11 +41,12 @@ pub fn delete(world: &mut World, subject: usize) -> Option<()> {
     let mut all = world.ledger.gateway.schemas.by_number.iter();
     let (&number, _) =
         all.rfind(|(_, schema)| schema.subject == subject && schema.exists == Some(true))?;
-    let look_up = format!("POST /subjects/s{subject}");
+    let name = name(subject, number);
+    let look_up = format!("POST /subjects/{name}");
     let found = world.request(&look_up, |world| world.node.http(&look_up, Some(&body(number))))?;
     world.ledger.gateway.schemas.by_number.insert(number, Schema { subject, exists: None });
     for query in ["", "?permanent=true"] {
-        let request = format!("DELETE /subjects/s{subject}/versions/{}{query}", found["version"]);
+        let request = format!("DELETE /subjects/{name}/versions/{}{query}", found["version"]);
         world.request(&request, |world| world.node.http(&request, None))?;
     }
     trace::cover("schemas deleted");
@@ -59,7 +62,8 @@ pub fn audit(world: &mut World) -> Option<()> {
         let schema: Value = serde_json::from_str(version["schema"].as_str().unwrap()).unwrap();
         let number = schema["fields"][0]["default"].as_i64().unwrap();
         ledger.note_id(version["id"].as_i64().unwrap(), number);
-        assert_eq!(version["subject"], format!("s{}", ledger.by_number[&number].subject));
+        assert_eq!(version["subject"], name(ledger.by_number[&number].subject, number));
+        assert_eq!(version["metadata"], metadata(number).unwrap_or_default());
         assert_eq!(served.insert(number, version), None, "schema {number} has two versions");
     }
     for (number, schema) in &ledger.by_number {
@@ -69,19 +73,42 @@ pub fn audit(world: &mut World) -> Option<()> {
             "{number}: {schema:?} in {listed}"
         );
     }
+    served.last_key_value().map_or(Some(()), |(number, version)| audit_id(world, *number, version))
+}
+
+/// Another context may have the same id.
+fn audit_id(world: &mut World, number: i64, version: &Value) -> Option<()> {
+    let request = format!("GET /schemas/ids/{}?subject={}", version["id"], context(number));
+    let found = world.request(&request, |world| world.node.http(&request, None))?;
+    assert_eq!([&found["schema"], &found["guid"]], [&version["schema"], &version["guid"]]);
     Some(())
 }
 
 impl Schemas {
     fn note_id(&mut self, id: i64, number: i64) {
-        let first = *self.numbers_by_id.entry(id).or_insert(number);
+        let first = *self.numbers_by_id.entry((context(number), id)).or_insert(number);
         assert_eq!(first, number, "two schemas have had the id {id}");
         let count = self.numbers_by_id.values().filter(|known| **known == number).count();
         assert_eq!(count, 1, "the id of schema {number} has changed to {id}");
     }
 }
 
+/// The prefix of the subjects in the schema's context.
+fn context(number: i64) -> &'static str {
+    if number % 3 == 0 { ":.lab:" } else { "" }
+}
+
+fn name(subject: usize, number: i64) -> String {
+    format!("{}s{subject}", context(number))
+}
+
+fn metadata(number: i64) -> Option<Value> {
+    (number % 2 == 0).then(|| json!({"properties": {"number": number.to_string()}}))
+}
+
+/// Empty metadata keeps a version from inheriting any.
 fn body(number: i64) -> Value {
     let field = json!({"name": "number", "type": "long", "default": number});
-    json!({"schema": json!({"type": "record", "name": "R", "fields": [field]}).to_string()})
+    let schema = json!({"type": "record", "name": "R", "fields": [field]});
+    json!({"schema": schema.to_string(), "metadata": metadata(number).unwrap_or(json!({}))})
 }
