@@ -21,6 +21,10 @@ COMMANDS = {
         "benches/measurements/instructions.py",
         "Instructions for one Produce and one Fetch request",
     ),
+    "registry": Command(
+        "benches/measurements/registry.py",
+        "Look-ups among 50,000 schemas, and transitive compatibility checks",
+    ),
     "request-time": Command(
         "benches/measurements/request_time.py",
         "Where the time of a Produce request goes: appending, waiting, writing and syncing",

@@ -17,7 +17,8 @@ import re
 import statistics
 import sys
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -58,27 +59,37 @@ def main() -> int:
     parser.add_argument("--short", action="store_true")
     batches, seconds, rounds = (5, 1, 1) if parser.parse_args().short else (1000, 3, 5)
     python = install()
+    with running_gateway() as gateway:
+        print(compare_produce(gateway, python, batches, rounds))
+        lookups = statistics.median(lookup_rate(gateway, seconds) for _ in range(rounds))
+        print(f"\nschema look-ups per CPU second: {lookups:,.0f}")
+        searched = statistics.median(search_rate(gateway, "kafka") for _ in range(rounds))
+        print(f"search, MB per CPU second: {searched / 1e6:,.0f}")
+    return 0
+
+
+@contextmanager
+def running_gateway() -> Iterator[Gateway]:
     with tempfile.TemporaryDirectory(prefix="highwater-gateway-") as work:
         broker = Highwater(Path(work), [], None)
         gateway = Gateway(broker, f"127.0.0.1:{spare_port(broker.port)}")
         broker.settings.append(f"highwater.gateway.listen={gateway.address}")
         try:
             broker.start()
-            print(compare_produce(gateway, python, batches, rounds))
-            lookups = statistics.median(lookup_rate(gateway, seconds) for _ in range(rounds))
-            print(f"\nschema look-ups per CPU second: {lookups:,.0f}")
-            searched = statistics.median(search_rate(gateway, "kafka") for _ in range(rounds))
-            print(f"search, MB per CPU second: {searched / 1e6:,.0f}")
+            yield gateway
         finally:
             broker.stop()
-    return 0
 
 
 def install() -> Path:
     """Returns the interpreter of the client."""
+    need_wrk()
+    return Path(python_environment("gateway-bench", CLIENT_PACKAGES))
+
+
+def need_wrk() -> None:
     if problem := need_program("wrk", "wrk"):
         sys.exit(problem)
-    return Path(python_environment("gateway-bench", CLIENT_PACKAGES))
 
 
 def compare_produce(gateway: Gateway, python: Path, batches: int, rounds: int) -> str:
@@ -115,8 +126,13 @@ def lookup_rate(gateway: Gateway, seconds: int) -> float:
     schema = json.dumps({"schema": json.dumps(SCHEMA)})
     schema_id = send(gateway.connect(), "/subjects/orders-value/versions", schema)["id"]
     url = f"http://{gateway.address}/schemas/ids/{schema_id}"
+    return lookups_per_cpu_second(gateway, seconds, [url])
+
+
+def lookups_per_cpu_second(gateway: Gateway, seconds: int, target: list[str]) -> float:
+    """`target` is the end of wrk's command line."""
     reports: list[str] = []
-    command = ["wrk", "--threads=1", "--connections=16", f"--duration={seconds}", url]
+    command = ["wrk", "--threads=1", "--connections=16", f"--duration={seconds}", *target]
     cpu = gateway.cpu_seconds(lambda: reports.append(run(command).stdout.decode()))
     count = re.search(r"(\d+) requests in", reports[0])
     if not count or "Non-2xx" in reports[0] or "errors" in reports[0]:
