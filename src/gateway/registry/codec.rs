@@ -16,7 +16,7 @@ use super::rights::may_read;
 use super::store::contract::StoredContract;
 use super::store::model::{Definition, SchemaVersion};
 use super::store::names::DEFAULT_CONTEXT;
-use super::store::{ParsedSchema, Registry};
+use super::store::{ParseError, ParsedSchema, Registry};
 
 /// How a producer names its schema.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -65,6 +65,9 @@ pub enum DecodeError {
     UnknownSchema(SchemaId),
     #[error("cannot decode the data with schema {schema_id}: {cause}")]
     Invalid { schema_id: i32, cause: String },
+    /// Its text cannot be read, so nothing is known about the data.
+    #[error("cannot load schema {schema_id}: {cause}")]
+    Unavailable { schema_id: i32, cause: String },
 }
 
 impl Registry {
@@ -198,8 +201,12 @@ impl Decoder {
             return Err(DecodeError::UnknownSchema(framed.id));
         };
         let invalid = |cause: String| DecodeError::Invalid { schema_id, cause };
-        let schema =
-            self.registry.parse(&definition).map_err(|error| invalid(error.to_string()))?;
+        let schema = self.registry.parse(&definition).map_err(|error| match error {
+            ParseError::Text(cause) => {
+                DecodeError::Unavailable { schema_id, cause: cause.to_string() }
+            }
+            other => invalid(other.to_string()),
+        })?;
         let rendered = self.registry.decode(|bytes_max| schema.render(framed, notation, bytes_max));
         let mut rendered = rendered.map_err(|error| invalid(error.to_string()))?;
         rendered.schema_id = Some(schema_id);

@@ -52,6 +52,14 @@ pub(super) struct Rendering {
     pub(super) schema: Option<KnownSchema>,
 }
 
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Failure {
+    #[error(transparent)]
+    Schema(DecodeError),
+    #[error("{0}")]
+    Other(String),
+}
+
 impl ViewQuery {
     pub(super) fn of_format(format: Option<PayloadFormat>) -> Self {
         Self { format, key_format: None, value_format: None, truncate: None }
@@ -109,23 +117,26 @@ impl Renderer {
     }
 
     /// Returns `None` if the bytes stand for themselves. It must run off the async threads.
-    pub(super) fn render(&self, part: Part<'_>) -> Option<Result<Rendering, String>> {
+    pub(super) fn render(&self, part: Part<'_>) -> Option<Result<Rendering, Failure>> {
         let format = self.formats.of(part.part);
         let unregistered = |rendered| Rendering { rendered, schema: None };
         if format == PayloadFormat::Readable
             && let Some(topic) = InternalTopic::named(part.topic)
         {
             let json = topic.show(part.key, (part.part == RecordPart::Value).then_some(part.bytes));
-            return Some(json.map(|json| unregistered(Rendered::new(Encoding::Internal, json))));
+            let rendered = json.map(|json| Rendered::new(Encoding::Internal, json));
+            return Some(rendered.map(unregistered).map_err(Failure::Other));
         }
         let (Some(framed), Some(notation)) = (part.framed, format.notation()) else {
             let rendered = Rendered::of(part.bytes, format)?;
-            return Some(rendered.map(unregistered).map_err(|error| error.to_string()));
+            return Some(
+                rendered.map(unregistered).map_err(|error| Failure::Other(error.to_string())),
+            );
         };
         match self.decoder.as_ref()?.decode(part.topic, part.part, framed, notation) {
             Ok((rendered, schema)) => Some(Ok(Rendering { rendered, schema: Some(schema) })),
             Err(DecodeError::UnknownSchema(_)) if framed.may_be_accidental() => None,
-            Err(error) => Some(Err(error.to_string())),
+            Err(error) => Some(Err(Failure::Schema(error))),
         }
     }
 }

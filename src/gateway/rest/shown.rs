@@ -13,7 +13,7 @@ use highwater_types::PartitionIndex;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::renderer::{Part, Renderer, Rendering, ViewQuery};
+use super::renderer::{Failure, Part, Renderer, Rendering, ViewQuery};
 
 /// Decoding stops once it has added this much to the records of one response or read, or this
 /// fraction (1/n) of its memory pool, or has taken this long.
@@ -148,7 +148,7 @@ impl Presenter {
             let Rendering { rendered, schema } = rendering?;
             let payload = Payload::rendered(part.bytes, rendered, self.view.bytes_max);
             let schema = schema.as_ref().map(|schema| schema.registered(part.part, headers));
-            Ok::<_, String>(payload.reproducing(part.bytes, schema))
+            Ok::<_, Failure>(payload.reproducing(part.bytes, schema))
         });
         self.decode_time += clock.monotonic().saturating_sub(start);
         match rendered {

@@ -58,7 +58,6 @@ fn a_caller_without_rights_cannot_tell_that_a_subject_exists() {
             "/config/t-value",
             "/mode",
             "/mode/t-value",
-            "/api/v1/topics/t/example",
         ];
         let deletions = [
             "/subjects/t-value",
@@ -162,6 +161,7 @@ fn a_readable_record_needs_the_right_to_write_and_a_schema_that_the_caller_may_r
         pat.post("/api/v1/topics/t/records", "application/json", &json!({ "value": value }))
     };
     assert_eq!(produce(None).error().0, 403);
+    assert_eq!(pat.get("/api/v1/topics/t/example").ok(), json!({ "key": null, "value": null }));
     allow(&broker, WRITE, "t");
     assert_eq!(produce(Some(hidden)).error(), (404, 40403));
     assert_eq!(produce(None).ok()["offset"], 0);

@@ -147,6 +147,9 @@ fn a_text_survives_the_compaction_of_its_first_record() {
     assert_eq!([1, 2, 3].map(|id| text_of(&client, id)), [r#""int""#, r#""long""#, r#""float""#]);
     let lost = client.get("/schemas/ids/4");
     assert!(lost.status == 503 && lost.text().contains("id 4"), "{}", lost.text());
+    // A search must not take a record that it cannot decode now for one that does not match.
+    client.produce("t", json!([{ "value": base64([0, 0, 0, 0, 4, 0, 0, 0, 0, 0, 0, 0, 0]) }])).ok();
+    assert_eq!(client.get("/api/v1/topics/t/search?format=readable&where=$=0").status, 503);
     purge(&client, "/subjects/replaced");
     assert_eq!(client.get("/schemas/ids/4").error(), (404, 40403));
 }

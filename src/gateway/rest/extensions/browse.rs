@@ -1,9 +1,10 @@
 //! The query parameters that a search and a tail have in common.
 
+use std::io;
 use std::sync::Arc;
 
 use highwater_broker::session::Session;
-use highwater_gateway_registry::Registry;
+use highwater_gateway_registry::{DecodeError, Registry};
 use highwater_gateway_service::compute;
 use highwater_gateway_service::cursor::Selection;
 use highwater_gateway_service::error::ApiError;
@@ -19,7 +20,7 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::read::IsolationLevel;
-use crate::renderer::{Part, Renderer, ViewQuery};
+use crate::renderer::{Failure, Part, Renderer, ViewQuery};
 use crate::shown::View;
 
 /// Compiling a byte of a filter takes about as long as processing this many bytes of records.
@@ -140,6 +141,12 @@ fn to_json(renderer: Renderer, topic: &str) -> Decode {
         let framed = part.unframe(record.headers(), bytes);
         let rendering =
             renderer.render(Part { topic: &topic, part, key: record.key, bytes, framed });
-        Some(rendering?.ok()?.rendered.json)
+        match rendering {
+            Some(Ok(rendering)) => Ok(Some(rendering.rendered.json)),
+            Some(Err(Failure::Schema(error @ DecodeError::Unavailable { .. }))) => {
+                Err(io::Error::new(io::ErrorKind::ResourceBusy, error))
+            }
+            Some(Err(_)) | None => Ok(None),
+        }
     })
 }

@@ -5,7 +5,7 @@ mod conditions;
 mod json_path;
 
 use std::borrow::Cow;
-use std::cell::LazyCell;
+use std::io;
 use std::sync::Arc;
 
 use highwater_log::{RecordPart, StoredRecord};
@@ -19,8 +19,10 @@ use super::error::ApiError;
 /// Bounds the time to compile a search for text.
 const TEXT_BYTES_MAX: usize = 1024;
 
-/// Turns a key or value of a record into JSON; `None` if it stands for itself.
-pub type Decode = Arc<dyn Fn(&StoredRecord<'_>, RecordPart, &[u8]) -> Option<String> + Send + Sync>;
+/// Turns a key or value of a record into JSON; `None` if it stands for itself. It fails with
+/// `ResourceBusy` if it cannot tell now.
+pub type Decode =
+    Arc<dyn Fn(&StoredRecord<'_>, RecordPart, &[u8]) -> io::Result<Option<String>> + Send + Sync>;
 
 /// A record matches if every condition that is set holds.
 #[derive(Clone, Default)]
@@ -70,16 +72,16 @@ impl Text {
 
 impl RecordFilter {
     /// The cheap conditions come first.
-    pub(crate) fn matches(&self, record: &StoredRecord<'_>) -> bool {
-        self.from.is_none_or(|from| record.timestamp >= from)
+    pub(crate) fn matches(&self, record: &StoredRecord<'_>) -> io::Result<bool> {
+        Ok(self.from.is_none_or(|from| record.timestamp >= from)
             && self.to.is_none_or(|to| record.timestamp <= to)
             && self.header.as_ref().is_none_or(|header| header.matches(record))
-            && self.key.as_ref().is_none_or(|key| self.has_key(record, key))
-            && (self.text.is_none() && self.json.is_empty() || self.has_content(record))
+            && self.key.as_ref().map_or(Ok(true), |key| self.has_key(record, key))?
+            && self.has_content(record)?)
     }
 
-    fn has_key(&self, record: &StoredRecord<'_>, wanted: &str) -> bool {
-        match self.decoded(record, RecordPart::Key) {
+    fn has_key(&self, record: &StoredRecord<'_>, wanted: &str) -> io::Result<bool> {
+        Ok(match self.decoded(record, RecordPart::Key)? {
             None => false,
             Some(key) if *key == *wanted.as_bytes() => true,
             Some(Cow::Borrowed(_)) => false,
@@ -87,12 +89,16 @@ impl RecordFilter {
             Some(Cow::Owned(json)) => {
                 serde_json::from_slice::<String>(&json).is_ok_and(|key| key == wanted)
             }
-        }
+        })
     }
 
-    fn has_content(&self, record: &StoredRecord<'_>) -> bool {
-        let key = LazyCell::new(|| self.decoded(record, RecordPart::Key));
-        let value = LazyCell::new(|| self.decoded(record, RecordPart::Value));
+    fn has_content(&self, record: &StoredRecord<'_>) -> io::Result<bool> {
+        let decode_if_needed = |part| {
+            let is_needed = self.text.is_some() || self.json.iter().any(|(of, _)| *of == part);
+            if is_needed { self.decoded(record, part) } else { Ok(None) }
+        };
+        let key = decode_if_needed(RecordPart::Key)?;
+        let value = decode_if_needed(RecordPart::Value)?;
         let has_text = |text: &Text| {
             text.is_in(value.as_deref())
                 || text.is_in(key.as_deref())
@@ -102,16 +108,18 @@ impl RecordFilter {
             let json = if *part == RecordPart::Key { key.as_deref() } else { value.as_deref() };
             json.is_some_and(|json| condition.holds(json))
         };
-        self.text.as_ref().is_none_or(has_text) && self.json.iter().all(holds)
+        Ok(self.text.as_ref().is_none_or(has_text) && self.json.iter().all(holds))
     }
 
-    fn decoded<'a>(&self, record: &StoredRecord<'a>, part: RecordPart) -> Option<Cow<'a, [u8]>> {
-        let bytes = match part {
-            RecordPart::Key => record.key?,
-            RecordPart::Value => record.value?,
-        };
-        let json = self.decode.as_ref().and_then(|decode| decode(record, part, bytes));
-        Some(json.map_or(Cow::Borrowed(bytes), |json| Cow::Owned(json.into_bytes())))
+    fn decoded<'a>(
+        &self,
+        record: &StoredRecord<'a>,
+        part: RecordPart,
+    ) -> io::Result<Option<Cow<'a, [u8]>>> {
+        let bytes = if part == RecordPart::Key { record.key } else { record.value };
+        let Some(bytes) = bytes else { return Ok(None) };
+        let json = self.decode.as_ref().map_or(Ok(None), |decode| decode(record, part, bytes))?;
+        Ok(Some(json.map_or(Cow::Borrowed(bytes), |json| Cow::Owned(json.into_bytes()))))
     }
 }
 

@@ -121,7 +121,7 @@ impl Visitor for Decoder {
             self.is_full = true;
             return Ok(ControlFlow::Break(()));
         }
-        if self.options.filter.as_ref().is_none_or(|filter| filter(record)) {
+        if self.options.filter.as_ref().map_or(Ok(true), |filter| filter(record))? {
             self.admit(record)?;
             if self.is_full {
                 return Ok(ControlFlow::Break(()));

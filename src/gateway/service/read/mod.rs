@@ -54,7 +54,7 @@ pub enum Start {
 }
 
 /// Selects records before they are copied. It runs on the blocking pool.
-pub type Filter = Arc<dyn Fn(&StoredRecord<'_>) -> bool + Send + Sync>;
+pub type Filter = Arc<dyn Fn(&StoredRecord<'_>) -> std::io::Result<bool> + Send + Sync>;
 
 /// The limits apply to all partitions together.
 #[derive(Clone)]

@@ -115,6 +115,7 @@ impl Walk<'_> {
     fn unreadable(&self, error: io::Error, next_offset: Offset) -> ApiError {
         match error.kind() {
             io::ErrorKind::OutOfMemory => ApiError::no_memory(),
+            io::ErrorKind::ResourceBusy => self.error(503, error),
             _ => self.error(422, error).continuing_at(next_offset),
         }
     }

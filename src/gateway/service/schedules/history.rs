@@ -149,7 +149,7 @@ impl<'a> Reader<'a> {
             bytes_max: if nearby.len() == 1 { 1 } else { NEARBY_BYTES_MAX },
             wait: self.time_left()?,
             isolation: Isolation::ReadUncommitted,
-            filter: Some(Arc::new(move |record| nearby.contains(&record.offset))),
+            filter: Some(Arc::new(move |record| Ok(nearby.contains(&record.offset)))),
         };
         let position = [self.position(entry.partition, entry.offset)];
         let mut read = read(self.session, &position, options, self.stopping).await?;

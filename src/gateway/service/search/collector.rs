@@ -70,7 +70,7 @@ impl Collector {
         self.matches.len() >= self.records_max || self.bytes >= self.bytes_max
     }
 
-    fn is_match(&mut self, record: &StoredRecord<'_>) -> bool {
+    fn is_match(&mut self, record: &StoredRecord<'_>) -> io::Result<bool> {
         if self.filter.decode.is_none() {
             return self.filter.matches(record);
         }
@@ -111,7 +111,7 @@ impl Visitor for Collector {
         self.work_bytes += content + RECORD_WORK_BYTES;
         self.first_timestamp.get_or_insert(record.timestamp);
         self.last_timestamp = Some(record.timestamp);
-        if self.is_match(record) {
+        if self.is_match(record)? {
             self.keep(record, content + overhead)?;
         }
         Ok(ControlFlow::Continue(()))

@@ -107,7 +107,8 @@ function payloadSection(topic, record, part) {
         ]),
       (failure) => fill(problem, notice("danger", failure.message)),
     );
-  const schema = id !== undefined && h("a", { href: href(["schemas"], { id }) }, `Schema ${id}`);
+  const address = href(["schemas"], { id, subject: `${topic}-${part}` });
+  const schema = id !== undefined && h("a", { href: address }, `Schema ${id}`);
   return section(
     title,
     [problem, block(payload)],
