@@ -87,10 +87,13 @@ fn check_number<'a>(keyword: &str, argument: &'a Value, digits: &'a str) -> Outc
         "exclusiveMinimum" => (Ordering::is_gt, ">"),
         "exclusiveMaximum" => (Ordering::is_lt, "<"),
         "multipleOf" => {
-            return match Decimal::parse(digits).zip(decimal_of(argument)) {
-                Some((number, divisor)) if is_multiple(&number, &divisor) => Ok(()),
-                _ => mismatch(move || format!("{digits} is not multipleOf {argument}")),
-            };
+            // The parser of schemas may miss a float's last digit, so both readings count.
+            let divisors = [Decimal::parse(&argument.to_string()), decimal_of(argument)];
+            let divides = |number| divisors.iter().flatten().any(|of| is_multiple(&number, of));
+            if Decimal::parse(digits).is_some_and(divides) {
+                return Ok(());
+            }
+            return mismatch(move || format!("{digits} is not multipleOf {argument}"));
         }
         _ => return Ok(()),
     };

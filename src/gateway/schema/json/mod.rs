@@ -18,6 +18,7 @@ mod pattern;
 mod program;
 mod resolve;
 mod shape;
+mod translation;
 mod validator;
 
 use std::collections::HashSet;

@@ -3,28 +3,20 @@
 //!
 //! A schema may also have a pattern that neither can run, as it may in Confluent's registry.
 
-use std::fmt::Write as _;
-
 use regex::{Regex, RegexBuilder};
 use regex_syntax::ast::ErrorKind;
 
 use super::super::error::InvalidSchema;
-use super::program::{Group, Program, Scope};
+use super::program::{Group, Program};
+use super::translation::Translation;
 
 const PATTERN_BYTES_MAX: usize = 4096;
 /// The regex crate does not tell an automaton's size, only whether it fits a limit.
 const AUTOMATON_SIZES: [usize; 3] = [16 << 10, 128 << 10, 1 << 20];
 /// For each engine, all patterns of one schema.
 const COMPILED_BYTES_MAX: usize = 16 << 20;
-
-/// How the groups start that regex-syntax cannot parse.
-const SPECIAL_GROUPS: [(&str, Scope); 5] = [
-    ("?=", Scope::Ahead),
-    ("?!", Scope::NotAhead),
-    ("?<=", Scope::Behind),
-    ("?<!", Scope::NotBehind),
-    ("?>", Scope::Atomic),
-];
+/// Ignoring the case of one large class takes milliseconds. For all patterns of one schema.
+const FOLDED_CLASSES_MAX: usize = 64;
 
 pub(super) enum Pattern {
     Linear {
@@ -66,6 +58,7 @@ pub(super) struct Patterns {
     /// The size of the automata, including the abandoned ones. It bounds the time to compile.
     attempted_bytes: usize,
     program_bytes: usize,
+    folded_classes: usize,
 }
 
 impl Patterns {
@@ -73,7 +66,9 @@ impl Patterns {
         if source.len() > PATTERN_BYTES_MAX {
             return Ok(Pattern::Unsupported);
         }
-        let Translation { text, groups, .. } = Translation::of(source);
+        let translation = Translation::of(source);
+        let folded_classes = translation.folded_classes();
+        let Translation { text, groups, may_have_comments, .. } = translation;
         let is_regular = groups.iter().all(|group| matches!(group, Group::Capture(_)));
         if let Err(error) = regex_syntax::ast::parse::Parser::new().parse(&text) {
             return match error.kind() {
@@ -89,6 +84,13 @@ impl Patterns {
                 _ => Ok(Pattern::Unsupported),
             };
         }
+        // A parenthesis in a comment would be taken for a group.
+        if self.folded_classes + folded_classes > FOLDED_CLASSES_MAX
+            || may_have_comments && !is_regular
+        {
+            return Ok(Pattern::Unsupported);
+        }
+        self.folded_classes += folded_classes;
         let linear = if is_regular { self.linear(&text) } else { None };
         Ok(linear.or_else(|| self.backtracking(&text, &groups)).unwrap_or(Pattern::Unsupported))
     }
@@ -120,116 +122,5 @@ impl Patterns {
         }
         self.bytes += program.memory_bytes();
         Some(Pattern::Backtracking(program))
-    }
-}
-
-/// A pattern in the syntax of the regex crate. What that lacks has become a capturing group.
-#[derive(Default)]
-struct Translation<'a> {
-    text: String,
-    /// What each capturing group of `text` stands for.
-    groups: Vec<Group>,
-    /// The name of each capturing group of the source, or an empty one.
-    names: Vec<&'a str>,
-    /// The source that is not translated yet.
-    rest: &'a str,
-    class_depth: usize,
-    /// Backreferences cannot ignore case.
-    may_ignore_case: bool,
-}
-
-impl<'a> Translation<'a> {
-    fn of(source: &'a str) -> Self {
-        let mut this =
-            Self { rest: source, may_ignore_case: source.contains("(?i"), ..Self::default() };
-        while let Some(next) = this.take_char() {
-            match next {
-                '\\' => this.escape(),
-                '[' => this.class(),
-                '(' if this.class_depth == 0 => this.group(),
-                _ => {
-                    this.class_depth = this.class_depth.saturating_sub(usize::from(next == ']'));
-                    this.text.push(next);
-                }
-            }
-        }
-        this
-    }
-
-    /// Spells out the escapes whose meaning in the regex crate is not the ASCII one.
-    fn escape(&mut self) {
-        if let Some(number) = self.backreference() {
-            self.groups.push(Group::Backreference(number));
-            // The parser would drop the repetition of an empty group.
-            return self.text.push_str("(.)");
-        }
-        match self.take_char() {
-            Some('d') => self.text.push_str("[0-9]"),
-            Some('D') => self.text.push_str("[^0-9]"),
-            Some('w') => self.text.push_str("[0-9A-Za-z_]"),
-            Some('W') => self.text.push_str("[^0-9A-Za-z_]"),
-            Some('s') => self.text.push_str(r"[\t-\r ]"),
-            Some('S') => self.text.push_str(r"[^\t-\r ]"),
-            Some('a') => self.text.push_str(r"\x07"),
-            Some(literal @ ('<' | '>')) => self.text.push(literal),
-            Some(other) => _ = write!(self.text, "\\{other}"),
-            None => self.text.push('\\'),
-        }
-    }
-
-    /// Takes the number or the name of an earlier group, and returns its number.
-    fn backreference(&mut self) -> Option<usize> {
-        if self.class_depth > 0 || self.may_ignore_case {
-            return None;
-        }
-        let (number, rest) = match self.rest.strip_prefix("k<") {
-            Some(named) => {
-                let (name, rest) = named.split_once('>')?;
-                (1 + self.names.iter().position(|of| *of == name)?, rest)
-            }
-            None => {
-                let len = self.rest.bytes().take_while(u8::is_ascii_digit).count();
-                let (digits, rest) = self.rest.split_at(len);
-                (digits.parse().ok().filter(|_| !digits.starts_with('0'))?, rest)
-            }
-        };
-        (number <= self.names.len()).then(|| {
-            self.rest = rest;
-            number
-        })
-    }
-
-    /// A bracket at the start of a class does not close it.
-    fn class(&mut self) {
-        self.class_depth += 1;
-        self.text.push('[');
-        for start in ["^", "]"] {
-            if self.take(start) {
-                self.text.push_str(start);
-            }
-        }
-    }
-
-    fn group(&mut self) {
-        self.text.push('(');
-        if let Some((_, scope)) = SPECIAL_GROUPS.iter().find(|(start, _)| self.take(start)) {
-            return self.groups.push(Group::Scope(*scope));
-        }
-        let named = ["?<", "?P<"].iter().find_map(|start| self.rest.strip_prefix(start));
-        if named.is_some() || !self.rest.starts_with('?') {
-            let name = named.and_then(|named| named.split_once('>')).map_or("", |(name, _)| name);
-            self.names.push(name);
-            self.groups.push(Group::Capture(self.names.len()));
-        }
-    }
-
-    fn take(&mut self, prefix: &str) -> bool {
-        self.rest.strip_prefix(prefix).map(|rest| self.rest = rest).is_some()
-    }
-
-    fn take_char(&mut self) -> Option<char> {
-        let next = self.rest.chars().next()?;
-        self.rest = &self.rest[next.len_utf8()..];
-        Some(next)
     }
 }

@@ -177,6 +177,9 @@ fn patterns_may_look_around_refer_back_and_repeat_often() {
         (r"^(?<q>['`]).*?\k<q>$", "'a`b'", "'a`"),
         (r"^(?>a+|b)a?b$", "bab", "a"),
         (r"^(?>a+)a|c", "c", "aa"),
+        (r"^a*+a$|b", "b", "aaa"),
+        (r"^(?:(\p{L}{1,2})++|[a-z0-9]+)$", &("a".repeat(30) + "1"), "a-"),
+        (r"^(?=.*\p{Punct})[\p{Alnum}$]+$", "a$", "é$"),
         (r"^[(?!][]x](?!y)", "(]z", "!xy"),
     ] {
         let schema = with_pattern(pattern);
@@ -214,4 +217,14 @@ fn a_pattern_that_cannot_be_evaluated_refuses_only_the_records_that_need_it() {
     let schema = json(r#"{"properties":{"a":{"not":{"pattern":"\\p{javaLowerCase}"}}}}"#);
     assert!(is_valid(&schema, r#"{"b":"y"}"#));
     assert_fails(schema.encode(r#"{"a":"y"}"#, None), "a pattern at '#/properties/a/not'");
+    let folded = format!("(?i){}", r"\p{Any}".repeat(100));
+    for pattern in ["(?x)# (a)\n(?!a)", r"(a)(?si)\1", r"(a\1?){4}", r"(a+)(?<=\1)", &folded] {
+        assert_fails(with_pattern(pattern).encode(r#""a""#, None), "cannot validate");
+    }
+}
+
+#[test]
+fn a_divisor_keeps_all_its_digits() {
+    assert!(is_valid(&json(r#"{"multipleOf":2.384185791015625e-07}"#), "0.5"));
+    assert!(is_valid(&json(r#"{"multipleOf":0.3333333333333333}"#), "0.6666666666666666"));
 }
