@@ -176,15 +176,8 @@ fn removals(state: &State, versions: &[&SchemaVersion]) -> Vec<Record> {
         state.ids(&version.definition.context).reservation(version.id)
             != Some(version.definition.digest)
     });
-    let reservations = unreserved.map(|version| Record::ReserveId {
-        context: version.definition.context.to_string(),
-        id: version.id,
-        digest: Some(version.definition.digest),
-    });
-    let tombstones = versions.iter().rev().map(|version| Record::RemoveSchema {
-        subject: version.subject.to_string(),
-        version: version.version,
-    });
+    let reservations = unreserved.map(|version| version.reservation());
+    let tombstones = versions.iter().rev().map(|version| version.tombstone());
     reservations.chain(tombstones).collect()
 }
 

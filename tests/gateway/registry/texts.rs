@@ -150,7 +150,8 @@ fn a_text_survives_the_compaction_of_its_first_record() {
     // A search must not take a record that it cannot decode now for one that does not match.
     client.produce("t", json!([{ "value": base64([0, 0, 0, 0, 4, 0, 0, 0, 0, 0, 0, 0, 0]) }])).ok();
     assert_eq!(client.get("/api/v1/topics/t/search?format=readable&where=$=0").status, 503);
-    purge(&client, "/subjects/replaced");
+    assert!(client.get("/readyz").text().contains("id 4"));
+    remove(&client, "/subjects/replaced/versions/1").ok();
     assert_eq!(client.get("/schemas/ids/4").error(), (404, 40403));
 }
 

@@ -9,7 +9,7 @@ use highwater_gateway_service::error::ApiError;
 
 use super::model::SchemaVersion;
 use super::names::{self, ALL_CONTEXTS};
-use super::{Registry, TOPIC};
+use super::{Registry, TOPIC, TextError};
 
 /// The subject of the problem and of the note.
 const COMPONENT: &str = "the schema registry";
@@ -59,6 +59,14 @@ impl Registry {
         }
         health.clear_offline(COMPONENT);
         health.note(COMPONENT, format_args!("it is {percent}% full; {REMEDY}"));
+    }
+
+    /// The note lasts until the state changes.
+    pub(super) fn report_lost(&self, error: &TextError) {
+        if let TextError::Lost(_) = error {
+            let note = format_args!("{error}; delete its versions, and register it again");
+            self.session.health().note(COMPONENT, note);
+        }
     }
 
     pub(super) fn report_offline(&self, cause: &str) {

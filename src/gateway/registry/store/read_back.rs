@@ -65,7 +65,8 @@ impl Registry {
         if let Some(text) = self.resident_text(definition) {
             return Ok(text);
         }
-        let text = Box::pin(self.read_back(definition)).await?;
+        let read = Box::pin(self.read_back(definition)).await;
+        let text = read.inspect_err(|error| self.report_lost(error))?;
         self.texts.lock().insert(definition.digest, Arc::clone(&text));
         Ok(text)
     }

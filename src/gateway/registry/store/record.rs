@@ -183,6 +183,18 @@ pub(super) fn salvage_id(key: &[u8], value: &[u8]) -> Option<(String, i32)> {
     Some((context, from_slice::<Id>(value).ok()?.id))
 }
 
+impl SchemaVersion {
+    /// The record that keeps its id from being assigned to another schema.
+    pub(crate) fn reservation(&self) -> Record {
+        let context = self.definition.context.to_string();
+        Record::ReserveId { context, id: self.id, digest: Some(self.definition.digest) }
+    }
+
+    pub(crate) fn tombstone(&self) -> Record {
+        Record::RemoveSchema { subject: self.subject.to_string(), version: self.version }
+    }
+}
+
 impl Record {
     pub(super) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Self, UnreadableRecord> {
         let key: Key = from_slice(key).map_err(UnreadableRecord::Key)?;

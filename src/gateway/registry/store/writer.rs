@@ -50,8 +50,8 @@ impl Registry {
         let turn = Arc::clone(&self.writer).lock_owned().await;
         self.settle().await?;
         let planned = self.work(|this| {
-            let (mut records, result) = plan(this)?;
-            records.iter_mut().try_for_each(|record| this.add_text(record))?;
+            let (records, result) = plan(this)?;
+            let records = this.with_texts(records)?;
             let changes = records.iter().filter_map(Change::of).collect();
             let has_deletion = records.iter().any(|record| this.withdraws_id(record));
             Ok::<_, ApiError>(Planned {
@@ -118,12 +118,26 @@ impl Registry {
         }
     }
 
-    fn add_text(&self, record: &mut Record) -> Result<(), TextError> {
-        if let Record::Schema(version) = record {
-            let text = Text::Held(self.blocking_text(&version.definition)?);
-            version.definition = Arc::new(version.definition.with(text));
+    /// A soft deletion stores the text again. If that is lost, the version is removed instead.
+    fn with_texts(&self, planned: Vec<Record>) -> Result<Vec<Record>, TextError> {
+        let mut records = Vec::new();
+        for record in planned {
+            let Record::Schema(mut version) = record else {
+                records.push(record);
+                continue;
+            };
+            match self.blocking_text(&version.definition) {
+                Ok(text) => {
+                    version.definition = Arc::new(version.definition.with(Text::Held(text)));
+                    records.push(Record::Schema(version));
+                }
+                Err(TextError::Lost(_)) if version.is_deleted => {
+                    records.extend([version.reservation(), version.tombstone()]);
+                }
+                Err(error) => return Err(error),
+            }
         }
-        Ok(())
+        Ok(records)
     }
 
     fn encode(&self, records: Vec<Record>) -> Vec<NewRecord> {
