@@ -135,10 +135,17 @@ mod tests {
 
     #[test]
     fn plain_text_is_a_string() {
-        for (text, expected) in
-            [("$ = user-1", true), ("$ contains USER", true), ("a exists", false)]
-        {
-            assert_eq!(parse(text).unwrap()[0].1.holds(b"user-1"), expected, "{text}");
+        for (text, stored, expected) in [
+            ("$ = user-1", "user-1", true),
+            ("$ contains USER", "user-1", true),
+            ("a exists", "user-1", false),
+            (r#"$ = "123""#, "123", true),
+            ("$ = 123", "123", true),
+            ("$ > 99", "123", true),
+            ("$ = 1000", "1e3", false),
+        ] {
+            let holds = parse(text).unwrap()[0].1.holds_for_plain(stored.as_bytes());
+            assert_eq!(holds, expected, "{text}");
         }
     }
 

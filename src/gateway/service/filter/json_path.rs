@@ -43,16 +43,24 @@ impl JsonCondition {
             .map(|(steps, rest)| (Self { steps, comparison: None, accepts_text: true }, rest))
     }
 
+    /// False if `document` is not JSON.
     pub(super) fn holds(&self, document: &[u8]) -> bool {
         let mut parser = serde_json::Deserializer::from_slice(document);
         let found = Seek { condition: self, depth: 0 }.deserialize(&mut parser);
-        match found.and_then(|found| parser.end().map(|()| found)) {
-            Ok(found) => found,
-            Err(_) if self.accepts_text && self.steps.is_empty() => {
-                self.accepts(&Value::from(String::from_utf8_lossy(document)).to_string())
-            }
-            Err(_) => false,
+        matches!(found, Ok(true)) && parser.end().is_ok()
+    }
+
+    /// Like [`Self::holds`], for bytes that were not decoded. As when they are shown, only an
+    /// object or an array is taken for JSON.
+    pub(super) fn holds_for_plain(&self, bytes: &[u8]) -> bool {
+        let is_tree = || {
+            matches!(bytes.trim_ascii_start().first(), Some(b'{' | b'['))
+                && serde_json::from_slice::<IgnoredAny>(bytes).is_ok()
+        };
+        if self.accepts_text && self.steps.is_empty() && !is_tree() {
+            return self.accepts(&Value::from(String::from_utf8_lossy(bytes)).to_string());
         }
+        self.holds(bytes)
     }
 
     fn accepts(&self, selected: &str) -> bool {

@@ -104,10 +104,16 @@ impl RecordFilter {
                 || text.is_in(key.as_deref())
                 || record.headers().any(|(name, value)| text.is_in(Some(name)) || text.is_in(value))
         };
-        let holds = |(part, condition): &(RecordPart, JsonCondition)| {
-            let json = if *part == RecordPart::Key { key.as_deref() } else { value.as_deref() };
-            json.is_some_and(|json| condition.holds(json))
-        };
+        let holds =
+            |(part, condition): &(RecordPart, JsonCondition)| match if *part == RecordPart::Key {
+                &key
+            } else {
+                &value
+            } {
+                Some(Cow::Owned(json)) => condition.holds(json),
+                Some(Cow::Borrowed(bytes)) => condition.holds_for_plain(bytes),
+                None => false,
+            };
         Ok(self.text.as_ref().is_none_or(has_text) && self.json.iter().all(holds))
     }
 
