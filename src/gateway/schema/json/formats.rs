@@ -30,7 +30,8 @@ static SCHEMAS: LazyLock<(Schemas, [SchemaIndex; FORMATS.len()])> = LazyLock::ne
     let indexes = FORMATS.map(|name| {
         let url = format!("urn:{name}");
         let added = compiler.add_resource(&url, json!({ "format": name }));
-        added.and_then(|()| compiler.compile(&url, &mut schemas)).expect("the schema is valid")
+        added.expect("the URL is valid");
+        compiler.compile(&url, &mut schemas).expect("the schema is valid")
     });
     (schemas, indexes)
 });

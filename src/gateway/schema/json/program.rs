@@ -27,6 +27,9 @@ pub(super) enum Scope {
     Atomic,
 }
 
+/// Tests the characters before and after a position.
+type Assertion = fn(Option<char>, Option<char>) -> bool;
+
 /// A step continues with the next one, unless it names another.
 pub(super) enum Step {
     Literal(Box<[u8]>),
@@ -36,7 +39,7 @@ pub(super) enum Step {
         min: usize,
         max: usize,
     },
-    Look(fn(Option<char>, Option<char>) -> bool),
+    Look(Assertion),
     /// Continues at this step if the next ones fail.
     Fork(usize),
     Jump(usize),
@@ -170,8 +173,7 @@ fn run(class: &Class, min: usize, max: usize) -> Option<Step> {
     Some(Step::Run { class, min, max })
 }
 
-/// Returns a test of the characters before and after a position.
-fn assertion(look: Look) -> Option<fn(Option<char>, Option<char>) -> bool> {
+fn assertion(look: Look) -> Option<Assertion> {
     fn is_word(character: Option<char>) -> bool {
         character.is_some_and(regex_syntax::is_word_character)
     }
