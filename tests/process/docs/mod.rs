@@ -15,9 +15,9 @@
 //!
 //! A backslash continues a command on the next line. A command must exit with 0 unless `$ echo $?`
 //! follows it. In expected output, `...` matches any text within a line, or any number of lines if
-//! it stands alone. `highwater` without a subcommand replaces the page's broker. Brokers listen on
-//! free ports, which are substituted for the ports in the examples. `DOCS_PAGE=rest.md` runs one
-//! page.
+//! it stands alone. `highwater` without a subcommand replaces the page's broker, or a second broker
+//! if it begins with `--listen 127.0.0.1:9192`. Brokers listen on free ports, which are substituted
+//! for the ports in the examples, and change with each start. `DOCS_PAGE=rest.md` runs one page.
 
 mod page;
 mod pattern;

@@ -1,4 +1,4 @@
-//! Runs the steps of one page in a temporary directory, with at most one broker at a time.
+//! Runs the steps of one page in a temporary directory, with at most two brokers at a time.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -17,6 +17,7 @@ use crate::support::process::{BINARY, command_of};
 
 /// The addresses that examples use. No test binds or connects to them.
 const DOCUMENTED_ADDRESS: &str = "127.0.0.1:9092";
+const DOCUMENTED_SECOND_ADDRESS: &str = "127.0.0.1:9192";
 const DOCUMENTED_HTTP_ADDRESS: &str = "127.0.0.1:9644";
 const DOCUMENTED_GATEWAY_ADDRESS: &str = "127.0.0.1:8082";
 /// Selects a free port when it is bound, and fails when it is connected to.
@@ -28,6 +29,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct Terminal {
     broker: Option<Broker>,
+    /// The other side of a mirror.
+    second_broker: Option<Broker>,
     directory: TempDir,
 }
 
@@ -43,7 +46,7 @@ struct Broker {
 
 impl Terminal {
     pub(super) fn new() -> Self {
-        Self { broker: None, directory: TempDir::new().unwrap() }
+        Self { broker: None, second_broker: None, directory: TempDir::new().unwrap() }
     }
 
     pub(super) fn run(&mut self, step: &Step) -> Result<(), String> {
@@ -54,7 +57,7 @@ impl Terminal {
                 let check = "highwater config check --config server.properties";
                 self.run_example(&Example::ignoring_output(check))
             }
-            Step::StopBroker => self.stop_broker(),
+            Step::StopBroker => self.broker.take().map_or(Ok(()), Broker::stop),
             Step::OpenTransaction => self.open_transaction().map_err(|error| error.to_string()),
             Step::CopyKafkaDirectory => {
                 let data = golden::unpack("clean-4.4", "data.tar.gz");
@@ -104,9 +107,19 @@ impl Terminal {
         Ok(output)
     }
 
-    /// Replaces the running broker, and returns the line with which the new one reports readiness.
+    /// Replaces a running broker, and returns the line with which the new one reports readiness.
     fn start_broker(&mut self, arguments: &str) -> Result<String, String> {
-        self.stop_broker()?;
+        let of_second = arguments.strip_prefix(&format!("--listen {DOCUMENTED_SECOND_ADDRESS}"));
+        let replaced =
+            if of_second.is_some() { self.second_broker.take() } else { self.broker.take() };
+        replaced.map_or(Ok(()), Broker::stop)?;
+        let (broker, ready) = self.spawn_broker(of_second.unwrap_or(arguments))?;
+        let slot = if of_second.is_some() { &mut self.second_broker } else { &mut self.broker };
+        *slot = Some(broker);
+        Ok(ready)
+    }
+
+    fn spawn_broker(&self, arguments: &str) -> Result<(Broker, String), String> {
         let listener = self.listener(arguments)?;
         let arguments = self.substitute_addresses(arguments)?;
         let script = format!("exec highwater --listen {listener} {arguments}");
@@ -128,8 +141,7 @@ impl Terminal {
         broker.address = field("listening on ").ok_or(format!("no address in `{ready}`"))?;
         broker.http_address = field("http on ");
         broker.gateway_address = field("gateway on ");
-        self.broker = Some(broker);
-        Ok(ready)
+        Ok((broker, ready))
     }
 
     /// Returns a listener on a free port, with the protocol that the broker's file gives it.
@@ -149,15 +161,6 @@ impl Terminal {
             }
         }
         Ok(listener)
-    }
-
-    fn stop_broker(&mut self) -> Result<(), String> {
-        let Some(mut broker) = self.broker.take() else { return Ok(()) };
-        let pid = i32::try_from(broker.process.id()).unwrap();
-        // SAFETY: the child has not been waited for, so its process id cannot have been reused.
-        assert_eq!(unsafe { libc::kill(pid, libc::SIGTERM) }, 0);
-        let status = broker.process.wait().unwrap();
-        if status.success() { Ok(()) } else { Err(format!("the broker ended with {status}")) }
     }
 
     fn open_transaction(&self) -> rdkafka::error::KafkaResult<()> {
@@ -189,7 +192,7 @@ impl Terminal {
         let addresses = self.addresses().into_iter();
         let command =
             addresses.fold(command.to_owned(), |text, (shown, actual)| text.replace(shown, actual));
-        if [":9092", ":9644", ":8082"].iter().any(|port| command.contains(port)) {
+        if [":9092", ":9192", ":9644", ":8082"].iter().any(|port| command.contains(port)) {
             return Err(format!("`{command}` would use a default port; write it with 127.0.0.1"));
         }
         Ok(command)
@@ -200,15 +203,27 @@ impl Terminal {
     }
 
     /// Each address of the examples, with the one that stands in for it.
-    fn addresses(&self) -> [(&'static str, &str); 3] {
+    fn addresses(&self) -> [(&'static str, &str); 4] {
         let broker = self.broker.as_ref();
         let http = broker.and_then(|broker| broker.http_address.as_deref());
         let gateway = broker.and_then(|broker| broker.gateway_address.as_deref());
+        let second = self.second_broker.as_ref().map(|broker| broker.address.as_str());
         [
             (DOCUMENTED_ADDRESS, self.address()),
+            (DOCUMENTED_SECOND_ADDRESS, second.unwrap_or(FREE_PORT)),
             (DOCUMENTED_HTTP_ADDRESS, http.unwrap_or(FREE_PORT)),
             (DOCUMENTED_GATEWAY_ADDRESS, gateway.unwrap_or(FREE_PORT)),
         ]
+    }
+}
+
+impl Broker {
+    fn stop(mut self) -> Result<(), String> {
+        let pid = i32::try_from(self.process.id()).unwrap();
+        // SAFETY: the child has not been waited for, so its process id cannot have been reused.
+        assert_eq!(unsafe { libc::kill(pid, libc::SIGTERM) }, 0);
+        let status = self.process.wait().unwrap();
+        if status.success() { Ok(()) } else { Err(format!("the broker ended with {status}")) }
     }
 }
 
