@@ -526,3 +526,96 @@ tests:
           - exp_labels: {job: highwater, severity: warning}
             exp_annotations:
               summary: No complete backup has been taken for more than 26 hours.
+
+  # A burst that the mirror catches up with; lag at the threshold; lag beyond it.
+  - interval: 1m
+    input_series:
+      - series: 'highwater_mirror_lag_records{job="highwater"}'
+        values: 50000+0x8 10000+0x14 10001+0x11
+    alert_rule_test:
+      - {alertname: HighwaterMirrorLagHigh, eval_time: 8m, exp_alerts: []}
+      - {alertname: HighwaterMirrorLagHigh, eval_time: 23m, exp_alerts: []}
+      - {alertname: HighwaterMirrorLagHigh, eval_time: 33m, exp_alerts: []}
+      - alertname: HighwaterMirrorLagHigh
+        eval_time: 34m
+        exp_alerts:
+          - exp_labels: {job: highwater, severity: warning}
+            exp_annotations:
+              summary: "The mirror is more than 10,000 offsets behind its source."
+
+  # The last complete refresh is at the start.
+  - interval: 1m
+    input_series:
+      - series: 'highwater_mirror_refresh_age_seconds{job="highwater"}'
+        values: 0+60x12
+    alert_rule_test:
+      - {alertname: HighwaterMirrorRefreshStale, eval_time: 10m, exp_alerts: []}
+      - alertname: HighwaterMirrorRefreshStale
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {job: highwater, severity: warning}
+            exp_annotations:
+              summary: "The mirror has completed no refresh of topics, configs, offsets and ACLs for 10 minutes."
+
+  # Partitions count as failed while `mirror start` runs; later a topic fails.
+  - interval: 1m
+    input_series:
+      - series: 'highwater_mirror_partitions{job="highwater", state="failed"}'
+        values: 0 6 0 0 3 3
+      - series: 'highwater_mirror_partitions{job="highwater", state="mirroring"}'
+        values: 6 0 6 6 3 3
+    alert_rule_test:
+      - {alertname: HighwaterMirrorPartitionsFailed, eval_time: 1m, exp_alerts: []}
+      - {alertname: HighwaterMirrorPartitionsFailed, eval_time: 3m, exp_alerts: []}
+      - alertname: HighwaterMirrorPartitionsFailed
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {job: highwater, state: failed, severity: warning}
+            exp_annotations:
+              summary: "Partitions whose mirroring has failed: 3."
+
+  # The broker is restarted without its mirror's file.
+  - interval: 1m
+    input_series:
+      - series: 'highwater_mirror_partitions{job="highwater", state="paused"}'
+        values: 0 6+0x16
+    alert_rule_test:
+      - {alertname: HighwaterMirrorPartitionsPaused, eval_time: 15m, exp_alerts: []}
+      - alertname: HighwaterMirrorPartitionsPaused
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {job: highwater, state: paused, severity: warning}
+            exp_annotations:
+              summary: "Read-only partitions that are not being mirrored: 6."
+
+  # The source restarts, and later a right is revoked.
+  - interval: 1m
+    input_series:
+      - series: 'highwater_mirror_errors{job="highwater", cause="unreachable"}'
+        values: 7+0x3 0+0x8
+      - series: 'highwater_mirror_errors{job="highwater", cause="authorization"}'
+        values: 0+0x5 1+0x6
+    alert_rule_test:
+      - {alertname: HighwaterMirrorErrors, eval_time: 3m, exp_alerts: []}
+      - {alertname: HighwaterMirrorErrors, eval_time: 10m, exp_alerts: []}
+      - alertname: HighwaterMirrorErrors
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {job: highwater, cause: authorization, severity: warning}
+            exp_annotations:
+              summary: "The mirror is held up, with the cause authorization."
+
+  # The source's retention overtakes the mirror once.
+  - interval: 1m
+    input_series:
+      - series: 'highwater_mirror_missed_offsets_total{job="highwater"}'
+        values: 0+0x4 500+0x70
+    alert_rule_test:
+      - {alertname: HighwaterMirrorMissedRecords, eval_time: 4m, exp_alerts: []}
+      - {alertname: HighwaterMirrorMissedRecords, eval_time: 70m, exp_alerts: []}
+      - alertname: HighwaterMirrorMissedRecords
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {job: highwater, severity: warning}
+            exp_annotations:
+              summary: "The source has deleted records before the mirror copied them."

@@ -234,3 +234,44 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The 99th percentile of a cluster's writes to the object store is above 1 s.
+
+      - alert: HighwaterMirrorLagHigh
+        expr: highwater_mirror_lag_records{job="highwater"} > 10000
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The mirror is more than 10,000 offsets behind its source.
+
+      - alert: HighwaterMirrorRefreshStale
+        expr: highwater_mirror_refresh_age_seconds{job="highwater"} > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The mirror has completed no refresh of topics, configs, offsets and ACLs for 10 minutes.
+
+      - alert: HighwaterMirrorPartitionsFailed
+        expr: highwater_mirror_partitions{job="highwater",state="failed"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Partitions whose mirroring has failed: {{ $value }}."
+
+      - alert: HighwaterMirrorPartitionsPaused
+        expr: highwater_mirror_partitions{job="highwater",state="paused"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Read-only partitions that are not being mirrored: {{ $value }}."
+
+      - alert: HighwaterMirrorErrors
+        expr: highwater_mirror_errors{job="highwater"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The mirror is held up, with the cause {{ $labels.cause }}."
+
+      - alert: HighwaterMirrorMissedRecords
+        expr: increase(highwater_mirror_missed_offsets_total{job="highwater"}[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: The source has deleted records before the mirror copied them.
