@@ -184,11 +184,14 @@ def start_broker(
     binary = highwater_binary()
     (work / "backups").mkdir()
     (work / time.strftime("backups/highwater-%Y%m%dT%H%M%S.000Z.tar.zst", time.gmtime())).touch()
+    mirror = work / "source.properties"
+    mirror.write_text(f"bootstrap.servers=127.0.0.1:{unused_port()}\ntopics.include=none\n")
     # Only a broker with a TLS listener has the certificate metrics.
     options = [
         "--listen=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0",
         f"--set=ssl.keystore.location={ROOT}/tests/golden/tls/openssl-plain.p12",
         "--http=127.0.0.1:0",
+        f"--mirror-config={mirror}",
         f"--gateway={gateway}",
         "--set=highwater.gateway.security.listener=PLAINTEXT",
         f"--set=highwater.backup.dir={work}/backups",

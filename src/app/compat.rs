@@ -24,6 +24,9 @@ impl From<ServiceRefusal> for StartError {
             ServiceRefusal::Store { url, source } => {
                 OpenDirectoryError::Io { path: url.to_string().into(), source }
             }
+            ServiceRefusal::Mirror { path, reason } => {
+                OpenDirectoryError::CannotServe { path, reason }
+            }
             ServiceRefusal::Cluster { subject, reason } => {
                 OpenDirectoryError::CannotServe { path: subject.into(), reason }
             }

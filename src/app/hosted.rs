@@ -161,6 +161,8 @@ impl Hosted {
             // The runtime waits for its blocking jobs, which this cuts short.
             shutdown.request();
             broker.abandon_cluster();
+            // Its thread uses the runtime's timers and sockets.
+            drop(self.running.mirror);
             drop(runtime);
             let _context = handle.enter();
             finish(broker);

@@ -16,6 +16,7 @@ mod hosted;
 pub mod journal;
 #[cfg(test)]
 mod metrics_page;
+mod mirror;
 mod preflight;
 pub mod sasl;
 pub mod store;
@@ -33,6 +34,7 @@ use highwater_env::{self as env, ByteBudget, Env, Shutdown};
 use highwater_kafka::faults::Faults;
 use highwater_kafka::network::{self, BindError, Server};
 use highwater_metadata::{ConfigResource, Endpoint, Image, OpenMetadataError};
+use highwater_mirror::Mirror;
 use highwater_monitoring::{BoundGateway, Gateway, StartupProbes};
 use highwater_observe::{Health, Metrics, Phase, info, warn};
 use highwater_storage::OpenDirectoryError;
@@ -96,13 +98,16 @@ pub enum StartError {
     Metadata(#[from] OpenMetadataError),
 }
 
-/// The object store or etcd does not let this broker start. `compat` converts it for [`start`].
+/// The object store, etcd or the mirror does not let this broker start. `compat` converts it for
+/// [`start`].
 #[derive(Debug)]
 enum ServiceRefusal {
     /// The store of a single node.
     Store { url: highwater_config::StoreUrl, source: io::Error },
     /// The store or the etcd of a cluster, as `subject` names it.
     Cluster { subject: String, reason: String },
+    /// The file of the mirror.
+    Mirror { path: std::path::PathBuf, reason: String },
 }
 
 /// A running broker.
@@ -111,6 +116,8 @@ enum ServiceRefusal {
 /// the next startup recovers them.
 #[derive(Debug)]
 pub struct Running {
+    /// First, so that a broker that is dropped ends its mirror before anything else.
+    mirror: Option<Mirror>,
     broker: Arc<Broker>,
     server: Server,
     http: Option<Gateway>,
@@ -166,11 +173,12 @@ async fn start_node(
     let gateway = bind_http(settings.gateway_listen()).await?;
     let addresses = bound.addresses().to_vec();
     let settings = settings.with_bound_ports(&addresses);
-    let broker = blocking({
+    let (broker, mirror) = blocking({
         let health = Arc::clone(&health);
         let shutdown = shutdown.clone();
         let addresses = addresses.clone();
         move || {
+            let mirror_config = mirror::read_config(&settings)?;
             let (admission, metadata) = admitted.unzip();
             let preflight = Preflight::read(&env, settings.clone())?.sharing(metadata)?;
             let stores =
@@ -185,7 +193,8 @@ async fn start_node(
             };
             broker.tls.install(stores);
             sasl.install(&broker)?;
-            Ok(broker)
+            let mirror = mirror::start(&broker, mirror_config)?;
+            Ok((broker, mirror))
         }
     })
     .await?;
@@ -200,6 +209,7 @@ async fn start_node(
     health.enter(Phase::Ready);
     write_auxiliary_metadata(&broker);
     Ok(Running {
+        mirror,
         broker,
         server,
         http,
@@ -278,6 +288,10 @@ impl Running {
     /// then runs recovery.
     pub async fn stop(self) -> Result<(), CloseError> {
         self.health.enter(Phase::Stopping);
+        if let Some(mirror) = self.mirror {
+            // The mirror's thread has reported a panic itself.
+            let _ = env::spawn_blocking(move || drop(mirror)).await;
+        }
         self.broker.prepare_handover().await;
         self.gateway.end_tasks().await;
         // Group members waiting for a rebalance would delay the shutdown.

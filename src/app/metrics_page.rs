@@ -47,6 +47,7 @@ format.
 - The `highwater_tls_` metrics appear if a listener uses TLS, and those of SASL logins if one uses SASL.
 - The `highwater_quota_tenant_` metrics appear once a client has been charged to a [quota](../security/quotas.md#metrics).
 - The `highwater_share_` metrics appear while a [share group](../guides/queues.md#metrics) is in use.
+- The `highwater_mirror_` metrics appear if the broker has a [mirror](../operations/mirroring.md) or read-only topics.
 - `highwater_backup_newest_timestamp_seconds` appears if `highwater.backup.dir` is set.
 - The `kafka_client_` metrics are [pushed by clients](../operations/client-metrics.md); this page lists one as an example.
 - `highwater.metrics.group.series.max` limits the series by `consumergroup`.
@@ -106,7 +107,12 @@ async fn metrics_page_is_complete_and_up_to_date() {
 /// Scrapes a broker that has a topic, a record and a lagging group, so every family has a sample.
 async fn scrape_active_broker() -> String {
     let directory = tempfile::tempdir().unwrap();
+    let silent_source = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let mirror = tempfile::NamedTempFile::new().unwrap();
+    let address = silent_source.local_addr().unwrap();
+    std::fs::write(&mirror, format!("bootstrap.servers={address}\ntopics.include=none")).unwrap();
     let flags = [
+        ("highwater.mirror.config", mirror.path().to_str().unwrap()),
         ("listeners", "PLAINTEXT://127.0.0.1:0,SASL_SSL://127.0.0.1:0"),
         ("sasl.enabled.mechanisms", "SCRAM-SHA-256"),
         (

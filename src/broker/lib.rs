@@ -29,6 +29,7 @@
 //! - `lifecycle`, `hosting`: startup and shutdown, and the methods for the code that runs a broker.
 //! - `controls`: what only a test broker is asked to do.
 //! - `clustering`: the write-ahead log and the threads of a broker in a cluster.
+//! - `mirror_link`, `mirror`: how the broker reaches a mirror, and what a mirror may do to it.
 //! - `session`: the boundary through which every front end calls the broker.
 
 #![deny(unsafe_code)]
@@ -53,6 +54,8 @@ mod internal_topics;
 mod lifecycle;
 mod listeners;
 mod log_dir;
+pub mod mirror;
+mod mirror_link;
 mod partition;
 mod peer_routes;
 pub mod peers;
@@ -193,11 +196,13 @@ pub struct Broker {
     outgoing: OnceLock<Arc<clustering::Outgoing>>,
     /// Set when the gateway starts.
     gateway_metrics: OnceLock<Arc<GatewayMetrics>>,
+    /// Set before the listeners accept connections, if there is a mirror.
+    mirror: OnceLock<mirror_link::MirrorLink>,
 }
 
 highwater_env::thread_safe! { Broker {
     env, settings, in_force, metadata, budget, answer_memory, coordinator_memory, metrics, health,
     changes, admin_turns, partitions, fetch_sessions, moves, shutdown, tls, sasl, router, quotas,
     telemetry, tokens, bootstrap_loops, data_plane, coordinators, dead_letters, share_delivery,
-    background, sync_threads, persistence, wal, outgoing, gateway_metrics, activity,
+    background, sync_threads, persistence, wal, outgoing, gateway_metrics, activity, mirror,
 }}

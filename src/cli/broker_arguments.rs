@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::{Arg, ArgMatches, Args};
+use highwater_config::mirror::MIRROR_CONFIG;
 use highwater_config::{
     FILE_BYTES_MAX, LoadError, Loaded, PropertiesFile, Sources, gateway, load_with_host_name,
 };
@@ -51,18 +52,22 @@ impl BrokerArguments {
         Self::load_sources(&self.sources(files)?)
     }
 
-    /// The option `--gateway`, for which this released type has no field.
-    pub(super) fn gateway_option() -> Arg {
-        let option = Arg::new("gateway").long("gateway").value_name("ADDRESS");
-        let help =
-            "Address of the gateway (REST, gRPC, schema registry, console); disabled by default";
-        option.help(help).hide(!cfg!(feature = "gateway"))
+    /// The options for which this released type has no field.
+    pub(super) fn later_options() -> [Arg; 2] {
+        let gateway = Arg::new("gateway").long("gateway").value_name("ADDRESS").help(
+            "Address of the gateway (REST, gRPC, schema registry, console); disabled by default",
+        );
+        let mirror = Arg::new("mirror-config").long("mirror-config").value_name("FILE");
+        let mirror = mirror.help("Mirror the cluster that this properties file describes");
+        [gateway.hide(!cfg!(feature = "gateway")), mirror]
     }
 
-    /// Adds the value of [`Self::gateway_option`], which `--set` overrides.
-    pub(super) fn with_gateway(mut self, matches: &ArgMatches) -> Self {
-        if let Some(address) = matches.get_one::<String>("gateway") {
-            self.set.insert(0, (gateway::LISTEN.to_owned(), address.clone()));
+    /// Adds the values of [`Self::later_options`], which `--set` overrides.
+    pub(super) fn with_later_options(mut self, matches: &ArgMatches) -> Self {
+        for (option, key) in [("gateway", gateway::LISTEN), ("mirror-config", MIRROR_CONFIG)] {
+            if let Some(value) = matches.get_one::<String>(option) {
+                self.set.insert(0, (key.to_owned(), value.clone()));
+            }
         }
         self
     }

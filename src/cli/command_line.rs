@@ -14,6 +14,7 @@ use super::cluster::{self, ClusterCommand};
 use super::completion::{self, CompletionArguments, ManArguments};
 use super::dev::DevArguments;
 use super::dlq::{self, DlqCommand};
+use super::mirror::{self, MirrorCommand};
 use super::queue::{self, QueueCommand};
 use super::quota::{self, QuotaCommand};
 use super::repair::{self, RepairArguments};
@@ -145,6 +146,9 @@ pub(super) enum Action {
     /// Try, show, rebalance or export a cluster, migrate a node to one, or recover its etcd
     #[command(subcommand)]
     Cluster(ClusterCommand),
+    /// Show, stop and start the mirroring of another cluster, or copy one into a directory
+    #[command(subcommand)]
+    Mirror(MirrorCommand),
     /// Test an object store
     #[command(subcommand)]
     Store(StoreCommand),
@@ -197,14 +201,17 @@ impl CommandLine {
     /// a quarter of that broker's startup time.
     fn parse_broker_options(words: &[OsString]) -> Option<BrokerArguments> {
         let parser = BrokerArguments::augment_args(clap::Command::new("highwater"));
-        let parser = parser.arg(BrokerArguments::gateway_option()).disable_help_flag(true);
+        let parser = parser.args(BrokerArguments::later_options()).disable_help_flag(true);
         let matches = parser.try_get_matches_from(words).ok()?;
-        Some(BrokerArguments::from_arg_matches(&matches).ok()?.with_gateway(&matches))
+        Some(BrokerArguments::from_arg_matches(&matches).ok()?.with_later_options(&matches))
     }
 
     fn from_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let Root { action, broker } = Root::from_arg_matches(matches)?;
-        Ok(Self { command: action.map(AnyCommand::new), broker: broker.with_gateway(matches) })
+        Ok(Self {
+            command: action.map(AnyCommand::new),
+            broker: broker.with_later_options(matches),
+        })
     }
 }
 
@@ -265,6 +272,7 @@ impl AnyCommand {
             Action::Dlq(command) => dlq::run(&command, out),
             #[cfg(feature = "gateway")]
             Action::Schema(command) => schema::run(&command, out),
+            Action::Mirror(command) => mirror::run(&command, out),
             Action::Store(command) => store::run(&command, out),
             Action::Tier(command) => tier::run(&command, out),
             Action::Cluster(command) => cluster::run(&command, &Network::default(), out),
@@ -279,5 +287,5 @@ impl AnyCommand {
 
 /// The definition of all commands and flags.
 pub(super) fn parser() -> clap::Command {
-    help::with_grouped_commands(Root::command().arg(BrokerArguments::gateway_option()))
+    help::with_grouped_commands(Root::command().args(BrokerArguments::later_options()))
 }

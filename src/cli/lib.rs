@@ -28,6 +28,7 @@ mod group;
 mod help;
 mod kafka_tools;
 mod line_reader;
+mod mirror;
 mod output;
 mod produce;
 mod queue;

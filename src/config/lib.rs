@@ -38,6 +38,8 @@ pub use effective::delivery::{
     reject_delivery_change,
 };
 pub use effective::listeners::{Listener, SecurityProtocol};
+#[doc(hidden)]
+pub use effective::mirror;
 pub use effective::quota_windows::QuotaWindows;
 pub use effective::schema_validation::{SchemaRequirement, SchemaValidation};
 pub use effective::tiering::{

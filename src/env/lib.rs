@@ -85,7 +85,8 @@ pub use standard_output::is_standard_output_redirected_to_file;
 pub use tasks::map_parallel;
 #[doc(hidden)]
 pub use tasks::{
-    lower_thread_priority, spawn, spawn_blocking, spawn_blocking_boxed, spawn_thread, yield_now,
+    block_on, lower_thread_priority, spawn, spawn_blocking, spawn_blocking_boxed, spawn_thread,
+    yield_now,
 };
 pub use thread_time::ThreadTime;
 pub use unsynced::Unsynced;

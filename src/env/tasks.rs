@@ -78,6 +78,28 @@ fn spawn_boxed_thread<T: Send + 'static>(
     })
 }
 
+/// Polls `task` on a thread from [`spawn_thread`]. The inherited runtime drives its sockets and
+/// timers, but the task is not one of that runtime's, so it may block.
+pub fn block_on<T>(task: impl Future<Output = T>) -> T {
+    struct Unpark(thread::Thread);
+
+    impl std::task::Wake for Unpark {
+        fn wake(self: std::sync::Arc<Self>) {
+            self.0.unpark();
+        }
+    }
+
+    let waker = std::task::Waker::from(std::sync::Arc::new(Unpark(thread::current())));
+    let mut context = std::task::Context::from_waker(&waker);
+    let mut task = std::pin::pin!(task);
+    loop {
+        match task.as_mut().poll(&mut context) {
+            std::task::Poll::Ready(output) => return output,
+            std::task::Poll::Pending => thread::park(),
+        }
+    }
+}
+
 /// Applies `work` to each item on up to `threads` threads, the caller's included, and returns the
 /// results in no particular order. If a thread cannot be started, the others do its share. The
 /// error is the panic of a started thread.

@@ -4,6 +4,7 @@ pub use highwater_broker::compat::errors::{
     OpenPartitionError, PartitionAppendError, ProduceError, Produced, WriteMarkerError,
     WriteMarkerError as MarkError,
 };
+pub use highwater_broker::compat::fetch::{Fetch, Reader};
 pub use highwater_broker::compat::read_errors::{
     DeleteRecordsError, DeletedRecords, DescribeProducersError, FetchError, FetchedPartitions,
     ListedOffsets,
@@ -11,11 +12,11 @@ pub use highwater_broker::compat::read_errors::{
 pub use highwater_broker::{
     Acks, BoxFuture, Broker, CONSUMER_OFFSETS, CloseError, ClosedPartition, CoordinatorError,
     DeleteRecords, DirectoryUsage, DynamicConfig, DynamicConfig as SettingsInForce, EpochEnd,
-    FailedDirectory, Fetch, FetchPartition, Fetched, GROUP_VERSION, GroupLag, GroupLags,
+    FailedDirectory, FetchPartition, Fetched, GROUP_VERSION, GroupLag, GroupLags,
     ListOffsetsPartition, ListOffsetsPartition as OffsetQuestion, ListedOffset, Lookup, Move,
     MoveRequestError, Moves, OffsetQuery, OffsetSnapshot, OffsetSnapshot as Ends, OpenBroker,
     OpenTransactions, Partition, PartitionLag, PartitionRegistry, PartitionUsage, Produce,
-    ProduceBatch, ProduceTransaction, Reader, ResponseMemory, ResponseMemory as AnswerMemory,
+    ProduceBatch, ProduceTransaction, ResponseMemory, ResponseMemory as AnswerMemory,
     ResponsePermit, ResponsePermit as AnswerPermit, Step, TRANSACTION_STATE, TRANSACTION_VERSION,
     WriteMarker, off_thread,
 };
@@ -47,12 +48,12 @@ pub mod fetch_sessions {
 pub mod topics {
     pub use highwater_broker::compat::admin::{
         CreatePartitionsOutcome, CreatePartitionsOutcome as GrowTopicOutcome, CreateTopicOutcome,
-        NotCreated,
+        DeleteTopicOutcome, NotCreated,
     };
     pub use highwater_broker::topics::{
         Assignment, BATCH_RECORDS_MAX, CreatePartitions, CreatePartitionsError,
         CreatePartitionsError as GrowTopicError, CreateTopicError, CreateTopics, CreatedTopic,
-        DeleteTopicError, DeleteTopicOutcome, InvalidAssignment, Mode, NewPartitions,
-        NewPartitions as TopicGrowth, TopicSpec, TopicToDelete, is_internal,
+        DeleteTopicError, InvalidAssignment, Mode, NewPartitions, NewPartitions as TopicGrowth,
+        TopicSpec, TopicToDelete, is_internal,
     };
 }

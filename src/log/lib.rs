@@ -32,11 +32,13 @@ mod producer_state;
 mod read;
 mod recovery;
 pub mod repair;
+mod round_mark;
 pub mod schedule;
 mod segment;
 mod slice;
 mod tail;
 pub mod tiering;
+mod truncation;
 mod validation;
 mod write;
 
@@ -86,12 +88,14 @@ pub use schedule::{
 pub use segment::checked_scan::is_corrupt_batch;
 pub use slice::{Part, Slice};
 pub use tail::pool::TailPool;
+pub use truncation::Truncation;
 pub use validation::verification_guard::VerificationGuard;
 pub use validation::{
     Admission, BatchRejection, BatchRules, Origin, ValidatedBatch, begins_transactional,
     validate_batch, validate_batch_inline, validate_framing,
 };
 pub use write::append::Appended;
+pub use write::follower::{FOLLOWED_EPOCH_MAX, FOLLOWED_OFFSET_MAX, InvalidBatch, VerifiedBatches};
 pub use write::log::{ActiveProducer, Log, SyncWork};
 pub use write::retention::{Deleted, Removal};
 pub use {recovery::tier_manifest::read_tier_manifest, segment::remote::RemoteFolder};

@@ -58,6 +58,9 @@ pub enum ChangeError<E = MetadataError> {
     /// POLICY_VIOLATION: a retry fails too, until an operator makes room.
     #[error(transparent)]
     OverLimit(SizeLimitExceeded),
+    /// POLICY_VIOLATION.
+    #[error(transparent)]
+    ReadOnly(ReadOnlyTopic),
     #[error(transparent)]
     Failed(#[from] E),
 }
@@ -67,10 +70,16 @@ impl<E> ChangeError<E> {
     pub fn map<F>(self, convert: impl FnOnce(E) -> F) -> ChangeError<F> {
         match self {
             Self::OverLimit(limit) => ChangeError::OverLimit(limit),
+            Self::ReadOnly(refusal) => ChangeError::ReadOnly(refusal),
             Self::Failed(error) => ChangeError::Failed(convert(error)),
         }
     }
 }
+
+/// Only the mirror may make this change to the topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("The topic is mirrored from another cluster, and read-only until `highwater mirror stop`.")]
+pub struct ReadOnlyTopic;
 
 /// A part of the metadata would outgrow its share of the memory budget.
 #[derive(Clone, Copy, Debug, thiserror::Error)]

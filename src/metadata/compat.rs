@@ -95,6 +95,9 @@ impl From<ChangeError> for MetadataError {
             ChangeError::OverLimit(limit) => {
                 Self::Journal(Arc::new(io::Error::new(io::ErrorKind::OutOfMemory, limit)))
             }
+            ChangeError::ReadOnly(refusal) => {
+                Self::Journal(Arc::new(io::Error::new(io::ErrorKind::PermissionDenied, refusal)))
+            }
             ChangeError::Failed(error) => error,
         }
     }

@@ -41,7 +41,7 @@ pub use self::open::{MetadataLocation, OpenMetadata, OpenMetadataError, Validate
 pub use apply::{ApplyError, ImageBuilder, Replay};
 pub use change::{
     ChangeError, ConfigChange, DirectoryAssignment, MetadataError, NewTopic, ProducerIdBlock,
-    SizeLimitExceeded, TopicRef,
+    ReadOnlyTopic, SizeLimitExceeded, TopicRef,
 };
 pub use collisions::CollisionIndex;
 pub use image::{ConfigResource, Image, PartitionState, QuorumState, Topic};

@@ -68,12 +68,20 @@ impl Planner {
         self.builder
     }
 
-    /// Emits the topic, config and partition records, in the same order as Kafka.
-    pub fn create_topic(&mut self, topic: NewTopic) -> Result<TopicId, MetadataError> {
+    /// Emits the topic, config and partition records, in the same order as Kafka. Without an id,
+    /// the topic gets a random one.
+    pub fn create_topic(
+        &mut self,
+        topic: NewTopic,
+        id: Option<TopicId>,
+    ) -> Result<TopicId, MetadataError> {
         if self.builder.topic_id(&topic.name).is_some() {
             return Err(MetadataError::TopicExists(topic.name));
         }
-        let topic_id = self.random.uuid();
+        if let Some(other) = id.and_then(|id| self.builder.topic_name(id)) {
+            return Err(MetadataError::TopicExists(other));
+        }
+        let topic_id = id.unwrap_or_else(|| self.random.uuid());
         let name = topic.name.to_string();
         self.emit(MetadataRecord::Topic(TopicRecord { name: name.clone(), topic_id }));
         let (resource_type, resource_name) = ConfigResource::Topic(topic.name).to_type_and_name();
@@ -162,15 +170,38 @@ impl Planner {
 
     /// Allocates the next block of producer ids.
     pub fn allocate_producer_ids(&mut self) -> Result<ProducerIdBlock, MetadataError> {
+        let first = self.advance_producer_ids(PRODUCER_ID_BLOCK)?;
+        Ok(ProducerIdBlock { first, count: PRODUCER_ID_BLOCK })
+    }
+
+    /// Returns the first of the ids that are passed.
+    pub(super) fn advance_producer_ids(&mut self, count: i64) -> Result<ProducerId, MetadataError> {
         let first = self.builder.image_without_topic_changes().next_producer_id;
-        let next = first.get().checked_add(PRODUCER_ID_BLOCK);
+        let next = first.get().checked_add(count);
         let next = next.ok_or(MetadataError::NoProducerIds)?;
         self.emit(MetadataRecord::ProducerIds(ProducerIds {
             broker_id: self.local.id,
             broker_epoch: self.local.epoch,
             next_producer_id: ProducerId::new(next),
         }));
-        Ok(ProducerIdBlock { first, count: PRODUCER_ID_BLOCK })
+        Ok(first)
+    }
+
+    /// Repeats the record of a partition with a higher leader epoch, which a change record could
+    /// only raise by one. Skips a partition that is unknown or already has that epoch.
+    pub(super) fn raise_leader_epoch(
+        &mut self,
+        topic_id: TopicId,
+        partition: PartitionIndex,
+        leader_epoch: LeaderEpoch,
+    ) {
+        let Some(state) = self.builder.partition(topic_id, partition) else { return };
+        if state.leader_epoch < leader_epoch {
+            let record = state.to_record(topic_id, partition);
+            let partition_epoch = record.partition_epoch.saturating_add(1);
+            let record = PartitionRecord { leader_epoch, partition_epoch, ..record };
+            self.emit(MetadataRecord::Partition(record));
+        }
     }
 
     fn add_partitions(&mut self, topic_id: TopicId, first: i32, added: Vec<Vec<BrokerId>>) {

@@ -42,7 +42,7 @@ impl From<ChangeError> for ScramChangeError {
     fn from(error: ChangeError) -> Self {
         match error {
             ChangeError::OverLimit(limit) => Self::OverLimit(limit),
-            ChangeError::Failed(error) => Self::Storage(Arc::new(error)),
+            other => Self::Storage(Arc::new(other.into())),
         }
     }
 }

@@ -6,6 +6,7 @@
 //! and never wait.
 
 pub(super) mod additions;
+mod mirroring;
 pub(super) mod shared;
 
 use std::fmt;

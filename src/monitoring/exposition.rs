@@ -88,6 +88,9 @@ pub(crate) fn write(
     log_dirs::expose(out, session);
     super::tiering::expose(out, session);
     session.rack_bytes().write_to(out);
+    if let Some(mirror) = session.mirror_metrics() {
+        mirror.write_to(out, session.clock().monotonic());
+    }
     if let Some(gateway) = session.gateway_metrics() {
         gateway.write_to(out);
     }

@@ -18,6 +18,7 @@ mod loggers;
 mod logging;
 mod metric;
 mod metrics;
+mod mirror_metrics;
 mod rack_metrics;
 mod sink;
 pub mod spans;
@@ -28,7 +29,6 @@ mod text_encoder;
 
 pub use api_names::api_name;
 pub use delivery_metrics::DeliveryMetrics;
-#[doc(hidden)]
 pub use gateway_metrics::{GatewayApi, GatewayMetrics, StatusClass};
 pub use health::{Health, OfflineDirectory, Phase};
 pub use log_interval::LogInterval;
@@ -37,6 +37,8 @@ pub use logging::start_logging_to;
 pub use logging::{InvalidLogFilter, Logging, check_log_filter, log_panics, start_logging};
 pub use metric::{Counter, DurationHistogram, Gauge, Label, PerApi, PerLabel, PerVersion};
 pub use metrics::{AbortCause, CleaningFailure, CloseCause, CoordinatorOf, Metrics, ReadFrom};
+#[doc(hidden)]
+pub use mirror_metrics::{MirrorErrorCause, MirrorMetrics, MirroredAs};
 #[doc(hidden)]
 pub use rack_metrics::RackBytes;
 pub use sink::{HistogramSample, MetricKind, MetricSink, SampleLabel, SampleValue};

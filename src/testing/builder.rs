@@ -1,6 +1,6 @@
 //! The settings of a throwaway broker.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use highwater_app::cluster::InMemoryServices;
 use highwater_app::{Blueprint, BrokerError, StartArgs, Topic};
@@ -10,6 +10,7 @@ use tempfile::TempDir;
 
 use super::TestBroker;
 use super::cluster::{Launch, TestCluster, listeners};
+use super::fixture;
 use super::security::{Security, SecurityFiles};
 
 /// The settings that differ from those of an ordinary start.
@@ -49,6 +50,8 @@ pub struct TestBrokerBuilder {
     security: Security,
     /// The `advertised.listeners` of each broker, if they are given separately.
     advertised: Vec<String>,
+    /// The data directory that the broker starts with.
+    fixture: Option<PathBuf>,
 }
 
 impl TestCluster {
@@ -88,6 +91,14 @@ impl TestBrokerBuilder {
     /// Like [`topic`](Self::topic), for a topic with configs.
     pub fn topic_with(mut self, topic: Topic) -> Self {
         self.blueprint.topics.push(topic);
+        self
+    }
+
+    /// Starts with a copy of the data directory of a stopped node, such as one that `highwater
+    /// mirror copy` has made. The original is only read. By default, neither its committed offsets
+    /// nor the records of topics without a `retention.ms` expire. A cluster cannot start this way.
+    pub fn from_dir(mut self, directory: impl Into<PathBuf>) -> Self {
+        self.fixture = Some(directory.into());
         self
     }
 
@@ -156,6 +167,7 @@ impl TestBrokerBuilder {
         let directory = TempDir::with_prefix("highwater-")
             .map_err(BrokerError::system("create a temporary directory"))?;
         let path = directory.path().to_owned();
+        self.fixture.iter().try_for_each(|original| fixture::copy(original, &path))?;
         let settings =
             BrokerSettings { log_dirs: vec![path.clone()], metadata_log_dir: path, ..settings };
         let args = StartArgs { env: Env::system(), settings };
@@ -201,7 +213,15 @@ impl TestBrokerBuilder {
     }
 
     fn defaults(&self, brokers: Option<u16>) -> Result<Vec<(&str, &str)>, BrokerError> {
-        let Some(brokers) = brokers else { return Ok(DEFAULTS.to_vec()) };
+        let Some(brokers) = brokers else {
+            let has_authorizer = self.is_set("authorizer.class.name");
+            let of_fixture = self.fixture.iter().flat_map(|_| fixture::defaults(has_authorizer));
+            return Ok(DEFAULTS.iter().copied().chain(of_fixture).collect());
+        };
+        if self.fixture.is_some() {
+            let reason = "only a single node can start from a directory".to_owned();
+            return Err(BrokerError::setting(fixture::OPTION, reason));
+        }
         if !(1..=BROKERS_MAX).contains(&brokers) {
             let reason = format!("a test cluster has 1 to {BROKERS_MAX} brokers, not {brokers}");
             return Err(BrokerError::setting("brokers", reason));

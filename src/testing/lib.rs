@@ -10,6 +10,7 @@ mod builder;
 mod clock;
 mod cluster;
 mod error;
+mod fixture;
 mod node;
 mod port;
 mod run;

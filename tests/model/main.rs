@@ -39,6 +39,7 @@ mod gateway;
 mod generator;
 mod jobs;
 mod ledger;
+mod mirror;
 mod mixed_durability;
 mod node;
 mod operations;

@@ -134,6 +134,16 @@ impl Node {
         }
     }
 
+    /// Takes effect at the next start.
+    pub fn set(&mut self, key: &str, value: &str) {
+        self.flags.push((key.to_owned(), value.to_owned()));
+    }
+
+    /// That of the plaintext listener of a single node.
+    pub fn address(&self) -> SocketAddr {
+        self.running().addresses()[0]
+    }
+
     pub fn is_cluster(&self) -> bool {
         self.cluster.is_some()
     }

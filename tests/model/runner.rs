@@ -11,8 +11,8 @@ use crate::operations::{self, Operation};
 use crate::settings::Profile;
 use crate::world::World;
 use crate::{
-    REGRESSION_SEEDS, REGRESSION_SEEDS_WITH_FEATURES, access, cluster, gateway, jobs, oracles,
-    scheduling, streams, tiering, trace,
+    REGRESSION_SEEDS, REGRESSION_SEEDS_WITH_FEATURES, access, cluster, gateway, jobs, mirror,
+    oracles, scheduling, streams, tiering, trace,
 };
 
 /// Operations generated for the main case of a seed. The other cases start from a part of them.
@@ -24,8 +24,16 @@ pub struct Case {
     seed: u64,
     profile: Profile,
     operations: Vec<Operation>,
-    /// For a cluster, the settings that are not drawn.
-    cluster_settings: Option<&'static [(&'static str, &'static str)]>,
+    topology: Topology,
+}
+
+#[derive(Clone, Copy)]
+enum Topology {
+    Node,
+    /// With the settings that are not drawn.
+    Cluster(&'static [(&'static str, &'static str)]),
+    /// A primary and its standby, which draw their own steps.
+    Mirror,
 }
 
 /// What a case adds to the generated operations.
@@ -37,19 +45,20 @@ enum Feature {
     Cluster,
     Jobs,
     MixedDurability,
+    Mirror,
 }
 
 impl Feature {
     /// Small seeds get all features, and the others take turns.
     fn of_seed(seed: u64) -> Vec<Self> {
         let first = [Self::Deliveries, Self::Gateway, Self::Tiering, Self::Cluster];
-        let second = [Self::Jobs, Self::MixedDurability];
+        let second = [Self::Jobs, Self::MixedDurability, Self::Mirror];
         let turn = (seed % 4) as usize;
         let mut features = match seed {
             0..100 => [&first[..], &second].concat(),
             _ if REGRESSION_SEEDS_WITH_FEATURES.contains(&seed) => vec![first[turn]],
             _ if REGRESSION_SEEDS.contains(&seed) => Vec::new(),
-            _ => vec![first[turn], second[turn / 2]],
+            _ => vec![first[turn], second[(seed % 3) as usize]],
         };
         let needs_store = |feature: &Self| matches!(feature, Self::Tiering | Self::Cluster);
         features.retain(|feature| cfg!(feature = "store") || !needs_store(feature));
@@ -89,7 +98,7 @@ impl Case {
             seed,
             profile: Profile::DEFAULT,
             operations: races::operations(seed, races),
-            cluster_settings: Some(&races::SETTINGS),
+            topology: Topology::Cluster(&races::SETTINGS),
         }
     }
 
@@ -107,7 +116,7 @@ impl Case {
             seed: 0,
             profile,
             operations,
-            cluster_settings: None,
+            topology: Topology::Node,
         }
     }
 
@@ -119,7 +128,7 @@ impl Case {
             seed,
             profile: if is_pinned { Profile::DEFAULT } else { Profile::draw(seed) },
             operations: generator::generate(seed, count, choices),
-            cluster_settings: None,
+            topology: Topology::Node,
         }
     }
 
@@ -134,13 +143,18 @@ impl Case {
                 profile.memory_mib = jobs::MEMORY_MIB;
                 jobs::generate(seed)
             }
+            Feature::Mirror => Vec::new(),
             Feature::MixedDurability => {
                 profile.modes = Modes::draw(seed);
                 mixed_durability::interleave(seed, profile.modes, operations)
             }
         };
-        let cluster_settings = matches!(feature, Feature::Cluster).then_some(&[][..]);
-        Self { name: format!("{name} ({feature:?})"), seed, profile, operations, cluster_settings }
+        let topology = match feature {
+            Feature::Cluster => Topology::Cluster(&[]),
+            Feature::Mirror => Topology::Mirror,
+            _ => Topology::Node,
+        };
+        Self { name: format!("{name} ({feature:?})"), seed, profile, operations, topology }
     }
 
     fn run(&self) {
@@ -151,10 +165,11 @@ impl Case {
         let profile = Profile { has_gateway, ..self.profile };
         let has_store =
             self.operations.iter().any(|operation| matches!(operation, Operation::AwaitTiering));
-        let node = Node::new(self.seed, profile, has_store.then(tiering::empty_store));
-        let node = match self.cluster_settings {
-            Some(more) => node.into_cluster(self.seed, more),
-            None => node,
+        let node = || Node::new(self.seed, profile, has_store.then(tiering::empty_store));
+        let node = match self.topology {
+            Topology::Node => node(),
+            Topology::Cluster(more) => node().into_cluster(self.seed, more),
+            Topology::Mirror => return mirror::run(self.seed, profile),
         };
         let mut world = World::new(self.seed, node);
         for (index, &operation) in self.operations.iter().enumerate() {

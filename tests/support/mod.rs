@@ -21,6 +21,7 @@ pub mod logs;
 pub mod metadata_logs;
 pub mod process;
 pub mod raw;
+pub mod relay;
 pub mod requests;
 pub mod scheduling;
 pub mod serving;

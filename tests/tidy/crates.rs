@@ -36,6 +36,7 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
     ("broker", &[BASE, &["security", "storage", "records", "log", "metadata", "coordinator"]]),
     ("kafka", &[BASE, CORE]),
     ("kafka/client", &[BASE, CORE, &["kafka"]]),
+    ("mirror", &[BASE, CORE, &["kafka/client"]]),
     ("monitoring", &[BASE, CORE]),
     ("gateway/schema", &[BASE, &["log"]]),
     ("gateway/service", &[BASE, CORE, &["monitoring", "gateway/schema"]]),

@@ -49,6 +49,7 @@ mod manual_clock;
 mod member;
 mod messages;
 mod metadata_limits;
+mod mirror;
 mod new_versions;
 mod offsets;
 mod operator;

@@ -9,6 +9,7 @@ from harness.tools import ROOT
 
 TABLES = {
     "src/kafka/guard/generated/mod.rs": guard.table,
+    "src/kafka/guard/generated/responses.rs": guard.response_table,
     "src/layouts/generated/mod.rs": dump.table,
     "src/kafka/removed_versions/generated/mod.rs": removed_versions.table,
 }

@@ -1,7 +1,7 @@
-"""The layout of each request, in the notation of src/kafka/guard/schema.rs."""
+"""The layout of each request and of some responses, in the notation of src/kafka/guard/schema.rs."""
 
 from harness.differential.schema import Field
-from harness.layouts.definitions import supported_apis
+from harness.layouts.definitions import definitions, supported_apis
 from harness.layouts.rust import (
     block,
     constant_name,
@@ -13,6 +13,22 @@ from harness.layouts.rust import (
 )
 from harness.tools import ROOT
 
+GUARDED_RESPONSES = [
+    "ListOffsets",
+    "Metadata",
+    "OffsetFetch",
+    "FindCoordinator",
+    "ListGroups",
+    "SaslHandshake",
+    "OffsetForLeaderEpoch",
+    "DescribeAcls",
+    "DescribeConfigs",
+    "SaslAuthenticate",
+    "DescribeUserScramCredentials",
+    "ListConfigResources",
+]
+"""The responses of a mirror's source that the generated decoder reads."""
+
 
 def table() -> list[str]:
     facade = (ROOT / "src/facade/kafka.rs").read_text()
@@ -20,6 +36,8 @@ def table() -> list[str]:
     released_names = released.replace(",", " ").split()
     lines = [
         "//! The layout of each request body, field by field in wire order.",
+        "",
+        "pub(super) mod responses;",
         "",
         "use super::schema::Kind::{Blob, Fixed, List, Optional, Structs, Text};",
         "use super::schema::{Field, TAGGED_FIELDS, always, between, since, until};",
@@ -31,6 +49,29 @@ def table() -> list[str]:
         lines += ["", f"/// The body of a request to {api.name}."]
         lines += block(f"{visibility} static {name}: &[Field] = &[", fields, "];")
     return lines
+
+
+def response_table() -> list[str]:
+    lines = [
+        "//! The layouts of the responses that a mirror gets from its source.",
+        "",
+        "use crate::guard::schema::Kind::{Blob, Fixed, List, Structs, Text};",
+        "use crate::guard::schema::{Field, always, between, since, until};",
+        "",
+        "/// Each layout with its API key.",
+    ]
+    rows = []
+    for name in GUARDED_RESPONSES:
+        definition = definitions("clients")[f"{name}Response"]
+        if has_tags(definition.message.root):
+            # The decoder ignores the size of a tag that it knows, and the guard relies on it.
+            raise SystemExit(f"the guard cannot check the tagged fields of {name}Response")
+        rows += block(f"({definition.key}, &[\t{name}", struct(definition.message.root, 0), "]),")
+    return lines + block("pub(crate) static RESPONSES: &[(i16, &[Field])] = &[", rows, "];")
+
+
+def has_tags(parent: Field) -> bool:
+    return any(field.tag >= 0 or has_tags(field) for field in parent.fields)
 
 
 def struct(parent: Field, oldest: int) -> list[str]:

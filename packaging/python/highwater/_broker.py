@@ -24,7 +24,8 @@ class TestBroker:
     names. `tls` serves TLS with generated certificates. `users` maps names to passwords, and makes
     a login necessary. `timeout` limits the start, the shutdown and each control call, in seconds.
     `brokers` starts a cluster with the ids 1 to N in place of a single node. `as_version`
-    advertises only the APIs and versions of a release of Kafka, such as "2.8".
+    advertises only the APIs and versions of a release of Kafka, such as "2.8". `from_dir` starts a
+    single node on a temporary copy of a stopped node's data directory.
 
     Every call returns when it has taken effect, or raises `BrokerError`.
     """
@@ -41,10 +42,12 @@ class TestBroker:
         users: Mapping[str, str] | None = None,
         brokers: int | None = None,
         as_version: str | None = None,
+        from_dir: str | Path | None = None,
     ) -> None:
         options = _options(topics, settings or {}) + _security_options(tls, users or {})
         options += [] if brokers is None else [f"--brokers={brokers}"]
         options += [] if as_version is None else [f"--as-version={as_version}"]
+        options += [] if from_dir is None else [f"--from-dir={from_dir}"]
         self._process = DevProcess(options, timeout)
         try:
             ready = self._process.wait_until_ready()

@@ -45,7 +45,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line(
         "markers",
-        "highwater(topics, settings, timeout, tls, users, brokers, as_version): "
+        "highwater(topics, settings, timeout, tls, users, brokers, as_version, from_dir): "
         "configures the highwater_broker fixture",
     )
 

@@ -13,9 +13,9 @@ pub mod topics;
 
 use std::sync::Arc;
 
-use highwater_config::BrokerSettings;
+use highwater_config::{BrokerSettings, mirror};
 use highwater_env::Env;
-use highwater_metadata::{ChangeLock, MetadataStore};
+use highwater_metadata::{ChangeLock, ConfigResource, Image, MetadataStore};
 use highwater_security::tls::TlsListeners;
 use parking_lot::Mutex;
 
@@ -24,6 +24,7 @@ pub use self::describe_log_dirs::{DirectoryUsage, PartitionUsage};
 use super::Broker;
 use super::background::Background;
 use super::background::moves::Moves;
+use super::mirror_link::MirrorRules;
 use super::registry::PartitionRegistry;
 
 /// Runs admin operations. It borrows from the broker, because its only state is the public
@@ -38,6 +39,7 @@ pub(super) struct Admin<'a> {
     moves: &'a Arc<Moves>,
     changes: &'a Mutex<()>,
     tls: &'a TlsListeners,
+    mirror: Option<&'a dyn MirrorRules>,
 }
 
 /// Whether a request is applied or only validated.
@@ -55,11 +57,19 @@ impl<'a> Admin<'a> {
     }
 }
 
+fn is_read_only(image: &Image, topic: &str) -> bool {
+    let resource = image.topic(topic).map(|topic| ConfigResource::Topic(topic.name.clone()));
+    resource
+        .and_then(|resource| image.configs.get(&resource))
+        .is_some_and(|overrides| mirror::is_read_only(overrides))
+}
+
 impl Broker {
     pub(crate) fn admin(&self) -> Admin<'_> {
         let Self { env, settings, metadata, partitions, background, moves, changes, tls, .. } =
             self;
-        Admin { env, settings, metadata, partitions, background, moves, changes, tls }
+        let mirror = self.mirror.get().map(|link| link.rules.as_ref());
+        Admin { env, settings, metadata, partitions, background, moves, changes, tls, mirror }
     }
 
     /// Keeps the metadata from changing between the validation of a request and its write, also on

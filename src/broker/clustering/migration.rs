@@ -6,6 +6,7 @@ use std::io;
 use std::sync::Arc;
 
 use highwater_env as env;
+use highwater_log::compaction::unfinished_round_end;
 use highwater_log::tiering::LogOwner;
 use highwater_metadata::EncodedSnapshot;
 use highwater_storage::remote::StoreError;
@@ -29,7 +30,23 @@ impl Broker {
             }
         }
         let partitions = self.partitions.open_partitions();
+        partitions.iter().try_for_each(|partition| self.adopt_gap_mark(partition))?;
         Ok(partitions.iter().map(|partition| partition.offsets().view.export_bytes()).sum())
+    }
+
+    /// In a cluster, only the cleaner's offset explains the gaps in a log that is not compacted. A
+    /// mirror has marked those of its source in the directory.
+    fn adopt_gap_mark(&self, partition: &Partition) -> io::Result<()> {
+        if partition.topic().policy().settings.cleanup_policy.compact {
+            return Ok(());
+        }
+        let view = partition.offsets().view;
+        let mark = unfinished_round_end(self.env.files.as_ref(), &partition.path())?;
+        let mark = mark.map(|end| end.min(view.log_end)).filter(|end| *end > view.log_start);
+        if let Some(end) = mark.max(partition.cleaning().cleaned_to()) {
+            partition.cleaning().set_cleaned_to(end);
+        }
+        Ok(())
     }
 
     /// Opens the logs of an export, and checks that recovery has kept all their records. Blocks.

@@ -1,12 +1,14 @@
-//! The released outcomes of admin operations. They report a change over a size limit as a storage
-//! error.
+//! The released outcomes of admin operations. They report a change over a size limit, or of a
+//! read-only topic, as a storage error.
 
 use highwater_metadata::{ChangeError, MetadataError};
+use highwater_types::TopicId;
 
 use crate::Broker;
 use crate::configs::{self, AlterConfigError, AlterConfigs, ResourceName};
 use crate::topics::{
     self, CreatePartitions, CreatePartitionsError, CreateTopicError, CreateTopics, CreatedTopic,
+    DeleteTopicError, TopicToDelete,
 };
 
 /// The outcome for one topic.
@@ -34,6 +36,17 @@ pub struct CreatePartitionsOutcome {
     pub name: String,
     /// The result of adding the partitions.
     pub result: Result<(), CreatePartitionsError>,
+}
+
+/// The outcome for one topic.
+#[derive(Debug)]
+pub struct DeleteTopicOutcome {
+    /// The name, if known.
+    pub name: Option<String>,
+    /// The id, or zero if unknown.
+    pub id: TopicId,
+    /// The result of the deletion.
+    pub result: Result<(), DeleteTopicError>,
 }
 
 /// The outcome for one resource.
@@ -70,6 +83,15 @@ impl Broker {
         self.admin().create_partitions(request).into_iter().map(released).collect()
     }
 
+    pub fn delete_topics(&self, topics: Vec<TopicToDelete>) -> Vec<DeleteTopicOutcome> {
+        let released = |topics::DeleteTopicOutcome { name, id, result }| DeleteTopicOutcome {
+            name,
+            id,
+            result: result.map_err(|error| flatten(error, DeleteTopicError::Storage)),
+        };
+        self.admin().delete_topics(topics).into_iter().map(released).collect()
+    }
+
     pub fn alter_configs(&self, request: AlterConfigs) -> Vec<AlterConfigOutcome> {
         let released = |configs::AlterConfigOutcome { resource, result }| AlterConfigOutcome {
             resource,
@@ -84,6 +106,7 @@ fn flatten<E>(error: ChangeError<E>, storage: fn(String) -> E) -> E {
         ChangeError::OverLimit(limit) => {
             storage(MetadataError::from(ChangeError::OverLimit(limit)).to_string())
         }
+        ChangeError::ReadOnly(refusal) => storage(refusal.to_string()),
         ChangeError::Failed(error) => error,
     }
 }

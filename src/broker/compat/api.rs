@@ -22,10 +22,9 @@ use super::read_errors::{
 use crate::cluster::{Endpoint, PartitionLeadership};
 use crate::configs::{DescribeConfigError, ResourceToDescribe};
 use crate::router::Reach;
-use crate::topics::{DeleteTopicOutcome, TopicToDelete};
 use crate::{
-    BoxFuture, Broker, Coordinated, CoordinatorError, DeleteRecords, DirectoryUsage, Fetch,
-    GroupLags, ListOffsetsPartition, Lookup, MoveRequestError, Produce, Step, WriteMarker,
+    BoxFuture, Broker, Coordinated, CoordinatorError, DeleteRecords, DirectoryUsage, GroupLags,
+    ListOffsetsPartition, Lookup, MoveRequestError, Produce, Step, WriteMarker,
 };
 
 impl Broker {
@@ -53,8 +52,8 @@ impl Broker {
         self.data_plane.delete_records(requested, timeout).map(released_results)
     }
 
-    pub fn fetch(self: &Arc<Self>, request: Fetch) -> Step<FetchedPartitions> {
-        self.data_plane.fetch(request).map(released_results)
+    pub fn fetch(self: &Arc<Self>, request: super::fetch::Fetch) -> Step<FetchedPartitions> {
+        self.data_plane.fetch(request.into()).map(released_results)
     }
 
     pub fn list_offsets(
@@ -111,10 +110,6 @@ impl Broker {
         names: impl Iterator<Item = &'a str>,
     ) -> bool {
         self.admin().would_auto_create(image, names)
-    }
-
-    pub fn delete_topics(&self, topics: Vec<TopicToDelete>) -> Vec<DeleteTopicOutcome> {
-        self.admin().delete_topics(topics)
     }
 
     pub fn group_lags(self: &Arc<Self>) -> BoxFuture<GroupLags> {

@@ -133,7 +133,7 @@ impl From<crate::PartitionAppendError> for PartitionAppendError {
         use crate::PartitionAppendError::*;
         match error {
             Retired => Self::Retired,
-            Offline | NotLeader(_) => Self::Offline,
+            Offline | NotLeader(_) | ReadOnly(_) => Self::Offline,
             Log(cause) => Self::Log(cause),
         }
     }

@@ -4,6 +4,7 @@
 pub mod admin;
 mod api;
 pub mod errors;
+pub mod fetch;
 mod log_dir;
 mod partition;
 pub mod read_errors;

@@ -83,7 +83,7 @@ impl From<crate::DeleteRecordsError> for DeleteRecordsError {
         match error {
             UnknownPartition | NotLeader => Self::UnknownPartition,
             InternalTopic => Self::InternalTopic,
-            Policy | PendingSchedule | WaitingDeadLetter => Self::Policy,
+            Policy | ReadOnly | PendingSchedule | WaitingDeadLetter => Self::Policy,
             OutOfRange => Self::OutOfRange,
             Storage => Self::Storage,
             TimedOut | Held => Self::TimedOut,

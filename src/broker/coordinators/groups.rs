@@ -5,7 +5,9 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use highwater_config::Overrides;
-use highwater_coordinator::group_shard::{GroupShard, ShardCommand, ShardEffect, ShardReply};
+use highwater_coordinator::group_shard::{
+    GroupShard, MirrorCommand, ShardCommand, ShardEffect, ShardReply,
+};
 use highwater_coordinator::groups::{
     GroupCommand, GroupEffect, GroupReply, GroupSettings, Groups, UNPACKED_GROUP_BYTES_MAX,
     VerifyTransaction,
@@ -16,6 +18,7 @@ use highwater_coordinator::streams::StreamsGroups;
 use highwater_coordinator::transactions::Partitions;
 use highwater_env as env;
 use highwater_observe::{CoordinatorOf, Counter};
+use highwater_types::error_code::ErrorCode;
 use highwater_types::{PartitionIndex, TopicName, TopicPartition};
 
 use super::Coordinators;
@@ -106,7 +109,8 @@ impl Coordinators {
         group: &str,
         command: ShardCommand,
     ) -> BoxFuture<Result<ShardReply, CoordinatorError>> {
-        let may_use_offsets = matches!(command, ShardCommand::Groups { .. });
+        let may_use_offsets =
+            matches!(command, ShardCommand::Groups { .. } | ShardCommand::Mirror(_));
         if !may_use_offsets || self.offset_rewind.borrow().is_done() {
             return self.call_shard_of::<GroupShard>(group, command);
         }
@@ -118,6 +122,28 @@ impl Coordinators {
             }
             this.call_shard_of::<GroupShard>(&group, command).await
         })
+    }
+
+    /// Sends a command of the mirror to the shard of `group`.
+    pub(crate) async fn mirror_call(
+        self: &Arc<Self>,
+        group: &str,
+        command: MirrorCommand,
+    ) -> Result<Result<(), ErrorCode>, CoordinatorError> {
+        match self.call_group_shard(group, ShardCommand::Mirror(command)).await? {
+            ShardReply::Mirror(result) => Ok(result),
+            other => unreachable!("{other:?} does not respond to a command of the mirror"),
+        }
+    }
+
+    /// Sends a command of the mirror to every group shard that has a log.
+    pub(crate) async fn mirror_call_each(
+        &self,
+        command: MirrorCommand,
+    ) -> Result<(), CoordinatorError> {
+        let replies =
+            self.call_each_shard_of::<GroupShard>(|| ShardCommand::Mirror(command.clone()));
+        replies.await.into_iter().try_for_each(|reply| reply.map(drop))
     }
 
     /// Sends a command to every group shard that has a log. Returns the responses in shard order.
@@ -208,7 +234,10 @@ impl Coordinators {
 fn group_reply(reply: ShardReply) -> GroupReply {
     match reply {
         ShardReply::Groups(reply) => reply,
-        other @ (ShardReply::Share(_) | ShardReply::Streams(_) | ShardReply::RewindOffsets) => {
+        other @ (ShardReply::Share(_)
+        | ShardReply::Streams(_)
+        | ShardReply::RewindOffsets
+        | ShardReply::Mirror(_)) => {
             unreachable!("{other:?} does not respond to a group command")
         }
     }

@@ -99,6 +99,15 @@ impl Coordinators {
         self.producer_ids.has_id()
     }
 
+    /// Passes over `count` ids and the rest of the current block. Blocks.
+    pub(crate) fn skip_producer_ids(&self, count: i64) -> Result<(), MetadataError> {
+        let ids = &self.producer_ids;
+        let _refilling = ids.refilling.lock();
+        ids.store.skip_producer_ids(count)?;
+        *ids.block.lock() = None;
+        Ok(())
+    }
+
     /// Ensures that a producer id is available for the transaction coordinator, which cannot wait
     /// for an allocation.
     pub(crate) fn ensure_producer_ids(self: &Arc<Self>) -> Step<Result<(), MetadataError>> {

@@ -39,6 +39,8 @@ pub enum DeleteRecordsError {
     /// The topic's `cleanup.policy` includes `compact` but not `delete`.
     #[error("the topic's cleanup policy does not allow deletion")]
     Policy,
+    #[error("{}", highwater_metadata::ReadOnlyTopic)]
+    ReadOnly,
     #[error("one of the records is scheduled and has not fired; cancel it first")]
     PendingSchedule,
     #[error(
@@ -220,6 +222,9 @@ fn check(partition: &Partition) -> Result<(), DeleteRecordsError> {
     let topic = partition.topic();
     if is_internal(topic.name.as_str()) {
         return Err(DeleteRecordsError::InternalTopic);
+    }
+    if topic.policy().is_read_only {
+        return Err(DeleteRecordsError::ReadOnly);
     }
     if !topic.policy().settings.cleanup_policy.permits_delete_records() {
         return Err(DeleteRecordsError::Policy);

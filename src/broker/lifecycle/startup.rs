@@ -166,6 +166,7 @@ impl Broker {
             wal: OnceLock::new(),
             outgoing: OnceLock::new(),
             gateway_metrics: OnceLock::new(),
+            mirror: OnceLock::new(),
             persistence: context.persistence,
         }
     }

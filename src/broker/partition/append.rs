@@ -1,6 +1,7 @@
 //! Appends to a partition, and decides which sync each append needs.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -10,9 +11,10 @@ use highwater_log::{
     ActiveProducer, AppendError, Appended, Origin, StaleEpoch, ValidatedBatch, VerificationGuard,
     build_marker,
 };
+use highwater_metadata::ReadOnlyTopic;
 use highwater_records::batch::BatchHeader;
 use highwater_types::{
-    ProducerId, ProducerIdAndEpoch, Timestamp, TopicPartition, TransactionMarker,
+    Offset, ProducerId, ProducerIdAndEpoch, Timestamp, TopicPartition, TransactionMarker,
     TransactionVersion,
 };
 use parking_lot::MutexGuard;
@@ -35,6 +37,8 @@ pub enum PartitionAppendError {
     /// This broker has begun to give up the partition.
     #[error("this broker no longer leads {0}")]
     NotLeader(TopicPartition),
+    #[error(transparent)]
+    ReadOnly(#[from] ReadOnlyTopic),
     /// The log rejected the batch.
     #[error(transparent)]
     Log(#[from] AppendError),
@@ -52,6 +56,14 @@ pub enum SyncNeed {
     /// Sync now, and every response waits for it. Kafka does the same when `flush.messages` is
     /// reached.
     EveryReply,
+}
+
+/// What one append has added to the log.
+pub(super) struct Written {
+    pub(super) offsets: Range<Offset>,
+    pub(super) bytes: usize,
+    /// The base offset of the active segment before the append.
+    pub(super) active_base: Offset,
 }
 
 impl TopicPartitions {
@@ -85,18 +97,29 @@ impl Partition {
     #[inline]
     fn append_locked(
         self: &Arc<Self>,
-        mut appender: MutexGuard<'_, Appender>,
+        appender: MutexGuard<'_, Appender>,
         batch: &ValidatedBatch<'_>,
         now: Timestamp,
     ) -> Result<(Appended, SyncNeed), PartitionAppendError> {
-        let durability = self.topic.policy().settings.durability;
-        self.check_open()?;
-        if self.sync_is_stalled() {
-            let cause = io::Error::other(
-                "the pending sync is failing: disk full or out of file descriptors",
-            );
-            return Err(AppendError::NoRoom(cause).into());
+        let policy = self.topic.policy();
+        if policy.is_read_only {
+            return Err(ReadOnlyTopic.into());
         }
+        let durability = policy.settings.durability;
+        drop(policy);
+        self.append_unrestricted(appender, batch, durability, now)
+    }
+
+    /// Also appends to a read-only topic.
+    #[inline]
+    pub(super) fn append_unrestricted(
+        self: &Arc<Self>,
+        mut appender: MutexGuard<'_, Appender>,
+        batch: &ValidatedBatch<'_>,
+        durability: Durability,
+        now: Timestamp,
+    ) -> Result<(Appended, SyncNeed), PartitionAppendError> {
+        self.check_appendable()?;
         let epoch = self.leader_epoch();
         let active_base = appender.log.active_base_offset();
         let appended = match appender.log.append(batch, epoch, now) {
@@ -108,29 +131,58 @@ impl Partition {
         if appended.duplicate {
             return Ok((appended, self.need_for_duplicate(durability, &appended)));
         }
+        let written = Written {
+            offsets: appended.base_offset..appended.end_offset,
+            bytes: batch.bytes.len(),
+            active_base,
+        };
+        let stage = |appender: &mut Appender| self.stage(appender, batch, &appended, epoch);
+        Ok((appended, self.complete_append(appender, written, durability, stage)))
+    }
+
+    pub(super) fn check_appendable(&self) -> Result<(), PartitionAppendError> {
+        self.check_open()?;
+        if self.sync_is_stalled() {
+            let cause = io::Error::other(
+                "the pending sync is failing: disk full or out of file descriptors",
+            );
+            return Err(AppendError::NoRoom(cause).into());
+        }
+        Ok(())
+    }
+
+    /// Publishes what the log has written. `stage` copies it to the journal.
+    #[inline]
+    pub(super) fn complete_append(
+        self: &Arc<Self>,
+        mut appender: MutexGuard<'_, Appender>,
+        Written { offsets, bytes, active_base }: Written,
+        durability: Durability,
+        stage: impl FnOnce(&mut Appender),
+    ) -> SyncNeed {
         let first_unsynced = appender.appended_bytes == appender.sync_taken_bytes;
-        appender.appended_bytes += batch.bytes.len() as u64;
+        appender.appended_bytes += bytes as u64;
         self.count_writer_descriptors(&mut appender);
-        self.delay_append(appended.base_offset);
+        self.delay_append(offsets.start);
         self.publish(&appender);
         if durability == Durability::Fsync {
-            self.stage(&mut appender, batch, &appended, epoch);
+            stage(&mut appender);
         } else {
-            let visible = self.visible_at(&mut appender, appended.end_offset);
+            let visible = self.visible_at(&mut appender, offsets.end);
             self.advance(visible, appender.appended_bytes);
         }
         let unsynced_bytes = appender.appended_bytes - appender.sync_taken_bytes;
         let rolled = appender.log.active_base_offset() != active_base;
         drop(appender);
         let mut need =
-            self.need_after_append(durability, &appended, unsynced_bytes, first_unsynced);
+            self.need_after_append(durability, offsets.end, unsynced_bytes, first_unsynced);
         if rolled {
             self.emit(PartitionEvent::Rolled);
             // Sync after a roll, as Kafka does. Until then the sealed segment keeps its files open,
             // and recovery would have to scan it.
             need = need.max(SyncNeed::Background);
         }
-        Ok((appended, need))
+        need
     }
 
     /// Appends a batch that the broker has built, applying the topic's timestamp type. Never waits
@@ -216,7 +268,8 @@ impl Partition {
     pub fn prepare(&self) {
         let mut appender = self.appender.lock();
         let epoch = self.leader_epoch();
-        if self.check_open().is_ok() && appender.log.prepare(epoch).is_ok() {
+        let is_writable = self.check_open().is_ok() && !self.topic.policy().is_read_only;
+        if is_writable && appender.log.prepare(epoch).is_ok() {
             self.prepared_epoch.store(epoch.get(), Ordering::Release);
         }
     }
@@ -241,12 +294,12 @@ impl Partition {
     fn need_after_append(
         &self,
         durability: Durability,
-        appended: &Appended,
+        end_offset: Offset,
         unsynced_bytes: u64,
         first_unsynced: bool,
     ) -> SyncNeed {
         let settings = &self.topic.policy().settings;
-        let unsynced_records = appended.end_offset.get() - self.synced_offset().get();
+        let unsynced_records = end_offset.get() - self.synced_offset().get();
         if unsynced_records >= settings.flush_messages {
             return SyncNeed::EveryReply;
         }

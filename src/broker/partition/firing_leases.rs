@@ -140,7 +140,8 @@ impl Partition {
     /// True while this is an open partition of a schedule topic.
     pub(crate) fn is_scheduling(&self) -> bool {
         let is_closed = self.is_released() || self.is_retired();
-        self.topic.policy().delivery.schedule().is_some() && !is_closed
+        let policy = self.topic.policy();
+        policy.delivery.schedule().is_some() && !policy.is_read_only && !is_closed
     }
 
     fn new_token(&self) -> FiringToken {

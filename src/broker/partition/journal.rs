@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use highwater_env::File;
-use highwater_log::{Appended, ValidatedBatch};
+use highwater_log::{Appended, ValidatedBatch, VerifiedBatches};
 use highwater_storage::journal::BatchLocation;
 use highwater_types::{DirectoryId, LeaderEpoch, Offset};
 
@@ -105,26 +105,52 @@ impl Partition {
         appended: &Appended,
         epoch: LeaderEpoch,
     ) {
-        let directory = self.directory();
-        let state = &appender.journal;
-        if !state.is_enabled
-            || !directory.journal().accepts(batch.bytes.len())
-            || !appender.is_covered_up_to(appended.base_offset)
-        {
-            return;
+        if self.can_stage(appender, batch.bytes.len(), appended.base_offset) {
+            let position = appender.log.position_of_last(batch);
+            let (head, records) = batch.stored(appended.base_offset, epoch);
+            self.stage_at(appender, position, [&head, records], appended.end_offset);
         }
+    }
+
+    /// Like [`Self::stage`], for the batches that a mirror has appended at `position`. Replay
+    /// cannot restore a message of magic 0 or 1, nor the mark of a gap before a batch.
+    pub(super) fn stage_followed(
+        &self,
+        appender: &mut Appender,
+        mut position: u32,
+        batches: VerifiedBatches<'_>,
+    ) {
+        for batch in batches.iter() {
+            if batch.header().is_none()
+                || !self.can_stage(appender, batches.len_bytes(), batch.offset_field())
+            {
+                return;
+            }
+            self.stage_at(appender, position, [batch.bytes(), &[]], batch.last_offset().plus(1));
+            position += batch.bytes().len() as u32;
+        }
+    }
+
+    #[inline]
+    fn can_stage(&self, appender: &Appender, bytes: usize, base_offset: Offset) -> bool {
+        appender.journal.is_enabled
+            && self.directory().journal().accepts(bytes)
+            && appender.is_covered_up_to(base_offset)
+    }
+
+    #[inline]
+    fn stage_at(&self, appender: &mut Appender, position: u32, parts: [&[u8]; 2], end: Offset) {
         let location = BatchLocation {
             topic_id: self.topic.id,
             topic: self.topic.name.as_str(),
             partition: self.index(),
             segment_base: appender.log.active_base_offset(),
-            position: appender.log.position_of_last(batch),
+            position,
         };
-        let (head, records) = batch.stored(appended.base_offset, epoch);
-        if directory.journal().stage(&location, [&head, records]) {
-            appender.journal.covered_offset = appended.end_offset;
-            appender.journal.staged_offset = appended.end_offset;
-            appender.journal.staged_bytes += batch.bytes.len() as u64;
+        if self.directory().journal().stage(&location, parts) {
+            appender.journal.covered_offset = end;
+            appender.journal.staged_offset = end;
+            appender.journal.staged_bytes += (parts[0].len() + parts[1].len()) as u64;
         }
     }
 

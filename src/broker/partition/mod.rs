@@ -2,6 +2,7 @@
 //! requests that wait on them.
 //!
 //! - `append`: appends, transaction verification and transaction markers.
+//! - `follower`: the changes that only the mirror makes to a read-only topic.
 //! - `offsets`: the high watermark, the last stable offset and the synced offset.
 //! - `sync`, `sync_waiter`: sync work, and the responses that wait for it.
 //! - `journal`: appends that the write-ahead journal makes durable.
@@ -34,6 +35,7 @@ mod events;
 mod failure;
 mod fetch_watch;
 mod firing_leases;
+mod follower;
 mod holds;
 mod idle;
 mod index_queries;

@@ -43,6 +43,8 @@ pub struct TopicPolicy {
     pub(crate) delivery: Delivery,
     pub(crate) schemas: Option<SchemaValidation>,
     pub(crate) tiering: Tiering,
+    /// Only the mirror may change the logs.
+    pub(crate) is_read_only: bool,
     /// After this time it must be resolved again, although no config has changed.
     pub(crate) valid_until: Option<Timestamp>,
 }
@@ -67,6 +69,7 @@ impl TopicPolicy {
             delivery,
             schemas,
             tiering: Tiering::Off,
+            is_read_only: false,
             valid_until: None,
         }
     }

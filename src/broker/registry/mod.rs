@@ -13,6 +13,7 @@
 //! - `checkpoints`: collects and writes the offset checkpoints.
 //! - `remove`, `stray`, `vacated`, `orphaned_transactions`: deleted topics and unknown directories.
 //! - `recovered_transactions`: the open transactions of logs that were just opened.
+//! - `truncation`: closes, truncates and reopens the log of a mirrored partition.
 //! - `missing`, `stored`: lost logs, and the list of logs for offline tools.
 //! - `closed_retention`, `closed_cleaning`: which unopened logs need retention or cleaning.
 
@@ -38,6 +39,7 @@ mod recovery_progress;
 mod remove;
 mod stored;
 pub(super) mod stray;
+mod truncation;
 mod vacated;
 
 use std::collections::{BTreeSet, HashMap};
@@ -46,7 +48,7 @@ use std::sync::atomic::Ordering;
 
 use highwater_config::{
     BrokerSettings, CleanerSettings, Delivery, Durability, SchemaValidation, Tiering,
-    TopicSettings, adjust_for_lowered_delay,
+    TopicSettings, adjust_for_lowered_delay, mirror,
 };
 use highwater_env::ByteBudget;
 use highwater_log::TailPool;
@@ -484,9 +486,15 @@ impl PartitionRegistry {
         let schemas = SchemaValidation::of(&overrides).filter(|_| is_ordinary);
         let now = self.delivery_context.clock.wall();
         let valid_until = adjust_for_lowered_delay(&overrides, &mut settings, now);
+        let is_read_only = mirror::is_read_only(&overrides);
+        if is_read_only {
+            // The log start offset follows the source's instead.
+            settings.retention_ms = -1;
+            settings.retention_bytes = -1;
+        }
         let policy =
             TopicPolicy::new(settings, delivery, schemas, self.settings.validation, &self.budget);
-        TopicPolicy { tiering: self.tiering_of(image, topic), valid_until, ..policy }
+        TopicPolicy { tiering: self.tiering_of(image, topic), is_read_only, valid_until, ..policy }
     }
 
     /// The topic's configs count only on a single node with a store, and not for a coordinator.
@@ -510,6 +518,7 @@ impl PartitionRegistry {
             Arc::clone(&self.partitions_of(topic).ok_or("the topic does not exist")?.policy());
         match policy.delivery.schedule() {
             _ if is_internal(topic.name.as_str()) => Err("the topic is internal"),
+            _ if policy.is_read_only => Err("the topic is a read-only mirror"),
             Some(_) => Err("the topic is itself a schedule topic"),
             None => Ok(policy),
         }
@@ -559,6 +568,7 @@ impl PartitionRegistry {
             || policy.delivery != current.delivery
             || policy.schemas != current.schemas
             || policy.tiering != current.tiering
+            || policy.is_read_only != current.is_read_only
             || policy.valid_until != current.valid_until
         {
             partitions.set_policy(policy);

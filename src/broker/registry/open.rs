@@ -18,7 +18,7 @@ use highwater_types::{DirectoryId, Offset, TopicId, TopicPartition};
 use super::ClosedPartition;
 use super::recovery_progress::LogRecovery;
 use super::stray::{StrayOrigin, UnknownDirectory, rename_to_stray};
-use crate::log_dir::LogDir;
+use crate::log_dir::{FutureLogOffsets, LogDir};
 use crate::partition::{Partition, SlotState};
 use crate::scheduler::Job;
 
@@ -429,6 +429,15 @@ pub(super) struct OpenParams {
 }
 
 impl OpenParams {
+    pub(super) fn of_truncated_log(offsets: FutureLogOffsets) -> Self {
+        Self {
+            start: StartMode::Unclean { recovery_point: offsets.recovery_point },
+            log_start_offset: offsets.log_start,
+            cleaned_to: offsets.cleaned_to,
+            ..Self::OF_NEW_LOG
+        }
+    }
+
     pub(super) const OF_NEW_LOG: Self = Self {
         start: StartMode::Clean,
         evidence: Evidence::NONE,

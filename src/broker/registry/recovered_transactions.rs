@@ -32,7 +32,9 @@ pub(crate) struct RecoveredTransactions {
 
 impl RecoveredTransactions {
     pub(super) fn add_those_of(&self, partition: &Arc<Partition>) {
-        if partition.offsets().view.first_open.is_none() {
+        // No local coordinator knows a mirrored transaction. The promotion aborts it.
+        if partition.offsets().view.first_open.is_none() || partition.topic().policy().is_read_only
+        {
             return;
         }
         let producers = partition.lock().log.active_producers();

@@ -87,7 +87,7 @@ impl AclEditor {
             valid.filter(|acl| !existing.contains(acl) && seen.insert(*acl)).collect();
         let written = broker.metadata.create_acls(&new).map_err(|error| match error {
             ChangeError::OverLimit(limit) => AclError::OverLimit(limit),
-            ChangeError::Failed(error) => storage(error),
+            error => storage(error.into()),
         });
         if written.is_ok() {
             new.iter().for_each(|acl| self.session.audit("created an ACL", acl));

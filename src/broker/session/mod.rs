@@ -18,6 +18,7 @@ mod cluster;
 mod data;
 mod groups;
 mod metadata;
+mod mirror;
 mod monitoring;
 mod quorum;
 mod quotas;

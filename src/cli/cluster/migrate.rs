@@ -10,12 +10,14 @@ use highwater_app::store::CheckedStore;
 use highwater_app::{self as app, Preflight};
 use highwater_broker::Broker;
 use highwater_config::BrokerSettings;
+use highwater_config::mirror::is_read_only;
 use highwater_env::{Env, FileLock, Overlay};
 use highwater_metadata::etcd::ClusterState;
-use highwater_metadata::transitions;
+use highwater_metadata::{ConfigResource, Image, transitions};
 use highwater_storage::LOCK_FILE;
 use highwater_storage::remote::Marker;
 use highwater_storage::remote::wal::{self, SummaryId, WalId};
+use highwater_types::TopicName;
 use parking_lot::Mutex;
 
 use super::{failed, with_unenforced_acls};
@@ -37,6 +39,7 @@ pub(super) fn run(
     let preflight = node.preflight(&overlay, settings.clone()).map_err(failed)?;
     let cluster_id = check_complete(&preflight, &settings)?;
     transitions::check_level(preflight.image()).map_err(failed)?;
+    check_not_mirroring(preflight.image())?;
     let _lock = lock(env, &settings)?;
     // The store must be empty, or the one of this node.
     let store =
@@ -92,6 +95,16 @@ fn check_unused(services: &Services) -> Result<(), CommandError> {
         return Err(failed(services.refusal(reason.to_owned())));
     }
     Ok(())
+}
+
+/// A cluster has no mirror, so it could never make such a topic writable.
+fn check_not_mirroring(image: &Image) -> Result<(), CommandError> {
+    let is_mirrored =
+        |name: &&TopicName| is_read_only(&image.overrides(&ConfigResource::Topic((*name).clone())));
+    let Some(topic) = image.topics.keys().filter(is_mirrored).min() else { return Ok(()) };
+    Err(failed(format_args!(
+        "topic {topic} is still mirrored; start the node, and run `highwater mirror stop` first"
+    )))
 }
 
 /// Returns the cluster id.

@@ -109,6 +109,7 @@ impl ConnectionArguments {
         properties.extend(security.ineffective().map(|key| (key, String::new())));
         let security = ClientSecurity::load(security);
         let options = ClusterOptions {
+            memory: None,
             bootstrap: properties.remove("bootstrap.servers").unwrap_or(self.broker.clone()),
             client_id: properties.remove("client.id").unwrap_or(CLIENT_ID.to_owned()),
             timeout: Duration::from_secs(self.timeout),

@@ -26,6 +26,8 @@ Examples:
   highwater dev --listen 127.0.0.1:9092
   # run a test suite against SASL_SSL
   highwater dev --tls --user alice:secret -- pytest
+  # run a test suite on the records of `highwater mirror copy`
+  highwater dev --from-dir fixture -- pytest
   # start a broker from a test fixture
   highwater dev --ready-file - --exit-on-stdin-close")]
 pub(crate) struct DevArguments {
@@ -41,6 +43,9 @@ pub(crate) struct DevArguments {
     /// Create a topic; may be repeated
     #[arg(long = "topic", value_name = "NAME[:PARTITIONS]", value_parser = parse_topic)]
     topics: Vec<Topic>,
+    /// Start with a temporary copy of the data directory of a stopped node
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["brokers", "advertise"])]
+    from_dir: Option<PathBuf>,
     /// Advertise only the APIs and versions of this release of Kafka, such as 2.8
     #[arg(long, value_name = "RELEASE")]
     as_version: Option<String>,
@@ -99,6 +104,9 @@ impl DevArguments {
             builder = builder.set("listeners", listener);
         }
         builder = self.advertise.iter().fold(builder, |builder, list| builder.advertise(list));
+        if let Some(directory) = &self.from_dir {
+            builder = builder.from_dir(directory);
+        }
         if let Some(release) = &self.as_version {
             builder = builder.as_version(release);
         }

@@ -159,6 +159,7 @@ impl ClientConfig {
         properties.take("bootstrap.servers");
         check_addresses(bootstrap)?;
         let options = ClusterOptions {
+            memory: None,
             bootstrap: bootstrap.to_owned(),
             client_id: properties.take("client.id").unwrap_or_else(|| client_id.to_owned()),
             timeout: properties.take_millis("request.timeout.ms")?.unwrap_or(REQUEST_TIMEOUT),

@@ -17,6 +17,7 @@ const LOGGED_BYTES_MIN: u64 = 16 * 1024 * 1024;
 const RECORDS_TEMPLATE: &str = "{msg}, {decimal_bytes}, {decimal_bytes_per_sec}";
 const COPY_TEMPLATE: &str =
     "{prefix}: {decimal_bytes} of {decimal_total_bytes}, {decimal_bytes_per_sec} {wide_bar}";
+const OFFSETS_TEMPLATE: &str = "{prefix}: {human_pos} of {human_len} offsets, {msg} {wide_bar}";
 
 /// Owns the progress line, so that [`note`] can print above it. Hidden without a terminal.
 static DISPLAY: LazyLock<MultiProgress> = LazyLock::new(MultiProgress::new);
@@ -36,6 +37,8 @@ pub(crate) struct Progress {
     records: u64,
     /// The tenths of a copy logged so far; `None` if progress is not logged.
     logged_tenths: Option<u64>,
+    /// The bytes so far, if the bar counts offsets.
+    bytes_of_offsets: Option<u64>,
 }
 
 impl Progress {
@@ -59,11 +62,31 @@ impl Progress {
         progress
     }
 
+    /// For a copy of a known number of offsets, whose size is unknown.
+    pub fn for_offsets(label: &'static str, total: u64) -> Self {
+        let mut progress = Self::new(OFFSETS_TEMPLATE, true);
+        progress.bar = progress.bar.clone().with_prefix(label);
+        progress.bar.set_length(total);
+        progress
+    }
+
+    pub fn set_offsets(&mut self, offsets: u64, bytes: u64) {
+        self.bytes_of_offsets = Some(bytes);
+        if self.bar.is_hidden() && bytes >= LOGGED_BYTES_MIN {
+            self.logged_tenths.get_or_insert(0);
+        }
+        self.bar.set_message(format!("{:.1} MB", bytes as f64 / 1e6));
+        self.bar.set_position(offsets);
+        if let Some(line) = self.next_log_line() {
+            note(&line);
+        }
+    }
+
     fn new(template: &str, may_draw: bool) -> Self {
         let style = ProgressStyle::with_template(template).expect("the template is valid");
         let bar = ProgressBar::hidden().with_style(style);
         let bar = if may_draw { DISPLAY.add(bar) } else { bar };
-        Self { bar, records: 0, logged_tenths: None }
+        Self { bar, records: 0, logged_tenths: None, bytes_of_offsets: None }
     }
 
     pub fn add_records(&mut self, records: u64, bytes: u64) {
@@ -100,6 +123,10 @@ impl Progress {
             return None;
         }
         *logged = tenths;
+        if let Some(bytes) = self.bytes_of_offsets {
+            let size = bytes as f64 / 1e6;
+            return Some(format!("{}: {done} of {total} offsets, {size:.1} MB", self.bar.prefix()));
+        }
         let [done, total] = [done, total.max(done)].map(|bytes| bytes as f64 / 1e6);
         let rate = done / self.bar.elapsed().as_secs_f64().max(1e-3);
         Some(format!("{}: {done:.1} of {total:.1} MB, {rate:.0} MB/s", self.bar.prefix()))

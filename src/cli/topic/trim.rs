@@ -14,8 +14,8 @@ use crate::consume::consumer::{OffsetRange, StartPosition, offset_ranges, select
 use crate::output::table::{Table, printable};
 
 /// The response of DeleteRecords has no message.
-const POLICY_CAUSES: &str = " (the topic is only compacted, or one of the records is a pending \
-    schedule or waits for its dead letter)";
+const POLICY_CAUSES: &str = " (the topic is only compacted, or read-only until `highwater mirror \
+    stop`, or one of the records is a pending schedule or waits for its dead letter)";
 
 #[derive(Debug, Args)]
 pub struct TrimArguments {

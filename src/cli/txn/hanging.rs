@@ -1,16 +1,17 @@
 //! `highwater txn find-hanging`: compares the open transactions of partitions with the state of
 //! their coordinators (KIP-664).
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::io::Write;
 use std::time::Duration;
 
 use clap::Args;
+use highwater_config::mirror::is_read_only;
 use highwater_env::{Clock, SystemClock};
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{
-    ActiveProducer, ClientError, Cluster, PartitionDescription, Topics, TransactionDescription,
-    TransactionFilter,
+    ActiveProducer, ClientError, Cluster, ConfigResource, PartitionDescription, Topics,
+    TransactionDescription, TransactionFilter,
 };
 use highwater_types::{Offset, PartitionIndex, ProducerId, Timestamp};
 use serde_json::Value;
@@ -62,6 +63,8 @@ pub(super) async fn find(
     let now = SystemClock::default().wall();
     let limit = Duration::from_secs(arguments.max_transaction_timeout * 60);
     let mut open = open_for_longer(&mut cluster, arguments, now, limit).await?;
+    let mirrored = mirrored_topics(&mut cluster, &open).await;
+    open.retain(|open| !mirrored.contains(&open.topic));
     let known = known_transactions(&mut cluster, &open).await?;
     open.retain(|open| is_hanging(open, &known));
     let heading = [
@@ -147,6 +150,23 @@ async fn partitions(
         indexes.map(move |index| (topic.name.clone(), PartitionIndex::new(index)))
     });
     Ok(partitions.collect())
+}
+
+/// The read-only topics of a mirror among those of `open`. Their transactions belong to the
+/// coordinators of its source.
+async fn mirrored_topics(cluster: &mut Cluster, open: &[OpenTransaction]) -> HashSet<String> {
+    let mut mirrored = HashSet::new();
+    for of_topic in open.chunk_by(|a, b| a.topic == b.topic) {
+        let topic = &of_topic[0].topic;
+        // The search does not need the right to describe configs.
+        let configs = cluster.describe_configs(ConfigResource::Topic(topic)).await;
+        let configs = configs.unwrap_or_default().into_iter();
+        if is_read_only(&configs.filter_map(|config| Some((config.name, config.value?))).collect())
+        {
+            mirrored.insert(topic.clone());
+        }
+    }
+    mirrored
 }
 
 /// The coordinators' state for the producers in `open`.

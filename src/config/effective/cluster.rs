@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::broker::BrokerSettings;
 use super::listeners::{Listener, host_and_port, is_wildcard};
+use super::mirror::MIRROR_CONFIG;
 use super::tiering::{STORE, is_tiering_config};
 use crate::findings::Conflict;
 use crate::layers::Layers;
@@ -135,6 +136,10 @@ pub(crate) fn check(layers: Layers<'_>) -> Result<(), Conflict> {
     }
     if layers.text(STORE).is_none() {
         return conflict(ETCD, "a cluster keeps its data in an object store; set highwater.store");
+    }
+    if layers.text(MIRROR_CONFIG).is_some() {
+        let reason = "only a single node can be a mirror; run `highwater cluster migrate` after `highwater mirror stop`";
+        return conflict(MIRROR_CONFIG, reason);
     }
     if layers.text(LISTEN).is_some_and(|text| host_and_port(&text).is_none()) {
         return conflict(LISTEN, "expected HOST:PORT");

@@ -66,6 +66,8 @@ pub(super) const ROWS: &[Setting] = settings! {
         => "The maximum number of series that clients have pushed (KIP-714) which the broker keeps. Further data points are dropped and counted in highwater_telemetry_dropped_points_total.";
     "highwater.metrics.group.series.max": Int = "100000", at_least(0), Low, read_only, supported
         => "The maximum number of per-group series (members, state, offsets, lag) in one /metrics response; 0 omits them all. Groups with members come first, then those that committed within the last hour. Totals always include every group, and highwater_consumergroups_omitted counts the groups without series.";
+    "highwater.mirror.config": String = "", ANY, Medium, read_only, supported
+        => "A properties file that describes another cluster, whose topics, committed offsets and ACLs this broker mirrors. Only for a single node.";
     "highwater.oauthbearer.allow.unsigned": Boolean = "false", ANY, Low, read_only, supported
         => "Accepts unsigned OAUTHBEARER tokens on listeners without a JWKS URL. Anyone can then log in as any user, so it is only for tests.";
     "highwater.replication.factor.cap": Boolean = "false", ANY, Low, read_only, supported
@@ -92,4 +94,6 @@ pub(super) const ROWS: &[Setting] = settings! {
         => "A PEM file with the certificate authorities of PostgreSQL. Defaults to those of the system.";
     "highwater.wal.store.password": Password = null, ANY, Medium, read_only, supported
         => "The password of the PostgreSQL user in highwater.wal.store.";
+    "mirror.metadata.refresh.interval.ms": Millis = "5000", between(10, 3600000), Low, read_only, supported
+        => "With highwater.mirror.config: how often new topics and partitions, configs, committed offsets and ACLs are copied from the source.";
 };

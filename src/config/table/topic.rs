@@ -49,6 +49,16 @@ pub(super) const ROWS: &[Setting] = topic_settings! {
         => "With highwater.durability=interval: the maximum unsynced bytes per partition.";
     "highwater.durability.interval.ms": Millis = "200ms", at_least(1), Medium, ["highwater.durability.interval.ms"], supported
         => "With highwater.durability=interval: the maximum time that data stays unsynced.";
+    "highwater.mirror.caught.up.at": Long = "0", ANY, Low, [], supported
+        => "Set by the broker: a mirrored, compacted topic has all records that its source had at this time, in Unix milliseconds.";
+    "highwater.mirror.changed.at": Long = "0", ANY, Low, [], supported
+        => "Set by the broker: when the mirroring of the topic last started or stopped, in Unix milliseconds.";
+    "highwater.mirror.error": String = "", ANY, Low, [], supported
+        => "Set by the broker: why the mirroring of the topic has failed.";
+    "highwater.mirror.source.cluster.id": String = "", ANY, Low, [], supported
+        => "Set by the broker: the cluster from which the topic is or was mirrored.";
+    "highwater.mirror.state": String = "", ANY, Medium, [], supported
+        => "Set by the broker: 'mirroring', 'failed' or 'stopping' while the topic is a read-only mirror, and 'stopped' afterwards.";
     "highwater.schema.validation.key": String = "none", one_of(&["none", "id", "subject"]), Medium, [], supported
         => "Rejects a key with INVALID_RECORD unless it is null or starts with the id of a schema in the registry ('id') or in its subject TOPIC-key ('subject'). Needs the gateway.";
     "highwater.schema.validation.value": String = "none", one_of(&["none", "id", "subject"]), Medium, [], supported

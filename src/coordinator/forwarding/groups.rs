@@ -47,7 +47,8 @@ impl Forwarded for GroupShard {
                 Encoder::new(DESCRIBE_STREAMS).text(group.as_str())
             }
             ShardCommand::Streams(StreamsCommand::Heartbeat(_))
-            | ShardCommand::RewindOffsets(_) => return None,
+            | ShardCommand::RewindOffsets(_)
+            | ShardCommand::Mirror(_) => return None,
         };
         Some(encoder.finish())
     }
@@ -74,7 +75,7 @@ impl Forwarded for GroupShard {
                 let StreamsReply::Describe(group) = &**reply else { return None };
                 Encoder::new(DESCRIBE_STREAMS).put_in(group, DESCRIBE_STREAMS_VERSION)
             }
-            ShardReply::RewindOffsets => return None,
+            ShardReply::RewindOffsets | ShardReply::Mirror(_) => return None,
         };
         Some(encoder.finish())
     }

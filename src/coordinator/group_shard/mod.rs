@@ -11,6 +11,7 @@ mod part;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use highwater_types::error_code::ErrorCode;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 
 use self::part::{Part, ShardPart};
@@ -29,6 +30,7 @@ use super::share::{
 use super::streams::{StreamsCommand, StreamsGroups, StreamsReply};
 use super::{GroupId, classic, offsets};
 pub use crate::offsets::RecoveredEnds;
+pub use crate::offsets::mirror::{CopiedOffset, MirrorCommand};
 
 /// The soft state of a shard.
 #[derive(Debug)]
@@ -63,6 +65,7 @@ pub enum ShardCommand {
     Streams(StreamsCommand),
     /// Lowers the committed offsets that are beyond these ends.
     RewindOffsets(Arc<RecoveredEnds>),
+    Mirror(MirrorCommand),
 }
 
 impl From<GroupCommand> for ShardCommand {
@@ -79,6 +82,7 @@ pub enum ShardReply {
     Share(ShareGroupReply),
     Streams(Box<StreamsReply>),
     RewindOffsets,
+    Mirror(Result<(), ErrorCode>),
 }
 
 #[derive(Debug)]
@@ -251,6 +255,18 @@ impl Machine for GroupShard {
                 self.groups.run(turn, |shard, turn| offsets::rewind(shard, turn, &ends));
                 turn.respond(token, ShardReply::RewindOffsets);
             }
+            ShardCommand::Mirror(MirrorCommand::Copy { group, .. })
+                if self.is_share_group(turn.hard(), group.as_str()) =>
+            {
+                turn.respond(token, ShardReply::Mirror(Ok(())));
+            }
+            ShardCommand::Mirror(command) => {
+                let run = |shard: &mut _, turn: &mut Turn<'_, _>| {
+                    offsets::mirror::run(shard, turn, &command)
+                };
+                let result = self.groups.run(turn, run);
+                turn.respond(token, ShardReply::Mirror(result));
+            }
         }
     }
 
@@ -327,7 +343,7 @@ impl Machine for GroupShard {
             ShardCommand::Streams(command) => {
                 self.streams.machine.grows(&hard.groups.streams, command)
             }
-            ShardCommand::RewindOffsets(_) => false,
+            ShardCommand::RewindOffsets(_) | ShardCommand::Mirror(_) => false,
         }
     }
 
@@ -340,7 +356,7 @@ impl Machine for GroupShard {
             ShardCommand::Streams(command) => {
                 self.streams.machine.is_slow(&hard.groups.streams, command, now)
             }
-            ShardCommand::RewindOffsets(_) => true,
+            ShardCommand::RewindOffsets(_) | ShardCommand::Mirror(_) => true,
         }
     }
 

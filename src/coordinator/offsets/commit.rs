@@ -9,9 +9,10 @@ use kafka_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
+use kafka_protocol::protocol::StrBytes;
 
 use super::{bulk_delete, commit_size};
-use crate::group_state::{Call, GroupKind, GroupReply, GroupTurn, Groups};
+use crate::group_state::{Call, Client, GroupKind, GroupReply, GroupTurn, Groups};
 use crate::machine::Token;
 use crate::records::{GroupRecord, OffsetCommitValue};
 use crate::{GroupId, classic, consumer, streams};
@@ -68,6 +69,18 @@ fn check(
         Some(GroupKind::Simple) => Ok(()),
         Some(GroupKind::Classic) | None => classic::check_commit(shard, turn, call),
     }
+}
+
+/// True if the group has no members.
+pub(super) fn accepts_outside_commit(
+    shard: &mut Groups,
+    turn: &mut GroupTurn<'_>,
+    group: &GroupId,
+) -> bool {
+    let group_id = StrBytes::from_string(group.as_str().to_owned()).into();
+    let request = OffsetCommitRequest::default().with_group_id(group_id);
+    let client = Client { id: "".into(), host: "".into() };
+    check(shard, turn, &Call { version: 0, client, request }).is_ok()
 }
 
 /// True if a recent commit has stored every offset of `request`. The response still waits until

@@ -9,7 +9,7 @@ use highwater_types::{PartitionIndex, Timestamp, TopicName};
 use super::bulk_delete::RECORDS_PER_TURN;
 use super::delete::{self, tombstone};
 use super::delete_group::delete_group_metadata;
-use super::producer_expiry;
+use super::{mirror, producer_expiry};
 use crate::GroupId;
 use crate::classic::{self, OffsetExpiry};
 use crate::group_state::offsets::cleanup::ExpiryRound;
@@ -140,12 +140,16 @@ fn expired(
         GroupKind::Classic => classic::offset_expiry(shard, group),
         GroupKind::Consumer | GroupKind::Streams | GroupKind::Simple => OffsetExpiry::Committed,
     };
-    let mut is_subscribed = by_topic(|topic| kind.is_subscribed(shard, hard, group, topic));
+    let retention_ms = shard.settings.offsets_retention_ms;
+    let mut is_needed = by_topic(|topic| {
+        kind.is_subscribed(shard, hard, group, topic)
+            || mirror::keeps_offsets(turn.image, topic, turn.now.wall, retention_ms)
+    });
     let to_expire = hard.offsets.of_group(group.as_str()).filter(|committed| {
         let topic = committed.topic.as_str();
         let partition = committed.partition;
         is_expired(committed, expiry, turn.now.wall, shard)
-            && !is_subscribed(committed.topic)
+            && !is_needed(committed.topic)
             && !hard.offsets.pending().is_unstable(group.as_str(), topic, partition)
     });
     to_expire

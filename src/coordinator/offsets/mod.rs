@@ -17,6 +17,7 @@
 //! - Offsets of topics that were deleted while the shard was not loaded are deleted when it loads.
 //! - In a cluster, a commit that repeats a recent one is not written.
 //! - Offsets beyond the end of a log that a power failure has shortened are lowered (`rewind`).
+//! - The offsets of a mirrored topic are copied from its source, and do not expire (`mirror`).
 
 mod bulk_delete;
 mod commit;
@@ -26,6 +27,7 @@ mod delete_group;
 mod expiry;
 mod fetch;
 mod growth;
+pub(super) mod mirror;
 mod producer_expiry;
 mod rewind;
 #[cfg(test)]

@@ -39,11 +39,13 @@ pub enum Pool {
     RemoteStorage,
     /// Client instances and the metrics that they have pushed.
     Telemetry,
+    /// The responses of a mirror's source, and the mirror's state of each partition.
+    Mirror,
 }
 
 impl Pool {
     /// Every pool, in the order of the variants.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 19] = [
         Self::Requests,
         Self::DecodedRequests,
         Self::Responses,
@@ -62,6 +64,7 @@ impl Pool {
         Self::Journal,
         Self::RemoteStorage,
         Self::Telemetry,
+        Self::Mirror,
     ];
 
     /// The value of the `pool` label in metrics.
@@ -85,6 +88,7 @@ impl Pool {
             Self::Journal => "journal",
             Self::RemoteStorage => "remote_storage",
             Self::Telemetry => "telemetry",
+            Self::Mirror => "mirror",
         }
     }
 
@@ -98,7 +102,9 @@ impl Pool {
             Self::Responses | Self::TailCache | Self::Cleaner | Self::ProducerState => {
                 budget_bytes / 4
             }
-            Self::Schedules | Self::Schemas | Self::RemoteStorage => budget_bytes / 4,
+            Self::Schedules | Self::Schemas | Self::RemoteStorage | Self::Mirror => {
+                budget_bytes / 4
+            }
             Self::FetchSessions | Self::ShareDelivery => budget_bytes / 8,
             Self::Logins | Self::Journal | Self::Telemetry => budget_bytes / 16,
             Self::Quotas => budget_bytes / 32,
@@ -108,7 +114,7 @@ impl Pool {
     /// Returns how the pool behaves when the whole budget is exhausted.
     pub(super) fn role(self) -> Role {
         match self {
-            Self::Requests | Self::Decompression | Self::Logins => Role::Transient,
+            Self::Requests | Self::Decompression | Self::Logins | Self::Mirror => Role::Transient,
             Self::DecodedRequests | Self::Responses => Role::Completion,
             Self::Cleaner | Self::Coordinators | Self::ProducerState | Self::Tls => Role::State,
             Self::Schedules | Self::Quotas | Self::ShareDelivery | Self::Schemas => Role::State,

@@ -176,6 +176,7 @@ fn code_of_append(error: &PartitionAppendError) -> u32 {
     use AppendError::*;
     match error {
         PartitionAppendError::Retired => 40402,
+        PartitionAppendError::ReadOnly(_) => 403,
         PartitionAppendError::Offline
         | PartitionAppendError::NotLeader(_)
         | PartitionAppendError::Log(NoRoom(_) | Io(_)) => 503,

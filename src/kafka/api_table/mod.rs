@@ -1,6 +1,7 @@
 //! The table of supported APIs. Request dispatch, the ApiVersions response,
 //! `docs/reference/apis.md` and `docs/reference/rights.md` are all derived from it.
 
+mod mirror;
 pub mod page;
 mod releases;
 mod rights;
@@ -114,7 +115,10 @@ pub(crate) struct Route {
 impl Route {
     /// The route of the API with this key, if the API is supported.
     pub(crate) fn find(key: i16) -> Option<Self> {
-        rows::route(usize::from(*BY_KEY.get(usize::try_from(key).ok()?)?))
+        match BY_KEY.get(usize::try_from(key).ok()?) {
+            Some(index) => rows::route(usize::from(*index)),
+            None => Some(mirror::route()).filter(|route| route.api.key == key),
+        }
     }
 }
 

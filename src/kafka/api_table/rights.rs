@@ -90,6 +90,7 @@ pub(super) const TXN_OFFSET_COMMIT: Rights =
     needs(&[(Write, TransactionalId), (Read, Group), (Read, Topic)]);
 pub(super) const DESCRIBE_CLUSTER: Rights = needs(&[(Describe, Cluster)]);
 pub(super) const ALTER_CLUSTER: Rights = needs(&[(Alter, Cluster)]);
+pub(super) const MIRROR: Rights = needs(&[(Describe, Cluster), (Alter, Cluster)]);
 pub(super) const DESCRIBE_CONFIGS: Rights =
     needs(&[(DescribeConfigs, Topic), (DescribeConfigs, Group), (DescribeConfigs, Cluster)]).note(
         "One of them for each resource. Brokers, loggers and client metrics belong to the \

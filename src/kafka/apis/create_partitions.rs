@@ -79,7 +79,8 @@ fn result(outcome: TopicGrowth) -> CreatePartitionsTopicResult {
 
 fn code(error: &GrowthError) -> ErrorCode {
     let error = match error {
-        GrowthError::Change(ChangeError::OverLimit(_)) | GrowthError::PendingScheduleIds => {
+        GrowthError::Change(ChangeError::OverLimit(_) | ChangeError::ReadOnly(_))
+        | GrowthError::PendingScheduleIds => {
             return ErrorCode::PolicyViolation;
         }
         GrowthError::ScheduleUnavailable => return ErrorCode::KafkaStorageError,

@@ -143,7 +143,7 @@ fn config(described: &DescribedConfig) -> CreatableTopicConfigs {
 
 pub(super) fn code(error: &ChangeError<CreateTopicError>) -> ErrorCode {
     let error = match error {
-        ChangeError::OverLimit(_) => return ErrorCode::PolicyViolation,
+        ChangeError::OverLimit(_) | ChangeError::ReadOnly(_) => return ErrorCode::PolicyViolation,
         ChangeError::Failed(error) => error,
     };
     match error {

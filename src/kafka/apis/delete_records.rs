@@ -82,6 +82,7 @@ fn code(error: LeaderError<DeleteRecordsError>) -> ErrorCode {
         DeleteRecordsError::InternalTopic => ErrorCode::InvalidTopicException,
         DeleteRecordsError::NotLeader => ErrorCode::NotLeaderOrFollower,
         DeleteRecordsError::Policy
+        | DeleteRecordsError::ReadOnly
         | DeleteRecordsError::PendingSchedule
         | DeleteRecordsError::WaitingDeadLetter => ErrorCode::PolicyViolation,
         DeleteRecordsError::OutOfRange => ErrorCode::OffsetOutOfRange,

@@ -4,6 +4,7 @@
 
 use highwater_broker::session::TopicChanges;
 use highwater_broker::topics::{DeleteTopicError, DeleteTopicOutcome, TopicToDelete};
+use highwater_metadata::ChangeError;
 use highwater_types::Uuid;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
@@ -70,7 +71,8 @@ fn result(
     result.with_error_message(Some(codec::text(&message)))
 }
 
-fn code(error: &DeleteTopicError, version: i16) -> ErrorCode {
+fn code(error: &ChangeError<DeleteTopicError>, version: i16) -> ErrorCode {
+    let ChangeError::Failed(error) = error else { return ErrorCode::PolicyViolation };
     match error {
         DeleteTopicError::Disabled if version < 3 => ErrorCode::InvalidRequest,
         DeleteTopicError::Disabled => ErrorCode::TopicDeletionDisabled,

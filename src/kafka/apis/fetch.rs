@@ -155,10 +155,12 @@ fn invalid_isolation_response(version: i16, body: &FetchRequest) -> Response {
     response.finish()
 }
 
-/// Any negative replica id means a consumer.
+/// Any negative replica id means a consumer. Kafka's id for debugging is that of a mirror.
 fn reader(body: &FetchRequest) -> Reader {
     if body.replica_id.0 >= 0 || body.replica_state.replica_id.0 >= 0 {
         Reader::Replica
+    } else if body.replica_id.0 == -2 {
+        Reader::Mirror
     } else {
         Reader::Consumer
     }
@@ -242,7 +244,7 @@ impl Responder {
         }
         // Followers already know the addresses of the brokers.
         match self.reader {
-            Reader::Consumer => response.finish_with_leaders(&hints.endpoints()),
+            Reader::Consumer | Reader::Mirror => response.finish_with_leaders(&hints.endpoints()),
             Reader::Replica => response.finish(),
         }
     }

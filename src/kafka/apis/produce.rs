@@ -332,6 +332,7 @@ fn has_message(error: &ProduceError, code: ErrorCode) -> bool {
     match error {
         ProduceError::Transaction(_) => is_translated,
         ProduceError::SeveralProducers
+        | ProduceError::Append(PartitionAppendError::ReadOnly(_))
         | ProduceError::Rejected(BatchRejection::OverOwnLimit(_)) => true,
         _ => !record_errors(error).is_empty(),
     }
@@ -358,6 +359,7 @@ fn reports_log_start_offset(error: &ProduceError) -> bool {
         ProduceError::Append(PartitionAppendError::Log(cause)) => {
             !matches!(cause, AppendError::NoRoom(_) | AppendError::Io(_))
         }
+        ProduceError::Append(PartitionAppendError::ReadOnly(_)) => true,
         ProduceError::Append(
             PartitionAppendError::Retired
             | PartitionAppendError::Offline

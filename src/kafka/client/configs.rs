@@ -157,23 +157,42 @@ impl Client {
         &mut self,
         resource: ConfigResource<'_>,
     ) -> Result<Vec<ConfigEntry>, ClientError> {
-        let (kind, name) = resource.encode();
-        let requested = DescribeConfigsResource::default()
-            .with_resource_type(kind)
-            .with_resource_name(name)
-            .with_configuration_keys(None);
+        let mut results = self.describe_resources(&[resource], true).await?;
+        results.pop().expect("there is a result for each resource")
+    }
+
+    /// Returns a result for each resource, with its configs sorted by name.
+    #[doc(hidden)]
+    pub async fn describe_resources(
+        &mut self,
+        resources: &[ConfigResource<'_>],
+        include_synonyms: bool,
+    ) -> Result<Vec<Result<Vec<ConfigEntry>, ClientError>>, ClientError> {
+        let requested = resources.iter().map(|resource| {
+            let (kind, name) = resource.encode();
+            DescribeConfigsResource::default()
+                .with_resource_type(kind)
+                .with_resource_name(name)
+                .with_configuration_keys(None)
+        });
         let request = DescribeConfigsRequest::default()
-            .with_resources(vec![requested])
-            .with_include_synonyms(true);
+            .with_resources(requested.collect())
+            .with_include_synonyms(include_synonyms);
         let response = self.connection.call(&request, DESCRIBE_CONFIGS_VERSION).await?;
-        let Some(result) = response.results.first() else {
-            return Err(self.connection.malformed("the response contains no resource"));
+        let outcome = |resource: &ConfigResource<'_>| {
+            let (kind, name) = resource.encode();
+            let mut results = response.results.iter();
+            let result =
+                results.find(|result| result.resource_type == kind && result.resource_name == name);
+            let result =
+                result.ok_or_else(|| self.connection.malformed("the response lacks a resource"))?;
+            let message = result.error_message.as_deref();
+            ClientError::check(result.error_code, message, || resource.to_string())?;
+            let mut entries: Vec<ConfigEntry> = result.configs.iter().map(entry).collect();
+            entries.sort_by(|a, b| a.name.cmp(&b.name));
+            Ok(entries)
         };
-        let message = result.error_message.as_deref();
-        ClientError::check(result.error_code, message, || resource.to_string())?;
-        let mut entries: Vec<ConfigEntry> = result.configs.iter().map(entry).collect();
-        entries.sort_by(|a, b| a.name.cmp(&b.name));
-        Ok(entries)
+        Ok(resources.iter().map(outcome).collect())
     }
 
     pub(super) async fn alter_configs(

@@ -20,7 +20,7 @@ use super::{Client, ClientError};
 const PRODUCE_VERSION: i16 = 12;
 /// The last version that identifies topics by name.
 const FETCH_VERSION: i16 = 12;
-const LIST_OFFSETS_VERSION: i16 = 8;
+pub(super) const LIST_OFFSETS_VERSION: i16 = 8;
 
 /// The timeout that the broker is given to make records durable.
 const PRODUCE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -142,7 +142,7 @@ impl Acks {
 }
 
 impl OffsetAt {
-    const fn number(self) -> i64 {
+    pub(super) const fn number(self) -> i64 {
         match self {
             Self::Latest => -1,
             Self::Earliest => -2,

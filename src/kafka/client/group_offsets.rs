@@ -53,6 +53,16 @@ pub struct PartitionOutcome {
 impl Client {
     /// All committed offsets of a group, sorted by topic and partition.
     pub async fn committed(&mut self, group: &str) -> Result<Vec<CommittedOffset>, ClientError> {
+        let committed = self.committed_with_metadata(group).await?;
+        Ok(committed.into_iter().map(|(offset, _)| offset).collect())
+    }
+
+    /// Like [`Client::committed`], with the metadata of each offset.
+    #[doc(hidden)]
+    pub async fn committed_with_metadata(
+        &mut self,
+        group: &str,
+    ) -> Result<Vec<(CommittedOffset, String)>, ClientError> {
         let version =
             self.connection.negotiate_version::<OffsetFetchRequest>(OFFSET_FETCH_VERSION)?;
         if version < OFFSET_FETCH_VERSION_MIN {
@@ -77,15 +87,17 @@ impl Client {
             response.groups.first().map_or(response.error_code, |result| result.error_code);
         ClientError::check(error_code, None, || group_label(group))?;
         let mut committed = Vec::new();
-        let mut add = |topic: &str, index: i32, error_code, offset, leader_epoch| {
-            committed.push(CommittedOffset {
-                topic: topic.to_owned(),
-                partition: PartitionIndex::new(index),
-                offset: Offset::new(offset),
-                leader_epoch: LeaderEpoch::new(leader_epoch),
-            });
-            ClientError::check(error_code, None, || format!("{topic}-{index}"))
-        };
+        let mut add =
+            |topic: &str, index: i32, error_code, offset, leader_epoch, metadata: Option<&str>| {
+                let offset = CommittedOffset {
+                    topic: topic.to_owned(),
+                    partition: PartitionIndex::new(index),
+                    offset: Offset::new(offset),
+                    leader_epoch: LeaderEpoch::new(leader_epoch),
+                };
+                committed.push((offset, metadata.unwrap_or_default().to_owned()));
+                ClientError::check(error_code, None, || format!("{topic}-{index}"))
+            };
         // Only one of the two lists exists in each version, and their types differ.
         for topic in response.groups.iter().take(1).flat_map(|group| &group.topics) {
             for row in &topic.partitions {
@@ -95,6 +107,7 @@ impl Client {
                     row.error_code,
                     row.committed_offset,
                     row.committed_leader_epoch,
+                    row.metadata.as_deref(),
                 )?;
             }
         }
@@ -106,11 +119,12 @@ impl Client {
                     row.error_code,
                     row.committed_offset,
                     row.committed_leader_epoch,
+                    row.metadata.as_deref(),
                 )?;
             }
         }
-        committed.retain(|entry| entry.offset > Offset::NONE);
-        committed.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        committed.retain(|(entry, _)| entry.offset > Offset::NONE);
+        committed.sort_by(|(a, _), (b, _)| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
         Ok(committed)
     }
 

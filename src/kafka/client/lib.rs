@@ -1,9 +1,9 @@
-//! The Kafka client of the command line.
+//! The Kafka client of the command line and of the mirror.
 //!
 //! A [`Client`] is a connection to one broker. It belongs to one task, has one request in flight at
 //! a time, and does not follow partition leaders; `cluster` builds on it to do so, and
-//! `group_member` on that. Responses are parsed by the generated decoder without the allocation
-//! guard that protects the broker, so connect only to trusted brokers.
+//! `group_member` on that. Only the responses that a mirror gets pass the allocation guard
+//! that protects the broker, so make other calls only to trusted brokers.
 
 #![deny(unsafe_code)]
 
@@ -23,6 +23,7 @@ mod group_offsets;
 mod groups;
 mod kafka_tools;
 mod log_dirs;
+pub mod mirroring;
 mod partitions;
 mod quorum;
 mod quotas;
@@ -87,13 +88,8 @@ impl Client {
         args: Connect<'_>,
         security: &ClientSecurity,
     ) -> Result<Self, ClientError> {
-        let connection = Connection::open(args, security).await?;
+        let connection = Connection::open(args, security, None).await?;
         Ok(Self { connection, retry_policy: RetryPolicy::default() })
-    }
-
-    /// Makes calls return retriable errors instead of retrying.
-    fn without_retries(self) -> Self {
-        Self { retry_policy: RetryPolicy::NEVER, ..self }
     }
 
     /// The address to which the connection was opened.

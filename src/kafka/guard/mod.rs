@@ -9,6 +9,8 @@
 //! The same walk strips the fields that the generated decoder is too old for ([`strip_new_fields`],
 //! used by `codec::newer_versions`).
 //!
+//! The client checks the responses that a mirror gets in the same way ([`check_response`]).
+//!
 //! `compat/run layouts` generates the layouts from Kafka's message definitions.
 
 mod footprint;
@@ -20,7 +22,7 @@ mod walk;
 pub(super) use footprint::{Footprint, Weights};
 pub use generated::*;
 pub use schema::{Field, Kind, TAGGED_FIELDS};
-pub use walk::{ELEMENTS_MAX, Stripped, check, strip_new_fields};
+pub use walk::{ELEMENTS_MAX, Stripped, check, check_response, strip_new_fields};
 pub(super) use walk::{measure, with_valid_text};
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use bytes::{Bytes, BytesMut};
 use highwater_types::wire::{Malformed, Reader, TEXT_BYTES_MAX, Writer};
 
 use super::footprint::{Footprint, Weights};
+use super::generated::responses::RESPONSES;
 use super::schema::{Field, Kind, TAGGED_FIELDS};
 
 /// The maximum number of array elements and tagged fields that [`check`] accepts. The broker limits
@@ -37,6 +38,23 @@ pub(crate) fn measure(
     let mut walk = Walk { weights, bytes_max, ..Walk::new(body, version, flexible) };
     walk.fields(fields)?;
     Ok(walk.footprint)
+}
+
+/// Validates the body of a response, and returns an estimate of the memory that it needs once it is
+/// decoded and converted. Fails above `bytes_max`. Returns `None` for an API without a layout.
+pub fn check_response(
+    key: i16,
+    version: i16,
+    flexible: bool,
+    body: &[u8],
+    bytes_max: usize,
+) -> Option<Result<usize, Malformed>> {
+    const WEIGHTS: Weights = Weights { element: 256, number: 8, text_byte: 1 };
+    let (_, fields) = RESPONSES.iter().find(|(known, _)| *known == key)?;
+    Some(
+        measure(fields, version, flexible, body, WEIGHTS, bytes_max)
+            .map(|footprint| footprint.bytes),
+    )
 }
 
 /// Returns a copy of `body` with invalid UTF-8 in strings replaced by U+FFFD.

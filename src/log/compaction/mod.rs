@@ -23,7 +23,6 @@ mod newest;
 mod output;
 mod rewrite;
 mod round;
-pub(crate) mod round_mark;
 mod source;
 mod spill;
 mod superseded;
@@ -40,9 +39,9 @@ pub use self::assess::{Assessment, CleanerState, assess};
 pub use self::filter::CleanerStats;
 pub use self::key_map::KeyMapLimits;
 pub use self::round::Round;
-pub use self::round_mark::{mark_round, unfinished_round_end};
 pub use self::source::CleaningSource;
 pub use self::swap::{ReplaceError, Replacement};
+pub use crate::round_mark::{mark_round, unfinished_round_end};
 
 /// The offsets that a round maps: from the end of the previous round to the first uncleanable
 /// offset.

@@ -16,11 +16,11 @@ use super::filter::{CleanerStats, Filter, Rules};
 use super::groups::{SegmentSize, group};
 use super::newest::{FirstPass, NewestRecords};
 use super::output::Output;
-use super::round_mark;
 use super::source::{CleaningSource, SegmentScan};
 use super::swap::Replacement;
 use super::transactions::CleanedTransactions;
 use super::{CleanError, CleaningLimits, DirtyRange, Throttler};
+use crate::round_mark;
 use crate::segment::Segment;
 
 /// A cleaning round in progress.

@@ -238,11 +238,16 @@ impl ProducerState {
         if !batch.header.has_producer_id() {
             return Ok(());
         }
-        self.activity = Activity::Appended { now: seconds(now) };
+        self.note_append(now);
         match batch.origin {
             Origin::Client(_) => self.admit(&batch.header, now).map_err(AppendError::NoRoom),
             Origin::Coordinator | Origin::Marker(_) => Ok(()),
         }
+    }
+
+    /// Sets the time from which the producers of the next batches count as idle.
+    pub(crate) fn note_append(&mut self, now: Timestamp) {
+        self.activity = Activity::Appended { now: seconds(now) };
     }
 
     /// Evicts the producers that `eviction` has selected.

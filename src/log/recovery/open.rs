@@ -21,12 +21,12 @@ use super::loss_mark;
 use super::partition_directory::{PartitionDirectory, SyncTime};
 use super::progress::{NoProgress, RecoveryProgress};
 use super::tier_manifest;
-use crate::compaction::round_mark;
 use crate::error::OpenError;
 use crate::leader_epochs::LeaderEpochCache;
 use crate::producer_state::snapshots::SnapshotBatches;
 use crate::producer_state::unreplicated::UnreplicatedTxns;
 use crate::read::view::{LogView, gaps_below, index_gap_bytes_max};
+use crate::round_mark;
 use crate::segment::active::{ActiveSegment, ActiveState};
 use crate::segment::index::{EntryCounts, SegmentIndex};
 use crate::segment::{Segment, SegmentFiles, SegmentList};
@@ -195,11 +195,12 @@ impl Log {
         cache: Option<Arc<BlockCache>>,
         progress: &dyn RecoveryProgress,
     ) -> Result<Self, OpenError> {
+        let round_end = round_mark::highest_end(&found.names).unwrap_or(Offset::ZERO);
+        let args = OpenLog { cleaned_to: args.cleaned_to.max(round_end), ..args };
         let directory: Arc<Path> = args.directory.clone().into();
         let failed = |source| OpenError::Io { directory: args.directory.clone(), source };
         let files = args.env.files.as_ref();
         let lost_start = args.mark_lost_start(evidence, &found.names);
-        let round_end = round_mark::highest_end(&found.names);
         let mut names = complete_swaps(files, &directory, found.names).map_err(failed)?;
         let remote = tier_manifest::load(&args, &mut names, cache);
         let remote = remote.map_err(|error| OpenError::from_io(error, &args.directory))?;
@@ -227,8 +228,6 @@ impl Log {
         let saved_epochs = Arc::new(truncate(&saved_epochs));
         let mut log = Self::from_loaded(args, directory, loaded, epochs, unsynced);
         log.lost_start = lost_start;
-        log.formerly_compacted_to =
-            log.formerly_compacted_to.max(round_end.unwrap_or(Offset::ZERO));
         log.has_metadata = found.has_metadata;
         // A directory that a previous run created but never wrote to may not have been synced;
         // treat it as new.

@@ -19,6 +19,7 @@ use highwater_records::batch::{BatchHeader, HEADER_LEN};
 use highwater_records::builder::{BatchBuilder, BatchTemplate};
 use highwater_records::marker::read_marker;
 use highwater_records::record::Records;
+use highwater_records::scan::StoredBatch;
 use highwater_types::wire::{Reader, Writer};
 use highwater_types::{Offset, PartitionIndex, Timestamp, TopicId, TopicName, TransactionResult};
 
@@ -91,6 +92,15 @@ pub(crate) fn settle_intent(
 }
 
 impl Event {
+    /// Returns `None` if `batch` is not an event.
+    pub fn of(batch: &StoredBatch<'_>) -> io::Result<Option<Self>> {
+        let Some(header) = batch.header().filter(BatchHeader::is_control) else { return Ok(None) };
+        Ok(match Control::of(&header, batch.bytes())? {
+            Control::Event(event) => Some(event),
+            Control::Marker(_) | Control::Other => None,
+        })
+    }
+
     pub fn to_batch(&self, now: Timestamp) -> io::Result<Vec<u8>> {
         let mut value = Writer::new(64, false);
         value.int16(VERSION);

@@ -34,4 +34,5 @@ pub use self::checkpoint::{CHECKPOINT_FILE, run_files_of};
 pub use self::index::{CheckpointWork, ScheduleIndex, WrittenRuns};
 pub use self::removals::RemovedTarget;
 pub use self::run::is_index_damage;
+pub(crate) use self::run::is_index_file;
 pub use self::timer::{Timer, TimerKey, target_hash};

@@ -36,6 +36,11 @@ const KEYS_PER_FILTER_WORD: usize = 8;
 pub(super) const FILE_PREFIX: &str = "schedule-index.";
 pub(super) const RUN_SUFFIX: &str = ".run";
 
+/// True for the runs and the checkpoint of an index.
+pub(crate) fn is_index_file(name: &str) -> bool {
+    name.starts_with(FILE_PREFIX)
+}
+
 #[derive(Debug)]
 pub(super) struct Run {
     pub(super) id: u64,

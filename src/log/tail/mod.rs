@@ -121,6 +121,10 @@ impl TailWriter {
         &self.tail
     }
 
+    pub(super) fn pool(&self) -> &TailPool {
+        &self.pool
+    }
+
     /// Returns a buffer for a batch of `len` bytes with this file position and base offset. It is
     /// invisible until [`TailWriter::publish`]. Without memory or readers, clears the cache and
     /// returns `None`.

@@ -14,6 +14,7 @@ use highwater_types::{LeaderEpoch, Offset, Timestamp};
 
 use super::log::Log;
 use crate::error::AppendError;
+use crate::leader_epochs::LeaderEpochCache;
 use crate::loss::{SKIPPED_OFFSETS, empty_batch};
 use crate::producer_state::checks::AppendCheck;
 use crate::segment::active::{ActiveSegment, ActiveState, IncomingBatch};
@@ -54,17 +55,17 @@ impl Log {
         if self.is_prepared(epoch) {
             return Ok(());
         }
-        self.write_preparation(epoch).map_err(|error| self.classify_error(error))
-    }
-
-    fn write_preparation(&mut self, epoch: LeaderEpoch) -> io::Result<()> {
-        let mut contents = Vec::new();
-        if !self.has_metadata {
-            contents.push((PARTITION_METADATA, partition_metadata::encode(self.topic_id)));
-        }
         let mut epochs = Arc::clone(&self.leader_epoch_cache);
         if epochs.is_newer(epoch) {
             epochs = Arc::new(epochs.with_epoch(epoch, self.log_end_offset));
+        }
+        self.write_preparation(epochs).map_err(|error| self.classify_error(error))
+    }
+
+    pub(super) fn write_preparation(&mut self, epochs: Arc<LeaderEpochCache>) -> io::Result<()> {
+        let mut contents = Vec::new();
+        if !self.has_metadata {
+            contents.push((PARTITION_METADATA, partition_metadata::encode(self.topic_id)));
         }
         if epochs != self.checkpointed_epochs && !self.is_cache {
             contents.push((LEADER_EPOCH_CHECKPOINT, leader_epochs::encode(epochs.entries())));
@@ -199,7 +200,11 @@ impl Log {
         }
     }
 
-    fn maybe_roll(&mut self, incoming: &IncomingBatch, now: Timestamp) -> io::Result<()> {
+    pub(super) fn maybe_roll(
+        &mut self,
+        incoming: &IncomingBatch,
+        now: Timestamp,
+    ) -> io::Result<()> {
         self.write_missing_base_snapshot()?;
         if self.active.should_roll(incoming, &self.settings, now)? {
             self.roll(now)?;
@@ -321,7 +326,11 @@ impl Log {
         self.producer_state.completed_by(header, read_marker(header, batch)?)?.aborted()
     }
 
-    fn index_aborted(&mut self, aborted: &AbortedEntry, now: Timestamp) -> Result<(), AppendError> {
+    pub(super) fn index_aborted(
+        &mut self,
+        aborted: &AbortedEntry,
+        now: Timestamp,
+    ) -> Result<(), AppendError> {
         // An index that started with this entry would permanently hide the loss of earlier entries.
         if self.active.segment.is_txn_index_unusable() {
             self.roll(now).map_err(|error| self.classify_error(error))?;
@@ -329,7 +338,7 @@ impl Log {
         self.active.write_aborted(aborted).map_err(|error| self.roll_back_write(error))
     }
 
-    fn roll_back_write(&mut self, error: io::Error) -> AppendError {
+    pub(super) fn roll_back_write(&mut self, error: io::Error) -> AppendError {
         match self.active.truncate_failed_write() {
             Ok(()) => self.classify_error(error),
             Err(truncate_error) => self.fail(truncate_error),
@@ -337,7 +346,7 @@ impl Log {
     }
 
     /// Running out of disk space or file descriptors is retriable; any other error fails the log.
-    fn classify_error(&mut self, error: io::Error) -> AppendError {
+    pub(super) fn classify_error(&mut self, error: io::Error) -> AppendError {
         if is_resource_exhausted(&error) { AppendError::NoRoom(error) } else { self.fail(error) }
     }
 }

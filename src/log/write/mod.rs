@@ -2,6 +2,7 @@
 //!
 //! - `append`: appending batches, assigning leader epochs and rolling segments.
 //! - `stored`: appending batches that another log has stored.
+//! - `follower`: appending a mirror's batches.
 //! - `retention`: deleting segments by time, size and log start offset.
 //! - `remote`: the segments of a tiered log that are in the object store.
 //! - `interim_snapshot`: producer snapshots within the active segment, which shorten recovery.
@@ -13,6 +14,7 @@
 pub(super) mod append;
 pub(super) mod directory_sync;
 pub(super) mod disk_full;
+pub(super) mod follower;
 pub(super) mod index_rewrite;
 pub(super) mod interim_snapshot;
 #[allow(clippy::module_inception)]

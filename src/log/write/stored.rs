@@ -22,8 +22,8 @@ impl Log {
         while !batches.is_empty() {
             let (fitting, rest) = batches.split_at(self.fitting_bytes(batches));
             if fitting.is_empty() && self.active.position == 0 {
-                let cause = "a batch is too far from the log end offset to be indexed";
-                return Err(io::Error::new(io::ErrorKind::InvalidData, cause));
+                self.skip_to_first(batches)?;
+                continue;
             }
             let position = self.active.position;
             self.active.log()?.write_all_at(fitting, position)?;
@@ -34,6 +34,16 @@ impl Log {
             batches = rest;
         }
         Ok(())
+    }
+
+    /// Starts a segment at a batch that follows a gap too wide for an index.
+    fn skip_to_first(&mut self, batches: &[u8]) -> io::Result<()> {
+        let first = StoredBatch::first(batches).map(|batch| batch.offset_field());
+        let Some(offset) = first.filter(|offset| *offset > self.active_base_offset()) else {
+            let cause = "a batch spans too many offsets to be indexed";
+            return Err(io::Error::new(io::ErrorKind::InvalidData, cause));
+        };
+        self.roll_at(offset, self.env.clock.wall())
     }
 
     /// The size of the first batches, as far as the active segment can take them.
@@ -61,14 +71,21 @@ impl Log {
             if let Some(aborted) = self.abort_entry_for(batch.bytes(), &header) {
                 self.active.write_aborted(&aborted)?;
             }
+        }
+        self.apply_written(batch);
+        Ok(())
+    }
+
+    /// Updates the producer state, the indexes and the log end offset.
+    pub(super) fn apply_written(&mut self, batch: &StoredBatch<'_>) {
+        if let Some(header) = batch.header() {
             self.apply_to_producers(batch.bytes(), &header);
         }
         self.apply_to_segment(&incoming(batch));
-        Ok(())
     }
 }
 
-fn incoming(batch: &StoredBatch<'_>) -> IncomingBatch {
+pub(super) fn incoming(batch: &StoredBatch<'_>) -> IncomingBatch {
     IncomingBatch {
         size: batch.bytes().len() as u64,
         last_offset: batch.last_offset(),

@@ -274,7 +274,7 @@ fn preserved_records(image: &Image, latest: &Image) -> Vec<MetadataRecord> {
                     leader_epoch: later.leader_epoch,
                     partition_epoch: later.partition_epoch,
                     directories,
-                    ..state.to_record(topic, index)
+                    ..state.to_record(topic.id, index)
                 }));
             }
         }

@@ -8,11 +8,13 @@
 use std::ops::Range;
 
 use highwater_records::scan::{ScanEnd, StoredBatch, scan};
-use highwater_types::{BrokerId, LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp};
+use highwater_types::{
+    BrokerId, LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp, TopicId,
+};
 
 use super::batches::{self, BatchWriter};
 use crate::apply::Replay;
-use crate::image::{Image, PartitionState, Topic};
+use crate::image::{Image, PartitionState};
 use crate::records::{
     ConfigRecord, ControlRecord, FeatureLevel, METADATA_VERSION, MetadataRecord, OpaqueKey,
     PartitionRecord, ProducerIds, TopicRecord, Versioned,
@@ -141,7 +143,7 @@ fn topics(image: &Image, emit: &mut impl FnMut(MetadataRecord)) {
             topic_id: topic.id,
         }));
         for (index, state) in (0..).map(PartitionIndex::new).zip(&topic.partitions) {
-            emit(MetadataRecord::Partition(state.to_record(topic, index)));
+            emit(MetadataRecord::Partition(state.to_record(topic.id, index)));
         }
     }
 }
@@ -176,11 +178,15 @@ fn opaque_records(
 }
 
 impl PartitionState {
-    pub(super) fn to_record(&self, topic: &Topic, partition: PartitionIndex) -> PartitionRecord {
+    pub(crate) fn to_record(
+        &self,
+        topic_id: TopicId,
+        partition: PartitionIndex,
+    ) -> PartitionRecord {
         let some = |ids: &Vec<BrokerId>| (!ids.is_empty()).then(|| ids.clone());
         PartitionRecord {
             partition,
-            topic_id: topic.id,
+            topic_id,
             replicas: self.replicas.clone(),
             isr: self.isr.clone(),
             removing_replicas: self.removing_replicas.clone(),

@@ -42,12 +42,23 @@ impl MetadataStore {
 
     /// Creates topics in one append to the metadata log; one result per topic, in order. Blocks.
     pub fn add_topics(&self, topics: Vec<NewTopic>) -> Vec<Result<TopicId, ChangeError>> {
+        self.add_topics_with_ids(topics, Vec::new())
+    }
+
+    /// Like [`Self::add_topics`]. A topic gets the id at its position, if there is one.
+    pub fn add_topics_with_ids(
+        &self,
+        topics: Vec<NewTopic>,
+        ids: Vec<Option<TopicId>>,
+    ) -> Vec<Result<TopicId, ChangeError>> {
         let count = topics.len();
         if let Err(limit) = self.admit(Addition::Topics(&topics)) {
             return (0..count).map(|_| Err(ChangeError::OverLimit(limit))).collect();
         }
         let plan = move |planner: &mut Planner| {
-            topics.into_iter().map(|topic| planner.create_topic(topic)).collect()
+            let mut ids = ids.into_iter();
+            let create = |topic| planner.create_topic(topic, ids.next().flatten());
+            topics.into_iter().map(create).collect()
         };
         let results = self.change(plan).unwrap_or_else(|error| fail_all(count, &error));
         results.into_iter().map(|result| result.map_err(ChangeError::Failed)).collect()
@@ -103,7 +114,7 @@ impl MetadataStore {
         Ok(self.append(records)?)
     }
 
-    fn admit(&self, addition: Addition<'_>) -> Result<(), SizeLimitExceeded> {
+    pub(super) fn admit(&self, addition: Addition<'_>) -> Result<(), SizeLimitExceeded> {
         self.size_limit.lock().admit(&self.image(), addition)
     }
 }

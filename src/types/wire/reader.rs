@@ -193,7 +193,7 @@ impl<'a> Reader<'a> {
 
     /// Reads one tagged field and returns its tag and value.
     #[inline]
-    pub(super) fn tagged_field(&mut self) -> Result<(u32, &'a [u8]), Malformed> {
+    pub fn tagged_field(&mut self) -> Result<(u32, &'a [u8]), Malformed> {
         let tag = self.varint()?;
         let size = self.varint()? as usize;
         Ok((tag, self.take(size)?))

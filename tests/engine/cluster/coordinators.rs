@@ -272,6 +272,7 @@ fn a_list_of_all_shards_is_repeated_after_a_move_and_fails_while_they_keep_movin
     let bootstrap = cluster.running(1).bootstrap_servers();
     let mut list_with_moves = |moves: usize, timeout| {
         let options = ClusterOptions {
+            memory: None,
             bootstrap: bootstrap.clone(),
             client_id: "test".to_owned(),
             timeout,

@@ -53,5 +53,7 @@ targets! {
     quorum_state: seeds::golden("quorum-state"), targets::quorum_state;
     frame_reader: seeds::streams(), frames::frame_reader;
     request_body: seeds::requests(), targets::request_body;
+    response_body: seeds::responses(), targets::response_body;
+    fetched_batches: seeds::logs(), targets::fetched_batches;
     produce_body: seeds::requests_of(0), targets::produce_body;
 }

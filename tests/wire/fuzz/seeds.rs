@@ -238,6 +238,17 @@ pub fn requests() -> Vec<Seed> {
     seeds(captured().into_iter().chain(quorum).chain(share), no_repair)
 }
 
+/// Kafka's responses of the APIs that a mirror uses, each after its API key and version.
+pub fn responses() -> Vec<Seed> {
+    let guarded = crate::captures::all().into_iter().filter_map(|capture| {
+        let head = [capture.key, capture.version].map(|number| number as u8);
+        let is_guarded =
+            highwater_kafka::guard::check_response(capture.key, 0, false, &[], 0).is_some();
+        Some([&head[..], &capture.response.filter(|_| is_guarded)?].concat())
+    });
+    seeds(guarded, no_repair)
+}
+
 /// The requests of a recording, each with a header.
 fn recorded(compressed: &[u8]) -> Vec<Vec<u8>> {
     let steps = crate::recording::steps(compressed).into_iter();

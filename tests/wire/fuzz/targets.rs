@@ -357,6 +357,41 @@ pub fn request_body(input: &[u8]) -> Allowance {
     Allowance(OVERHEAD + 1024 * input.len())
 }
 
+/// A response that passes the guard must decode in bounded memory.
+pub fn response_body(input: &[u8]) -> Allowance {
+    if let [key, version, body @ ..] = input
+        && let [key, version] = [*key, *version].map(i16::from)
+        && highwater_kafka::guard::check_response(key, 0, false, &[], 0).is_some()
+        && let api = crate::peer::api(key)
+        && api.versions.contains(&version)
+        && let checked = highwater_kafka::guard::check_response(
+            key,
+            version,
+            api.is_flexible(version),
+            body,
+            usize::MAX,
+        )
+        && checked.is_some_and(|checked| checked.is_ok())
+    {
+        let _ = messages::response(key, version, Bytes::copy_from_slice(body));
+    }
+    Allowance(OVERHEAD + 1024 * input.len())
+}
+
+/// What a mirror accepts is in order, and has valid checksums.
+pub fn fetched_batches(input: &[u8]) -> Allowance {
+    let (batches, _) = highwater_log::VerifiedBatches::verify(input);
+    let mut next = highwater::types::Offset::ZERO;
+    for batch in batches.iter() {
+        assert!(
+            batch.verify().is_ok() && (next..=batch.last_offset()).contains(&batch.offset_field())
+        );
+        next = batch.last_offset().plus(1);
+    }
+    assert!(batches.end_of_gaps(highwater::types::Offset::ZERO) <= Some(next));
+    Allowance(OVERHEAD)
+}
+
 pub fn produce_body(input: &[u8]) -> Allowance {
     if let Some((api, version, body)) = supported_request(input)
         && api.key == 0

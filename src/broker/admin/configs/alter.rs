@@ -7,12 +7,14 @@
 use std::collections::{BTreeMap, HashSet};
 
 use highwater_config::{
-    self as config, BrokerScope, InvalidOverride, ListChangeError, Overrides, Setting,
+    self as config, BrokerScope, InvalidOverride, ListChangeError, Overrides, Setting, mirror,
     reject_restart_only, validate_broker_overrides, validate_changes, validate_effective_settings,
     validate_group_overrides, validate_tiering_change, validate_tls_changes,
     validate_topic_overrides,
 };
-use highwater_metadata::{Addition, ChangeError, ConfigChange, ConfigResource, Image};
+use highwater_metadata::{
+    Addition, ChangeError, ConfigChange, ConfigResource, Image, ReadOnlyTopic,
+};
 use highwater_observe as observe;
 use highwater_observe::warn;
 use highwater_security::tls::Prepared;
@@ -24,7 +26,7 @@ use super::change::{
 };
 use super::resource::{NotThisBroker, ResourceName, ResourceType, broker_resource, topic_resource};
 use super::{BrokerConfigs, loggers, tls};
-use crate::admin::{Admin, Mode};
+use crate::admin::{Admin, Mode, is_read_only};
 use crate::internal_topics::is_internal;
 use crate::telemetry::{InvalidSubscription, Subscription};
 
@@ -42,6 +44,7 @@ impl Admin<'_> {
         };
         let broker_keys = tls::broker_keys(&request.resources);
         let mut planned = planner.plan_all(request.resources);
+        let refused = self.refuse_copied_configs(&image, &mut planned);
         let stores = self.prepare_tls(&planner.configs, broker_keys, &mut planned);
         let valid = planned.iter_mut().flat_map(|change| &mut change.result);
         let changes: Vec<ConfigChange> = valid.flat_map(std::mem::take).collect();
@@ -59,7 +62,26 @@ impl Admin<'_> {
         };
         let written = written
             .map_err(|error| error.map(|cause| AlterConfigError::Storage(cause.to_string())));
-        planned.into_iter().map(|change| change.outcome(&written)).collect()
+        let refusal = Err(ChangeError::ReadOnly(ReadOnlyTopic));
+        let outcome = |(change, is_refused): (PlannedChange, bool)| {
+            change.outcome(if is_refused { &refusal } else { &written })
+        };
+        planned.into_iter().zip(refused).map(outcome).collect()
+    }
+
+    /// Drops the changes of the read-only topics whose copied configs would change, and returns
+    /// which those are.
+    fn refuse_copied_configs(&self, image: &Image, planned: &mut [PlannedChange]) -> Vec<bool> {
+        let is_copied = |change: &ConfigChange| {
+            matches!(&change.resource, ConfigResource::Topic(name) if is_read_only(image, name.as_str()))
+                && mirror::is_copied_config(&change.key)
+                && self.mirror.is_none_or(|mirror| !mirror.excludes_config(&change.key))
+        };
+        let refuse = |planned: &mut PlannedChange| {
+            let changes = planned.result.as_mut().ok();
+            changes.filter(|changes| changes.iter().any(is_copied)).map(Vec::clear).is_some()
+        };
+        planned.iter_mut().map(refuse).collect()
     }
 
     fn write_changes(
@@ -80,7 +102,7 @@ impl Admin<'_> {
     }
 
     /// Applies the changed configs. Only a change of the broker config affects all topics.
-    fn apply_configs(&self, resources: &HashSet<ConfigResource>) {
+    pub(crate) fn apply_configs(&self, resources: &HashSet<ConfigResource>) {
         let image = self.metadata.image();
         let mut topics = Vec::new();
         for resource in resources {
@@ -182,10 +204,11 @@ impl ChangePlanner<'_> {
         };
         let mut after = apply_change(&current_overrides, change, config::table::topic)?;
         if matches!(change, KeyChange::Replace(_)) {
-            for key in config::DELIVERY_STATE {
-                if let Some(value) = current_overrides.get(key) {
-                    after.entry(key.to_owned()).or_insert_with(|| value.clone());
-                }
+            let is_state = |key: &str| {
+                config::DELIVERY_STATE.contains(&key) || key.starts_with(mirror::STATE_PREFIX)
+            };
+            for (key, value) in current_overrides.iter().filter(|(key, _)| is_state(key)) {
+                after.entry(key.clone()).or_insert_with(|| value.clone());
             }
         }
         if name.is_empty() {
@@ -193,6 +216,7 @@ impl ChangePlanner<'_> {
         }
         let topic = TopicName::new(name)?;
         validate_topic_overrides(self.configs.layers(), &after)?;
+        mirror::reject_state_change(&current_overrides, &after).map_err(InvalidOverride::from)?;
         validate_tiering_change(&current_overrides, &after, is_internal(name))
             .map_err(InvalidOverride::from)?;
         if is_internal(name) {
@@ -401,7 +425,7 @@ fn value_after(
 
 /// Returns the metadata records that turn one set of overrides into another. Unchanged keys need
 /// none.
-fn diff_overrides(
+pub(crate) fn diff_overrides(
     resource: &ConfigResource,
     current_overrides: &BTreeMap<String, String>,
     after: &BTreeMap<String, String>,

@@ -23,7 +23,7 @@ use highwater_config::{
 };
 use highwater_metadata::{ConfigResource, Image};
 
-pub(crate) use alter::check_shapes;
+pub(crate) use alter::{check_shapes, diff_overrides};
 pub use change::{
     AlterConfigError, AlterConfigOutcome, AlterConfigs, ConfigOperation, KeyChange, ResourceChange,
 };

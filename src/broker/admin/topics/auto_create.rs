@@ -1,7 +1,7 @@
 //! Automatic topic creation on first use (`auto.create.topics.enable`; Kafka's
 //! `AutoTopicCreationManager`).
 
-use highwater_metadata::{ChangeError, Image};
+use highwater_metadata::{ChangeError, Image, ReadOnlyTopic};
 use highwater_observe::warn;
 use highwater_types::TopicName;
 
@@ -26,7 +26,7 @@ impl Admin<'_> {
         image: &Image,
         mut names: impl Iterator<Item = &'a str>,
     ) -> bool {
-        self.settings.auto_create_topics_enable && names.any(|name| is_missing(image, name))
+        self.settings.auto_create_topics_enable && names.any(|name| self.may_create(image, name))
     }
 
     /// Creates the missing topics among `names` with the broker's defaults, in one append to the
@@ -35,7 +35,7 @@ impl Admin<'_> {
     pub(crate) fn auto_create<'a>(&self, names: impl Iterator<Item = &'a str>) -> Vec<NotCreated> {
         let _changes = self.lock_changes();
         let image = self.metadata.image();
-        let mut missing: Vec<&str> = names.filter(|name| is_missing(&image, name)).collect();
+        let mut missing: Vec<&str> = names.filter(|name| self.may_create(&image, name)).collect();
         missing.sort_unstable();
         missing.dedup();
         let specs = missing.into_iter().map(|name| self.spec_of(name)).collect();
@@ -64,6 +64,9 @@ impl Admin<'_> {
         name: &str,
         configs: &[(&str, &str)],
     ) -> Result<(), ChangeError<CreateTopicError>> {
+        if self.is_reserved(name) && self.metadata.image().topic(name).is_none() {
+            return Err(ChangeError::ReadOnly(ReadOnlyTopic));
+        }
         let configs =
             configs.iter().map(|&(key, value)| (key.into(), Some(value.into()))).collect();
         let topics = vec![TopicSpec { configs, ..TopicSpec::with_defaults(name) }];
@@ -72,6 +75,15 @@ impl Admin<'_> {
         let mut outcomes = self.create_planned(planned).into_iter();
         let failed = outcomes.find_map(|(name, result)| not_created(name, result.err()?));
         failed.map_or(Ok(()), |failed| Err(failed.error))
+    }
+
+    fn may_create(&self, image: &Image, name: &str) -> bool {
+        is_missing(image, name) && !self.is_reserved(name)
+    }
+
+    /// A local topic with a name that the mirror has selected would hide the source's.
+    pub(crate) fn is_reserved(&self, name: &str) -> bool {
+        self.mirror.is_some_and(|mirror| mirror.reserves_topic(name))
     }
 
     fn spec_of(&self, name: &str) -> TopicSpec {

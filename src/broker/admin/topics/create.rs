@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, Once};
 
+use highwater_config::mirror::reject_state_change;
 use highwater_config::{
     BrokerSettings, InvalidOverride, ineffective_overrides, reject_delivery_change, table,
     validate_tiering_change, validate_topic_overrides,
@@ -288,7 +289,7 @@ impl IdentifiedTopic {
 }
 
 impl PlannedTopic {
-    fn to_new_topic(&self) -> NewTopic {
+    pub(super) fn to_new_topic(&self) -> NewTopic {
         NewTopic {
             name: self.name.clone(),
             partitions: self.partitions.clone(),
@@ -384,6 +385,7 @@ fn plan_one(
     if is_internal(name.as_str()) {
         reject_delivery_change(&BTreeMap::new(), &configs).map_err(InvalidOverride::from)?;
     }
+    reject_state_change(&BTreeMap::new(), &configs).map_err(InvalidOverride::from)?;
     validate_tiering_change(&BTreeMap::new(), &configs, is_internal(name.as_str()))
         .map_err(InvalidOverride::from)?;
     let (partitions, replication_factor) = assign_replicas(rules, placer, spec)?;

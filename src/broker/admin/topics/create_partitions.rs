@@ -4,13 +4,13 @@ use std::collections::HashSet;
 
 use highwater_metadata::replicas::ReplicaPlacer;
 use highwater_metadata::{
-    Addition, ChangeError, DryRun, Image, MetadataError, SizeLimitExceeded, Topic,
+    Addition, ChangeError, DryRun, Image, MetadataError, ReadOnlyTopic, SizeLimitExceeded, Topic,
 };
 use highwater_types::{BrokerId, PartitionIndex, TopicId};
 
 use super::assignment::InvalidAssignment;
 use super::{BATCH_RECORDS_MAX, Mode, assignment};
-use crate::admin::Admin;
+use crate::admin::{Admin, is_read_only};
 
 /// A request to add partitions to topics.
 #[derive(Clone, Debug)]
@@ -114,6 +114,9 @@ impl Admin<'_> {
         let apply = |(name, result): (String, Result<PlannedPartitions, CreatePartitionsError>)| {
             let result =
                 result.map_err(ChangeError::Failed).and_then(|growth| match request.mode {
+                    _ if is_read_only(&self.metadata.image(), &name) => {
+                        Err(ChangeError::ReadOnly(ReadOnlyTopic))
+                    }
                     Mode::ValidateOnly => {
                         growth.check_size(&mut dry_run).map_err(ChangeError::OverLimit)
                     }

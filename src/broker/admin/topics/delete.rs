@@ -2,10 +2,10 @@
 
 use std::collections::HashSet;
 
-use highwater_metadata::{Image, MetadataError, TopicRef};
+use highwater_metadata::{ChangeError, Image, MetadataError, ReadOnlyTopic, TopicRef};
 use highwater_types::{TopicId, TopicName, Uuid};
 
-use crate::admin::Admin;
+use crate::admin::{Admin, is_read_only};
 
 /// A topic to delete, identified by either its name or its id.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -24,7 +24,7 @@ pub struct DeleteTopicOutcome {
     /// The id, or zero if unknown.
     pub id: TopicId,
     /// The result of the deletion.
-    pub result: Result<(), DeleteTopicError>,
+    pub result: Result<(), ChangeError<DeleteTopicError>>,
 }
 
 /// Why a topic was not deleted. The messages are Kafka's.
@@ -69,6 +69,7 @@ impl Admin<'_> {
         }
         let _changes = self.lock_changes();
         let planned = plan(&self.metadata.image(), topics);
+        let planned = refuse_read_only(&self.metadata.image(), planned);
         let to_delete: Vec<TopicRef> =
             planned.iter().filter(|p| p.result.is_ok()).map(|p| TopicRef::Id(p.id)).collect();
         if to_delete.is_empty() {
@@ -89,13 +90,13 @@ impl Admin<'_> {
         for (topic, result) in planned.iter_mut().filter(|p| p.result.is_ok()).zip(results) {
             topic.result = match result {
                 Ok(_) => Ok(()),
-                Err(MetadataError::UnknownTopic) => Err(DeleteTopicError::UnknownId),
+                Err(MetadataError::UnknownTopic) => Err(DeleteTopicError::UnknownId.into()),
                 Err(
                     error @ (MetadataError::TopicExists(_)
                     | MetadataError::PartitionCountChanged(_)
                     | MetadataError::Journal(_)
                     | MetadataError::NoProducerIds),
-                ) => Err(DeleteTopicError::Storage(error.to_string())),
+                ) => Err(DeleteTopicError::Storage(error.to_string()).into()),
             };
         }
         planned
@@ -103,7 +104,19 @@ impl Admin<'_> {
 }
 
 fn disabled(topic: TopicToDelete) -> DeleteTopicOutcome {
-    DeleteTopicOutcome { name: topic.name, id: topic.id, result: Err(DeleteTopicError::Disabled) }
+    outcome(topic.name, topic.id, Err(DeleteTopicError::Disabled))
+}
+
+fn refuse_read_only(
+    image: &Image,
+    mut planned: Vec<DeleteTopicOutcome>,
+) -> Vec<DeleteTopicOutcome> {
+    for outcome in planned.iter_mut().filter(|outcome| outcome.result.is_ok()) {
+        if outcome.name.as_ref().is_some_and(|name| is_read_only(image, name)) {
+            outcome.result = Err(ChangeError::ReadOnly(ReadOnlyTopic));
+        }
+    }
+    planned
 }
 
 /// Determines which topics can be deleted, without side effects (Kafka's
@@ -126,7 +139,7 @@ fn outcome(
     id: TopicId,
     result: Result<(), DeleteTopicError>,
 ) -> DeleteTopicOutcome {
-    DeleteTopicOutcome { name, id, result }
+    DeleteTopicOutcome { name, id, result: result.map_err(ChangeError::Failed) }
 }
 
 /// The topics that a request lists more than once.

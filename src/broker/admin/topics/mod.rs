@@ -16,6 +16,7 @@ mod create_partitions;
 mod delete;
 mod internal;
 mod letter_case;
+mod mirrored;
 #[cfg(test)]
 mod tests;
 

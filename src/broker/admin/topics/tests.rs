@@ -154,7 +154,7 @@ fn plan_deletion(
     let topics =
         topics.iter().map(|&(name, id)| TopicToDelete { name: name.map(str::to_owned), id });
     let planned = delete::plan(image, topics.collect());
-    let describe = |result: Result<(), DeleteTopicError>| {
+    let describe = |result: Result<(), highwater_metadata::ChangeError<DeleteTopicError>>| {
         result.err().map_or("deleted".to_owned(), |e| e.to_string())
     };
     planned.into_iter().map(|topic| (topic.name, topic.id, describe(topic.result))).collect()

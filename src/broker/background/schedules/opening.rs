@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use highwater_config::Delivery;
+use highwater_config::{Delivery, mirror};
 use highwater_env::{self as env, is_disk_full};
 use highwater_metadata::{ConfigResource, Image, Topic};
 use highwater_types::PartitionIndex;
@@ -106,5 +106,5 @@ fn suspends_deletions(error: &OpenPartitionError) -> bool {
 
 fn is_schedule_topic(image: &Image, topic: &Topic) -> bool {
     let overrides = image.overrides(&ConfigResource::Topic(topic.name.clone()));
-    Delivery::of(&overrides).schedule().is_some()
+    Delivery::of(&overrides).schedule().is_some() && !mirror::is_read_only(&overrides)
 }

@@ -80,7 +80,7 @@ impl WriteMarkerError {
         match self {
             Self::Gone | Self::NoProducer | Self::Refused(MarkerError::ProducerEpoch) => true,
             Self::Refused(MarkerError::CoordinatorFenced) => true,
-            Self::Append(PartitionAppendError::Retired) => true,
+            Self::Append(PartitionAppendError::Retired | PartitionAppendError::ReadOnly(_)) => true,
             Self::Append(PartitionAppendError::Log(refusal)) => match refusal {
                 AppendError::InvalidProducerEpoch(_) | AppendError::CoordinatorFenced(_) => true,
                 AppendError::OutOfOrderSequence(_) | AppendError::InvalidTransactionState(_) => {

@@ -39,6 +39,8 @@ pub enum Reader {
     Consumer,
     /// A follower replica on another broker.
     Replica,
+    /// A consumer that also gets the records that a delay topic still hides.
+    Mirror,
 }
 
 /// A leader epoch and its end offset.
@@ -68,7 +70,7 @@ pub fn check_reader(
 ) -> Result<(), FetchError> {
     check_leader_epoch(claimed, actual)?;
     match reader {
-        Reader::Consumer => Ok(()),
+        Reader::Consumer | Reader::Mirror => Ok(()),
         Reader::Replica if claimed == LeaderEpoch::NONE => Err(FetchError::UnknownReplica),
         Reader::Replica => Err(FetchError::UnknownLeaderEpoch),
     }

@@ -245,7 +245,10 @@ fn read_open(
     if request.isolation == Isolation::ReadCommitted {
         fetched.aborted = Some(Vec::new());
     }
-    let upper_bound = partition.readable_end(&offsets, request.isolation);
+    let upper_bound = match request.reader {
+        Reader::Mirror => offsets.upper_bound(request.isolation),
+        Reader::Consumer | Reader::Replica => partition.readable_end(&offsets, request.isolation),
+    };
     if upper_bound < offsets.upper_bound(request.isolation) {
         withheld.push((Arc::clone(partition), upper_bound));
     }

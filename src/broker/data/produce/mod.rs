@@ -31,6 +31,7 @@ use highwater_log::{
     Admission, AppendError, Appended, BatchRejection, BatchRules, Origin, ValidatedBatch,
     validate_batch, validate_batch_inline, validate_framing,
 };
+use highwater_metadata::ReadOnlyTopic;
 use highwater_metadata::etcd::Deposed;
 use highwater_records::batch::BatchHeader;
 use highwater_types::{Timestamp, TransactionVersion};
@@ -129,13 +130,16 @@ impl ProduceBatch {
         Self { is_of_internal_topic: true, ..self }
     }
 
-    /// Rejects a batch with invalid acks or an internal topic. Errors that Kafka checks earlier
-    /// take precedence: partition, framing, transaction. Of the other batches, this rejects only
-    /// one that follows a refused batch, and the append path reports those errors.
+    /// Rejects a batch with invalid acks, or for an internal or read-only topic. Errors that Kafka
+    /// checks earlier take precedence: partition, framing, transaction. Of the other batches, this
+    /// rejects only one that follows a refused batch, and the append path reports those errors.
     fn rejection(&self, request: &Produce) -> Option<ProduceError> {
         let fallback = match request.acks {
             Acks::Undefined => ProduceError::UndefinedAcks,
             _ if self.is_of_internal_topic => ProduceError::InternalTopic,
+            _ if self.partition.topic().is_some_and(|topic| topic.policy().is_read_only) => {
+                return Some(PartitionAppendError::ReadOnly(ReadOnlyTopic).into());
+            }
             Acks::None | Acks::Leader | Acks::All => return self.refusals.as_ref()?.check(self),
         };
         if matches!(self.partition, Lookup::Unknown) {

@@ -158,16 +158,16 @@ impl Session {
                 missing.push(DeleteTopicOutcome {
                     name,
                     id,
-                    result: Err(DeleteTopicError::UnknownName),
+                    result: Err(DeleteTopicError::UnknownName.into()),
                 });
             }
         }
         let mut throttled = self.throttle_deletions(&mut allowed, over_quota);
         let mut outcomes = self.delete_and_audit(allowed);
         // An entry with both a name and an id gets the caller's own name back.
-        let looked_up = outcomes
-            .iter_mut()
-            .filter(|outcome| !matches!(outcome.result, Err(DeleteTopicError::Both)));
+        let looked_up = outcomes.iter_mut().filter(|outcome| {
+            !matches!(outcome.result, Err(ChangeError::Failed(DeleteTopicError::Both)))
+        });
         let names = looked_up.map(|outcome| &mut outcome.name);
         for name in names.chain(throttled.iter_mut().map(|topic| &mut topic.name)) {
             name.take_if(|name| !self.allows(Operation::Describe, Resource::topic(name)));

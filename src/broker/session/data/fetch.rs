@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use highwater_log::Isolation;
 use highwater_security::acl::{Operation, Resource};
+use highwater_types::PartitionIndex;
 
 use crate::fetch_sessions::{
     ReadConditions, SessionError, SessionFetch, SessionPartition, SessionRequest, SessionTopic,
@@ -75,9 +76,21 @@ impl Session {
 
     /// Whether the caller may fetch from `topic`. A replica needs no right on the topic.
     pub fn may_fetch(&self, reader: Reader, topic: &SessionTopic) -> bool {
+        let (needs_topic, needs_cluster) = self.rights_to_fetch(reader, topic);
+        (!needs_topic || self.allows_topic(Operation::Read, topic.into()))
+            && (!needs_cluster || self.allows(Operation::ClusterAction, Resource::CLUSTER))
+    }
+
+    /// Whether a fetch needs Read on the topic, and whether it needs ClusterAction.
+    fn rights_to_fetch(&self, reader: Reader, topic: &SessionTopic) -> (bool, bool) {
+        let is_delayed = || {
+            let lookup = self.find(topic.into(), PartitionIndex::new(0));
+            lookup.topic().is_some_and(|topic| topic.policy().delivery.delay_ms() > 0)
+        };
         match reader {
-            Reader::Consumer => self.allows_topic(Operation::Read, topic.into()),
-            Reader::Replica => self.allows(Operation::ClusterAction, Resource::CLUSTER),
+            Reader::Consumer => (true, false),
+            Reader::Replica => (false, true),
+            Reader::Mirror => (true, is_delayed()),
         }
     }
 
@@ -102,11 +115,11 @@ struct Readable {
 
 impl TopicFilter for Readable {
     fn allows(&self, topic: &SessionTopic) -> bool {
-        let authorized = match self.reader {
-            Reader::Consumer => self.session.authorize_topic(Operation::Read, topic.into()),
-            Reader::Replica => self.session.authorize(Operation::ClusterAction, Resource::CLUSTER),
-        };
-        authorized.is_ok()
+        let Self { session, reader } = self;
+        let (needs_topic, needs_cluster) = session.rights_to_fetch(*reader, topic);
+        (!needs_topic || session.authorize_topic(Operation::Read, topic.into()).is_ok())
+            && (!needs_cluster
+                || session.authorize(Operation::ClusterAction, Resource::CLUSTER).is_ok())
     }
 }
 

@@ -158,12 +158,18 @@ impl Session {
         if !denied.is_empty() {
             return Err(format!("Unauthorized to CREATE on topics {}.", denied.join(", ")));
         }
+        for InternalTopic { name, .. } in topics {
+            self.check_not_reserved(name)
+                .map_err(|error| format!("Creation failed: {name} ({error})."))?;
+        }
         let request = CreateTopics { topics: first_batch(topics), mode: Mode::Apply };
         let changes = self.create_topics(request, OverQuota::Reject);
         let failed = changes.outcomes.iter().filter_map(|outcome| match &outcome.result {
             // Another member was faster.
             Ok(_) | Err(ChangeError::Failed(CreateTopicError::Exists(_))) => None,
-            Err(ChangeError::OverLimit(limit)) => Some(format!("{} ({limit})", outcome.name)),
+            Err(error @ (ChangeError::OverLimit(_) | ChangeError::ReadOnly(_))) => {
+                Some(format!("{} ({error})", outcome.name))
+            }
             Err(ChangeError::Failed(error)) => {
                 Some(format!("{} ({})", outcome.name, error.message(self.broker_count())))
             }

@@ -100,6 +100,7 @@ pub(super) fn encode_produce_error(error: ProduceError) -> (i8, String) {
         | ProduceError::Append(
             PartitionAppendError::Retired
             | PartitionAppendError::Offline
+            | PartitionAppendError::ReadOnly(_)
             | PartitionAppendError::NotLeader(_),
         )
         | ProduceError::SeveralProducers

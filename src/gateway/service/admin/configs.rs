@@ -8,7 +8,7 @@ use highwater_broker::session::{Denied, RemoteConfigError, Session};
 use highwater_broker::topics::Mode;
 use highwater_config::advice_for_group_range;
 use highwater_config::{DescribedConfig, Source};
-use highwater_metadata::ChangeError::{Failed, OverLimit};
+use highwater_metadata::ChangeError::{Failed, OverLimit, ReadOnly};
 use highwater_security::acl;
 use highwater_types::BrokerId;
 
@@ -77,6 +77,7 @@ pub async fn alter(
         Failed(InvalidTopicName(_) | UnknownTopic(_)) => ApiError::unknown_topic(&name),
         Failed(AnotherBroker { received, .. }) => unknown_broker(received),
         Failed(Storage(_)) => ApiError::new(503, error),
+        ReadOnly(_) => ApiError::new(403, error),
         Failed(_) | OverLimit(_) => match advice_for_group_range(&error.to_string()) {
             Some(advice) => ApiError::new(INVALID, format_args!("{error} {advice}")),
             None => ApiError::new(INVALID, error),

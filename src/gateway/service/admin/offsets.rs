@@ -121,6 +121,7 @@ pub async fn delete_records(
             LeaderError::Failed(
                 error @ (InternalTopic | Policy | PendingSchedule | WaitingDeadLetter | OutOfRange),
             ) => ApiError::new(INVALID, error),
+            LeaderError::Failed(error @ ReadOnly) => ApiError::new(403, error),
             LeaderError::Failed(error @ (Storage | TimedOut | Held)) => ApiError::new(503, error),
         }
     };

@@ -5,7 +5,7 @@ use highwater_broker::topics::{
     self, Assignment, CreatePartitions, CreatePartitionsError, CreateTopicError, CreateTopics,
     DeleteTopicError, Mode, NewPartitions, TopicToDelete, is_internal,
 };
-use highwater_metadata::ChangeError::{Failed, OverLimit};
+use highwater_metadata::ChangeError::{Failed, OverLimit, ReadOnly};
 use highwater_metadata::{PartitionState, Topic};
 use highwater_security::acl::ResourceType;
 use highwater_types::{BrokerId, PartitionIndex, TopicId};
@@ -114,7 +114,7 @@ pub async fn create(
         Failed(CreateTopicError::Exists(_)) => ApiError::new(ALREADY_EXISTS, error),
         Failed(CreateTopicError::Storage(_)) => ApiError::new(503, error),
         Failed(error) => ApiError::new(INVALID, error.message(session.broker_count())),
-        OverLimit(_) => ApiError::new(INVALID, error),
+        OverLimit(_) | ReadOnly(_) => ApiError::new(INVALID, error),
     })?;
     Ok(TopicSummary {
         is_internal: is_internal(&outcome.name),
@@ -139,6 +139,7 @@ pub async fn add_partitions(session: &Session, name: &str, total: i32) -> Result
         GrowthError::Change(Failed(CreatePartitionsError::Storage(_)))
         | GrowthError::ScheduleUnavailable => ApiError::new(503, error),
         GrowthError::Change(Failed(_) | OverLimit(_)) => ApiError::new(INVALID, error),
+        GrowthError::Change(ReadOnly(_)) => ApiError::new(403, error),
         GrowthError::PendingScheduleIds => ApiError::new(409, error),
     })
 }
@@ -149,9 +150,10 @@ pub async fn delete(session: &Session, name: &str) -> Result<(), ApiError> {
         blocking(session, |session| session.delete_topics(topics, OverQuota::Throttle)).await;
     let outcome = changes.outcomes.pop().ok_or_else(|| topic_denied(session, name))?;
     outcome.result.map_err(|error| match error {
-        DeleteTopicError::UnknownName => ApiError::unknown_topic(name),
-        DeleteTopicError::Storage(_) => ApiError::new(503, error),
-        _ => ApiError::new(INVALID, error),
+        Failed(DeleteTopicError::UnknownName) => ApiError::unknown_topic(name),
+        Failed(DeleteTopicError::Storage(_)) => ApiError::new(503, error),
+        ReadOnly(_) => ApiError::new(403, error),
+        Failed(_) | OverLimit(_) => ApiError::new(INVALID, error),
     })
 }
 

@@ -9,6 +9,7 @@ pub fn code(error: &PartitionAppendError) -> ErrorCode {
     match error {
         PartitionAppendError::Retired => ErrorCode::UnknownTopicOrPartition,
         PartitionAppendError::Offline => ErrorCode::KafkaStorageError,
+        PartitionAppendError::ReadOnly(_) => ErrorCode::PolicyViolation,
         PartitionAppendError::NotLeader(_) => ErrorCode::NotLeaderOrFollower,
         PartitionAppendError::Log(log_error) => match log_error {
             AppendError::OutOfOrderSequence(_) => ErrorCode::OutOfOrderSequenceNumber,

@@ -86,7 +86,7 @@ fn failure(error: &ChangeError<AlterConfigError>) -> (ErrorCode, Option<String>)
 
 fn code(error: &ChangeError<AlterConfigError>) -> ErrorCode {
     let error = match error {
-        ChangeError::OverLimit(_) => return ErrorCode::PolicyViolation,
+        ChangeError::OverLimit(_) | ChangeError::ReadOnly(_) => return ErrorCode::PolicyViolation,
         ChangeError::Failed(error) => error,
     };
     match error {

@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_env::ByteBudget;
 use highwater_kafka::ErrorCode;
 use highwater_security::ClientSecurity;
 use highwater_types::PartitionIndex;
@@ -24,8 +25,9 @@ use highwater_types::PartitionIndex;
 pub use self::fetcher::Fetcher;
 pub use self::producer::{Producer, Sequence};
 pub use self::routing::Route;
+use super::connection::Connection;
 pub use super::data::PartitionKey;
-use super::retry::Deadline;
+use super::retry::{Deadline, RetryPolicy};
 use super::{Client, ClientError, Connect, Topics};
 
 /// How to reach a cluster.
@@ -37,15 +39,18 @@ pub struct ClusterOptions {
     /// The timeout for connecting, for each response, and for the retries of one call.
     pub timeout: Duration,
     pub security: Arc<ClientSecurity>,
+    /// The pool for the responses of a client inside a broker.
+    pub memory: Option<Arc<ByteBudget>>,
 }
 
 impl ClusterOptions {
     /// Connects to the first of `addresses` that responds. Every connection is opened here.
-    async fn open(&self, addresses: &str) -> Result<Client, ClientError> {
+    pub async fn open(&self, addresses: &str) -> Result<Client, ClientError> {
         let connect =
             Connect { address: addresses, client_id: &self.client_id, timeout: self.timeout };
         // A retry on the same connection cannot follow a leader, so the cluster retries instead.
-        Ok(Client::connect_with(connect, &self.security).await?.without_retries())
+        let connection = Connection::open(connect, &self.security, self.memory.as_ref()).await?;
+        Ok(Client { connection, retry_policy: RetryPolicy::NEVER })
     }
 }
 
@@ -103,6 +108,11 @@ impl Cluster {
     /// The node ids of the brokers that were alive at the last metadata request, in order.
     pub fn broker_ids(&self) -> Vec<i32> {
         self.brokers.keys().copied().collect()
+    }
+
+    /// The address of each of those brokers.
+    pub fn broker_addresses(&self) -> &BTreeMap<i32, String> {
+        &self.brokers
     }
 
     /// Runs `call` on the broker that `route` names, and repeats it until the timeout while it

@@ -7,21 +7,22 @@ mod transport;
 use std::collections::HashMap;
 use std::future::Future;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use highwater_env::{Clock, Elapsed, SystemClock};
-use highwater_kafka::ErrorCode;
+use highwater_env::{ByteBudget, Clock, Elapsed, SystemClock};
 use highwater_kafka::codec::declared;
+use highwater_kafka::{ErrorCode, guard};
 use highwater_security::ClientSecurity;
 use highwater_security::tls::ClientTls;
-use highwater_types::wire::{self, Reader, Wire};
-use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
+use highwater_types::wire::{self, Malformed, Reader, Wire};
+use kafka_protocol::messages::{ApiKey, ApiVersionsRequest};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 
 use self::login::Session;
-use self::transport::{Transport, is_closed, tls_failure};
+use self::transport::{Memory, Transport, charged, is_closed, response_bytes_max, tls_failure};
 use super::ClientError;
 
 /// The default timeout for a response.
@@ -48,6 +49,7 @@ pub(super) struct Connection {
     client_id: String,
     timeout: Duration,
     transport: Transport,
+    memory: Option<Arc<ByteBudget>>,
     /// `None` unless a login has to be renewed.
     session: Option<Box<Session>>,
     /// A renewal has failed, so the broker is about to close the connection.
@@ -55,30 +57,38 @@ pub(super) struct Connection {
     /// How long the broker may leave the next request unread, because of a quota.
     pause: Duration,
     next_correlation_id: i32,
-    /// The supported version range of each API key.
-    versions: HashMap<i16, (i16, i16)>,
+    versions: VersionRanges,
 }
+
+/// The supported version range of each API key.
+type VersionRanges = HashMap<i16, (i16, i16)>;
 
 impl Connection {
     /// Connects to the first address that responds, and logs in only there.
     pub(super) async fn open(
         args: Connect<'_>,
         security: &ClientSecurity,
+        memory: Memory<'_>,
     ) -> Result<Self, ClientError> {
-        let mut connection = Self::open_first(args, security.tls.as_ref()).await?;
+        let mut connection = Self::open_first(args, security.tls.as_ref(), memory).await?;
         if let Some(login) = &security.login {
             connection.log_in(login).await?;
         }
         Ok(connection)
     }
 
-    async fn open_first(args: Connect<'_>, tls: Option<&ClientTls>) -> Result<Self, ClientError> {
+    async fn open_first(
+        args: Connect<'_>,
+        tls: Option<&ClientTls>,
+        memory: Memory<'_>,
+    ) -> Result<Self, ClientError> {
         let mut untried = bootstrap_addresses(args.address).into_iter();
         let mut attempts = FuturesUnordered::new();
         let mut failures = Vec::new();
         loop {
-            let next =
-                untried.next().map(|address| Self::open_one(Connect { address, ..args }, tls));
+            let next = untried
+                .next()
+                .map(|address| Self::open_one(Connect { address, ..args }, tls, memory));
             attempts.extend(next);
             match timeout(NEXT_ADDRESS_DELAY, attempts.next()).await {
                 Ok(Some(Ok(connection))) => return Ok(connection),
@@ -102,7 +112,11 @@ impl Connection {
         })
     }
 
-    async fn open_one(args: Connect<'_>, tls: Option<&ClientTls>) -> Result<Self, ClientError> {
+    async fn open_one(
+        args: Connect<'_>,
+        tls: Option<&ClientTls>,
+        memory: Memory<'_>,
+    ) -> Result<Self, ClientError> {
         let address = args.address.to_owned();
         let transport = match timeout(args.timeout, Transport::open(args.address, tls)).await {
             Ok(Ok(transport)) => transport,
@@ -114,6 +128,7 @@ impl Connection {
             client_id: args.client_id.to_owned(),
             timeout: args.timeout,
             transport,
+            memory: memory.cloned(),
             session: None,
             has_failed_login: false,
             pause: Duration::ZERO,
@@ -158,12 +173,35 @@ impl Connection {
     ) -> Result<A, ClientError> {
         let supported = self.versions.get(&key).filter(|(first, _)| *first <= version_max);
         let version = supported.ok_or(ClientError::Unsupported { api })?.1.min(version_max);
+        self.call_unadvertised(key, version, request, Duration::ZERO).await
+    }
+
+    /// Like [`Connection::call_declared`], whatever the broker has advertised.
+    pub(super) async fn call_unadvertised<A: Wire>(
+        &mut self,
+        key: i16,
+        version: i16,
+        request: &impl Wire,
+        broker_wait: Duration,
+    ) -> Result<A, ClientError> {
         self.renew_session().await?;
         let mut frame = self.frame_header(key, version, true);
         frame.put_slice(&wire::encode(request, version));
         let frame = self.with_length(frame)?;
-        let body = self.roundtrip(&frame, 1, Duration::ZERO).await?;
+        let body = self.roundtrip(&frame, 1, broker_wait).await?;
         declared::decode(&body, version).map_err(|error| self.malformed(error.0))
+    }
+
+    /// Sends `request` in a version that has been negotiated, and returns the body of the response.
+    pub(super) async fn call_undecoded<R: Request>(
+        &mut self,
+        request: &R,
+        version: i16,
+        broker_wait: Duration,
+    ) -> Result<Bytes, ClientError> {
+        self.renew_session().await?;
+        let frame = self.frame(R::KEY, version, request)?;
+        self.roundtrip(&frame, R::Response::header_version(version), broker_wait).await
     }
 
     /// Sends a request that has no response, in the highest version that both sides support.
@@ -213,25 +251,23 @@ impl Connection {
 
     /// Sends ApiVersions version 3. A broker that does not support it responds in version 0
     /// (KIP-511).
-    async fn request_api_versions(&mut self) -> Result<HashMap<i16, (i16, i16)>, ClientError> {
+    async fn request_api_versions(&mut self) -> Result<VersionRanges, ClientError> {
         const VERSION: i16 = 3;
         let request = ApiVersionsRequest::default()
             .with_client_software_name(StrBytes::from_static_str("highwater"))
             .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
         let key = ApiVersionsRequest::KEY;
         let frame = self.frame(key, VERSION, &request)?;
-        let body = self.roundtrip(&frame, 0, Duration::ZERO).await?;
-        let unsupported = ErrorCode::UnsupportedVersion.number().to_be_bytes();
-        let response: ApiVersionsResponse = if body.starts_with(&unsupported) {
-            self.exchange(key, 0, &ApiVersionsRequest::default(), Duration::ZERO).await?
-        } else {
-            self.decode(body, VERSION)?
-        };
-        ClientError::check(response.error_code, None, || "ApiVersions request".to_owned())?;
-        let entry = |api: &kafka_protocol::messages::api_versions_response::ApiVersion| {
-            (api.api_key, (api.min_version, api.max_version))
-        };
-        Ok(response.api_keys.iter().map(entry).collect())
+        let mut body = self.roundtrip(&frame, 0, Duration::ZERO).await?;
+        let is_flexible = !body.starts_with(&ErrorCode::UnsupportedVersion.number().to_be_bytes());
+        if !is_flexible {
+            let frame = self.frame(key, 0, &ApiVersionsRequest::default())?;
+            body = self.roundtrip(&frame, 0, Duration::ZERO).await?;
+        }
+        let response = read_api_versions(&mut Reader::new(&body, is_flexible));
+        let (error_code, versions) = response.map_err(|error| self.malformed(error.to_string()))?;
+        ClientError::check(error_code, None, || "ApiVersions request".to_owned())?;
+        Ok(versions)
     }
 
     async fn exchange<M: Encodable + HeaderVersion, A: Decodable + HeaderVersion>(
@@ -243,7 +279,25 @@ impl Connection {
     ) -> Result<A, ClientError> {
         let frame = self.frame(key, version, request)?;
         let body = self.roundtrip(&frame, A::header_version(version), broker_wait).await?;
+        let body = self.guard(key, version, A::header_version(version) >= 1, body)?;
         self.decode(body, version)
+    }
+
+    /// Checks the counts in a body for which the guard has a layout, and charges its decoded form.
+    fn guard(
+        &self,
+        key: i16,
+        version: i16,
+        flexible: bool,
+        body: Bytes,
+    ) -> Result<Bytes, ClientError> {
+        let bytes_max = response_bytes_max(self.memory.as_ref());
+        let checked = guard::check_response(key, version, flexible, &body, bytes_max).transpose();
+        let decoded_bytes = checked.map_err(|error| self.malformed(error.to_string()))?;
+        let Some(pool) = &self.memory else { return Ok(body) };
+        let mut permit = pool.empty_permit();
+        permit.resize(decoded_bytes.ok_or(ClientError::Unsupported { api: "an unguarded API" })?);
+        Ok(charged(body, Some(permit)))
     }
 
     fn decode<A: Decodable>(&self, mut body: Bytes, version: i16) -> Result<A, ClientError> {
@@ -297,7 +351,7 @@ impl Connection {
     ) -> Result<Bytes, ClientError> {
         self.write(frame).await?;
         let after = self.timeout + broker_wait + std::mem::take(&mut self.pause);
-        let response = match timeout(after, self.transport.read_frame()).await {
+        let response = match timeout(after, self.transport.read_frame(self.memory.as_ref())).await {
             Ok(response) => response.map_err(|source| self.io_error(source))?,
             Err(_) => {
                 return Err(ClientError::Timeout { address: self.address.clone(), after });
@@ -337,6 +391,18 @@ impl Connection {
             _ => ClientError::Io { address, source },
         }
     }
+}
+
+/// Reads the error code and the version range of each API. The generated decoder would also read
+/// the tagged fields, which the guard cannot check.
+fn read_api_versions(body: &mut Reader<'_>) -> Result<(i16, VersionRanges), Malformed> {
+    let error_code = body.int16()?;
+    let mut versions = HashMap::new();
+    for _ in 0..body.elements(3 * size_of::<i16>())? {
+        versions.insert(body.int16()?, (body.int16()?, body.int16()?));
+        body.skip_tags()?;
+    }
+    Ok((error_code, versions))
 }
 
 /// Splits a `bootstrap.servers` list. An entry may start with a listener name and `://`.

@@ -5,6 +5,7 @@ use std::mem::MaybeUninit;
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use highwater_env::{ByteBudget, BytePermit};
 use highwater_security::tls::ClientTls;
 use rustls::pki_types::ServerName;
 use socket2::SockRef;
@@ -19,6 +20,9 @@ const FRAME_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// The first bytes of a TLS alert.
 const TLS_ALERT: [u8; 2] = [0x15, 0x03];
+
+/// The pool that responses are charged to. Only a client inside a broker has one.
+pub(crate) type Memory<'a> = Option<&'a Arc<ByteBudget>>;
 
 #[derive(Debug)]
 pub(super) enum Transport {
@@ -74,10 +78,11 @@ impl Transport {
         }
     }
 
-    pub(super) async fn read_frame(&mut self) -> io::Result<Bytes> {
+    /// The frame holds its bytes of `memory` until it is dropped.
+    pub(super) async fn read_frame(&mut self, memory: Memory<'_>) -> io::Result<Bytes> {
         match self {
-            Self::Plain(socket) => read_frame(socket).await,
-            Self::Tls(stream) => read_frame(stream).await,
+            Self::Plain(socket) => read_frame(socket, memory).await,
+            Self::Tls(stream) => read_frame(stream, memory).await,
         }
     }
 }
@@ -96,7 +101,10 @@ pub(super) fn tls_failure(error: &io::Error) -> Option<io::Error> {
     Some(io::Error::new(io::ErrorKind::InvalidData, text))
 }
 
-async fn read_frame(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Bytes> {
+async fn read_frame(
+    stream: &mut (impl AsyncRead + Unpin),
+    memory: Memory<'_>,
+) -> io::Result<Bytes> {
     let length = stream.read_i32().await?;
     if length.to_be_bytes().starts_with(&TLS_ALERT) {
         return Err(io::Error::new(io::ErrorKind::InvalidData, ExpectsTls));
@@ -105,12 +113,49 @@ async fn read_frame(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Bytes> 
     let Some(length) = length else {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "invalid response length"));
     };
-    let mut frame = BytesMut::new();
+    let permit = reserve(memory, length).await?;
+    let mut frame = BytesMut::with_capacity(permit.as_ref().map_or(0, BytePermit::bytes));
     while frame.len() < length {
         let left = length - frame.len();
         if stream.read_buf(&mut (&mut frame).limit(left)).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
     }
-    Ok(frame.freeze())
+    Ok(charged(frame.freeze(), permit))
+}
+
+async fn reserve(memory: Memory<'_>, length: usize) -> io::Result<Option<BytePermit>> {
+    let Some(pool) = memory else { return Ok(None) };
+    let bytes_max = response_bytes_max(memory);
+    if length <= bytes_max {
+        return Ok(pool.take(length).await);
+    }
+    let cause = format!(
+        "a response of {length} bytes exceeds the limit of {bytes_max}; raise highwater.memory.bytes"
+    );
+    Err(io::Error::new(io::ErrorKind::InvalidData, cause))
+}
+
+/// The limit of a frame, and of its decoded form.
+pub(super) fn response_bytes_max(memory: Memory<'_>) -> usize {
+    memory.map_or(usize::MAX, |pool| pool.limit_bytes() / 2)
+}
+
+/// Ties `permit` to `bytes` and to their slices.
+pub(super) fn charged(bytes: Bytes, permit: Option<BytePermit>) -> Bytes {
+    struct Charged {
+        bytes: Bytes,
+        _permit: BytePermit,
+    }
+
+    impl AsRef<[u8]> for Charged {
+        fn as_ref(&self) -> &[u8] {
+            &self.bytes
+        }
+    }
+
+    match permit {
+        Some(_permit) => Bytes::from_owner(Charged { bytes, _permit }),
+        None => bytes,
+    }
 }

@@ -4,6 +4,8 @@
 
 //! The layout of each request body, field by field in wire order.
 
+pub(super) mod responses;
+
 use super::schema::Kind::{Blob, Fixed, List, Optional, Structs, Text};
 use super::schema::{Field, TAGGED_FIELDS, always, between, since, until};
 

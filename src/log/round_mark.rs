@@ -1,6 +1,7 @@
 //! An empty file whose name has the end of a round that is not in the cleaner checkpoint yet. A
 //! backup needs it to know which records may have superseded others, and `repair` and the scheduler
-//! to tell the gaps of compaction from losses. Kafka ignores it.
+//! and recovery to tell the gaps of compaction from losses. A mirror marks the gaps that its
+//! source's compaction has left in the same way. Kafka ignores it.
 
 use std::io;
 use std::path::Path;
@@ -31,8 +32,25 @@ pub fn mark_round(files: &dyn FileSystem, directory: &Path, end: Offset) -> io::
     files.sync_dir(directory)
 }
 
+/// Like [`mark_round`], and removes the lower marks. Blocks.
+pub(crate) fn raise(files: &dyn FileSystem, directory: &Path, end: Offset) -> io::Result<()> {
+    mark_round(files, directory, end)?;
+    remove_up_to(files, directory, end.plus(-1))
+}
+
+/// Replaces all marks, after the log has been truncated. Blocks.
+pub(crate) fn lower(files: &dyn FileSystem, directory: &Path, end: Offset) -> io::Result<()> {
+    let mut marks = files.list(directory)?;
+    marks.retain(|entry| parse(&entry.name).is_some_and(|at| at != end || at == Offset::ZERO));
+    if end > Offset::ZERO {
+        mark_round(files, directory, end)?;
+    }
+    marks.iter().try_for_each(|mark| files.remove_if_there(&directory.join(&mark.name)))?;
+    files.sync_dir(directory)
+}
+
 /// Removes those of interrupted rounds too.
-pub(super) fn remove_up_to(
+pub(crate) fn remove_up_to(
     files: &dyn FileSystem,
     directory: &Path,
     end: Offset,

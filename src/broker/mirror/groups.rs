@@ -1,0 +1,79 @@
+//! The offsets of consumer groups and share groups in read-only topics.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
+
+use highwater_coordinator::forwarding::listings::{ListGroups, ListedGroup};
+use highwater_coordinator::group_shard::{CopiedOffset, MirrorCommand};
+use highwater_coordinator::share::ShareGroupError;
+use highwater_types::{Offset, Timestamp, TopicName, TopicPartition};
+
+use super::{Destination, DestinationError};
+use crate::CoordinatorError;
+use crate::session::{Session, SessionFactory, ShareGroupRequestError};
+
+impl Destination {
+    /// The ids of the local groups of all types.
+    pub async fn groups(&self) -> Result<Vec<String>, DestinationError> {
+        let add = |groups: &mut Vec<_>, group: ListedGroup| groups.push(group.id.to_string());
+        let listed = self.session().fold_groups(ListGroups::default(), Vec::new(), add).await;
+        Ok(listed.map_err(CoordinatorError::from)?)
+    }
+
+    /// Makes `offsets` the copied offsets of `group` in `topics`, unless it has members. An offset
+    /// that a local client has committed stays.
+    pub async fn copy_offsets(
+        &self,
+        group: &str,
+        topics: Arc<HashSet<TopicName>>,
+        offsets: Vec<CopiedOffset>,
+    ) -> Result<(), DestinationError> {
+        let command = MirrorCommand::Copy { group: group.into(), topics, offsets };
+        self.0.coordinators.mirror_call(group, command).await?.map_err(DestinationError::Offsets)
+    }
+
+    /// Gives the offsets of all groups in the topics of `ends` a commit timestamp, and lowers them
+    /// to those ends.
+    pub async fn restamp_offsets(
+        &self,
+        timestamp: Timestamp,
+        ends: HashMap<TopicName, Vec<Offset>>,
+    ) -> Result<(), DestinationError> {
+        let command = MirrorCommand::Restamp { timestamp, ends: Arc::new(ends) };
+        Ok(self.0.coordinators.mirror_call_each(command).await?)
+    }
+
+    /// The start offsets of a share group.
+    pub async fn share_offsets(
+        &self,
+        group: &str,
+    ) -> Result<BTreeMap<TopicPartition, Offset>, DestinationError> {
+        let group = self.session().share_group_for_describe(group)?;
+        let topics = group.select_all().await?;
+        let offsets = group.offsets(&topics).await?;
+        let partitions = topics.iter().flat_map(|topic| {
+            let name = |&partition| TopicPartition { topic: topic.topic().0.clone(), partition };
+            topic.partitions().iter().map(name)
+        });
+        let started = partitions.zip(offsets);
+        Ok(started.filter_map(|(name, at)| Some((name, at.ok()?.start_offset?))).collect())
+    }
+
+    /// Sets start offsets. Returns false if the group has members, which leaves it unchanged.
+    pub async fn set_share_offsets(
+        &self,
+        group: &str,
+        offsets: &[(TopicPartition, Offset)],
+    ) -> Result<bool, DestinationError> {
+        let offsets = offsets.iter().map(|(at, offset)| (at.topic.as_str(), at.partition, *offset));
+        match self.session().alter_share_offsets(group, offsets)?.await {
+            Ok(_) => Ok(true),
+            Err(ShareGroupRequestError::Group(ShareGroupError::NotEmpty)) => Ok(false),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn session(&self) -> Session {
+        SessionFactory::new(Arc::clone(&self.0)).open_internal()
+    }
+}

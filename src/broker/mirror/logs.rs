@@ -1,0 +1,208 @@
+//! The logs of read-only topics.
+
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+use highwater_log::schedule::reading::read_batches;
+use highwater_log::{Origin, StoredBatch, VerifiedBatches, build_marker};
+use highwater_metadata::Topic;
+use highwater_types::{
+    LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId, TopicPartition, TransactionResult,
+};
+
+use super::{Destination, DestinationError};
+use crate::partition::{Partition, SyncWaiter};
+use crate::registry::recovered_transactions::marker_for;
+use crate::registry::{Lookup, OpenPartitionError};
+
+/// The log of a partition. One that does not exist yet is empty.
+#[derive(Debug)]
+pub struct LocalLog(pub(super) Option<Arc<Partition>>);
+
+/// An open transaction that a promotion has aborted in one partition.
+#[derive(Debug)]
+pub struct AbortedTransaction {
+    pub partition: TopicPartition,
+    pub producer: ProducerId,
+    pub first_offset: Offset,
+}
+
+impl LocalLog {
+    /// From the log start offset to the log end offset.
+    pub fn offsets(&self) -> Range<Offset> {
+        let view = self.0.as_ref().map(|partition| partition.offsets().view);
+        view.map_or(Offset::ZERO..Offset::ZERO, |view| view.log_start..view.log_end)
+    }
+
+    pub fn synced_offset(&self) -> Offset {
+        self.0.as_ref().map_or(Offset::ZERO, |partition| partition.synced_offset())
+    }
+
+    /// The first offset of the oldest open transaction.
+    pub fn first_open(&self) -> Option<Offset> {
+        self.0.as_ref()?.offsets().view.first_open
+    }
+
+    /// The local cleaner may have removed records for the sake of any record below this offset.
+    pub fn cleaned_to(&self) -> Option<Offset> {
+        self.0.as_ref()?.cleaning().cleaned_to()
+    }
+
+    /// The largest epoch with records at or below `epoch`, and its end offset.
+    pub fn end_of_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
+        self.0.as_ref()?.offsets().view.end_of_epoch(epoch)
+    }
+
+    pub fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
+        self.0.as_ref()?.offsets().view.epoch_at(offset)
+    }
+
+    /// Visits the batch that contains `offset`, or else the next one.
+    pub fn with_batch<T>(
+        &self,
+        offset: Offset,
+        visit: impl FnOnce(&StoredBatch<'_>) -> T,
+    ) -> io::Result<Option<T>> {
+        let Some(partition) = self.0.as_ref().filter(|_| self.offsets().contains(&offset)) else {
+            return Ok(None);
+        };
+        let view = partition.offsets().view;
+        let bytes = read_batches(&view, offset..view.log_end);
+        partition.files_were_read();
+        Ok(StoredBatch::first(&bytes?).map(|batch| visit(&batch)))
+    }
+}
+
+impl Destination {
+    /// Opens the log, but creates none.
+    pub fn log(&self, topic: TopicId, index: PartitionIndex) -> Result<LocalLog, DestinationError> {
+        Ok(LocalLog(self.0.partitions.find_by_id(topic, index).open_existing()?))
+    }
+
+    /// Opens the log only if no checkpoint has the offset.
+    pub fn high_watermark(
+        &self,
+        topic: &Topic,
+        index: PartitionIndex,
+    ) -> Result<Offset, DestinationError> {
+        let lookup = self.0.partitions.find(topic, index);
+        if let Lookup::Closed(closed) = &lookup
+            && let Some(offset) = closed.checkpointed_high_watermark()
+        {
+            return Ok(offset);
+        }
+        Ok(lookup.open_existing()?.map_or(Offset::ZERO, |partition| partition.high_watermark()))
+    }
+
+    /// Appends the source's batches, and follows its log start offset. If that is above the log end
+    /// offset, the log starts anew, and the offsets that it has missed are returned.
+    ///
+    /// The batches must not start below the log end offset. Without any, no batch of the source may
+    /// contain a log start offset that the log has not reached.
+    pub fn append(
+        &self,
+        (topic, index): (TopicId, PartitionIndex),
+        batches: VerifiedBatches<'_>,
+        log_start: Offset,
+    ) -> Result<Range<Offset>, DestinationError> {
+        let partition = match self.0.partitions.find_by_id(topic, index) {
+            Lookup::Open(partition) => partition,
+            Lookup::Closed(closed) => closed.ensure_open()?,
+            Lookup::Unknown => return Err(OpenPartitionError::Removed.into()),
+        };
+        assert!(partition.topic().policy().is_read_only, "only a read-only topic is mirrored");
+        let now = self.0.env.clock.wall();
+        let log_end = partition.offsets().view.log_end;
+        let first = batches.first().map_or(log_start, |batch| batch.offset_field().min(log_start));
+        partition.follow_log_start(log_start);
+        if log_end < first {
+            // Otherwise a crash could bring back records without the state of their transactions.
+            if log_end > Offset::ZERO {
+                self.0.partitions.persist_log_start_offsets(&partition.directory())?;
+            }
+            partition.restart_at(first, now)?;
+        }
+        partition.append_followed(batches, log_start, now)?;
+        Ok(log_end..log_start.max(log_end))
+    }
+
+    /// Removes the batches that reach `end` or beyond, and saves them beside the log. Below the log
+    /// start offset, that leaves an empty log at offset 0.
+    pub fn truncate(&self, log: LocalLog, end: Offset) -> Result<(), DestinationError> {
+        let Some(partition) = log.0 else { return Ok(()) };
+        let _requests = self.0.moves.lock_requests();
+        if self.0.moves.of(&partition.name()).is_some() {
+            return Err(io::Error::other("it is being moved to another log directory").into());
+        }
+        Ok(self.0.partitions.truncate(&partition, end)?)
+    }
+
+    /// Fails if [`Self::truncate`] cannot remove these batches.
+    pub fn check_truncation(&self, log: &LocalLog, end: Offset) -> Result<(), DestinationError> {
+        let planned = log.0.as_ref().map(|partition| partition.lock().log.plan_truncation(end));
+        Ok(planned.transpose().map(drop)?)
+    }
+
+    /// Appends an abort marker for each open transaction.
+    pub fn abort_transactions(
+        &self,
+        log: &LocalLog,
+    ) -> Result<Vec<AbortedTransaction>, DestinationError> {
+        let Some(partition) = log.0.as_ref().filter(|_| log.first_open().is_some()) else {
+            return Ok(Vec::new());
+        };
+        let now = self.0.env.clock.wall();
+        let producers = partition.lock().log.active_producers();
+        let mut aborted = Vec::new();
+        for producer in producers {
+            let Some(first_offset) = producer.transaction_start else { continue };
+            let marker = marker_for(&producer, TransactionResult::Abort);
+            let origin = Origin::Marker(marker.version);
+            partition.append_for_promotion(build_marker(&marker, now)?, origin, now)?;
+            let partition = partition.name();
+            aborted.push(AbortedTransaction { partition, producer: producer.id, first_offset });
+        }
+        Ok(aborted)
+    }
+
+    /// Requests a sync of everything that has been appended, whatever the topic's durability.
+    pub fn request_sync(&self, log: &LocalLog) {
+        log.0.iter().for_each(Partition::queue_sync);
+    }
+
+    /// Makes the open logs of `topics` durable, whatever their durability. Cancel safe.
+    pub async fn sync(&self, topics: &[Arc<Topic>]) -> Result<(), DestinationError> {
+        let waiter = SyncWaiter::new();
+        let mut waiting = Vec::new();
+        for partition in topics.iter().flat_map(|topic| self.open_partitions(topic)) {
+            let end = partition.offsets().view.log_end;
+            if partition.synced_offset() < end {
+                partition.add_sync_waiter(end, &waiter);
+                partition.queue_sync();
+                waiting.push((partition, end));
+            }
+        }
+        waiter.completed().await;
+        match waiting.iter().find(|(partition, end)| partition.synced_offset() < *end) {
+            Some((log, _)) => {
+                Err(io::Error::other(format!("{} cannot be synced", log.name())).into())
+            }
+            None => Ok(()),
+        }
+    }
+
+    pub fn persist_log_start_offsets(&self) -> Result<(), DestinationError> {
+        let registry = &self.0.partitions;
+        let mut online = registry.directories().iter().filter(|directory| !directory.is_offline());
+        Ok(online.try_for_each(|directory| registry.persist_log_start_offsets(directory))?)
+    }
+
+    fn open_partitions(&self, topic: &Topic) -> impl Iterator<Item = Arc<Partition>> {
+        let indexes = (0..).take(topic.partitions.len()).map(PartitionIndex::new);
+        indexes.filter_map(|index| match self.0.partitions.find(topic, index) {
+            Lookup::Open(partition) if !partition.is_offline() => Some(partition),
+            _ => None,
+        })
+    }
+}

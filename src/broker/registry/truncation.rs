@@ -1,0 +1,80 @@
+//! Truncates the log of a read-only partition. The offsets of an open partition never decrease, so
+//! it is closed, and opened again as after a crash.
+
+use std::io;
+use std::sync::Arc;
+
+use highwater_log::Truncation;
+use highwater_storage::journal::CheckpointScope;
+use highwater_types::Offset;
+
+use super::open::OpenParams;
+use super::{ClosedPartition, PartitionRegistry};
+use crate::log_dir::{FutureLogOffsets, LogDir};
+use crate::partition::Partition;
+
+impl PartitionRegistry {
+    /// Removes the batches that reach `end` or beyond, and saves a copy of them. Nothing else may
+    /// append to the partition or move it. Blocks.
+    pub(crate) fn truncate(self: &Arc<Self>, old: &Arc<Partition>, end: Offset) -> io::Result<()> {
+        let _in_use = self.enter().ok_or(io::ErrorKind::Interrupted)?;
+        let directory = Arc::clone(&old.directory());
+        // A replay of the journal would restore the removed batches.
+        self.checkpoint_journal(&directory, CheckpointScope::Everything)?;
+        let closed = ClosedPartition {
+            registry: Arc::clone(self),
+            topic: Arc::clone(old.topic()),
+            slot: old.topic().slot(old.index()).ok_or(io::ErrorKind::NotFound)?,
+            leader_epoch: old.leader_epoch(),
+            rejection: None,
+        };
+        let _cleaning = old.cleaning().lock();
+        let manifest = old.lock_tier_manifest();
+        let mut state = closed.slot.lock();
+        let truncation = old.lock().log.plan_truncation(end)?;
+        old.begin_release();
+        old.retire();
+        drop(manifest);
+        let reopened = closed.truncate_and_open(old, &directory, &truncation);
+        match &reopened {
+            Ok(partition) => {
+                closed.publish(partition);
+                directory.remove_future_log(&closed.name());
+            }
+            Err(error) => {
+                closed.slot.set_partition(None);
+                let reason = format!("its truncation failed: {error}; restart the broker");
+                self.health.set_offline(closed.name(), &reason);
+                state.damage = Some((old.path(), reason));
+            }
+        }
+        closed.slot.purgatory().wake_all();
+        reopened.map(drop)
+    }
+}
+
+impl ClosedPartition {
+    fn truncate_and_open(
+        &self,
+        old: &Arc<Partition>,
+        directory: &Arc<LogDir>,
+        truncation: &Truncation,
+    ) -> io::Result<Arc<Partition>> {
+        let syncs = Partition::lock_syncs(&mut vec![old]);
+        old.lock().log.close()?;
+        drop(syncs);
+        let Truncation { recovery_point, log_start, .. } = *truncation;
+        let compacted_to = old.cleaning().cleaned_to();
+        let cleaned_to = compacted_to.map(|offset| offset.min(recovery_point));
+        let offsets =
+            FutureLogOffsets { recovery_point, log_start, high_watermark: log_start, cleaned_to };
+        // Until the log is open again, these replace the entries that were read at startup.
+        directory.add_future_log(&self.name(), offsets);
+        directory.discard_entries(&self.name());
+        self.slot.set_partition(None);
+        self.registry.purge_checkpoints(directory)?;
+        old.lock().log.truncate_files(truncation, compacted_to.unwrap_or(Offset::ZERO))?;
+        let log = self.open_log(directory, &OpenParams::of_truncated_log(offsets));
+        Ok(self.to_partition(directory, log.map_err(io::Error::other)?, cleaned_to))
+    }
+}

@@ -1,0 +1,180 @@
+//! The committed offsets that a mirror copies from its source.
+//!
+//! A copied offset has the topic's `changed_at` as its commit timestamp. Any other offset has been
+//! committed by a local client since, and is never replaced. No clock is compared for that.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use highwater_config::mirror::{MirrorState, MirroredTopic};
+use highwater_metadata::{ConfigResource, Image};
+use highwater_types::error_code::ErrorCode;
+use highwater_types::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicName};
+
+use super::delete::tombstone;
+use super::{bulk_delete, commit, commit_size};
+use crate::GroupId;
+use crate::group_state::offsets::committed::CommittedOffset;
+use crate::group_state::{GroupTurn, Groups, with_group};
+use crate::records::{GroupRecord, OffsetCommitValue};
+
+#[derive(Clone, Debug)]
+pub enum MirrorCommand {
+    /// Makes `offsets` the copied offsets of the group in `topics`. A group with members is left
+    /// alone.
+    Copy { group: GroupId, topics: Arc<HashSet<TopicName>>, offsets: Vec<CopiedOffset> },
+    /// Gives all offsets of these topics a commit timestamp, and lowers those that are beyond the
+    /// end of their log.
+    Restamp { timestamp: Timestamp, ends: Arc<HashMap<TopicName, Vec<Offset>>> },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CopiedOffset {
+    pub topic: TopicName,
+    pub partition: PartitionIndex,
+    pub offset: Offset,
+    pub leader_epoch: LeaderEpoch,
+    pub metadata: String,
+}
+
+pub(crate) fn run(
+    shard: &mut Groups,
+    turn: &mut GroupTurn<'_>,
+    command: &MirrorCommand,
+) -> Result<(), ErrorCode> {
+    match command {
+        MirrorCommand::Copy { group, topics, offsets } => {
+            with_group(shard, turn, group.as_str(), |shard, turn| {
+                match commit::accepts_outside_commit(shard, turn, group) {
+                    true => copy(shard, turn, group, topics, offsets),
+                    false => Ok(()),
+                }
+            })
+        }
+        MirrorCommand::Restamp { timestamp, ends } => {
+            restamp(turn, *timestamp, ends);
+            Ok(())
+        }
+    }
+}
+
+/// True if no offset of `topic` may expire: while it is mirrored, and for `retention_ms` after it.
+pub(super) fn keeps_offsets(
+    image: &Image,
+    topic: &TopicName,
+    now: Timestamp,
+    retention_ms: i64,
+) -> bool {
+    mirrored(image, topic).is_some_and(|topic| {
+        topic.state.is_read_only()
+            || now.get().saturating_sub(topic.changed_at.get()) < retention_ms
+    })
+}
+
+fn mirrored(image: &Image, topic: &TopicName) -> Option<MirroredTopic> {
+    MirroredTopic::of(image.configs.get(&ConfigResource::Topic(topic.clone()))?)
+}
+
+fn copy(
+    shard: &Groups,
+    turn: &mut GroupTurn<'_>,
+    group: &GroupId,
+    topics: &HashSet<TopicName>,
+    offsets: &[CopiedOffset],
+) -> Result<(), ErrorCode> {
+    let mut stamps = HashMap::new();
+    let mut stamp_of = |topic: &TopicName| {
+        *stamps.entry(topic.clone()).or_insert_with(|| {
+            let mirrored = mirrored(turn.image, topic).filter(|_| topics.contains(topic));
+            mirrored
+                .filter(|topic| topic.state == MirrorState::Mirroring)
+                .map(|topic| topic.changed_at)
+        })
+    };
+    let stored = &turn.hard().offsets;
+    let mut changes = Vec::new();
+    for copied in offsets {
+        let Some(stamp) = stamp_of(&copied.topic) else { continue };
+        let present = stored.get(group.as_str(), copied.topic.as_str(), copied.partition);
+        if present
+            .is_none_or(|stored| stored.commit_timestamp == stamp && !copied.is_stored_as(&stored))
+        {
+            changes.push((copied, stamp));
+        }
+    }
+    let kept: HashSet<_> = offsets.iter().map(|copied| (&copied.topic, copied.partition)).collect();
+    let is_gone = |present: &CommittedOffset<'_>| {
+        !kept.contains(&(present.topic, present.partition))
+            && stamp_of(present.topic) == Some(present.commit_timestamp)
+    };
+    let gone = stored.of_group(group.as_str()).filter(is_gone);
+    let tombstones: Vec<_> =
+        gone.map(|stored| tombstone(group, stored.topic, stored.partition)).collect();
+    let sizes = changes.iter().map(|(copied, _)| {
+        (copied.topic.as_str(), copied.partition.get(), Some(&*copied.metadata))
+    });
+    commit_size::admit(turn, group.as_str(), sizes)?;
+    tombstones.into_iter().for_each(|record| turn.write(record));
+    for (copied, stamp) in changes {
+        write(shard, turn, group, copied, stamp);
+    }
+    Ok(())
+}
+
+fn write(
+    shard: &Groups,
+    turn: &mut GroupTurn<'_>,
+    group: &GroupId,
+    copied: &CopiedOffset,
+    commit_timestamp: Timestamp,
+) {
+    let CopiedOffset { topic, partition, offset, leader_epoch, metadata } = copied.clone();
+    let Some(topic_id) = turn.image.topic(topic.as_str()).map(|known| known.id) else { return };
+    bulk_delete::before_commit(shard, turn, group, &topic, partition);
+    let value = Some(OffsetCommitValue {
+        offset,
+        leader_epoch,
+        metadata,
+        commit_timestamp,
+        expire_timestamp: None,
+        topic_id,
+    });
+    turn.write(GroupRecord::OffsetCommit { group: group.clone(), topic, partition, value });
+}
+
+/// Visits every offset of the shard.
+fn restamp(turn: &mut GroupTurn<'_>, timestamp: Timestamp, ends: &HashMap<TopicName, Vec<Offset>>) {
+    let offsets = &turn.hard().offsets;
+    let mut groups: Vec<_> = offsets.group_names().collect();
+    groups.sort_unstable();
+    let restamped = |group: &str, committed: CommittedOffset<'_>| {
+        let index = usize::try_from(committed.partition.get()).ok()?;
+        let end = *ends.get(committed.topic)?.get(index)?;
+        let is_lowered = end < committed.offset;
+        let value = OffsetCommitValue {
+            offset: committed.offset.min(end),
+            leader_epoch: if is_lowered { LeaderEpoch::NONE } else { committed.leader_epoch },
+            metadata: committed.metadata.to_owned(),
+            commit_timestamp: timestamp,
+            expire_timestamp: None,
+            topic_id: committed.topic_id,
+        };
+        Some(GroupRecord::OffsetCommit {
+            group: GroupId::new(group),
+            topic: committed.topic.clone(),
+            partition: committed.partition,
+            value: Some(value),
+        })
+    };
+    let of_group =
+        |group| offsets.of_group(group).filter_map(move |committed| restamped(group, committed));
+    let records: Vec<_> = groups.into_iter().flat_map(of_group).collect();
+    records.into_iter().for_each(|record| turn.write(record));
+}
+
+impl CopiedOffset {
+    fn is_stored_as(&self, stored: &CommittedOffset<'_>) -> bool {
+        (self.offset, self.leader_epoch, self.metadata.as_str())
+            == (stored.offset, stored.leader_epoch, stored.metadata)
+    }
+}

@@ -1,0 +1,62 @@
+//! Mirror (18519), version 0: Highwater's own request for the commands `highwater mirror`.
+//!
+//! It is not a row of the table, and so is not advertised. Only the commands send it.
+
+use highwater_broker::mirror::{MirrorRequest, MirrorResponse};
+use highwater_broker::session::ApiRights;
+
+use super::{Access, Api, Body, Confirms, Route, SentTo, Throttle, rights};
+use crate::codec::declared;
+use crate::guard::{Field, Kind};
+use crate::request::{HandlerResult, RequestContext};
+use crate::{ErrorCode, Outcome};
+
+const NAME: &str = "Mirror";
+
+static API: Api = Api {
+    key: MirrorRequest::API_KEY,
+    name: NAME,
+    versions: 0..=0,
+    advertised_from: 0,
+    flexible_from: 0,
+    access: Access::Authenticated,
+    throttle: Throttle::Request,
+    body: Body::Guarded(&[
+        field(Kind::Fixed(1)),
+        field(Kind::List(&Kind::Text)),
+        field(Kind::Fixed(4)),
+        field(Kind::Fixed(1)),
+    ]),
+    handle: |request| RequestContext::from(request).handle_with(handle),
+};
+
+pub(super) fn route() -> Route {
+    Route {
+        api: &API,
+        handler: handle,
+        sent_to: SentTo::AnyAddress,
+        confirms: Confirms::Leadership,
+    }
+}
+
+fn handle(request: RequestContext) -> HandlerResult {
+    static RIGHTS: ApiRights = rights::MIRROR.of(NAME);
+    let request = request.for_api(&RIGHTS);
+    let command = declared::decode(&request.body, request.version)?;
+    Ok(match request.session.mirror_command(command) {
+        Ok(response) => {
+            Outcome::Later(Box::pin(async move { Ok(declared::encode(&response.await, 0)) }))
+        }
+        Err(_) => {
+            let error_code = ErrorCode::ClusterAuthorizationFailed.number();
+            Outcome::Ready(declared::encode(
+                &MirrorResponse { error_code, ..Default::default() },
+                0,
+            ))
+        }
+    })
+}
+
+const fn field(kind: Kind) -> Field {
+    Field { from: 0, to: 0, kind }
+}

@@ -1,0 +1,202 @@
+//! The client's side of an incremental fetch session (KIP-227), so that a fetch costs what has
+//! changed. It belongs to one connection.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::time::Duration;
+
+use highwater_kafka::{ErrorCode, codec};
+use highwater_types::{LeaderEpoch, Offset, TopicId, TopicName, TopicPartition};
+use kafka_protocol::messages::FetchRequest;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
+
+use super::fetch_response::{self, FLEXIBLE_FROM, FollowedRecords, Head, TOPIC_IDS_FROM, TopicKey};
+use crate::admin::topic_name;
+use crate::{Client, ClientError};
+
+/// The first version that checks the leader epoch, of Kafka 2.1.
+const VERSION_MIN: i16 = 9;
+const NEW_SESSION: i32 = 0;
+const NO_SESSION: i32 = -1;
+
+/// Where a partition is fetched from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Position {
+    /// Zero if the source has no topic ids.
+    pub topic_id: TopicId,
+    pub leader_epoch: LeaderEpoch,
+    pub offset: Offset,
+    /// The epoch of the batch before `offset`, or -1.
+    pub last_epoch: LeaderEpoch,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct FetchLimits {
+    pub wait: Duration,
+    pub bytes_max: i32,
+    pub partition_bytes_max: i32,
+    /// Asks a Highwater broker for the records that its delay topics still hide.
+    pub includes_delayed: bool,
+}
+
+#[derive(Debug, Default)]
+pub struct FetchSession {
+    id: i32,
+    epoch: i32,
+    positions: BTreeMap<TopicPartition, Position>,
+    /// The topics of the session. Only a full request removes any.
+    topics_by_id: HashMap<TopicId, TopicName>,
+    changed: BTreeSet<TopicPartition>,
+    forgotten: BTreeMap<TopicPartition, TopicId>,
+    /// A full request starts after it, so that no partition starves.
+    last_served: Option<TopicPartition>,
+}
+
+type Fetched = BTreeMap<TopicPartition, Result<FollowedRecords, ClientError>>;
+
+impl FetchSession {
+    /// Sends only full requests, and leaves no session on the broker.
+    pub fn without_session() -> Self {
+        Self { epoch: NO_SESSION, ..Self::default() }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.positions.is_empty()
+    }
+
+    pub fn position(&self, partition: &TopicPartition) -> Option<Position> {
+        self.positions.get(partition).copied()
+    }
+
+    /// A partition that is new to the session is always part of the next response.
+    pub fn set(&mut self, partition: &TopicPartition, position: Position) {
+        if self.forgotten.contains_key(partition) {
+            self.restart();
+        }
+        if self.positions.insert(partition.clone(), position) != Some(position) {
+            self.changed.insert(partition.clone());
+        }
+    }
+
+    pub fn remove(&mut self, partition: &TopicPartition) {
+        if let Some(position) = self.positions.remove(partition) {
+            self.changed.remove(partition);
+            self.forgotten.insert(partition.clone(), position.topic_id);
+        }
+    }
+
+    /// Returns the partitions of the session for which the broker has news. After an error, neither
+    /// the session nor the connection may be used again.
+    pub async fn fetch(
+        &mut self,
+        client: &mut Client,
+        limits: FetchLimits,
+    ) -> Result<Fetched, ClientError> {
+        let has_ids = self.positions.values().next().is_some_and(|first| !first.topic_id.is_zero());
+        let version_max = if has_ids { TOPIC_IDS_FROM } else { FLEXIBLE_FROM };
+        let version = client.connection.negotiate_version::<FetchRequest>(version_max)?;
+        if version < VERSION_MIN {
+            return Err(ClientError::Unsupported { api: "Fetch (Kafka 2.1 or later)" });
+        }
+        let request = self.request(version, limits);
+        let body = client.connection.call_undecoded(&request, version, limits.wait).await?;
+        let mut fetched = Fetched::new();
+        let head = fetch_response::read(&body, version, |topic, partition, code, records| {
+            let topic = match topic {
+                TopicKey::Name(name) => TopicName::new(name).ok(),
+                TopicKey::Id(id) => self.topics_by_id.get(&id).cloned(),
+            };
+            let name = topic.map(|topic| TopicPartition { topic, partition });
+            if let Some(name) = name.filter(|name| self.positions.contains_key(name)) {
+                let result = ClientError::check(code, None, || name.to_string());
+                if !records.records.is_empty() {
+                    self.last_served = Some(name.clone());
+                }
+                fetched.insert(name, result.map(|()| records));
+            }
+        });
+        let head = head.map_err(|error| client.connection.malformed(error.to_string()))?;
+        client.connection.note_throttle_time(head.throttle_time_ms);
+        self.advance(&head).map(|()| fetched)
+    }
+
+    fn advance(&mut self, head: &Head) -> Result<(), ClientError> {
+        use ErrorCode::{
+            FetchSessionIdNotFound, FetchSessionTopicIdError, InvalidFetchSessionEpoch,
+        };
+        let code = ErrorCode::from_number(head.error_code);
+        if let Some(FetchSessionIdNotFound | InvalidFetchSessionEpoch | FetchSessionTopicIdError) =
+            code
+        {
+            self.restart();
+            return Ok(());
+        }
+        ClientError::check(head.error_code, None, || "Fetch request".to_owned())?;
+        if self.epoch != NO_SESSION {
+            self.id = head.session_id;
+            self.epoch = if self.id == 0 { NEW_SESSION } else { self.epoch % i32::MAX + 1 };
+        }
+        Ok(())
+    }
+
+    /// The next request closes the session, and opens another.
+    fn restart(&mut self) {
+        self.epoch = self.epoch.min(NEW_SESSION);
+        self.forgotten.clear();
+    }
+
+    fn request(&mut self, version: i16, limits: FetchLimits) -> FetchRequest {
+        let mut sent: Vec<_> = std::mem::take(&mut self.changed).into_iter().collect();
+        let mut forgotten: Vec<_> = std::mem::take(&mut self.forgotten).into_iter().collect();
+        if self.epoch <= NEW_SESSION {
+            sent = self.positions.keys().cloned().collect();
+            let served = sent.partition_point(|name| Some(name) <= self.last_served.as_ref());
+            sent.rotate_left(served);
+            forgotten.clear();
+            self.topics_by_id.clear();
+        }
+        let topics = sent.chunk_by(|a, b| a.topic == b.topic);
+        let topics = topics.map(|partitions| self.topic(partitions, version, limits)).collect();
+        let forgotten = forgotten.chunk_by(|a, b| a.0.topic == b.0.topic).map(|partitions| {
+            let (first, id) = &partitions[0];
+            ForgottenTopic::default()
+                .with_topic(topic_name(first.topic.as_str()))
+                .with_topic_id(codec::id_to_wire(*id))
+                .with_partitions(partitions.iter().map(|(name, _)| name.partition.get()).collect())
+        });
+        FetchRequest::default()
+            .with_replica_id(if limits.includes_delayed { -2 } else { -1 }.into())
+            .with_max_wait_ms(i32::try_from(limits.wait.as_millis()).unwrap_or(i32::MAX))
+            .with_min_bytes(1)
+            .with_max_bytes(limits.bytes_max)
+            .with_session_id(self.id)
+            .with_session_epoch(self.epoch)
+            .with_topics(topics)
+            .with_forgotten_topics_data(forgotten.collect())
+    }
+
+    fn topic(
+        &mut self,
+        partitions: &[TopicPartition],
+        version: i16,
+        limits: FetchLimits,
+    ) -> FetchTopic {
+        let requested = partitions.iter().map(|name| {
+            let position = self.positions[name];
+            let last_epoch =
+                if version >= FLEXIBLE_FROM { position.last_epoch } else { LeaderEpoch::NONE };
+            FetchPartition::default()
+                .with_partition(name.partition.get())
+                .with_current_leader_epoch(position.leader_epoch.get())
+                .with_fetch_offset(position.offset.get())
+                .with_last_fetched_epoch(last_epoch.get())
+                .with_partition_max_bytes(limits.partition_bytes_max)
+        });
+        let requested = requested.collect();
+        let id = self.positions[&partitions[0]].topic_id;
+        self.topics_by_id.insert(id, partitions[0].topic.clone());
+        FetchTopic::default()
+            .with_topic(topic_name(partitions[0].topic.as_str()))
+            .with_topic_id(codec::id_to_wire(id))
+            .with_partitions(requested)
+    }
+}

@@ -1,0 +1,213 @@
+//! Appends the batches that a mirror has fetched to a log that is being served. They keep their
+//! offsets and leader epochs, and only their checksums and their order are checked.
+//!
+//! Unlike the import of `stored`, an error leaves the log usable.
+
+use std::io;
+use std::sync::Arc;
+
+use highwater_records::scan::{BatchDamage, FramingError, ScanEnd, StoredBatch, scan};
+use highwater_types::{LeaderEpoch, Offset, Timestamp};
+
+use super::log::Log;
+use super::stored::incoming;
+use crate::error::AppendError;
+use crate::producer_state::ProducerState;
+use crate::round_mark;
+use crate::segment::active::IncomingBatch;
+
+/// Leaves room for all arithmetic on the offsets and epochs of a log.
+pub const FOLLOWED_OFFSET_MAX: Offset = Offset::new(1 << 62);
+pub const FOLLOWED_EPOCH_MAX: LeaderEpoch = LeaderEpoch::new(1 << 30);
+
+/// Whole batches with valid checksums and ascending offsets.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct VerifiedBatches<'a>(&'a [u8]);
+
+/// Why a fetched batch cannot be stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidBatch {
+    #[error("a batch has invalid framing: {0}")]
+    Framing(FramingError),
+    #[error("the batch at offset {0} is damaged: {1}")]
+    Damaged(Offset, BatchDamage),
+    #[error("the batch at offset {0} is out of order, or its offset or leader epoch is impossible")]
+    Misplaced(Offset),
+}
+
+impl<'a> VerifiedBatches<'a> {
+    /// Returns the valid batches at the start of a fetch response, and the defect of the next one.
+    /// An incomplete last batch is normal.
+    pub fn verify(bytes: &'a [u8]) -> (Self, Option<InvalidBatch>) {
+        let mut batches = scan(bytes);
+        let mut next = Offset::ZERO;
+        for (position, batch) in &mut batches {
+            if let Err(invalid) = check(&batch, next) {
+                return (Self(&bytes[..position]), Some(invalid));
+            }
+            next = batch.last_offset().plus(1);
+        }
+        let invalid = match batches.ending() {
+            Some(ScanEnd::Corrupt(error)) => Some(InvalidBatch::Framing(error)),
+            _ => None,
+        };
+        (Self(&bytes[..batches.position()]), invalid)
+    }
+
+    pub fn len_bytes(&self) -> usize {
+        self.0.len()
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = StoredBatch<'a>> + use<'a> {
+        scan(self.0).map(|(_, batch)| batch)
+    }
+
+    pub fn first(&self) -> Option<StoredBatch<'a>> {
+        StoredBatch::first(self.0)
+    }
+
+    /// Splits before the first batch for which `is_included` is false.
+    pub fn split_while(self, mut is_included: impl FnMut(&StoredBatch<'a>) -> bool) -> [Self; 2] {
+        let excluded = scan(self.0).find(|(_, batch)| !is_included(batch));
+        let (head, rest) = self.0.split_at(excluded.map_or(self.0.len(), |(at, _)| at));
+        [Self(head), Self(rest)]
+    }
+
+    /// The end offset of the last batch before or in which an offset from `from` on is missing. A
+    /// compressed message of magic 0 or 1 counts, because it only shows its last offset.
+    pub fn end_of_gaps(&self, mut from: Offset) -> Option<Offset> {
+        let mut end_of_gaps = None;
+        for batch in self.iter() {
+            let end = batch.last_offset().plus(1);
+            let records = batch.header().map_or(1, |header| i64::from(header.records_count));
+            if from.plus(records) < end {
+                end_of_gaps = Some(end);
+            }
+            from = end;
+        }
+        end_of_gaps
+    }
+}
+
+fn check(batch: &StoredBatch<'_>, next: Offset) -> Result<(), InvalidBatch> {
+    let offset = batch.offset_field();
+    batch.verify().map_err(|damage| InvalidBatch::Damaged(offset, damage))?;
+    let is_possible = (next..=FOLLOWED_OFFSET_MAX).contains(&offset)
+        && batch.leader_epoch() <= FOLLOWED_EPOCH_MAX;
+    is_possible.then_some(()).ok_or(InvalidBatch::Misplaced(offset))
+}
+
+#[doc(hidden)]
+impl Log {
+    /// Records durably that offsets below `end` may be missing, so that neither recovery nor a
+    /// reader takes that for damage, whatever the cleanup policy becomes. Blocks.
+    pub fn expect_gaps_below(&mut self, end: Offset) -> Result<(), AppendError> {
+        let marked = round_mark::raise(self.env.files.as_ref(), &self.directory, end);
+        marked.map_err(|error| self.classify_error(error))?;
+        self.formerly_compacted_to = self.formerly_compacted_to.max(end);
+        Ok(())
+    }
+
+    /// Appends as many of `batches` as one write can take, and at least one. Returns those, their
+    /// position in the active segment, and the others. They must not start below the log end
+    /// offset, and [`Log::expect_gaps_below`] must cover their gaps. Does not sync.
+    pub fn append_as_follower<'a>(
+        &mut self,
+        batches: VerifiedBatches<'a>,
+        now: Timestamp,
+    ) -> Result<(u32, [VerifiedBatches<'a>; 2]), AppendError> {
+        if let Some(failure) = &self.failure {
+            return Err(AppendError::Io(failure.to_error()));
+        }
+        let first = batches.first().expect("there is a batch to append");
+        assert!(first.offset_field() >= self.log_end_offset, "a follower's log never overlaps");
+        self.prepare_for(&first, now).map_err(|error| self.classify_error(error))?;
+        let header = first.header();
+        if let Some(aborted) =
+            header.and_then(|header| self.abort_entry_for(first.bytes(), &header))
+        {
+            self.index_aborted(&aborted, now)?;
+        }
+        let [run, rest] = self.split_run(batches);
+        let position = self.active.position;
+        self.write_run(run.0).map_err(|error| self.roll_back_write(error))?;
+        self.producer_state.note_append(now);
+        run.iter().for_each(|batch| self.apply_written(&batch));
+        self.publish();
+        Ok((u32::try_from(position).expect("a segment is shorter than 2^31"), [run, rest]))
+    }
+
+    /// Continues a log whose records have all been deleted at a higher offset. The producer state
+    /// is dropped, since the markers of its transactions may be among the missed records. Does not
+    /// sync.
+    pub fn restart_at(&mut self, offset: Offset, now: Timestamp) -> Result<(), AppendError> {
+        assert!(self.log_start_offset == self.log_end_offset && self.log_end_offset < offset);
+        self.expect_gaps_below(offset)?;
+        self.producer_state = ProducerState::loading(self.tail.pool().producer_memory(), now);
+        let restarted = self.prepare_epochs(None).and_then(|()| self.roll_at(offset, now));
+        restarted.map_err(|error| self.classify_error(error))?;
+        self.raise_log_start_offset(offset);
+        Ok(())
+    }
+
+    /// Does what must precede the write of `first`.
+    fn prepare_for(&mut self, first: &StoredBatch<'_>, now: Timestamp) -> io::Result<()> {
+        self.prepare_epochs(Some(first))?;
+        let incoming = incoming(first);
+        self.maybe_roll(&incoming, now)?;
+        if self.active.can_index(&incoming) {
+            return Ok(());
+        }
+        self.roll_at(first.offset_field(), now)
+    }
+
+    /// The leader epoch cache takes only the epochs of batches. With the partition's own epoch in
+    /// it, consumers would see a truncation that has never happened.
+    fn prepare_epochs(&mut self, next: Option<&StoredBatch<'_>>) -> io::Result<()> {
+        let mut epochs = self.leader_epoch_cache.truncated(Offset::ZERO, self.log_end_offset);
+        if let Some(batch) = next {
+            epochs.observe(batch.leader_epoch(), batch.offset_field(), None);
+        }
+        if epochs == *self.leader_epoch_cache && self.has_metadata && !self.directory_is_new {
+            return Ok(());
+        }
+        self.write_preparation(Arc::new(epochs))
+    }
+
+    /// Starts a segment above the log end offset, which moves there.
+    pub(super) fn roll_at(&mut self, base_offset: Offset, now: Timestamp) -> io::Result<()> {
+        self.active.log()?;
+        let log_end_offset = std::mem::replace(&mut self.log_end_offset, base_offset);
+        self.roll(now).inspect_err(|_| {
+            self.log_end_offset = log_end_offset;
+            self.snapshot_offset = None;
+        })
+    }
+
+    /// A run ends before a batch that needs something written first: a control batch, one of a new
+    /// leader epoch, or one that belongs in the next segment.
+    fn split_run<'a>(&self, batches: VerifiedBatches<'a>) -> [VerifiedBatches<'a>; 2] {
+        let segment_bytes = u64::try_from(self.settings.segment_bytes).unwrap_or(0);
+        let mut size = 0;
+        batches.split_while(|batch| {
+            let is_first = size == 0;
+            size += batch.bytes().len() as u64;
+            is_first
+                || (!batch.header().is_some_and(|header| header.is_control())
+                    && !self.leader_epoch_cache.is_newer(batch.leader_epoch())
+                    && self.active.position + size <= segment_bytes
+                    && self.active.can_index(&IncomingBatch { size, ..incoming(batch) }))
+        })
+    }
+
+    /// The batches bypass the tail cache, which must not have a hole.
+    fn write_run(&mut self, bytes: &[u8]) -> io::Result<()> {
+        if self.active.lacks_log_file() {
+            self.unsynced.directories.push(self.directory.to_path_buf());
+        }
+        self.tail.clear();
+        let log = Arc::clone(self.active.log()?);
+        self.active.preallocate(bytes.len() as u64, &self.settings);
+        log.write_all_at(bytes, self.active.position)
+    }
+}

@@ -1,0 +1,95 @@
+//! Finds how much of a local log is also the source's, for `mirror start`.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use highwater_broker::mirror::LocalLog;
+use highwater_kafka_client::Client;
+use highwater_kafka_client::mirroring::{FetchLimits, FetchSession, Led, Position};
+use highwater_log::VerifiedBatches;
+use highwater_types::{LeaderEpoch, Offset, TopicId};
+
+use crate::identity::BatchIdentity;
+use crate::problem::Problem;
+
+/// One partition on both sides.
+pub(super) struct Comparison<'a> {
+    pub(super) led: Led,
+    pub(super) source_id: TopicId,
+    /// From the source's log start offset to its high watermark.
+    pub(super) source: Range<Offset>,
+    pub(super) log: &'a LocalLog,
+    pub(super) is_delayed: bool,
+}
+
+impl Comparison<'_> {
+    /// The offset up to which the local log can stay; 0 if it must start anew.
+    pub(super) async fn common_end(&self, client: &mut Client) -> Result<Offset, Problem> {
+        let local = self.log.offsets();
+        let end = self.common_epochs_end(client, local.end.min(self.source.end)).await?;
+        let first = local.start.max(self.source.start);
+        if end <= first || !self.differs(client, end.plus(-1)).await? {
+            return Ok(if end < local.start { Offset::ZERO } else { end });
+        }
+        // The two logs share a prefix. This finds the first offset after it.
+        let mut offsets = first..end.plus(-1);
+        while !offsets.is_empty() {
+            let middle = offsets.start.plus((offsets.end.get() - offsets.start.get()) / 2);
+            match self.differs(client, middle).await? {
+                true => offsets.end = middle,
+                false => offsets.start = middle.plus(1),
+            }
+        }
+        Ok(if offsets.end == first { Offset::ZERO } else { offsets.end })
+    }
+
+    /// Lowers `end` to where the leader epochs of the two logs agree (KIP-101).
+    async fn common_epochs_end(
+        &self,
+        client: &mut Client,
+        mut end: Offset,
+    ) -> Result<Offset, Problem> {
+        while let Some(epoch) = self.log.epoch_at(end.plus(-1)).filter(|_| end > self.source.start)
+        {
+            let mut ends = client.epoch_ends(&[(self.led.clone(), epoch)]).await?;
+            let Some((epoch, source_end)) = ends.pop().transpose()?.flatten() else { break };
+            let local_end = self.log.end_of_epoch(epoch).map_or(end, |(_, local_end)| local_end);
+            if source_end.min(local_end) >= end {
+                break;
+            }
+            end = source_end.min(local_end);
+        }
+        Ok(end)
+    }
+
+    /// Compares the local batch at or after `offset`.
+    async fn differs(&self, client: &mut Client, offset: Offset) -> Result<bool, Problem> {
+        let Some(local) = self.log.with_batch(offset, BatchIdentity::of)? else { return Ok(false) };
+        let Led { partition, leader_epoch } = &self.led;
+        let offset = local.origin.last_offset;
+        if offset >= self.source.end {
+            return Ok(true);
+        }
+        let mut session = FetchSession::without_session();
+        let last_epoch = LeaderEpoch::NONE;
+        session.set(
+            partition,
+            Position { topic_id: self.source_id, leader_epoch: *leader_epoch, offset, last_epoch },
+        );
+        // The first batch is returned whatever its size.
+        let limits = FetchLimits {
+            wait: Duration::ZERO,
+            bytes_max: 1,
+            partition_bytes_max: 1,
+            includes_delayed: self.is_delayed,
+        };
+        let fetched = session.fetch(client, limits).await?.remove(partition).transpose()?;
+        let records = fetched.map(|fetched| fetched.records).unwrap_or_default();
+        match VerifiedBatches::verify(&records).0.first() {
+            Some(source) => Ok(local.differs_from(&BatchIdentity::of(&source))),
+            None => Err(Problem::other(format!(
+                "the source returned no valid batch at offset {offset}"
+            ))),
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! Makes read-only topics writable. The intent is recorded first, and every later step can be
+//! repeated, so a promotion that a crash or an error has interrupted is resumed.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use highwater_broker::mirror::{AbortedTransaction, Destination, LocalLog};
+use highwater_config::mirror::{MirrorState, MirroredTopic};
+use highwater_metadata::Topic;
+use highwater_observe::{info, warn};
+use highwater_types::{LeaderEpoch, Offset, TopicName};
+
+use crate::context::{Context, mirrored_topics};
+use crate::problem::Problem;
+use crate::status::{Part, indexes};
+
+/// An old primary that is restarted must not reach the same leader epoch with other records.
+const EPOCH_STEP: i32 = 1_000;
+
+pub(super) async fn promote(
+    context: &Context,
+    topics: &[TopicName],
+) -> Result<Vec<AbortedTransaction>, Problem> {
+    let stopping = |_: &_, state: Option<_>| {
+        Some(MirroredTopic { state: MirrorState::Stopping, error: None, ..state? })
+    };
+    context.change_states(topics.iter().cloned(), stopping)?;
+    let finished = finish(context)
+        .await
+        .map_err(|problem| problem.during("the promotion has not finished, and is retried"));
+    context
+        .status
+        .borrow_mut()
+        .settle(Part::Promotion, finished.as_ref().map(drop).map_err(Clone::clone));
+    finished
+}
+
+/// Finishes the promotions that have begun. Cancel safe.
+pub(super) async fn resume(context: &Context) {
+    let is_stopping =
+        |overrides: &Arc<_>| MirrorState::of(overrides) == Some(MirrorState::Stopping);
+    if context.destination.image().configs.values().any(is_stopping) {
+        // The problem is recorded.
+        let _ = promote(context, &[]).await;
+    }
+}
+
+async fn finish(context: &Context) -> Result<Vec<AbortedTransaction>, Problem> {
+    let destination = &context.destination;
+    let topics = mirrored_topics(&destination.image()).into_iter();
+    let topics = topics.filter(|(_, stored)| stored.state == MirrorState::Stopping);
+    let topics: Vec<_> = topics.map(|(topic, _)| topic).collect();
+    raise_epochs(destination, &topics)?;
+    let mut aborted = Vec::new();
+    for log in topics.iter().flat_map(|topic| logs_of(destination, topic)).flatten() {
+        aborted.extend(destination.abort_transactions(&log)?);
+    }
+    destination.sync(&topics).await?;
+    for log in topics.iter().flat_map(|topic| logs_of(destination, topic)).flatten() {
+        destination.settle_firings(&log)?;
+    }
+    destination.sync(&topics).await?;
+    destination.persist_log_start_offsets()?;
+    // Kafka, should it start on the directory, would expire the offsets by their old timestamp.
+    let now = context.wall();
+    if let Err(error) = destination.restamp_offsets(now, log_ends(destination, &topics)).await {
+        warn!(%error, "cannot renew the committed offsets of promoted topics; they are kept all the same");
+    }
+    let stopped = |_: &_, state: Option<_>| {
+        Some(MirroredTopic { state: MirrorState::Stopped, changed_at: now, ..state? })
+    };
+    context.change_states(topics.iter().map(|topic| topic.name.clone()), stopped)?;
+    for AbortedTransaction { partition, producer, first_offset } in &aborted {
+        warn!(%partition, %producer, %first_offset, "aborted a transaction that was open at the promotion");
+    }
+    info!(topics = topics.len(), "stopped mirroring; the topics are writable");
+    Ok(aborted)
+}
+
+fn raise_epochs(destination: &Destination, topics: &[Arc<Topic>]) -> Result<(), Problem> {
+    let epochs = topics.iter().flat_map(|topic| {
+        indexes(topic.partitions.len()).zip(&topic.partitions).map(|(index, state)| {
+            (topic.id, index, LeaderEpoch::new(state.leader_epoch.get().saturating_add(EPOCH_STEP)))
+        })
+    });
+    Ok(destination.raise_leader_epochs(&epochs.collect::<Vec<_>>())?)
+}
+
+/// An offline log is `None`. It does not hold up a failover, and its open transactions are ended
+/// like any others when it is opened again.
+pub(super) fn logs_of<'a>(
+    destination: &'a Destination,
+    topic: &'a Topic,
+) -> impl Iterator<Item = Option<LocalLog>> + 'a {
+    indexes(topic.partitions.len()).map(|index| destination.log(topic.id, index).ok())
+}
+
+pub(super) fn log_ends(
+    destination: &Destination,
+    topics: &[Arc<Topic>],
+) -> HashMap<TopicName, Vec<Offset>> {
+    let end = |log: Option<LocalLog>| log.map_or(Offset::new(i64::MAX), |log| log.offsets().end);
+    topics
+        .iter()
+        .map(|topic| (topic.name.clone(), logs_of(destination, topic).map(end).collect()))
+        .collect()
+}

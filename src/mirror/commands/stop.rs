@@ -1,0 +1,286 @@
+//! `mirror stop`: the planned cutover, which refuses unless nothing is missing, and the failover.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use highwater_broker::mirror::{AbortedTransaction, MirrorResponse};
+use highwater_config::mirror::MirrorState;
+use highwater_types::{Offset, TopicName, TopicPartition};
+
+use super::promote::{logs_of, promote};
+use super::{Refusal, covers, describe, unless_cancelled};
+use crate::context::{Context, mirrored_topics, state_of};
+use crate::patterns::Patterns;
+use crate::problem::Problem;
+use crate::refresh::{ConfigScope, Refresher};
+use crate::status::Part;
+
+/// The source's high watermarks must stay the same for this long.
+const QUIET_TIME: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// After `--wait`, an attempt that has found nothing missing so far still gets this long.
+const GRACE: Duration = Duration::from_secs(10);
+const TRANSACTIONS_NAMED_MAX: usize = 1_000;
+
+type Watermarks = BTreeMap<TopicPartition, Offset>;
+
+pub(super) async fn force(
+    refresher: &mut Refresher<'_>,
+    patterns: &Patterns,
+) -> Result<MirrorResponse, Refusal> {
+    let context = refresher.context;
+    let topics = select(context, patterns, &[])?;
+    finish(context, &topics).await
+}
+
+pub(super) async fn planned(
+    refresher: &mut Refresher<'_>,
+    patterns: &Patterns,
+    wait: Duration,
+    cancelled: impl Future<Output = ()>,
+) -> Result<MirrorResponse, Refusal> {
+    let context = refresher.context;
+    let deadline = context.monotonic() + wait;
+    let mut last = Refusal::from(Problem::other("the source is unreachable: it does not respond"));
+    let attempts = async {
+        loop {
+            let listed: Vec<_> = context.status.borrow().topics.keys().cloned().collect();
+            let topics = select(context, patterns, &listed)
+                .or_else(|refusal| unless_discovering(context, refusal))?;
+            check_states(context, &topics)?;
+            if !context.is_discovering() {
+                return Ok(topics);
+            }
+            match attempt(refresher, patterns, deadline).await {
+                Ok(topics) => return Ok(topics),
+                Err(refusal) if context.monotonic() >= deadline => return Err(refusal),
+                Err(refusal) => last = refusal,
+            }
+            context.timers().sleep(POLL_INTERVAL).await;
+        }
+    };
+    let attempts =
+        context.timers().timeout(wait + GRACE, unless_cancelled(cancelled, attempts)).await;
+    let topics = attempts.unwrap_or(Err(last))?;
+    finish(context, &topics).await
+}
+
+/// A pattern may name a topic that the first refresh has not listed yet.
+fn unless_discovering(context: &Context, refusal: Refusal) -> Result<Vec<TopicName>, Refusal> {
+    let is_unlisted = context.is_discovering() && context.status.borrow().listings == 0;
+    if is_unlisted { Ok(Vec::new()) } else { Err(refusal) }
+}
+
+/// Returns the topics once they have everything that the source has.
+async fn attempt(
+    refresher: &mut Refresher<'_>,
+    patterns: &Patterns,
+    deadline: Duration,
+) -> Result<Vec<TopicName>, Refusal> {
+    let context = refresher.context;
+    let topics = refresh(refresher, patterns, ConfigScope::InTurn).await?;
+    let watermarks = caught_up(refresher, &topics, deadline).await?;
+    context.timers().sleep(QUIET_TIME).await;
+    let mut refusal = Refusal::default();
+    if refresh(refresher, patterns, ConfigScope::All).await? != topics {
+        refusal.add("the source", "its topics are still changing");
+    }
+    let offsets = refresher.read_offsets().await?;
+    refresher.note_missing_users().await;
+    let later = read_watermarks(refresher, &topics).await?;
+    for (name, offset) in
+        later.iter().filter(|(name, offset)| watermarks.get(*name) != Some(offset))
+    {
+        refusal.add(
+            name,
+            format_args!("it is still being written to, up to offset {offset}; stop its producers"),
+        );
+    }
+    refusal.into_result()?;
+    check_states(context, &topics)?;
+    check_logs(context, &later)?;
+    refresher.apply_offsets(&offsets, &topics).await?;
+    Ok(topics)
+}
+
+/// Copies topics, configs and ACLs, and returns the topics to stop.
+async fn refresh(
+    refresher: &mut Refresher<'_>,
+    patterns: &Patterns,
+    scope: ConfigScope<'_>,
+) -> Result<Vec<TopicName>, Refusal> {
+    let context = refresher.context;
+    let refreshed = refresher.refresh_topics(scope).await;
+    context.status.borrow_mut().settle(Part::Source, refreshed.clone());
+    refreshed?;
+    let listed: Vec<_> = context.status.borrow().topics.keys().cloned().collect();
+    let topics = select(context, patterns, &listed)?;
+    let mut refusal = Refusal::default();
+    for (part, problem) in &context.status.borrow().problems {
+        match part {
+            Part::Topic(name) | Part::Configs(name) if topics.contains(name) => {
+                refusal.add(name, problem)
+            }
+            Part::Acls => refusal.0.push(problem.to_string()),
+            _ => {}
+        }
+    }
+    refusal.into_result().map(|()| topics)
+}
+
+/// Returns high watermarks that the logs have reached.
+async fn caught_up(
+    refresher: &mut Refresher<'_>,
+    topics: &[TopicName],
+    deadline: Duration,
+) -> Result<Watermarks, Refusal> {
+    let context = refresher.context;
+    let watermarks = read_watermarks(refresher, topics).await?;
+    let deadline =
+        deadline.min(context.monotonic() + QUIET_TIME).max(context.monotonic() + POLL_INTERVAL);
+    let is_behind = |(name, offset): (&TopicPartition, &Offset)| {
+        let image = context.destination.image();
+        let log = image
+            .topic(name.topic.as_str())
+            .map(|topic| context.destination.log(topic.id, name.partition));
+        log.is_some_and(|log| log.is_ok_and(|log| log.offsets().end < *offset))
+    };
+    while watermarks.iter().any(is_behind) && context.monotonic() < deadline {
+        context.timers().sleep(POLL_INTERVAL / 4).await;
+    }
+    match watermarks.iter().any(is_behind) {
+        true => check_logs(context, &watermarks).map(|()| watermarks),
+        false => Ok(watermarks),
+    }
+}
+
+async fn read_watermarks(
+    refresher: &mut Refresher<'_>,
+    topics: &[TopicName],
+) -> Result<Watermarks, Refusal> {
+    let mut refusal = Refusal::default();
+    let mut watermarks = Watermarks::new();
+    for (name, listed) in refresher.read_watermarks(topics).await? {
+        match listed {
+            Ok(offset) => drop(watermarks.insert(name, offset)),
+            Err(problem) => refusal.add(name, problem),
+        }
+    }
+    refusal.into_result().map(|()| watermarks)
+}
+
+/// Checks that each log ends at its high watermark, outside any transaction.
+fn check_logs(context: &Context, watermarks: &Watermarks) -> Result<(), Refusal> {
+    let image = context.destination.image();
+    let status = context.status.borrow();
+    let mut refusal = Refusal::default();
+    for (name, source_end) in watermarks {
+        let Some(topic) = image.topic(name.topic.as_str()) else { continue };
+        let log = context
+            .destination
+            .log(topic.id, name.partition)
+            .map_err(|error| Problem::from(error).during(name))?;
+        let end = log.offsets().end;
+        if let Some(problem) = status.problem_of(name) {
+            refusal.add(name, problem);
+        } else if end != *source_end {
+            refusal.add(
+                name,
+                format_args!("it ends at offset {end}, and at the source at {source_end}"),
+            );
+        } else if let Some(offset) = log.first_open() {
+            refusal.add(name, format_args!("a transaction is open since offset {offset}"));
+        } else if !status.partition(name).is_some_and(|partition| partition.is_verified) {
+            refusal.add(name, "it has not been compared with the source yet");
+        }
+    }
+    refusal.into_result()
+}
+
+/// Waiting does not help a topic that is not being mirrored.
+fn check_states(context: &Context, topics: &[TopicName]) -> Result<(), Refusal> {
+    let image = context.destination.image();
+    let mut refusal = Refusal::default();
+    for (name, state) in topics.iter().filter_map(|name| Some((name, state_of(&image, name)?))) {
+        let advice =
+            format!("`highwater mirror stop --force --topics {name}` promotes it as it is");
+        match state.state {
+            MirrorState::Failed => {
+                refusal.add(
+                    name,
+                    format_args!("it is FAILED: {}; {advice}", state.error.unwrap_or_default()),
+                );
+            }
+            MirrorState::Mirroring if context.selects_topic(name.as_str()) => {}
+            _ => refusal.add(name, format_args!("it is PAUSED, so its lag is unknown; {advice}")),
+        }
+    }
+    refusal.into_result()
+}
+
+/// The read-only topics that `patterns` cover, the `listed` ones that are yet to be created, and
+/// the read-only targets of the schedule topics among them.
+fn select(
+    context: &Context,
+    patterns: &Patterns,
+    listed: &[TopicName],
+) -> Result<Vec<TopicName>, Refusal> {
+    let destination = &context.destination;
+    let image = destination.image();
+    let mut read_only = mirrored_topics(&image);
+    read_only.retain(|(_, state)| state.state.is_read_only());
+    let missing = listed
+        .iter()
+        .filter(|name| context.is_discovering() && image.topic(name.as_str()).is_none());
+    let all = read_only.iter().map(|(topic, _)| &topic.name).chain(missing);
+    let mut topics: BTreeSet<_> = all.filter(|name| covers(patterns, name)).cloned().collect();
+    if patterns.is_empty() {
+        return Ok(topics.into_iter().collect());
+    }
+    if topics.is_empty() && !image.topics.keys().any(|name| patterns.matches(name.as_str())) {
+        return Err(Problem::other("no topic matches --topics").into());
+    }
+    for (topic, _) in read_only.iter().filter(|(topic, _)| covers(patterns, &topic.name)) {
+        for log in logs_of(destination, topic).flatten() {
+            let targets = destination.schedule_targets(&log)?.into_iter();
+            topics.extend(
+                targets.filter(|name| read_only.iter().any(|(target, _)| target.name == *name)),
+            );
+        }
+    }
+    Ok(topics.into_iter().collect())
+}
+
+/// Promotes the topics. The response has the last offsets that the source was known to have.
+async fn finish(context: &Context, topics: &[TopicName]) -> Result<MirrorResponse, Refusal> {
+    context.destination.sync(&local_topics(context, topics)).await?;
+    let mut response = describe::of_topics(context, topics.iter());
+    let aborted = promote(context, topics).await?;
+    let status = context.status.borrow();
+    for row in &mut response.partitions {
+        let name = TopicName::new(&row.topic)
+            .map(|topic| TopicPartition { topic, partition: row.partition });
+        let source = name.ok().and_then(|name| status.partition(&name)?.high_watermark);
+        row.source_offset = source.unwrap_or(Offset::NONE);
+        row.state = "STOPPED".to_owned();
+        row.error = None;
+    }
+    response.errors.clear();
+    let named = aborted.iter().take(TRANSACTIONS_NAMED_MAX);
+    response.notes.extend(named.map(|AbortedTransaction { partition, producer, first_offset }| {
+        format!("aborted the transaction of producer {producer} in {partition}, open since offset {first_offset}")
+    }));
+    let more = aborted.len().saturating_sub(TRANSACTIONS_NAMED_MAX);
+    response
+        .notes
+        .extend((more > 0).then(|| format!("aborted {more} more; the broker's log lists them")));
+    Ok(response)
+}
+
+fn local_topics(
+    context: &Context,
+    names: &[TopicName],
+) -> Vec<std::sync::Arc<highwater_metadata::Topic>> {
+    let image = context.destination.image();
+    names.iter().filter_map(|name| image.topic(name.as_str()).cloned()).collect()
+}

@@ -1,0 +1,136 @@
+//! The file of `highwater.mirror.config`: how to reach the source, and what to copy from it.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_broker::topics::is_internal;
+use highwater_config::{FILE_BYTES_MAX, parse_properties, resolve_client_placeholders};
+use highwater_env::{self as env, FileSystem};
+use highwater_kafka_client::ClusterOptions;
+use highwater_observe::warn;
+use highwater_security::{ClientProperties, ClientSecurity};
+
+use crate::patterns::{Patterns, Selection};
+
+/// For connecting, for each response, and for retries while a leader moves.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Debug)]
+pub struct MirrorConfig {
+    pub(crate) source: ClusterOptions,
+    topics: Selection,
+    pub(crate) groups: Selection,
+    pub(crate) excluded_configs: Patterns,
+    pub(crate) copies_acls: bool,
+}
+
+type Properties = BTreeMap<String, String>;
+
+impl MirrorConfig {
+    /// Reads the file, which may be a pipe, and the key stores that it names. Blocks.
+    pub fn read(files: &dyn FileSystem, path: &Path) -> Result<Self, String> {
+        let bytes = files.read_stream(path, FILE_BYTES_MAX).map_err(|error| error.to_string())?;
+        let entries = parse_properties(&bytes.ok_or("no such file")?);
+        let entries = entries.map_err(|error| error.to_string())?;
+        Self::parse(entries.into_iter().map(|entry| (entry.key, entry.value)).collect())
+    }
+
+    fn parse(mut properties: Properties) -> Result<Self, String> {
+        let variables = env::variables();
+        resolve_client_placeholders(&mut properties, &variables)?;
+        let security = ClientProperties::take(&mut properties, &variables);
+        let ineffective: Vec<_> = security.ineffective().collect();
+        let bootstrap =
+            properties.remove("bootstrap.servers").filter(|list| !list.trim().is_empty());
+        let config = Self {
+            source: ClusterOptions {
+                bootstrap: bootstrap.ok_or("bootstrap.servers is missing")?,
+                client_id: properties.remove("client.id").unwrap_or("highwater-mirror".to_owned()),
+                timeout: TIMEOUT,
+                security: Arc::new(
+                    ClientSecurity::load(security).map_err(|error| error.to_string())?,
+                ),
+                memory: None,
+            },
+            topics: selection(&mut properties, "topics", "__.*")?,
+            groups: selection(&mut properties, "groups", "")?,
+            excluded_configs: patterns(&mut properties, "topic.properties.exclude", "")?,
+            copies_acls: match properties.remove("acls.include").as_deref().map(str::trim) {
+                None | Some(".*") => true,
+                Some("") => false,
+                Some(_) => return Err("acls.include must be .* or empty".to_owned()),
+            },
+        };
+        report_unused(properties.into_keys().chain(ineffective))?;
+        Ok(config)
+    }
+
+    pub(crate) fn selects_topic(&self, name: &str) -> bool {
+        !is_internal(name) && self.topics.contains(name)
+    }
+}
+
+fn selection(properties: &mut Properties, kind: &str, excluded: &str) -> Result<Selection, String> {
+    Ok(Selection {
+        include: patterns(properties, &format!("{kind}.include"), ".*")?,
+        exclude: patterns(properties, &format!("{kind}.exclude"), excluded)?,
+    })
+}
+
+fn patterns(properties: &mut Properties, key: &str, default: &str) -> Result<Patterns, String> {
+    let list = properties.remove(key).unwrap_or(default.to_owned());
+    Patterns::parse([list.as_str()]).map_err(|reason| format!("{key}: {reason}"))
+}
+
+/// Other properties of clients are tolerated, but a misspelled selection would copy too much.
+fn report_unused(keys: impl Iterator<Item = String>) -> Result<(), String> {
+    let is_plain = |letter: char| letter.is_ascii_lowercase() || ".-_".contains(letter);
+    // What does not look like a key may be a part of a password or of a private key.
+    for key in keys.map(|key| if key.chars().all(is_plain) { key } else { "[hidden]".to_owned() }) {
+        if ["topic", "groups", "acl"].iter().any(|prefix| key.starts_with(prefix))
+            || [".include", ".exclude"].iter().any(|suffix| key.ends_with(suffix))
+        {
+            return Err(format!(
+                "unknown key {key}; the selections are topics.include, topics.exclude, \
+                 groups.include, groups.exclude, topic.properties.exclude and acls.include"
+            ));
+        }
+        warn!(key, "a property in the mirror's file has no effect");
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(lines: &[(&str, &str)]) -> Result<MirrorConfig, String> {
+        let lines = [("bootstrap.servers", "source:9092")].iter().chain(lines);
+        MirrorConfig::parse(lines.map(|&(key, value)| (key.into(), value.into())).collect())
+    }
+
+    #[test]
+    fn internal_topics_are_never_selected() {
+        let default = parse(&[]).unwrap();
+        assert!(default.selects_topic("_schemas") && !default.selects_topic("__own"));
+        let all = parse(&[("topics.exclude", "")]).unwrap();
+        assert!(all.selects_topic("__own") && !all.selects_topic("__consumer_offsets"));
+    }
+
+    #[test]
+    fn a_mistake_names_its_key() {
+        for line in [
+            ("bootstrap.servers", " "),
+            ("topics.include", "*"),
+            ("topic.include", "orders"),
+            ("group.exclude", "test"),
+            ("acls.include", "orders"),
+            ("security.protocol", "TLS"),
+        ] {
+            let error = parse(&[line]).unwrap_err();
+            assert!(error.contains(line.0), "{error}");
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! Lists of regular expressions that match whole names.
+
+use regex::{RegexSet, RegexSetBuilder};
+
+/// Limits the memory of one compiled list.
+const COMPILED_BYTES_MAX: usize = 8 << 20;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Patterns(RegexSet);
+
+/// The names that match `include` and not `exclude`.
+#[derive(Clone, Debug)]
+pub(crate) struct Selection {
+    pub(crate) include: Patterns,
+    pub(crate) exclude: Patterns,
+}
+
+impl Patterns {
+    /// Each item may be a list itself.
+    pub(crate) fn parse<'a>(lists: impl IntoIterator<Item = &'a str>) -> Result<Self, String> {
+        let mut anchored = Vec::new();
+        for pattern in lists.into_iter().flat_map(split) {
+            // Alone, so that a parenthesis cannot close the group that anchors it.
+            RegexSetBuilder::new([pattern]).size_limit(COMPILED_BYTES_MAX).build().map_err(
+                |error| {
+                    let reason = error.to_string();
+                    let reason = reason.lines().last().unwrap_or_default();
+                    format!("invalid pattern {pattern:?}: {}", reason.trim_start_matches("error: "))
+                },
+            )?;
+            anchored.push(format!("^(?:{pattern})$"));
+        }
+        let set = RegexSetBuilder::new(anchored).size_limit(COMPILED_BYTES_MAX).build();
+        set.map(Self).map_err(|error| error.to_string())
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn matches(&self, name: &str) -> bool {
+        self.0.is_match(name)
+    }
+}
+
+impl Selection {
+    pub(crate) fn contains(&self, name: &str) -> bool {
+        self.include.matches(name) && !self.exclude.matches(name)
+    }
+}
+
+/// Splits at the commas that are not inside braces, as in `a{1,3}`.
+fn split(list: &str) -> impl Iterator<Item = &str> {
+    let mut is_in_braces = false;
+    let is_separator = move |letter| {
+        is_in_braces = letter == '{' || (is_in_braces && letter != '}');
+        letter == ',' && !is_in_braces
+    };
+    list.split(is_separator).map(str::trim).filter(|pattern| !pattern.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_env::{Random, SeededRandom};
+
+    use super::*;
+
+    #[test]
+    fn a_pattern_matches_whole_names() {
+        let patterns = Patterns::parse(["orders|pay.*, a{1,2}", "x"]).unwrap();
+        for name in ["orders", "payments", "aa", "x"] {
+            assert!(patterns.matches(name), "{name}");
+        }
+        for name in ["orders-2", "repay", "aaa", ""] {
+            assert!(!patterns.matches(name), "{name}");
+        }
+    }
+
+    #[test]
+    fn an_invalid_pattern_is_named() {
+        for pattern in ["*", "a)(b", "a{1000}{1000}{1000}"] {
+            assert!(Patterns::parse([pattern]).unwrap_err().contains(pattern), "{pattern}");
+        }
+    }
+
+    #[test]
+    fn arbitrary_lists_do_not_panic() {
+        let pieces = ["a", ",", "{", "}", "(", ")", "\\", "é", "9", "*", "(?x)", "#", " "];
+        let random = SeededRandom::new(44);
+        for _ in 0..2_000 {
+            let piece = |_| pieces[random.next_u64() as usize % pieces.len()];
+            let list: String = (0..6).map(piece).collect();
+            if let Ok(patterns) = Patterns::parse([list.as_str()]) {
+                assert!(!patterns.matches("zz"), "{list}");
+            }
+        }
+    }
+}

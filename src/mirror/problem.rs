@@ -1,0 +1,76 @@
+//! What holds up a partition, or another part of the mirror.
+
+use std::fmt::{self, Display};
+
+use highwater_broker::mirror::DestinationError;
+use highwater_kafka_client::ClientError;
+use highwater_observe::MirrorErrorCause as Cause;
+use highwater_types::error_code::ErrorCode;
+
+/// A message can quote the source, and is repeated for each partition.
+const TEXT_CHARS_MAX: usize = 400;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Problem {
+    pub(crate) cause: Cause,
+    pub(crate) text: std::sync::Arc<str>,
+}
+
+impl Problem {
+    pub(crate) fn new(cause: Cause, text: impl Display) -> Self {
+        let text = text.to_string();
+        let letters = text.chars().map(|letter| if letter.is_control() { ' ' } else { letter });
+        Self { cause, text: letters.take(TEXT_CHARS_MAX).collect::<String>().into() }
+    }
+
+    pub(crate) fn other(text: impl Display) -> Self {
+        Self::new(Cause::Other, text)
+    }
+
+    /// Says what could not be done.
+    pub(crate) fn during(self, what: impl Display) -> Self {
+        Self::new(self.cause, format_args!("{what}: {self}"))
+    }
+}
+
+impl Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+impl From<ClientError> for Problem {
+    fn from(error: ClientError) -> Self {
+        use ErrorCode::{
+            ClusterAuthorizationFailed, GroupAuthorizationFailed, TopicAuthorizationFailed,
+        };
+        match error.code() {
+            Some(
+                ClusterAuthorizationFailed | GroupAuthorizationFailed | TopicAuthorizationFailed,
+            ) => Self::new(
+                Cause::Authorization,
+                format_args!("a right is missing at the source: {error}"),
+            ),
+            _ if error.is_rejected_client() => Self::new(
+                Cause::Authentication,
+                format_args!("cannot log in to the source: {error}"),
+            ),
+            _ if error.is_transient() => {
+                Self::new(Cause::Unreachable, format_args!("the source is unreachable: {error}"))
+            }
+            _ => Self::other(format_args!("the source failed: {error}")),
+        }
+    }
+}
+
+impl From<DestinationError> for Problem {
+    fn from(error: DestinationError) -> Self {
+        Self::other(error)
+    }
+}
+
+impl From<std::io::Error> for Problem {
+    fn from(error: std::io::Error) -> Self {
+        Self::other(format_args!("cannot read the local log: {error}"))
+    }
+}

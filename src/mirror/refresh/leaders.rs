@@ -1,0 +1,283 @@
+//! Reads the source's topics and leaders, and decides which topics are followed.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use highwater_config::mirror::{MirrorState, MirroredTopic};
+use highwater_config::{Delivery, TopicSettings};
+use highwater_kafka_client::{Client, ClientError, ClusterDescription, TopicDescription, Topics};
+use highwater_log::FOLLOWED_EPOCH_MAX;
+use highwater_metadata::{ConfigResource, Topic};
+use highwater_observe::MirrorErrorCause as Cause;
+use highwater_types::error_code::ErrorCode;
+use highwater_types::{LeaderEpoch, PartitionIndex, TopicId, TopicName};
+
+use super::{Refresher, epoch_covering};
+use crate::context::{Failure, mirrored_topics, state_of};
+use crate::problem::Problem;
+use crate::status::{CatchUp, Following, Part, SourcePartition, SourceTopic, indexes};
+
+/// Each one that leads a partition gets a connection.
+const BROKERS_MAX: usize = 256;
+/// The memory of one partition in the status, in a fetcher and in its session.
+const PARTITION_BYTES: usize = 640;
+/// After this long without any topic, the source is taken to have deleted them all.
+const STARTUP_MAX: Duration = Duration::from_secs(60);
+
+type RaisedEpoch = (TopicId, PartitionIndex, LeaderEpoch);
+
+impl Refresher<'_> {
+    pub(crate) async fn refresh_leaders(&mut self) -> Result<(), Problem> {
+        let described = self.cluster().await?.describe(Topics::All).await;
+        // The addresses that it has learned may now be those of another cluster, or of none.
+        let described = described.inspect_err(|_| self.cluster = None)?;
+        let brokers = self.cluster().await?.broker_addresses().clone();
+        self.learn(described, brokers)?;
+        self.context.update_discovery();
+        self.follow();
+        self.fail_replaced_topics().await
+    }
+
+    fn learn(
+        &mut self,
+        described: ClusterDescription,
+        brokers: BTreeMap<i32, String>,
+    ) -> Result<(), Problem> {
+        let context = self.context;
+        let cluster_id = check_cluster(&described, &context.destination.image().cluster_id)?;
+        self.check_started(&described)?;
+        self.has_group_topic =
+            described.topics.iter().any(|topic| topic.name == "__consumer_offsets");
+        let selected = described
+            .topics
+            .iter()
+            .filter(|topic| !topic.internal && context.selects_topic(&topic.name));
+        let bytes =
+            selected.clone().map(|topic| (1 + topic.partitions.len()) * PARTITION_BYTES).sum();
+        if bytes > context.destination.memory().limit_bytes() / 2 {
+            return Err(Problem::other(
+                "the selected topics have too many partitions; raise highwater.memory.bytes",
+            ));
+        }
+        selected.clone().try_for_each(check_topic)?;
+        self.memory.resize(bytes);
+        let mut status = context.status.borrow_mut();
+        if status.source_cluster_id.as_deref() != Some(cluster_id) {
+            self.is_admitted = false;
+            self.restart();
+            status.topics.clear();
+        }
+        let mut previous = std::mem::take(&mut status.topics);
+        for topic in selected {
+            let Ok(name) = TopicName::new(&topic.name) else { continue };
+            let known = previous.remove(&name).filter(|known| known.id == topic.id);
+            status.topics.insert(name, updated(known, topic));
+        }
+        let status = &mut *status;
+        status.problems.retain(
+            |part, _| !matches!(part, Part::Configs(name) if !status.topics.contains_key(name)),
+        );
+        status.source_cluster_id = Some(cluster_id.to_owned());
+        status.brokers = brokers;
+        status.contacted_at = Some(context.monotonic());
+        status.listings += 1;
+        Ok(())
+    }
+
+    /// A broker with ZooKeeper lists no topic until its controller has started.
+    fn check_started(&mut self, described: &ClusterDescription) -> Result<(), Problem> {
+        if !described.topics.is_empty() {
+            self.lists_nothing_since = None;
+            return Ok(());
+        }
+        let now = self.context.monotonic();
+        let since = *self.lists_nothing_since.get_or_insert(now);
+        let mut mirrored = mirrored_topics(&self.context.destination.image()).into_iter();
+        let should_list = mirrored.any(|(_, stored)| {
+            stored.state == MirrorState::Mirroring
+                && described.cluster_id.as_ref() == Some(&stored.source_cluster_id)
+        });
+        if should_list && now < since + STARTUP_MAX {
+            return Err(Problem::new(
+                Cause::Unreachable,
+                "the source is unreachable: it lists no topic",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Gives the fetchers the topics that are mirrored, after their partitions and leader epochs
+    /// have been made to cover the source's.
+    pub(crate) fn follow(&mut self) {
+        let context = self.context;
+        let image = context.destination.image();
+        let mut status = context.status.borrow_mut();
+        let status = &mut *status;
+        status.problems.retain(|part, _| !matches!(part, Part::Topic(_)));
+        let mut epochs = Vec::new();
+        for (name, source) in &mut status.topics {
+            let state = state_of(&image, name).filter(|state| {
+                state.state == MirrorState::Mirroring
+                    && Some(&state.source_cluster_id) == status.source_cluster_id.as_ref()
+            });
+            let is_bounded = source.partitions.iter().all(|partition| partition.bounds.is_some());
+            let local = image
+                .topic(name.as_str())
+                .filter(|local| is_copy_of(local, source.id, source.partitions.len()));
+            let previous = source.following.take();
+            let Some((local, state)) = local.zip(state) else { continue };
+            if let Err(error) = context.destination.add_partitions(local, source.partitions.len()) {
+                let problem = Problem::from(error).during("cannot add the source's new partitions");
+                status.problems.insert(Part::Topic(name.clone()), problem);
+            } else if self.is_admitted && (is_bounded || !self.is_copy || previous.is_some()) {
+                epochs.extend(epochs_to_raise(local, source));
+                source.following = Some(self.following(local, &state, source, previous));
+            }
+        }
+        // Each append checks the epochs of its batches again, and so does each copied offset.
+        if let Err(error) = context.destination.raise_leader_epochs(&epochs) {
+            status.problems.insert(Part::Source, error.into());
+        }
+        context.assignment.send_replace(());
+    }
+
+    fn following(
+        &mut self,
+        local: &Topic,
+        state: &MirroredTopic,
+        source: &mut SourceTopic,
+        previous: Option<Following>,
+    ) -> Following {
+        let destination = &self.context.destination;
+        let overrides = destination.image().overrides(&ConfigResource::Topic(local.name.clone()));
+        let settings = TopicSettings::resolve(destination.configs().layers(), &overrides);
+        let generation = previous.map(|previous| previous.generation).unwrap_or_else(|| {
+            for partition in &mut source.partitions {
+                partition.catch_up = CatchUp::as_of(state.caught_up_at);
+                partition.problem = None;
+            }
+            self.generations += 1;
+            self.generations
+        });
+        Following {
+            local_id: local.id,
+            generation,
+            delivery: Delivery::of(&overrides),
+            tombstone_ms: settings.cleanup_policy.compact.then_some(settings.delete_retention_ms),
+        }
+    }
+
+    /// Fails the mirrored topics that the source no longer has.
+    async fn fail_replaced_topics(&mut self) -> Result<(), Problem> {
+        let context = self.context;
+        let source_id = context.status.borrow().source_cluster_id.clone().unwrap_or_default();
+        for (local, state) in mirrored_topics(&context.destination.image()) {
+            let name = &local.name;
+            if state.state != MirrorState::Mirroring || !context.selects_topic(name.as_str()) {
+                continue;
+            }
+            let is_listed = context
+                .status
+                .borrow()
+                .topics
+                .get(name)
+                .is_some_and(|source| is_copy_of(&local, source.id, source.partitions.len()));
+            let reason = if state.source_cluster_id != source_id {
+                let expected = state.source_cluster_id;
+                Ok(format!(
+                    "the source is now cluster {source_id}, and the topic is of cluster {expected}"
+                ))
+            } else if is_listed {
+                continue;
+            } else {
+                self.confirm_replacement(&local).await
+            };
+            let failed = reason.and_then(|reason| context.fail_topic(name, &Failure::new(reason)));
+            context.status.borrow_mut().settle(Part::Topic(name.clone()), failed);
+        }
+        Ok(())
+    }
+
+    /// Asks every broker, because one that lags or a revoked right look like a deletion.
+    async fn confirm_replacement(&mut self, local: &Topic) -> Result<String, Problem> {
+        let describe = async |client: &mut Client| -> Result<_, ClientError> {
+            match client.describe(Topics::Named(&[local.name.as_str()])).await {
+                Ok(described) => Ok(described.topics.into_iter().next()),
+                Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(None),
+                Err(error) => Err(error),
+            }
+        };
+        let found = self.cluster().await?.on_every_broker(describe).await?;
+        let has_responses = !found.is_empty();
+        let mut found = found.iter().filter_map(|(_, topic)| topic.as_ref()).peekable();
+        let what = if found.peek().is_some() { "deleted and created again" } else { "deleted" };
+        if !has_responses || found.any(|topic| is_copy_of(local, topic.id, topic.partitions.len()))
+        {
+            return Err(Problem::other("the source's brokers disagree about the topic"));
+        }
+        Ok(format!("the topic was {what} at the source"))
+    }
+}
+
+/// A source without topic ids is only checked by its records.
+pub(crate) fn is_copy_of(local: &Topic, source_id: TopicId, source_partitions: usize) -> bool {
+    (source_id.is_zero() || source_id == local.id) && local.partitions.len() <= source_partitions
+}
+
+fn check_cluster<'a>(described: &'a ClusterDescription, own_id: &str) -> Result<&'a str, Problem> {
+    const ID_BYTES_MAX: usize = 128;
+    let is_plain = |id: &&str| id.len() <= ID_BYTES_MAX && !id.contains(char::is_control);
+    match described.cluster_id.as_deref().filter(is_plain) {
+        // A broker with ZooKeeper responds like this while it starts.
+        _ if described.brokers.is_empty() => {
+            Err(Problem::new(Cause::Unreachable, "the source is unreachable: it lists no broker"))
+        }
+        _ if described.brokers.len() > BROKERS_MAX => {
+            Err(Problem::other(format!("the source has more than {BROKERS_MAX} brokers")))
+        }
+        Some(id) if id == own_id => Err(Problem::other(format!(
+            "the source has this broker's own cluster id {id}, so it is this broker or a copy of it"
+        ))),
+        Some(id) => Ok(id),
+        None => Err(Problem::other("the source has no valid cluster id")),
+    }
+}
+
+fn check_topic(topic: &TopicDescription) -> Result<(), Problem> {
+    let mut partitions = topic.partitions.iter().zip(0..);
+    if partitions.all(|(partition, index)| {
+        partition.index == index && partition.leader_epoch <= FOLLOWED_EPOCH_MAX.get()
+    }) {
+        return Ok(());
+    }
+    Err(Problem::other(format!(
+        "the source failed: topic {} has impossible partitions",
+        topic.name
+    )))
+}
+
+fn updated(known: Option<SourceTopic>, described: &TopicDescription) -> SourceTopic {
+    let new = || SourceTopic { id: described.id, following: None, partitions: Vec::new() };
+    let mut topic = known.unwrap_or_else(new);
+    topic.partitions.resize_with(described.partitions.len(), SourcePartition::default);
+    for (partition, described) in topic.partitions.iter_mut().zip(&described.partitions) {
+        partition.leader = described.leader;
+        partition.leader_epoch = LeaderEpoch::new(described.leader_epoch.max(-1));
+        if described.leader < 0 {
+            partition.fail(Problem::new(Cause::Unreachable, "it has no leader at the source"));
+        }
+    }
+    topic
+}
+
+/// A Java consumer whose committed epoch exceeds the partition's reads nothing.
+fn epochs_to_raise<'a>(
+    local: &'a Topic,
+    source: &'a SourceTopic,
+) -> impl Iterator<Item = RaisedEpoch> + 'a {
+    indexes(source.partitions.len()).zip(&source.partitions).filter_map(|(index, source)| {
+        let epoch = local.partition(index).map_or(LeaderEpoch::new(0), |state| state.leader_epoch);
+        (epoch < source.leader_epoch)
+            .then(|| (local.id, index, epoch_covering(source.leader_epoch)))
+    })
+}

@@ -1,0 +1,169 @@
+//! Decides whether the source may be mirrored at all, copies its ACLs, and names its SCRAM users
+//! that this broker lacks.
+
+use std::collections::HashSet;
+
+use highwater_kafka_client::Route;
+use highwater_observe::MirrorErrorCause as Cause;
+use highwater_security::acl::{ANY, Acl, AclFields};
+use highwater_types::TopicName;
+use highwater_types::error_code::ErrorCode;
+
+use super::Refresher;
+use crate::context::{PRODUCER_ID_STEP_MIN, mirrored_topics, step_producer_ids};
+use crate::problem::Problem;
+use crate::status::Part;
+
+const ALL_ACLS: AclFields<Option<&str>> = AclFields {
+    resource_type: ANY,
+    name: None,
+    pattern_type: ANY,
+    principal: None,
+    host: None,
+    operation: ANY,
+    permission: ANY,
+};
+const USERS_NAMED_MAX: usize = 50;
+
+impl Refresher<'_> {
+    /// Fails if nothing may be mirrored. Returns false if the topics that exist go on, but a new
+    /// one might lack its ACLs.
+    pub(super) async fn admit(&mut self) -> Result<bool, Problem> {
+        let admitted = match self.check_other_source() {
+            Ok(()) => self.check_access().await,
+            refused => refused.map(|()| false),
+        };
+        match &admitted {
+            Ok(_) => self.is_admitted = true,
+            // Fetchers have their own connections.
+            Err(problem) if problem.cause == Cause::Unreachable => {}
+            Err(_) => {
+                self.is_admitted = false;
+                self.follow();
+            }
+        }
+        admitted
+    }
+
+    /// The checks that `start` makes before it changes anything.
+    pub(crate) async fn check_access(&mut self) -> Result<bool, Problem> {
+        self.check_producer_ids()?;
+        if self.context.config().is_none_or(|config| !config.copies_acls) {
+            return Ok(true);
+        }
+        let acls = self.read_acls().await;
+        if !self.context.destination.has_authorizer() {
+            let advice = "set authorizer.class.name here, or leave acls.include empty";
+            let acls = acls.map_err(|problem| match problem.cause {
+                Cause::Authorization => {
+                    problem.during(format!("{advice}, since the source may have ACLs"))
+                }
+                _ => problem,
+            })?;
+            return match acls.is_none_or(|acls| acls.is_empty()) {
+                true => Ok(true),
+                false => Err(Problem::other(format!(
+                    "the source has ACLs, and this broker no authorizer; {advice}"
+                ))),
+            };
+        }
+        // Until `start`, this may be a primary whose ACLs are the newer ones.
+        let acls = acls.map(|acls| acls.filter(|_| self.context.is_discovering()));
+        let copied = acls.and_then(|acls| match acls {
+            Some(acls) => Ok(self.context.destination.replace_copied_acls(&acls)?),
+            None => Ok(()),
+        });
+        let copied = copied.map_err(|problem| problem.during("cannot copy the ACLs"));
+        Ok(self.context.status.borrow_mut().settle(Part::Acls, copied))
+    }
+
+    /// If the source was this broker's standby, it has copied all local ACLs, so one that it lacks
+    /// has been revoked there. Returns those; `None` for any other source.
+    pub(crate) async fn revoked_acls(
+        &mut self,
+        topics: &[TopicName],
+    ) -> Result<Option<Vec<Acl>>, Problem> {
+        let copies_acls = self.context.config().is_some_and(|config| config.copies_acls);
+        if !copies_acls
+            || !self.context.destination.has_authorizer()
+            || !self.is_former_standby(topics).await?
+        {
+            return Ok(None);
+        }
+        let Some(kept) = self.read_acls().await? else { return Ok(None) };
+        let kept: HashSet<_> = kept.into_iter().collect();
+        let image = self.context.destination.image();
+        let local = image.acl_records().filter_map(|(id, _)| image.acl(id));
+        Ok(Some(local.filter(|acl| !kept.contains(acl)).collect()))
+    }
+
+    /// `None` if the source has no authorizer.
+    async fn read_acls(&mut self) -> Result<Option<Vec<Acl>>, Problem> {
+        let cluster = self.cluster().await?;
+        match cluster.on(Route::Any, async |client| client.describe_acls(ALL_ACLS).await).await {
+            Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => Ok(None),
+            acls => Ok(Some(acls?)),
+        }
+    }
+
+    /// A mistaken address must not bring another cluster's topics and ACLs.
+    fn check_other_source(&self) -> Result<(), Problem> {
+        let source = self.context.status.borrow().source_cluster_id.clone().unwrap_or_default();
+        let topics = mirrored_topics(&self.context.destination.image());
+        let mut topics = topics.iter().filter(|(_, stored)| stored.state.is_read_only());
+        let Some((topic, state)) = topics.find(|(_, stored)| stored.source_cluster_id != source)
+        else {
+            return Ok(());
+        };
+        Err(Problem::new(
+            Cause::Diverged,
+            format!(
+                "the source is cluster {source}, but topic {} is mirrored from cluster {}; correct the \
+             address, or stop or start that topic",
+                topic.name, state.source_cluster_id
+            ),
+        ))
+    }
+
+    /// Producers with low ids may still be running, unless those came from this broker's own
+    /// topics.
+    fn check_producer_ids(&self) -> Result<(), Problem> {
+        let destination = &self.context.destination;
+        let image = destination.image();
+        if image.next_producer_id.get() >= PRODUCER_ID_STEP_MIN {
+            return Ok(());
+        }
+        let status = self.context.status.borrow();
+        if status.topics.values().any(|topic| image.topic_by_id(topic.id).is_some()) {
+            return Ok(step_producer_ids(destination)?);
+        }
+        Err(Problem::other(
+            "this broker has issued producer ids that the source may have issued too, so records \
+             could be dropped as duplicates; mirror into an empty data directory",
+        ))
+    }
+
+    /// SCRAM credentials cannot be read, so the operator has to create these users.
+    pub(crate) async fn note_missing_users(&mut self) {
+        let Ok(cluster) = self.cluster().await else { return };
+        let users = cluster.on(Route::Any, async |client| client.describe_users(None).await).await;
+        // An old source cannot list them, and a missing right is reported with the ACLs.
+        let Ok(users) = users else { return };
+        let image = self.context.destination.image();
+        let local: HashSet<_> = image.scram_records().map(|(name, _)| name).collect();
+        let missing: Vec<_> = users.keys().filter(|name| !local.contains(name.as_str())).collect();
+        let named: Vec<_> =
+            missing.iter().take(USERS_NAMED_MAX).map(|name| name.as_str()).collect();
+        let more = missing.len() - named.len();
+        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+        let note = format!(
+            "SCRAM users of the source that this broker lacks: {}{more}; create them with `highwater user create`",
+            named.join(", ")
+        );
+        let notes = &mut self.context.status.borrow_mut().notes;
+        match missing.is_empty() {
+            true => notes.remove("users"),
+            false => notes.insert("users".to_owned(), note),
+        };
+    }
+}

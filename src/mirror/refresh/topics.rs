@@ -1,0 +1,255 @@
+//! Creates the source's new topics, and copies the configs of topics and groups.
+
+use std::collections::HashMap;
+
+use highwater_broker::topics::TopicSpec;
+use highwater_config::mirror::{MirrorState, MirroredTopic};
+use highwater_config::{Overrides, validate_group_overrides, validate_topic_overrides};
+use highwater_kafka_client::{
+    Client, ClientError, ConfigEntry, ConfigResource as Described, Route,
+};
+use highwater_metadata::ConfigResource;
+use highwater_observe::{info, warn};
+use highwater_types::TopicName;
+
+use super::Refresher;
+use super::configs::{self, CopiedConfigs};
+use crate::context::state_of;
+use crate::patterns::Patterns;
+use crate::problem::Problem;
+use crate::status::Part;
+
+/// The resources of one DescribeConfigs request, and the topics of one metadata change.
+const RESOURCES_MAX: usize = 100;
+/// A topic starts with at most this many partitions, so that one change can create a full request.
+const FIRST_PARTITIONS_MAX: usize = 50;
+/// With more topics, each refresh copies the configs of the next ones.
+const TOPICS_IN_TURN: usize = 1_000;
+const NOTES_MAX: usize = 100;
+/// The subject of a note.
+const GROUP_CONFIGS: &str = "the configs of groups";
+
+/// The existing topics whose configs a refresh copies.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum ConfigScope<'a> {
+    InTurn,
+    All,
+    /// Also creates the missing ones among these, although discovery has ended.
+    Started(&'a Patterns),
+}
+
+type Entries = Result<Vec<ConfigEntry>, ClientError>;
+
+impl Refresher<'_> {
+    /// Without `has_acls`, no topic is created.
+    pub(super) async fn copy_topics(
+        &mut self,
+        scope: ConfigScope<'_>,
+        has_acls: bool,
+    ) -> Result<(), Problem> {
+        let (mut new, existing) = self.topics_to_copy(scope);
+        if !has_acls {
+            let problems = &mut self.context.status.borrow_mut().problems;
+            let Some(cause) = problems.get(&Part::Acls).cloned() else { return Ok(()) };
+            problems.extend(new.drain(..).map(|name| (Part::Configs(name), cause.clone())));
+        }
+        for names in new.chunks(RESOURCES_MAX) {
+            let described = self.describe_topics(names).await?;
+            self.create_topics(described)?;
+        }
+        for names in existing.chunks(RESOURCES_MAX) {
+            let described = self.describe_topics(names).await?;
+            self.update_topics(described)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the topics that are missing here, and the mirrored ones that are in `scope`.
+    fn topics_to_copy(&mut self, scope: ConfigScope<'_>) -> (Vec<TopicName>, Vec<TopicName>) {
+        let image = self.context.destination.image();
+        let status = self.context.status.borrow();
+        let may_create = |name: &TopicName| match scope {
+            ConfigScope::Started(patterns) if patterns.is_empty() => true,
+            ConfigScope::Started(patterns) if patterns.matches(name.as_str()) => true,
+            _ => self.context.is_discovering(),
+        };
+        let listed = status.topics.iter().filter(|(_, topic)| !topic.partitions.is_empty());
+        let new =
+            listed.filter(|(name, _)| image.topic(name.as_str()).is_none() && may_create(name));
+        let mirrored = status.topics.iter().filter(|(name, source)| {
+            let is_same = |local: &std::sync::Arc<highwater_metadata::Topic>| {
+                super::leaders::is_copy_of(local, source.id, source.partitions.len())
+            };
+            image.topic(name.as_str()).is_some_and(is_same)
+                && state_of(&image, name)
+                    .is_some_and(|stored| stored.state == MirrorState::Mirroring)
+        });
+        let mut existing: Vec<_> = mirrored.map(|(name, _)| name.clone()).collect();
+        if matches!(scope, ConfigScope::InTurn) {
+            let done = existing.partition_point(|name| Some(name) <= self.configured_to.as_ref());
+            existing.rotate_left(done);
+            existing.truncate(TOPICS_IN_TURN);
+            self.configured_to = existing.last().cloned();
+        }
+        (new.map(|(name, _)| name.clone()).collect(), existing)
+    }
+
+    /// Returns the overrides for each topic, and records the problems of the others.
+    async fn describe_topics(
+        &mut self,
+        names: &[TopicName],
+    ) -> Result<HashMap<TopicName, Overrides>, Problem> {
+        let resources: Vec<_> = names.iter().map(|name| Described::Topic(name.as_str())).collect();
+        let mut described = HashMap::new();
+        for (name, entries) in names.iter().zip(self.describe(&resources).await?) {
+            let copied = self.topic_overrides(entries).map(|overrides| {
+                described.insert(name.clone(), overrides);
+            });
+            let copied =
+                copied.map_err(|problem| problem.during("cannot copy the topic's configs"));
+            self.context.status.borrow_mut().settle(Part::Configs(name.clone()), copied);
+        }
+        Ok(described)
+    }
+
+    /// True if the source has mirrored one of these topics from this broker.
+    pub(crate) async fn is_former_standby(&mut self, names: &[TopicName]) -> Result<bool, Problem> {
+        let own_id = self.context.destination.image().cluster_id.clone();
+        for names in names.chunks(RESOURCES_MAX) {
+            let resources: Vec<_> =
+                names.iter().map(|name| Described::Topic(name.as_str())).collect();
+            for entries in self.describe(&resources).await?.into_iter().flatten() {
+                let configs =
+                    entries.into_iter().filter_map(|entry| Some((entry.name, entry.value?)));
+                let mirrored = MirroredTopic::of(&configs.collect());
+                if mirrored.is_some_and(|topic| topic.source_cluster_id == *own_id) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    async fn describe(&mut self, resources: &[Described<'_>]) -> Result<Vec<Entries>, Problem> {
+        let describe =
+            async |client: &mut Client| client.describe_resources(resources, false).await;
+        Ok(self.cluster().await?.on(Route::Any, describe).await?)
+    }
+
+    fn topic_overrides(&self, entries: Entries) -> Result<Overrides, Problem> {
+        let excluded = &self.context.config().expect("there is a source").excluded_configs;
+        let defaults = self.context.destination.configs();
+        let copied =
+            configs::of_topic(&entries?, defaults.layers(), excluded).map_err(Problem::other)?;
+        let mut overrides = self.note_skipped("topic", copied);
+        if self.is_copy {
+            overrides.insert("retention.ms".to_owned(), "-1".to_owned());
+        }
+        validate_topic_overrides(defaults.layers(), &overrides)
+            .map_err(|error| Problem::other(format!("{error}; see topic.properties.exclude")))?;
+        Ok(overrides)
+    }
+
+    fn note_skipped(&self, kind: &str, copied: CopiedConfigs) -> Overrides {
+        let notes = &mut self.context.status.borrow_mut().notes;
+        for (name, reason) in copied.skipped {
+            let subject = Problem::other(format!("the {kind} config {name}")).to_string();
+            if !notes.contains_key(&subject) && notes.len() < NOTES_MAX {
+                let note = Problem::other(format!("{subject} is not copied: {reason}")).to_string();
+                warn!("{note}");
+                notes.insert(subject, note);
+            }
+        }
+        copied.overrides
+    }
+
+    fn create_topics(&self, described: HashMap<TopicName, Overrides>) -> Result<(), Problem> {
+        let context = self.context;
+        let mut status = context.status.borrow_mut();
+        let mut described: Vec<_> = described.into_iter().collect();
+        described.sort_unstable();
+        let topics = described.iter().map(|(name, overrides)| {
+            let source = &status.topics[name];
+            let spec = TopicSpec {
+                partitions: source.partitions.len().min(FIRST_PARTITIONS_MAX) as i32,
+                configs: overrides
+                    .iter()
+                    .map(|(key, value)| (key.clone(), Some(value.clone())))
+                    .collect(),
+                ..TopicSpec::with_defaults(name.as_str())
+            };
+            (spec, Some(source.id).filter(|id| !id.is_zero()))
+        });
+        let source_id = status.source_cluster_id.as_deref().unwrap_or_default();
+        let state = MirroredTopic::starting(source_id, context.wall());
+        let created = context.destination.create_topics(topics.collect(), &state)?;
+        for ((name, _), created) in described.into_iter().zip(created) {
+            let created = created.map(|_| info!(topic = %name, "mirroring a new topic"));
+            let created =
+                created.map_err(|error| Problem::from(error).during("cannot create the topic"));
+            status.settle(Part::Configs(name), created);
+        }
+        drop(status);
+        context.update_discovery();
+        Ok(())
+    }
+
+    fn update_topics(&self, mut described: HashMap<TopicName, Overrides>) -> Result<(), Problem> {
+        let excluded = &self.context.config().expect("there is a source").excluded_configs;
+        let resources: Vec<_> = described.keys().cloned().map(ConfigResource::Topic).collect();
+        Ok(self.context.destination.change_configs(&resources, |resource, overrides| {
+            let ConfigResource::Topic(name) = resource else { return };
+            if MirrorState::of(overrides) == Some(MirrorState::Mirroring) {
+                overrides.retain(|name, _| !configs::is_copied(name, excluded));
+                overrides.extend(described.remove(name).unwrap_or_default());
+            }
+        })?)
+    }
+
+    /// Copies the configs of the source's groups that have any, and removes those of `listed`
+    /// groups that have none there.
+    pub(super) async fn copy_group_configs(&mut self, listed: &[String]) -> Result<(), Problem> {
+        let selection = &self.context.config().expect("there is a source").groups;
+        let cluster = self.cluster().await?;
+        let mut groups = match cluster.on(Route::Any, Client::configured_groups).await {
+            Ok(groups) => groups,
+            Err(error) if error.is_transient() => return Err(error.into()),
+            // That needs DescribeConfigs on the cluster, which a source without queues can
+            // withhold.
+            Err(error) => {
+                let note = Problem::from(error).during("the configs of groups are not copied");
+                let notes = &mut self.context.status.borrow_mut().notes;
+                if notes.insert(GROUP_CONFIGS.to_owned(), note.to_string()).is_none() {
+                    warn!("{note}");
+                }
+                return Ok(());
+            }
+        };
+        self.context.status.borrow_mut().notes.remove(GROUP_CONFIGS);
+        let image = self.context.destination.image();
+        let has_configs =
+            |group: &&String| !image.overrides(&ConfigResource::Group((*group).clone())).is_empty();
+        // Only a source that lists configured groups can describe any.
+        let may_describe = !groups.is_empty();
+        groups.extend(listed.iter().filter(has_configs).filter(|_| may_describe).cloned());
+        groups.retain(|group| !group.is_empty() && selection.contains(group));
+        for groups in groups.chunks(RESOURCES_MAX) {
+            let resources: Vec<_> = groups.iter().map(|group| Described::Group(group)).collect();
+            for (group, entries) in groups.iter().zip(self.describe(&resources).await?) {
+                self.update_group(group, entries).map_err(|problem| {
+                    problem.during(format!("cannot copy the configs of group {group}"))
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    fn update_group(&self, group: &str, entries: Entries) -> Result<(), Problem> {
+        let destination = &self.context.destination;
+        let copied = self.note_skipped("group", configs::of_group(&entries?));
+        validate_group_overrides(destination.configs().layers(), &copied)
+            .map_err(Problem::other)?;
+        let resource = [ConfigResource::Group(group.to_owned())];
+        Ok(destination.change_configs(&resource, |_, overrides| overrides.clone_from(&copied))?)
+    }
+}

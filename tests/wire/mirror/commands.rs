@@ -1,0 +1,187 @@
+//! The states of topics, what they refuse, and what the commands say.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use kafka_protocol::ResponseError::PolicyViolation;
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::{ApiKey, MetadataRequest};
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+
+use super::node::{Node, run, wait_for};
+use super::requests::messages;
+use crate::support::group_requests::text;
+use crate::support::relay::Relay;
+
+fn assert_read_only(node: &Node) {
+    assert_eq!(node.try_produce("t", &messages(&["x"])), Err(PolicyViolation));
+    let refusal = node.connect().produce("t", crate::support::batches::one(1, 0)).unwrap();
+    assert!(refusal.error_message.unwrap().contains("highwater mirror stop"));
+    for words in [
+        "topic trim t --before end --execute",
+        "topic add-partitions t --total 2",
+        "topic delete t",
+        "topic alter t --set retention.ms=1",
+    ] {
+        node.assert_refuses(words, &["read-only until `highwater mirror stop`"]);
+    }
+    node.assert_refuses("topic alter t --unset highwater.mirror.state", &["mirror"]);
+    node.assert_refuses("topic alter t --set highwater.mirror.state=stopped", &["mirror"]);
+    assert_eq!(node.values("t"), ["a"]);
+}
+
+#[test]
+fn a_topic_is_read_only_until_it_is_stopped_also_without_the_file() {
+    let source = Node::with_topic();
+    source.produce("t", &["a"]);
+    let mirror = source.mirror();
+    let row = wait_for(|| mirror.row("t"), |row| row["lag"] == 0);
+    let expected = json!({
+        "topic": "t", "partition": 0, "state": "MIRRORING",
+        "sourceOffset": 1, "destinationOffset": 1, "lag": 0, "error": null,
+    });
+    assert_eq!(row, expected);
+    assert_read_only(&mirror);
+    let mirror = mirror.restart_as_mirror_of(None);
+    assert_eq!(mirror.row("t")["state"], "PAUSED");
+    assert_read_only(&mirror);
+    mirror.assert_refuses("mirror stop", &["t: it is PAUSED"]);
+    mirror.run("mirror stop --force");
+    assert_eq!(mirror.produce("t", &["b"]), 1);
+}
+
+#[test]
+fn a_restart_with_the_same_file_does_not_undo_a_stop() {
+    let source = Node::with_topic();
+    source.run("topic create other");
+    let mirror = source.mirror();
+    assert_eq!(
+        mirror.run("mirror stop --topics t"),
+        "Stopped mirroring 1 topic with 1 partition.\n"
+    );
+    mirror.crash_and_restart();
+    source.produce("t", &["late"]);
+    source.produce("other", &["goes on"]);
+    mirror.await_end("other", 1);
+    assert_eq!(mirror.row("t")["state"], "STOPPED");
+    assert_eq!(mirror.values("t"), [""; 0]);
+    mirror.run("mirror start");
+    mirror.await_copy_of(&source);
+}
+
+#[test]
+fn a_local_topic_is_not_taken_over_and_a_selected_name_is_not_created_automatically() {
+    let source = Node::with_topic();
+    source.produce("t", &["of the source"]);
+    source.run("topic create other");
+    let mirror = Node::with_topic();
+    mirror.produce("t", &["local"]);
+    let mirror = mirror.restart_as_mirror_of(Some(&source));
+    wait_for(|| mirror.row("other"), |row| row["lag"] == 0);
+    assert_eq!(mirror.row("t")["state"], "STOPPED");
+    assert_eq!(mirror.values("t"), ["local"]);
+    let is_created = || {
+        let topic = MetadataRequestTopic::default().with_name(Some(text("new").into()));
+        mirror
+            .connect()
+            .call(12, &MetadataRequest::default().with_topics(Some(vec![topic])))
+            .unwrap();
+        mirror.try_run("topic describe new").is_ok()
+    };
+    assert!(!is_created());
+    assert!(mirror.run("mirror stop").contains("its own of the same name: t;"));
+    assert!(is_created());
+}
+
+#[test]
+fn the_lag_is_unknown_while_the_source_is_unreachable() {
+    let source = Node::with_topic();
+    source.produce("t", &["a"]);
+    let mirror = source.mirror();
+    mirror.await_copy_of(&source);
+    source.crash().unwrap();
+    let row = mirror.await_error("t", "MIRRORING", "unreachable");
+    assert_eq!([&row["sourceOffset"], &row["lag"]], [&Value::Null; 2]);
+    mirror.restart().unwrap();
+    assert_eq!(mirror.values("t"), ["a"]);
+    mirror.assert_refuses("mirror stop --wait 0s", &["unreachable"]);
+    source.restart().unwrap();
+    source.produce("t", &["b"]);
+    mirror.await_copy_of(&source);
+    mirror.await_metric("highwater_mirror_errors{cause=\"unreachable\"}", 0.0);
+}
+
+#[test]
+fn a_cutover_is_refused_while_a_producer_runs() {
+    let source = Node::with_topic();
+    let mirror = source.mirror();
+    std::thread::scope(|scope| {
+        let stop = scope.spawn(|| mirror.assert_refuses("mirror stop --wait 0s", &["t-0"]));
+        wait_for(|| source.produce("t", &["more"]), |_| stop.is_finished());
+    });
+    assert_eq!(mirror.row("t")["state"], "MIRRORING");
+    mirror.run("mirror stop");
+    assert_eq!(mirror.values("t"), source.values("t"));
+}
+
+#[test]
+fn mistakes_in_a_command_are_named() {
+    let source = Node::with_topic();
+    source.assert_refuses("mirror describe", &["--mirror-config"]);
+    let mirror = source.mirror();
+    mirror.await_copy_of(&source);
+    mirror.assert_refuses("mirror stop --topics typo", &["no topic matches"]);
+    mirror.assert_refuses("mirror stop --topics (", &["invalid pattern"]);
+    assert_eq!(mirror.try_run("mirror stop --topics ,").unwrap_err().exit_code(), 2);
+    assert_eq!(mirror.row("t")["state"], "MIRRORING");
+}
+
+#[cfg(feature = "store")]
+#[test]
+fn a_node_that_still_mirrors_is_not_migrated_to_a_cluster() {
+    let source = Node::with_topic();
+    let mirror = source.mirror();
+    mirror.await_copy_of(&source);
+    mirror.stop().unwrap();
+    let etcd = crate::support::fake_etcd::FakeEtcd::start();
+    let store = tempfile::TempDir::new().unwrap();
+    let store = format!("--set highwater.store=file://{}", store.path().display());
+    let location = format!("{store} --set highwater.etcd={}", etcd.url());
+    let error = run(&format!("cluster migrate {} {location}", mirror.data_dir().display()));
+    let error = error.unwrap_err().to_string();
+    assert!(error.contains("topic t is still mirrored"), "{error}");
+}
+
+#[test]
+fn the_mirror_only_reads_from_its_source() {
+    use ApiKey::*;
+    let relay = Relay::new();
+    let advertised = format!("PLAINTEXT://{}", relay.address());
+    let source = Node::of_fixture("clean-4.4", &[("advertised.listeners", &advertised)]);
+    let sent = Arc::new(Mutex::new(BTreeSet::new()));
+    let record = Arc::clone(&sent);
+    relay.connect(source.addresses()[0], move |key, _| {
+        record.lock().insert(key);
+        true
+    });
+    let mirror = Node::mirror_of(&relay.address().to_string(), "topics.exclude=__.*,txn-open", &[]);
+    mirror.run("mirror stop");
+    mirror.run("mirror start");
+    let reads = [
+        ApiVersions,
+        Metadata,
+        Fetch,
+        ListOffsets,
+        OffsetForLeaderEpoch,
+        DescribeConfigs,
+        ListConfigResources,
+        DescribeAcls,
+        DescribeUserScramCredentials,
+        FindCoordinator,
+        ListGroups,
+        OffsetFetch,
+        DescribeShareGroupOffsets,
+    ];
+    assert_eq!(*sent.lock(), BTreeSet::from(reads.map(|key| key as i16)));
+}

@@ -1,0 +1,140 @@
+//! Sources that lose or replace what the mirror has copied, and the way back to an old primary.
+
+use super::node::{Node, Settings};
+
+/// The newest protocol, and that without topic ids and without the diverging epoch in Fetch.
+const RELEASES: [Settings; 2] = [&[], &[("highwater.advertised.release", "2.1")]];
+
+fn saved_files(node: &Node) -> usize {
+    let names = std::fs::read_dir(node.data_dir()).unwrap().map(|entry| entry.unwrap().file_name());
+    names.filter(|name| name.to_string_lossy().starts_with("highwater-cut.")).count()
+}
+
+#[test]
+fn a_source_that_was_restored_fails_its_topic_and_no_other() {
+    // Its log is shorter than the copy, as long, or has grown beyond it.
+    let later: [&[&str]; 3] = [&[], &["x", "y"], &["x", "y", "z"]];
+    for (settings, later) in RELEASES.iter().flat_map(|release| later.map(|later| (release, later)))
+    {
+        let source = Node::start(settings);
+        source.run("topic create t");
+        source.run("topic create other");
+        source.produce("t", &["common"]);
+        let archive = source.back_up();
+        source.produce("t", &["lost", "lost too"]);
+        let mirror = source.mirror();
+        mirror.await_end("t", 3);
+        mirror.stop().unwrap();
+        source.replace_directory(Some(&archive));
+        for value in later {
+            source.produce("t", &[value]);
+        }
+        source.produce("other", &["goes on"]);
+        mirror.restart().unwrap();
+        mirror.await_error("t", "FAILED", "diverged");
+        mirror.await_end("other", 1);
+        mirror.await_metric("highwater_mirror_partitions{state=\"failed\"}", 1.0);
+        mirror.crash_and_restart();
+        mirror.assert_refuses("mirror stop", &["t: it is FAILED"]);
+        mirror.assert_refuses("mirror start", &["t-0: 2 records at the offsets 1 to 2"]);
+        assert_eq!(mirror.values("t"), ["common", "lost", "lost too"]);
+        assert_eq!(saved_files(&mirror), 0);
+        mirror.run("mirror start --truncate");
+        assert_eq!(saved_files(&mirror), 1);
+        mirror.crash_and_restart();
+        source.produce("t", &["next"]);
+        mirror.await_end("t", 2 + later.len() as i64);
+        assert_eq!(mirror.values("t"), source.values("t"));
+    }
+}
+
+#[test]
+fn a_topic_that_was_deleted_or_created_again_fails_and_keeps_its_records() {
+    let source = Node::with_topic();
+    source.produce("t", &["old"]);
+    let mirror = source.mirror();
+    mirror.await_copy_of(&source);
+    source.run("topic delete t");
+    // So does a source with ZooKeeper while it starts.
+    mirror.await_error("t", "MIRRORING", "lists no topic");
+    source.run("topic create other");
+    mirror.await_error("t", "FAILED", "deleted");
+    source.run("topic create t --partitions 2");
+    source.produce("t", &["new", "newer"]);
+    mirror.assert_refuses("mirror start", &["another topic of this name"]);
+    assert_eq!(mirror.values("t"), ["old"]);
+    mirror.run("mirror start --truncate");
+    mirror.await_copy_of(&source);
+    assert_eq!(saved_files(&mirror), 1);
+    mirror.crash_and_restart();
+    mirror.await_copy_of(&source);
+}
+
+#[test]
+fn without_topic_ids_the_records_show_that_a_topic_was_created_again() {
+    let source = Node::start(RELEASES[1]);
+    source.run("topic create t");
+    source.produce("t", &["old"]);
+    let mirror = source.mirror();
+    mirror.await_end("t", 1);
+    mirror.stop().unwrap();
+    source.run("topic delete t");
+    source.run("topic create t");
+    source.produce("t", &["new"]);
+    source.produce("t", &["newer"]);
+    mirror.restart().unwrap();
+    mirror.await_error("t", "FAILED", "diverged");
+    assert_eq!(mirror.values("t"), ["old"]);
+    mirror.run("mirror start --truncate");
+    mirror.await_end("t", 2);
+    assert_eq!(mirror.values("t"), ["new", "newer"]);
+}
+
+#[test]
+fn another_cluster_at_the_same_address_is_not_mirrored() {
+    let source = Node::with_topic();
+    source.produce("t", &["first cluster"]);
+    let mirror = source.mirror();
+    mirror.await_copy_of(&source);
+    let cluster_id = |node: &Node| node.internals().unwrap().metadata.image().cluster_id.clone();
+    assert_ne!(cluster_id(&mirror), cluster_id(&source));
+    assert_eq!(mirror.describe()["sourceClusterId"], *cluster_id(&source));
+    source.replace_directory(None);
+    source.run("topic create t");
+    source.run("topic create new");
+    source.produce("t", &["second", "cluster"]);
+    mirror.await_error("t", "FAILED", "the source is now cluster");
+    mirror.await_error("new", "MIRRORING", "correct the address");
+    assert!(mirror.try_run("topic describe new").is_err());
+    assert_eq!(mirror.values("t"), ["first cluster"]);
+}
+
+#[test]
+fn the_old_primary_drops_what_the_failover_has_lost_and_takes_over_again() {
+    let primary = Node::with_topic();
+    primary.producer(None).send(&primary, "t", &["copied"]);
+    let standby = primary.mirror();
+    standby.await_copy_of(&primary);
+    standby.stop().unwrap();
+    primary.produce("t", &["lost", "lost too"]);
+    primary.commit("g", "t", (3, 0, ""));
+    primary.crash().unwrap();
+    standby.restart().unwrap();
+    standby.run("mirror stop --force");
+    standby.producer(None).send(&standby, "t", &["on the standby"]);
+    standby.run("topic create new");
+    standby.commit("g", "t", (1, 0, "moved"));
+
+    let primary = primary.restart_as_mirror_of(Some(&standby));
+    assert_eq!(primary.row("t")["state"], "STOPPED");
+    primary.assert_refuses("mirror start", &["t-0: 2 records"]);
+    primary.run("mirror start --truncate");
+    primary.await_copy_of(&standby);
+    primary.run("mirror stop");
+    primary.producer(None).send(&primary, "t", &["back"]);
+    assert_eq!(primary.values("t"), ["copied", "on the standby", "back"]);
+
+    standby.restart_with_file(&primary, "");
+    standby.run("mirror start");
+    standby.await_copy_of(&primary);
+}
