@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::collections::HashMap;
 
-use serde_json::{Number, Value};
+use serde_json::Value;
 
 use super::super::decimal::Decimal;
 use super::super::document::{Json, Member, with_plain_numbers};
@@ -11,6 +11,7 @@ use super::super::error::InvalidRecord;
 use super::failure::{Outcome, Work, mismatch};
 use super::formats;
 use super::graph::{Node, Type};
+use super::literals::compare;
 
 pub(super) fn check<'a>(node: &'a Node, value: &'a Json<'a>, work: &mut Work) -> Outcome<'a> {
     if let Json::Number(digits) = value {
@@ -24,13 +25,19 @@ pub(super) fn check<'a>(node: &'a Node, value: &'a Json<'a>, work: &mut Work) ->
         });
     }
     work.charge(node.weight)?;
+    for (keyword, literal) in &node.literals {
+        match (*keyword, value) {
+            ("const", _) if !equals(value, literal, work)? => {
+                return mismatch(move || format!("value must be {literal}"));
+            }
+            ("enum", _) => check_enum(literal, value, work)?,
+            (_, Json::Number(digits)) => check_bound(keyword, literal, digits)?,
+            _ => {}
+        }
+    }
     for (keyword, argument) in &node.assertions {
         match (keyword.as_str(), value) {
-            ("const", _) if !equals(value, argument, work)? => {
-                return mismatch(move || format!("value must be {argument}"));
-            }
-            ("enum", _) => check_enum(argument, value, work)?,
-            (_, Json::Number(digits)) => check_number(keyword, argument, digits)?,
+            ("multipleOf", Json::Number(digits)) => check_multiple(argument, digits)?,
             (_, Json::String(text)) => check_string(node, keyword, argument, text, work)?,
             (_, Json::Array(items)) => check_array(keyword, argument, items, work)?,
             (_, Json::Object(members)) => check_object(keyword, argument, members)?,
@@ -71,7 +78,7 @@ pub(super) fn decimal_of(number: &Value) -> Option<Decimal> {
     Decimal::parse(&text)
 }
 
-fn check_enum<'a>(allowed: &'a Value, value: &Json<'_>, work: &mut Work) -> Outcome<'a> {
+fn check_enum<'a>(allowed: &'a Json<'a>, value: &Json<'_>, work: &mut Work) -> Outcome<'a> {
     for candidate in allowed.as_array().into_iter().flatten() {
         if equals(value, candidate, work)? {
             return Ok(());
@@ -80,27 +87,28 @@ fn check_enum<'a>(allowed: &'a Value, value: &Json<'_>, work: &mut Work) -> Outc
     mismatch(move || format!("value must be one of {allowed}"))
 }
 
-fn check_number<'a>(keyword: &str, argument: &'a Value, digits: &'a str) -> Outcome<'a> {
+fn check_bound<'a>(keyword: &str, bound: &'a Json<'a>, digits: &'a str) -> Outcome<'a> {
     let (holds, relation): (fn(Ordering) -> bool, _) = match keyword {
         "minimum" => (Ordering::is_ge, ">="),
         "maximum" => (Ordering::is_le, "<="),
         "exclusiveMinimum" => (Ordering::is_gt, ">"),
         "exclusiveMaximum" => (Ordering::is_lt, "<"),
-        "multipleOf" => {
-            // The parser of schemas may miss a float's last digit, so both readings count.
-            let divisors = [Decimal::parse(&argument.to_string()), decimal_of(argument)];
-            let divides = |number| divisors.iter().flatten().any(|of| is_multiple(&number, of));
-            if Decimal::parse(digits).is_some_and(divides) {
-                return Ok(());
-            }
-            return mismatch(move || format!("{digits} is not multipleOf {argument}"));
-        }
         _ => return Ok(()),
     };
-    if argument.as_number().and_then(|bound| compare(digits, bound)).is_some_and(holds) {
+    if bound.as_number_or_str().and_then(|bound| compare(digits, bound)).is_some_and(holds) {
         return Ok(());
     }
-    mismatch(move || format!("must be {relation}{argument}, but got {digits}"))
+    mismatch(move || format!("must be {relation}{bound}, but got {digits}"))
+}
+
+fn check_multiple<'a>(divisor: &'a Value, digits: &'a str) -> Outcome<'a> {
+    // The parser of schemas may miss a float's last digit, so both readings count.
+    let divisors = [Decimal::parse(&divisor.to_string()), decimal_of(divisor)];
+    let divides = |number| divisors.iter().flatten().any(|of| is_multiple(&number, of));
+    if Decimal::parse(digits).is_some_and(divides) {
+        return Ok(());
+    }
+    mismatch(move || format!("{digits} is not multipleOf {divisor}"))
 }
 
 fn check_string<'a>(
@@ -187,22 +195,22 @@ fn check_size<'a>(what: &'static str, keyword: &str, bound: &'a Value, size: usi
 }
 
 /// The weight of the node covers all but the digits of the numbers inside `value`.
-fn equals(value: &Json<'_>, wanted: &Value, work: &mut Work) -> Result<bool, InvalidRecord> {
+fn equals(value: &Json<'_>, wanted: &Json<'_>, work: &mut Work) -> Result<bool, InvalidRecord> {
     Ok(match (value, wanted) {
-        (Json::Null, Value::Null) => true,
-        (Json::Bool(value), Value::Bool(wanted)) => value == wanted,
-        (Json::String(text), Value::String(wanted)) => text == wanted,
-        (Json::Number(digits), Value::Number(wanted)) => {
+        (Json::Null, Json::Null) => true,
+        (Json::Bool(value), Json::Bool(wanted)) => value == wanted,
+        (Json::String(text), Json::String(wanted)) => text == wanted,
+        (Json::Number(digits), Json::Number(wanted)) => {
             work.charge(digits.len() / 16)?;
             compare(digits, wanted) == Some(Ordering::Equal)
         }
-        (Json::Array(items), Value::Array(wanted)) if items.len() == wanted.len() => {
+        (Json::Array(items), Json::Array(wanted)) if items.len() == wanted.len() => {
             let mut pairs = items.iter().zip(wanted);
             pairs.try_fold(true, |are_equal, (item, wanted)| {
                 Ok::<_, InvalidRecord>(are_equal && equals(item, wanted, work)?)
             })?
         }
-        (Json::Object(members), Value::Object(wanted)) if members.len() == wanted.len() => {
+        (Json::Object(members), Json::Object(wanted)) if members.len() == wanted.len() => {
             wanted.iter().try_fold(true, |are_equal, (key, wanted)| match find(members, key) {
                 Some(value) if are_equal => equals(value, wanted, work),
                 _ => Ok(false),
@@ -210,17 +218,6 @@ fn equals(value: &Json<'_>, wanted: &Value, work: &mut Work) -> Result<bool, Inv
         }
         _ => false,
     })
-}
-
-/// Integers of 64 bits are compared exactly. Others are rounded as those of the schema have been.
-fn compare(digits: &str, other: &Number) -> Option<Ordering> {
-    let Ok(number) = digits.parse::<Number>() else {
-        return digits.parse::<f64>().ok()?.partial_cmp(&other.as_f64()?);
-    };
-    match number.as_i128().zip(other.as_i128()) {
-        Some((number, other)) => Some(number.cmp(&other)),
-        None => number.as_f64().partial_cmp(&other.as_f64()),
-    }
 }
 
 fn find<'m, 'a>(members: &'m [Member<'a>], key: &str) -> Option<&'m Json<'a>> {

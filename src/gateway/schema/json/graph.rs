@@ -5,6 +5,7 @@ use std::ops::Index;
 
 use serde_json::{Map, Value};
 
+use super::super::document::Json;
 use super::pattern::Pattern;
 
 pub(super) type NodeId = usize;
@@ -28,6 +29,8 @@ pub(super) struct Node {
     pub(super) types: Vec<Type>,
     /// The other keywords that have no subschemas.
     pub(super) assertions: Map<String, Value>,
+    /// The exact values of the bounds of a number, of `const` and of `enum` among `assertions`.
+    pub(super) literals: Vec<(&'static str, Json<'static>)>,
     /// The keywords that have subschemas, including `$ref`.
     pub(super) applicators: Vec<(&'static str, Subschemas)>,
     pub(super) pattern: Option<Pattern>,

@@ -13,6 +13,7 @@ mod failure;
 mod formats;
 mod graph;
 mod keywords;
+mod literals;
 mod parse;
 mod pattern;
 mod program;
@@ -30,6 +31,7 @@ use super::limits::TreeSize;
 use super::source::{Reference, Texts};
 pub(super) use compatibility::compare;
 use graph::Graph;
+use literals::Digits;
 
 pub(super) struct Model {
     graph: Graph,
@@ -44,13 +46,19 @@ pub(super) fn parse(text: &str, references: &[Reference]) -> Result<(Model, Text
     let texts = Texts { canonical, normalized: json.to_string() };
 
     let root = serde_json::from_str(text).map_err(document::InvalidJson::from)?;
+    let mut digits = Digits::default();
+    digits.add(&root, &json);
     let mut documents = Vec::new();
     for Reference { name, text } in references {
-        let value = document::check(text, &mut size).and_then(|()| Ok(serde_json::from_str(text)?));
-        let value = value.map_err(|error| InvalidSchema::from(error).within("reference", name))?;
+        let trees = Json::parse(text, &mut size)
+            .and_then(|written| Ok((serde_json::from_str(text)?, written)));
+        let (value, written) =
+            trees.map_err(|error| InvalidSchema::from(error).within("reference", name))?;
+        // What is inside a document stays where it is when the document moves.
+        digits.add(&value, &written);
         documents.push((name.as_str(), value));
     }
-    let graph = parse::graph(&root, &documents)?;
+    let graph = parse::graph(&root, &documents, &digits)?;
     let title = json.get("title").and_then(Json::as_str).map(str::to_owned);
     Ok((Model { graph, title }, texts))
 }

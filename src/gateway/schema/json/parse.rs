@@ -8,12 +8,17 @@ use super::super::error::{InvalidSchema, abbreviate};
 use super::super::limits::{DEPTH_MAX, Exceeded};
 use super::formats::FORMATS;
 use super::graph::{ANY, Graph, NEVER, Node, NodeId, Subschemas, Type, weight};
+use super::literals::{self, Digits, digit_weight};
 use super::pattern::Patterns;
 use super::resolve::{Resolver, Scope};
 
 const SUBSCHEMAS_MAX: usize = 10_000;
 
-pub(super) fn graph(root: &Value, references: &[(&str, Value)]) -> Result<Graph, InvalidSchema> {
+pub(super) fn graph(
+    root: &Value,
+    references: &[(&str, Value)],
+    digits: &Digits,
+) -> Result<Graph, InvalidSchema> {
     let mut resolver = Resolver::default();
     resolver.add("", root)?;
     for (name, document) in references {
@@ -22,6 +27,7 @@ pub(super) fn graph(root: &Value, references: &[(&str, Value)]) -> Result<Graph,
     let nodes = vec![Node::default(), Node::default()];
     let mut parser = Parser {
         resolver: &resolver,
+        digits,
         nodes,
         ids: HashMap::default(),
         pending: Vec::new(),
@@ -43,6 +49,7 @@ type Keywords = Map<String, Value>;
 
 struct Parser<'a> {
     resolver: &'a Resolver<'a>,
+    digits: &'a Digits,
     nodes: Vec<Node>,
     ids: HashMap<*const Value, NodeId>,
     /// Subschemas that have an id, but whose node is still empty.
@@ -96,7 +103,10 @@ impl<'a> Parser<'a> {
                 |to| node.types.is_empty() || node.types.iter().any(|of| of.family() == to);
             if Type::of_keyword(keyword).is_none_or(applies) {
                 self.applicator(node, keywords, keyword, scope)?;
-                assertion(node, keywords, keyword, value, scope);
+                if let Some((name, copy)) = assertion(keywords, keyword, value, scope) {
+                    self.literal(node, name, value);
+                    node.assertions.insert(name.to_owned(), copy);
+                }
             }
         }
         node.assertions.iter().try_for_each(|(keyword, value)| check_form(keyword, value))?;
@@ -105,6 +115,15 @@ impl<'a> Parser<'a> {
         }
         node.weight += node.assertions.values().map(weight).sum::<usize>();
         Ok(())
+    }
+
+    fn literal(&self, node: &mut Node, name: &str, value: &Value) {
+        let Some(keyword) = literals::KEYWORDS.into_iter().find(|keyword| *keyword == name) else {
+            return;
+        };
+        let literal = self.digits.literal(value);
+        node.weight += digit_weight(&literal);
+        node.literals.push((keyword, literal));
     }
 
     fn applicator(
@@ -187,15 +206,22 @@ fn applicator_form(
     })
 }
 
-/// Copies a keyword without subschemas.
-fn assertion(node: &mut Node, keywords: &Keywords, keyword: &str, value: &Value, scope: &Scope) {
+/// Copies a keyword without subschemas, under its name in draft 2020-12.
+fn assertion<'k>(
+    keywords: &Keywords,
+    keyword: &'k str,
+    value: &Value,
+    scope: &Scope,
+) -> Option<(&'k str, Value)> {
     let is_set = |flag| keywords.get(flag) == Some(&Value::Bool(true));
-    let (name, value) = match (keyword, value) {
+    Some(match (keyword, value) {
         // Draft 4 makes a bound exclusive with a flag.
         ("minimum", _) if is_set("exclusiveMinimum") => ("exclusiveMinimum", value.clone()),
         ("maximum", _) if is_set("exclusiveMaximum") => ("exclusiveMaximum", value.clone()),
-        ("exclusiveMinimum" | "exclusiveMaximum", Value::Bool(_)) => return,
-        ("dependentRequired" | "minContains" | "maxContains", _) if !scope.is_modern() => return,
+        ("exclusiveMinimum" | "exclusiveMaximum", Value::Bool(_)) => return None,
+        ("dependentRequired" | "minContains" | "maxContains", _) if !scope.is_modern() => {
+            return None;
+        }
         ("dependencies" | "dependentRequired", Value::Object(members)) => {
             let lists = members.iter().filter(|(_, of)| of.is_array());
             ("dependentRequired", lists.map(|(key, of)| (key.clone(), distinct(of))).collect())
@@ -214,9 +240,8 @@ fn assertion(node: &mut Node, keywords: &Keywords, keyword: &str, value: &Value,
         {
             (keyword, value.clone())
         }
-        _ => return,
-    };
-    node.assertions.insert(name.to_owned(), value);
+        _ => return None,
+    })
 }
 
 /// Checks the value of a keyword that [`assertion`] has copied.

@@ -118,6 +118,36 @@ fn each_draft_keeps_its_meaning() {
     }
 }
 
+/// JSON Schema 2020-12, section 4.2.1 and 4.2.2: a number is an arbitrary-precision decimal, and
+/// two are equal if they have the same mathematical value.
+#[test]
+fn numbers_are_compared_with_all_their_digits() {
+    for (keywords, valid, invalid) in [
+        (r#""maximum":9007199254740992"#, "9007199254740992.0", "9007199254740993.0"),
+        (r#""minimum":9007199254740993.0"#, "9007199254740993", "9007199254740992"),
+        (r#""maximum":18446744073709551615"#, "18446744073709551615", "18446744073709551616"),
+        (r#""minimum":-9223372036854775808"#, "-9223372036854775808", "-9223372036854775809"),
+        (r#""exclusiveMinimum":1e20"#, "100000000000000000001", "100000000000000000000"),
+        (r#""maximum":1e20,"exclusiveMaximum":true"#, "99999999999999999999", "10e19"),
+        (r#""exclusiveMaximum":0.30000000000000000001"#, "0.3", "0.30000000000000000001"),
+        (r#""exclusiveMinimum":0"#, "1e-99999999999", "-0.0"),
+        (r#""maximum":1e308"#, "-1e99999999999", "1e99999999999"),
+        (r#""const":100000000000000000001"#, "1.00000000000000000001e20", "1e20"),
+        (
+            r#""enum":[1,[{"a":18446744073709551617}]]"#,
+            r#"[{"a":18446744073709551617}]"#,
+            r#"[{"a":18446744073709551616}]"#,
+        ),
+    ] {
+        let text = format!("{{{keywords}}}");
+        let references = [Reference { name: "other".to_owned(), text: text.as_str().into() }];
+        let referrer = Schema::parse(Format::Json, r#"{"$ref":"other"}"#, &references).unwrap();
+        for schema in [json(&text), referrer] {
+            assert!(is_valid(&schema, valid) && !is_valid(&schema, invalid), "{keywords}");
+        }
+    }
+}
+
 #[test]
 fn a_record_is_stored_as_written_and_an_invalid_one_is_refused_with_its_place() {
     let schema = json(
