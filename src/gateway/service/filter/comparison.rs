@@ -77,6 +77,16 @@ impl Comparison {
         }
     }
 
+    /// Plain text is a string, unless both sides are numbers. JSON's notation excludes `007`.
+    pub(super) fn accepts_plain(&self, text: &str) -> bool {
+        let is_number =
+            || Decimal::parse(text).is_some() && serde_json::from_str::<IgnoredAny>(text).is_ok();
+        if self.number.is_some() && is_number() {
+            return self.accepts(text);
+        }
+        self.accepts(&Value::from(text).to_string())
+    }
+
     /// A string equals a number only if it has the same text, because `007` may be a name.
     fn equals(&self, json: &str, text: Option<&str>) -> bool {
         if let Some(number) = Decimal::parse(json) {

@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_text_is_a_string() {
+    fn plain_text_is_a_string_or_a_number() {
         for (text, stored, expected) in [
             ("$ = user-1", "user-1", true),
             ("$ contains USER", "user-1", true),
@@ -142,7 +142,14 @@ mod tests {
             (r#"$ = "123""#, "123", true),
             ("$ = 123", "123", true),
             ("$ > 99", "123", true),
-            ("$ = 1000", "1e3", false),
+            ("$ = 1000", "1e3", true),
+            ("$ != 1000", "1e3", false),
+            ("$ = 1.5", "1.50", true),
+            (r#"$ = "1000""#, "1e3", false),
+            ("$ = 7", "007", false),
+            ("$ = 007", "007", true),
+            ("$ = 1000", r#"{"a": 1e3}"#, false),
+            ("a = 1000", r#"{"a": 1e3}"#, true),
         ] {
             let holds = parse(text).unwrap()[0].1.holds_for_plain(stored.as_bytes());
             assert_eq!(holds, expected, "{text}");

@@ -4,7 +4,6 @@
 use std::fmt;
 
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess};
-use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::comparison::{Comparison, Operator};
@@ -58,7 +57,11 @@ impl JsonCondition {
                 && serde_json::from_slice::<IgnoredAny>(bytes).is_ok()
         };
         if self.accepts_text && self.steps.is_empty() && !is_tree() {
-            return self.accepts(&Value::from(String::from_utf8_lossy(bytes)).to_string());
+            let text = String::from_utf8_lossy(bytes);
+            return self
+                .comparison
+                .as_ref()
+                .is_none_or(|comparison| comparison.accepts_plain(&text));
         }
         self.holds(bytes)
     }
@@ -215,6 +218,7 @@ impl serde::de::Visitor<'_> for &Step {
 #[cfg(test)]
 mod tests {
     use highwater_env::{Random, SeededRandom};
+    use serde_json::Value;
 
     use super::*;
 
