@@ -54,7 +54,7 @@ pub use highwater_records::{
     builder::{BatchBuilder, BatchTemplate, HeaderField},
     scan::{ScanEnd, StoredBatch, scan as scan_batches},
 };
-pub use loss::SKIPPED_OFFSETS;
+pub use loss::{SKIPPED_OFFSETS, covers_loss};
 pub use partitioner::partition_of;
 pub use producer_state::ProducerMemory;
 pub use producer_state::verification::StaleEpoch;

@@ -11,9 +11,10 @@ use highwater_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp}
 #[doc(hidden)]
 pub const SKIPPED_OFFSETS: i64 = 100_000_000;
 
-/// True for an [`empty_batch`]. One that compaction has emptied is kept for its producer, or has
+/// True for an `empty_batch`. One that compaction has emptied is kept for its producer, or has
 /// its timestamp.
-pub(crate) fn covers_loss(header: &BatchHeader) -> bool {
+#[doc(hidden)]
+pub fn covers_loss(header: &BatchHeader) -> bool {
     header.records_count == 0
         && !header.has_producer_id()
         && header.max_timestamp == Timestamp::NONE

@@ -89,7 +89,7 @@ pub(super) async fn read_partition(
     let position = [Position { topic: Arc::clone(&topic), partition, offset }];
     let Read { mut partitions, memory } =
         read(&session, &position, options, &context.stopping).await?;
-    let PartitionRecords { records, next_offset, end_offset } = partitions.remove(0)?;
+    let PartitionRecords { records, next_offset, end_offset, .. } = partitions.remove(0)?;
     let bytes = records.iter().map(|record| ConsumedRecord::json_bytes(&topic, record)).sum();
     let records =
         records.into_iter().map(move |record| ConsumedRecord::new(&topic, partition, record));

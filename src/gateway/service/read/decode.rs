@@ -11,7 +11,7 @@ use highwater_env::{ByteBudget, BytePermit, Clock};
 use highwater_log::{OwnedRecord, StoredRecord};
 
 use super::walk::{Visitor, content_and_overhead, copy, readable_end, too_large, walk};
-use super::{PartitionRecords, Position, Read, ReadOptions};
+use super::{Gaps, PartitionRecords, Position, Read, ReadOptions};
 use crate::error::ApiError;
 
 /// A read ends once it has filtered for this long. Decoding by schema can be slow at any size.
@@ -76,6 +76,7 @@ impl Decoder {
                 records: Vec::new(),
                 next_offset: at.offset,
                 end_offset,
+                gaps: Gaps::default(),
             });
         }
         self.batch_bytes = fetched.records.len;
@@ -84,7 +85,12 @@ impl Decoder {
         match walked.error {
             Some(error) if records.is_empty() => Err(error),
             // The next read reports an error.
-            _ => Ok(PartitionRecords { records, next_offset: walked.next_offset, end_offset }),
+            _ => Ok(PartitionRecords {
+                records,
+                next_offset: walked.next_offset,
+                end_offset,
+                gaps: walked.gaps,
+            }),
         }
     }
 

@@ -85,6 +85,20 @@ pub struct PartitionRecords {
     pub next_offset: Offset,
     /// The high watermark or the last stable offset, depending on the isolation level.
     pub end_offset: Offset,
+    #[doc(hidden)]
+    pub gaps: Gaps,
+}
+
+/// Why offsets have no record. Compaction has removed those that nothing here explains. A read that
+/// waits reports only the gaps of its last fetch.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct Gaps {
+    pub log_start_offset: i64,
+    /// The offsets that a repair has covered with empty batches, in ascending order.
+    pub lost: Vec<Range<Offset>>,
+    /// The number of offsets in `lost`, in markers and in aborted batches.
+    pub explained_offsets: i64,
 }
 
 /// Offsets that a reader passed over, because their records are unreadable or deleted.

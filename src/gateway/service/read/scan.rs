@@ -10,7 +10,7 @@ use highwater_log::Isolation;
 use highwater_types::Offset;
 
 use super::walk::{Visitor, Walked, readable_end, walk};
-use super::{POOL_SHARE, Position, ReadOptions, await_quota, fetch};
+use super::{Gaps, POOL_SHARE, Position, ReadOptions, await_quota, fetch};
 use crate::error::ApiError;
 use crate::{open_session, reserve};
 
@@ -68,13 +68,21 @@ impl Scanner {
             Err(error) => {
                 return Ok((
                     visitor,
-                    Walked { next_offset: at.offset, bytes: 0, error: Some(error) },
+                    Walked {
+                        next_offset: at.offset,
+                        bytes: 0,
+                        error: Some(error),
+                        gaps: Gaps::default(),
+                    },
                 ));
             }
         };
         let bytes = fetched.records.len.min(pool.limit_bytes());
         if bytes == 0 {
-            return Ok((visitor, Walked { next_offset: end, bytes, error: None }));
+            return Ok((
+                visitor,
+                Walked { next_offset: end, bytes, error: None, gaps: Gaps::default() },
+            ));
         }
         let memory = reserve(session, Pool::DecodedRequests, bytes).await?;
         let end = end.min(readable_end(&fetched, *isolation));

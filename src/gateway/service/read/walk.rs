@@ -9,12 +9,12 @@ use highwater_broker::Fetched;
 use highwater_env::ByteBudget;
 use highwater_log::ScanEnd;
 use highwater_log::{
-    AbortedFilter, Isolation, OwnedHeader, OwnedRecord, StoredBatch, StoredRecord, scan_batches,
-    visit_batch,
+    AbortedFilter, Isolation, OwnedHeader, OwnedRecord, StoredBatch, StoredRecord, covers_loss,
+    scan_batches, visit_batch,
 };
 use highwater_types::Offset;
 
-use super::Position;
+use super::{Gaps, Position};
 use crate::error::ApiError;
 
 pub(crate) trait Visitor {
@@ -31,6 +31,7 @@ pub(crate) struct Walked {
     pub(crate) bytes: usize,
     /// What stopped it at `next_offset`.
     pub(crate) error: Option<ApiError>,
+    pub(crate) gaps: Gaps,
 }
 
 /// The offset after the last one that a reader may see.
@@ -50,9 +51,10 @@ pub(super) fn walk(
     pool: &Arc<ByteBudget>,
     visitor: &mut impl Visitor,
 ) -> Walked {
-    let mut walk = Walk { at, end, pool, next_offset: at.offset, bytes: 0 };
+    let gaps = Gaps { log_start_offset: fetched.log_start.get(), ..Gaps::default() };
+    let mut walk = Walk { at, end, pool, next_offset: at.offset, bytes: 0, gaps };
     let error = walk.batches(fetched, visitor).err();
-    Walked { next_offset: walk.next_offset, bytes: walk.bytes, error }
+    Walked { next_offset: walk.next_offset, bytes: walk.bytes, error, gaps: walk.gaps }
 }
 
 struct Walk<'a> {
@@ -61,6 +63,7 @@ struct Walk<'a> {
     pool: &'a Arc<ByteBudget>,
     next_offset: Offset,
     bytes: usize,
+    gaps: Gaps,
 }
 
 impl Walk<'_> {
@@ -81,6 +84,13 @@ impl Walk<'_> {
             let is_aborted = batch.header().is_some_and(|header| aborted.is_aborted(&header));
             if !is_aborted && self.records(&batch, batch_end, visitor)?.is_break() {
                 return Ok(());
+            }
+            if let Some(header) = batch.header() {
+                let passed = header.base_offset.max(self.next_offset).min(batch_end)..batch_end;
+                if is_aborted || header.is_control() || covers_loss(&header) {
+                    self.gaps.explained_offsets += passed.end.get() - passed.start.get();
+                }
+                self.gaps.lost.extend(covers_loss(&header).then_some(passed));
             }
             self.next_offset = batch_end;
             if batch_end >= self.end {
