@@ -125,7 +125,9 @@ impl Registry {
                 let subject = self.subject(session, &subject).await?;
                 let find = |view: View<'_>| {
                     let found = view.state.version_in_namesakes(&subject, SchemaId::Number(id));
-                    if let Some(found) = found.filter(|_| may_read(session, &subject)) {
+                    if let Some(found) =
+                        found.filter(|found| may_read(session, &subject) && view.may_read(found))
+                    {
                         return Ok(found.clone());
                     }
                     view.version_in_namesakes(&subject, None, Deleted::Included)?;

@@ -8,7 +8,7 @@ use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::producer::{FutureProducer, FutureRecord};
 use serde_json::{Value, json};
 
-use super::{fixed, id_of, purge, remove, set_config, start_in};
+use super::{avro, fixed, id_of, purge, put, remove, set_config, start_in};
 use crate::client::{Client, base64};
 use crate::{builder, start};
 
@@ -76,6 +76,25 @@ fn keys_and_values_are_checked_separately_and_null_passes() {
     assert!(
         send(None, Some(&framed(2))).contains("The schema id 2 of the value is not registered")
     );
+}
+
+#[test]
+fn an_alias_in_a_context_counts_for_validation_and_decoding() {
+    let (broker, client) = start(&[]);
+    assert_eq!(set_config(&broker, "t", VALUE, "subject"), 0);
+    assert_eq!(id_of(&client, "unrelated", &avro(json!("string"))), 1);
+    assert_eq!(id_of(&client, ":.lab:real", &avro(json!("int"))), 1);
+    // Avro's 7.
+    let send = || error_of(&client, "t", json!({ "value": base64([0, 0, 0, 0, 1, 14]) }));
+    for (alias, target) in [(":.lab:t-value", "real"), (":.empty:t-value", ":.lab:real")] {
+        assert!(send().contains("not registered under the subject t-value"));
+        put(&client, &format!("/config/{alias}"), json!({ "alias": target })).ok();
+        assert_eq!(send(), "");
+        let found = client.get("/api/v1/topics/t/search").ok();
+        assert_eq!(found["records"][0]["value"]["data"], 7, "{found}");
+        assert_eq!(client.get("/schemas/ids/1?subject=t-value").ok()["schema"], "\"int\"");
+        remove(&client, &format!("/config/{alias}")).ok();
+    }
 }
 
 #[test]

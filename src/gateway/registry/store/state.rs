@@ -25,6 +25,9 @@ pub(crate) struct State {
     subjects: BTreeMap<Arc<str>, Vec<SchemaVersion>>,
     /// The subjects outside of the default context, sorted, by their names without the context.
     in_contexts: BTreeMap<Box<str>, Vec<Arc<str>>>,
+    /// The aliases outside of the default context, by their names without the context, each with
+    /// its full name and the subject that it stands for.
+    aliases_in_contexts: BTreeMap<Box<str>, BTreeMap<String, String>>,
     /// A context stays, because it has the highest id.
     contexts: BTreeMap<String, Ids>,
     /// A subject and a version, and the context and the id of a schema that refers to them.
@@ -123,13 +126,17 @@ impl State {
             .max_by_key(|stored| !stored.is_deleted)
     }
 
-    /// Finds a version with this id in the first of the [namesakes](Self::namesakes) that has one.
+    /// Finds a version with this id in the first of the [namesakes](Self::namesakes) that has one,
+    /// or else in a subject for which an alias of that name stands in another context.
     pub(crate) fn version_in_namesakes(
         &self,
         subject: &str,
         id: SchemaId,
     ) -> Option<&SchemaVersion> {
-        self.namesakes(subject).find_map(|subject| {
+        let aliases = self.aliases_in_contexts.get(subject);
+        let aliases = aliases.filter(|_| names::context_of(subject) == DEFAULT_CONTEXT);
+        let targets = aliases.into_iter().flat_map(BTreeMap::values).map(String::as_str);
+        self.namesakes(subject).chain(targets).find_map(|subject| {
             let mut ids = numbers(self.ids(names::context_of(subject)), id);
             ids.find_map(|id| self.version_with_id(subject, id))
         })
@@ -219,7 +226,8 @@ impl State {
                 let size = |config: &Config| CONFIG_BYTES + subject.len() + config.content_bytes();
                 self.bytes += config.as_ref().map_or(0, size);
                 self.bytes -= self.settings.configs.remove(&subject).as_ref().map_or(0, size);
-                self.settings.configs.extend(config.map(|config| (subject, config)));
+                self.settings.configs.extend(config.map(|config| (subject.clone(), config)));
+                self.index_alias(subject);
             }
             Record::Mode { subject, mode } => {
                 let size = |_| subject.len() + ENTRY_BYTES;
@@ -305,6 +313,23 @@ impl State {
             let namesakes = self.in_contexts.entry(name.into()).or_default();
             let index = namesakes.partition_point(|other| other < subject);
             insert_tightly(namesakes, index, Arc::clone(subject));
+        }
+    }
+
+    /// Follows a change of the subject's config.
+    fn index_alias(&mut self, subject: String) {
+        let (context, name) = names::split(&subject);
+        if context == DEFAULT_CONTEXT {
+            return;
+        }
+        let size = |target: &String| 4 * ENTRY_BYTES + 2 * subject.len() + target.len();
+        let target = self.settings.target_of(&subject);
+        let aliases = self.aliases_in_contexts.entry(name.into()).or_default();
+        self.bytes += target.as_ref().map_or(0, size);
+        self.bytes -= aliases.remove(&subject).as_ref().map_or(0, size);
+        aliases.extend(target.map(|target| (subject.clone(), target)));
+        if aliases.is_empty() {
+            self.aliases_in_contexts.remove(name);
         }
     }
 
