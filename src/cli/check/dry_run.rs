@@ -220,10 +220,12 @@ fn add_health(health: &Health, report: &mut Report) {
 #[cfg(feature = "gateway")]
 async fn add_schema_registry(broker: &Arc<Broker>, report: &mut Report) {
     let sessions = highwater_broker::session::SessionFactory::new(Arc::clone(broker));
-    let findings = highwater_gateway_registry::Registry::inspect(&sessions).await;
+    let inspection = highwater_gateway_registry::Registry::inspect(&sessions).await;
     let is_enabled = broker.settings.gateway_listen().is_some();
     let list = if is_enabled { &mut report.failures } else { &mut report.notes };
-    list.extend(findings.iter().map(|finding| format!("the schema registry: {finding}")));
+    let line = |finding| format!("the schema registry: {finding}");
+    list.extend(inspection.problems.into_iter().map(line));
+    report.notes.extend(inspection.loss.map(line));
 }
 
 async fn add_coordinator_state(broker: &Arc<Broker>, report: &mut Report) {

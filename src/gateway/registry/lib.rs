@@ -24,4 +24,4 @@ mod store;
 
 pub use self::api::routes;
 pub use self::codec::{DecodeError, Decoder, Encoder, KnownSchema, SchemaSelector};
-pub use self::store::Registry;
+pub use self::store::{Inspection, Registry};

@@ -15,7 +15,7 @@ use super::store::names::DEFAULT_CONTEXT;
 use super::store::record::Record;
 use super::store::settings::Mode;
 use super::store::state::State;
-use super::store::{ParsedSchema, Registry};
+use super::store::{ParsedSchema, Registry, TextError};
 use super::{errors, rights};
 
 /// A look-up by an unqualified subject visits every context.
@@ -51,6 +51,7 @@ impl Registry {
         if rights::may_read(session, &candidate.subject)
             && let Some(found) = self.look_up(&candidate, Purpose::Registration).await?
             && wanted.is_met_by(&self.state(), &found)
+            && !self.may_repair(session, &found).await
         {
             return Ok(found);
         }
@@ -64,14 +65,7 @@ impl Registry {
         if !self.sessions.is_controller() {
             return self.register_elsewhere(session, &candidate).await;
         }
-        let new = self
-            .write(session, move |this| {
-                // Another registration may have come first.
-                candidate.preferred_version =
-                    wanted.version.number(&this.state(), &candidate.subject);
-                this.plan_registration(&candidate, wanted)
-            })
-            .await?;
+        let new = self.write_registration(session, candidate, wanted).await?;
         let state = self.state();
         let stored = state.ids(&new.definition.context).definition(new.id);
         if stored.is_some_and(|stored| stored.digest != new.definition.digest) {
@@ -84,6 +78,43 @@ impl Registry {
             .filter(|stored| stored.id == new.id)
             .cloned()
             .unwrap_or(new))
+    }
+
+    /// A caller who may only read gets the id of a lost schema without a repair.
+    async fn may_repair(&self, session: &Session, found: &SchemaVersion) -> bool {
+        if !self.is_record_lost(found)
+            && !matches!(self.text(&found.definition).await, Err(TextError::Lost(_)))
+        {
+            return false;
+        }
+        rights::may_register(session, &found.subject)
+    }
+
+    /// A repair is a write of its own, because the registration may need the text that it restores.
+    async fn write_registration(
+        self: &Arc<Self>,
+        session: &Session,
+        candidate: Candidate,
+        wanted: Wanted,
+    ) -> Result<SchemaVersion, ApiError> {
+        let first = candidate.clone();
+        let repair_or_register = move |this: &Self| {
+            let parsed = this.parse_candidate(&first)?;
+            let repairs = this.plan_repair(&first.subject, &first.definition, &parsed)?;
+            if !repairs.is_empty() {
+                return Ok((repairs, None));
+            }
+            let (records, new) = this.plan_registration(first, &parsed, wanted)?;
+            Ok((records, Some(new)))
+        };
+        if let Some(new) = self.write(session, repair_or_register).await? {
+            return Ok(new);
+        }
+        let register = move |this: &Self| {
+            let parsed = this.parse_candidate(&candidate)?;
+            this.plan_registration(candidate, &parsed, wanted)
+        };
+        self.write(session, register).await
     }
 
     async fn register_elsewhere(
@@ -106,27 +137,29 @@ impl Registry {
 
     fn plan_registration(
         &self,
-        candidate: &Candidate,
+        mut candidate: Candidate,
+        parsed: &ParsedSchema,
         wanted: Wanted,
     ) -> Result<(Vec<Record>, SchemaVersion), ApiError> {
+        // Another registration may have come first.
+        candidate.preferred_version = wanted.version.number(&self.state(), &candidate.subject);
+        let candidate = &candidate;
         let subject = candidate.subject.as_str();
-        let parsed = self.parse_candidate(candidate)?;
-        let found = self.find(candidate, &parsed, Purpose::Registration)?;
+        let found = self.find(candidate, parsed, Purpose::Registration)?;
         if let Some(found) = found.as_ref().filter(|found| wanted.is_met_by(&self.state(), found)) {
             return Ok((Vec::new(), found.clone()));
         }
         check_admission(&self.state(), candidate, wanted)?;
         let version = assign_version(&self.state(), subject, wanted)?;
         let contract = new_contract(&self.state(), candidate, wanted, version)?;
-        let new =
-            candidate.definition.respelled(&parsed, candidate.spelling, to_stored(&contract)?);
+        let new = candidate.definition.respelled(parsed, candidate.spelling, to_stored(&contract)?);
         self.check_cost_of_new(&candidate.definition)?;
         self.check_capacity(new.resident_bytes())?;
         let id = match wanted.id {
             Some(id) => self.check_imported_id(id, &new, candidate)?,
             None => {
                 check_guid(&self.state(), &new, &contract)?;
-                self.require_compatibility(subject, &parsed, &contract)?;
+                self.require_compatibility(subject, parsed, &contract)?;
                 // The text of a soft-deleted version may be that of another printer.
                 let sent = &candidate.definition;
                 match found.filter(|old| has_contract(&old.definition, &contract)) {
@@ -149,7 +182,8 @@ impl Registry {
             offset: Offset::NONE,
             is_deleted: false,
         };
-        Ok((records_of(&state, &new), new))
+        let skip = skip_before(&state, &new).filter(|_| wanted.id.is_none());
+        Ok((skip.into_iter().chain(records_of(&state, &new)).collect(), new))
     }
 
     fn check_imported_id(
@@ -294,8 +328,16 @@ fn has_contract(definition: &Definition, contract: &Contract) -> bool {
 /// A schema has the same id in every subject of a context.
 fn assign_id(state: &State, definition: &Definition) -> Result<i32, ApiError> {
     let ids = state.ids(&definition.context);
-    let id = ids.of(definition).next().or(ids.max_id().checked_add(1));
+    let id = ids.of(definition).next().or(state.next_id(&definition.context));
     id.ok_or_else(|| errors::not_permitted("The highest possible schema id has been used"))
+}
+
+/// Records the ids that an assigned id has skipped, so that a loss is accounted for only once.
+fn skip_before(state: &State, new: &SchemaVersion) -> Option<Record> {
+    let context = &*new.definition.context;
+    let last_id = new.id - 1;
+    let skip = || Record::SkipIds { context: context.to_owned(), last_id, offset: Offset::NONE };
+    (last_id > state.ids(context).max_id()).then(skip)
 }
 
 fn assign_version(state: &State, subject: &str, wanted: Wanted) -> Result<i32, ApiError> {

@@ -28,6 +28,13 @@ pub(super) fn authorize_registration(session: &Session, subject: &str) -> Result
     session.authorize(Operation::Write, Resource::topic(topic))
 }
 
+/// Like [`authorize_registration`], but a refusal is not a denied request.
+pub(super) fn may_register(session: &Session, subject: &str) -> bool {
+    let topic = topic_of(subject);
+    session.allows(Operation::Write, Resource::topic(topic))
+        || topic == TOPIC && session.allows(Operation::Create, Resource::topic(TOPIC))
+}
+
 /// The settings of a topic's subject do not apply in another context, yet consumers find its
 /// namesakes there. So the right to write to the topic does not suffice to create one.
 pub(super) fn authorize_new_subject(session: &Session, subject: &str) -> Result<(), Denied> {

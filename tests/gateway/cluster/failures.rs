@@ -3,6 +3,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::*;
+use crate::registry::losses::{LOSS, await_probe, delete_records};
+use crate::registry::store::{EAGER_CLEANER, compact_away};
 
 const SCHEMAS: &str = "application/vnd.schemaregistry.v1+json";
 
@@ -63,6 +65,52 @@ fn the_services_move_with_the_controller() {
         write(&forwarded, partition, "later");
         assert_eq!(values(&forwarded, partition), json!(["open", "later"]));
     }
+}
+
+#[test]
+fn a_schema_whose_tombstone_a_broker_has_missed_stays_deleted_after_a_failover() {
+    let (mut cluster, client) = start(&EAGER_CLEANER);
+    let controller = client_of(&cluster, 1);
+    for (subject, schema) in [("doomed", "\"long\""), ("t-value", "\"int\"")] {
+        let path = format!("/subjects/{subject}/versions");
+        controller.post(&path, SCHEMAS, &json!({ "schema": schema })).ok();
+    }
+    // Broker 2 reads the topic for its encoder.
+    send_avro(&client, "\"int\"", json!(1)).ok();
+    for path in ["/subjects/doomed", "/subjects/doomed?permanent=true"] {
+        controller.send("DELETE", path, axum::body::Body::empty()).unwrap().ok();
+    }
+    compact_away(&controller, "doomed");
+    cluster.crash(1);
+    assert_eq!(client.get("/subjects?deleted=true").ok(), json!(["t-value"]));
+    assert_eq!(client.get("/schemas/ids/1").error(), (404, 40403));
+}
+
+#[test]
+fn no_controller_issues_the_id_of_a_deleted_record_again() {
+    let (mut cluster, client) = start(&[]);
+    let register = |client: &Client, name: &str| {
+        let schema = json!({ "schema": format!("\"{name}\"") });
+        client.post(&format!("/subjects/{name}/versions"), SCHEMAS, &schema).ok()["id"].as_i64()
+    };
+    let set_policy = |policy: &str| {
+        let path = v3(&client, "/topics/_schemas/configs/cleanup.policy");
+        let body = json!({ "value": policy }).to_string();
+        assert_eq!(
+            client.with("content-type", JSON).send("PUT", &path, body.into()).unwrap().status,
+            204
+        );
+    };
+    let first = register(&client, "int");
+    set_policy("compact,delete");
+    delete_records(cluster.connect(1), -1);
+    set_policy("compact");
+    cluster.crash(1);
+    let second = register(&client, "long");
+    let last = client_of(&cluster, 3);
+    cluster.crash(2);
+    assert!(first < second && second < register(&last, "float"));
+    await_probe(&last, LOSS, true);
 }
 
 #[test]

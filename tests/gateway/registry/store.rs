@@ -20,7 +20,7 @@ const CONFLUENT: &str = include_str!("../../golden/schema-registry/confluent.tsv
 const RESERVED_ID: &str = include_str!("../../golden/schema-registry/reserved-id-v1.tsv");
 
 /// Every append rolls the segment, and the cleaner removes tombstones at once.
-pub(super) const EAGER_CLEANER: [(&str, &str); 4] = [
+pub(crate) const EAGER_CLEANER: [(&str, &str); 4] = [
     ("log.roll.ms", "1"),
     ("log.cleaner.backoff.ms", "10"),
     ("log.cleaner.min.cleanable.ratio", "0"),
@@ -35,7 +35,7 @@ pub(super) fn start_with_topic(settings: &[(&str, &str)]) -> (TestBroker, Client
 }
 
 /// Appends lines with a key, a tab, and a value or `null`.
-pub(super) fn append(client: &Client, lines: &str) {
+pub(crate) fn append(client: &Client, lines: &str) {
     let records = lines.lines().map(|line| line.split_once('\t').unwrap()).map(|(key, value)| {
         json!({ "key": base64(key), "value": (value != "null").then(|| base64(value)) })
     });
@@ -58,7 +58,7 @@ pub(super) fn dump(client: &Client) -> String {
 }
 
 /// Keeps the log rolling until no record contains `text`.
-pub(super) fn compact_away(client: &Client, text: &str) {
+pub(crate) fn compact_away(client: &Client, text: &str) {
     let deadline = Instant::now() + Duration::from_secs(60);
     while dump(client).contains(text) {
         assert!(Instant::now() < deadline, "not compacted: {}", dump(client));
@@ -235,8 +235,9 @@ fn unusable_records_are_skipped_and_their_ids_are_not_assigned() {
     append(&client, &lines.concat());
     assert_eq!(client.get("/subjects").ok(), json!(["cycle", "first"]));
     assert_eq!(register(&client, "cycle", &fixed(2)).error(), (422, 42201));
-    assert_eq!(id_of(&client, "next", &fixed(2)), 31);
-    assert_eq!(id_of(&client, ":.staging:next", &fixed(2)), 100);
+    // The record without an id may have replaced one with the highest id of any context.
+    assert_eq!(id_of(&client, "next", &fixed(2)), 32);
+    assert_eq!(id_of(&client, ":.staging:next", &fixed(2)), 101);
 }
 
 #[test]
@@ -274,6 +275,12 @@ fn the_state_is_bounded_by_the_memory_budget() {
     id_of(&client, "s11", &large(11));
 
     for id in 100..110 {
+        if id == 102 {
+            client.get("/subjects").ok();
+            let probe = client.get("/readyz");
+            let is_explained = probe.text().contains("it is full: it serves its schemas");
+            assert!(is_explained && !probe.text().contains('%'), "{}", probe.text());
+        }
         let key = json!({ "keytype": "SCHEMA", "subject": "flood", "version": id });
         append(&client, &format!("{key}\t{}", with(large(id), "id", id)));
     }

@@ -4,7 +4,7 @@ use std::sync::Barrier;
 
 use serde_json::{Value, json};
 
-use super::store::{EAGER_CLEANER, append, compact_away, start_with_topic};
+use super::store::{append, dump, start_with_topic};
 use super::{avro, id_of, post, purge, put, register, remove};
 use crate::allocations::{allocated_bytes, live_bytes};
 use crate::client::{Client, base64, column};
@@ -25,7 +25,7 @@ pub(crate) fn table(number: usize) -> String {
     format!(r#"{{"type":"record","name":"Row","fields":[{}]}}"#, columns.join(","))
 }
 
-fn line(subject: &str, version: usize, value: Value) -> String {
+pub(super) fn line(subject: &str, version: usize, value: Value) -> String {
     let key =
         format!(r#"{{"keytype":"SCHEMA","subject":"{subject}","version":{version},"magic":1}}"#);
     format!("{key}\t{value}\n")
@@ -125,7 +125,7 @@ fn every_operation_finds_a_text_that_is_not_cached() {
 
 #[test]
 fn a_text_survives_the_compaction_of_its_first_record() {
-    let (_broker, client) = start_with_topic(&[&EAGER_CLEANER[..], &[SMALL_BUDGET]].concat());
+    let (broker, client) = start_with_topic(&[SMALL_BUDGET]);
     let stored =
         |subject, id, text| line(subject, 1, json!({ "id": id, "schema": text, "mark": subject }));
     let lines = [
@@ -140,8 +140,9 @@ fn a_text_survives_the_compaction_of_its_first_record() {
     remove(&client, "/subjects/rewritten/versions/1").ok();
     ["/subjects/doomed-a", "/subjects/doomed-b"].iter().for_each(|path| purge(&client, path));
     append(&client, &line("replaced", 1, json!("not a schema")));
-    for gone in ["doomed", r#""mark":"rewritten""#, "double"] {
-        compact_away(&client, gone);
+    broker.compact("_schemas").unwrap();
+    for gone in [r#""mark":"doomed"#, r#""mark":"rewritten""#, "double"] {
+        assert!(!dump(&client).contains(gone), "{gone}");
     }
     evict_texts(&client, 100);
     assert_eq!([1, 2, 3].map(|id| text_of(&client, id)), [r#""int""#, r#""long""#, r#""float""#]);
@@ -158,7 +159,7 @@ fn a_text_survives_the_compaction_of_its_first_record() {
 /// Only the registry's routes make it read the records that others have appended.
 #[test]
 fn compaction_may_overtake_the_registry() {
-    let (_broker, client) = start_with_topic(&[&EAGER_CLEANER[..], &[SMALL_BUDGET]].concat());
+    let (broker, client) = start_with_topic(&[SMALL_BUDGET]);
     let stored = |subject, id, text| line(subject, 1, json!({ "id": id, "schema": text }));
     let old =
         |subject, id, text| line(subject, 1, json!({ "id": id, "schema": text, "outdated": 1 }));
@@ -170,7 +171,8 @@ fn compaction_may_overtake_the_registry() {
         stored("respelled", 2, r#"{"type": "long"}"#),
     ];
     append(&client, &lines.concat());
-    compact_away(&client, "outdated");
+    broker.compact("_schemas").unwrap();
+    assert!(!dump(&client).contains("outdated"));
     assert_eq!([1, 2].map(|id| text_of(&client, id)), [r#""int""#, r#"{"type": "long"}"#]);
     assert_eq!(client.get("/subjects").ok(), json!(["filler", "moved", "respelled"]));
 }

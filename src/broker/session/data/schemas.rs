@@ -6,6 +6,7 @@ use std::sync::Arc;
 use highwater_config::CleanupPolicy;
 use highwater_security::acl::Operation;
 use highwater_types::{Offset, PartitionIndex, TopicId};
+use tokio::sync::Notify;
 
 use crate::Lookup;
 use crate::data::produce::{SchemaIds, forget_schemas};
@@ -24,6 +25,16 @@ impl SessionFactory {
     /// The broker owns `registry`, which therefore must not own a session.
     pub fn validate_schemas_with(&self, registry: Arc<dyn SchemaIds>) {
         let _ = self.broker.data_plane.schema_ids.set(registry);
+    }
+
+    /// Returns a signal that gets a permit after each change of the metadata, for as long as the
+    /// broker runs.
+    #[doc(hidden)]
+    pub fn metadata_changes(&self) -> Arc<Notify> {
+        let changes = Arc::new(Notify::new());
+        let signal = Arc::clone(&changes);
+        self.broker.metadata.subscribe(Box::new(move |_, _| signal.notify_one()));
+        changes
     }
 }
 

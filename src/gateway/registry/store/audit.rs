@@ -58,7 +58,10 @@ impl Change {
             Record::Context { context, exists: false } => {
                 change("deleted a schema registry context", context, String::new())
             }
-            Record::Context { exists: true, .. } | Record::ReserveId { .. } | Record::Noop => None,
+            Record::Context { exists: true, .. }
+            | Record::ReserveId { .. }
+            | Record::SkipIds { .. }
+            | Record::Noop => None,
         }
     }
 

@@ -1,18 +1,27 @@
-//! What the registry reports about itself: its capacity in `/readyz`, and what it cannot serve in
-//! `highwater check`.
+//! What the registry reports about itself: its capacity, the settings of its topic and its losses
+//! in `/readyz`, and also what it cannot serve in `highwater check`.
 
 use std::collections::BTreeMap;
 
 use highwater_broker::session::SessionFactory;
 use highwater_env::Shutdown;
 use highwater_gateway_service::error::ApiError;
+use highwater_types::Offset;
 
 use super::model::SchemaVersion;
-use super::names::{self, ALL_CONTEXTS};
-use super::{Registry, TOPIC, TextError};
+use super::names::{self, ALL_CONTEXTS, DEFAULT_CONTEXT};
+use super::{Registry, TOPIC};
 
-/// The subject of the problem and of the note.
+/// The subject of the problem, and of the note on the capacity.
 const COMPONENT: &str = "the schema registry";
+
+/// The subjects of the other notes. Each lasts for as long as its own cause.
+const TOPIC_SETTINGS: &str = "the schema registry's topic";
+const LOST_RECORDS: &str = "the schema registry's ids";
+const LOST_SCHEMAS: &str = "the schema registry's schemas";
+
+/// The most lost schemas that a note names.
+const LOST_SCHEMAS_MAX: usize = 20;
 
 const REMEDY: &str = "delete schemas permanently or raise highwater.memory.bytes";
 
@@ -22,12 +31,28 @@ const NEARLY_FULL: usize = 90;
 /// The most schemas and configs that an inspection lists.
 const FINDINGS_MAX: usize = 100;
 
+/// The schemas whose texts were not found, by context and id, each with the offset from which a
+/// record restores it.
+pub(super) type LostSchemas = BTreeMap<(Box<str>, i32), Offset>;
+
+/// The result of [`Registry::inspect`].
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct Inspection {
+    /// What would not be served, or not be written.
+    pub problems: Vec<String>,
+    /// A loss that the registry copes with. It stays in the log, so it cannot be remedied.
+    pub loss: Option<String>,
+}
+
 impl Registry {
-    /// Loads the topic, parses every schema, and returns what would not be served.
-    pub async fn inspect(sessions: &SessionFactory) -> Vec<String> {
+    /// Loads the topic and parses every schema.
+    pub async fn inspect(sessions: &SessionFactory) -> Inspection {
         let registry = Self::new(sessions, Shutdown::default());
         let failure = registry.catch_up().await.err().map(|error| error.message);
-        registry.session.health().forget(COMPONENT);
+        for subject in [COMPONENT, LOST_RECORDS] {
+            registry.session.health().forget(subject);
+        }
         let skipped = registry.reader.lock().await.skipped().into_iter();
         let skipped = skipped
             .map(|(offset, cause)| format!("offset {offset} of {TOPIC} is skipped: {cause}"));
@@ -36,7 +61,9 @@ impl Registry {
             Some(failure) => vec![failure],
             None => registry.work(Self::find_unserved).await,
         };
-        skipped.chain(findings).collect()
+        let settings = registry.topic_problem().map(describe_topic_problem);
+        let problems = settings.into_iter().chain(skipped).chain(findings).collect();
+        Inspection { problems, loss: registry.describe_losses() }
     }
 
     /// Refuses a write that adds about `bytes` to a full registry.
@@ -52,20 +79,77 @@ impl Registry {
 
     /// Replaces whatever was reported before the state has changed.
     pub(super) fn report_usage(&self) {
-        let percent = 100 * self.state().bytes() / self.capacity_bytes().max(1);
+        let bytes = self.state().bytes();
+        let capacity = self.capacity_bytes();
+        let percent = 100 * bytes / capacity.max(1);
         let health = self.session.health();
         if percent < NEARLY_FULL {
             return health.forget(COMPONENT);
         }
         health.clear_offline(COMPONENT);
-        health.note(COMPONENT, format_args!("it is {percent}% full; {REMEDY}"));
+        // More can be loaded than written, so the share can exceed 100%.
+        let usage = match bytes < capacity {
+            true => format!("it is {percent}% full"),
+            false => format!(
+                "it is full: it serves its schemas, but refuses new ones while its indexes \
+                 ({bytes} bytes) exceed the limit for writes ({capacity} bytes)"
+            ),
+        };
+        health.note(COMPONENT, format_args!("{usage}; {REMEDY}"));
     }
 
-    /// The note lasts until the state changes.
-    pub(super) fn report_lost(&self, error: &TextError) {
-        if let TextError::Lost(_) = error {
-            let note = format_args!("{error}; delete its versions, and register it again");
-            self.session.health().note(COMPONENT, note);
+    pub(super) fn report_topic(&self, problem: Option<&str>) {
+        self.set_note(TOPIC_SETTINGS, problem.map(describe_topic_problem));
+    }
+
+    /// Notes that the text of `id` is in no record before the offset `searched_end`.
+    pub(super) fn report_lost(&self, context: &str, id: i32, searched_end: Offset) {
+        let mut lost = self.lost_schemas.lock();
+        if lost.len() < LOST_SCHEMAS_MAX {
+            lost.insert((context.into(), id), searched_end);
+        }
+        drop(lost);
+        self.report_losses();
+    }
+
+    /// Drops the schemas that have been deleted or restored from the notes.
+    pub(super) fn report_losses(&self) {
+        // It is held throughout, so that an older note cannot replace a newer one.
+        let mut lost = self.lost_schemas.lock();
+        self.set_note(LOST_RECORDS, self.describe_losses());
+        lost.retain(|(context, id), searched_end| {
+            let state = self.state();
+            let offsets = state.versions_with_id(context, *id).map(|version| version.offset);
+            offsets.max().is_some_and(|offset| offset < *searched_end)
+        });
+        let name = |(context, id): &(Box<str>, i32)| match &**context {
+            DEFAULT_CONTEXT => format!("id {id}"),
+            context => format!("id {id} in {}", names::context_name(context)),
+        };
+        let note = (!lost.is_empty()).then(|| {
+            format!(
+                "{TOPIC} no longer has a readable record of these schemas: {}; register each \
+                 text again before a restart, which keeps its id, or delete its versions",
+                Vec::from_iter(lost.keys().map(name)).join(", ")
+            )
+        });
+        self.set_note(LOST_SCHEMAS, note);
+    }
+
+    fn describe_losses(&self) -> Option<String> {
+        let losses = &self.state().losses;
+        (!losses.is_empty()).then(|| {
+            format!(
+                "records of {TOPIC} are lost (offsets {losses}); schemas may be missing, and new \
+                 ids skip those that the lost records may have had"
+            )
+        })
+    }
+
+    fn set_note(&self, subject: &str, note: Option<String>) {
+        match note {
+            Some(note) => self.session.health().note(subject, note),
+            None => self.session.health().forget(subject),
         }
     }
 
@@ -114,4 +198,8 @@ impl Registry {
         findings.extend(unserved.take(FINDINGS_MAX - findings.len()));
         findings
     }
+}
+
+fn describe_topic_problem(problem: &str) -> String {
+    format!("writes are refused, because {TOPIC} {problem}")
 }

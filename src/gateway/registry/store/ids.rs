@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use highwater_log::Guid;
+use highwater_types::Offset;
 
+use super::losses::Losses;
 use super::model::{Definition, Digest, SchemaVersion};
 
 /// Estimates of the memory for an item in the indexes, besides its texts. The nodes of a B-tree are
@@ -28,6 +30,8 @@ pub(crate) struct Ids {
     /// Reserved ids without a record, because another registry removed their schemas.
     unrecorded: BTreeSet<i32>,
     max_id: i32,
+    /// The offset of the last record that has skipped ids. `max_id` covers any loss before it.
+    skipped_at: i64,
     /// The topic has a `CONTEXT` record.
     pub(crate) is_recorded: bool,
     bytes: usize,
@@ -42,6 +46,7 @@ impl Ids {
         reserved: BTreeMap::new(),
         unrecorded: BTreeSet::new(),
         max_id: 0,
+        skipped_at: 0,
         is_recorded: false,
         bytes: 0,
     };
@@ -67,6 +72,11 @@ impl Ids {
     /// The highest id that the topic has mentioned.
     pub(crate) fn max_id(&self) -> i32 {
         self.max_id
+    }
+
+    /// The first id above all that may have been issued; `None` if there is none.
+    pub(super) fn next_id(&self, losses: &Losses) -> Option<i32> {
+        (losses.highest_possible_id(self.max_id, self.skipped_at) + 1).try_into().ok()
     }
 
     pub(crate) fn has_schemas(&self) -> bool {
@@ -100,6 +110,12 @@ impl Ids {
 
     pub(super) fn note_id(&mut self, id: i32) {
         self.max_id = self.max_id.max(id);
+    }
+
+    /// Applies a record.
+    pub(super) fn skip_to(&mut self, last_id: i32, offset: Offset) {
+        self.note_id(last_id);
+        self.skipped_at = offset.get();
     }
 
     /// Returns the definition of the id, which is that of `new` unless the id is in use.

@@ -8,9 +8,11 @@
 //! know the end of the log, so each of its requests waits for a read that has begun after it.
 //!
 //! - `names`, `model`, `contract`, `guid`, `settings`: the stored values. `record` encodes them.
-//! - `state`, `ids`: the indexes.
-//! - `reader`, `writer`: the two directions.
-//! - `text_cache`, `read_back`: the texts of schemas, which the state leaves in the topic.
+//! - `state`, `ids`: the indexes. `losses`: the offsets whose records are lost.
+//! - `reader`, `writer`: the two directions. `reload` starts over if the state is stale.
+//! - `topic`: the metadata of the topic.
+//! - `text_cache`, `read_back`: the texts of schemas, which the state leaves in the topic. `repair`
+//!   writes a lost one again.
 //! - `parser`, `cache`: resolve references, and parse and keep schemas. `likeness` compares them.
 //! - `health`: the capacity, and what cannot be served.
 
@@ -21,17 +23,21 @@ mod guid;
 mod health;
 mod ids;
 pub(super) mod likeness;
+mod losses;
 pub(super) mod model;
 pub(super) mod names;
 mod parser;
 mod read_back;
 mod reader;
 pub(super) mod record;
+mod reload;
+mod repair;
 pub(super) mod settings;
 pub(super) mod state;
 #[cfg(test)]
 mod tests;
 mod text_cache;
+mod topic;
 mod writer;
 
 use std::sync::atomic::AtomicU64;
@@ -50,6 +56,8 @@ use tokio::sync::{Mutex as AsyncMutex, Notify, Semaphore};
 
 use self::cache::Cache;
 pub(super) use self::cache::{ParsedSchema, Retention};
+pub use self::health::Inspection;
+use self::health::LostSchemas;
 pub(super) use self::parser::ParseError;
 pub(super) use self::read_back::TextError;
 use self::reader::{Progress, Reader};
@@ -61,8 +69,8 @@ pub(super) const TOPIC: &str = SCHEMAS_TOPIC;
 /// The most requests that parse or compare schemas at the same time.
 const WORKERS_MAX: usize = 2;
 
-/// How often a broker that does not lead the topic reads it without a request. Compaction would
-/// otherwise remove tombstones that it has not seen.
+/// How often a broker that does not lead the topic reads it without a request. It has to reload
+/// the topic if compaction removes records that it has not read.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
@@ -77,6 +85,10 @@ pub struct Registry {
     /// The number of the last read for [`Self::catch_up`] that has begun, and that has succeeded.
     begun_reads: AtomicU64,
     completed_reads: AtomicU64,
+    /// Counts the changes of the topic's metadata after which the log must be read.
+    topic_changes: AtomicU64,
+    /// Locked before the state.
+    lost_schemas: Mutex<LostSchemas>,
     writer: Arc<AsyncMutex<()>>,
     /// Makes the background task catch up, for callers that cannot wait.
     is_behind: Notify,
@@ -104,6 +116,7 @@ impl Registry {
             tokio::select! {
                 () = task.stopping.requested() => {}
                 () = task.follow() => {}
+                () = task.watch_topic() => {}
                 () = task.cache.drop_large_schemas(task.session.clock().as_ref()) => {}
             }
         }));
@@ -118,10 +131,12 @@ impl Registry {
             session,
             stopping,
             state: RwLock::default(),
-            progress: Mutex::new(Progress::at_start_of(None)),
+            progress: Mutex::new(Progress::START),
             reader: Arc::new(AsyncMutex::new(Reader::new(pool.empty_permit()))),
             begun_reads: AtomicU64::new(0),
             completed_reads: AtomicU64::new(0),
+            topic_changes: AtomicU64::new(0),
+            lost_schemas: Mutex::default(),
             writer: Arc::default(),
             is_behind: Notify::new(),
             texts: Mutex::new(TextCache::new(pool.empty_permit())),

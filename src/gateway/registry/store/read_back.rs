@@ -65,8 +65,7 @@ impl Registry {
         if let Some(text) = self.resident_text(definition) {
             return Ok(text);
         }
-        let read = Box::pin(self.read_back(definition)).await;
-        let text = read.inspect_err(|error| self.report_lost(error))?;
+        let text = Box::pin(self.read_back(definition)).await?;
         self.texts.lock().insert(definition.digest, Arc::clone(&text));
         Ok(text)
     }
@@ -125,6 +124,9 @@ impl Registry {
             }
         }
         let text = self.search(definition.digest, unapplied, Extent::Rest).await?;
+        if text.is_none() {
+            self.report_lost(&definition.context, id, unapplied);
+        }
         text.ok_or(TextError::Lost(id))
     }
 

@@ -19,7 +19,8 @@ use tokio::sync::OwnedMutexGuard;
 
 use super::likeness::Spelling;
 use super::model::{Digest, SchemaVersion, digest_of};
-use super::record::{Record, UnreadableRecord, salvage_id};
+use super::record::{Record, UnreadableRecord, is_schema_key, salvage_id};
+use super::reload::{Checkpoint, RecordMark, Stale};
 use super::{Registry, TOPIC, TextError};
 
 const PARTITION: PartitionIndex = PartitionIndex::new(0);
@@ -34,10 +35,12 @@ const SKIPPED_MAX: usize = 100;
 /// How much of the topic has been applied.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Progress {
-    topic_id: Option<TopicId>,
+    pub(super) topic_id: Option<TopicId>,
     pub(super) next_offset: Offset,
-    /// The end of this topic has been reached at least once.
-    is_loaded: bool,
+    pub(super) last_record: Option<RecordMark>,
+    /// `None` until the end of this topic has been reached.
+    pub(super) checkpoint: Option<Checkpoint>,
+    pub(super) stale: Option<Stale>,
 }
 
 /// Whoever holds it may change the state.
@@ -61,9 +64,13 @@ enum NotApplied {
 }
 
 impl Progress {
-    pub(super) fn at_start_of(topic_id: Option<TopicId>) -> Self {
-        Self { topic_id, next_offset: Offset::ZERO, is_loaded: false }
-    }
+    pub(super) const START: Self = Self {
+        topic_id: None,
+        next_offset: Offset::ZERO,
+        last_record: None,
+        checkpoint: None,
+        stale: None,
+    };
 }
 
 impl Reader {
@@ -119,30 +126,51 @@ impl Registry {
         let end = self.session.log_end(TOPIC);
         let progress = *self.progress.lock();
         let Some(end) = end else { return progress.topic_id.is_none() };
+        let Some(checkpoint) = progress.checkpoint else { return false };
         is_leader
             && progress.topic_id == Some(end.topic_id)
-            && progress.is_loaded
-            && end.offsets.is_none_or(|(last_stable, _)| last_stable <= progress.next_offset)
+            && progress.stale.is_none()
+            && checkpoint.topic_changes == self.topic_changes.load(Ordering::SeqCst)
+            && end.offsets.is_none_or(|(last_stable, log_end)| {
+                (last_stable..=log_end).contains(&checkpoint.next_offset)
+            })
     }
 
-    /// False again once the topic has been deleted or replaced.
+    /// False again while the topic has to be reloaded.
     pub(super) fn is_loaded(&self) -> bool {
-        let topic_id = self.session.log_end(TOPIC).map(|end| end.topic_id);
+        let topic_id = self.topic_id();
         let progress = self.progress.lock();
-        progress.is_loaded && progress.topic_id == topic_id
+        progress.checkpoint.is_some() && progress.stale.is_none() && progress.topic_id == topic_id
     }
 
     pub(super) async fn read_to_end(
         self: &Arc<Self>,
+        reader: OwnedMutexGuard<Reader>,
+    ) -> Result<OwnedMutexGuard<Reader>, ApiError> {
+        let reader = self.read_on(reader).await?;
+        let stale = self.progress.lock().stale;
+        match stale {
+            Some(cause) => Box::pin(self.reload(reader, cause)).await,
+            None => Ok(reader),
+        }
+    }
+
+    /// Applies records until the end of the log, or until the state turns out to be stale.
+    pub(super) async fn read_on(
+        self: &Arc<Self>,
         mut reader: OwnedMutexGuard<Reader>,
     ) -> Result<OwnedMutexGuard<Reader>, ApiError> {
-        let topic_id = self.session.log_end(TOPIC).map(|end| end.topic_id);
-        if topic_id != self.progress.lock().topic_id {
-            self.reset(&mut reader, topic_id);
+        let topic_changes = self.topic_changes.load(Ordering::SeqCst);
+        let topic_id = self.topic_id();
+        let known_id = self.progress.lock().topic_id;
+        match known_id {
+            None => self.progress.lock().topic_id = topic_id,
+            Some(_) if known_id != topic_id => self.mark_stale(Stale::Replaced),
+            Some(_) => {}
         }
         // Fixed by the first read, so that a busy topic cannot keep the caller here.
         let mut target = None;
-        while topic_id.is_some() {
+        while topic_id.is_some() && self.progress.lock().stale.is_none() {
             let offset = self.progress.lock().next_offset;
             let (read, memory) = match self.read_from(offset, READ_BYTES_MAX, Duration::ZERO).await
             {
@@ -152,6 +180,9 @@ impl Registry {
                     continue;
                 }
             };
+            if !self.check_continuity(offset, &read) {
+                break;
+            }
             let next_offset = read.next_offset;
             let target = *target.get_or_insert(read.end_offset);
             let this = Arc::clone(self);
@@ -162,11 +193,11 @@ impl Registry {
             })
             .await?;
             if next_offset >= target {
-                self.progress.lock().is_loaded = true;
+                self.advance_checkpoint(topic_changes).await?;
                 break;
             }
             if next_offset == offset {
-                return Err(unavailable(format_args!("offset {offset} cannot be read yet")));
+                return Err(self.read_failure(format_args!("offset {offset} cannot be read yet")));
             }
         }
         Ok(reader)
@@ -190,52 +221,55 @@ impl Registry {
         Ok((read.partitions.pop().expect("there is one position")?, read.memory))
     }
 
-    /// Moves past records that are gone or unreadable, and fails for anything else.
+    /// Moves past records that are gone or unreadable, or marks the state as stale. Fails for
+    /// anything else.
     async fn recover(
         &self,
         reader: &mut Reader,
         offset: Offset,
         error: ApiError,
     ) -> Result<(), ApiError> {
-        let next_offset = if let Some(next_offset) = error.next_offset {
-            reader.skip(
-                &offset.get().to_be_bytes(),
-                offset,
-                &error,
-                "skipping an unreadable batch",
-            );
-            Offset::new(next_offset)
-        } else if error.error_code == OFFSET_OUT_OF_RANGE {
-            let query = OffsetQuery::Earliest;
-            let isolation = Isolation::ReadCommitted;
-            let start = find_offset(&self.session, TOPIC, PARTITION, query, isolation).await;
-            start.map_err(unavailable)?
-        } else {
-            offset
-        };
-        if next_offset <= offset {
-            return Err(unavailable(error));
+        if let Some(next_offset) = error.next_offset.map(Offset::new).filter(|next| *next > offset)
+        {
+            let key = offset.get().to_be_bytes();
+            reader.skip(&key, offset, &error, "skipping an unreadable batch");
+            self.state.write().losses.add(offset..next_offset);
+            self.progress.lock().next_offset = next_offset;
+            return Ok(());
         }
-        self.progress.lock().next_offset = next_offset;
+        if error.error_code != OFFSET_OUT_OF_RANGE {
+            return Err(self.read_failure(error));
+        }
+        let query = OffsetQuery::Earliest;
+        let isolation = Isolation::ReadCommitted;
+        let start = find_offset(&self.session, TOPIC, PARTITION, query, isolation).await;
+        let start = start.map_err(|error| self.read_failure(error))?;
+        if start <= offset {
+            self.mark_stale(Stale::Truncated);
+        } else if offset > Offset::ZERO {
+            self.mark_stale(Stale::Overtaken);
+        } else {
+            self.state.write().losses.note_log_start(start.get());
+            self.progress.lock().next_offset = start;
+        }
         Ok(())
     }
 
-    fn reset(&self, reader: &mut Reader, topic_id: Option<TopicId>) {
-        // The state goes first, so that it never counts as that of another topic.
-        let old_state = std::mem::take(&mut *self.state.write());
-        let old = std::mem::replace(&mut *self.progress.lock(), Progress::at_start_of(topic_id));
-        if old.topic_id.is_some() {
-            warn!("{TOPIC} was deleted; the schema registry has lost its schemas and ids");
+    fn read_failure(&self, cause: impl Display) -> ApiError {
+        let mut progress = self.progress.lock();
+        if progress.checkpoint.is_none() {
+            progress.stale = Some(Stale::Interrupted);
         }
-        drop(old_state);
-        self.texts.lock().set_limit(0);
-        reader.memory.resize(0);
-        reader.skipped.clear();
-        self.report_usage();
+        unavailable(cause)
     }
 
     fn apply_all(&self, reader: &mut Reader, read: PartitionRecords) -> Result<(), ApiError> {
-        for record in read.records {
+        self.state.write().losses.note_log_start(read.gaps.log_start_offset);
+        let mut lost = read.gaps.lost.into_iter().peekable();
+        for record in &read.records {
+            while let Some(offsets) = lost.next_if(|offsets| offsets.start < record.offset) {
+                self.state.write().losses.add(offsets);
+            }
             if reader.memory.bytes() > self.pool_bytes / 4 * 3 {
                 let cause = "its schemas do not fit; raise highwater.memory.bytes";
                 self.report_offline(cause);
@@ -247,7 +281,7 @@ impl Registry {
             if !reader.skipped.is_empty() {
                 reader.skipped.remove(&digest_of([key]));
             }
-            match self.apply(reader, &record) {
+            match self.apply(reader, record) {
                 Err(NotApplied::Text(error)) => return Err(unavailable(error)),
                 // The tombstone of a record that was skipped needs nothing more.
                 Err(NotApplied::Unreadable(cause)) if record.value.is_some() => {
@@ -259,7 +293,12 @@ impl Registry {
             reader.memory.resize(self.state().bytes());
             self.progress.lock().next_offset = record.offset.plus(1);
         }
-        self.progress.lock().next_offset = read.next_offset;
+        lost.for_each(|offsets| self.state.write().losses.add(offsets));
+        let last_record = read.records.last().map(RecordMark::of);
+        let mut progress = self.progress.lock();
+        progress.next_offset = read.next_offset;
+        progress.last_record = last_record.or(progress.last_record);
+        drop(progress);
         self.report_usage();
         Ok(())
     }
@@ -267,11 +306,7 @@ impl Registry {
     fn apply(&self, reader: &mut Reader, stored: &OwnedRecord) -> Result<(), NotApplied> {
         let key = stored.key.as_deref().unwrap_or_default();
         let value = stored.value.as_deref();
-        let mut record = Record::decode(key, value).inspect_err(|_| {
-            if let Some((context, id)) = value.and_then(|value| salvage_id(key, value)) {
-                self.state.write().note_id(&context, id);
-            }
-        })?;
+        let mut record = Record::decode(key, value).inspect_err(|_| self.salvage(stored))?;
         match &mut record {
             Record::Schema(version) => {
                 version.written_at = Some(stored.timestamp);
@@ -280,6 +315,7 @@ impl Registry {
                 let definition = &version.definition;
                 self.texts.lock().insert(definition.digest, Arc::clone(definition.held_text()));
             }
+            Record::SkipIds { offset, .. } => *offset = stored.offset,
             Record::Config { config: Some(config), .. } => {
                 if let Some(name) = config.unsupported.keys().next() {
                     let cause = format_args!("{name} is not supported");
@@ -295,6 +331,18 @@ impl Registry {
         }
         state.apply(record);
         Ok(())
+    }
+
+    /// Keeps the id of an unusable record from being assigned. One without an id is a loss, because
+    /// compaction removes the record that it replaces.
+    fn salvage(&self, stored: &OwnedRecord) {
+        let Some(value) = &stored.value else { return };
+        let key = stored.key.as_deref().unwrap_or_default();
+        if let Some((context, id)) = salvage_id(key, value) {
+            self.state.write().note_id(&context, id);
+        } else if is_schema_key(key) {
+            self.state.write().losses.add(stored.offset..stored.offset.plus(1));
+        }
     }
 
     /// The first schema keeps an id. Releases of Confluent's registry spell one schema differently.
@@ -320,6 +368,6 @@ impl Registry {
     }
 }
 
-fn unavailable(cause: impl Display) -> ApiError {
+pub(super) fn unavailable(cause: impl Display) -> ApiError {
     ApiError::new(503, format_args!("the schema registry cannot load {TOPIC}: {cause}"))
 }

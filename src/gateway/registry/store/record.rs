@@ -2,11 +2,13 @@
 //! a `keytype`, and JSON values. Compaction compares the bytes of keys, so their fields are in
 //! Confluent's order.
 //!
-//! One kind of record is ours. It keeps a deleted schema's id from being reused once compaction has
-//! removed the schema, and Confluent's registry skips it like any other NOOP:
+//! Two kinds of record are ours, and Confluent's registry skips them like any other NOOP. The first
+//! keeps a deleted schema's id from being reused once compaction has removed the schema. The second
+//! says that no earlier record, not even a lost one, has a higher id:
 //!
 //! ```text
 //! {"keytype":"NOOP","reservedId":7,"magic":0}    {"version":1,"sha256":"<Definition::digest>"}
+//! {"keytype":"NOOP","skippedIds":true,"magic":0} {"version":1,"lastId":9}
 //! ```
 //!
 //! The key of an id in a context has that context as its `subject`.
@@ -28,6 +30,7 @@ use super::names;
 use super::settings::{Config, Mode};
 
 const RESERVATION_VERSION: u32 = 1;
+const SKIP_VERSION: u32 = 1;
 
 /// Other tenants exist only in Confluent's cloud service.
 const TENANT: &str = "default";
@@ -62,6 +65,13 @@ pub(crate) enum Record {
         context: String,
         id: i32,
         digest: Option<Digest>,
+    },
+    /// Accounts for the ids of the lost records before it.
+    SkipIds {
+        context: String,
+        last_id: i32,
+        /// [`Offset::NONE`] until it is read from the topic.
+        offset: Offset,
     },
     /// Lists a context, also while it has no subjects.
     Context {
@@ -99,6 +109,8 @@ struct Key {
     version: Option<i32>,
     #[serde(default, rename = "reservedId", skip_serializing_if = "Option::is_none")]
     reserved_id: Option<i32>,
+    #[serde(default, rename = "skippedIds", skip_serializing_if = "Option::is_none")]
+    skipped_ids: Option<bool>,
     #[serde(default)]
     magic: u8,
 }
@@ -171,6 +183,17 @@ struct Reservation {
     sha256: String,
 }
 
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Skip {
+    version: u32,
+    last_id: i32,
+}
+
+pub(super) fn is_schema_key(key: &[u8]) -> bool {
+    from_slice::<Key>(key).is_ok_and(|key| key.keytype == KeyType::Schema)
+}
+
 /// The context and the id in a record that cannot be used otherwise. The id must not be assigned
 /// again.
 pub(super) fn salvage_id(key: &[u8], value: &[u8]) -> Option<(String, i32)> {
@@ -223,6 +246,7 @@ impl Record {
             }
             KeyType::ClearSubject if value.is_some() => Self::ClearSubject { subject },
             KeyType::ClearSubject => Self::Noop,
+            KeyType::Noop if key.skipped_ids.is_some() => decode_skip(&subject, value)?,
             KeyType::Noop => match key.reserved_id {
                 Some(id) => Self::ReserveId {
                     context: names::context_of(&subject).to_owned(),
@@ -244,6 +268,7 @@ impl Record {
                 subject,
                 version: None,
                 reserved_id: None,
+                skipped_ids: None,
                 magic: 0,
             }
         };
@@ -261,6 +286,9 @@ impl Record {
             Self::ClearSubject { subject } => of(KeyType::ClearSubject, subject),
             Self::ReserveId { context, id, .. } => {
                 Key { reserved_id: Some(*id), ..of(KeyType::Noop, context) }
+            }
+            Self::SkipIds { context, .. } => {
+                Key { skipped_ids: Some(true), ..of(KeyType::Noop, context) }
             }
             Self::Context { context, .. } => Key {
                 tenant: Some(TENANT.to_owned()),
@@ -286,6 +314,9 @@ impl Record {
             Self::ReserveId { digest, .. } => {
                 let sha256 = STANDARD.encode((*digest)?);
                 to_json(&Reservation { version: RESERVATION_VERSION, sha256 })
+            }
+            Self::SkipIds { last_id, .. } => {
+                to_json(&Skip { version: SKIP_VERSION, last_id: *last_id })
             }
             Self::Context { context, exists: true } => {
                 to_json(&ContextValue { tenant: TENANT, context: names::context_name(context) })
@@ -348,6 +379,16 @@ fn decode_schema(
         offset: Offset::NONE,
         is_deleted: deleted,
     }))
+}
+
+fn decode_skip(context: &str, value: Option<&[u8]>) -> Result<Record, UnreadableRecord> {
+    let Some(value) = value else { return Ok(Record::Noop) };
+    let Skip { version, last_id } = from_slice(value)?;
+    if version != SKIP_VERSION {
+        return Err(UnreadableRecord::Field("the record of skipped ids has an unknown version"));
+    }
+    let context = names::context_of(context).to_owned();
+    Ok(Record::SkipIds { context, last_id, offset: Offset::NONE })
 }
 
 fn reserved_digest(value: &[u8]) -> Result<Digest, UnreadableRecord> {

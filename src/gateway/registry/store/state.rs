@@ -8,6 +8,7 @@ use std::sync::Arc;
 use highwater_log::{Guid, SchemaId};
 
 use super::ids::{ENTRY_BYTES, Ids};
+use super::losses::Losses;
 use super::model::{Definition, SchemaVersion};
 use super::names::{self, ALL_CONTEXTS, DEFAULT_CONTEXT};
 use super::record::Record;
@@ -33,6 +34,7 @@ pub(crate) struct State {
     /// A subject and a version, and the context and the id of a schema that refers to them.
     referrers: BTreeSet<(String, i32, Box<str>, i32)>,
     pub(crate) settings: Settings,
+    pub(super) losses: Losses,
     /// Versions that a `CLEAR_SUBJECT` record removed without a tombstone. They would return if
     /// compaction removed the `DELETE_SUBJECT` record that had soft-deleted them.
     cleared: BTreeSet<(Arc<str>, i32)>,
@@ -71,6 +73,11 @@ impl State {
     pub(crate) fn ids(&self, context: &str) -> &Ids {
         static NONE: Ids = Ids::NONE;
         self.contexts.get(context).unwrap_or(&NONE)
+    }
+
+    /// The id for a new schema; `None` if the highest possible one may have been used.
+    pub(crate) fn next_id(&self, context: &str) -> Option<i32> {
+        self.ids(context).next_id(&self.losses)
     }
 
     /// The contexts other than the default one that have a record or a schema, in order.
@@ -200,6 +207,13 @@ impl State {
         self.change_ids(context, |ids| ids.note_id(id));
     }
 
+    /// Keeps the ids that `earlier` knew from being assigned again.
+    pub(super) fn note_ids_of(&mut self, earlier: &Self) {
+        for (context, ids) in &earlier.contexts {
+            self.note_id(context, ids.max_id());
+        }
+    }
+
     pub(super) fn pin_text(&mut self, context: &str, id: i32, text: Arc<str>) {
         self.change_ids(context, |ids| ids.pin(id, text));
     }
@@ -243,6 +257,9 @@ impl State {
             Record::ClearSubject { subject } => self.clear(&subject),
             Record::ReserveId { context, id, digest } => {
                 self.change_ids(&context, |ids| ids.reserve(id, digest));
+            }
+            Record::SkipIds { context, last_id, offset } => {
+                self.change_ids(&context, |ids| ids.skip_to(last_id, offset));
             }
             Record::Context { context, exists } => {
                 self.change_ids(&context, |ids| ids.is_recorded = exists);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_broker::session::{OverQuota, Session, TopicRef};
+use highwater_broker::session::{OverQuota, Session};
 use highwater_broker::topics::{ChangeError, CreateTopicError, CreateTopics, Mode, TopicSpec};
 use highwater_broker::{Acks, off_thread};
 use highwater_env as env;
@@ -167,7 +167,9 @@ impl Registry {
 
     async fn append(&self, records: Vec<NewRecord>) -> Result<(), ApiError> {
         self.create_topic().await?;
-        self.check_topic()?;
+        if let Some(problem) = self.topic_problem() {
+            return Err(ApiError::new(42205, format_args!("The topic {TOPIC} {problem}")));
+        }
         let results = produce(&self.session, TOPIC, records, Acks::All, None).await;
         let failed = match results {
             Ok(results) => results.into_iter().find_map(Result::err).map(Arc::unwrap_or_clone),
@@ -201,19 +203,5 @@ impl Registry {
             None | Some(ChangeError::Failed(CreateTopicError::Exists(_))) => Ok(()),
             Some(error) => Err(ApiError::new(503, format_args!("cannot create {TOPIC}: {error}"))),
         }
-    }
-
-    /// Retention would delete schemas, and other registries refuse several partitions.
-    fn check_topic(&self) -> Result<(), ApiError> {
-        let metadata = self.session.metadata();
-        let topic = metadata.topic_for_describe(TopicRef::Name(TOPIC));
-        let problem = if topic.is_some_and(|topic| topic.partitions.len() > 1) {
-            "has more than one partition; create it again with one"
-        } else if self.session.cleanup_policy(TOPIC).is_some_and(|policy| policy.delete) {
-            "would lose schemas to retention; set its cleanup.policy to compact"
-        } else {
-            return Ok(());
-        };
-        Err(ApiError::new(42205, format_args!("The topic {TOPIC} {problem}")))
     }
 }

@@ -1,0 +1,84 @@
+//! The offsets of `_schemas` whose records are lost, and the ids that they may have had. Pure.
+//!
+//! A record raises the highest id of its context by at most one, unless it is an import. So an id
+//! is unused if it exceeds the highest known one by more than the number of lost offsets. That
+//! follows from the log alone, which makes it the same after a restart and on every broker.
+
+use std::fmt;
+use std::iter::once;
+use std::ops::Range;
+
+use highwater_types::Offset;
+
+/// Further ranges are merged with the last one, which overestimates the loss.
+const RANGES_MAX: usize = 1_000;
+
+/// The most ids that are skipped for one range. A repair can cover far more offsets than a registry
+/// can have ids, and would use them all up.
+const IDS_PER_RANGE_MAX: i64 = 10_000_000;
+
+/// The most ranges that a message names.
+const NAMED_RANGES_MAX: usize = 5;
+
+#[derive(Debug, Default)]
+pub(super) struct Losses {
+    log_start_offset: i64,
+    /// In ascending order.
+    ranges: Vec<Range<i64>>,
+}
+
+impl Losses {
+    pub(super) fn note_log_start(&mut self, offset: i64) {
+        self.log_start_offset = self.log_start_offset.max(offset);
+    }
+
+    /// `offsets` must not start before a range that was added earlier.
+    pub(super) fn add(&mut self, offsets: Range<Offset>) {
+        let is_full = self.ranges.len() >= RANGES_MAX;
+        match self.ranges.last_mut() {
+            Some(last) if is_full || last.end >= offsets.start.get() => {
+                last.end = last.end.max(offsets.end.get());
+            }
+            _ => self.ranges.push(offsets.start.get()..offsets.end.get()),
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.ranges_from(0).next().is_none()
+    }
+
+    pub(super) fn contains(&self, offset: Offset) -> bool {
+        self.ranges_from(0).any(|range| range.contains(&offset.get()))
+    }
+
+    /// The highest id that a context may have issued. `max_id` covers the records before the offset
+    /// `covered_end`, and all readable ones.
+    pub(super) fn highest_possible_id(&self, max_id: i32, covered_end: i64) -> i64 {
+        let ids_of = |range: Range<i64>| (range.end - range.start).min(IDS_PER_RANGE_MAX);
+        let after_known =
+            i64::from(max_id) + self.ranges_from(covered_end).map(ids_of).sum::<i64>();
+        if self.log_start_offset <= covered_end {
+            return after_known;
+        }
+        // The start of the log may have had the only trace of an earlier skip. Each of its offsets
+        // then stands for one id that was issued and one that was skipped.
+        after_known.max(2 * ids_of(0..self.log_start_offset))
+    }
+
+    fn ranges_from(&self, first: i64) -> impl Iterator<Item = Range<i64>> {
+        let start = self.log_start_offset.max(first);
+        let later = self.ranges.iter().map(move |range| range.start.max(start)..range.end);
+        once(first..start).chain(later).filter(|range| !range.is_empty())
+    }
+}
+
+impl fmt::Display for Losses {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut names = self.ranges_from(0).map(|range| match range.end - 1 {
+            last if last == range.start => last.to_string(),
+            last => format!("{} to {last}", range.start),
+        });
+        f.write_str(&Vec::from_iter(names.by_ref().take(NAMED_RANGES_MAX)).join(", "))?;
+        if names.next().is_some() { f.write_str(" and more") } else { Ok(()) }
+    }
+}

@@ -1,0 +1,214 @@
+//! Records of `_schemas` that are lost, and settings of the topic that would lose them.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use highwater::testing::{TestBroker, Topic};
+use kafka_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
+use kafka_protocol::messages::{DeleteRecordsRequest, TopicName};
+use serde_json::{Value, json};
+
+use super::store::{append, dump, start_with_topic};
+use super::texts::{SMALL_BUDGET, evict_texts, line};
+use super::{avro, connect, fixed, id_of, register, set_config, with};
+use crate::client::Client;
+use crate::process::{run_command, run_failing};
+use crate::raw::Connection;
+use crate::{builder, start};
+
+const SKIPPED_IDS: &str = include_str!("../../golden/schema-registry/skipped-ids-v1.tsv");
+
+pub(crate) const LOSS: &str = "records of _schemas are lost";
+const LOST_SCHEMA: &str = "no longer has a readable record";
+
+/// Repeats the probe, which a background task updates, until it has `text` or no longer has it.
+#[track_caller]
+pub(crate) fn await_probe(client: &Client, text: &str, is_expected: bool) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while probe(client).contains(text) != is_expected {
+        assert!(Instant::now() < deadline, "{text}: {}", probe(client));
+    }
+}
+
+/// The topic's policy must allow it.
+pub(crate) fn delete_records(mut connection: Connection, offset: i64) {
+    let partitions = vec![DeleteRecordsPartition::default().with_offset(offset)];
+    let topic = DeleteRecordsTopic::default().with_name(TopicName("_schemas".into()));
+    let topics = vec![topic.with_partitions(partitions)];
+    let request = DeleteRecordsRequest::default().with_topics(topics).with_timeout_ms(60_000);
+    assert_eq!(connection.call(1, &request).unwrap().topics[0].partitions[0].error_code, 0);
+}
+
+fn probe(client: &Client) -> String {
+    client.get("/readyz").text().to_owned()
+}
+
+/// Deletes the records before `offset`, or all for -1.
+fn delete_before(broker: &TestBroker, offset: i64) {
+    assert_eq!(set_config(broker, "_schemas", "cleanup.policy", "compact,delete"), 0);
+    delete_records(connect(broker), offset);
+    assert_eq!(set_config(broker, "_schemas", "cleanup.policy", "compact"), 0);
+}
+
+/// Changes a bit of the last occurrence of `text` in the first segment.
+fn flip_bit(data_dir: &Path, text: &str) {
+    let path = data_dir.join("_schemas-0/00000000000000000000.log");
+    let mut bytes = std::fs::read(&path).unwrap();
+    let position = bytes.windows(text.len()).rposition(|window| window == text.as_bytes());
+    bytes[position.unwrap()] ^= 1;
+    std::fs::write(path, bytes).unwrap();
+}
+
+fn check_notes(broker: &TestBroker) -> String {
+    let report = run_command(&["check", broker.data_dir().to_str().unwrap(), "--json"], "");
+    serde_json::from_str::<Value>(&report).unwrap()["notes"].to_string()
+}
+
+/// Registers the ids 1 to 3 at the offsets 0 to 2, and damages the last of them.
+fn stopped_with_damage() -> (TestBroker, Client) {
+    let (broker, client) = start(&[]);
+    let ids = [("a", 1), ("b", 2), ("victim", 3)];
+    assert_eq!(ids.map(|(subject, size)| id_of(&client, subject, &fixed(size))), [1, 2, 3]);
+    append(&client, "{\"keytype\":\"NOOP\",\"magic\":0}\tnull");
+    broker.stop().unwrap();
+    flip_bit(broker.data_dir(), "victim");
+    (broker, client)
+}
+
+/// Ids skip the lost one once, in every context, however often the broker restarts.
+fn assert_id_3_is_skipped(broker: &TestBroker, client: &Client) {
+    for id in 4..7 {
+        broker.restart().unwrap();
+        assert_eq!(id_of(client, &format!("s{id}"), &fixed(id)), id as i64);
+        assert!(probe(client).contains(&format!("{LOSS} (offsets 2)")), "{}", probe(client));
+    }
+    assert_eq!(client.get("/schemas/ids/3").error(), (404, 40403));
+    assert_eq!(id_of(client, ":.lab:s", &fixed(1)), 2);
+}
+
+#[test]
+fn the_id_of_a_damaged_record_is_not_issued_again() {
+    let (broker, client) = stopped_with_damage();
+    assert_id_3_is_skipped(&broker, &client);
+}
+
+#[test]
+fn the_id_of_a_record_that_a_repair_has_dropped_is_not_issued_again_but_can_be_imported() {
+    let (broker, client) = stopped_with_damage();
+    let directory = broker.data_dir().to_str().unwrap();
+    run_command(&["repair", directory, "--drop-damaged", "--execute"], "");
+    assert!(check_notes(&broker).contains(LOSS));
+    assert_id_3_is_skipped(&broker, &client);
+    assert!(dump(&client).contains(SKIPPED_IDS));
+
+    broker.compact("_schemas").unwrap();
+    broker.restart().unwrap();
+    assert_eq!(id_of(&client, "next", &fixed(7)), 7);
+    assert_eq!(id_of(&client, ":.other:s", &fixed(1)), 2);
+    super::put(&client, "/mode/victim", json!({ "mode": "IMPORT" })).ok();
+    assert_eq!(id_of(&client, "victim", &with(fixed(3), "id", 3)), 3);
+}
+
+#[test]
+fn the_ids_of_deleted_records_are_not_issued_again() {
+    let (broker, client) = start(&[]);
+    let mut highest = 0;
+    for (round, deleted_before) in [19, -1, -1].into_iter().enumerate() {
+        for size in 20 * round..20 * (round + 1) {
+            let id = id_of(&client, &format!("s{size}"), &fixed(size));
+            assert!(id > highest, "{id} after {highest}");
+            highest = id;
+        }
+        delete_before(&broker, deleted_before);
+        broker.stop().unwrap();
+        assert!(check_notes(&broker).contains(LOSS));
+        broker.restart().unwrap();
+    }
+    assert!(id_of(&client, "last", &fixed(100)) > highest);
+    assert!(probe(&client).contains(LOSS));
+}
+
+#[test]
+fn compaction_is_no_loss() {
+    let (broker, client) = start(&[("log.cleaner.delete.retention.ms", "0")]);
+    id_of(&client, "doomed", &fixed(1));
+    broker.compact("_schemas").unwrap();
+    super::purge(&client, "/subjects/doomed");
+    for _ in 0..2 {
+        append(&client, "{\"keytype\":\"NOOP\",\"magic\":0}\tnull");
+        broker.compact("_schemas").unwrap();
+    }
+    broker.restart().unwrap();
+    assert_eq!(id_of(&client, "next", &fixed(2)), 2);
+    assert!(!probe(&client).contains("schema registry"));
+}
+
+#[test]
+fn settings_that_refuse_writes_are_reported_without_a_write() {
+    let (broker, client) = start_with_topic(&[]);
+    assert_eq!(set_config(&broker, "_schemas", "cleanup.policy", "delete"), 0);
+    await_probe(&client, "set its cleanup.policy to compact", true);
+    assert_eq!(set_config(&broker, "_schemas", "cleanup.policy", "compact"), 0);
+    await_probe(&client, "schema registry", false);
+
+    for (topic, text) in [
+        (Topic::new("_schemas", 1), "set its cleanup.policy to compact"),
+        (Topic::new("_schemas", 2).set("cleanup.policy", "compact"), "more than one partition"),
+    ] {
+        let broker = builder(&[]).topic_with(topic).start().unwrap();
+        await_probe(&Client::of(&broker), text, true);
+        broker.stop().unwrap();
+        assert!(check_notes(&broker).contains(text));
+        let directory = broker.data_dir().to_str().unwrap();
+        let gateway = "highwater.gateway.listen=127.0.0.1:0";
+        assert_eq!(run_failing(&["check", directory, "--set", gateway]).0, Some(1));
+    }
+}
+
+#[test]
+fn a_lost_schema_is_reported_until_its_text_is_registered_again() {
+    let (broker, client) = start_with_topic(&[SMALL_BUDGET]);
+    let references = json!([{ "name": "f", "subject": "target", "version": 1 }]);
+    let referrer = with(avro(json!({ "type": "array", "items": "f" })), "references", references);
+    let tagged = with(fixed(2), "metadata", json!({ "properties": { "owner": "me" } }));
+    assert_eq!(id_of(&client, "target", &fixed(1)), 1);
+    assert_eq!(id_of(&client, "copy", &fixed(1)), 1);
+    assert_eq!(id_of(&client, "tagged", &tagged), 2);
+    assert_eq!(id_of(&client, "shared", &fixed(3)), 3);
+    assert_eq!(id_of(&client, "referrer", &referrer), 4);
+    for subject in ["target", "copy", "tagged", "shared"] {
+        append(&client, &line(subject, 1, json!("not a schema")));
+    }
+    broker.compact("_schemas").unwrap();
+    evict_texts(&client, 100);
+
+    assert_eq!(client.get("/schemas").status, 503);
+    assert!(probe(&client).contains("these schemas: id 1;"), "{}", probe(&client));
+    id_of(&client, "unrelated", &fixed(9));
+    assert!(probe(&client).contains("these schemas: id 1;"), "{}", probe(&client));
+
+    for (subject, size, id) in [("target", 1, 1), ("tagged", 2, 2), ("another", 3, 3)] {
+        let repaired = register(&client, subject, &fixed(size)).ok();
+        assert_eq!((&repaired["id"], &repaired["version"]), (&json!(id), &json!(1)), "{subject}");
+    }
+    assert!(!probe(&client).contains(LOST_SCHEMA), "{}", probe(&client));
+    broker.restart().unwrap();
+    for (subject, id) in [("target", 1), ("copy", 1), ("tagged", 2), ("shared", 3)] {
+        assert_eq!(client.get(&format!("/subjects/{subject}/versions/1")).ok()["id"], id);
+    }
+    assert_eq!(super::post(&client, "/subjects/referrer?normalize=true", &referrer).ok()["id"], 4);
+}
+
+#[test]
+fn a_registration_restores_a_deleted_record_whose_text_is_still_cached() {
+    let (broker, client) = start(&[]);
+    assert_eq!(id_of(&client, "s", &fixed(1)), 1);
+    delete_before(&broker, -1);
+    id_of(&client, "unrelated", &fixed(2));
+    assert!(probe(&client).contains(LOSS));
+    assert_eq!(id_of(&client, "s", &fixed(1)), 1);
+    broker.restart().unwrap();
+    assert_eq!(client.get("/subjects/s/versions/1").ok()["id"], 1);
+}
