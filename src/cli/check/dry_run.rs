@@ -7,6 +7,8 @@ use std::sync::Arc;
 
 use highwater_app::{self as app, Preflight, StartError};
 use highwater_broker::{Broker, LogStartCorrection, Lookup, SHARE_GROUP_STATE};
+use highwater_config::Overrides;
+use highwater_config::mirror::is_read_only;
 use highwater_config::{BrokerSettings, Delivery};
 use highwater_coordinator::group_shard::GroupShard;
 use highwater_coordinator::runtime::ShardView;
@@ -106,17 +108,19 @@ fn preflight_report(preflight: &Preflight) -> Report {
             quotas: count_opaque(|key| matches!(key, OpaqueKey::Quota(..))),
             tokens: count_opaque(|key| matches!(key, OpaqueKey::Token(_))),
         }),
-        timed_topics: timed_topics(image),
+        timed_topics: topics_with(image, |configs| {
+            !matches!(Delivery::of(configs), Delivery::Immediate)
+        }),
+        read_only_topics: topics_with(image, is_read_only),
         directories: preflight.directories().iter().enumerate().map(directory).collect(),
         ..Report::default()
     }
 }
 
-fn timed_topics(image: &Image) -> Vec<String> {
+fn topics_with(image: &Image, matches: fn(&Overrides) -> bool) -> Vec<String> {
     let topics = image.configs.keys().filter_map(|resource| {
         let ConfigResource::Topic(name) = resource else { return None };
-        let is_plain = matches!(Delivery::of(&image.overrides(resource)), Delivery::Immediate);
-        (!is_plain).then(|| name.to_string())
+        matches(&image.overrides(resource)).then(|| name.to_string())
     });
     let mut topics: Vec<_> = topics.collect();
     topics.sort_unstable();

@@ -29,6 +29,8 @@ pub(super) struct Report {
     pub(super) two_phase_transactions: Vec<String>,
     /// The delay and schedule topics.
     pub(super) timed_topics: Vec<String>,
+    /// The topics of a mirror that have not been promoted.
+    pub(super) read_only_topics: Vec<String>,
     /// The reasons why the broker would refuse to start.
     pub(super) refusals: Vec<String>,
     /// The partitions, coordinators and log directories that would be offline.
@@ -164,6 +166,7 @@ impl Report {
             "groups": self.groups.iter().map(group).collect::<Vec<_>>(),
             "twoPhaseTransactions": self.two_phase_transactions,
             "delayAndScheduleTopics": self.timed_topics,
+            "mirroredTopics": self.read_only_topics,
             "openTransactions": self.transactions.iter().map(transaction).collect::<Vec<_>>(),
             "refusals": self.refusals,
             "notServed": self.failures,
@@ -289,7 +292,9 @@ impl Report {
         let title = "Two-phase transactions, which Kafka cannot recover";
         write_list(out, title, &self.two_phase_transactions)?;
         let title = "Delay and schedule topics, whose waiting records Kafka would expose or delete";
-        write_list(out, title, &self.timed_topics)
+        write_list(out, title, &self.timed_topics)?;
+        let title = "Mirrored topics, which need `highwater mirror stop` before Kafka takes over";
+        write_list(out, title, &self.read_only_topics)
     }
 
     fn write_groups(&self, out: &mut dyn Write) -> io::Result<()> {

@@ -103,29 +103,3 @@ fn the_file_selects_topics_and_configs() {
     let configs = configs(&mut mirror.connect(), "orders");
     assert_eq!([&configs["retention.ms"], &configs["segment.ms"]], ["7200000", "90000"]);
 }
-
-#[cfg(feature = "gateway")]
-#[test]
-fn schemas_keep_their_ids_and_the_registry_is_read_only_with_their_topic() {
-    let gateway = [("highwater.gateway.listen", "127.0.0.1:0")];
-    let source = Node::start(&gateway);
-    let schema = |node: &Node, words: &str| {
-        super::node::run(&format!("schema {words} --registry {}", node.gateway_url().unwrap()))
-    };
-    let register = |node: &Node, kind: &str| {
-        let path = node.files.path().join("schema.avsc");
-        std::fs::write(&path, format!("\"{kind}\"")).unwrap();
-        schema(node, &format!("register {kind} {} --output json", path.display()))
-    };
-    let mirror = Node::mirror_of(source.bootstrap_servers(), "", &gateway);
-    assert!(register(&mirror, "long").is_err(), "the source's topic would be in the way");
-    register(&source, "int").unwrap();
-    let listed = schema(&source, "list int").unwrap();
-    wait_for(|| schema(&mirror, "list int").ok(), |found| found.as_ref() == Some(&listed));
-    let refusal = register(&mirror, "long").unwrap_err().to_string();
-    assert!(refusal.contains("mirror"), "{refusal}");
-    register(&source, "string").unwrap();
-    mirror.run("mirror stop");
-    let registered: serde_json::Value = register(&mirror, "long").unwrap().parse().unwrap();
-    assert_eq!(registered["id"], 3);
-}

@@ -11,5 +11,8 @@ mod metadata;
 mod node;
 mod records;
 mod requests;
+#[cfg(feature = "gateway")]
+mod schemas;
 mod security;
+mod stored;
 mod untrusted;

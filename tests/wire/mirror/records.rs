@@ -35,7 +35,7 @@ fn everything_that_kafka_has_written_is_copied_unchanged_and_survives_a_crash() 
         assert!(!mirror.describe().to_string().contains("\"error\":\""), "{:#}", mirror.describe());
         mirror.stop().unwrap();
         let directory = mirror.data_dir().display();
-        run(&format!("check {directory}")).unwrap();
+        assert!(run(&format!("check {directory}")).unwrap().contains("Mirrored topics"));
         run(&format!("dump --verify {directory}")).unwrap();
     }
 }
@@ -52,7 +52,7 @@ fn a_batch_is_not_judged_by_the_rules_for_new_ones() {
 }
 
 /// Makes `t` a compacted topic whose first three records are gone.
-fn compact(source: &Node) {
+pub(super) fn compact(source: &Node) {
     source.run("topic alter t --set cleanup.policy=compact");
     for batch in [&["a=1"][..], &["b=1"], &["c=1", "d=1", "e=1"], &["a=2"], &["b=2", "c=2"]] {
         source.produce("t", batch);

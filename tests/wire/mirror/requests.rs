@@ -102,7 +102,7 @@ impl Node {
 
     pub(super) fn leader_epoch(&self, topic: &str) -> i32 {
         let topics = contents::topics(&mut self.connect());
-        let topic = topics.iter().find(|topic| topic.name.as_ref().unwrap().as_str() == topic);
+        let topic = topics.iter().find(|listed| listed.name.as_ref().unwrap().as_str() == topic);
         topic.unwrap().partitions[0].leader_epoch
     }
 

@@ -6,7 +6,7 @@ use super::contents::acls;
 use super::node::{Node, Settings, wait_for};
 use crate::support::contents::snapshot_directory;
 
-const AUTHORIZER: Settings = &[
+pub(super) const AUTHORIZER: Settings = &[
     ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
     ("super.users", "User:ANONYMOUS"),
 ];

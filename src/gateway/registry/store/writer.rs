@@ -176,7 +176,12 @@ impl Registry {
             Err(error) => Some(error),
         };
         failed.map_or(Ok(()), |error| {
-            let code = if error.error_code == 413 { 42209 } else { 503 };
+            let code = match error.error_code {
+                413 => 42209,
+                // The topic is mirrored. This is the code of a registry in read-only mode.
+                403 => 42205,
+                _ => 503,
+            };
             Err(ApiError::new(code, format_args!("cannot write to {TOPIC}: {error}")))
         })
     }
@@ -185,6 +190,8 @@ impl Registry {
         if self.session.log_end(TOPIC).is_some() {
             return Ok(());
         }
+        let reserved = |error| ApiError::new(42205, format_args!("cannot create {TOPIC}: {error}"));
+        self.session.check_not_reserved(TOPIC).map_err(reserved)?;
         let configs = CONFIGS.map(|(name, value)| (name.into(), Some(value.into()))).into();
         let topic = TopicSpec {
             partitions: 1,

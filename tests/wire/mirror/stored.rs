@@ -1,0 +1,66 @@
+//! What a mirror has stored in version 1 of its formats: states, gap marks, and the marks of copied
+//! offsets and ACLs.
+
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use tempfile::TempDir;
+
+use super::contents::acls;
+use super::node::{Node, wait_for, write_file};
+use super::security::AUTHORIZER;
+use crate::support::golden;
+
+const FOR_EVER: [(&str, &str); 2] =
+    [("log.retention.ms", "-1"), ("offsets.retention.minutes", "2147483647")];
+
+fn write_fixture() {
+    let settings = [AUTHORIZER, &FOR_EVER].concat();
+    let source = Node::start(&settings);
+    source.run("topic create t");
+    super::records::compact(&source);
+    source.run("topic alter t --set cleanup.policy=delete");
+    source.run("topic create failed");
+    source.run("acl create --principal User:copied --operation read --topic t");
+    source.commit("copied", "t", (3, 0, ""));
+    let mirror = Node::mirror_of(source.bootstrap_servers(), "", &settings);
+    mirror.await_copy_of(&source);
+    mirror.run("acl create --principal User:local --operation read --topic t");
+    mirror.commit("local", "t", (4, 0, ""));
+    source.run("topic delete failed");
+    mirror.await_error("failed", "FAILED", "deleted");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/mirror-v1");
+    std::fs::create_dir_all(path).unwrap();
+    for (name, node) in [("mirror", mirror), ("source", source)] {
+        node.stop().unwrap();
+        let file = std::fs::File::create(format!("{path}/{name}.tar.gz")).unwrap();
+        let mut archive = tar::Builder::new(GzEncoder::new(file, Compression::best()));
+        archive.append_dir_all(".", node.data_dir()).unwrap();
+    }
+}
+
+#[test]
+fn a_mirror_goes_on_from_what_version_1_has_stored() {
+    if std::env::var_os("HIGHWATER_WRITE_FIXTURE").is_some() {
+        write_fixture();
+    }
+    let settings = [AUTHORIZER, &FOR_EVER].concat();
+    let directory = |name| golden::unpack("mirror-v1", name);
+    let source = Node::start_on(directory("source.tar.gz"), TempDir::new().unwrap(), &settings);
+    source.run("acl delete --principal User:copied");
+    for group in ["local", "copied"] {
+        source.commit(group, "t", (8, 0, ""));
+    }
+    let files = TempDir::new().unwrap();
+    let file = write_file(files.path(), source.bootstrap_servers(), "");
+    let settings = [&settings[..], &[("highwater.mirror.config", file.to_str().unwrap())]].concat();
+    let mirror = Node::start_on(directory("mirror.tar.gz"), files, &settings);
+    mirror.await_error("failed", "FAILED", "deleted");
+    mirror.await_commit("copied", "t", 8);
+    assert_eq!(mirror.committed("local", "t").unwrap().offset, 4);
+    let left = wait_for(|| acls(&mut mirror.connect()), |acls| acls.len() == 1);
+    assert!(left.first().unwrap().contains("User:local"));
+    source.produce("t", &["new"]);
+    mirror.await_end("t", 9);
+    mirror.crash_and_restart();
+    assert_eq!(mirror.values("t"), ["d=1", "e=1", "a=2", "b=2", "c=2", "new"]);
+}
