@@ -51,7 +51,7 @@ impl Registry {
     fn observe_topic(&self) -> Option<Observed> {
         let metadata = self.session.metadata();
         let topic = metadata.topic_for_describe(TopicRef::Name(TOPIC))?;
-        let leader_epoch = topic.partitions.iter().next()?.leader_epoch;
+        let leader_epoch = topic.partitions.first()?.leader_epoch;
         Some(Observed { id: topic.id, leader_epoch, problem: self.topic_problem() })
     }
 }
