@@ -19,6 +19,11 @@ suite("clients", { prepare: pushMetrics }, (test) => {
     await ui.column("Value", ["11.298", "15"]);
     await ui.sees(MARKUP);
   });
+
+  test("explain a link to a client that is no longer connected", async (ui) => {
+    await ui.visit("clients?filter=departed");
+    await ui.sees("A client that has disconnected is not listed here.");
+  });
 });
 
 /** @param {Broker} broker */

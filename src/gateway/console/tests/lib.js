@@ -6,7 +6,7 @@ import { diff } from "../src/lib/diff.js";
 import { bytes, duration, visible } from "../src/lib/format.js";
 import { quantile } from "../src/lib/histogram.js";
 import { compactTokens, indent, parseKeepingData } from "../src/lib/json.js";
-import { DURATION, parseAmount, SIZE, withUnit } from "../src/lib/units.js";
+import { DURATION, lacksUnit, parseAmount, SIZE, withUnit } from "../src/lib/units.js";
 
 const SEED = Number(process.env.SEED ?? 1);
 
@@ -45,6 +45,15 @@ describe(`library, with SEED=${SEED}`, () => {
       assert.equal(parseAmount(text, DURATION), undefined, text);
     }
     for (const text of ["1G", "10m", "3d"]) assert.equal(parseAmount(text, SIZE), undefined, text);
+  });
+
+  it("asks for the unit of a short duration, and writes one with its unit", () => {
+    for (const text of ["3", " 30 ", "999"]) assert.ok(lacksUnit(text, DURATION), text);
+    for (const text of ["0", "-1", "3ms", "3 d", "1000"]) {
+      assert.ok(!lacksUnit(text, DURATION), text);
+    }
+    assert.ok(!lacksUnit("3", SIZE));
+    assert.equal(withUnit("500", DURATION), "500 ms");
   });
 
   it("writes an amount so that it is read back unchanged", () => {

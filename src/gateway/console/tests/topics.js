@@ -38,6 +38,9 @@ suite("topics", {}, (test) => {
     await ui.page.keyboard.type("3 dys");
     await ui.press("Save", ui.dialog);
     await ui.sees('retention.ms cannot be "3 dys"', ui.dialog);
+    await ui.enter({ Value: "3" });
+    await ui.press("Save", ui.dialog);
+    await ui.sees("retention.ms needs a unit", ui.dialog);
     await ui.enter({ Value: "3d" });
     await ui.sees("259,200,000 ms", ui.dialog);
     await ui.submit("Save");

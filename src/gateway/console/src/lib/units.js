@@ -59,12 +59,23 @@ export function parseAmount(text, { units, others }) {
 }
 
 /**
+ * True for a plain number that would be less than a second, and may well mean another unit.
+ * @param {string} text
+ * @param {Quantity} quantity
+ */
+export function lacksUnit(text, quantity) {
+  return quantity === DURATION && /^\s*0*[1-9]\d{0,2}\s*$/.test(text);
+}
+
+/**
  * Writes a number of base units in the largest unit that is exact. Other text stays as it is.
  * @param {string} text
  * @param {Quantity} quantity
  */
-export function withUnit(text, { units }) {
+export function withUnit(text, quantity) {
   if (!/^[1-9]\d*$/.test(text)) return text;
+  if (lacksUnit(text, quantity)) return `${text} ${quantity.base}`;
+  const { units } = quantity;
   const amount = BigInt(text);
   const exact = Object.entries(units).find(([, size]) => size > 1n && amount % size === 0n);
   return exact ? `${amount / exact[1]} ${exact[0]}` : text;

@@ -2,7 +2,7 @@
 
 import { h } from "../lib/dom.js";
 import { integer } from "../lib/format.js";
-import { DURATION, parseAmount, SIZE, withUnit } from "../lib/units.js";
+import { DURATION, lacksUnit, parseAmount, SIZE, withUnit } from "../lib/units.js";
 
 /** For these, -1 means no limit. */
 const CAN_BE_UNLIMITED = /^(log\.)?retention\.(ms|bytes)$/;
@@ -33,8 +33,11 @@ export function configValue(name, text) {
   const quantity = quantityOf(name);
   if (!quantity || text === "") return text;
   const amount = amountOf(name, text);
-  if (amount !== undefined) return `${amount}`;
-  throw new Error(`${name} cannot be "${text}". ${advice(name)}`);
+  if (amount === undefined) throw new Error(`${name} cannot be "${text}". ${advice(name)}`);
+  if (lacksUnit(text, quantity)) {
+    throw new Error(`${name} needs a unit, as in "${amount} ms", "${amount} s" or "${amount} d".`);
+  }
+  return `${amount}`;
 }
 
 /**

@@ -31,6 +31,7 @@ const COLLATOR = new Intl.Collator("en", { numeric: true });
  * @property {Column<Row>[]} columns
  * @property {(row: Row) => string} key identifies a row across updates
  * @property {Content} empty shown without rows
+ * @property {string} [noMatch] explains why a filter finds nothing
  * @property {string} [sortBy] the title of a column
  * @property {(row: Row) => string} [search] adds a filter box, which looks in this text
  * @property {Content} [tools] shown beside the filter box
@@ -232,7 +233,8 @@ export class Table {
   /** @param {number} total */
   #drawFooter(total) {
     if (total === 0) {
-      const noMatch = empty("No match", "Nothing contains every word of the filter.");
+      const reason = this.#options.noMatch ?? "Nothing contains every word of the filter.";
+      const noMatch = empty("No match", reason);
       const isFiltered = this.#remote ? this.#filter.value.trim() : this.#rows.length > 0;
       patch(this.#footer, isFiltered ? noMatch : this.#options.empty);
       return;

@@ -40,6 +40,8 @@ export function connectionTable(signal) {
     sortBy: "In",
     tools: total,
     empty: empty("No connections", "No client is connected."),
+    noMatch:
+      "No open connection matches the filter. A client that has disconnected is not listed here.",
   });
   live.subscribe((page) => {
     total.textContent = count(page.total, "connection");
