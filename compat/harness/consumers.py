@@ -3,7 +3,7 @@ that `clients/python/group_progress.py` names."""
 
 from .programs import Go, Java, Kafkajs, Python, Rdkafka
 
-CONSUMERS = {
+CONSUMERS: dict[str, Go | Java | Kafkajs | Python | Rdkafka] = {
     "confluent-kafka": Python("group_confluent.py"),
     "kafka-python": Python("group_kafka_python.py", "kafka-python==3.0.13"),
     "aiokafka": Python("group_aiokafka.py", "aiokafka==0.15.0"),

@@ -5,6 +5,7 @@ import subprocess
 import threading
 import time
 from collections import Counter
+from collections.abc import Iterable, Mapping
 
 from .brokers import BrokerFailed
 from .feed import Failed, Feeding, call, feed
@@ -179,17 +180,22 @@ class WordCount(Pipeline):
             time.sleep(1)
 
     def check(self):
-        words = Counter(word for p, count in self.sent.items() for n in range(count) for word in (str(p), str(n)))
-        counts = {}
-        for value in self.read("confluent-kafka", "read_committed"):
-            word, count = value.split(" ")
-            if int(count) != counts.get(word, 0) + 1:
-                raise Failed(f"{word}: {count} comes after {counts.get(word, 0)}")
-            counts[word] = int(count)
-        if counts != words:
-            wrong = [word for word, count in words.items() if counts.get(word) != count]
-            raise Failed(f"{len(wrong)} words counted wrong, such as {wrong[:3]}")
-        return f"{sum(words.values())} words of {len(words)} kinds counted exactly"
+        return check_word_counts(self.read("confluent-kafka", "read_committed"), self.sent)
+
+
+def check_word_counts(values: Iterable[str], *sent: Mapping[int, int]) -> str:
+    """`values` are the committed output, and each of `sent` is the result of one producer."""
+    words = Counter(word for one in sent for p, count in one.items() for n in range(count) for word in (str(p), str(n)))
+    counts: dict[str, int] = {}
+    for value in values:
+        word, count = value.split(" ")
+        if int(count) != counts.get(word, 0) + 1:
+            raise Failed(f"{word}: {count} comes after {counts.get(word, 0)}")
+        counts[word] = int(count)
+    if counts != words:
+        wrong = [word for word, count in words.items() if counts.get(word) != count]
+        raise Failed(f"{len(wrong)} words counted wrong, such as {wrong[:3]}")
+    return f"{sum(words.values())} words of {len(words)} kinds counted exactly"
 
 
 def run(server, pipelines, seconds, progress):

@@ -79,6 +79,11 @@ COMMANDS = {
         "a million lines through kcat, before and after kill -9",
         has_help=False,
     ),
+    "mirror": Command(
+        "compat/suites/mirror/command.py",
+        "mirrors Apache Kafka 4.4 and 2.8, and cuts applications over",
+        python=python_environment,
+    ),
     "monitoring": Command(
         "compat/suites/monitoring.py",
         "the alert rules and the dashboard against Prometheus",
