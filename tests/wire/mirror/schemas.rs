@@ -58,6 +58,7 @@ fn the_registry_forgets_a_schema_that_a_truncation_has_removed() {
         mirror.await_copy_of(&source);
         await_subjects_of(&mirror, &source);
         mirror.run("mirror stop");
-        assert_eq!(register(&mirror, "long").unwrap(), 2 + later.len());
+        let id = register(&mirror, "long").unwrap();
+        assert_eq!(id, 2 + later.len().max(1), "an id that has been issued is not used again");
     }
 }
