@@ -21,6 +21,11 @@ COMMANDS = {
         "benches/measurements/instructions.py",
         "Instructions for one Produce and one Fetch request",
     ),
+    "mirror": Command(
+        "benches/measurements/mirror/main.py",
+        "Catch-up rate, CPU time and lag of the mirror beside MirrorMaker 2, and 10,000 partitions",
+        python=python_environment,
+    ),
     "registry": Command(
         "benches/measurements/registry.py",
         "Look-ups among 50,000 schemas, and transitive compatibility checks",

@@ -20,6 +20,8 @@ def libraries():
 class Worker:
     """A Java program with its settings in files."""
 
+    JAVA = ["java", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
+
     def __init__(self, work, name, main, *settings):
         """`settings` are dictionaries, each of a file."""
         self.log = open(work / f"{name}.log", "ab")
@@ -28,7 +30,7 @@ class Worker:
             files.append(work / f"{name}-{number}.properties")
             files[-1].write_text("".join(f"{key}={value}\n" for key, value in values.items()))
         logging = kafka_path() / "log4j2.properties"
-        self.command = ["java", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", f"-Dlog4j2.configurationFile={logging}",
+        self.command = [*self.JAVA, f"-Dlog4j2.configurationFile={logging}",
                         "-cp", f"{libraries()}/*", main, *(str(file) for file in files)]
         self.process = None
 
