@@ -1,4 +1,4 @@
-"""The layout of each request and of some responses, in the notation of src/kafka/guard/schema.rs."""
+"""The layouts of requests and some responses, in the notation of src/kafka/guard/schema.rs."""
 
 from harness.differential.schema import Field
 from harness.layouts.definitions import definitions, supported_apis
