@@ -23,6 +23,9 @@ pub trait MirrorRules: Debug + Send + Sync {
     /// True if a topic with this name would be mirrored, should the source have one.
     fn reserves_topic(&self, name: &str) -> bool;
 
+    /// True while a deleted ACL of the source would be copied again.
+    fn copies_acls(&self) -> bool;
+
     /// True for a topic config in `topic.properties.exclude`.
     fn excludes_config(&self, name: &str) -> bool;
 }

@@ -87,16 +87,18 @@ fn patterns(properties: &mut Properties, key: &str, default: &str) -> Result<Pat
 /// Other properties of clients are tolerated, but a misspelled selection would copy too much.
 fn report_unused(keys: impl Iterator<Item = String>) -> Result<(), String> {
     let is_plain = |letter: char| letter.is_ascii_lowercase() || ".-_".contains(letter);
-    // What does not look like a key may be a part of a password or of a private key.
-    for key in keys.map(|key| if key.chars().all(is_plain) { key } else { "[hidden]".to_owned() }) {
-        if ["topic", "groups", "acl"].iter().any(|prefix| key.starts_with(prefix))
-            || [".include", ".exclude"].iter().any(|suffix| key.ends_with(suffix))
+    for key in keys {
+        let lowercase = key.to_lowercase();
+        if ["topic", "groups", "acl"].iter().any(|prefix| lowercase.starts_with(prefix))
+            || ["include", "exclude"].iter().any(|word| lowercase.contains(word))
         {
             return Err(format!(
                 "unknown key {key}; the selections are topics.include, topics.exclude, \
                  groups.include, groups.exclude, topic.properties.exclude and acls.include"
             ));
         }
+        // What does not look like a key may be a part of a password or of a private key.
+        let key = if key.chars().all(is_plain) { &key } else { "[hidden]" };
         warn!(key, "a property in the mirror's file has no effect");
     }
     Ok(())
@@ -126,6 +128,8 @@ mod tests {
             ("topics.include", "*"),
             ("topic.include", "orders"),
             ("group.exclude", "test"),
+            ("TOPICS_EXCLUDE", "test"),
+            ("exclude.topics", "test"),
             ("acls.include", "orders"),
             ("security.protocol", "TLS"),
         ] {

@@ -70,6 +70,11 @@ impl MirrorRules for Shared {
             && self.config.as_ref().is_some_and(|config| config.selects_topic(name))
     }
 
+    fn copies_acls(&self) -> bool {
+        self.is_discovering.load(Ordering::Acquire)
+            && self.config.as_ref().is_some_and(|config| config.copies_acls)
+    }
+
     fn excludes_config(&self, name: &str) -> bool {
         self.config.as_ref().is_some_and(|config| config.excluded_configs.matches(name))
     }

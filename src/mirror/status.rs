@@ -162,8 +162,8 @@ impl CatchUp {
 
     /// The source had `high_watermark` at `now`, and the log has reached `end`.
     pub(crate) fn observe(&mut self, now: Timestamp, high_watermark: Offset, end: Offset) {
-        let targets = [self.next, Some((now, high_watermark))].into_iter().flatten();
-        if let Some((at, _)) = targets.filter(|(_, offset)| *offset <= end).last() {
+        let mut targets = [self.next, Some((now, high_watermark))].into_iter().flatten();
+        if let Some((at, _)) = targets.rfind(|(_, offset)| *offset <= end) {
             *self = Self::as_of(at);
         }
         self.next.get_or_insert((now, high_watermark));

@@ -35,6 +35,11 @@ pub enum AclError {
     TooMany,
     #[error(transparent)]
     OverLimit(SizeLimitExceeded),
+    #[error(
+        "The filter matches an ACL that is mirrored from another cluster. Delete it there, or add \
+         an ACL that denies the access"
+    )]
+    Mirrored,
     #[error("The change was not applied: {0}")]
     Storage(Arc<str>),
 }
@@ -107,10 +112,15 @@ impl AclEditor {
         // The lock guarantees that the selected ACLs still exist when their removal is written.
         let _changes = broker.lock_changes();
         let acls = self.authorizer.acls();
+        let image = broker.metadata.image();
+        let is_mirroring = broker.mirror.get().is_some_and(|link| link.rules.copies_acls());
         let mut remaining = CHANGES_MAX;
         let mut remaining_bytes = self.session.response_memory().response_bytes_max();
         let select = |filter: Result<AclFilter<'_>, InvalidAcl>| -> Result<Vec<_>, AclError> {
             let selected: Vec<_> = acls.select(filter?).take(remaining + 1).cloned().collect();
+            if is_mirroring && selected.iter().any(|stored| image.is_copied_acl(stored.id)) {
+                return Err(AclError::Mirrored);
+            }
             remaining = remaining.checked_sub(selected.len()).ok_or(AclError::TooMany)?;
             let bytes = selected.iter().map(|stored| stored.acl.text_len()).sum();
             remaining_bytes = remaining_bytes.checked_sub(bytes).ok_or(AclError::TooMany)?;

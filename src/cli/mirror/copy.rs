@@ -13,6 +13,7 @@ use highwater_types::Offset;
 
 use super::refusal;
 use crate::CommandError;
+use crate::broker_arguments::parse_key_value;
 use crate::consume::consumer::StartPosition;
 use crate::datetime::ago;
 use crate::output::human::{format_count, format_size};
@@ -41,17 +42,22 @@ pub(crate) struct CopyArguments {
     /// whole
     #[arg(long, value_name = "POSITION", default_value = "beginning", allow_hyphen_values = true)]
     from: StartPosition,
+    /// Override a broker setting for the copy, such as highwater.memory.bytes; may be repeated
+    #[arg(long, short, value_name = "KEY=VALUE", value_parser = parse_key_value)]
+    set: Vec<(String, String)>,
 }
 
 pub(super) fn run(arguments: &CopyArguments, out: &mut dyn Write) -> Result<(), CommandError> {
     let env = Env::system();
-    let CopyArguments { mirror_config, data_dir, from } = arguments;
+    let CopyArguments { mirror_config, data_dir, from, set } = arguments;
     let config = MirrorConfig::read(env.files.as_ref(), mirror_config).map_err(|reason| {
         CommandError::Usage(format!("{}: {}", mirror_config.display(), printable(&reason)))
     })?;
     check_empty(env.files.as_ref(), data_dir)?;
     let mut blueprint = Blueprint::default();
+    set.iter().for_each(|(key, value)| blueprint.set(key, value));
     blueprint.set("log.dirs", data_dir.display());
+    blueprint.set("metadata.log.dir", data_dir.display());
     // The promotion syncs everything.
     blueprint.set("highwater.durability", "os");
     let settings = without_deletions(blueprint.load(&[])?.settings);

@@ -213,7 +213,17 @@ impl Repair<'_> {
         }
         let gap =
             if broker.partitions.is_of_lost_directory(&log.name) { SKIPPED_OFFSETS } else { 0 };
+        let topic = highwater_metadata::ConfigResource::Topic(log.name.topic.clone());
+        let is_mirrored =
+            highwater_config::mirror::is_read_only(&broker.metadata.image().overrides(&topic));
         for strategy in self.arguments.strategies_to_show() {
+            if is_mirrored && matches!(strategy, Strategy::DropDamaged) {
+                self.print_line(
+                    "  --drop-damaged would leave a gap in a mirrored topic: use --truncate and then \
+                     `highwater mirror start --truncate`, or promote the topic first",
+                )?;
+                continue;
+            }
             let mut plan = strategy.plan(found.clone());
             let decisions = Decisions::of(&plan, &log.name, broker, self.arguments);
             self.print_plan(strategy, &plan, gap, &decisions)?;

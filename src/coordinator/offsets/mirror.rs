@@ -21,7 +21,7 @@ use crate::records::{GroupRecord, OffsetCommitValue};
 #[derive(Clone, Debug)]
 pub enum MirrorCommand {
     /// Makes `offsets` the copied offsets of the group in `topics`. A group with members is left
-    /// alone.
+    /// alone, and gets NON_EMPTY_GROUP if an offset would have changed.
     Copy { group: GroupId, topics: Arc<HashSet<TopicName>>, offsets: Vec<CopiedOffset> },
     /// Gives all offsets of these topics a commit timestamp, and lowers those that are beyond the
     /// end of their log.
@@ -45,10 +45,7 @@ pub(crate) fn run(
     match command {
         MirrorCommand::Copy { group, topics, offsets } => {
             with_group(shard, turn, group.as_str(), |shard, turn| {
-                match commit::accepts_outside_commit(shard, turn, group) {
-                    true => copy(shard, turn, group, topics, offsets),
-                    false => Ok(()),
-                }
+                copy(shard, turn, group, topics, offsets)
             })
         }
         MirrorCommand::Restamp { timestamp, ends } => {
@@ -76,12 +73,13 @@ fn mirrored(image: &Image, topic: &TopicName) -> Option<MirroredTopic> {
 }
 
 fn copy(
-    shard: &Groups,
+    shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
     topics: &HashSet<TopicName>,
     offsets: &[CopiedOffset],
 ) -> Result<(), ErrorCode> {
+    let has_members = !commit::accepts_outside_commit(shard, turn, group);
     let mut stamps = HashMap::new();
     let mut stamp_of = |topic: &TopicName| {
         *stamps.entry(topic.clone()).or_insert_with(|| {
@@ -102,9 +100,18 @@ fn copy(
             changes.push((copied, stamp));
         }
     }
+    if has_members {
+        return if changes.is_empty() { Ok(()) } else { Err(ErrorCode::NonEmptyGroup) };
+    }
+    // A group that has moved here still needs the copied offsets of its idle partitions.
+    let has_moved = stored.of_group(group.as_str()).any(|present| {
+        let mirrored = mirrored(turn.image, present.topic);
+        mirrored.is_some_and(|topic| topic.changed_at != present.commit_timestamp)
+    });
     let kept: HashSet<_> = offsets.iter().map(|copied| (&copied.topic, copied.partition)).collect();
     let is_gone = |present: &CommittedOffset<'_>| {
-        !kept.contains(&(present.topic, present.partition))
+        !has_moved
+            && !kept.contains(&(present.topic, present.partition))
             && stamp_of(present.topic) == Some(present.commit_timestamp)
     };
     let gone = stored.of_group(group.as_str()).filter(is_gone);

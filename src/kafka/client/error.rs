@@ -72,10 +72,16 @@ impl ClientError {
         }
     }
 
+    /// True if a response exceeds the memory that the client has for it.
+    #[doc(hidden)]
+    pub fn is_oversized(&self) -> bool {
+        matches!(self, Self::Io { source, .. } if source.kind() == std::io::ErrorKind::FileTooLarge)
+    }
+
     /// Whether the broker is down, restarting or recovering, so that a later call may succeed.
     pub fn is_transient(&self) -> bool {
         match self {
-            _ if self.is_tls_failure() => false,
+            _ if self.is_tls_failure() || self.is_oversized() => false,
             Self::Connect { .. } | Self::Io { .. } | Self::Closed { .. } | Self::Timeout { .. } => {
                 true
             }

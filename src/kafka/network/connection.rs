@@ -253,7 +253,11 @@ impl Connection {
     }
 
     /// True if a request still waits for data or a shard well after its client stopped sending.
+    /// A command of the mirror ends at once, because its operator has interrupted it.
     fn is_poll_abandoned(&mut self, cx: &mut Context<'_>) -> bool {
+        if self.half_closed.is_some() && self.responses.is_mirror_command() {
+            return true;
+        }
         let is_waiting = self.half_closed.is_some()
             && (self.responses.is_long_poll() || self.may_wait_for_shard_since().is_some());
         is_waiting

@@ -132,6 +132,12 @@ impl ResponseQueue {
         self.waiting.front().is_some_and(|waiting| waiting.request.is_long_poll())
     }
 
+    /// True if the next response is that of a command of the mirror.
+    pub fn is_mirror_command(&self) -> bool {
+        let api = self.waiting.front().and_then(|waiting| waiting.request.api);
+        api.is_some_and(|api| api.key == highwater_broker::mirror::MirrorRequest::API_KEY)
+    }
+
     /// If a request has not reached its coordinator yet, returns when it was read.
     pub fn waits_for_coordinator_since(&self) -> Option<Duration> {
         let (request, _) = self.effect.as_ref()?;

@@ -9,7 +9,7 @@ use twox_hash::XxHash3_128;
 use super::MetadataStore;
 use crate::planner::Planner;
 use crate::records::MetadataRecord;
-use crate::{Addition, ChangeError, MetadataError};
+use crate::{Addition, ChangeError, Image, MetadataError};
 
 /// The most records in one change.
 const RECORDS_MAX: usize = 1_000;
@@ -77,6 +77,14 @@ impl MetadataStore {
         let records = records.chain(removals(Permission::Allow)).chain(removals(Permission::Deny));
         let records: Vec<_> = records.collect();
         Ok(records.chunks(RECORDS_MAX).try_for_each(|records| self.append(records.to_vec()))?)
+    }
+}
+
+#[doc(hidden)]
+impl Image {
+    /// True if a mirror has copied this ACL from its source.
+    pub fn is_copied_acl(&self, id: Uuid) -> bool {
+        self.acl(id).is_some_and(|acl| copy_id(&acl) == id)
     }
 }
 

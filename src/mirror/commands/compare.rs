@@ -1,7 +1,6 @@
 //! Finds how much of a local log is also the source's, for `mirror start`.
 
 use std::ops::Range;
-use std::time::Duration;
 
 use highwater_broker::mirror::LocalLog;
 use highwater_kafka_client::Client;
@@ -76,13 +75,7 @@ impl Comparison<'_> {
             partition,
             Position { topic_id: self.source_id, leader_epoch: *leader_epoch, offset, last_epoch },
         );
-        // The first batch is returned whatever its size.
-        let limits = FetchLimits {
-            wait: Duration::ZERO,
-            bytes_max: 1,
-            partition_bytes_max: 1,
-            includes_delayed: self.is_delayed,
-        };
+        let limits = FetchLimits::one_batch(self.is_delayed);
         let fetched = session.fetch(client, limits).await?.remove(partition).transpose()?;
         let records = fetched.map(|fetched| fetched.records).unwrap_or_default();
         match VerifiedBatches::verify(&records).0.first() {

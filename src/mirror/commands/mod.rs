@@ -126,6 +126,7 @@ async fn unless_cancelled<T>(
     work: impl Future<Output = Result<T, Refusal>>,
 ) -> Result<T, Refusal> {
     tokio::select! {
+        biased;
         () = cancelled => Err(Refusal::default()),
         outcome = work => outcome,
     }

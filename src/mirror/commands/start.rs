@@ -79,6 +79,7 @@ pub(super) async fn run(
     let kept: Vec<_> =
         plans.into_iter().filter(|plan| !plan.is_replaced).map(|plan| plan.topic).collect();
     resume(context, &kept, &source_id).await?;
+    refresher.take_over_share_offsets(&names_of(&kept));
     let before = context.destination.image();
     refresher.restart();
     // The next refresh reports a failure, and tries again.

@@ -85,6 +85,7 @@ async fn attempt(
     if refresh(refresher, patterns, ConfigScope::All).await? != topics {
         refusal.add("the source", "its topics are still changing");
     }
+    refresher.restart();
     let offsets = refresher.read_offsets().await?;
     refresher.note_missing_users().await;
     let later = read_watermarks(refresher, &topics).await?;

@@ -4,6 +4,7 @@
 //! (`append`). Any error makes it wait again, so every reconnect and every new leader is checked.
 
 mod append;
+mod oversized;
 mod schedules;
 mod verify;
 
@@ -13,7 +14,7 @@ use std::time::Duration;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use highwater_env::Backoff;
 use highwater_kafka_client::mirroring::{FetchLimits, FetchSession};
-use highwater_kafka_client::{Client, Topics};
+use highwater_kafka_client::{Client, ClientError, Topics};
 use highwater_observe::MirrorErrorCause as Cause;
 use highwater_types::{LeaderEpoch, Offset, TopicId, TopicPartition};
 use tokio::sync::watch;
@@ -42,6 +43,8 @@ struct Fetcher<'a> {
     /// The partitions that are not in the session, and when each is tried again.
     waiting: BTreeMap<TopicPartition, Duration>,
     session: FetchSession,
+    /// The next batch of one of these is too large for a response.
+    suspects: BTreeSet<TopicPartition>,
     includes_delayed: bool,
     absent_targets: AbsentTargets,
     turn_began_at: Duration,
@@ -105,6 +108,7 @@ impl<'a> Fetcher<'a> {
             cursors: HashMap::new(),
             waiting: BTreeMap::new(),
             session: FetchSession::default(),
+            suspects: BTreeSet::new(),
             includes_delayed: false,
             absent_targets: AbsentTargets::default(),
             turn_began_at: Duration::ZERO,
@@ -133,6 +137,7 @@ impl<'a> Fetcher<'a> {
         let mut client = self.connect().await?;
         while self.reassign() {
             self.verify_due(&mut client).await?;
+            self.probe_suspects().await?;
             let began_at = self.context.monotonic();
             let next_retry = self.waiting.values().min();
             let wait = next_retry.map_or(WAIT_MAX, |at| at.saturating_sub(began_at).min(WAIT_MAX));
@@ -168,7 +173,11 @@ impl<'a> Fetcher<'a> {
             partition_bytes_max: PARTITION_BYTES_MAX,
             includes_delayed: self.includes_delayed,
         };
-        let fetched = self.session.fetch(client, limits).await?;
+        let fetched = self.session.fetch(client, limits).await;
+        if fetched.as_ref().is_err_and(ClientError::is_oversized) {
+            self.suspects = self.cursors.keys().cloned().collect();
+        }
+        let fetched = fetched?;
         self.turn_began_at = self.context.monotonic();
         self.context.status.borrow_mut().contacted_at = Some(self.turn_began_at);
         let mut bytes = 0;

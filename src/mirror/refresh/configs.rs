@@ -1,7 +1,7 @@
 //! Decides which configs of the source become local overrides.
 
 use highwater_config::mirror::is_copied_config;
-use highwater_config::{Layers, Overrides, table};
+use highwater_config::{Layers, Overrides, table, validate_group_overrides};
 use highwater_kafka_client::{ConfigEntry, ConfigSource};
 
 use crate::patterns::Patterns;
@@ -50,16 +50,20 @@ pub(super) fn of_topic(
     Ok(copied)
 }
 
-/// Takes the dynamic configs of a group.
-pub(super) fn of_group(entries: &[ConfigEntry]) -> CopiedConfigs {
+/// Takes the dynamic configs of a group that are valid here.
+pub(super) fn of_group(entries: &[ConfigEntry], layers: Layers<'_>) -> CopiedConfigs {
+    let dynamic = entries.iter().filter(|entry| entry.source == ConfigSource::DynamicGroup);
+    let all: Overrides =
+        dynamic.filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?))).collect();
+    if validate_group_overrides(layers, &all).is_ok() {
+        return CopiedConfigs { overrides: all, skipped: Vec::new() };
+    }
     let mut copied = CopiedConfigs::default();
-    for entry in entries.iter().filter(|entry| entry.source == ConfigSource::DynamicGroup) {
-        let Some(value) = &entry.value else { continue };
-        match table::group(&entry.name) {
-            Some(_) => drop(copied.overrides.insert(entry.name.clone(), value.clone())),
-            None => {
-                copied.skipped.push((entry.name.clone(), "this broker does not know it".to_owned()))
-            }
+    for (name, value) in all {
+        copied.overrides.insert(name.clone(), value);
+        if let Err(error) = validate_group_overrides(layers, &copied.overrides) {
+            copied.overrides.remove(&name);
+            copied.skipped.push((name, error.to_string()));
         }
     }
     copied

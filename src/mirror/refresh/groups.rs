@@ -7,11 +7,13 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
+use highwater_broker::mirror::DestinationError;
 use highwater_coordinator::group_shard::CopiedOffset;
 use highwater_env::BytePermit;
 use highwater_kafka_client::{Client, Coordinated, Route};
 use highwater_metadata::{Image, Topic};
 use highwater_observe::MirrorErrorCause as Cause;
+use highwater_types::error_code::ErrorCode;
 use highwater_types::{LeaderEpoch, Offset, TopicName, TopicPartition};
 
 use super::Refresher;
@@ -29,6 +31,7 @@ pub(crate) struct GroupOffsets {
     /// Why a group is missing.
     problem: Option<Problem>,
     memory: BytePermit,
+    bytes_max: usize,
 }
 
 pub(super) struct GatedOffsets {
@@ -52,12 +55,13 @@ impl Refresher<'_> {
         {
             self.gated = Some(GatedOffsets { offsets, unreached: BTreeMap::clone(unreached) });
         }
+        let applied = self.apply_gated_offsets().await;
         let mut offsets = self.read_offsets().await?;
         let problem = offsets.problem.take();
         self.last_offsets = Some(offsets);
         self.note_missing_users().await;
         self.store_catch_up().await?;
-        self.apply_gated_offsets().await?;
+        applied?;
         unreached.and(problem.map_or(Ok(()), Err))
     }
 
@@ -106,6 +110,7 @@ impl Refresher<'_> {
             topics: context.status.borrow().topics.keys().cloned().collect(),
             problem: None,
             memory: context.destination.memory().empty_permit(),
+            bytes_max: self.free_state_bytes(),
         };
         let listed = self.cluster().await?.list_groups(&[], &[]).await;
         let listed =
@@ -135,6 +140,13 @@ impl Refresher<'_> {
         }
         offsets.problem = offsets.problem.or(self.copy_group_configs(&ids).await.err());
         Ok(offsets)
+    }
+
+    /// Half of the pool stays free for responses, without which no waiting offset is ever applied.
+    fn free_state_bytes(&self) -> usize {
+        let sets = self.gated.iter().map(|gated| &gated.offsets).chain(&self.last_offsets);
+        let held = self.memory.bytes() + sets.map(|set| set.memory.bytes()).sum::<usize>();
+        (self.context.destination.memory().limit_bytes() / 2).saturating_sub(held)
     }
 
     async fn read_consumer_group(
@@ -192,17 +204,22 @@ impl Refresher<'_> {
         let topics = topics.iter().filter(|name| all.topics.contains(*name)).cloned();
         let topics = Arc::new(topics.collect::<HashSet<_>>());
         let mut problem = all.problem.clone();
+        let mut with_members = Vec::new();
         for (group, offsets) in all.consumers.iter().filter(|_| !topics.is_empty()) {
             let offsets = offsets.iter().filter(|offset| topics.contains(&offset.topic));
             let offsets = offsets.filter_map(|offset| self.clamp(&image, offset)).collect();
-            if let Err(error) = destination.copy_offsets(group, Arc::clone(&topics), offsets).await
-            {
-                problem = Some(
-                    Problem::from(error)
-                        .during(format!("cannot copy the offsets of group {group}")),
-                );
+            match destination.copy_offsets(group, Arc::clone(&topics), offsets).await {
+                Ok(()) => {}
+                Err(DestinationError::Offsets(ErrorCode::NonEmptyGroup)) => {
+                    with_members.push(group.as_str())
+                }
+                Err(error) => {
+                    let what = format!("cannot copy the offsets of group {group}");
+                    problem = Some(Problem::from(error).during(what));
+                }
             }
         }
+        self.note_groups_with_members(&with_members);
         for (group, offsets) in &all.shares {
             let offsets = offsets.iter().filter(|(name, _)| topics.contains(&name.topic));
             if let Err(error) = self.copy_share_offsets(group, offsets).await {
@@ -211,6 +228,16 @@ impl Refresher<'_> {
             }
         }
         problem.map_or(Ok(()), Err)
+    }
+
+    fn note_groups_with_members(&self, groups: &[&str]) {
+        let what = "these groups have members here, so the source's newer offsets are not copied";
+        let note = Problem::other(groups.join(", ")).during(what).to_string();
+        let notes = &mut self.context.status.borrow_mut().notes;
+        match groups.is_empty() {
+            true => notes.remove("members"),
+            false => notes.insert("members".to_owned(), note),
+        };
     }
 
     /// Keeps an offset within the local log, and its epoch within the partition's.
@@ -225,6 +252,12 @@ impl Refresher<'_> {
         Some(CopiedOffset { offset, leader_epoch, ..copied.clone() })
     }
 
+    /// The source's start offsets replace the local ones in these topics, as its commits do.
+    pub(crate) fn take_over_share_offsets(&mut self, topics: &[TopicName]) {
+        self.restarted_topics.extend(topics.iter().cloned());
+        self.copied_share_offsets.retain(|(_, name), _| !topics.contains(&name.topic));
+    }
+
     /// A start offset moves back only from where the mirror has put it, since local consumers may
     /// have got further than the source's.
     async fn copy_share_offsets(
@@ -235,16 +268,23 @@ impl Refresher<'_> {
         let destination = &self.context.destination;
         let image = destination.image();
         let local = destination.share_offsets(group).await?;
-        let changes = offsets.filter_map(|(name, offset)| {
-            let topic = image.topic(name.topic.as_str())?;
-            let offset = destination.high_watermark(topic, name.partition).ok()?.min(*offset);
-            let copied = self.copied_share_offsets.get(&(group.to_owned(), name.clone()));
-            let moves = local
-                .get(name)
-                .is_none_or(|at| *at < offset || (*at > offset && Some(at) == copied));
-            moves.then(|| (name.clone(), offset))
-        });
-        let changes: Vec<_> = changes.collect();
+        let mut changes = Vec::new();
+        for (name, offset) in offsets {
+            let topic = image.topic(name.topic.as_str());
+            let end =
+                topic.and_then(|topic| destination.high_watermark(topic, name.partition).ok());
+            let Some(offset) = end.map(|end| end.min(*offset)) else { continue };
+            let key = (group.to_owned(), name.clone());
+            let is_copied = |at| match self.copied_share_offsets.get(&key) {
+                Some(copied) => copied == at,
+                None => self.restarted_topics.contains(&name.topic),
+            };
+            match local.get(name) {
+                Some(at) if *at == offset => drop(self.copied_share_offsets.insert(key, offset)),
+                Some(at) if *at > offset && !is_copied(at) => {}
+                _ => changes.push((name.clone(), offset)),
+            }
+        }
         if !changes.is_empty() && destination.set_share_offsets(group, &changes).await? {
             let copied =
                 changes.into_iter().map(|(name, offset)| ((group.to_owned(), name), offset));
@@ -259,6 +299,6 @@ impl GroupOffsets {
         let total = self.memory.bytes() + ENTRY_BYTES + group.len() + bytes;
         let too_many =
             || Problem::other("there are too many committed offsets; raise highwater.memory.bytes");
-        self.memory.try_grow(total).then_some(()).ok_or_else(too_many)
+        (total <= self.bytes_max && self.memory.try_grow(total)).then_some(()).ok_or_else(too_many)
     }
 }

@@ -15,7 +15,7 @@ mod security;
 mod topics;
 mod watermarks;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use highwater_env::BytePermit;
@@ -50,11 +50,15 @@ pub(crate) struct Refresher<'a> {
     lists_nothing_since: Option<Duration>,
     /// The last topic whose configs were copied in turn.
     configured_to: Option<TopicName>,
+    /// The groups that had configs at the source in the previous refresh.
+    configured_groups: Vec<String>,
     /// The committed offsets of the previous refresh.
     last_offsets: Option<GroupOffsets>,
     gated: Option<GatedOffsets>,
     /// The start offsets of share groups that were last copied.
     copied_share_offsets: BTreeMap<(String, TopicPartition), Offset>,
+    /// The topics that `mirror start` has covered.
+    restarted_topics: BTreeSet<TopicName>,
     /// For the state of the partitions, here and in the fetchers.
     memory: BytePermit,
 }
@@ -78,9 +82,11 @@ impl<'a> Refresher<'a> {
             has_group_topic: false,
             lists_nothing_since: None,
             configured_to: None,
+            configured_groups: Vec::new(),
             last_offsets: None,
             gated: None,
             copied_share_offsets: BTreeMap::new(),
+            restarted_topics: BTreeSet::new(),
             memory: context.destination.memory().empty_permit(),
         }
     }

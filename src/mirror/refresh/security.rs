@@ -3,9 +3,10 @@
 
 use std::collections::HashSet;
 
+use highwater_config::mirror::MirrorState;
 use highwater_kafka_client::Route;
 use highwater_observe::MirrorErrorCause as Cause;
-use highwater_security::acl::{ANY, Acl, AclFields};
+use highwater_security::acl::{ANY, Acl, AclFields, PatternType, ResourceType};
 use highwater_types::TopicName;
 use highwater_types::error_code::ErrorCode;
 
@@ -70,11 +71,49 @@ impl Refresher<'_> {
         // Until `start`, this may be a primary whose ACLs are the newer ones.
         let acls = acls.map(|acls| acls.filter(|_| self.context.is_discovering()));
         let copied = acls.and_then(|acls| match acls {
-            Some(acls) => Ok(self.context.destination.replace_copied_acls(&acls)?),
+            Some(acls) => {
+                let acls = self.protect_failed_topics(acls);
+                Ok(self.context.destination.replace_copied_acls(&acls)?)
+            }
             None => Ok(()),
         });
         let copied = copied.map_err(|problem| problem.during("cannot copy the ACLs"));
         Ok(self.context.status.borrow_mut().settle(Part::Acls, copied))
+    }
+
+    /// Returns the ACLs to copy. The records of a failed topic stay, so its ACLs stay as they are.
+    /// No ACL is removed if the source seems to have lost its data.
+    fn protect_failed_topics(&self, mut at_source: Vec<Acl>) -> Vec<Acl> {
+        let image = self.context.destination.image();
+        let mut topics = mirrored_topics(&image);
+        topics.retain(|(_, stored)| stored.state.is_read_only());
+        let read_only = topics.len();
+        topics.retain(|(_, stored)| stored.state == MirrorState::Failed);
+        let notes = &mut self.context.status.borrow_mut().notes;
+        notes.remove("acls");
+        if topics.is_empty() {
+            return at_source;
+        }
+        let keeps_all = at_source.is_empty() || 2 * topics.len() > read_only;
+        let is_of_failed = |acl: &Acl| {
+            acl.pattern.resource_type == ResourceType::Topic
+                && topics.iter().any(|(topic, _)| match acl.pattern.pattern_type {
+                    PatternType::Prefixed => topic.name.as_str().starts_with(acl.fields().name),
+                    _ => topic.name.as_str() == acl.fields().name,
+                })
+        };
+        let listed: HashSet<_> = at_source.iter().cloned().collect();
+        let copied = image.acl_records().filter(|(id, _)| image.is_copied_acl(*id));
+        let copied = copied.filter_map(|(id, _)| image.acl(id));
+        let kept: Vec<_> = copied.filter(|acl| keeps_all || is_of_failed(acl)).collect();
+        if let gone @ 1.. = kept.iter().filter(|acl| !listed.contains(acl)).count() {
+            let what = "ACLs that the source no longer has, and that stay while topics are FAILED";
+            notes.insert("acls".to_owned(), format!("{what}: {gone}"));
+        }
+        // A prefix may also name other topics.
+        at_source
+            .retain(|acl| acl.pattern.pattern_type == PatternType::Prefixed || !is_of_failed(acl));
+        [at_source, kept].concat()
     }
 
     /// If the source was this broker's standby, it has copied all local ACLs, so one that it lacks
@@ -84,10 +123,8 @@ impl Refresher<'_> {
         topics: &[TopicName],
     ) -> Result<Option<Vec<Acl>>, Problem> {
         let copies_acls = self.context.config().is_some_and(|config| config.copies_acls);
-        if !copies_acls
-            || !self.context.destination.has_authorizer()
-            || !self.is_former_standby(topics).await?
-        {
+        let is_former_standby = self.is_former_standby(topics).await?;
+        if !(is_former_standby && copies_acls && self.context.destination.has_authorizer()) {
             return Ok(None);
         }
         let Some(kept) = self.read_acls().await? else { return Ok(None) };

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use highwater_broker::topics::TopicSpec;
 use highwater_config::mirror::{MirrorState, MirroredTopic};
-use highwater_config::{Overrides, validate_group_overrides, validate_topic_overrides};
+use highwater_config::{Overrides, validate_topic_overrides};
 use highwater_kafka_client::{
     Client, ClientError, ConfigEntry, ConfigResource as Described, Route,
 };
@@ -112,22 +112,34 @@ impl Refresher<'_> {
         Ok(described)
     }
 
-    /// True if the source has mirrored one of these topics from this broker.
+    /// True if the source has mirrored one of these topics from this broker. Fails if it still
+    /// does.
     pub(crate) async fn is_former_standby(&mut self, names: &[TopicName]) -> Result<bool, Problem> {
-        let own_id = self.context.destination.image().cluster_id.clone();
+        let mut is_former_standby = false;
         for names in names.chunks(RESOURCES_MAX) {
             let resources: Vec<_> =
                 names.iter().map(|name| Described::Topic(name.as_str())).collect();
-            for entries in self.describe(&resources).await?.into_iter().flatten() {
-                let configs =
-                    entries.into_iter().filter_map(|entry| Some((entry.name, entry.value?)));
-                let mirrored = MirroredTopic::of(&configs.collect());
-                if mirrored.is_some_and(|topic| topic.source_cluster_id == *own_id) {
-                    return Ok(true);
-                }
+            for (name, entries) in names.iter().zip(self.describe(&resources).await?) {
+                let was_copied = self.was_copied_from_here(&entries.unwrap_or_default());
+                is_former_standby |= was_copied.map_err(|problem| problem.during(name))?;
             }
         }
-        Ok(false)
+        Ok(is_former_standby)
+    }
+
+    /// Fails if the source still mirrors the topic from this broker.
+    fn was_copied_from_here(&self, entries: &[ConfigEntry]) -> Result<bool, Problem> {
+        let configs =
+            entries.iter().filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?)));
+        let own_id = &self.context.destination.image().cluster_id;
+        match MirroredTopic::of(&configs.collect())
+            .filter(|topic| topic.source_cluster_id == **own_id)
+        {
+            Some(topic) if topic.state.is_read_only() => Err(Problem::other(
+                "the source is this broker's standby; run `highwater mirror stop` there first",
+            )),
+            found => Ok(found.is_some()),
+        }
     }
 
     async fn describe(&mut self, resources: &[Described<'_>]) -> Result<Vec<Entries>, Problem> {
@@ -139,8 +151,10 @@ impl Refresher<'_> {
     fn topic_overrides(&self, entries: Entries) -> Result<Overrides, Problem> {
         let excluded = &self.context.config().expect("there is a source").excluded_configs;
         let defaults = self.context.destination.configs();
+        let entries = entries?;
+        self.was_copied_from_here(&entries)?;
         let copied =
-            configs::of_topic(&entries?, defaults.layers(), excluded).map_err(Problem::other)?;
+            configs::of_topic(&entries, defaults.layers(), excluded).map_err(Problem::other)?;
         let mut overrides = self.note_skipped("topic", copied);
         if self.is_copy {
             overrides.insert("retention.ms".to_owned(), "-1".to_owned());
@@ -230,9 +244,13 @@ impl Refresher<'_> {
         let has_configs =
             |group: &&String| !image.overrides(&ConfigResource::Group((*group).clone())).is_empty();
         // Only a source that lists configured groups can describe any.
+        let previous = std::mem::replace(&mut self.configured_groups, groups.clone());
+        groups.extend(previous);
         let may_describe = !groups.is_empty();
         groups.extend(listed.iter().filter(has_configs).filter(|_| may_describe).cloned());
         groups.retain(|group| !group.is_empty() && selection.contains(group));
+        groups.sort_unstable();
+        groups.dedup();
         for groups in groups.chunks(RESOURCES_MAX) {
             let resources: Vec<_> = groups.iter().map(|group| Described::Group(group)).collect();
             for (group, entries) in groups.iter().zip(self.describe(&resources).await?) {
@@ -246,9 +264,8 @@ impl Refresher<'_> {
 
     fn update_group(&self, group: &str, entries: Entries) -> Result<(), Problem> {
         let destination = &self.context.destination;
-        let copied = self.note_skipped("group", configs::of_group(&entries?));
-        validate_group_overrides(destination.configs().layers(), &copied)
-            .map_err(Problem::other)?;
+        let copied = configs::of_group(&entries?, destination.configs().layers());
+        let copied = self.note_skipped("group", copied);
         let resource = [ConfigResource::Group(group.to_owned())];
         Ok(destination.change_configs(&resource, |_, overrides| overrides.clone_from(&copied))?)
     }

@@ -3,6 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use highwater::testing::Fault;
+use highwater_broker::mirror::MirrorRequest;
+use highwater_types::wire;
 use kafka_protocol::ResponseError::PolicyViolation;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{ApiKey, MetadataRequest};
@@ -12,6 +15,7 @@ use serde_json::{Value, json};
 use super::node::{Node, run, wait_for};
 use super::requests::messages;
 use crate::support::group_requests::text;
+use crate::support::raw::framing::framed;
 use crate::support::relay::Relay;
 
 fn assert_read_only(node: &Node) {
@@ -123,6 +127,29 @@ fn a_cutover_is_refused_while_a_producer_runs() {
     assert_eq!(mirror.row("t")["state"], "MIRRORING");
     mirror.run("mirror stop");
     assert_eq!(mirror.values("t"), source.values("t"));
+}
+
+#[test]
+fn a_stop_ends_when_its_command_is_interrupted() {
+    let source = Node::with_topic();
+    source.producer(Some("id")).send(&source, "t", &["open"]);
+    let rarely = [("mirror.metadata.refresh.interval.ms", "600000")];
+    let mirror = Node::mirror_of(source.bootstrap_servers(), "", &rarely);
+    mirror.await_copy_of(&source);
+    let listings = source.inject(Fault::count().api("ListOffsets").always()).unwrap();
+    let request =
+        MirrorRequest { command: MirrorRequest::STOP, wait_ms: i32::MAX, ..Default::default() };
+    // The key, the version, a correlation id, and neither a client id nor tagged fields.
+    let header = [&MirrorRequest::API_KEY.to_be_bytes()[..], &[0; 6], &[0xff, 0xff, 0]].concat();
+    let mut command = mirror.connect();
+    command.send_bytes(&framed(&[&header[..], &wire::encode(&request, 0)].concat())).unwrap();
+    let probe = || mirror.try_run("mirror stop --topics (").unwrap_err().to_string();
+    // No refresh is due, so most of these are the command's.
+    wait_for(|| source.fault(listings).unwrap().fired, |count| *count > 3);
+    assert!(probe().contains("is running"));
+    drop(command);
+    wait_for(probe, |refusal| refusal.contains("invalid pattern"));
+    assert_eq!(mirror.row("t")["state"], "MIRRORING");
 }
 
 #[test]

@@ -138,3 +138,18 @@ fn the_old_primary_drops_what_the_failover_has_lost_and_takes_over_again() {
     standby.run("mirror start");
     standby.await_copy_of(&primary);
 }
+
+#[test]
+fn a_primary_does_not_mirror_its_own_standby() {
+    let primary = Node::with_topic();
+    primary.produce("t", &["a"]);
+    let standby = primary.mirror();
+    standby.await_copy_of(&primary);
+    let primary = primary.restart_as_mirror_of(Some(&standby));
+    primary.produce("t", &["b"]);
+    primary.assert_refuses("mirror start --truncate", &["t: the source is this broker's standby"]);
+    assert_eq!(primary.values("t"), ["a", "b"]);
+    primary.run("topic delete t");
+    primary.await_error("t", "MIRRORING", "this broker's standby");
+    assert!(primary.try_run("topic describe t").is_err());
+}

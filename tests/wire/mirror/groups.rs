@@ -6,7 +6,7 @@ use highwater::testing::{ErrorCode, Fault};
 
 use super::contents::Commit;
 use super::node::{Node, wait_for};
-use crate::support::group_requests::join_request;
+use crate::support::group_requests::{commit_request, join_request, offsets_with};
 use crate::support::share::start_at;
 
 fn source_with_records() -> Node {
@@ -66,7 +66,35 @@ fn a_group_with_local_members_is_left_alone() {
     assert_eq!(member.call(3, &join).unwrap().error_code, 0);
     source.commit("g", "t", (2, 0, ""));
     await_refresh(&source, &mirror);
+    assert!(mirror.run("mirror stop").contains("newer offsets are not copied: g"));
     assert_eq!(mirror.committed("g", "t").unwrap().offset, 1);
+}
+
+#[test]
+fn a_group_that_has_moved_keeps_its_copied_offsets_when_the_source_deletes_it() {
+    let source = source_with_records();
+    source.run("topic create idle");
+    source.commit("g", "idle", (0, -1, ""));
+    let mirror = source.mirror();
+    mirror.await_commit("g", "idle", 0);
+    mirror.commit("g", "t", (3, 0, ""));
+    source.run("group delete g");
+    mirror.run("mirror stop");
+    assert_eq!(mirror.committed("g", "idle").unwrap().offset, 0);
+}
+
+#[test]
+fn a_group_config_that_is_invalid_here_is_skipped_and_a_removed_one_goes() {
+    let source = Node::start(&[("group.share.min.record.lock.duration.ms", "1000")]);
+    source.run("topic create t");
+    source.run("queue alter q --set share.record.lock.duration.ms=2000 --set share.auto.offset.reset=earliest");
+    let mirror = source.mirror();
+    let configs = || mirror.run("queue configs q --set-only");
+    wait_for(configs, |text| text.contains("earliest"));
+    source
+        .run("queue alter q --unset share.record.lock.duration.ms --unset share.auto.offset.reset");
+    wait_for(configs, |text| !text.contains("earliest"));
+    assert!(mirror.run("mirror stop").contains("share.record.lock.duration.ms is not copied"));
 }
 
 #[test]
@@ -117,13 +145,56 @@ fn the_file_selects_groups() {
 fn a_queue_keeps_its_backlog_and_its_configs() {
     let source = source_with_records();
     source.run("queue alter q --set share.record.lock.duration.ms=45000");
-    source.find_coordinator(0, "q");
-    let start = || source.connect().call(0, &start_at("q", "t", 0, 1)).unwrap();
-    wait_for(start, |altered| {
-        altered.error_code == 0 && altered.responses[0].partitions[0].error_code == 0
-    });
+    start_queue_at(&source, 1);
     let mirror = source.mirror();
     mirror.run("mirror stop");
     assert_eq!(mirror.run("queue configs q --set-only"), source.run("queue configs q --set-only"));
+    assert_eq!(mirror.run("queue receive q --topic t --max 2"), "b\nc\n");
+}
+
+#[test]
+fn offsets_that_do_not_fit_in_the_memory_do_not_hold_up_the_records() {
+    let source = Node::start(&[("highwater.durability", "os")]);
+    source.run("topic create t --partitions 100");
+    source.find_coordinator(0, "any");
+    for group in 0..12 {
+        let request =
+            commit_request(&group.to_string(), "t", offsets_with(100, &"x".repeat(4_000)));
+        let commit =
+            || source.connect().call(8, &request).unwrap().topics[0].partitions[0].error_code;
+        wait_for(commit, |code| *code == 0);
+    }
+    let mirror =
+        Node::mirror_of(source.bootstrap_servers(), "", &[("highwater.memory.bytes", "16MiB")]);
+    wait_for(
+        || mirror.describe()["errors"].to_string(),
+        |text| text.contains("too many committed offsets"),
+    );
+    source.produce("t", &[&"x".repeat(1_000_000)]);
+    mirror.await_end("t", 1);
+}
+
+fn start_queue_at(node: &Node, offset: i64) {
+    node.find_coordinator(0, "q");
+    let alter = || node.connect().call(0, &start_at("q", "t", 0, offset)).unwrap();
+    wait_for(alter, |response| {
+        response.error_code == 0 && response.responses[0].partitions[0].error_code == 0
+    });
+}
+
+#[test]
+fn a_queue_follows_its_source_backwards_after_a_restart_and_after_a_start() {
+    let source = source_with_records();
+    start_queue_at(&source, 2);
+    let mirror = source.mirror();
+    await_refresh(&source, &mirror);
+    mirror.restart().unwrap();
+    await_refresh(&source, &mirror);
+    start_queue_at(&source, 1);
+    mirror.run("mirror stop");
+    assert_eq!(mirror.run("queue describe q"), source.run("queue describe q"));
+    start_queue_at(&mirror, 3);
+    mirror.run("mirror start");
+    mirror.run("mirror stop");
     assert_eq!(mirror.run("queue receive q --topic t --max 2"), "b\nc\n");
 }

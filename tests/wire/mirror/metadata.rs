@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::contents::configs;
+use super::contents::{configs, list_offset};
 use super::node::{Node, wait_for};
 
 const MONTH: Duration = Duration::from_secs(30 * 86_400);
@@ -41,7 +41,7 @@ fn only_the_retention_of_the_source_removes_records() {
     mirror.internals().unwrap().run_due_jobs();
     assert_eq!(mirror.values("t"), ["a"]);
     source.advance_clock(MONTH);
-    wait_for(|| mirror.values("t"), Vec::is_empty);
+    wait_for(|| list_offset(&mut mirror.connect(), "t", 0, -2, 0), |start| *start == 1);
     mirror.await_copy_of(&source);
 }
 

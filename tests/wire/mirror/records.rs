@@ -218,3 +218,40 @@ fn leader_epochs_cover_those_of_a_source_whose_leader_moves() {
     mirror.produce("t", &["new"]);
     assert_eq!(epoch_end(&mut mirror.connect(), "t", 0, local_epoch).1, 3);
 }
+
+#[test]
+fn a_batch_that_is_too_large_for_the_memory_holds_up_only_its_partition() {
+    let source = Node::with_topic();
+    source.run("topic create large --set max.message.bytes=10000000");
+    source.produce("large", &["small"]);
+    source.produce("large", &[&"x".repeat(3 << 20)]);
+    let mirror =
+        Node::mirror_of(source.bootstrap_servers(), "", &[("highwater.memory.bytes", "16MiB")]);
+    mirror.await_error("large", "MIRRORING", "its next batch is too large");
+    source.produce("t", &["a"]);
+    wait_for(|| mirror.row("t"), |row| row["destinationOffset"] == 1 && row["error"].is_null());
+}
+
+#[test]
+fn a_repair_leaves_no_gap_in_a_mirrored_topic() {
+    let source = Node::with_topic();
+    for value in ["first", "damaged", "last"] {
+        source.produce("t", &[value]);
+    }
+    let mirror = source.mirror();
+    mirror.await_copy_of(&source);
+    mirror.stop().unwrap();
+    let segment = mirror.data_dir().join(format!("t-0/{:020}.log", 0));
+    let mut bytes = std::fs::read(&segment).unwrap();
+    let position = bytes.windows(7).position(|window| window == b"damaged").unwrap();
+    bytes[position] ^= 1;
+    std::fs::write(&segment, &bytes).unwrap();
+    let repair = |flag| run(&format!("repair {} {flag} --execute", mirror.data_dir().display()));
+    assert!(repair("--drop-damaged").is_err());
+    assert_eq!(std::fs::read(&segment).unwrap(), bytes);
+    repair("--truncate").unwrap();
+    mirror.restart().unwrap();
+    mirror.await_error("t", "FAILED", "diverged");
+    mirror.run("mirror start --truncate");
+    mirror.await_copy_of(&source);
+}

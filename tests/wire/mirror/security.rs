@@ -171,3 +171,34 @@ fn the_commands_need_rights_on_the_cluster() {
     mirror.run("acl create --principal User:mirror --operation alter --cluster");
     run("stop").unwrap();
 }
+
+#[test]
+fn a_copied_acl_can_be_deleted_only_after_the_cutover() {
+    let source = source_with_acl(&[]);
+    let mirror = Node::mirror_of(source.bootstrap_servers(), "", AUTHORIZER);
+    mirror.await_copy_of(&source);
+    mirror.assert_refuses("acl delete --principal User:reader", &["mirrored from another cluster"]);
+    mirror.run("mirror stop");
+    mirror.run("acl delete --principal User:reader");
+    assert!(acls(&mut mirror.connect()).is_empty());
+}
+
+#[test]
+fn the_records_of_a_failed_topic_keep_their_acls() {
+    let source = source_with_acl(&[]);
+    source.run("topic create other");
+    source.run("acl create --principal User:reader --operation read --topic other");
+    source.run("acl create --principal User:stays --operation read --topic other");
+    let mirror = Node::mirror_of(source.bootstrap_servers(), "", AUTHORIZER);
+    mirror.await_copy_of(&source);
+    source.run("topic delete t");
+    mirror.await_error("t", "FAILED", "deleted");
+    source.run("acl create --principal User:stays --operation read --topic t");
+    source.run("acl delete --principal User:reader");
+    let left = wait_for(|| acls(&mut mirror.connect()), |acls| acls.len() == 2);
+    assert!(left.last().unwrap().starts_with("t User:reader"), "{left:?}");
+    // A source that has lost its data has no ACLs either.
+    source.run("acl delete --principal User:stays");
+    wait_for(|| mirror.run("mirror describe"), |text| text.contains("topics are FAILED: 2"));
+    assert_eq!(acls(&mut mirror.connect()), left);
+}

@@ -46,6 +46,7 @@ fn a_mirror_goes_on_from_what_version_1_has_stored() {
     let settings = [AUTHORIZER, &FOR_EVER].concat();
     let directory = |name| golden::unpack("mirror-v1", name);
     let source = Node::start_on(directory("source.tar.gz"), TempDir::new().unwrap(), &settings);
+    source.run("acl create --principal User:new --operation read --topic t");
     source.run("acl delete --principal User:copied");
     for group in ["local", "copied"] {
         source.commit(group, "t", (8, 0, ""));
@@ -57,8 +58,8 @@ fn a_mirror_goes_on_from_what_version_1_has_stored() {
     mirror.await_error("failed", "FAILED", "deleted");
     mirror.await_commit("copied", "t", 8);
     assert_eq!(mirror.committed("local", "t").unwrap().offset, 4);
-    let left = wait_for(|| acls(&mut mirror.connect()), |acls| acls.len() == 1);
-    assert!(left.first().unwrap().contains("User:local"));
+    let left = wait_for(|| acls(&mut mirror.connect()), |acls| acls.len() == 2);
+    assert_eq!(Vec::from_iter(left), ["t User:local * [2, 3, 3, 3]", "t User:new * [2, 3, 3, 3]"]);
     source.produce("t", &["new"]);
     mirror.await_end("t", 9);
     mirror.crash_and_restart();

@@ -185,6 +185,7 @@ impl From<AclError> for ApiError {
             NoAuthorizer | Invalid(_) | RangesUnsupported | TooMany | OverLimit(_) => {
                 Self::new(INVALID, error)
             }
+            Mirrored => Self::new(403, error),
             Storage(_) => Self::new(503, error),
         }
     }

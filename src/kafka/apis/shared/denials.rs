@@ -19,7 +19,9 @@ pub(crate) fn acl_failure(error: &AclError) -> (i16, Option<StrBytes>) {
         AclError::NoAuthorizer => ErrorCode::SecurityDisabled,
         AclError::Invalid(_) => ErrorCode::InvalidRequest,
         AclError::RangesUnsupported => ErrorCode::UnsupportedVersion,
-        AclError::TooMany | AclError::OverLimit(_) => ErrorCode::PolicyViolation,
+        AclError::TooMany | AclError::OverLimit(_) | AclError::Mirrored => {
+            ErrorCode::PolicyViolation
+        }
         AclError::Storage(_) => ErrorCode::KafkaStorageError,
     };
     (code.number(), Some(codec::error_message(error)))

@@ -133,7 +133,7 @@ async fn reserve(memory: Memory<'_>, length: usize) -> io::Result<Option<BytePer
     let cause = format!(
         "a response of {length} bytes exceeds the limit of {bytes_max}; raise highwater.memory.bytes"
     );
-    Err(io::Error::new(io::ErrorKind::InvalidData, cause))
+    Err(io::Error::new(io::ErrorKind::FileTooLarge, cause))
 }
 
 /// The limit of a frame, and of its decoded form.

@@ -38,6 +38,13 @@ pub struct FetchLimits {
     pub includes_delayed: bool,
 }
 
+impl FetchLimits {
+    /// The first batch is returned whatever its size.
+    pub fn one_batch(includes_delayed: bool) -> Self {
+        Self { wait: Duration::ZERO, bytes_max: 1, partition_bytes_max: 1, includes_delayed }
+    }
+}
+
 #[derive(Debug, Default)]
 pub struct FetchSession {
     id: i32,
