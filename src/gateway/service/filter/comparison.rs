@@ -64,7 +64,7 @@ impl Comparison {
             json.starts_with('"').then(|| serde_json::from_str::<String>(json).ok()).flatten();
         let order = || self.order(json, text.as_deref());
         match self.operator {
-            Operator::Identical => self.is_any_value(json),
+            Operator::Identical => self.is_any_value(json) && !self.is_another_integer(json),
             Operator::Equal => self.equals(json, text.as_deref()),
             Operator::NotEqual => !self.equals(json, text.as_deref()),
             Operator::Less => order().is_some_and(Ordering::is_lt),
@@ -79,9 +79,10 @@ impl Comparison {
 
     /// Plain text is a string, unless both sides are numbers. JSON's notation excludes `007`.
     pub(super) fn accepts_plain(&self, text: &str) -> bool {
-        let is_number =
-            || Decimal::parse(text).is_some() && serde_json::from_str::<IgnoredAny>(text).is_ok();
-        if self.number.is_some() && is_number() {
+        let is_number = |side: &str| {
+            Decimal::parse(side).is_some() && serde_json::from_str::<IgnoredAny>(side).is_ok()
+        };
+        if self.number.is_some() && is_number(text) && is_number(&self.text) {
             return self.accepts(text);
         }
         self.accepts(&Value::from(text).to_string())
@@ -94,6 +95,14 @@ impl Comparison {
         }
         self.instant.is_some() && self.instant == text.and_then(parse_instant)
             || self.is_any_value(json)
+    }
+
+    /// Integers beyond 64 bits are parsed as doubles, so that different ones can look equal.
+    fn is_another_integer(&self, json: &str) -> bool {
+        let Some(wanted) = &self.number else { return false };
+        !self.text.contains('.')
+            && !json.contains('.')
+            && Decimal::parse(json).is_some_and(|stored| stored != *wanted)
     }
 
     fn is_any_value(&self, json: &str) -> bool {

@@ -257,6 +257,20 @@ mod tests {
     }
 
     #[test]
+    fn integers_of_any_size_are_compared_exactly() {
+        for (equals, stored, expected) in [
+            ("100000000000000000000", "100000000000000000001", false),
+            ("-100000000000000000001", "-100000000000000000000", false),
+            ("1e20", "100000000000000000001", false),
+            ("100000000000000000001", "100000000000000000001", true),
+            ("100000000000000000000", "1e20", true),
+            ("0.1", "0.10000000000000001", true),
+        ] {
+            assert_eq!(holds("$", Some(equals), stored), expected, "{equals} and {stored}");
+        }
+    }
+
+    #[test]
     fn only_a_whole_document_matches_however_deep() {
         assert!(!holds("$.a", None, r#"{"a": 1} x"#) && !holds("$.a", None, r#"{"a": 1,"#));
         let deep = format!(r#"{{"x": {}{}, "a": 1}}"#, "[".repeat(100_000), "]".repeat(100_000));
