@@ -20,6 +20,12 @@ pub(super) fn id_not_found(id: impl Display) -> ApiError {
     ApiError::new(40403, format_args!("Schema {id} not found"))
 }
 
+/// Confluent's code for an unknown id, with the cause.
+pub(super) fn id_in_doubt(id: i32, subject: &str) -> ApiError {
+    let cause = "lost records of _schemas may have had this id in another context";
+    ApiError::new(40403, format_args!("Schema {id} not found in subject '{subject}'; {cause}"))
+}
+
 /// Without a version, it is about the whole subject.
 pub(super) fn soft_deleted(subject: &str, version: Option<i32>) -> ApiError {
     let code = if version.is_some() { 40406 } else { 40404 };

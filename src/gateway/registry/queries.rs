@@ -146,6 +146,17 @@ impl<'a> View<'a> {
         found.ok_or_else(|| errors::version_not_found(version.unwrap_or(-1)))
     }
 
+    /// Returns `subject`, the subjects of that name in other contexts, and then those for which an
+    /// alias of that name stands there. A name has the same rights in every context.
+    pub(super) fn namesakes<'b>(self, subject: &'b str) -> impl Iterator<Item = &'b str>
+    where
+        'a: 'b,
+    {
+        let state: &'b State = self.state;
+        let is_readable = may_read(self.session, subject);
+        state.namesakes(subject).chain(state.alias_targets(subject).filter(move |_| is_readable))
+    }
+
     /// Like [`Self::version`], but also searches the other contexts.
     pub(super) fn version_in_namesakes(
         self,
@@ -153,7 +164,7 @@ impl<'a> View<'a> {
         version: Option<i32>,
         deleted: Deleted,
     ) -> Result<&'a SchemaVersion, ApiError> {
-        let mut others = self.state.namesakes(subject).skip(1);
+        let mut others = self.namesakes(subject).skip(1);
         self.version(subject, version, deleted).or_else(|error| {
             others.find_map(|other| self.version(other, version, deleted).ok()).ok_or(error)
         })
@@ -195,10 +206,21 @@ impl<'a> View<'a> {
     }
 
     /// Returns a version with this id. `scope` tells its context: that of the subject with this
-    /// name which has the id, or else the default one. Rights never change the context.
+    /// name which has the id, or else the default one. Rights never change the context, and
+    /// neither do lost records: if they may have named another one, the id is not found.
     pub(super) fn by_id(self, id: SchemaId, scope: &str) -> Result<&'a SchemaVersion, ApiError> {
         let in_subject = self.state.version_in_namesakes(scope, id);
         let context = names::context_of(scope);
+        if let SchemaId::Number(number) = id
+            && context == DEFAULT_CONTEXT
+            && !names::is_context(scope)
+            && in_subject.map_or_else(
+                || self.state.may_have_lost_in_named_context(number),
+                |found| self.state.may_have_lost_in_earlier_namesake(scope, found),
+            )
+        {
+            return Err(errors::id_in_doubt(number, scope));
+        }
         let found = match (in_subject, id) {
             (Some(version), _) if self.may_read(version) => Some(version),
             (Some(version), _) => {

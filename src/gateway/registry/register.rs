@@ -236,7 +236,7 @@ impl WantedVersion {
 impl Wanted {
     /// Without an id, only a request for the next version adds a schema again.
     fn is_met_by(self, state: &State, found: &SchemaVersion) -> bool {
-        let last = state.versions(&found.subject).next_back().map(|last| last.version);
+        let last = state.last_version_number(&found.subject);
         let is_version_met = match (self.id, self.version) {
             (_, WantedVersion::Any) | (Some(_), WantedVersion::Latest) => true,
             (Some(_), WantedVersion::Number(version)) => version == found.version,
@@ -341,7 +341,7 @@ fn skip_before(state: &State, new: &SchemaVersion) -> Option<Record> {
 }
 
 fn assign_version(state: &State, subject: &str, wanted: Wanted) -> Result<i32, ApiError> {
-    let last = state.versions(subject).next_back().map_or(0, |last| last.version);
+    let last = state.last_version_number(subject).unwrap_or(0);
     match (wanted.id, wanted.version) {
         (Some(id), WantedVersion::Number(version)) => match state.version(subject, version) {
             Some(old) if old.id != id => Err(errors::not_permitted(format_args!(

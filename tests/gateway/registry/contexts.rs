@@ -138,3 +138,19 @@ fn an_alias_stands_for_its_subject_except_in_settings() {
     put(&client, "/config/a", json!({ "alias": null })).ok();
     assert_eq!(client.get("/subjects/a/versions").error(), (404, 40401));
 }
+
+#[test]
+fn an_alias_in_a_context_is_followed_for_versions_look_ups_and_examples() {
+    let (_broker, client) = start(&[]);
+    id_of(&client, ":.lab:real", &avro(json!("int")));
+    put(&client, "/config/:.lab:t-value", json!({ "alias": "real" })).ok();
+    for reply in [
+        client.get("/subjects/t-value/versions/latest"),
+        client.get("/subjects/t-value/versions/1"),
+        post(&client, "/subjects/t-value", &avro(json!("int"))),
+    ] {
+        assert_eq!(reply.ok()["subject"], ":.lab:real");
+    }
+    assert!(!client.get("/api/v1/topics/t/example").ok()["value"].is_null());
+    assert_eq!(client.get("/subjects/:.other:t-value/versions/1").error(), (404, 40401));
+}

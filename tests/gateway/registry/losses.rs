@@ -66,6 +66,14 @@ fn check_notes(broker: &TestBroker) -> String {
     serde_json::from_str::<Value>(&report).unwrap()["notes"].to_string()
 }
 
+/// Restarts the broker without the batch that has the last occurrence of `text`.
+fn lose(broker: &TestBroker, client: &Client, text: &str) {
+    append(client, "{\"keytype\":\"NOOP\",\"magic\":0}\tnull");
+    broker.stop().unwrap();
+    flip_bit(broker.data_dir(), text);
+    broker.restart().unwrap();
+}
+
 /// Registers the ids 1 to 3 at the offsets 0 to 2, and damages the last of them.
 fn stopped_with_damage() -> (TestBroker, Client) {
     let (broker, client) = start(&[]);
@@ -85,7 +93,7 @@ fn assert_id_3_is_skipped(broker: &TestBroker, client: &Client) {
         assert!(probe(client).contains(&format!("{LOSS} (offsets 2)")), "{}", probe(client));
     }
     assert_eq!(client.get("/schemas/ids/3").error(), (404, 40403));
-    assert_eq!(id_of(client, ":.lab:s", &fixed(1)), 2);
+    assert_eq!(id_of(client, ":.lab:s", &fixed(1)), 4);
 }
 
 #[test]
@@ -106,7 +114,7 @@ fn the_id_of_a_record_that_a_repair_has_dropped_is_not_issued_again_but_can_be_i
     broker.compact("_schemas").unwrap();
     broker.restart().unwrap();
     assert_eq!(id_of(&client, "next", &fixed(7)), 7);
-    assert_eq!(id_of(&client, ":.other:s", &fixed(1)), 2);
+    assert_eq!(id_of(&client, ":.other:s", &fixed(1)), 4);
     super::put(&client, "/mode/victim", json!({ "mode": "IMPORT" })).ok();
     assert_eq!(id_of(&client, "victim", &with(fixed(3), "id", 3)), 3);
 }
@@ -155,7 +163,7 @@ fn settings_that_refuse_writes_are_reported_without_a_write() {
 
     for (topic, text) in [
         (Topic::new("_schemas", 1), "set its cleanup.policy to compact"),
-        (Topic::new("_schemas", 2).set("cleanup.policy", "compact"), "more than one partition"),
+        (Topic::new("_schemas", 2).set("cleanup.policy", "compact"), "loses all schemas"),
     ] {
         let broker = builder(&[]).topic_with(topic).start().unwrap();
         await_probe(&Client::of(&broker), text, true);
@@ -211,4 +219,98 @@ fn a_registration_restores_a_deleted_record_whose_text_is_still_cached() {
     assert_eq!(id_of(&client, "s", &fixed(1)), 1);
     broker.restart().unwrap();
     assert_eq!(client.get("/subjects/s/versions/1").ok()["id"], 1);
+}
+
+#[test]
+fn the_number_of_a_lost_version_that_a_schema_refers_to_is_left_for_its_import() {
+    let (broker, client) = start(&[]);
+    let lost = avro(json!({ "type": "fixed", "name": "f", "size": 1, "doc": "victim" }));
+    let references = json!([{ "name": "f", "subject": "target", "version": 1 }]);
+    assert_eq!(id_of(&client, "target", &lost), 1);
+    assert_eq!(id_of(&client, "referrer", &with(avro(json!(["f"])), "references", references)), 2);
+    lose(&broker, &client, "victim");
+
+    let resolved = || client.get("/subjects/referrer/versions/1/schema?format=resolved");
+    assert_eq!(register(&client, "target", &with(fixed(2), "version", 1)).error(), (422, 42201));
+    assert_eq!(register(&client, "target", &fixed(2)).ok()["version"], 2);
+    assert_ne!(resolved().status, 200);
+    super::put(&client, "/mode/target?force=true", json!({ "mode": "IMPORT" })).ok();
+    assert_eq!(id_of(&client, "target", &with(with(lost, "id", 1), "version", 1)), 1);
+    assert_eq!(resolved().json()[0]["size"], 1);
+}
+
+#[test]
+fn the_default_context_does_not_stand_in_for_a_lost_schema_of_another() {
+    let (broker, client) = start(&[]);
+    for size in 1..=5 {
+        id_of(&client, &format!("s{size}"), &fixed(size));
+    }
+    assert_eq!(id_of(&client, ":.lab:victim", &fixed(9)), 1);
+    lose(&broker, &client, "victim");
+
+    assert_eq!(client.get("/schemas/ids/1?subject=victim").error(), (404, 40403));
+    // The last id is higher than any that two lost records can have had in a new context.
+    for query in ["1", "1?subject=s1", "1?subject=:.:", "5?subject=unknown"] {
+        client.get(&format!("/schemas/ids/{query}")).ok();
+    }
+    super::put(&client, "/mode/:.lab:", json!({ "mode": "IMPORT" })).ok();
+    id_of(&client, ":.lab:victim", &with(fixed(9), "id", 1));
+    assert_eq!(client.get("/schemas/ids/1?subject=victim").ok()["subject"], ":.lab:victim");
+}
+
+#[test]
+fn a_subject_in_another_context_does_not_stand_in_for_a_lost_version() {
+    let (broker, client) = start(&[]);
+    assert_eq!(id_of(&client, "s", &avro(json!("float"))), 1);
+    assert_eq!(id_of(&client, "s", &avro(json!("double"))), 2);
+    assert_eq!(id_of(&client, ":.lab:s", &fixed(1)), 1);
+    lose(&broker, &client, "float");
+    assert_eq!(client.get("/schemas/ids/1?subject=s").error(), (404, 40403));
+    client.get("/schemas/ids/1?subject=:.lab:s").ok();
+}
+
+/// Confluent's registry deletes a schema with a tombstone and nothing else.
+#[test]
+fn a_lost_id_above_ids_that_compaction_has_removed_is_not_issued_again() {
+    let (broker, client) = start_with_topic(&[("log.cleaner.delete.retention.ms", "0")]);
+    for (subject, id) in [("kept", 1), ("b", 2), ("c", 3), ("victim", 4)] {
+        append(&client, &line(subject, 1, json!({ "id": id, "schema": fixed(id)["schema"] })));
+    }
+    for subject in ["b", "c"] {
+        append(&client, &line(subject, 1, json!(null)));
+    }
+    broker.compact("_schemas").unwrap();
+    assert!(!dump(&client).contains(r#""id":3"#));
+    lose(&broker, &client, "victim");
+    assert_eq!(id_of(&client, "next", &fixed(5)), 5);
+}
+
+#[test]
+fn damage_that_the_read_of_a_text_meets_stays_in_the_note() {
+    let (broker, client) = start_with_topic(&[SMALL_BUDGET]);
+    let subjects = ["first", "second", "third"];
+    for (subject, size) in subjects.into_iter().zip(1..) {
+        id_of(&client, subject, &fixed(size));
+    }
+    evict_texts(&client, 100);
+    subjects.into_iter().for_each(|subject| flip_bit(broker.data_dir(), subject));
+
+    for (id, offsets) in [(3, "2"), (1, "0, 2"), (2, "0 to 2")] {
+        assert_eq!(client.get(&format!("/schemas/ids/{id}")).status, 503);
+        assert_eq!(id_of(&client, subjects[id - 1], &fixed(id)), id as i64);
+        let note = format!("{LOSS} (offsets {offsets}); schemas, configs and modes");
+        assert!(probe(&client).contains(&note), "{}", probe(&client));
+    }
+}
+
+/// The write-ahead journal has a copy of the record.
+#[test]
+fn a_damaged_last_record_is_no_torn_tail_whatever_the_default_durability_is() {
+    let (broker, client) = start(&[("highwater.durability", "os")]);
+    assert_eq!([id_of(&client, "kept", &fixed(1)), id_of(&client, "victim", &fixed(2))], [1, 2]);
+    broker.crash().unwrap();
+    flip_bit(broker.data_dir(), "victim");
+    broker.restart().unwrap();
+    assert_eq!(id_of(&client, "next", &fixed(3)), 3);
+    assert_eq!(client.get("/schemas/ids/2").ok()["subject"], "victim");
 }

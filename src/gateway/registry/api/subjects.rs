@@ -90,8 +90,7 @@ pub(super) async fn look_up_schema(
     let deleted = query.deleted.filter();
     let (submission, _) = request.split(&normalize)?;
     let namesakes = registry.query(&session, |view| {
-        let existing =
-            view.state.namesakes(&subject).filter(|name| view.versions(name, deleted).is_ok());
+        let existing = view.namesakes(&subject).filter(|name| view.versions(name, deleted).is_ok());
         Ok(Vec::from_iter(existing.map(String::from)))
     });
     let mut first_error = None;

@@ -129,7 +129,8 @@ impl Registry {
         let note = (!lost.is_empty()).then(|| {
             format!(
                 "{TOPIC} no longer has a readable record of these schemas: {}; register each \
-                 text again before a restart, which keeps its id, or delete its versions",
+                 text again to keep its id, before the registry reloads the topic or the broker \
+                 restarts, or delete its versions",
                 Vec::from_iter(lost.keys().map(name)).join(", ")
             )
         });
@@ -140,8 +141,8 @@ impl Registry {
         let losses = &self.state().losses;
         (!losses.is_empty()).then(|| {
             format!(
-                "records of {TOPIC} are lost (offsets {losses}); schemas may be missing, and new \
-                 ids skip those that the lost records may have had"
+                "records of {TOPIC} are lost (offsets {losses}); schemas, configs and modes may \
+                 be missing, and new ids skip those that the lost records may have had"
             )
         })
     }

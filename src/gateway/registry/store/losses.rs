@@ -1,8 +1,10 @@
 //! The offsets of `_schemas` whose records are lost, and the ids that they may have had. Pure.
 //!
 //! A record raises the highest id of its context by at most one, unless it is an import. So an id
-//! is unused if it exceeds the highest known one by more than the number of lost offsets. That
-//! follows from the log alone, which makes it the same after a restart and on every broker.
+//! is unused if it exceeds the highest known one by more than the number of lost offsets, and also
+//! exceeds the number of offsets up to the last lost one: another registry leaves no trace of the
+//! ids that it has deleted. That follows from the log alone, which makes it the same after a
+//! restart and on every broker.
 
 use std::fmt;
 use std::iter::once;
@@ -10,7 +12,7 @@ use std::ops::Range;
 
 use highwater_types::Offset;
 
-/// Further ranges are merged with the last one, which overestimates the loss.
+/// Further ranges are merged with a neighbour, which overestimates the loss.
 const RANGES_MAX: usize = 1_000;
 
 /// The most ids that are skipped for one range. A repair can cover far more offsets than a registry
@@ -32,15 +34,18 @@ impl Losses {
         self.log_start_offset = self.log_start_offset.max(offset);
     }
 
-    /// `offsets` must not start before a range that was added earlier.
     pub(super) fn add(&mut self, offsets: Range<Offset>) {
-        let is_full = self.ranges.len() >= RANGES_MAX;
-        match self.ranges.last_mut() {
-            Some(last) if is_full || last.end >= offsets.start.get() => {
-                last.end = last.end.max(offsets.end.get());
-            }
-            _ => self.ranges.push(offsets.start.get()..offsets.end.get()),
+        let new = offsets.start.get()..offsets.end.get();
+        let first = self.ranges.partition_point(|range| range.end < new.start);
+        let mut replaced = first..self.ranges.partition_point(|range| range.start <= new.end);
+        if replaced.is_empty() && self.ranges.len() >= RANGES_MAX {
+            replaced = first.saturating_sub(1)..first.max(1);
         }
+        let merged = self
+            .ranges
+            .drain(replaced.clone())
+            .fold(new, |merged, old| merged.start.min(old.start)..merged.end.max(old.end));
+        self.ranges.insert(replaced.start, merged);
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -54,15 +59,20 @@ impl Losses {
     /// The highest id that a context may have issued. `max_id` covers the records before the offset
     /// `covered_end`, and all readable ones.
     pub(super) fn highest_possible_id(&self, max_id: i32, covered_end: i64) -> i64 {
-        let ids_of = |range: Range<i64>| (range.end - range.start).min(IDS_PER_RANGE_MAX);
-        let after_known =
-            i64::from(max_id) + self.ranges_from(covered_end).map(ids_of).sum::<i64>();
+        let after_known = i64::from(max_id) + self.id_count_from(covered_end);
+        let lost_end = self.ranges_from(covered_end).last().map_or(0, |range| range.end);
+        let highest = after_known.max(id_count(0..lost_end));
         if self.log_start_offset <= covered_end {
-            return after_known;
+            return highest;
         }
         // The start of the log may have had the only trace of an earlier skip. Each of its offsets
         // then stands for one id that was issued and one that was skipped.
-        after_known.max(2 * ids_of(0..self.log_start_offset))
+        highest.max(2 * id_count(0..self.log_start_offset))
+    }
+
+    /// The most ids that the lost records from the offset `first` on have issued.
+    pub(super) fn id_count_from(&self, first: i64) -> i64 {
+        self.ranges_from(first).map(id_count).sum()
     }
 
     fn ranges_from(&self, first: i64) -> impl Iterator<Item = Range<i64>> {
@@ -81,4 +91,8 @@ impl fmt::Display for Losses {
         f.write_str(&Vec::from_iter(names.by_ref().take(NAMED_RANGES_MAX)).join(", "))?;
         if names.next().is_some() { f.write_str(" and more") } else { Ok(()) }
     }
+}
+
+fn id_count(offsets: Range<i64>) -> i64 {
+    (offsets.end - offsets.start).min(IDS_PER_RANGE_MAX)
 }

@@ -145,7 +145,13 @@ impl Registry {
                 Err(error) if error.error_code == OFFSET_OUT_OF_RANGE => return Ok(None),
                 // A damaged batch.
                 Err(ApiError { next_offset: Some(next), .. }) => {
-                    if extent == Extent::Record || next <= offset.get() {
+                    if next <= offset.get() {
+                        return Ok(None);
+                    }
+                    // The reader has passed this offset, so only a later load would notice.
+                    if extent == Extent::Record {
+                        self.state.write().losses.add(offset..Offset::new(next));
+                        self.report_losses();
                         return Ok(None);
                     }
                     offset = Offset::new(next);

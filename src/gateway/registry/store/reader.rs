@@ -43,7 +43,7 @@ pub(super) struct Progress {
     pub(super) stale: Option<Stale>,
 }
 
-/// Whoever holds it may change the state.
+/// Whoever holds it may change the state. Others only add the losses that they find.
 #[derive(Debug)]
 pub(super) struct Reader {
     memory: BytePermit,

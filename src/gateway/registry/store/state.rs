@@ -64,6 +64,16 @@ impl State {
         position(versions, version).ok().map(|index| &versions[index])
     }
 
+    /// The highest number in use. That of a lost version counts if a schema refers to it, because
+    /// another schema under that number would change how the referrer decodes its data.
+    pub(crate) fn last_version_number(&self, subject: &str) -> Option<i32> {
+        let bound = |subject: String| (subject, i32::MIN, Box::<str>::from(DEFAULT_CONTEXT), 0);
+        let mut entries =
+            self.referrers.range(bound(subject.into())..bound(format!("{subject}\0")));
+        let referenced = entries.next_back().map(|(_, version, ..)| *version);
+        self.versions(subject).next_back().map(|last| last.version).max(referenced)
+    }
+
     /// The subjects that start with `prefix`, in order.
     pub(crate) fn subjects<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Arc<str>> {
         let following = self.subjects.range::<str, _>((Included(prefix), Unbounded));
@@ -78,6 +88,33 @@ impl State {
     /// The id for a new schema; `None` if the highest possible one may have been used.
     pub(crate) fn next_id(&self, context: &str) -> Option<i32> {
         self.ids(context).next_id(&self.losses)
+    }
+
+    /// Whether lost records may have given `id` to a subject outside of the default context. They
+    /// may have been all the records of a context.
+    pub(crate) fn may_have_lost_in_named_context(&self, id: i32) -> bool {
+        let mut named = self.contexts.iter().filter(|(context, _)| *context != DEFAULT_CONTEXT);
+        !self.losses.is_empty()
+            && (i64::from(id) <= self.losses.id_count_from(0)
+                || named.any(|(_, ids)| ids.may_have_issued(id, &self.losses)))
+    }
+
+    /// Whether one of the [namesakes](Self::namesakes) that are searched before `found` is in a
+    /// context that may have lost the id of `found`.
+    pub(crate) fn may_have_lost_in_earlier_namesake(
+        &self,
+        subject: &str,
+        found: &SchemaVersion,
+    ) -> bool {
+        let may_have_lost = |namesake: &str| {
+            let ids = self.ids(names::context_of(namesake));
+            self.subjects.contains_key(namesake)
+                && ids.definition(found.id).is_none()
+                && ids.reservation(found.id).is_none()
+                && ids.may_have_issued(found.id, &self.losses)
+        };
+        let mut earlier = self.namesakes(subject).take_while(|name| **name != *found.subject);
+        !self.losses.is_empty() && earlier.any(may_have_lost)
     }
 
     /// The contexts other than the default one that have a record or a schema, in order.
@@ -97,6 +134,14 @@ impl State {
         let is_qualified = names::context_of(subject) != DEFAULT_CONTEXT;
         let others = self.in_contexts.get(subject).filter(|_| !is_qualified);
         once(subject).chain(others.into_iter().flatten().map(|other| &**other))
+    }
+
+    /// The subjects for which the aliases named `subject` in other contexts stand, unless `subject`
+    /// names a context.
+    pub(crate) fn alias_targets(&self, subject: &str) -> impl Iterator<Item = &str> + use<'_> {
+        let aliases = self.aliases_in_contexts.get(subject);
+        let aliases = aliases.filter(|_| names::context_of(subject) == DEFAULT_CONTEXT);
+        aliases.into_iter().flat_map(BTreeMap::values).map(String::as_str)
     }
 
     /// The versions with this id, ordered by subject.
@@ -140,9 +185,7 @@ impl State {
         subject: &str,
         id: SchemaId,
     ) -> Option<&SchemaVersion> {
-        let aliases = self.aliases_in_contexts.get(subject);
-        let aliases = aliases.filter(|_| names::context_of(subject) == DEFAULT_CONTEXT);
-        let targets = aliases.into_iter().flat_map(BTreeMap::values).map(String::as_str);
+        let targets = self.alias_targets(subject);
         self.namesakes(subject).chain(targets).find_map(|subject| {
             let mut ids = numbers(self.ids(names::context_of(subject)), id);
             ids.find_map(|id| self.version_with_id(subject, id))

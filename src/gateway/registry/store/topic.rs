@@ -42,7 +42,10 @@ impl Registry {
     pub(super) fn topic_problem(&self) -> Option<&'static str> {
         let metadata = self.session.metadata();
         if metadata.topic_for_describe(TopicRef::Name(TOPIC))?.partitions.len() > 1 {
-            return Some("has more than one partition; create it again with one");
+            return Some(
+                "has more than one partition; create it again with one, which loses all schemas \
+                 and starts ids at 1 unless you copy its records",
+            );
         }
         let deletes = self.session.cleanup_policy(TOPIC)?.delete;
         deletes.then_some("would lose schemas to retention; set its cleanup.policy to compact")

@@ -16,10 +16,15 @@ use super::model::Text;
 use super::record::Record;
 use super::{Registry, TOPIC, TextError};
 
-/// `flush.messages` makes writes durable whatever `highwater.durability` is. JSON's escapes can
-/// make a record several times as large as its schema.
-const CONFIGS: [(&str, &str); 3] =
-    [("cleanup.policy", "compact"), ("flush.messages", "1"), ("max.message.bytes", "8388608")];
+/// `flush.messages` makes writes durable, also in Kafka. Without `highwater.durability=fsync`,
+/// recovery truncates a damaged last batch as a torn tail, and its id would be reused.
+/// JSON's escapes can make a record several times as large as its schema.
+const CONFIGS: [(&str, &str); 4] = [
+    ("cleanup.policy", "compact"),
+    ("flush.messages", "1"),
+    ("highwater.durability", "fsync"),
+    ("max.message.bytes", "8388608"),
+];
 
 /// How long a write waits for earlier records to be synced or committed.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
