@@ -153,3 +153,16 @@ fn a_primary_does_not_mirror_its_own_standby() {
     primary.await_error("t", "MIRRORING", "this broker's standby");
     assert!(primary.try_run("topic describe t").is_err());
 }
+
+#[test]
+fn a_log_that_starts_later_than_the_source_is_copied_anew() {
+    for before in ["1", "end"] {
+        let source = Node::with_topic();
+        source.produce("t", &["a", "b"]);
+        let mirror = source.mirror();
+        mirror.run("mirror stop");
+        mirror.run(&format!("topic trim t --before {before} --execute"));
+        mirror.run("mirror start --truncate");
+        mirror.await_copy_of(&source);
+    }
+}
