@@ -7,7 +7,6 @@ All servers listen on loopback. Uses HIGHWATER_BIN, or else builds the release b
 Kafka 4.4 and 2.8 with Maven, confluent-kafka and Debian's etcd.
 """
 
-import argparse
 import time
 from collections.abc import Callable
 from contextlib import ExitStack
@@ -15,6 +14,7 @@ from functools import partial
 from pathlib import Path
 
 from harness import etcd, kafka_zookeeper
+from harness.cases import parse_cases
 from harness.consumers import CONSUMERS
 from harness.exactly_once import STREAMS
 from harness.script import progress
@@ -38,15 +38,7 @@ INSTALLERS: dict[str, list[Callable[[], object]]] = {
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(
-        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
-    )
-    parser.add_argument("cases", nargs="*", metavar="CASE", help=", ".join(CASES))
-    parser.add_argument("--keep", action="store_true", help="keep the logs after a pass")
-    options = parser.parse_args()
-    if unknown := set(options.cases) - set(CASES):
-        parser.error(f"unknown cases: {', '.join(sorted(unknown))}")
-    names = options.cases or list(CASES)
+    names, keep = parse_cases(__doc__, CASES)
     # The installers need the caller's proxy settings, which the cases run without.
     install()
     for name in names:
@@ -55,7 +47,7 @@ def main() -> None:
     for name in names:
         progress(name)
         began = time.monotonic()
-        run_in_work_directory(partial(run_case, name), options.keep)
+        run_in_work_directory(partial(run_case, name), keep)
         progress(f"{name}: {time.monotonic() - began:.0f} s")
 
 

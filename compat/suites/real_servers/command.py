@@ -8,13 +8,13 @@ confluent-kafka, Debian's etcd and nginx, MinIO with micromamba and Azurite with
 etcd 3.6 with Go.
 """
 
-import argparse
 from collections.abc import Callable
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
 from harness import azurite, etcd, nginx
+from harness.cases import parse_cases
 from harness.script import progress
 
 from suites.tiering.command import run_in_work_directory
@@ -29,19 +29,12 @@ CHECKS: dict[str, Callable[[ExitStack, Path], None]] = {
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(
-        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
-    )
-    parser.add_argument("checks", nargs="*", metavar="CHECK", help=", ".join(CHECKS))
-    parser.add_argument("--keep", action="store_true", help="keep the logs after a pass")
-    options = parser.parse_args()
-    if unknown := set(options.checks) - set(CHECKS):
-        parser.error(f"unknown checks: {', '.join(sorted(unknown))}")
+    names, keep = parse_cases(__doc__, CHECKS)
     # The installers need the caller's proxy settings, which the checks run without.
     install()
-    for name in options.checks or CHECKS:
+    for name in names:
         progress(name)
-        run_in_work_directory(partial(run_check, name), options.keep)
+        run_in_work_directory(partial(run_check, name), keep)
 
 
 def run_check(name: str, work: Path) -> None:
