@@ -60,6 +60,7 @@ pub fn describe_topic(layers: Layers<'_>, overrides: &Overrides) -> Vec<Describe
     let implies_append_time = Delivery::of(overrides) != Delivery::Immediate;
     let describe = |row: &'static Setting| {
         let mut config = topic_setting(layers, overrides, row);
+        config.read_only |= row.name.starts_with(crate::mirror::STATE_PREFIX);
         if implies_append_time && row.name == "message.timestamp.type" {
             config.value = Some("LogAppendTime".to_owned());
         }

@@ -5,16 +5,27 @@
 use highwater_records::format::leader_epochs::EpochStart;
 use highwater_types::{LeaderEpoch, Offset};
 
+use crate::divergence_mark::DivergenceMark;
+
 /// Leader epochs with their start offsets; both increase strictly.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct LeaderEpochCache {
     entries: Vec<EpochStart>,
+    diverged: Box<[DivergenceMark]>,
 }
 
 impl LeaderEpochCache {
     /// From a checkpoint, whose decoder has verified the order.
     pub(super) fn new(entries: Vec<EpochStart>) -> Self {
-        Self { entries }
+        Self { entries, diverged: Box::default() }
+    }
+
+    pub(super) fn with_marks(self, marks: &[DivergenceMark]) -> Self {
+        Self { diverged: marks.into(), ..self }
+    }
+
+    fn with_entries(&self, entries: impl Iterator<Item = EpochStart>) -> Self {
+        Self { entries: entries.collect(), diverged: self.diverged.clone() }
     }
 
     pub(super) fn entries(&self) -> &[EpochStart] {
@@ -35,7 +46,7 @@ impl LeaderEpochCache {
     pub(super) fn with_epoch(&self, epoch: LeaderEpoch, start: Offset) -> Self {
         debug_assert!(self.is_newer(epoch));
         let before = self.entries.iter().filter(|entry| entry.start < start);
-        Self { entries: before.copied().chain([EpochStart { epoch, start }]).collect() }
+        self.with_entries(before.copied().chain([EpochStart { epoch, start }]))
     }
 
     /// Adds the epoch of a stored batch if it is newer. No checksum covers that field, so an epoch
@@ -55,13 +66,20 @@ impl LeaderEpochCache {
         let first = self.entries.partition_point(|entry| entry.start <= start).saturating_sub(1);
         let kept = self.entries.iter().skip(first).filter(|entry| entry.start < end);
         let moved = kept.map(|entry| EpochStart { start: entry.start.max(start), ..*entry });
-        Self { entries: moved.collect() }
+        self.with_entries(moved)
     }
 
     /// The epoch in which `offset` was written.
     pub(super) fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
         let after = self.entries.partition_point(|entry| entry.start <= offset);
         after.checked_sub(1).map(|index| self.entries[index].epoch)
+    }
+
+    /// A mark does not count once the log has records of its epoch.
+    fn diverged_at(&self, epoch: LeaderEpoch) -> Option<Offset> {
+        let marks = self.diverged.iter().filter(|mark| mark.epoch == epoch);
+        let offset = marks.map(|mark| mark.offset).min()?;
+        self.entries.iter().all(|entry| entry.epoch != epoch).then_some(offset)
     }
 
     /// Returns the largest known epoch at or below `epoch`, and its end offset (Kafka's
@@ -73,6 +91,11 @@ impl LeaderEpochCache {
         log_end_offset: Offset,
     ) -> Option<(LeaderEpoch, Offset)> {
         let latest = self.latest()?;
+        if let Some(offset) = self.diverged_at(epoch) {
+            let offset = offset.min(log_end_offset);
+            let before = self.epoch_at(offset.plus(-1)).map_or(epoch, |before| before.min(epoch));
+            return Some((before, offset));
+        }
         if epoch == LeaderEpoch::NONE || epoch > latest {
             return None;
         }

@@ -23,6 +23,7 @@
 
 pub mod compaction;
 pub mod compat;
+mod divergence_mark;
 mod error;
 mod leader_epochs;
 mod loss;

@@ -7,8 +7,9 @@ use std::io;
 
 use highwater_env::OpenMode;
 use highwater_storage::quarantine;
-use highwater_types::Offset;
+use highwater_types::{LeaderEpoch, Offset};
 
+use crate::divergence_mark::{self, DivergenceMark};
 use crate::recovery::partition_directory::create_empty_segment;
 use crate::round_mark;
 use crate::schedule::is_index_file;
@@ -55,6 +56,16 @@ impl Log {
             position: position_of(segment, self.view.segment_len(number), end)?,
             end,
         })
+    }
+
+    /// Records that the epochs from `offset` on, up to the partition's `leader_epoch`, belong to
+    /// another history than the records that will follow. Takes effect when the log is opened
+    /// again. Blocks.
+    pub fn mark_divergence(&self, offset: Offset, leader_epoch: LeaderEpoch) -> io::Result<()> {
+        let removed = self.leader_epoch_cache.truncated(offset, self.log_end_offset);
+        let epochs = removed.entries().iter().map(|entry| entry.epoch).chain([leader_epoch]);
+        let marks: Vec<_> = epochs.map(|epoch| DivergenceMark { epoch, offset }).collect();
+        divergence_mark::write_all(self.env.files.as_ref(), &self.directory, &marks)
     }
 
     /// The log must be closed and is not used again. The journal must hold none of its batches, and

@@ -12,7 +12,7 @@ use highwater_kafka_client::ClusterOptions;
 use highwater_observe::warn;
 use highwater_security::{ClientProperties, ClientSecurity};
 
-use crate::patterns::{Patterns, Selection};
+use crate::patterns::{ALL, INTERNAL, Patterns, Selection};
 
 /// For connecting, for each response, and for retries while a leader moves.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -20,10 +20,12 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug)]
 pub struct MirrorConfig {
     pub(crate) source: ClusterOptions,
-    topics: Selection,
+    pub(crate) topics: Selection,
     pub(crate) groups: Selection,
     pub(crate) excluded_configs: Patterns,
     pub(crate) copies_acls: bool,
+    /// The keys of the file that have no effect, as far as they may be shown.
+    pub(crate) unused_keys: Vec<String>,
 }
 
 type Properties = BTreeMap<String, String>;
@@ -44,7 +46,7 @@ impl MirrorConfig {
         let ineffective: Vec<_> = security.ineffective().collect();
         let bootstrap =
             properties.remove("bootstrap.servers").filter(|list| !list.trim().is_empty());
-        let config = Self {
+        Ok(Self {
             source: ClusterOptions {
                 bootstrap: bootstrap.ok_or("bootstrap.servers is missing")?,
                 client_id: properties.remove("client.id").unwrap_or("highwater-mirror".to_owned()),
@@ -54,7 +56,7 @@ impl MirrorConfig {
                 ),
                 memory: None,
             },
-            topics: selection(&mut properties, "topics", "__.*")?,
+            topics: selection(&mut properties, "topics", INTERNAL)?,
             groups: selection(&mut properties, "groups", "")?,
             excluded_configs: patterns(&mut properties, "topic.properties.exclude", "")?,
             copies_acls: match properties.remove("acls.include").as_deref().map(str::trim) {
@@ -62,9 +64,8 @@ impl MirrorConfig {
                 Some("") => false,
                 Some(_) => return Err("acls.include must be .* or empty".to_owned()),
             },
-        };
-        report_unused(properties.into_keys().chain(ineffective))?;
-        Ok(config)
+            unused_keys: check_unused(properties.into_keys().chain(ineffective))?,
+        })
     }
 
     pub(crate) fn selects_topic(&self, name: &str) -> bool {
@@ -74,18 +75,22 @@ impl MirrorConfig {
 
 fn selection(properties: &mut Properties, kind: &str, excluded: &str) -> Result<Selection, String> {
     Ok(Selection {
-        include: patterns(properties, &format!("{kind}.include"), ".*")?,
+        include: patterns(properties, &format!("{kind}.include"), ALL)?,
         exclude: patterns(properties, &format!("{kind}.exclude"), excluded)?,
     })
 }
 
 fn patterns(properties: &mut Properties, key: &str, default: &str) -> Result<Patterns, String> {
     let list = properties.remove(key).unwrap_or(default.to_owned());
+    if list.contains(['"', '\'']) || list.contains(" #") || list.contains("\t#") {
+        return Err(format!("{key}: quotes or a comment would be a part of the pattern: {list}"));
+    }
     Patterns::parse([list.as_str()]).map_err(|reason| format!("{key}: {reason}"))
 }
 
 /// Other properties of clients are tolerated, but a misspelled selection would copy too much.
-fn report_unused(keys: impl Iterator<Item = String>) -> Result<(), String> {
+fn check_unused(keys: impl Iterator<Item = String>) -> Result<Vec<String>, String> {
+    let mut unused = Vec::new();
     let is_plain = |letter: char| letter.is_ascii_lowercase() || ".-_".contains(letter);
     for key in keys {
         let lowercase = key.to_lowercase();
@@ -100,8 +105,9 @@ fn report_unused(keys: impl Iterator<Item = String>) -> Result<(), String> {
         // What does not look like a key may be a part of a password or of a private key.
         let key = if key.chars().all(is_plain) { &key } else { "[hidden]" };
         warn!(key, "a property in the mirror's file has no effect");
+        unused.push(key.to_owned());
     }
-    Ok(())
+    Ok(unused)
 }
 
 #[cfg(test)]
@@ -126,6 +132,8 @@ mod tests {
         for line in [
             ("bootstrap.servers", " "),
             ("topics.include", "*"),
+            ("topics.exclude", "\"pii\""),
+            ("groups.exclude", "test # not needed"),
             ("topic.include", "orders"),
             ("group.exclude", "test"),
             ("TOPICS_EXCLUDE", "test"),

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use highwater_broker::mirror::{Destination, DestinationError, MirrorRules};
-use highwater_config::mirror::{MirrorState, MirroredTopic};
+use highwater_config::mirror::{MirrorState, MirroredTopic, STOPPED_SOURCE};
 use highwater_env::{Clock, SystemClock};
 use highwater_kafka_client::ClusterOptions;
 use highwater_metadata::{ConfigResource, Image, Topic};
@@ -22,6 +22,9 @@ use crate::status::Status;
 /// first batch dropped as a duplicate. So the local ids jump by at least this, and at most 256
 /// times this. The step is random, because the source may have made one too.
 pub(crate) const PRODUCER_ID_STEP_MIN: i64 = 1 << 40;
+
+/// Stands for a source that has never been reached.
+pub(crate) const ANY_SOURCE: &str = "*";
 
 /// The part that the broker's threads read too.
 #[derive(Debug)]
@@ -59,7 +62,7 @@ impl Shared {
                 step_producer_ids(destination)?;
             }
         }
-        let is_discovering = AtomicBool::new(config.is_some() && !has_ended(&image, None));
+        let is_discovering = AtomicBool::new(config.is_some() && !has_ended(destination, None));
         Ok(Arc::new(Self { config, is_discovering, metrics: Arc::default() }))
     }
 }
@@ -82,10 +85,15 @@ impl MirrorRules for Shared {
 
 impl Context {
     pub(crate) fn new(destination: Destination, shared: Arc<Shared>) -> Self {
+        let mut status = Status::default();
+        let unused = shared.config.iter().flat_map(|config| &config.unused_keys);
+        let unused = unused.map(String::as_str).collect::<Vec<_>>().join(", ");
+        let note = Problem::other(&unused).during("these keys of the mirror's file have no effect");
+        status.set_note("file", (!unused.is_empty()).then(|| note.to_string()));
         Self {
             destination,
             shared,
-            status: RefCell::default(),
+            status: RefCell::new(status),
             assignment: watch::Sender::new(()),
             leaders_stale: Notify::new(),
             timers: SystemClock::default(),
@@ -113,8 +121,20 @@ impl Context {
     /// Ends or resumes the discovery, after the state of topics has changed.
     pub(crate) fn update_discovery(&self) {
         let source = self.status.borrow().source_cluster_id.clone();
-        let has_ended = has_ended(&self.destination.image(), source.as_deref());
+        let has_ended = has_ended(&self.destination, source.as_deref());
         self.shared.is_discovering.store(self.config().is_some() && !has_ended, Ordering::Release);
+    }
+
+    /// Stores for which source the discovery ends once no topic is read-only. Unlike the states of
+    /// the topics, this outlasts their deletion.
+    pub(crate) fn set_stopped_source(&self, source: Option<&str>) -> Result<(), DestinationError> {
+        let changed =
+            self.destination.change_configs(&[ConfigResource::ClusterDefault], |_, all| {
+                all.remove(STOPPED_SOURCE);
+                all.extend(source.map(|source| (STOPPED_SOURCE.to_owned(), source.to_owned())));
+            });
+        self.update_discovery();
+        changed
     }
 
     pub(crate) fn timers(&self) -> &(dyn Clock + 'static) {
@@ -191,24 +211,23 @@ pub(crate) fn step_producer_ids(destination: &Destination) -> Result<(), Destina
     destination.skip_producer_ids(PRODUCER_ID_STEP_MIN + step)
 }
 
-pub(crate) fn state_of(image: &Image, topic: &TopicName) -> Option<MirroredTopic> {
-    MirroredTopic::of(image.configs.get(&ConfigResource::Topic(topic.clone()))?)
-}
-
 /// The topics that are or were mirrored, sorted by name.
 pub(crate) fn mirrored_topics(image: &Image) -> Vec<(Arc<Topic>, MirroredTopic)> {
     let topics = image.topics.values();
     let topics =
-        topics.filter_map(|topic| Some((Arc::clone(topic), state_of(image, &topic.name)?)));
+        topics.filter_map(|topic| Some((Arc::clone(topic), image.mirror_state(&topic.name)?)));
     let mut topics: Vec<_> = topics.collect();
     topics.sort_unstable_by(|a, b| a.0.name.cmp(&b.0.name));
     topics
 }
 
-/// True once topics of `source`, or of any source if it is unknown, have been stopped and no topic
-/// is left to mirror.
-fn has_ended(image: &Image, source: Option<&str>) -> bool {
+/// True once `source`, or any source if it is unknown, has been stopped and no topic is left to
+/// mirror.
+fn has_ended(destination: &Destination, source: Option<&str>) -> bool {
+    let image = destination.image();
     let states = || image.configs.values().filter_map(|overrides| MirroredTopic::of(overrides));
+    let stored = destination.configs().layers().text(STOPPED_SOURCE);
+    let mut stopped = states().map(|topic| topic.source_cluster_id).chain(stored);
     !states().any(|topic| topic.state.is_read_only())
-        && states().any(|topic| source.is_none_or(|source| topic.source_cluster_id == source))
+        && stopped.any(|id| id == ANY_SOURCE || source.is_none_or(|source| id == source))
 }

@@ -1,9 +1,17 @@
 //! Lists of regular expressions that match whole names.
 
+use std::collections::BTreeSet;
+
 use regex::{RegexSet, RegexSetBuilder};
+
+use crate::problem::Problem;
 
 /// Limits the memory of one compiled list.
 const COMPILED_BYTES_MAX: usize = 8 << 20;
+const PREFIX: &str = "^(?:";
+const SUFFIX: &str = ")$";
+pub(crate) const ALL: &str = ".*";
+pub(crate) const INTERNAL: &str = "__.*";
 
 #[derive(Clone, Debug)]
 pub(crate) struct Patterns(RegexSet);
@@ -28,7 +36,7 @@ impl Patterns {
                     format!("invalid pattern {pattern:?}: {}", reason.trim_start_matches("error: "))
                 },
             )?;
-            anchored.push(format!("^(?:{pattern})$"));
+            anchored.push(format!("{PREFIX}{pattern}{SUFFIX}"));
         }
         let set = RegexSetBuilder::new(anchored).size_limit(COMPILED_BYTES_MAX).build();
         set.map(Self).map_err(|error| error.to_string())
@@ -41,11 +49,36 @@ impl Patterns {
     pub(crate) fn matches(&self, name: &str) -> bool {
         self.0.is_match(name)
     }
+
+    /// The patterns that match none of `names`.
+    fn unmatched<'a>(&self, names: impl Iterator<Item = &'a str>) -> Vec<&str> {
+        let matched: BTreeSet<_> = names.flat_map(|name| self.0.matches(name)).collect();
+        let anchored = self.0.patterns().iter().enumerate();
+        let unmatched = anchored.filter(|(index, _)| !matched.contains(index));
+        unmatched.map(|(_, pattern)| &pattern[PREFIX.len()..pattern.len() - SUFFIX.len()]).collect()
+    }
 }
 
 impl Selection {
     pub(crate) fn contains(&self, name: &str) -> bool {
         self.include.matches(name) && !self.exclude.matches(name)
+    }
+
+    /// Names the patterns that are probably misspelled. `names` are those of the source.
+    pub(crate) fn note_unmatched<'a>(
+        &self,
+        kind: &str,
+        names: impl Iterator<Item = &'a str> + Clone,
+    ) -> Option<String> {
+        let lists = [("include", &self.include), ("exclude", &self.exclude)];
+        let unmatched = lists.into_iter().flat_map(|(key, patterns)| {
+            let unmatched = patterns.unmatched(names.clone()).into_iter();
+            let written = unmatched.filter(|pattern| ![ALL, INTERNAL].contains(pattern));
+            written.map(move |pattern| format!("{pattern} in {kind}s.{key}"))
+        });
+        let list = unmatched.collect::<Vec<_>>().join(", ");
+        let note = Problem::other(format!("no {kind} of the source matches {list}"));
+        (!list.is_empty()).then(|| note.to_string())
     }
 }
 

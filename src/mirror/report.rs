@@ -11,6 +11,8 @@ use crate::problem::Problem;
 use crate::status::Part;
 
 const INTERVAL_MAX: Duration = Duration::from_secs(1);
+/// A problem is logged once it has lasted this long, which the move of a leader does not.
+const LOG_DELAY: Duration = Duration::from_secs(2);
 /// A problem that lasts is logged again after this time.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 const CAUSES: [Cause; 5] = [
@@ -30,7 +32,8 @@ struct Tally {
 /// Never returns.
 pub(crate) async fn run(context: &Context) {
     let interval = context.destination.settings().mirror_refresh_interval().min(INTERVAL_MAX);
-    let mut logged_at = BTreeMap::new();
+    // When each cause is logged next, and whether it has been.
+    let mut schedule = BTreeMap::new();
     loop {
         let tallies = tally(context);
         for cause in CAUSES {
@@ -38,21 +41,22 @@ pub(crate) async fn run(context: &Context) {
             context.shared.metrics.errors.of(cause).set(tally.map_or(0, |tally| tally.count));
             let subject = format!("mirror ({})", format!("{cause:?}").to_lowercase());
             let Some(Tally { count, example }) = tally else {
-                if logged_at.remove(&subject).is_some() {
+                if let Some((_, true)) = schedule.remove(&subject) {
                     info!(?cause, "the mirror has no more errors of this cause");
-                    context.destination.health().forget(subject);
                 }
+                context.destination.health().forget(subject);
                 continue;
             };
             let now = context.monotonic();
             context.destination.health().note(&subject, example);
-            if logged_at.get(&subject).is_none_or(|at| now >= *at + LOG_INTERVAL) {
+            let next = schedule.entry(subject).or_insert((now + LOG_DELAY, false));
+            if now >= next.0 {
                 warn!(
                     errors = count,
                     first = example,
                     "the mirror is held up; see `highwater mirror describe`"
                 );
-                logged_at.insert(subject, now);
+                *next = (now + LOG_INTERVAL, true);
             }
         }
         context.timers().sleep(interval).await;

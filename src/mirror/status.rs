@@ -22,6 +22,10 @@ pub(crate) struct Status {
     pub(crate) topics: BTreeMap<TopicName, SourceTopic>,
     /// The monotonic time at which the source last responded.
     pub(crate) contacted_at: Option<Duration>,
+    /// The monotonic time at which the committed offsets that were last applied had been read.
+    pub(crate) offsets_read_at: Option<Duration>,
+    /// The monotonic time until which a quota at the source holds up a fetcher.
+    pub(crate) throttled_until: Option<Duration>,
     /// How often the list of topics has been read.
     pub(crate) listings: u64,
     pub(crate) problems: BTreeMap<Part, Problem>,
@@ -85,8 +89,6 @@ pub(crate) struct SourcePartition {
 pub(crate) struct CatchUp {
     /// The log has everything that the source had at this time.
     pub(crate) at: Timestamp,
-    /// Fetching has been interrupted since.
-    pub(crate) was_interrupted: bool,
     /// A later time, and the high watermark then.
     next: Option<(Timestamp, Offset)>,
 }
@@ -128,6 +130,11 @@ impl Status {
         has_succeeded
     }
 
+    pub(crate) fn set_note(&mut self, subject: &str, note: Option<String>) {
+        self.notes.remove(subject);
+        self.notes.extend(note.map(|note| (subject.to_owned(), note)));
+    }
+
     /// Why a partition makes no progress.
     pub(crate) fn problem_of(&self, name: &TopicPartition) -> Option<&Problem> {
         let of_part = |part| self.problems.get(&part);
@@ -152,10 +159,6 @@ impl SourcePartition {
 }
 
 impl CatchUp {
-    /// Shorter retention counts only after an interruption. A first copy of a topic that keeps its
-    /// tombstones for a moment could otherwise never finish.
-    const CONTINUOUS_MS_MIN: i64 = 10 * 60_000;
-
     pub(crate) fn as_of(at: Timestamp) -> Self {
         Self { at, ..Self::default() }
     }
@@ -171,8 +174,7 @@ impl CatchUp {
 
     /// True if the source may have removed a tombstone or a marker that the log lacks.
     pub(crate) fn is_too_far_behind(&self, now: Timestamp, tombstone_ms: i64) -> bool {
-        let floor_ms = if self.was_interrupted { 0 } else { Self::CONTINUOUS_MS_MIN };
-        now.get().saturating_sub(self.at.get()) > tombstone_ms.max(floor_ms)
+        now.get().saturating_sub(self.at.get()) > tombstone_ms
     }
 }
 
@@ -198,9 +200,11 @@ mod tests {
 
     #[test]
     fn a_log_that_does_not_reach_a_high_watermark_falls_behind() {
-        let mut catch_up = CatchUp::as_of(Timestamp::new(0));
-        let now = Timestamp::new(DAY_MS + 1);
-        catch_up.observe(now, Offset::new(100), Offset::new(99));
-        assert!(catch_up.is_too_far_behind(now, DAY_MS));
+        for tombstone_ms in [0, 100, DAY_MS] {
+            let mut catch_up = CatchUp::as_of(Timestamp::new(0));
+            let now = Timestamp::new(tombstone_ms + 1);
+            catch_up.observe(now, Offset::new(100), Offset::new(99));
+            assert!(catch_up.is_too_far_behind(now, tombstone_ms), "{tombstone_ms}");
+        }
     }
 }

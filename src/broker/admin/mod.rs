@@ -13,9 +13,9 @@ pub mod topics;
 
 use std::sync::Arc;
 
-use highwater_config::{BrokerSettings, mirror};
+use highwater_config::BrokerSettings;
 use highwater_env::Env;
-use highwater_metadata::{ChangeLock, ConfigResource, Image, MetadataStore};
+use highwater_metadata::{ChangeLock, MetadataStore};
 use highwater_security::tls::TlsListeners;
 use parking_lot::Mutex;
 
@@ -55,13 +55,6 @@ impl<'a> Admin<'a> {
     fn lock_changes(&self) -> ChangeLock<'a> {
         self.metadata.lock_changes(self.changes)
     }
-}
-
-fn is_read_only(image: &Image, topic: &str) -> bool {
-    let resource = image.topic(topic).map(|topic| ConfigResource::Topic(topic.name.clone()));
-    resource
-        .and_then(|resource| image.configs.get(&resource))
-        .is_some_and(|overrides| mirror::is_read_only(overrides))
 }
 
 impl Broker {

@@ -1,16 +1,21 @@
 //! The offsets of consumer groups and share groups in read-only topics.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::io;
 use std::sync::Arc;
 
 use highwater_coordinator::forwarding::listings::{ListGroups, ListedGroup};
 use highwater_coordinator::group_shard::{CopiedOffset, MirrorCommand};
 use highwater_coordinator::share::ShareGroupError;
-use highwater_types::{Offset, Timestamp, TopicName, TopicPartition};
+use highwater_coordinator::share_state::SharePartitionKey;
+use highwater_metadata::Topic;
+use highwater_types::{
+    LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId, TopicName, TopicPartition,
+};
 
 use super::{Destination, DestinationError};
 use crate::CoordinatorError;
-use crate::session::{Session, SessionFactory, ShareGroupRequestError};
+use crate::session::ShareGroupRequestError;
 
 impl Destination {
     /// The ids of the local groups of all types.
@@ -59,21 +64,52 @@ impl Destination {
         Ok(started.filter_map(|(name, at)| Some((name, at.ok()?.start_offset?))).collect())
     }
 
-    /// Sets start offsets. Returns false if the group has members, which leaves it unchanged.
+    /// True if a local consumer has changed the state of this share-partition since its start
+    /// offset was set.
+    pub async fn has_consumed(
+        &self,
+        group: &str,
+        (topic_id, partition): (TopicId, PartitionIndex),
+    ) -> Result<bool, DestinationError> {
+        let key = SharePartitionKey { group: group.into(), topic_id, partition };
+        let read = self.0.coordinators.read_share_state(key, LeaderEpoch::NONE).await;
+        let failed = |error| io::Error::other(format!("cannot read its local state: {error}"));
+        Ok(read.map_err(failed)?.delivery_complete_count.is_some())
+    }
+
+    /// Makes the start offsets of the share groups without members in these read-only topics count
+    /// as copied, and lowers them to the ends of the logs.
+    pub async fn reset_share_offsets(&self, topics: &[Arc<Topic>]) -> Result<(), DestinationError> {
+        let add = |groups: &mut Vec<_>, group: ListedGroup| {
+            groups.extend(group.group_type.eq_ignore_ascii_case("share").then_some(group.id));
+        };
+        let listed = self.session().fold_groups(ListGroups::default(), Vec::new(), add).await;
+        let topics: HashMap<_, _> = topics.iter().map(|topic| (&topic.name, topic)).collect();
+        for group in listed.map_err(CoordinatorError::from)? {
+            let lowered = |(name, offset): (TopicPartition, Offset)| {
+                let log = self.log(topics.get(&name.topic)?.id, name.partition).ok()?;
+                Some((name, offset.min(log.offsets().end)))
+            };
+            let offsets = self.share_offsets(&group).await?;
+            let offsets: Vec<_> = offsets.into_iter().filter_map(lowered).collect();
+            self.set_share_offsets(&group, &offsets).await?;
+        }
+        Ok(())
+    }
+
+    /// Sets start offsets, unless the group has members.
     pub async fn set_share_offsets(
         &self,
         group: &str,
         offsets: &[(TopicPartition, Offset)],
-    ) -> Result<bool, DestinationError> {
+    ) -> Result<(), DestinationError> {
+        if offsets.is_empty() {
+            return Ok(());
+        }
         let offsets = offsets.iter().map(|(at, offset)| (at.topic.as_str(), at.partition, *offset));
         match self.session().alter_share_offsets(group, offsets)?.await {
-            Ok(_) => Ok(true),
-            Err(ShareGroupRequestError::Group(ShareGroupError::NotEmpty)) => Ok(false),
+            Ok(_) | Err(ShareGroupRequestError::Group(ShareGroupError::NotEmpty)) => Ok(()),
             Err(error) => Err(error.into()),
         }
-    }
-
-    fn session(&self) -> Session {
-        SessionFactory::new(Arc::clone(&self.0)).open_internal()
     }
 }

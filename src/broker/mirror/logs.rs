@@ -44,6 +44,11 @@ impl LocalLog {
         self.0.as_ref()?.offsets().view.first_open
     }
 
+    /// Describes damage that is known to keep consumers from reading a record.
+    pub fn damage(&self) -> Option<String> {
+        self.0.as_ref()?.lock().log.known_damage()
+    }
+
     /// The local cleaner may have removed records for the sake of any record below this offset.
     pub fn cleaned_to(&self) -> Option<Offset> {
         self.0.as_ref()?.cleaning().cleaned_to()
@@ -136,6 +141,26 @@ impl Destination {
             return Err(io::Error::other("it is being moved to another log directory").into());
         }
         Ok(self.0.partitions.truncate(&partition, end)?)
+    }
+
+    /// Lets consumers that have read beyond `offset` find out that the source has other records
+    /// there. [`Self::truncate`] must follow.
+    pub fn mark_divergence(&self, log: &LocalLog, offset: Offset) -> Result<(), DestinationError> {
+        let Some(partition) = &log.0 else { return Ok(()) };
+        Ok(partition.lock().log.mark_divergence(offset, partition.leader_epoch())?)
+    }
+
+    /// Completes a restart of the log at a higher offset, whose new log start offset a crash has
+    /// lost. A consumer would wait in vain for the offsets before it.
+    pub fn skip_empty_start(&self, log: &LocalLog) {
+        let offsets = log.offsets();
+        let has_no_batch = |offset| matches!(log.with_batch(offset, |_| ()), Ok(None));
+        if let Some(partition) = &log.0
+            && has_no_batch(offsets.end.plus(-1))
+            && has_no_batch(offsets.start)
+        {
+            partition.follow_log_start(offsets.end);
+        }
     }
 
     /// Fails if [`Self::truncate`] cannot remove these batches.

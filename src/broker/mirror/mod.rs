@@ -7,10 +7,12 @@
 //! - `logs`: appends, reads, truncation and the end of open transactions.
 //! - `groups`: the offsets of consumer groups and share groups.
 //! - `schedules`: makes the firings of a promoted schedule topic agree with its targets.
+//! - `transactions`: ends local transactions in topics that become read-only.
 
 mod groups;
 mod logs;
 mod schedules;
+mod transactions;
 
 use std::collections::HashSet;
 use std::io;
@@ -31,7 +33,7 @@ use crate::configs::BrokerConfigs;
 pub use crate::mirror_link::{
     MirrorCall, MirrorLink, MirrorRequest, MirrorResponse, MirrorRules, MirroredPartition,
 };
-use crate::session::ShareGroupRequestError;
+use crate::session::{Session, SessionFactory, ShareGroupRequestError};
 use crate::topics::{BATCH_RECORDS_MAX, CreateTopicError, TopicSpec};
 use crate::{Broker, CoordinatorError, OpenPartitionError, PartitionAppendError};
 
@@ -56,6 +58,8 @@ pub enum DestinationError {
     Coordinator(#[from] CoordinatorError),
     #[error("the local group coordinator refused the offsets: {}", .0.text())]
     Offsets(ErrorCode),
+    #[error("the local coordinator refused to abort the transaction {0}")]
+    Transaction(String),
     #[error(transparent)]
     ShareGroup(#[from] ShareGroupRequestError),
 }
@@ -203,5 +207,9 @@ impl Destination {
     pub fn replace_copied_acls(&self, acls: &[Acl]) -> Result<(), DestinationError> {
         let _changes = self.0.lock_changes();
         Ok(self.0.metadata.replace_copied_acls(acls)?)
+    }
+
+    fn session(&self) -> Session {
+        SessionFactory::new(Arc::clone(&self.0)).open_internal()
     }
 }

@@ -10,10 +10,9 @@ use highwater_app::store::CheckedStore;
 use highwater_app::{self as app, Preflight};
 use highwater_broker::Broker;
 use highwater_config::BrokerSettings;
-use highwater_config::mirror::is_read_only;
 use highwater_env::{Env, FileLock, Overlay};
 use highwater_metadata::etcd::ClusterState;
-use highwater_metadata::{ConfigResource, Image, transitions};
+use highwater_metadata::{Image, transitions};
 use highwater_storage::LOCK_FILE;
 use highwater_storage::remote::Marker;
 use highwater_storage::remote::wal::{self, SummaryId, WalId};
@@ -99,8 +98,7 @@ fn check_unused(services: &Services) -> Result<(), CommandError> {
 
 /// A cluster has no mirror, so it could never make such a topic writable.
 fn check_not_mirroring(image: &Image) -> Result<(), CommandError> {
-    let is_mirrored =
-        |name: &&TopicName| is_read_only(&image.overrides(&ConfigResource::Topic((*name).clone())));
+    let is_mirrored = |name: &&TopicName| image.is_read_only(name.as_str());
     let Some(topic) = image.topics.keys().filter(is_mirrored).min() else { return Ok(()) };
     Err(failed(format_args!(
         "topic {topic} is still mirrored; start the node, and run `highwater mirror stop` first"

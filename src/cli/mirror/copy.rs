@@ -19,6 +19,7 @@ use crate::datetime::ago;
 use crate::output::human::{format_count, format_size};
 use crate::output::progress::Progress;
 use crate::output::table::printable;
+use crate::serve::signals::Signals;
 use crate::stopped_node::without_deletions;
 
 /// Copy topics and committed offsets from a cluster into a new data directory
@@ -65,12 +66,14 @@ pub(super) fn run(arguments: &CopyArguments, out: &mut dyn Write) -> Result<(), 
     // A low limit only makes the broker close and reopen more files.
     let _ = highwater_env::raise_descriptor_limit();
     let runtime = app::runtime_builder(&settings).build()?;
+    let mut signals = runtime.block_on(async { Signals::new() })?;
     let preflight = Preflight::read(&env, settings).map_err(failed)?;
     let broker = runtime.block_on(app::open_checked(env.clone(), preflight)).map_err(failed)?;
     let _context = runtime.enter();
     let mut display = Display::default();
     let show = &mut |progress| display.show(progress);
-    let copied = highwater_mirror::copy(Arc::clone(&broker), config, copy_from(*from), show);
+    let copied =
+        highwater_mirror::copy(Arc::clone(&broker), config, copy_from(*from), show, signals.next());
     let closed = broker.close().map_err(failed);
     let notes =
         copied.map_err(|reasons| refusal(&reasons)).and_then(|notes| closed.map(|()| notes));

@@ -213,9 +213,7 @@ impl Repair<'_> {
         }
         let gap =
             if broker.partitions.is_of_lost_directory(&log.name) { SKIPPED_OFFSETS } else { 0 };
-        let topic = highwater_metadata::ConfigResource::Topic(log.name.topic.clone());
-        let is_mirrored =
-            highwater_config::mirror::is_read_only(&broker.metadata.image().overrides(&topic));
+        let is_mirrored = broker.metadata.image().is_read_only(log.name.topic.as_str());
         for strategy in self.arguments.strategies_to_show() {
             if is_mirrored && matches!(strategy, Strategy::DropDamaged) {
                 self.print_line(
@@ -247,7 +245,10 @@ impl Repair<'_> {
             let saved = accepted.and_then(|()| self.execute(log, strategy, &decisions, firings));
             return self.finish_log(saved).map(drop);
         }
-        self.print_missing_strategy()
+        match is_mirrored && self.arguments.execute {
+            true => self.print_line("  not repaired: use --truncate"),
+            false => self.print_missing_strategy(),
+        }
     }
 
     fn warn_of_lost_queue_state(&mut self, log: &TopicPartition) -> Result<(), CommandError> {

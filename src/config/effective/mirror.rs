@@ -12,6 +12,7 @@ use crate::layers::{Layers, Overrides};
 use crate::setting::value::InvalidValue;
 
 pub const MIRROR_CONFIG: &str = "highwater.mirror.config";
+pub const STOPPED_SOURCE: &str = "highwater.mirror.stopped.source";
 const REFRESH_INTERVAL: &str = "mirror.metadata.refresh.interval.ms";
 
 /// Only the broker sets the topic configs with this prefix.

@@ -6,8 +6,8 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use highwater_config::mirror::{MirrorState, MirroredTopic};
-use highwater_metadata::{ConfigResource, Image};
+use highwater_config::mirror::MirrorState;
+use highwater_metadata::Image;
 use highwater_types::error_code::ErrorCode;
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicName};
 
@@ -62,14 +62,10 @@ pub(super) fn keeps_offsets(
     now: Timestamp,
     retention_ms: i64,
 ) -> bool {
-    mirrored(image, topic).is_some_and(|topic| {
+    image.mirror_state(topic).is_some_and(|topic| {
         topic.state.is_read_only()
             || now.get().saturating_sub(topic.changed_at.get()) < retention_ms
     })
-}
-
-fn mirrored(image: &Image, topic: &TopicName) -> Option<MirroredTopic> {
-    MirroredTopic::of(image.configs.get(&ConfigResource::Topic(topic.clone()))?)
 }
 
 fn copy(
@@ -83,7 +79,7 @@ fn copy(
     let mut stamps = HashMap::new();
     let mut stamp_of = |topic: &TopicName| {
         *stamps.entry(topic.clone()).or_insert_with(|| {
-            let mirrored = mirrored(turn.image, topic).filter(|_| topics.contains(topic));
+            let mirrored = turn.image.mirror_state(topic).filter(|_| topics.contains(topic));
             mirrored
                 .filter(|topic| topic.state == MirrorState::Mirroring)
                 .map(|topic| topic.changed_at)
@@ -105,7 +101,7 @@ fn copy(
     }
     // A group that has moved here still needs the copied offsets of its idle partitions.
     let has_moved = stored.of_group(group.as_str()).any(|present| {
-        let mirrored = mirrored(turn.image, present.topic);
+        let mirrored = turn.image.mirror_state(present.topic);
         mirrored.is_some_and(|topic| topic.changed_at != present.commit_timestamp)
     });
     let kept: HashSet<_> = offsets.iter().map(|copied| (&copied.topic, copied.partition)).collect();

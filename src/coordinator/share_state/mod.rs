@@ -96,7 +96,7 @@ impl Machine for ShareStates {
             Command::Read { key, leader_epoch } => read(turn, &key, leader_epoch),
             Command::Write { key, update } => self.write(turn, key, update),
             Command::Replace { key, state } => replace(turn, key, state),
-            Command::Summary(key) => Ok(turn.hard().get(&key).map(|stored| stored.state.summary())),
+            Command::Summary(key) => Ok(turn.hard().get(&key).map(|stored| summary(&stored.state))),
             Command::Delete(key) => {
                 if turn.hard().get(&key).is_some() {
                     turn.write(ShareRecord::Tombstone(key));
@@ -200,6 +200,13 @@ impl ShareStates {
     }
 }
 
+/// Without batches, no record above the start offset is finished.
+fn summary(state: &ShareState) -> ShareState {
+    let implied = state.start_offset.filter(|_| state.batches.is_empty()).map(|_| 0);
+    let delivery_complete_count = state.delivery_complete_count.or(implied);
+    ShareState { delivery_complete_count, ..state.summary() }
+}
+
 fn initialize(
     turn: &mut StateTurn<'_>,
     key: SharePartitionKey,
@@ -216,6 +223,9 @@ fn initialize(
         _ => {}
     }
     let leader_epoch = previous.map_or(LeaderEpoch::new(0), |stored| stored.state.leader_epoch);
+    // Every write sets the count. So its absence tells the mirror that it may replace the state.
+    let topic = turn.image.topic_by_id(key.topic_id);
+    let is_mirrored = topic.is_some_and(|topic| turn.image.is_read_only(topic.name.as_str()));
     let snapshot = Snapshot {
         snapshot_epoch: previous.map_or(0, |previous| previous.snapshot_epoch.wrapping_add(1)),
         created: turn.now.wall,
@@ -224,7 +234,7 @@ fn initialize(
             state_epoch,
             leader_epoch,
             start_offset,
-            delivery_complete_count: start_offset.map(|_| 0),
+            delivery_complete_count: start_offset.filter(|_| !is_mirrored).map(|_| 0),
             batches: Vec::new(),
         },
     };

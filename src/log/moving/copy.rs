@@ -13,6 +13,7 @@ use highwater_types::{Offset, TopicId};
 use super::segment_copy::{IndexTail, SegmentCopy, Target, copy_snapshot, is_copy_of};
 use super::{CopyError, CopySource};
 use crate::compaction::{Throttler, mark_round, unfinished_round_end};
+use crate::divergence_mark;
 use crate::read::view::LogView;
 use crate::recovery::loss_mark;
 use crate::segment::{FileKind, Segment, SegmentFilesRef, base_offset_of, file_name};
@@ -177,6 +178,9 @@ impl FutureLog {
             mark_round(files.as_ref(), directory, end).map_err(CopyError::from_target)?;
         }
         let listed = files.list(source).map_err(CopyError::from_source)?;
+        let diverged = divergence_mark::parse_all(listed.iter().map(|entry| &entry.name));
+        divergence_mark::write_all(files.as_ref(), directory, &diverged)
+            .map_err(CopyError::from_target)?;
         let lost = listed.iter().find_map(|entry| loss_mark::parse(&entry.name));
         loss_mark::replace(files.as_ref(), directory, [], lost.as_ref())
             .map_err(CopyError::from_target)

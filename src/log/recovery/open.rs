@@ -26,7 +26,6 @@ use crate::leader_epochs::LeaderEpochCache;
 use crate::producer_state::snapshots::SnapshotBatches;
 use crate::producer_state::unreplicated::UnreplicatedTxns;
 use crate::read::view::{LogView, gaps_below, index_gap_bytes_max};
-use crate::round_mark;
 use crate::segment::active::{ActiveSegment, ActiveState};
 use crate::segment::index::{EntryCounts, SegmentIndex};
 use crate::segment::{Segment, SegmentFiles, SegmentList};
@@ -36,6 +35,7 @@ use crate::write::append::LEADER_EPOCH_CHECKPOINT;
 use crate::write::log::Log;
 use crate::write::remote::RemotePart;
 use crate::write::unsynced::Unsynced;
+use crate::{divergence_mark, round_mark};
 
 /// How the previous run ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -197,6 +197,7 @@ impl Log {
     ) -> Result<Self, OpenError> {
         let round_end = round_mark::highest_end(&found.names).unwrap_or(Offset::ZERO);
         let args = OpenLog { cleaned_to: args.cleaned_to.max(round_end), ..args };
+        let diverged = divergence_mark::parse_all(&found.names);
         let directory: Arc<Path> = args.directory.clone().into();
         let failed = |source| OpenError::Io { directory: args.directory.clone(), source };
         let files = args.env.files.as_ref();
@@ -204,7 +205,8 @@ impl Log {
         let mut names = complete_swaps(files, &directory, found.names).map_err(failed)?;
         let remote = tier_manifest::load(&args, &mut names, cache);
         let remote = remote.map_err(|error| OpenError::from_io(error, &args.directory))?;
-        let saved_epochs = Arc::new(read_leader_epoch_checkpoint(files, &directory)?);
+        let saved_epochs = read_leader_epoch_checkpoint(files, &directory)?;
+        let saved_epochs = Arc::new(saved_epochs.with_marks(&diverged));
 
         let mut recovery =
             Recovery::new(&args, Arc::clone(&directory), names, &saved_epochs, evidence, progress);
@@ -218,7 +220,7 @@ impl Log {
             true => epochs.clone(),
             false => epochs.truncated(loaded.log_start_offset, log_end_offset),
         };
-        let epochs = Arc::new(truncate(&recovery.into_leader_epoch_cache()));
+        let epochs = Arc::new(truncate(&recovery.into_leader_epoch_cache()).with_marks(&diverged));
         let recovery_point = match args.start {
             StartMode::Clean => log_end_offset,
             StartMode::Unclean { recovery_point } => recovery_point.min(log_end_offset),

@@ -80,6 +80,13 @@ impl SegmentFiles {
         true
     }
 
+    /// The problem of the `.log`. Unlike an index, it cannot be rebuilt.
+    pub(crate) fn corruption(&self) -> Option<String> {
+        let state = self.findings.0.lock();
+        let found = state.problems.iter().find(|(kind, _)| *kind == FileKind::Log);
+        found.map(|(_, problem)| problem.clone())
+    }
+
     /// Returns each damaged file with its problem.
     pub(crate) fn findings(&self) -> Vec<(String, String)> {
         let problems = self.findings.0.lock().problems.clone();

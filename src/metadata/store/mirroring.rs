@@ -2,14 +2,15 @@
 
 use std::collections::HashSet;
 
+use highwater_config::mirror::MirroredTopic;
 use highwater_security::acl::{Acl, Permission};
-use highwater_types::{LeaderEpoch, PartitionIndex, TopicId, Uuid};
+use highwater_types::{LeaderEpoch, PartitionIndex, TopicId, TopicName, Uuid};
 use twox_hash::XxHash3_128;
 
 use super::MetadataStore;
 use crate::planner::Planner;
 use crate::records::MetadataRecord;
-use crate::{Addition, ChangeError, Image, MetadataError};
+use crate::{Addition, ChangeError, ConfigResource, Image, MetadataError};
 
 /// The most records in one change.
 const RECORDS_MAX: usize = 1_000;
@@ -82,6 +83,17 @@ impl MetadataStore {
 
 #[doc(hidden)]
 impl Image {
+    /// Returns `None` for a topic that has never been mirrored.
+    pub fn mirror_state(&self, topic: &TopicName) -> Option<MirroredTopic> {
+        MirroredTopic::of(self.configs.get(&ConfigResource::Topic(topic.clone()))?)
+    }
+
+    /// True while only the mirror may change the topic.
+    pub fn is_read_only(&self, topic: &str) -> bool {
+        let state = self.topic(topic).and_then(|topic| self.mirror_state(&topic.name));
+        state.is_some_and(|topic| topic.state.is_read_only())
+    }
+
     /// True if a mirror has copied this ACL from its source.
     pub fn is_copied_acl(&self, id: Uuid) -> bool {
         self.acl(id).is_some_and(|acl| copy_id(&acl) == id)

@@ -22,17 +22,13 @@ pub(super) struct Comparison<'a> {
 }
 
 impl Comparison<'_> {
-    /// The offset up to which the local log can stay; 0 if it must start anew.
+    /// The offset from which the local log has other records than the source, or else its end.
     pub(super) async fn common_end(&self, client: &mut Client) -> Result<Offset, Problem> {
         let local = self.log.offsets();
-        // A log cannot grow at its start, and the source may have other records there.
-        if local.start > self.source.start {
-            return Ok(Offset::ZERO);
-        }
         let end = self.common_epochs_end(client, local.end.min(self.source.end)).await?;
-        let first = self.source.start;
+        let first = self.source.start.max(local.start);
         if end <= first || !self.differs(client, end.plus(-1)).await? {
-            return Ok(if end < local.start { Offset::ZERO } else { end });
+            return Ok(end);
         }
         // The two logs share a prefix. This finds the first offset after it.
         let mut offsets = first..end.plus(-1);

@@ -12,8 +12,8 @@ use highwater_metadata::ConfigResource;
 use highwater_observe::MirrorErrorCause as Cause;
 use highwater_types::{Offset, Timestamp, TopicName};
 
-use super::Refusal;
 use super::promote::promote;
+use super::{Refusal, describe};
 use crate::config::MirrorConfig;
 use crate::context::{Context, Shared, mirrored_topics};
 use crate::fetcher;
@@ -43,12 +43,13 @@ pub struct CopyProgress {
 }
 
 /// Copies into a broker without topics, and returns what the operator should know, or why it has
-/// failed. The runtime of the broker must be entered. Blocks.
+/// failed. `interrupted` returns the name of a signal. The runtime of the broker must be entered. Blocks.
 pub fn copy(
     broker: Arc<Broker>,
     mut config: MirrorConfig,
     from: CopyFrom,
     progress: &mut dyn FnMut(CopyProgress),
+    interrupted: impl Future<Output = &'static str>,
 ) -> Result<Vec<String>, Vec<String>> {
     let destination = Destination::new(broker);
     config.copies_acls = false;
@@ -58,6 +59,7 @@ pub fn copy(
     let copied = env::block_on(async {
         tokio::select! {
             copied = run(&context, from, progress) => copied,
+            signal = interrupted => Err(Problem::other(format!("interrupted by {signal}")).into()),
             () = fetcher::run_all(&context) => unreachable!("the fetchers never end"),
         }
     });
@@ -75,10 +77,8 @@ async fn run(
     check(context, |_| true)?;
     let topics: Vec<_> = context.status.borrow().topics.keys().cloned().collect();
     if topics.is_empty() {
-        return Err(Problem::other(
-            "the file selects no topic that the source has and lets it describe",
-        )
-        .into());
+        let reason = "the file selects no topic that the source has and lets it describe";
+        return Err(Refusal([vec![reason.to_owned()], describe::notes(context)].concat()));
     }
     // Before the high watermarks, so that no offset is ahead of the records.
     let offsets = refresher.read_offsets().await?;
@@ -94,7 +94,8 @@ async fn run(
         if measured != last.0 {
             last = (measured, context.monotonic());
         }
-        let is_stalled = context.monotonic() > last.1 + STALL_MAX;
+        let throttled_until = context.status.borrow().throttled_until.unwrap_or_default();
+        let is_stalled = context.monotonic() > last.1.max(throttled_until) + STALL_MAX;
         check(context, |cause| {
             is_stalled || matches!(cause, Cause::Authentication | Cause::Authorization)
         })?;
@@ -109,7 +110,7 @@ async fn run(
     }
     refresher.apply_offsets(&offsets, &topics).await?;
     let aborted = promote(context, &topics).await?.len();
-    let mut notes: Vec<_> = context.status.borrow().notes.values().cloned().collect();
+    let mut notes = describe::notes(context);
     notes.extend(
         (aborted > 0).then(|| {
             format!("transactions that were open, and are aborted in the copy: {aborted}")

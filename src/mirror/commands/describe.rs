@@ -9,23 +9,30 @@ use highwater_metadata::Image;
 use highwater_observe::MirrorErrorCause as Cause;
 use highwater_types::{Offset, TopicName, TopicPartition};
 
-use crate::context::{Context, state_of};
+use crate::context::Context;
 use crate::status::{Part, indexes};
 
 /// A source that has not responded for this long after a refresh was due counts as unreachable,
 /// although no request has timed out yet.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
+/// A quota is named until this long after its last pause.
+const THROTTLE_NOTE_TIME: Duration = Duration::from_secs(30);
 
 pub(super) fn all(context: &Context) -> MirrorResponse {
     let image = context.destination.image();
     let is_shown = |name: &&TopicName| {
-        context.selects_topic(name.as_str()) || state_of(&image, name).is_some()
+        context.selects_topic(name.as_str()) || image.mirror_state(name).is_some()
     };
     let mut topics: BTreeSet<_> = image.topics.keys().filter(is_shown).cloned().collect();
     if context.is_discovering() {
         topics.extend(context.status.borrow().topics.keys().cloned());
     }
-    of_topics(context, topics.iter())
+    let mut response = of_topics(context, topics.iter());
+    if context.config().is_some() && !context.is_discovering() {
+        let note = "the mirroring has ended; `highwater mirror start` resumes it";
+        response.notes.push(note.to_owned());
+    }
+    response
 }
 
 pub(super) fn of_topics<'a>(
@@ -36,7 +43,7 @@ pub(super) fn of_topics<'a>(
     let partitions = topics.flat_map(|name| partitions_of(context, &image, name)).collect();
     let status = context.status.borrow();
     let stored_id =
-        || image.topics.keys().find_map(|name| Some(state_of(&image, name)?.source_cluster_id));
+        || image.topics.keys().find_map(|name| Some(image.mirror_state(name)?.source_cluster_id));
     let general = status
         .problems
         .iter()
@@ -45,17 +52,28 @@ pub(super) fn of_topics<'a>(
         source_cluster_id: status.source_cluster_id.clone().or_else(stored_id),
         partitions,
         errors: general.map(|(_, problem)| problem.to_string()).collect(),
-        notes: status.notes.values().cloned().chain(hidden_topics(context, &image)).collect(),
+        notes: notes(context),
         ..MirrorResponse::default()
     }
+}
+
+pub(super) fn notes(context: &Context) -> Vec<String> {
+    let status = context.status.borrow();
+    let is_recent = |until| context.monotonic() < until + THROTTLE_NOTE_TIME;
+    let throttled = status.throttled_until.is_some_and(is_recent);
+    let throttled =
+        throttled.then(|| "a quota at the source limits the rate of copying".to_owned());
+    let hidden = hidden_topics(context, &context.destination.image());
+    status.notes.values().cloned().chain(hidden).chain(throttled).collect()
 }
 
 /// Names the local topics that keep those of the source from being mirrored.
 fn hidden_topics(context: &Context, image: &Image) -> Option<String> {
     const NAMED_MAX: usize = 50;
     let status = context.status.borrow();
-    let is_local =
-        |name: &&TopicName| image.topic(name.as_str()).is_some() && state_of(image, name).is_none();
+    let is_local = |name: &&TopicName| {
+        image.topic(name.as_str()).is_some() && image.mirror_state(name).is_none()
+    };
     let hidden: Vec<_> = status.topics.keys().filter(is_local).map(TopicName::as_str).collect();
     let (named, others) = hidden.split_at(hidden.len().min(NAMED_MAX));
     let others =
@@ -72,7 +90,7 @@ fn hidden_topics(context: &Context, image: &Image) -> Option<String> {
 fn partitions_of(context: &Context, image: &Image, name: &TopicName) -> Vec<MirroredPartition> {
     let status = context.status.borrow();
     let local = image.topic(name.as_str());
-    let stored = state_of(image, name);
+    let stored = image.mirror_state(name);
     let (state, error) = match stored.map(|stored| (stored.state, stored.error)) {
         None if local.is_none() => ("MIRRORING", None),
         Some((MirrorState::Mirroring, _)) if context.selects_topic(name.as_str()) => {

@@ -53,6 +53,7 @@ async fn finish(context: &Context) -> Result<Vec<AbortedTransaction>, Problem> {
     raise_epochs(destination, &topics)?;
     let mut aborted = Vec::new();
     for log in topics.iter().flat_map(|topic| logs_of(destination, topic)).flatten() {
+        destination.skip_empty_start(&log);
         aborted.extend(destination.abort_transactions(&log)?);
     }
     destination.sync(&topics).await?;

@@ -15,7 +15,7 @@ use highwater_types::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicName,
 use super::compare::Comparison;
 use super::promote::{log_ends, logs_of};
 use super::{REASONS_MAX, Refusal, covers, describe, unless_cancelled};
-use crate::context::{Context, state_of};
+use crate::context::Context;
 use crate::identity::BatchIdentity;
 use crate::patterns::Patterns;
 use crate::problem::Problem;
@@ -29,8 +29,16 @@ struct Plan {
     topic: Arc<Topic>,
     /// The source has another topic of this name.
     is_replaced: bool,
-    /// The partitions that lose records, with the offset up to which each stays.
-    truncations: Vec<(PartitionIndex, Offset)>,
+    truncations: Vec<Truncation>,
+}
+
+/// A partition that loses records.
+struct Truncation {
+    index: PartitionIndex,
+    /// The log stays up to this offset.
+    kept: Offset,
+    /// Where the source has other records. A log that is copied anew has no such offset.
+    diverges_at: Option<Offset>,
 }
 
 pub(super) async fn run(
@@ -49,6 +57,11 @@ pub(super) async fn run(
         for acl in revoked.iter().flatten().filter(|_| !may_truncate) {
             refusal.add(acl, "the source no longer has this ACL; --truncate removes it");
         }
+        let open = context.destination.open_transactions(&names_of(&topics)).await?;
+        for id in open.iter().filter(|_| !may_truncate) {
+            let subject = Problem::other(format!("transaction {id}"));
+            refusal.add(subject, "it is open in these topics; --truncate aborts it");
+        }
         refusal.into_result().map(|()| (topics, revoked))
     };
     let (topics, revoked) = unless_cancelled(cancelled, checks).await?;
@@ -63,7 +76,7 @@ pub(super) async fn run(
             return Err(refusal);
         }
     };
-    let mut notes = Vec::new();
+    let mut notes = abort_transactions(context, &names).await?;
     if let Some(revoked) = revoked {
         // The refresh below removes them.
         context.destination.mark_acls_as_copied()?;
@@ -79,7 +92,7 @@ pub(super) async fn run(
     let kept: Vec<_> =
         plans.into_iter().filter(|plan| !plan.is_replaced).map(|plan| plan.topic).collect();
     resume(context, &kept, &source_id).await?;
-    refresher.take_over_share_offsets(&names_of(&kept));
+    context.set_stopped_source(None)?;
     let before = context.destination.image();
     refresher.restart();
     // The next refresh reports a failure, and tries again.
@@ -112,7 +125,7 @@ fn select(context: &Context, patterns: &Patterns) -> Result<Vec<Arc<Topic>>, Ref
         refusal.0.push("no topic matches --topics".to_owned());
     }
     covered.retain(|topic| {
-        let state = state_of(&image, &topic.name).map(|topic| topic.state);
+        let state = image.mirror_state(&topic.name).map(|topic| topic.state);
         let obstacle = match state {
             _ if highwater_broker::topics::is_internal(topic.name.as_str()) => return false,
             _ if !context.selects_topic(topic.name.as_str()) => "the mirror's file does not select it",
@@ -153,7 +166,7 @@ async fn plan(
             .topics
             .get(&topic.name)
             .is_none_or(|source| !is_copy_of(topic, source.id, source.partitions.len()));
-        let state = state_of(&context.destination.image(), &topic.name);
+        let state = context.destination.image().mirror_state(&topic.name);
         let keeps_nothing =
             is_replaced || state.is_some_and(|state| state.caught_up_at == Timestamp::NONE);
         let mut truncations = Vec::new();
@@ -163,20 +176,32 @@ async fn plan(
                 .destination
                 .log(topic.id, index)
                 .map_err(|error| Problem::from(error).during(&name))?;
-            let kept = match keeps_nothing || log.offsets().end == Offset::ZERO {
+            let local = log.offsets();
+            if local.end == Offset::ZERO {
+                continue;
+            }
+            let common = match is_replaced {
                 true => Offset::ZERO,
                 false => common_end(refresher, &name, &log, [&starts, &ends])
                     .await
                     .map_err(|problem| problem.during(&name))?,
             };
-            if kept < log.offsets().end {
-                truncations.push((index, kept));
+            let diverges_at = (common < local.end).then_some(common);
+            let is_copied_anew = keeps_nothing
+                || common < local.start
+                // A log cannot grow at its start, and the source may have other records there.
+                || starts[&name].as_ref().is_ok_and(|start| *start < local.start)
+                // The local cleaner may have removed records for the sake of those that go.
+                || diverges_at.is_some_and(|offset| log.cleaned_to() > Some(offset));
+            let kept = if is_copied_anew { Offset::ZERO } else { common };
+            if kept < local.end {
+                truncations.push(Truncation { index, kept, diverges_at });
                 if let Err(error) = context.destination.check_truncation(&log, kept) {
                     refusal.add(
                         &name,
                         format_args!("it cannot be truncated at offset {kept}: {error}"),
                     );
-                } else if !may_truncate && !log.offsets().is_empty() {
+                } else if !may_truncate && !local.is_empty() {
                     refusal.add(
                         &name,
                         format_args!("{} would be removed; add --truncate", removed(&log, kept)),
@@ -226,10 +251,7 @@ async fn common_end(
         })
     };
     let end = refresher.cluster().await?.once(Route::Broker(leader), &mut compare).await;
-    let end = end.map_err(|error| problem.unwrap_or_else(|| error.into()))?;
-    // The local cleaner may have removed records for the sake of those that go.
-    let is_cleaned_beyond = end < log.offsets().end && log.cleaned_to() > Some(end);
-    Ok(if is_cleaned_beyond { Offset::ZERO } else { end })
+    end.map_err(|error| problem.unwrap_or_else(|| error.into()))
 }
 
 fn removed(log: &LocalLog, kept: Offset) -> String {
@@ -261,14 +283,32 @@ fn make_read_only(
     Ok(previous)
 }
 
+/// A commit could not write its markers, and would make only a part of the transaction visible.
+async fn abort_transactions(
+    context: &Context,
+    topics: &[TopicName],
+) -> Result<Vec<String>, Problem> {
+    let mut notes = Vec::new();
+    for id in context.destination.open_transactions(topics).await? {
+        context.destination.fence_producer(&id).await?;
+        warn!(transactional_id = id, "aborted a transaction in a topic that is mirrored again");
+        notes.push(Problem::other(format!("aborted the open transaction {id}")).to_string());
+    }
+    notes.truncate(REASONS_MAX);
+    Ok(notes)
+}
+
 fn remove_records(context: &Context, plan: &Plan, notes: &mut Vec<String>) -> Result<(), Problem> {
     let destination = &context.destination;
     let Plan { topic, is_replaced, truncations } = plan;
     let mut epochs = Vec::new();
-    for (index, kept) in truncations {
+    for Truncation { index, kept, diverges_at } in truncations {
         let log = destination.log(topic.id, *index)?;
         let name = TopicPartition { topic: topic.name.clone(), partition: *index };
         let records = Some(removed(&log, *kept)).filter(|_| !log.offsets().is_empty());
+        if let Some(offset) = diverges_at {
+            destination.mark_divergence(&log, *offset)?;
+        }
         destination.truncate(log, *kept)?;
         if let Some(records) = records {
             warn!(partition = %name, records, "removed the records that the source does not have; they are saved in highwater-cut.* files");
@@ -290,6 +330,7 @@ async fn resume(context: &Context, topics: &[Arc<Topic>], source_id: &str) -> Re
     let destination = &context.destination;
     let starting = MirroredTopic::starting(source_id, context.wall());
     destination.restamp_offsets(starting.changed_at, log_ends(destination, topics)).await?;
+    destination.reset_share_offsets(topics).await?;
     let mut last_written = HashMap::new();
     for topic in topics {
         let last_batch =

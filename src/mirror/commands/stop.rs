@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use highwater_broker::mirror::{AbortedTransaction, MirrorResponse};
 use highwater_config::mirror::MirrorState;
+use highwater_observe::MirrorErrorCause as Cause;
 use highwater_types::{Offset, TopicName, TopicPartition};
 
 use super::promote::{logs_of, promote};
 use super::{Refusal, covers, describe, unless_cancelled};
-use crate::context::{Context, mirrored_topics, state_of};
+use crate::context::{ANY_SOURCE, Context, mirrored_topics};
 use crate::patterns::Patterns;
 use crate::problem::Problem;
 use crate::refresh::{ConfigScope, Refresher};
@@ -30,7 +31,46 @@ pub(super) async fn force(
 ) -> Result<MirrorResponse, Refusal> {
     let context = refresher.context;
     let topics = select(context, patterns, &[])?;
-    finish(context, &topics).await
+    let missing = note_missing(context, &topics);
+    let mut response = finish(context, patterns, &topics).await?;
+    response.notes.extend(missing);
+    Ok(response)
+}
+
+/// Says what a failover lacks besides the lag.
+fn note_missing(context: &Context, topics: &[TopicName]) -> Vec<String> {
+    if topics.is_empty() {
+        return Vec::new();
+    }
+    let status = context.status.borrow();
+    let offsets = match status.offsets_read_at {
+        Some(at) => format!(
+            "the committed offsets are those that the source had {} s ago",
+            context.monotonic().saturating_sub(at).as_secs()
+        ),
+        None => "no committed offsets were copied since this broker started".to_owned(),
+    };
+    let mut notes = vec![format!("{offsets}; check the groups with `highwater group describe`")];
+    let problems = [Part::Groups, Part::Acls].map(|part| status.problems.get(&part));
+    let problems = problems.into_iter().flatten();
+    let lasting = problems.filter(|problem| problem.cause != Cause::Unreachable);
+    notes.extend(lasting.map(ToString::to_string));
+    notes.extend(damage(context, topics).into_reasons());
+    notes
+}
+
+/// Names the local logs that lack records which the source may still have.
+fn damage(context: &Context, topics: &[TopicName]) -> Refusal {
+    let mut refusal = Refusal::default();
+    for topic in local_topics(context, topics) {
+        for (index, log) in logs_of(&context.destination, &topic).enumerate() {
+            if let Some(damage) = log.and_then(|log| log.damage()) {
+                let reason = format!("the local log needs `highwater repair`: {damage}");
+                refusal.add(format_args!("{}-{index}", topic.name), reason);
+            }
+        }
+    }
+    refusal
 }
 
 pub(super) async fn planned(
@@ -48,6 +88,7 @@ pub(super) async fn planned(
             let topics = select(context, patterns, &listed)
                 .or_else(|refusal| unless_discovering(context, refusal))?;
             check_states(context, &topics)?;
+            damage(context, &topics).into_result()?;
             if !context.is_discovering() {
                 return Ok(topics);
             }
@@ -62,7 +103,7 @@ pub(super) async fn planned(
     let attempts =
         context.timers().timeout(wait + GRACE, unless_cancelled(cancelled, attempts)).await;
     let topics = attempts.unwrap_or(Err(last))?;
-    finish(context, &topics).await
+    finish(context, patterns, &topics).await
 }
 
 /// A pattern may name a topic that the first refresh has not listed yet.
@@ -100,6 +141,7 @@ async fn attempt(
     refusal.into_result()?;
     check_states(context, &topics)?;
     check_logs(context, &later)?;
+    damage(context, &topics).into_result()?;
     refresher.apply_offsets(&offsets, &topics).await?;
     Ok(topics)
 }
@@ -202,7 +244,7 @@ fn check_logs(context: &Context, watermarks: &Watermarks) -> Result<(), Refusal>
 fn check_states(context: &Context, topics: &[TopicName]) -> Result<(), Refusal> {
     let image = context.destination.image();
     let mut refusal = Refusal::default();
-    for (name, state) in topics.iter().filter_map(|name| Some((name, state_of(&image, name)?))) {
+    for (name, state) in topics.iter().filter_map(|name| Some((name, image.mirror_state(name)?))) {
         let advice =
             format!("`highwater mirror stop --force --topics {name}` promotes it as it is");
         match state.state {
@@ -253,9 +295,20 @@ fn select(
 }
 
 /// Promotes the topics. The response has the last offsets that the source was known to have.
-async fn finish(context: &Context, topics: &[TopicName]) -> Result<MirrorResponse, Refusal> {
+async fn finish(
+    context: &Context,
+    patterns: &Patterns,
+    topics: &[TopicName],
+) -> Result<MirrorResponse, Refusal> {
     context.destination.sync(&local_topics(context, topics)).await?;
     let mut response = describe::of_topics(context, topics.iter());
+    if !topics.is_empty() || (patterns.is_empty() && context.is_discovering()) {
+        let image = context.destination.image();
+        let stored = topics.first().and_then(|name| image.mirror_state(name));
+        let source = stored.map(|topic| topic.source_cluster_id);
+        let source = source.or(response.source_cluster_id.clone());
+        context.set_stopped_source(Some(source.as_deref().unwrap_or(ANY_SOURCE)))?;
+    }
     let aborted = promote(context, topics).await?;
     let status = context.status.borrow();
     for row in &mut response.partitions {

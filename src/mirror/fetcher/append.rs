@@ -130,9 +130,9 @@ impl Fetcher<'_> {
             return Ok(());
         }
         let reason = format!(
-            "{name} is further behind than delete.retention.ms, and the source has compacted offsets \
-             from {} on, so tombstones may be missing; `highwater mirror start --truncate \
-             --topics {}` copies the topic anew",
+            "{name} is further behind than delete.retention.ms ({tombstone_ms}), and the source has \
+             compacted offsets from {} on, so tombstones may be missing; raise that config if a \
+             copy takes longer; `highwater mirror start --truncate --topics {}` copies the topic anew",
             local.end, name.topic
         );
         Err(Setback::Fail(Failure { reason, needs_new_copy: true }))

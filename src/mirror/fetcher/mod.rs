@@ -180,6 +180,10 @@ impl<'a> Fetcher<'a> {
         let fetched = fetched?;
         self.turn_began_at = self.context.monotonic();
         self.context.status.borrow_mut().contacted_at = Some(self.turn_began_at);
+        if !self.session.throttle_time.is_zero() {
+            let until = &mut self.context.status.borrow_mut().throttled_until;
+            *until = Some(self.turn_began_at + self.session.throttle_time).max(*until);
+        }
         let mut bytes = 0;
         for (name, result) in fetched {
             self.share_thread().await;

@@ -9,7 +9,6 @@ use highwater_log::schedule::firing_log::{Event, Target};
 use highwater_types::{Offset, TopicId, TopicPartition};
 
 use super::{Fetcher, Setback};
-use crate::context::state_of;
 use crate::problem::Problem;
 
 /// The targets that do not exist here, with the number of the topic listing at which each was first
@@ -50,7 +49,7 @@ impl Fetcher<'_> {
         let Some(topic) = image.topic_by_id(target.topic_id) else {
             return Ok(!self.may_still_be_created(target));
         };
-        let state = state_of(&image, &topic.name).map(|topic| topic.state);
+        let state = image.mirror_state(&topic.name).map(|topic| topic.state);
         if !state.is_some_and(MirrorState::is_read_only)
             || !self.context.selects_topic(topic.name.as_str())
         {

@@ -101,7 +101,6 @@ impl Fetcher<'_> {
         }
         let floor = self.with_status(name, |partition| {
             partition.is_verified = false;
-            partition.catch_up.was_interrupted |= !end.offsets.is_empty();
             partition.bounds.as_ref().map(|bounds| bounds.start)
         });
         let cursor = self.cursors.get_mut(name).expect("the caller has looked it up");

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use highwater_broker::mirror::DestinationError;
 use highwater_coordinator::group_shard::CopiedOffset;
@@ -28,6 +29,8 @@ pub(crate) struct GroupOffsets {
     shares: Vec<(String, Vec<(TopicPartition, Offset)>)>,
     /// The topics that the source listed before the offsets were read.
     topics: HashSet<TopicName>,
+    /// A monotonic time.
+    read_at: Duration,
     /// Why a group is missing.
     problem: Option<Problem>,
     memory: BytePermit,
@@ -108,6 +111,7 @@ impl Refresher<'_> {
             consumers: Vec::new(),
             shares: Vec::new(),
             topics: context.status.borrow().topics.keys().cloned().collect(),
+            read_at: context.monotonic(),
             problem: None,
             memory: context.destination.memory().empty_permit(),
             bytes_max: self.free_state_bytes(),
@@ -116,6 +120,8 @@ impl Refresher<'_> {
         let listed =
             listed.map_err(|error| Problem::from(error).during("cannot list the groups"))?;
         let ids: Vec<_> = listed.iter().map(|listed| listed.group.clone()).collect();
+        let unmatched = selection.note_unmatched("group", ids.iter().map(String::as_str));
+        context.status.borrow_mut().set_note("group patterns", unmatched);
         for listed in listed.iter().filter(|listed| selection.contains(&listed.group)) {
             let read = match listed.group_type.eq_ignore_ascii_case("share") {
                 true => self.read_share_group(&listed.group, &mut offsets).await,
@@ -227,17 +233,14 @@ impl Refresher<'_> {
                     Some(error.during(format!("cannot copy the offsets of share group {group}")));
             }
         }
+        self.context.status.borrow_mut().offsets_read_at = Some(all.read_at);
         problem.map_or(Ok(()), Err)
     }
 
     fn note_groups_with_members(&self, groups: &[&str]) {
         let what = "these groups have members here, so the source's newer offsets are not copied";
         let note = Problem::other(groups.join(", ")).during(what).to_string();
-        let notes = &mut self.context.status.borrow_mut().notes;
-        match groups.is_empty() {
-            true => notes.remove("members"),
-            false => notes.insert("members".to_owned(), note),
-        };
+        self.context.status.borrow_mut().set_note("members", (!groups.is_empty()).then_some(note));
     }
 
     /// Keeps an offset within the local log, and its epoch within the partition's.
@@ -252,16 +255,10 @@ impl Refresher<'_> {
         Some(CopiedOffset { offset, leader_epoch, ..copied.clone() })
     }
 
-    /// The source's start offsets replace the local ones in these topics, as its commits do.
-    pub(crate) fn take_over_share_offsets(&mut self, topics: &[TopicName]) {
-        self.restarted_topics.extend(topics.iter().cloned());
-        self.copied_share_offsets.retain(|(_, name), _| !topics.contains(&name.topic));
-    }
-
-    /// A start offset moves back only from where the mirror has put it, since local consumers may
-    /// have got further than the source's.
+    /// A start offset does not move back once local consumers have finished records, since they
+    /// may have got further than the source's.
     async fn copy_share_offsets(
-        &mut self,
+        &self,
         group: &str,
         offsets: impl Iterator<Item = &(TopicPartition, Offset)>,
     ) -> Result<(), Problem> {
@@ -270,27 +267,20 @@ impl Refresher<'_> {
         let local = destination.share_offsets(group).await?;
         let mut changes = Vec::new();
         for (name, offset) in offsets {
-            let topic = image.topic(name.topic.as_str());
-            let end =
-                topic.and_then(|topic| destination.high_watermark(topic, name.partition).ok());
-            let Some(offset) = end.map(|end| end.min(*offset)) else { continue };
-            let key = (group.to_owned(), name.clone());
-            let is_copied = |at| match self.copied_share_offsets.get(&key) {
-                Some(copied) => copied == at,
-                None => self.restarted_topics.contains(&name.topic),
+            let Some(topic) = image.topic(name.topic.as_str()) else { continue };
+            let Ok(end) = destination.high_watermark(topic, name.partition) else { continue };
+            let offset = end.min(*offset);
+            let is_kept = match local.get(name) {
+                Some(at) if *at > offset => {
+                    destination.has_consumed(group, (topic.id, name.partition)).await?
+                }
+                at => at == Some(&offset),
             };
-            match local.get(name) {
-                Some(at) if *at == offset => drop(self.copied_share_offsets.insert(key, offset)),
-                Some(at) if *at > offset && !is_copied(at) => {}
-                _ => changes.push((name.clone(), offset)),
+            if !is_kept {
+                changes.push((name.clone(), offset));
             }
         }
-        if !changes.is_empty() && destination.set_share_offsets(group, &changes).await? {
-            let copied =
-                changes.into_iter().map(|(name, offset)| ((group.to_owned(), name), offset));
-            self.copied_share_offsets.extend(copied);
-        }
-        Ok(())
+        Ok(destination.set_share_offsets(group, &changes).await?)
     }
 }
 

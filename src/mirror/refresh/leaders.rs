@@ -13,7 +13,7 @@ use highwater_types::error_code::ErrorCode;
 use highwater_types::{LeaderEpoch, PartitionIndex, TopicId, TopicName};
 
 use super::{Refresher, epoch_covering};
-use crate::context::{Failure, mirrored_topics, state_of};
+use crate::context::{Failure, mirrored_topics};
 use crate::problem::Problem;
 use crate::status::{CatchUp, Following, Part, SourcePartition, SourceTopic, indexes};
 
@@ -74,6 +74,10 @@ impl Refresher<'_> {
             status.topics.insert(name, updated(known, topic));
         }
         let status = &mut *status;
+        let names = described.topics.iter().map(|topic| topic.name.as_str());
+        let unmatched =
+            context.config().and_then(|file| file.topics.note_unmatched("topic", names));
+        status.set_note("topic patterns", unmatched);
         status.problems.retain(
             |part, _| !matches!(part, Part::Configs(name) if !status.topics.contains_key(name)),
         );
@@ -116,7 +120,7 @@ impl Refresher<'_> {
         status.problems.retain(|part, _| !matches!(part, Part::Topic(_)));
         let mut epochs = Vec::new();
         for (name, source) in &mut status.topics {
-            let state = state_of(&image, name).filter(|state| {
+            let state = image.mirror_state(name).filter(|state| {
                 state.state == MirrorState::Mirroring
                     && Some(&state.source_cluster_id) == status.source_cluster_id.as_ref()
             });

@@ -15,12 +15,11 @@ mod security;
 mod topics;
 mod watermarks;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use highwater_env::BytePermit;
 use highwater_kafka_client::Cluster;
-use highwater_types::{LeaderEpoch, Offset, TopicName, TopicPartition};
+use highwater_types::{LeaderEpoch, TopicName};
 
 use self::groups::{GatedOffsets, GroupOffsets};
 pub(crate) use self::leaders::is_copy_of;
@@ -55,10 +54,6 @@ pub(crate) struct Refresher<'a> {
     /// The committed offsets of the previous refresh.
     last_offsets: Option<GroupOffsets>,
     gated: Option<GatedOffsets>,
-    /// The start offsets of share groups that were last copied.
-    copied_share_offsets: BTreeMap<(String, TopicPartition), Offset>,
-    /// The topics that `mirror start` has covered.
-    restarted_topics: BTreeSet<TopicName>,
     /// For the state of the partitions, here and in the fetchers.
     memory: BytePermit,
 }
@@ -85,8 +80,6 @@ impl<'a> Refresher<'a> {
             configured_groups: Vec::new(),
             last_offsets: None,
             gated: None,
-            copied_share_offsets: BTreeMap::new(),
-            restarted_topics: BTreeSet::new(),
             memory: context.destination.memory().empty_permit(),
         }
     }

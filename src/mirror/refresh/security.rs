@@ -197,10 +197,6 @@ impl Refresher<'_> {
             "SCRAM users of the source that this broker lacks: {}{more}; create them with `highwater user create`",
             named.join(", ")
         );
-        let notes = &mut self.context.status.borrow_mut().notes;
-        match missing.is_empty() {
-            true => notes.remove("users"),
-            false => notes.insert("users".to_owned(), note),
-        };
+        self.context.status.borrow_mut().set_note("users", (!missing.is_empty()).then_some(note));
     }
 }

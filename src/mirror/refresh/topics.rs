@@ -14,7 +14,6 @@ use highwater_types::TopicName;
 
 use super::Refresher;
 use super::configs::{self, CopiedConfigs};
-use crate::context::state_of;
 use crate::patterns::Patterns;
 use crate::problem::Problem;
 use crate::status::Part;
@@ -81,7 +80,8 @@ impl Refresher<'_> {
                 super::leaders::is_copy_of(local, source.id, source.partitions.len())
             };
             image.topic(name.as_str()).is_some_and(is_same)
-                && state_of(&image, name)
+                && image
+                    .mirror_state(name)
                     .is_some_and(|stored| stored.state == MirrorState::Mirroring)
         });
         let mut existing: Vec<_> = mirrored.map(|(name, _)| name.clone()).collect();
@@ -155,7 +155,7 @@ impl Refresher<'_> {
         self.was_copied_from_here(&entries)?;
         let copied =
             configs::of_topic(&entries, defaults.layers(), excluded).map_err(Problem::other)?;
-        let mut overrides = self.note_skipped("topic", copied);
+        let mut overrides = self.note_skipped(copied, |name| format!("the topic config {name}"));
         if self.is_copy {
             overrides.insert("retention.ms".to_owned(), "-1".to_owned());
         }
@@ -164,10 +164,10 @@ impl Refresher<'_> {
         Ok(overrides)
     }
 
-    fn note_skipped(&self, kind: &str, copied: CopiedConfigs) -> Overrides {
+    fn note_skipped(&self, copied: CopiedConfigs, subject: impl Fn(&str) -> String) -> Overrides {
         let notes = &mut self.context.status.borrow_mut().notes;
         for (name, reason) in copied.skipped {
-            let subject = Problem::other(format!("the {kind} config {name}")).to_string();
+            let subject = Problem::other(subject(&name)).to_string();
             if !notes.contains_key(&subject) && notes.len() < NOTES_MAX {
                 let note = Problem::other(format!("{subject} is not copied: {reason}")).to_string();
                 warn!("{note}");
@@ -265,7 +265,8 @@ impl Refresher<'_> {
     fn update_group(&self, group: &str, entries: Entries) -> Result<(), Problem> {
         let destination = &self.context.destination;
         let copied = configs::of_group(&entries?, destination.configs().layers());
-        let copied = self.note_skipped("group", copied);
+        let copied =
+            self.note_skipped(copied, |name| format!("the config {name} of group {group}"));
         let resource = [ConfigResource::Group(group.to_owned())];
         Ok(destination.change_configs(&resource, |_, overrides| overrides.clone_from(&copied))?)
     }

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use highwater_config::mirror::MirroredTopic;
 use highwater_kafka_client::mirroring::Led;
 use highwater_kafka_client::{Client, OffsetAt, Route};
+use highwater_log::FOLLOWED_OFFSET_MAX;
 use highwater_observe::MirrorErrorCause as Cause;
 use highwater_types::{Offset, Timestamp, TopicName, TopicPartition};
 
 use super::Refresher;
-use crate::context::state_of;
 use crate::problem::Problem;
 use crate::status::indexes;
 
@@ -43,7 +43,7 @@ impl Refresher<'_> {
             for led in all.chunks(PARTITIONS_MAX) {
                 let mut list = async |client: &mut Client| client.offsets_of(led, at).await;
                 let results: Vec<_> = match cluster.once(Route::Broker(*leader), &mut list).await {
-                    Ok(results) => results.into_iter().map(|result| Ok(result?)).collect(),
+                    Ok(results) => results.into_iter().map(|result| check(at, result?)).collect(),
                     Err(_) if *leader < 0 => {
                         vec![
                             Err(Problem::new(Cause::Unreachable, "it has no leader at the source"));
@@ -99,7 +99,7 @@ impl Refresher<'_> {
                 continue;
             };
             let at = topic.partitions.iter().map(|partition| partition.catch_up.at).min();
-            let Some((at, stored)) = at.zip(state_of(&image, name)) else { continue };
+            let Some((at, stored)) = at.zip(image.mirror_state(name)) else { continue };
             if at.get() - stored.caught_up_at.get() > (tombstone_ms / 16).max(CATCH_UP_STEP_MS_MIN)
             {
                 advanced.insert(name.clone(), at);
@@ -117,4 +117,11 @@ impl Refresher<'_> {
             failed => failed,
         })?)
     }
+}
+
+/// Only a search by time may find no offset.
+fn check(at: OffsetAt, offset: Offset) -> Result<Offset, Problem> {
+    let least = if matches!(at, OffsetAt::Time(_)) { Offset::NONE } else { Offset::ZERO };
+    let impossible = || Problem::other(format!("the source failed: it lists the offset {offset}"));
+    (least..=FOLLOWED_OFFSET_MAX).contains(&offset).then_some(offset).ok_or_else(impossible)
 }

@@ -40,6 +40,8 @@ enum Step {
     Crash(Role, usize, Shutdown),
     Audit,
     Switch(Switch),
+    /// The standby is promoted, takes records of its own, and then mirrors again.
+    Drill,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,7 +112,8 @@ impl Pair {
     fn draw(&self) -> Step {
         let role = [Role::Primary, Role::Standby, Role::Standby][self.below(3)];
         match self.below(60) {
-            0..38 => Step::Write(writes::Write::draw(&self.random)),
+            0..37 => Step::Write(writes::Write::draw(&self.random)),
+            37 => Step::Drill,
             38..44 => Step::AdvanceClock([500, 5_000, 60_000][self.below(3)]),
             44..46 => Step::Disconnect,
             46 => Step::Restart(role, Shutdown::Clean),
@@ -140,6 +143,7 @@ impl Pair {
             }
             Step::Audit => self.audit(),
             Step::Switch(switch) => self.switch(switch),
+            Step::Drill => self.drill(),
         }
     }
 
@@ -217,6 +221,20 @@ impl Pair {
         trace::cover(if switch == Switch::Cutover { "cutovers" } else { "failovers" });
     }
 
+    /// A consumer that has read the standby's own records must learn where they were replaced.
+    fn drill(&mut self) {
+        self.heal(Role::Standby);
+        self.heal(Role::Primary);
+        self.run_with_crashes("stop --force");
+        let (epoch, offset) = writes::produce_unrecorded(&mut self.standby.node);
+        self.write(writes::Write::Produce(PLAIN));
+        self.primary.connect();
+        self.run_with_crashes("start --truncate");
+        self.audit();
+        self.check_divergence(epoch, offset);
+        trace::cover("failovers that were undone");
+    }
+
     /// Repeats a command on the standby until no crash has interrupted it.
     fn run_with_crashes(&mut self, command: &str) {
         for _ in 0..self.below(4) {
@@ -226,6 +244,8 @@ impl Pair {
             trace::detail(format_args!("{command} with a crash after {after}: {outcome:?}"));
             if self.standby.node.has_crashed() {
                 trace::cover("crashes in a command of the mirror");
+            } else {
+                outcome.unwrap();
             }
             self.standby.restart(self.draw_shutdown());
             self.standby.await_promotions();

@@ -7,8 +7,9 @@ use highwater::testing::Fault;
 use highwater_broker::mirror::MirrorRequest;
 use highwater_types::wire;
 use kafka_protocol::ResponseError::PolicyViolation;
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::{ApiKey, MetadataRequest};
+use kafka_protocol::messages::{ApiKey, DescribeConfigsRequest, MetadataRequest};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
@@ -211,4 +212,79 @@ fn the_mirror_only_reads_from_its_source() {
         DescribeShareGroupOffsets,
     ];
     assert_eq!(*sent.lock(), BTreeSet::from(reads.map(|key| key as i16)));
+}
+
+#[test]
+fn a_stop_lasts_without_any_promoted_topic_until_the_next_start() {
+    for topics in [&[][..], &["t"]] {
+        let source = Node::start(&[]);
+        topics.iter().for_each(|name| drop(source.run(&format!("topic create {name}"))));
+        let mirror = source.mirror();
+        mirror.run("mirror stop");
+        topics.iter().for_each(|name| drop(mirror.run(&format!("topic delete {name}"))));
+        source.run("topic create later");
+        mirror.crash_and_restart();
+        let described = wait_for(|| mirror.describe(), |all| all["sourceClusterId"].is_string());
+        assert!(described["notes"].to_string().contains("has ended"), "{described}");
+        assert_eq!(described["partitions"], json!([]));
+        mirror.run("mirror start");
+        source.run("topic create last");
+        mirror.await_copy_of(&source);
+    }
+}
+
+#[test]
+fn what_has_no_effect_in_the_file_is_named() {
+    let source = Node::with_topic();
+    source.run("topic create pii1");
+    let lines = "topics.exclude=pii\\d,t\ngroups.exclude=typo\nlinger.ms=5";
+    let mirror = Node::mirror_of(source.bootstrap_servers(), lines, &[]);
+    let causes = ["matches piid in topics.exclude", "matches typo in groups.exclude", "linger.ms"];
+    let has_all = |text: &String| causes.iter().all(|cause| text.contains(cause));
+    let notes = wait_for(|| mirror.describe()["notes"].to_string(), has_all);
+    assert!(!notes.contains(" t in "), "{notes}");
+    let [file, to] = ["source.properties", "copy"].map(|name| mirror.files.path().join(name));
+    let words =
+        format!("mirror copy --mirror-config {} --data-dir {}", file.display(), to.display());
+    assert!(has_all(&run(&words).unwrap()));
+}
+
+#[test]
+fn a_quota_at_the_source_is_named() {
+    let source = Node::with_topic();
+    source.run("quota set --client-id highwater-mirror consumer_byte_rate=1000");
+    let mirror = source.mirror();
+    source.produce("t", &[&"x".repeat(100_000)]);
+    wait_for(|| mirror.describe()["notes"].to_string(), |notes| notes.contains("a quota"));
+}
+
+#[test]
+fn a_failover_says_how_old_the_committed_offsets_are() {
+    let source = Node::with_topic();
+    source.run("topic create other");
+    source.commit("g", "t", (0, 0, ""));
+    let mirror = source.mirror();
+    mirror.await_commit("g", "t", 0);
+    source.commit("g", "other", (0, 0, ""));
+    mirror.await_commit("g", "other", 0);
+    source.crash().unwrap();
+    let output = mirror.run("mirror stop --force --topics t");
+    assert!(output.contains("offsets are those that the source had"), "{output}");
+    mirror.restart().unwrap();
+    assert!(mirror.run("mirror stop --force").contains("no committed offsets were copied"));
+}
+
+#[test]
+fn tools_that_copy_configs_can_tell_that_the_state_is_not_theirs_to_set() {
+    let source = Node::with_topic();
+    let mirror = source.mirror();
+    mirror.run("mirror stop");
+    let topic = DescribeConfigsResource::default()
+        .with_resource_type(2)
+        .with_resource_name(text("t"))
+        .with_configuration_keys(None);
+    let request = DescribeConfigsRequest::default().with_resources(vec![topic]);
+    let configs = mirror.connect().call(4, &request).unwrap().results.remove(0).configs;
+    let state = configs.iter().filter(|config| config.name.starts_with("highwater.mirror."));
+    assert_eq!(Vec::from_iter(state.map(|config| config.read_only)), [true; 4]);
 }

@@ -1,5 +1,8 @@
 //! Sources that lose or replace what the mirror has copied, and the way back to an old primary.
 
+use kafka_protocol::ResponseError::ProducerFenced;
+
+use super::contents::epoch_end;
 use super::node::{Node, Settings};
 
 /// The newest protocol, and that without topic ids and without the diverging epoch in Fetch.
@@ -165,4 +168,50 @@ fn a_log_that_starts_later_than_the_source_is_copied_anew() {
         mirror.run("mirror start --truncate");
         mirror.await_copy_of(&source);
     }
+}
+
+#[test]
+fn a_consumer_learns_where_the_records_of_a_promoted_standby_were_replaced() {
+    // With a log that is truncated, and with one that is copied anew.
+    for start in [0, 1] {
+        let source = Node::with_topic();
+        source.produce("t", &["a"]);
+        source.produce("t", &["b"]);
+        let mirror = source.mirror();
+        mirror.run("mirror stop");
+        mirror.run(&format!("topic trim t --before {start} --execute"));
+        mirror.produce("t", &["replaced"]);
+        let written = mirror.leader_epoch("t");
+        mirror.crash_and_restart();
+        let unwritten = mirror.leader_epoch("t");
+        source.produce("t", &["c", "d"]);
+        mirror.run("mirror start --truncate");
+        for _ in 0..2 {
+            mirror.await_copy_of(&source);
+            for epoch in [written, unwritten] {
+                assert_eq!(epoch_end(&mut mirror.connect(), "t", 0, epoch), (0, 2));
+            }
+            assert_eq!(epoch_end(&mut mirror.connect(), "t", 0, 0), (0, 4));
+            mirror.crash_and_restart();
+        }
+        mirror.back_up();
+    }
+}
+
+#[test]
+fn a_local_transaction_does_not_commit_without_its_removed_records() {
+    let source = Node::with_topic();
+    let mirror = source.mirror();
+    mirror.run("mirror stop");
+    mirror.run("topic create local");
+    let [mut open, mut unrelated] = ["open", "unrelated"].map(|id| mirror.producer(Some(id)));
+    open.send(&mirror, "t", &["removed"]);
+    unrelated.send(&mirror, "local", &["kept"]);
+    mirror.assert_refuses("mirror start", &["transaction open: it is open", "--truncate"]);
+    assert!(mirror.run("mirror start --truncate").contains("aborted the open transaction open"));
+    assert_eq!(open.try_commit(&mirror), Some(ProducerFenced));
+    unrelated.commit(&mirror);
+    source.produce("t", &["a"]);
+    mirror.await_end("t", 1);
+    assert_eq!(mirror.values("t"), ["a"]);
 }

@@ -94,7 +94,7 @@ fn a_group_config_that_is_invalid_here_is_skipped_and_a_removed_one_goes() {
     source
         .run("queue alter q --unset share.record.lock.duration.ms --unset share.auto.offset.reset");
     wait_for(configs, |text| !text.contains("earliest"));
-    assert!(mirror.run("mirror stop").contains("share.record.lock.duration.ms is not copied"));
+    assert!(mirror.run("mirror stop").contains("lock.duration.ms of group q is not copied"));
 }
 
 #[test]
@@ -197,4 +197,23 @@ fn a_queue_follows_its_source_backwards_after_a_restart_and_after_a_start() {
     mirror.run("mirror start");
     mirror.run("mirror stop");
     assert_eq!(mirror.run("queue receive q --topic t --max 2"), "b\nc\n");
+}
+
+#[test]
+fn a_queue_that_is_rewound_while_the_mirror_is_down_follows_unless_it_was_consumed_here() {
+    for is_consumed in [false, true] {
+        let source = source_with_records();
+        start_queue_at(&source, 1);
+        let mirror = source.mirror();
+        await_refresh(&source, &mirror);
+        if is_consumed {
+            assert_eq!(mirror.run("queue receive q --topic t --max 1"), "b\n");
+        }
+        mirror.stop().unwrap();
+        start_queue_at(&source, 0);
+        mirror.restart().unwrap();
+        mirror.run("mirror stop");
+        let next = if is_consumed { "c\n" } else { "a\n" };
+        assert_eq!(mirror.run("queue receive q --topic t --max 1"), next);
+    }
 }

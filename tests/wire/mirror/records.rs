@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use highwater::env::{Clock, SystemClock};
 use highwater::testing::TestCluster;
 
 use super::contents::epoch_end;
@@ -102,9 +103,9 @@ fn a_gap_may_be_wider_than_an_index_can_span() {
 
 #[test]
 fn a_compacted_topic_that_may_have_missed_a_tombstone_fails_and_is_copied_anew() {
-    const TWO_DAYS: Duration = Duration::from_secs(2 * 86_400);
+    const TWO_MINUTES: Duration = Duration::from_secs(120);
     let source = Node::start(&[]);
-    source.run("topic create t --set cleanup.policy=compact");
+    source.run("topic create t --set cleanup.policy=compact --set delete.retention.ms=60000");
     source.produce("t", &["deleted=1", "kept=1"]);
     let mirror = source.mirror();
     mirror.await_copy_of(&source);
@@ -113,8 +114,8 @@ fn a_compacted_topic_that_may_have_missed_a_tombstone_fails_and_is_copied_anew()
     for value in ["kept=2", "kept=3"] {
         source.produce("t", &[value]);
         source.compact("t").unwrap();
-        source.advance_clock(TWO_DAYS);
-        mirror.advance_clock(TWO_DAYS);
+        source.advance_clock(TWO_MINUTES);
+        mirror.advance_clock(TWO_MINUTES);
     }
     assert_eq!(source.connect().read_all("t", 0).unwrap().len(), 1);
     mirror.restart().unwrap();
@@ -233,7 +234,7 @@ fn a_batch_that_is_too_large_for_the_memory_holds_up_only_its_partition() {
 }
 
 #[test]
-fn a_repair_leaves_no_gap_in_a_mirrored_topic() {
+fn damage_prevents_a_cutover_and_its_repair_leaves_no_gap() {
     let source = Node::with_topic();
     for value in ["first", "damaged", "last"] {
         source.produce("t", &[value]);
@@ -246,6 +247,11 @@ fn a_repair_leaves_no_gap_in_a_mirrored_topic() {
     let position = bytes.windows(7).position(|window| window == b"damaged").unwrap();
     bytes[position] ^= 1;
     std::fs::write(&segment, &bytes).unwrap();
+    std::fs::remove_file(mirror.data_dir().join(".kafka_cleanshutdown")).unwrap();
+    std::fs::remove_file(mirror.data_dir().join("recovery-point-offset-checkpoint")).unwrap();
+    mirror.restart().unwrap();
+    mirror.assert_refuses("mirror stop --wait 0s", &["t-0", "highwater repair"]);
+    mirror.stop().unwrap();
     let repair = |flag| run(&format!("repair {} {flag} --execute", mirror.data_dir().display()));
     assert!(repair("--drop-damaged").is_err());
     assert_eq!(std::fs::read(&segment).unwrap(), bytes);
@@ -254,4 +260,40 @@ fn a_repair_leaves_no_gap_in_a_mirrored_topic() {
     mirror.await_error("t", "FAILED", "diverged");
     mirror.run("mirror start --truncate");
     mirror.await_copy_of(&source);
+}
+
+#[test]
+fn a_promotion_completes_the_restart_of_a_log_that_a_crash_has_interrupted() {
+    let source = Node::with_topic();
+    source.produce("t", &["copied"]);
+    let mirror = source.mirror();
+    mirror.await_copy_of(&source);
+    mirror.stop().unwrap();
+    source.produce("t", &["missed"]);
+    source.run("topic trim t --before end --execute");
+    mirror.restart().unwrap();
+    mirror.await_end("t", 2);
+    source.stop().unwrap();
+    mirror.crash_and_restart();
+    mirror.run("mirror stop --force");
+    assert_eq!(super::contents::list_offset(&mut mirror.connect(), "t", 0, -2, 0), 2);
+}
+
+#[test]
+fn a_restore_leaves_the_end_of_a_mirrored_transaction_to_the_source() {
+    let source = Node::with_topic();
+    let mut producer = source.producer(Some("id"));
+    producer.send(&source, "t", &["a"]);
+    let mirror = source.mirror();
+    mirror.await_copy_of(&source);
+    let at = jiff::Timestamp::from_millisecond(SystemClock::default().wall().get()).unwrap();
+    let archive = mirror.back_up();
+    mirror.stop().unwrap();
+    let directory = mirror.data_dir().display();
+    std::fs::remove_dir_all(mirror.data_dir()).unwrap();
+    run(&format!("restore {} --data-dir {directory} --at {at}", archive.display())).unwrap();
+    producer.commit(&source);
+    mirror.restart().unwrap();
+    mirror.run("mirror stop");
+    assert_eq!(mirror.values("t"), ["a"]);
 }

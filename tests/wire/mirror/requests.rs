@@ -154,12 +154,16 @@ impl Producer {
     }
 
     pub(super) fn commit(&self, node: &Node) {
+        assert_eq!(self.try_commit(node), None);
+    }
+
+    pub(super) fn try_commit(&self, node: &Node) -> Option<ResponseError> {
         let request = EndTxnRequest::default()
             .with_transactional_id(self.transactional_id.clone().unwrap())
             .with_producer_id(self.id.into())
             .with_producer_epoch(self.epoch)
             .with_committed(true);
-        assert_eq!(node.connect().call(3, &request).unwrap().error_code, 0);
+        ResponseError::try_from_code(node.connect().call(3, &request).unwrap().error_code)
     }
 }
 

@@ -1,15 +1,16 @@
-//! What a mirror has stored in version 1 of its formats: states, gap marks, and the marks of copied
-//! offsets and ACLs.
+//! What a mirror has stored in version 1 of its formats: states, marks of gaps and divergences, and
+//! the marks of copied offsets and ACLs.
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use tempfile::TempDir;
 
-use super::contents::acls;
+use super::contents::{acls, epoch_end};
 use super::node::{Node, wait_for, write_file};
 use super::security::AUTHORIZER;
 use crate::support::golden;
 
+const FIXTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/mirror-v1");
 const FOR_EVER: [(&str, &str); 2] =
     [("log.retention.ms", "-1"), ("offsets.retention.minutes", "2147483647")];
 
@@ -28,11 +29,9 @@ fn write_fixture() {
     mirror.commit("local", "t", (4, 0, ""));
     source.run("topic delete failed");
     mirror.await_error("failed", "FAILED", "deleted");
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/mirror-v1");
-    std::fs::create_dir_all(path).unwrap();
     for (name, node) in [("mirror", mirror), ("source", source)] {
         node.stop().unwrap();
-        let file = std::fs::File::create(format!("{path}/{name}.tar.gz")).unwrap();
+        let file = std::fs::File::create(format!("{FIXTURE}/{name}.tar.gz")).unwrap();
         let mut archive = tar::Builder::new(GzEncoder::new(file, Compression::best()));
         archive.append_dir_all(".", node.data_dir()).unwrap();
     }
@@ -54,7 +53,11 @@ fn a_mirror_goes_on_from_what_version_1_has_stored() {
     let files = TempDir::new().unwrap();
     let file = write_file(files.path(), source.bootstrap_servers(), "");
     let settings = [&settings[..], &[("highwater.mirror.config", file.to_str().unwrap())]].concat();
-    let mirror = Node::start_on(directory("mirror.tar.gz"), files, &settings);
+    let stored = directory("mirror.tar.gz");
+    let mark = "highwater-diverged.v1.1000.4";
+    std::fs::copy(format!("{FIXTURE}/{mark}"), stored.path().join("t-0").join(mark)).unwrap();
+    let mirror = Node::start_on(stored, files, &settings);
+    assert_eq!(epoch_end(&mut mirror.connect(), "t", 0, 1000), (0, 4));
     mirror.await_error("failed", "FAILED", "deleted");
     mirror.await_commit("copied", "t", 8);
     assert_eq!(mirror.committed("local", "t").unwrap().offset, 4);

@@ -26,7 +26,7 @@ use super::change::{
 };
 use super::resource::{NotThisBroker, ResourceName, ResourceType, broker_resource, topic_resource};
 use super::{BrokerConfigs, loggers, tls};
-use crate::admin::{Admin, Mode, is_read_only};
+use crate::admin::{Admin, Mode};
 use crate::internal_topics::is_internal;
 use crate::telemetry::{InvalidSubscription, Subscription};
 
@@ -73,7 +73,7 @@ impl Admin<'_> {
     /// which those are.
     fn refuse_copied_configs(&self, image: &Image, planned: &mut [PlannedChange]) -> Vec<bool> {
         let is_copied = |change: &ConfigChange| {
-            matches!(&change.resource, ConfigResource::Topic(name) if is_read_only(image, name.as_str()))
+            matches!(&change.resource, ConfigResource::Topic(name) if image.is_read_only(name.as_str()))
                 && mirror::is_copied_config(&change.key)
                 && self.mirror.is_none_or(|mirror| !mirror.excludes_config(&change.key))
         };

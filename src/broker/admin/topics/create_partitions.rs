@@ -10,7 +10,7 @@ use highwater_types::{BrokerId, PartitionIndex, TopicId};
 
 use super::assignment::InvalidAssignment;
 use super::{BATCH_RECORDS_MAX, Mode, assignment};
-use crate::admin::{Admin, is_read_only};
+use crate::admin::Admin;
 
 /// A request to add partitions to topics.
 #[derive(Clone, Debug)]
@@ -114,7 +114,7 @@ impl Admin<'_> {
         let apply = |(name, result): (String, Result<PlannedPartitions, CreatePartitionsError>)| {
             let result =
                 result.map_err(ChangeError::Failed).and_then(|growth| match request.mode {
-                    _ if is_read_only(&self.metadata.image(), &name) => {
+                    _ if self.metadata.image().is_read_only(&name) => {
                         Err(ChangeError::ReadOnly(ReadOnlyTopic))
                     }
                     Mode::ValidateOnly => {

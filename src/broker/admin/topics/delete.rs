@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use highwater_metadata::{ChangeError, Image, MetadataError, ReadOnlyTopic, TopicRef};
 use highwater_types::{TopicId, TopicName, Uuid};
 
-use crate::admin::{Admin, is_read_only};
+use crate::admin::Admin;
 
 /// A topic to delete, identified by either its name or its id.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -112,7 +112,7 @@ fn refuse_read_only(
     mut planned: Vec<DeleteTopicOutcome>,
 ) -> Vec<DeleteTopicOutcome> {
     for outcome in planned.iter_mut().filter(|outcome| outcome.result.is_ok()) {
-        if outcome.name.as_ref().is_some_and(|name| is_read_only(image, name)) {
+        if outcome.name.as_ref().is_some_and(|name| image.is_read_only(name)) {
             outcome.result = Err(ChangeError::ReadOnly(ReadOnlyTopic));
         }
     }

@@ -7,7 +7,7 @@
 //! 3. All other logs are truncated so that every record that those depend on is kept (`point`).
 //!
 //! An open transaction is aborted by its coordinator after startup. If the restored coordinator
-//! does not know the transaction, it is aborted here.
+//! does not know the transaction, it is aborted here, unless a mirror will copy its marker.
 //!
 //! The procedure can be repeated after a crash, because a resumed restore first extracts all files
 //! again.
@@ -341,7 +341,7 @@ impl<'a> Rewinder<'a> {
                 Role::Records => self.truncate(kept, &constraints)?,
                 Role::Groups | Role::Transactions => self.find(kept)?,
             };
-            self.finalize(kept, &log, &constraints).map_err(failed(&kept.directory))?;
+            self.finalize(kept, &log, image, &constraints).map_err(failed(&kept.directory))?;
         }
         self.summary.missing.extend(self.moved_records.messages());
         Ok(constraints)
@@ -451,6 +451,7 @@ impl<'a> Rewinder<'a> {
         &self,
         kept: &KeptPartition,
         log: &RestoredLog<'_>,
+        image: &Image,
         constraints: &Constraints,
     ) -> io::Result<()> {
         let mut log_end = log.read_end()?;
@@ -462,7 +463,8 @@ impl<'a> Rewinder<'a> {
         let open = std::mem::take(&mut log_end.open).into_values();
         let orphans = open.filter(|open| !constraints.is_known_to_coordinator(&kept.name, open));
         let orphans: Vec<_> = orphans.map(|open| open.producer).collect();
-        if !orphans.is_empty() && kept.role != Role::Transactions {
+        let is_mirrored = image.is_read_only(kept.name.topic.as_str());
+        if !orphans.is_empty() && kept.role != Role::Transactions && !is_mirrored {
             log.abort(&mut log_end, &orphans, self.at)?;
         }
         // The log start offset is not rewound: deleted records stay deleted.

@@ -293,7 +293,12 @@ impl Connection {
     ) -> Result<Bytes, ClientError> {
         let bytes_max = response_bytes_max(self.memory.as_ref());
         let checked = guard::check_response(key, version, flexible, &body, bytes_max).transpose();
-        let decoded_bytes = checked.map_err(|error| self.malformed(error.to_string()))?;
+        let decoded_bytes = checked.map_err(|error| match error {
+            Malformed::TooManyElements { limit } => self.malformed(format!(
+                "a response has more than {limit} entries; raise highwater.memory.bytes"
+            )),
+            error => self.malformed(error.to_string()),
+        })?;
         let Some(pool) = &self.memory else { return Ok(body) };
         let mut permit = pool.empty_permit();
         permit.resize(decoded_bytes.ok_or(ClientError::Unsupported { api: "an unguarded API" })?);

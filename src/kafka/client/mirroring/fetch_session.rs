@@ -56,6 +56,8 @@ pub struct FetchSession {
     forgotten: BTreeMap<TopicPartition, TopicId>,
     /// A full request starts after it, so that no partition starves.
     last_served: Option<TopicPartition>,
+    /// How long the broker pauses after its last response, because of a quota.
+    pub throttle_time: Duration,
 }
 
 type Fetched = BTreeMap<TopicPartition, Result<FollowedRecords, ClientError>>;
@@ -123,6 +125,8 @@ impl FetchSession {
         });
         let head = head.map_err(|error| client.connection.malformed(error.to_string()))?;
         client.connection.note_throttle_time(head.throttle_time_ms);
+        self.throttle_time =
+            Duration::from_millis(head.throttle_time_ms.max(0).unsigned_abs().into());
         self.advance(&head).map(|()| fetched)
     }
 
