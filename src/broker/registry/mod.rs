@@ -52,6 +52,7 @@ use highwater_config::{
 };
 use highwater_env::ByteBudget;
 use highwater_log::TailPool;
+use highwater_metadata::leaders::SCHEMAS_TOPIC;
 use highwater_metadata::{ConfigResource, Image, MetadataStore, Topic};
 use highwater_observe::Health;
 use highwater_storage::remote::RemoteStorage;
@@ -479,6 +480,10 @@ impl PartitionRegistry {
             // Every response waits for the write-ahead log.
             settings.durability = Durability::Fsync;
             settings.flush_messages = 1;
+        }
+        if topic.name.as_str() == SCHEMAS_TOPIC {
+            // If recovery truncated a record of the schema registry, its id would be issued again.
+            settings.durability = Durability::Fsync;
         }
         // A coordinator's log is always delivered as it is.
         let is_ordinary = !is_internal(topic.name.as_str());

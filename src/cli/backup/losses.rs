@@ -11,9 +11,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use highwater_broker::displaced_logs::{UsableDirectory, reject_displaced_logs};
-use highwater_config::{Layers, StaticValues, TopicSettings};
+use highwater_config::{Durability, Layers, StaticValues, TopicSettings};
 use highwater_env::{FileSystem, Overlay};
 use highwater_log::{DamageRules, Evidence, StartMode, topic_id_in};
+use highwater_metadata::leaders::SCHEMAS_TOPIC;
 use highwater_metadata::{ConfigResource, Image};
 use highwater_storage::journal::held::{self, HeldLogs};
 use highwater_storage::log_starts::LogStarts;
@@ -228,6 +229,11 @@ impl Directory<'_> {
             cluster: &self.image.overrides(&ConfigResource::ClusterDefault),
             statics: &StaticValues::default(),
         };
-        TopicSettings::resolve(layers, &self.image.overrides(&ConfigResource::Topic(topic.clone())))
+        let overrides = self.image.overrides(&ConfigResource::Topic(topic.clone()));
+        let mut settings = TopicSettings::resolve(layers, &overrides);
+        if topic.as_str() == SCHEMAS_TOPIC {
+            settings.durability = Durability::Fsync;
+        }
+        settings
     }
 }
