@@ -37,10 +37,16 @@ pub(super) fn delete_version(state: &State, old: &SchemaVersion, deletion: Delet
     }
     check_writable(state, subject)?;
     check_unreferenced(state, &[old], deletion)?;
-    if deletion == Deletion::Permanent && !old.is_deleted {
+    // A soft deletion writes the record again, which would hide a doubt.
+    let doubt = state.check_movable(old).err();
+    if deletion == Deletion::Permanent && !old.is_deleted && doubt.is_none() {
         return Err(errors::not_soft_deleted(subject, Some(*version)));
     }
     if deletion == Deletion::Soft {
+        if let Some(doubt) = doubt {
+            let remedy = "or delete this version with permanent=true";
+            return Err(errors::not_permitted(format_args!("{doubt}, {remedy}")));
+        }
         let deleted = SchemaVersion { is_deleted: true, ..old.clone() };
         return Ok((vec![Record::Schema(deleted)], *version));
     }

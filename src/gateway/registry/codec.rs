@@ -63,9 +63,12 @@ pub enum DecodeError {
     /// Or the caller may not read it.
     #[error("schema {0} is not registered")]
     UnknownSchema(SchemaId),
+    /// No context has the id, but lost records may have had it. It has the cause and the remedy.
+    #[error("{0}")]
+    MaybeLost(String),
     #[error("cannot decode the data with schema {schema_id}: {cause}")]
     Invalid { schema_id: i32, cause: String },
-    /// Its text cannot be read, so nothing is known about the data.
+    /// Its text cannot be read, or lost records leave it in doubt, so nothing is known about the data.
     #[error("cannot load schema {schema_id}: {cause}")]
     Unavailable { schema_id: i32, cause: String },
 }
@@ -124,6 +127,7 @@ impl Registry {
             SchemaSelector::IdIn { subject, id } => {
                 let subject = self.subject(session, &subject).await?;
                 let find = |view: View<'_>| {
+                    view.check_id(SchemaId::Number(id), &subject)?;
                     let found = view.state.version_in_namesakes(&subject, SchemaId::Number(id));
                     if let Some(found) =
                         found.filter(|found| may_read(session, &subject) && view.may_read(found))
@@ -194,18 +198,14 @@ impl Decoder {
         framed: Framed<'_>,
         notation: Notation,
     ) -> Result<(Rendered, KnownSchema), DecodeError> {
-        let found = {
-            let view = View { state: &self.registry.state(), session: &self.session };
-            view.by_id(framed.id, &view.follow_alias(part.subject_of(topic))).cloned()
-        };
-        let Ok(SchemaVersion { id: schema_id, definition, .. }) = found else {
-            self.registry.request_catch_up();
-            return Err(DecodeError::UnknownSchema(framed.id));
-        };
+        let SchemaVersion { id: schema_id, definition, .. } =
+            self.find(framed.id, part.subject_of(topic)).inspect_err(|_| {
+                self.registry.request_catch_up();
+            })?;
         let invalid = |cause: String| DecodeError::Invalid { schema_id, cause };
         let schema = self.registry.parse(&definition).map_err(|error| match error {
-            ParseError::Text(cause) => {
-                DecodeError::Unavailable { schema_id, cause: cause.to_string() }
+            ParseError::Text(_) | ParseError::InDoubt(_) => {
+                DecodeError::Unavailable { schema_id, cause: error.to_string() }
             }
             other => invalid(other.to_string()),
         })?;
@@ -213,6 +213,19 @@ impl Decoder {
         let mut rendered = rendered.map_err(|error| invalid(error.to_string()))?;
         rendered.schema_id = Some(schema_id);
         Ok((rendered, KnownSchema { id: schema_id, guid: definition.guid, schema }))
+    }
+
+    fn find(&self, id: SchemaId, subject: String) -> Result<SchemaVersion, DecodeError> {
+        let view = View { state: &self.registry.state(), session: &self.session };
+        let subject = view.follow_alias(subject);
+        if let Err(ApiError { message: cause, .. }) = view.check_id(id, &subject) {
+            let candidate = view.state.versions_anywhere(id).find(|other| view.may_read(other));
+            return Err(match candidate {
+                Some(candidate) => DecodeError::Unavailable { schema_id: candidate.id, cause },
+                None => DecodeError::MaybeLost(cause),
+            });
+        }
+        view.by_id(id, &subject).cloned().map_err(|_| DecodeError::UnknownSchema(id))
     }
 }
 

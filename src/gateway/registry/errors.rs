@@ -20,10 +20,20 @@ pub(super) fn id_not_found(id: impl Display) -> ApiError {
     ApiError::new(40403, format_args!("Schema {id} not found"))
 }
 
+const CONTEXT_IN_DOUBT: &str = "records of _schemas are lost, so its context is in doubt; name the \
+                                context, make the subject an alias of the one in its context, or \
+                                register or import the schema under the subject";
+
 /// Confluent's code for an unknown id, with the cause.
 pub(super) fn id_in_doubt(id: i32, subject: &str) -> ApiError {
-    let cause = "lost records of _schemas may have had this id in another context";
-    ApiError::new(40403, format_args!("Schema {id} not found in subject '{subject}'; {cause}"))
+    let what = format_args!("Schema {id} not found in subject '{subject}'");
+    ApiError::new(40403, format_args!("{what}: {CONTEXT_IN_DOUBT}"))
+}
+
+/// Confluent's code for an unknown subject, with the cause.
+pub(super) fn context_in_doubt(subject: &str) -> ApiError {
+    let what = format_args!("Schema not found in subject '{subject}'");
+    ApiError::new(40401, format_args!("{what}: {CONTEXT_IN_DOUBT}"))
 }
 
 /// Without a version, it is about the whole subject.

@@ -157,7 +157,8 @@ impl<'a> View<'a> {
         state.namesakes(subject).chain(state.alias_targets(subject).filter(move |_| is_readable))
     }
 
-    /// Like [`Self::version`], but also searches the other contexts.
+    /// Like [`Self::version`], but also searches the other contexts, and fails for what lost
+    /// records leave in doubt.
     pub(super) fn version_in_namesakes(
         self,
         subject: &str,
@@ -165,9 +166,37 @@ impl<'a> View<'a> {
         deleted: Deleted,
     ) -> Result<&'a SchemaVersion, ApiError> {
         let mut others = self.namesakes(subject).skip(1);
-        self.version(subject, version, deleted).or_else(|error| {
+        let found = self.version(subject, version, deleted).or_else(|error| {
             others.find_map(|other| self.version(other, version, deleted).ok()).ok_or(error)
-        })
+        })?;
+        self.check_context(subject, found)?;
+        self.state.check_version(found)?;
+        Ok(found)
+    }
+
+    /// Fails if `found` is in a namesake of `subject` that may stand in for lost records.
+    pub(super) fn check_context(
+        self,
+        subject: &str,
+        found: &SchemaVersion,
+    ) -> Result<(), ApiError> {
+        if *found.subject != *subject && self.state.is_context_in_doubt(subject) {
+            return Err(errors::context_in_doubt(subject));
+        }
+        Ok(())
+    }
+
+    /// Fails if lost records may have given `id` to `scope` in another context.
+    pub(super) fn check_id(self, id: SchemaId, scope: &str) -> Result<(), ApiError> {
+        match id {
+            SchemaId::Number(number)
+                if self.state.is_context_in_doubt(scope)
+                    && self.state.version_with_id(scope, number).is_none() =>
+            {
+                Err(errors::id_in_doubt(number, scope))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// The subjects with a live version; with [`Deleted::Only`], those without.
@@ -207,20 +236,11 @@ impl<'a> View<'a> {
 
     /// Returns a version with this id. `scope` tells its context: that of the subject with this
     /// name which has the id, or else the default one. Rights never change the context, and
-    /// neither do lost records: if they may have named another one, the id is not found.
+    /// neither do lost records: see [`Self::check_id`].
     pub(super) fn by_id(self, id: SchemaId, scope: &str) -> Result<&'a SchemaVersion, ApiError> {
+        self.check_id(id, scope)?;
         let in_subject = self.state.version_in_namesakes(scope, id);
         let context = names::context_of(scope);
-        if let SchemaId::Number(number) = id
-            && context == DEFAULT_CONTEXT
-            && !names::is_context(scope)
-            && in_subject.map_or_else(
-                || self.state.may_have_lost_in_named_context(number),
-                |found| self.state.may_have_lost_in_earlier_namesake(scope, found),
-            )
-        {
-            return Err(errors::id_in_doubt(number, scope));
-        }
         let found = match (in_subject, id) {
             (Some(version), _) if self.may_read(version) => Some(version),
             (Some(version), _) => {

@@ -182,8 +182,12 @@ impl Registry {
             offset: Offset::NONE,
             is_deleted: false,
         };
-        let skip = skip_before(&state, &new).filter(|_| wanted.id.is_none());
-        Ok((skip.into_iter().chain(records_of(&state, &new)).collect(), new))
+        let mut records = match wanted.id {
+            Some(_) => records_before_import(&state, &new),
+            None => Vec::from_iter(skip_before(&state, &new)),
+        };
+        records.extend(records_of(&state, &new));
+        Ok((records, new))
     }
 
     fn check_imported_id(
@@ -245,7 +249,11 @@ impl Wanted {
             }
             (None, WantedVersion::Number(version)) => last != Some(version - 1),
         };
-        !found.is_deleted && is_version_met && self.id.is_none_or(|id| id == found.id)
+        // An import that names a version in doubt has to confirm it.
+        let names_version = matches!(self.version, WantedVersion::Number(_));
+        let is_id_met =
+            |id| id == found.id && !(names_version && state.check_version(found).is_err());
+        !found.is_deleted && is_version_met && self.id.is_none_or(is_id_met)
     }
 }
 
@@ -340,13 +348,22 @@ fn skip_before(state: &State, new: &SchemaVersion) -> Option<Record> {
     (last_id > state.ids(context).max_id()).then(skip)
 }
 
+/// An import confirms its version. It may replace one that is in doubt, whose id stays reserved.
+fn records_before_import(state: &State, new: &SchemaVersion) -> Vec<Record> {
+    let replaced = state.version(&new.subject, new.version).filter(|old| old.id != new.id);
+    let reservation = replaced.map(SchemaVersion::reservation);
+    reservation.into_iter().chain(state.confirmation_of_import(new)).collect()
+}
+
 fn assign_version(state: &State, subject: &str, wanted: Wanted) -> Result<i32, ApiError> {
     let last = state.last_version_number(subject).unwrap_or(0);
     match (wanted.id, wanted.version) {
         (Some(id), WantedVersion::Number(version)) => match state.version(subject, version) {
-            Some(old) if old.id != id => Err(errors::not_permitted(format_args!(
-                "Version {version} of subject {subject} has another schema id"
-            ))),
+            Some(old) if old.id != id && state.check_version(old).is_ok() => {
+                Err(errors::not_permitted(format_args!(
+                    "Version {version} of subject {subject} has another schema id"
+                )))
+            }
             _ => Ok(version),
         },
         (None, WantedVersion::Number(version)) if version - 1 != last => {

@@ -135,7 +135,11 @@ impl Renderer {
         };
         match self.decoder.as_ref()?.decode(part.topic, part.part, framed, notation) {
             Ok((rendered, schema)) => Some(Ok(Rendering { rendered, schema: Some(schema) })),
-            Err(DecodeError::UnknownSchema(_)) if framed.may_be_accidental() => None,
+            Err(DecodeError::UnknownSchema(_) | DecodeError::MaybeLost(_))
+                if framed.may_be_accidental() =>
+            {
+                None
+            }
             Err(error) => Some(Err(Failure::Schema(error))),
         }
     }

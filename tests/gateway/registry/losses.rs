@@ -41,19 +41,19 @@ pub(crate) fn delete_records(mut connection: Connection, offset: i64) {
     assert_eq!(connection.call(1, &request).unwrap().topics[0].partitions[0].error_code, 0);
 }
 
-fn probe(client: &Client) -> String {
+pub(super) fn probe(client: &Client) -> String {
     client.get("/readyz").text().to_owned()
 }
 
 /// Deletes the records before `offset`, or all for -1.
-fn delete_before(broker: &TestBroker, offset: i64) {
+pub(super) fn delete_before(broker: &TestBroker, offset: i64) {
     assert_eq!(set_config(broker, "_schemas", "cleanup.policy", "compact,delete"), 0);
     delete_records(connect(broker), offset);
     assert_eq!(set_config(broker, "_schemas", "cleanup.policy", "compact"), 0);
 }
 
 /// Changes a bit of the last occurrence of `text` in the first segment.
-fn flip_bit(data_dir: &Path, text: &str) {
+pub(super) fn flip_bit(data_dir: &Path, text: &str) {
     let path = data_dir.join("_schemas-0/00000000000000000000.log");
     let mut bytes = std::fs::read(&path).unwrap();
     let position = bytes.windows(text.len()).rposition(|window| window == text.as_bytes());
@@ -67,7 +67,7 @@ fn check_notes(broker: &TestBroker) -> String {
 }
 
 /// Restarts the broker without the batch that has the last occurrence of `text`.
-fn lose(broker: &TestBroker, client: &Client, text: &str) {
+pub(super) fn lose(broker: &TestBroker, client: &Client, text: &str) {
     append(client, "{\"keytype\":\"NOOP\",\"magic\":0}\tnull");
     broker.stop().unwrap();
     flip_bit(broker.data_dir(), text);
@@ -239,36 +239,6 @@ fn the_number_of_a_lost_version_that_a_schema_refers_to_is_left_for_its_import()
     assert_eq!(resolved().json()[0]["size"], 1);
 }
 
-#[test]
-fn the_default_context_does_not_stand_in_for_a_lost_schema_of_another() {
-    let (broker, client) = start(&[]);
-    for size in 1..=5 {
-        id_of(&client, &format!("s{size}"), &fixed(size));
-    }
-    assert_eq!(id_of(&client, ":.lab:victim", &fixed(9)), 1);
-    lose(&broker, &client, "victim");
-
-    assert_eq!(client.get("/schemas/ids/1?subject=victim").error(), (404, 40403));
-    // The last id is higher than any that two lost records can have had in a new context.
-    for query in ["1", "1?subject=s1", "1?subject=:.:", "5?subject=unknown"] {
-        client.get(&format!("/schemas/ids/{query}")).ok();
-    }
-    super::put(&client, "/mode/:.lab:", json!({ "mode": "IMPORT" })).ok();
-    id_of(&client, ":.lab:victim", &with(fixed(9), "id", 1));
-    assert_eq!(client.get("/schemas/ids/1?subject=victim").ok()["subject"], ":.lab:victim");
-}
-
-#[test]
-fn a_subject_in_another_context_does_not_stand_in_for_a_lost_version() {
-    let (broker, client) = start(&[]);
-    assert_eq!(id_of(&client, "s", &avro(json!("float"))), 1);
-    assert_eq!(id_of(&client, "s", &avro(json!("double"))), 2);
-    assert_eq!(id_of(&client, ":.lab:s", &fixed(1)), 1);
-    lose(&broker, &client, "float");
-    assert_eq!(client.get("/schemas/ids/1?subject=s").error(), (404, 40403));
-    client.get("/schemas/ids/1?subject=:.lab:s").ok();
-}
-
 /// Confluent's registry deletes a schema with a tombstone and nothing else.
 #[test]
 fn a_lost_id_above_ids_that_compaction_has_removed_is_not_issued_again() {
@@ -305,12 +275,24 @@ fn damage_that_the_read_of_a_text_meets_stays_in_the_note() {
 
 /// The write-ahead journal has a copy of the record.
 #[test]
-fn a_damaged_last_record_is_no_torn_tail_whatever_the_default_durability_is() {
-    let (broker, client) = start(&[("highwater.durability", "os")]);
-    assert_eq!([id_of(&client, "kept", &fixed(1)), id_of(&client, "victim", &fixed(2))], [1, 2]);
-    broker.crash().unwrap();
-    flip_bit(broker.data_dir(), "victim");
-    broker.restart().unwrap();
-    assert_eq!(id_of(&client, "next", &fixed(3)), 3);
-    assert_eq!(client.get("/schemas/ids/2").ok()["subject"], "victim");
+fn a_damaged_last_record_is_no_torn_tail_whatever_durability_is_configured() {
+    let existing = || Topic::new("_schemas", 1).set("cleanup.policy", "compact");
+    for (default, topic) in [
+        ("os", None),
+        ("os", Some(existing())),
+        ("interval", Some(existing())),
+        ("fsync", Some(existing().set("highwater.durability", "os"))),
+    ] {
+        let empty = builder(&[("highwater.durability", default)]);
+        let broker = topic.into_iter().fold(empty, |empty, topic| empty.topic_with(topic));
+        let broker = broker.start().unwrap();
+        let client = Client::of(&broker);
+        assert_eq!(id_of(&client, "kept", &fixed(1)), 1);
+        assert_eq!(id_of(&client, "victim", &fixed(2)), 2);
+        broker.crash().unwrap();
+        flip_bit(broker.data_dir(), "victim");
+        broker.restart().unwrap();
+        assert_eq!(id_of(&client, "next", &fixed(3)), 3, "{default}");
+        assert_eq!(client.get("/schemas/ids/2").ok()["subject"], "victim");
+    }
 }

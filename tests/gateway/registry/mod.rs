@@ -5,6 +5,7 @@ mod api;
 mod commands;
 mod contexts;
 mod contracts;
+mod doubts;
 pub(crate) mod losses;
 mod references;
 mod reloads;

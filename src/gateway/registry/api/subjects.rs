@@ -101,7 +101,11 @@ pub(super) async fn look_up_schema(
             found.filter(|found| deleted.admits(found)).ok_or_else(errors::schema_not_found)
         };
         match found.await {
-            Ok(found) => return query.format.reply(&registry, &session, found, |_| ()).await,
+            Ok(found) => {
+                View { state: &registry.state(), session: &session }
+                    .check_context(&subject, &found)?;
+                return query.format.reply(&registry, &session, found, |_| ()).await;
+            }
             Err(error) => first_error = first_error.or(Some(error)),
         }
     }

@@ -61,6 +61,7 @@ impl Change {
             Record::Context { exists: true, .. }
             | Record::ReserveId { .. }
             | Record::SkipIds { .. }
+            | Record::ConfirmVersion { .. }
             | Record::Noop => None,
         }
     }

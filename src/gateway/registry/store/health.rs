@@ -138,13 +138,24 @@ impl Registry {
     }
 
     fn describe_losses(&self) -> Option<String> {
-        let losses = &self.state().losses;
-        (!losses.is_empty()).then(|| {
-            format!(
-                "records of {TOPIC} are lost (offsets {losses}); schemas, configs and modes may \
-                 be missing, and new ids skip those that the lost records may have had"
-            )
-        })
+        let state = self.state();
+        if state.losses.is_empty() {
+            return None;
+        }
+        let mut note = format!(
+            "records of {TOPIC} are lost (offsets {}); schemas, configs and modes may be missing, \
+             new ids skip those that the lost records may have had, and a subject that names no \
+             context resolves only its own ids",
+            state.losses
+        );
+        let in_doubt = name_versions(state.versions_in_doubt());
+        if !in_doubt.is_empty() {
+            note += &format!(
+                "; these versions and their referrers are not served until an import confirms \
+                 them: {in_doubt}"
+            );
+        }
+        Some(note)
     }
 
     fn set_note(&self, subject: &str, note: Option<String>) {
@@ -199,6 +210,15 @@ impl Registry {
         findings.extend(unserved.take(FINDINGS_MAX - findings.len()));
         findings
     }
+}
+
+/// Names the first few.
+pub(super) fn name_versions<'a>(mut versions: impl Iterator<Item = &'a SchemaVersion>) -> String {
+    let name = |SchemaVersion { subject, version, id, .. }: &SchemaVersion| {
+        format!("version {version} of {subject:?} (id {id})")
+    };
+    let names = Vec::from_iter(versions.by_ref().take(LOST_SCHEMAS_MAX).map(name)).join(", ");
+    if versions.next().is_some() { names + " and more" } else { names }
 }
 
 fn describe_topic_problem(problem: &str) -> String {

@@ -79,10 +79,6 @@ impl Ids {
         (losses.highest_possible_id(self.max_id, self.skipped_at) + 1).try_into().ok()
     }
 
-    pub(super) fn may_have_issued(&self, id: i32, losses: &Losses) -> bool {
-        self.next_id(losses).is_none_or(|next_id| id < next_id)
-    }
-
     pub(crate) fn has_schemas(&self) -> bool {
         !self.schemas.is_empty()
     }

@@ -56,6 +56,16 @@ impl Losses {
         self.ranges_from(0).any(|range| range.contains(&offset.get()))
     }
 
+    /// The offsets may be in either order.
+    pub(super) fn lies_between(&self, one: Offset, other: Offset) -> bool {
+        let next = self.ranges_from(one.min(other).get()).next();
+        next.is_some_and(|range| range.start < one.max(other).get())
+    }
+
+    pub(super) fn offset_count(&self) -> i64 {
+        self.ranges_from(0).map(|range| range.end - range.start).sum()
+    }
+
     /// The highest id that a context may have issued. `max_id` covers the records before the offset
     /// `covered_end`, and all readable ones.
     pub(super) fn highest_possible_id(&self, max_id: i32, covered_end: i64) -> i64 {
@@ -71,7 +81,7 @@ impl Losses {
     }
 
     /// The most ids that the lost records from the offset `first` on have issued.
-    pub(super) fn id_count_from(&self, first: i64) -> i64 {
+    fn id_count_from(&self, first: i64) -> i64 {
         self.ranges_from(first).map(id_count).sum()
     }
 

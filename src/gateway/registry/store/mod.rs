@@ -8,7 +8,8 @@
 //! know the end of the log, so each of its requests waits for a read that has begun after it.
 //!
 //! - `names`, `model`, `contract`, `guid`, `settings`: the stored values. `record` encodes them.
-//! - `state`, `ids`: the indexes. `losses`: the offsets whose records are lost.
+//! - `state`, `ids`: the indexes. `losses`: the offsets whose records are lost. `doubts`: what
+//!   must not be served because of them.
 //! - `reader`, `writer`: the two directions. `reload` starts over if the state is stale.
 //! - `topic`: the metadata of the topic.
 //! - `text_cache`, `read_back`: the texts of schemas, which the state leaves in the topic. `repair`
@@ -19,6 +20,7 @@
 mod audit;
 mod cache;
 pub(super) mod contract;
+mod doubts;
 mod guid;
 mod health;
 mod ids;

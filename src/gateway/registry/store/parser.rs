@@ -12,6 +12,7 @@ use highwater_gateway_schema::{
 };
 use highwater_gateway_service::error::ApiError;
 
+use super::doubts::VersionInDoubt;
 use super::model::{Definition, Digest, SchemaReference, digest_of};
 use super::state::State;
 use super::{ParsedSchema, Registry, Retention, TextError};
@@ -35,6 +36,8 @@ pub(crate) enum ParseError {
     TooCostly(usize),
     #[error(transparent)]
     Invalid(#[from] InvalidSchema),
+    #[error(transparent)]
+    InDoubt(#[from] VersionInDoubt),
     #[error(transparent)]
     Text(#[from] TextError),
 }
@@ -222,6 +225,7 @@ impl Closure {
             }
             let target = state.version(&definition.subject_of(reference), reference.version);
             let target = target.ok_or_else(|| ParseError::MissingReference(reference.clone()))?;
+            state.check_version(target)?;
             self.visit(state, &target.definition)?;
             self.found.push((reference.name.clone(), Arc::clone(&target.definition)));
         }

@@ -233,7 +233,7 @@ impl Registry {
         {
             let key = offset.get().to_be_bytes();
             reader.skip(&key, offset, &error, "skipping an unreadable batch");
-            self.state.write().losses.add(offset..next_offset);
+            self.state.write().miss(offset..next_offset);
             self.progress.lock().next_offset = next_offset;
             return Ok(());
         }
@@ -250,6 +250,7 @@ impl Registry {
             self.mark_stale(Stale::Overtaken);
         } else {
             self.state.write().losses.note_log_start(start.get());
+            self.state.write().missed.note_log_start(start.get());
             self.progress.lock().next_offset = start;
         }
         Ok(())
@@ -268,7 +269,7 @@ impl Registry {
         let mut lost = read.gaps.lost.into_iter().peekable();
         for record in &read.records {
             while let Some(offsets) = lost.next_if(|offsets| offsets.start < record.offset) {
-                self.state.write().losses.add(offsets);
+                self.state.write().miss(offsets);
             }
             if reader.memory.bytes() > self.pool_bytes / 4 * 3 {
                 let cause = "its schemas do not fit; raise highwater.memory.bytes";
@@ -293,7 +294,7 @@ impl Registry {
             reader.memory.resize(self.state().bytes());
             self.progress.lock().next_offset = record.offset.plus(1);
         }
-        lost.for_each(|offsets| self.state.write().losses.add(offsets));
+        lost.for_each(|offsets| self.state.write().miss(offsets));
         let last_record = read.records.last().map(RecordMark::of);
         let mut progress = self.progress.lock();
         progress.next_offset = read.next_offset;
@@ -341,7 +342,7 @@ impl Registry {
         if let Some((context, id)) = salvage_id(key, value) {
             self.state.write().note_id(&context, id);
         } else if is_schema_key(key) {
-            self.state.write().losses.add(stored.offset..stored.offset.plus(1));
+            self.state.write().miss(stored.offset..stored.offset.plus(1));
         }
     }
 

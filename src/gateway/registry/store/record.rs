@@ -2,13 +2,16 @@
 //! a `keytype`, and JSON values. Compaction compares the bytes of keys, so their fields are in
 //! Confluent's order.
 //!
-//! Two kinds of record are ours, and Confluent's registry skips them like any other NOOP. The first
-//! keeps a deleted schema's id from being reused once compaction has removed the schema. The second
-//! says that no earlier record, not even a lost one, has a higher id:
+//! Three kinds of record are ours, and Confluent's registry skips them like any other NOOP. The
+//! first keeps a deleted schema's id from being reused once compaction has removed the schema. The
+//! second says that no earlier record, not even a lost one, has a higher id. The third says which
+//! schema the referrers of a version mean, despite that many lost offsets:
 //!
 //! ```text
 //! {"keytype":"NOOP","reservedId":7,"magic":0}    {"version":1,"sha256":"<Definition::digest>"}
 //! {"keytype":"NOOP","skippedIds":true,"magic":0} {"version":1,"lastId":9}
+//! {"keytype":"NOOP","subject":"s","confirmedVersion":1,"magic":0}
+//!                                                {"version":1,"id":7,"lostOffsets":2}
 //! ```
 //!
 //! The key of an id in a context has that context as its `subject`.
@@ -25,12 +28,14 @@ use serde_json::value::RawValue;
 use serde_json::{from_slice, json};
 
 use super::contract::StoredContract;
+use super::doubts::Confirmation;
 use super::model::{Definition, Digest, SchemaReference, SchemaVersion};
 use super::names;
 use super::settings::{Config, Mode};
 
 const RESERVATION_VERSION: u32 = 1;
 const SKIP_VERSION: u32 = 1;
+const CONFIRMATION_VERSION: u32 = 1;
 
 /// Other tenants exist only in Confluent's cloud service.
 const TENANT: &str = "default";
@@ -73,6 +78,11 @@ pub(crate) enum Record {
         /// [`Offset::NONE`] until it is read from the topic.
         offset: Offset,
     },
+    ConfirmVersion {
+        subject: String,
+        version: i32,
+        confirmation: Option<Confirmation>,
+    },
     /// Lists a context, also while it has no subjects.
     Context {
         context: String,
@@ -111,6 +121,8 @@ struct Key {
     reserved_id: Option<i32>,
     #[serde(default, rename = "skippedIds", skip_serializing_if = "Option::is_none")]
     skipped_ids: Option<bool>,
+    #[serde(default, rename = "confirmedVersion", skip_serializing_if = "Option::is_none")]
+    confirmed_version: Option<i32>,
     #[serde(default)]
     magic: u8,
 }
@@ -190,6 +202,14 @@ struct Skip {
     last_id: i32,
 }
 
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ConfirmationValue {
+    version: u32,
+    id: i32,
+    lost_offsets: i64,
+}
+
 pub(super) fn is_schema_key(key: &[u8]) -> bool {
     from_slice::<Key>(key).is_ok_and(|key| key.keytype == KeyType::Schema)
 }
@@ -247,13 +267,17 @@ impl Record {
             KeyType::ClearSubject if value.is_some() => Self::ClearSubject { subject },
             KeyType::ClearSubject => Self::Noop,
             KeyType::Noop if key.skipped_ids.is_some() => decode_skip(&subject, value)?,
-            KeyType::Noop => match key.reserved_id {
-                Some(id) => Self::ReserveId {
+            KeyType::Noop => match (key.reserved_id, key.confirmed_version) {
+                (Some(id), _) => Self::ReserveId {
                     context: names::context_of(&subject).to_owned(),
                     id,
                     digest: value.map(reserved_digest).transpose()?,
                 },
-                None => Self::Noop,
+                (None, Some(version)) => {
+                    let confirmation = value.map(decode_confirmation).transpose()?;
+                    Self::ConfirmVersion { subject, version, confirmation }
+                }
+                (None, None) => Self::Noop,
             },
         })
     }
@@ -269,6 +293,7 @@ impl Record {
                 version: None,
                 reserved_id: None,
                 skipped_ids: None,
+                confirmed_version: None,
                 magic: 0,
             }
         };
@@ -289,6 +314,9 @@ impl Record {
             }
             Self::SkipIds { context, .. } => {
                 Key { skipped_ids: Some(true), ..of(KeyType::Noop, context) }
+            }
+            Self::ConfirmVersion { subject, version, .. } => {
+                Key { confirmed_version: Some(*version), ..of(KeyType::Noop, subject) }
             }
             Self::Context { context, .. } => Key {
                 tenant: Some(TENANT.to_owned()),
@@ -317,6 +345,10 @@ impl Record {
             }
             Self::SkipIds { last_id, .. } => {
                 to_json(&Skip { version: SKIP_VERSION, last_id: *last_id })
+            }
+            Self::ConfirmVersion { confirmation, .. } => {
+                let Confirmation { id, lost_offsets } = (*confirmation)?;
+                to_json(&ConfirmationValue { version: CONFIRMATION_VERSION, id, lost_offsets })
             }
             Self::Context { context, exists: true } => {
                 to_json(&ContextValue { tenant: TENANT, context: names::context_name(context) })
@@ -389,6 +421,14 @@ fn decode_skip(context: &str, value: Option<&[u8]>) -> Result<Record, Unreadable
     }
     let context = names::context_of(context).to_owned();
     Ok(Record::SkipIds { context, last_id, offset: Offset::NONE })
+}
+
+fn decode_confirmation(value: &[u8]) -> Result<Confirmation, UnreadableRecord> {
+    let ConfirmationValue { version, id, lost_offsets } = from_slice(value)?;
+    if version != CONFIRMATION_VERSION {
+        return Err(UnreadableRecord::Field("the confirmation has an unknown version"));
+    }
+    Ok(Confirmation { id, lost_offsets })
 }
 
 fn reserved_digest(value: &[u8]) -> Result<Digest, UnreadableRecord> {

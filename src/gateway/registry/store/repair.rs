@@ -38,8 +38,9 @@ impl Registry {
             let definition = Arc::new(stored.with(Text::Held(text.into())));
             let state = self.state();
             let versions = state.versions_with_id(&stored.context, id);
-            let lost =
-                versions.filter(|version| is_text_lost || state.losses.contains(version.offset));
+            let lost = versions
+                .filter(|version| is_text_lost || state.losses.contains(version.offset))
+                .filter(|version| state.check_movable(version).is_ok());
             records.extend(lost.map(|version| {
                 Record::Schema(SchemaVersion {
                     definition: Arc::clone(&definition),

@@ -3,10 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::once;
 use std::ops::Bound::{Included, Unbounded};
+use std::ops::Range;
 use std::sync::Arc;
 
 use highwater_log::{Guid, SchemaId};
+use highwater_types::Offset;
 
+use super::doubts::Confirmation;
 use super::ids::{ENTRY_BYTES, Ids};
 use super::losses::Losses;
 use super::model::{Definition, SchemaVersion};
@@ -34,7 +37,12 @@ pub(crate) struct State {
     /// A subject and a version, and the context and the id of a schema that refers to them.
     referrers: BTreeSet<(String, i32, Box<str>, i32)>,
     pub(crate) settings: Settings,
+    /// What the next load would miss.
     pub(super) losses: Losses,
+    /// The part of `losses` that was lost before it was applied.
+    pub(super) missed: Losses,
+    /// By subject and version.
+    pub(super) confirmations: BTreeMap<(Arc<str>, i32), Confirmation>,
     /// Versions that a `CLEAR_SUBJECT` record removed without a tombstone. They would return if
     /// compaction removed the `DELETE_SUBJECT` record that had soft-deleted them.
     cleared: BTreeSet<(Arc<str>, i32)>,
@@ -88,33 +96,6 @@ impl State {
     /// The id for a new schema; `None` if the highest possible one may have been used.
     pub(crate) fn next_id(&self, context: &str) -> Option<i32> {
         self.ids(context).next_id(&self.losses)
-    }
-
-    /// Whether lost records may have given `id` to a subject outside of the default context. They
-    /// may have been all the records of a context.
-    pub(crate) fn may_have_lost_in_named_context(&self, id: i32) -> bool {
-        let mut named = self.contexts.iter().filter(|(context, _)| *context != DEFAULT_CONTEXT);
-        !self.losses.is_empty()
-            && (i64::from(id) <= self.losses.id_count_from(0)
-                || named.any(|(_, ids)| ids.may_have_issued(id, &self.losses)))
-    }
-
-    /// Whether one of the [namesakes](Self::namesakes) that are searched before `found` is in a
-    /// context that may have lost the id of `found`.
-    pub(crate) fn may_have_lost_in_earlier_namesake(
-        &self,
-        subject: &str,
-        found: &SchemaVersion,
-    ) -> bool {
-        let may_have_lost = |namesake: &str| {
-            let ids = self.ids(names::context_of(namesake));
-            self.subjects.contains_key(namesake)
-                && ids.definition(found.id).is_none()
-                && ids.reservation(found.id).is_none()
-                && ids.may_have_issued(found.id, &self.losses)
-        };
-        let mut earlier = self.namesakes(subject).take_while(|name| **name != *found.subject);
-        !self.losses.is_empty() && earlier.any(may_have_lost)
     }
 
     /// The contexts other than the default one that have a record or a schema, in order.
@@ -246,6 +227,12 @@ impl State {
         }
     }
 
+    /// Notes lost offsets in the place of their records.
+    pub(super) fn miss(&mut self, offsets: Range<Offset>) {
+        self.losses.add(offsets.clone());
+        self.missed.add(offsets);
+    }
+
     pub(super) fn note_id(&mut self, context: &str, id: i32) {
         self.change_ids(context, |ids| ids.note_id(id));
     }
@@ -303,6 +290,13 @@ impl State {
             }
             Record::SkipIds { context, last_id, offset } => {
                 self.change_ids(&context, |ids| ids.skip_to(last_id, offset));
+            }
+            Record::ConfirmVersion { subject, version, confirmation } => {
+                let size = |_| subject.len() + ENTRY_BYTES;
+                let key = (Arc::from(subject.as_str()), version);
+                self.bytes += confirmation.map_or(0, size);
+                self.bytes -= self.confirmations.remove(&key).map_or(0, size);
+                self.confirmations.extend(confirmation.map(|confirmation| (key, confirmation)));
             }
             Record::Context { context, exists } => {
                 self.change_ids(&context, |ids| ids.is_recorded = exists);

@@ -16,8 +16,8 @@ use super::model::Text;
 use super::record::Record;
 use super::{Registry, TOPIC, TextError};
 
-/// `flush.messages` makes writes durable, also in Kafka. Without `highwater.durability=fsync`,
-/// recovery truncates a damaged last batch as a torn tail, and its id would be reused.
+/// `flush.messages` makes writes durable in Kafka. The broker syncs this topic whatever its
+/// `highwater.durability` is, but earlier releases need that config.
 /// JSON's escapes can make a record several times as large as its schema.
 const CONFIGS: [(&str, &str); 4] = [
     ("cleanup.policy", "compact"),
@@ -159,7 +159,8 @@ impl Registry {
         let mut encoded = Vec::new();
         let reservations = state.missing_reservations().take(MISSING_MAX);
         let tombstones = state.missing_tombstones().take(MISSING_MAX);
-        for record in reservations.chain(tombstones).chain(records) {
+        let confirmations = state.confirmations_for(&records);
+        for record in reservations.chain(tombstones).chain(confirmations).chain(records) {
             let key = record.key();
             let value = record.value();
             if value.is_none() {
