@@ -231,8 +231,8 @@ impl ImageBuilder {
         let name =
             TopicName::new(&record.name).map_err(|_| ApplyError::TopicName(record.name.clone()))?;
         let id = record.topic_id;
-        let known = self.drafts.contains_key(&id) || self.image.topics_by_id.contains_key(&id);
-        if known || self.topic_id(&name).is_some() {
+        // A mirror creates a deleted topic again with the id that its source has.
+        if self.topic_name(id).is_some() || self.topic_id(&name).is_some() {
             return Err(ApplyError::TopicExists(record.name.clone()));
         }
         self.draft_names.insert(name.clone(), id);

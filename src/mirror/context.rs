@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use highwater_broker::mirror::{Destination, DestinationError, MirrorRules};
-use highwater_config::mirror::{MirrorState, MirroredTopic, STOPPED_SOURCE};
+use highwater_config::mirror::{
+    MIRROR_STOPPED, MirrorState, MirroredTopic, is_read_only, is_stopped,
+};
 use highwater_env::{Clock, SystemClock};
 use highwater_kafka_client::ClusterOptions;
 use highwater_metadata::{ConfigResource, Image, Topic};
@@ -22,9 +24,6 @@ use crate::status::Status;
 /// first batch dropped as a duplicate. So the local ids jump by at least this, and at most 256
 /// times this. The step is random, because the source may have made one too.
 pub(crate) const PRODUCER_ID_STEP_MIN: i64 = 1 << 40;
-
-/// Stands for a source that has never been reached.
-pub(crate) const ANY_SOURCE: &str = "*";
 
 /// The part that the broker's threads read too.
 #[derive(Debug)]
@@ -62,7 +61,7 @@ impl Shared {
                 step_producer_ids(destination)?;
             }
         }
-        let is_discovering = AtomicBool::new(config.is_some() && !has_ended(destination, None));
+        let is_discovering = AtomicBool::new(config.is_some() && !has_ended(destination));
         Ok(Arc::new(Self { config, is_discovering, metrics: Arc::default() }))
     }
 }
@@ -120,18 +119,16 @@ impl Context {
 
     /// Ends or resumes the discovery, after the state of topics has changed.
     pub(crate) fn update_discovery(&self) {
-        let source = self.status.borrow().source_cluster_id.clone();
-        let has_ended = has_ended(&self.destination, source.as_deref());
+        let has_ended = has_ended(&self.destination);
         self.shared.is_discovering.store(self.config().is_some() && !has_ended, Ordering::Release);
     }
 
-    /// Stores for which source the discovery ends once no topic is read-only. Unlike the states of
-    /// the topics, this outlasts their deletion.
-    pub(crate) fn set_stopped_source(&self, source: Option<&str>) -> Result<(), DestinationError> {
+    /// Stores whether the discovery ends once no topic is read-only.
+    pub(crate) fn set_stopped(&self, is_stopped: bool) -> Result<(), DestinationError> {
         let changed =
             self.destination.change_configs(&[ConfigResource::ClusterDefault], |_, all| {
-                all.remove(STOPPED_SOURCE);
-                all.extend(source.map(|source| (STOPPED_SOURCE.to_owned(), source.to_owned())));
+                all.remove(MIRROR_STOPPED);
+                all.extend(is_stopped.then(|| (MIRROR_STOPPED.to_owned(), true.to_string())));
             });
         self.update_discovery();
         changed
@@ -221,13 +218,7 @@ pub(crate) fn mirrored_topics(image: &Image) -> Vec<(Arc<Topic>, MirroredTopic)>
     topics
 }
 
-/// True once `source`, or any source if it is unknown, has been stopped and no topic is left to
-/// mirror.
-fn has_ended(destination: &Destination, source: Option<&str>) -> bool {
-    let image = destination.image();
-    let states = || image.configs.values().filter_map(|overrides| MirroredTopic::of(overrides));
-    let stored = destination.configs().layers().text(STOPPED_SOURCE);
-    let mut stopped = states().map(|topic| topic.source_cluster_id).chain(stored);
-    !states().any(|topic| topic.state.is_read_only())
-        && stopped.any(|id| id == ANY_SOURCE || source.is_none_or(|source| id == source))
+fn has_ended(destination: &Destination) -> bool {
+    is_stopped(destination.configs().layers())
+        && !destination.image().configs.values().any(|overrides| is_read_only(overrides))
 }

@@ -97,18 +97,19 @@ impl Destination {
         Ok(())
     }
 
-    /// Sets start offsets, unless the group has members.
+    /// Sets start offsets. Returns false if the group has members, which leaves it unchanged.
     pub async fn set_share_offsets(
         &self,
         group: &str,
         offsets: &[(TopicPartition, Offset)],
-    ) -> Result<(), DestinationError> {
+    ) -> Result<bool, DestinationError> {
         if offsets.is_empty() {
-            return Ok(());
+            return Ok(true);
         }
         let offsets = offsets.iter().map(|(at, offset)| (at.topic.as_str(), at.partition, *offset));
         match self.session().alter_share_offsets(group, offsets)?.await {
-            Ok(_) | Err(ShareGroupRequestError::Group(ShareGroupError::NotEmpty)) => Ok(()),
+            Ok(_) => Ok(true),
+            Err(ShareGroupRequestError::Group(ShareGroupError::NotEmpty)) => Ok(false),
             Err(error) => Err(error.into()),
         }
     }

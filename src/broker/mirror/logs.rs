@@ -134,13 +134,25 @@ impl Destination {
 
     /// Removes the batches that reach `end` or beyond, and saves them beside the log. Below the log
     /// start offset, that leaves an empty log at offset 0.
-    pub fn truncate(&self, log: LocalLog, end: Offset) -> Result<(), DestinationError> {
+    /// Consumers check their positions when the leader epoch changes, so `leader_epoch` takes effect
+    /// together with the truncation.
+    pub fn truncate(
+        &self,
+        log: LocalLog,
+        end: Offset,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<(), DestinationError> {
         let Some(partition) = log.0 else { return Ok(()) };
         let _requests = self.0.moves.lock_requests();
         if self.0.moves.of(&partition.name()).is_some() {
             return Err(io::Error::other("it is being moved to another log directory").into());
         }
-        Ok(self.0.partitions.truncate(&partition, end)?)
+        let raised = [(partition.topic().id, partition.index(), leader_epoch)];
+        self.0.metadata.raise_leader_epochs(&raised)?;
+        let truncated = self.0.partitions.truncate(&partition, end, leader_epoch);
+        // If the log is unchanged, it is served in the new epoch too.
+        partition.set_leader_epoch(leader_epoch);
+        Ok(truncated?)
     }
 
     /// Lets consumers that have read beyond `offset` find out that the source has other records

@@ -86,8 +86,8 @@ pub struct Slot {
     purgatory: FetchPurgatory,
     /// The last attempt to open the log found its files missing.
     pub(crate) is_missing: AtomicBool,
-    /// The partition is being released or adopted, so the lack of a log does not mean that it is
-    /// empty. Changed under the slot's lock.
+    /// The partition is being released, adopted or truncated, so the lack of a log does not mean
+    /// that it is empty. Changed under the slot's lock.
     pub(crate) is_withheld: AtomicBool,
 }
 

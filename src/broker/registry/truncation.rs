@@ -3,10 +3,11 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use highwater_log::Truncation;
 use highwater_storage::journal::CheckpointScope;
-use highwater_types::Offset;
+use highwater_types::{LeaderEpoch, Offset};
 
 use super::open::OpenParams;
 use super::{ClosedPartition, PartitionRegistry};
@@ -15,8 +16,14 @@ use crate::partition::Partition;
 
 impl PartitionRegistry {
     /// Removes the batches that reach `end` or beyond, and saves a copy of them. Nothing else may
-    /// append to the partition or move it. Blocks.
-    pub(crate) fn truncate(self: &Arc<Self>, old: &Arc<Partition>, end: Offset) -> io::Result<()> {
+    /// append to the partition or move it. Clients get NOT_LEADER_OR_FOLLOWER meanwhile, and then
+    /// the truncated log in `leader_epoch`. Blocks.
+    pub(crate) fn truncate(
+        self: &Arc<Self>,
+        old: &Arc<Partition>,
+        end: Offset,
+        leader_epoch: LeaderEpoch,
+    ) -> io::Result<()> {
         let _in_use = self.enter().ok_or(io::ErrorKind::Interrupted)?;
         let directory = Arc::clone(&old.directory());
         // A replay of the journal would restore the removed batches.
@@ -25,13 +32,14 @@ impl PartitionRegistry {
             registry: Arc::clone(self),
             topic: Arc::clone(old.topic()),
             slot: old.topic().slot(old.index()).ok_or(io::ErrorKind::NotFound)?,
-            leader_epoch: old.leader_epoch(),
+            leader_epoch,
             rejection: None,
         };
         let _cleaning = old.cleaning().lock();
         let manifest = old.lock_tier_manifest();
         let mut state = closed.slot.lock();
         let truncation = old.lock().log.plan_truncation(end)?;
+        closed.slot.is_withheld.store(true, Ordering::Release);
         old.begin_release();
         old.retire();
         drop(manifest);
@@ -39,6 +47,7 @@ impl PartitionRegistry {
         match &reopened {
             Ok(partition) => {
                 closed.publish(partition);
+                closed.slot.is_withheld.store(false, Ordering::Release);
                 directory.remove_future_log(&closed.name());
             }
             Err(error) => {

@@ -12,7 +12,7 @@ use crate::layers::{Layers, Overrides};
 use crate::setting::value::InvalidValue;
 
 pub const MIRROR_CONFIG: &str = "highwater.mirror.config";
-pub const STOPPED_SOURCE: &str = "highwater.mirror.stopped.source";
+pub const MIRROR_STOPPED: &str = "highwater.mirror.stopped";
 const REFRESH_INTERVAL: &str = "mirror.metadata.refresh.interval.ms";
 
 /// Only the broker sets the topic configs with this prefix.
@@ -115,6 +115,11 @@ impl MirroredTopic {
 /// True while only the mirror may change the topic.
 pub fn is_read_only(overrides: &Overrides) -> bool {
     MirrorState::of(overrides).is_some_and(MirrorState::is_read_only)
+}
+
+/// True from `highwater mirror stop` until `start`.
+pub fn is_stopped(layers: Layers<'_>) -> bool {
+    layers.flag(MIRROR_STOPPED)
 }
 
 /// False for the topic configs that describe a cluster's own storage and replication.

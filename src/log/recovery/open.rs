@@ -226,6 +226,8 @@ impl Log {
             StartMode::Unclean { recovery_point } => recovery_point.min(log_end_offset),
         };
         let rewrite_epochs = epochs != saved_epochs && recovery_point < log_end_offset;
+        let last_saved = saved_epochs.entries().last();
+        let has_stale_epochs = last_saved.is_some_and(|entry| entry.start >= log_end_offset);
         // Entries that are merely outside the log are no reason to rewrite the checkpoint.
         let saved_epochs = Arc::new(truncate(&saved_epochs));
         let mut log = Self::from_loaded(args, directory, loaded, epochs, unsynced);
@@ -239,6 +241,7 @@ impl Log {
             log.sealed_synced_offset = log.active_base_offset();
         }
         log.checkpointed_epochs = saved_epochs;
+        log.has_stale_epochs = has_stale_epochs;
         let directory = log.directory.to_path_buf();
         let finished = log.finish_opening(remote, rewrite_epochs);
         finished.map(|()| log).map_err(|source| OpenError::Io { directory, source })
@@ -306,6 +309,7 @@ impl Log {
             log_start_offset: loaded.log_start_offset,
             log_end_offset: loaded.log_end_offset,
             checkpointed_epochs: Arc::clone(&epochs),
+            has_stale_epochs: false,
             leader_epoch_cache: epochs,
             producer_state: loaded.producer_state,
             unreplicated_txns: UnreplicatedTxns::default(),

@@ -173,6 +173,12 @@ impl Log {
     /// The leader epoch cache takes only the epochs of batches. With the partition's own epoch in
     /// it, consumers would see a truncation that has never happened.
     fn prepare_epochs(&mut self, next: Option<&StoredBatch<'_>>) -> io::Result<()> {
+        if self.has_stale_epochs {
+            // A leader replaces them with its new epoch. These batches may continue an older one.
+            self.sync_new_directory()?;
+            self.save_leader_epochs()?;
+            self.has_stale_epochs = false;
+        }
         let mut epochs = self.leader_epoch_cache.truncated(Offset::ZERO, self.log_end_offset);
         if let Some(batch) = next {
             epochs.observe(batch.leader_epoch(), batch.offset_field(), None);

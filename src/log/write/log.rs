@@ -50,6 +50,8 @@ pub struct Log {
     pub(crate) leader_epoch_cache: Arc<LeaderEpochCache>,
     /// The content of `leader-epoch-checkpoint`.
     pub(crate) checkpointed_epochs: Arc<LeaderEpochCache>,
+    /// That file also has epochs that start at or beyond the offset at which the log was opened.
+    pub(crate) has_stale_epochs: bool,
     pub(crate) producer_state: ProducerState,
     pub(crate) unreplicated_txns: UnreplicatedTxns,
     pub(crate) recovery_point: Offset,

@@ -109,6 +109,7 @@ async fn run(
         }
     }
     refresher.apply_offsets(&offsets, &topics).await?;
+    context.set_stopped(true)?;
     let aborted = promote(context, &topics).await?.len();
     let mut notes = describe::notes(context);
     notes.extend(

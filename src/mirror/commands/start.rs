@@ -52,19 +52,23 @@ pub(super) async fn run(
         refresher.refresh_leaders().await?;
         refresher.check_access().await?;
         let topics = select(context, patterns)?;
-        let revoked = refresher.revoked_acls(&names_of(&topics)).await?;
+        let acls = refresher.compare_acls(&names_of(&topics)).await?;
         let mut refusal = plan(refresher, &topics, may_truncate).await.err().unwrap_or_default();
-        for acl in revoked.iter().flatten().filter(|_| !may_truncate) {
+        for acl in acls.removed.iter().filter(|_| !may_truncate) {
             refusal.add(acl, "the source no longer has this ACL; --truncate removes it");
+        }
+        for acl in acls.added.iter().filter(|_| !may_truncate) {
+            refusal
+                .add(acl, "the source has this ACL, and this broker does not; --truncate adds it");
         }
         let open = context.destination.open_transactions(&names_of(&topics)).await?;
         for id in open.iter().filter(|_| !may_truncate) {
             let subject = Problem::other(format!("transaction {id}"));
             refusal.add(subject, "it is open in these topics; --truncate aborts it");
         }
-        refusal.into_result().map(|()| (topics, revoked))
+        refusal.into_result().map(|()| (topics, acls))
     };
-    let (topics, revoked) = unless_cancelled(cancelled, checks).await?;
+    let (topics, acls) = unless_cancelled(cancelled, checks).await?;
     let names = names_of(&topics);
     let source_id = context.status.borrow().source_cluster_id.clone().unwrap_or_default();
     let previous = make_read_only(context, &names, &source_id)?;
@@ -77,14 +81,14 @@ pub(super) async fn run(
         }
     };
     let mut notes = abort_transactions(context, &names).await?;
-    if let Some(revoked) = revoked {
-        // The refresh below removes them.
+    if acls.replaces_all {
         context.destination.mark_acls_as_copied()?;
-        let named = revoked.iter().take(REASONS_MAX);
-        notes.extend(
-            named.map(|acl| format!("removing an ACL that the source no longer has: {acl}")),
-        );
     }
+    // The refresh below makes these changes.
+    let [removed, added] = [&acls.removed, &acls.added].map(|acls| acls.iter().take(REASONS_MAX));
+    notes
+        .extend(removed.map(|acl| format!("removing an ACL that the source no longer has: {acl}")));
+    notes.extend(added.map(|acl| format!("adding an ACL of the source: {acl}")));
     for plan in &plans {
         remove_records(context, plan, &mut notes)
             .map_err(|problem| problem.during(&plan.topic.name))?;
@@ -92,7 +96,7 @@ pub(super) async fn run(
     let kept: Vec<_> =
         plans.into_iter().filter(|plan| !plan.is_replaced).map(|plan| plan.topic).collect();
     resume(context, &kept, &source_id).await?;
-    context.set_stopped_source(None)?;
+    context.set_stopped(false)?;
     let before = context.destination.image();
     refresher.restart();
     // The next refresh reports a failure, and tries again.
@@ -301,7 +305,6 @@ async fn abort_transactions(
 fn remove_records(context: &Context, plan: &Plan, notes: &mut Vec<String>) -> Result<(), Problem> {
     let destination = &context.destination;
     let Plan { topic, is_replaced, truncations } = plan;
-    let mut epochs = Vec::new();
     for Truncation { index, kept, diverges_at } in truncations {
         let log = destination.log(topic.id, *index)?;
         let name = TopicPartition { topic: topic.name.clone(), partition: *index };
@@ -309,16 +312,13 @@ fn remove_records(context: &Context, plan: &Plan, notes: &mut Vec<String>) -> Re
         if let Some(offset) = diverges_at {
             destination.mark_divergence(&log, *offset)?;
         }
-        destination.truncate(log, *kept)?;
+        let epoch = topic.partition(*index).map_or(LeaderEpoch::NONE, |state| state.leader_epoch);
+        destination.truncate(log, *kept, epoch_covering(epoch))?;
         if let Some(records) = records {
             warn!(partition = %name, records, "removed the records that the source does not have; they are saved in highwater-cut.* files");
             notes.push(format!("{name}: removed {records}; they are saved as highwater-cut.{name}.* in the log directory"));
         }
-        // Consumers check their positions when the epoch changes.
-        let epoch = topic.partition(*index).map_or(LeaderEpoch::NONE, |state| state.leader_epoch);
-        epochs.push((topic.id, *index, epoch_covering(epoch)));
     }
-    destination.raise_leader_epochs(&epochs)?;
     if *is_replaced {
         destination.delete_topic(topic)?;
     }

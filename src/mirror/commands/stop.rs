@@ -10,7 +10,7 @@ use highwater_types::{Offset, TopicName, TopicPartition};
 
 use super::promote::{logs_of, promote};
 use super::{Refusal, covers, describe, unless_cancelled};
-use crate::context::{ANY_SOURCE, Context, mirrored_topics};
+use crate::context::{Context, mirrored_topics};
 use crate::patterns::Patterns;
 use crate::problem::Problem;
 use crate::refresh::{ConfigScope, Refresher};
@@ -302,12 +302,8 @@ async fn finish(
 ) -> Result<MirrorResponse, Refusal> {
     context.destination.sync(&local_topics(context, topics)).await?;
     let mut response = describe::of_topics(context, topics.iter());
-    if !topics.is_empty() || (patterns.is_empty() && context.is_discovering()) {
-        let image = context.destination.image();
-        let stored = topics.first().and_then(|name| image.mirror_state(name));
-        let source = stored.map(|topic| topic.source_cluster_id);
-        let source = source.or(response.source_cluster_id.clone());
-        context.set_stopped_source(Some(source.as_deref().unwrap_or(ANY_SOURCE)))?;
+    if patterns.is_empty() || !topics.is_empty() {
+        context.set_stopped(true)?;
     }
     let aborted = promote(context, topics).await?;
     let status = context.status.borrow();

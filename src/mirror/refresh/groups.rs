@@ -210,14 +210,14 @@ impl Refresher<'_> {
         let topics = topics.iter().filter(|name| all.topics.contains(*name)).cloned();
         let topics = Arc::new(topics.collect::<HashSet<_>>());
         let mut problem = all.problem.clone();
-        let mut with_members = Vec::new();
+        let mut in_use = Vec::new();
         for (group, offsets) in all.consumers.iter().filter(|_| !topics.is_empty()) {
             let offsets = offsets.iter().filter(|offset| topics.contains(&offset.topic));
             let offsets = offsets.filter_map(|offset| self.clamp(&image, offset)).collect();
             match destination.copy_offsets(group, Arc::clone(&topics), offsets).await {
                 Ok(()) => {}
                 Err(DestinationError::Offsets(ErrorCode::NonEmptyGroup)) => {
-                    with_members.push(group.as_str())
+                    in_use.push(group.as_str())
                 }
                 Err(error) => {
                     let what = format!("cannot copy the offsets of group {group}");
@@ -225,20 +225,24 @@ impl Refresher<'_> {
                 }
             }
         }
-        self.note_groups_with_members(&with_members);
         for (group, offsets) in &all.shares {
             let offsets = offsets.iter().filter(|(name, _)| topics.contains(&name.topic));
-            if let Err(error) = self.copy_share_offsets(group, offsets).await {
-                problem =
-                    Some(error.during(format!("cannot copy the offsets of share group {group}")));
+            match self.copy_share_offsets(group, offsets).await {
+                Ok(true) => {}
+                Ok(false) => in_use.push(group),
+                Err(error) => {
+                    let what = format!("cannot copy the offsets of share group {group}");
+                    problem = Some(error.during(what));
+                }
             }
         }
+        self.note_groups_in_use(&in_use);
         self.context.status.borrow_mut().offsets_read_at = Some(all.read_at);
         problem.map_or(Ok(()), Err)
     }
 
-    fn note_groups_with_members(&self, groups: &[&str]) {
-        let what = "these groups have members here, so the source's newer offsets are not copied";
+    fn note_groups_in_use(&self, groups: &[&str]) {
+        let what = "these groups are in use here, so the source's offsets are not copied";
         let note = Problem::other(groups.join(", ")).during(what).to_string();
         self.context.status.borrow_mut().set_note("members", (!groups.is_empty()).then_some(note));
     }
@@ -255,32 +259,32 @@ impl Refresher<'_> {
         Some(CopiedOffset { offset, leader_epoch, ..copied.clone() })
     }
 
-    /// A start offset does not move back once local consumers have finished records, since they
-    /// may have got further than the source's.
+    /// Returns false if the group keeps other offsets than the source's. A start offset does not
+    /// move back after a local acknowledgement, since local consumers may have got further.
     async fn copy_share_offsets(
         &self,
         group: &str,
         offsets: impl Iterator<Item = &(TopicPartition, Offset)>,
-    ) -> Result<(), Problem> {
+    ) -> Result<bool, Problem> {
         let destination = &self.context.destination;
         let image = destination.image();
         let local = destination.share_offsets(group).await?;
         let mut changes = Vec::new();
+        let mut is_ahead = false;
         for (name, offset) in offsets {
             let Some(topic) = image.topic(name.topic.as_str()) else { continue };
             let Ok(end) = destination.high_watermark(topic, name.partition) else { continue };
             let offset = end.min(*offset);
-            let is_kept = match local.get(name) {
-                Some(at) if *at > offset => {
-                    destination.has_consumed(group, (topic.id, name.partition)).await?
+            let id = (topic.id, name.partition);
+            match local.get(name) {
+                Some(at) if *at == offset => {}
+                Some(at) if *at > offset && destination.has_consumed(group, id).await? => {
+                    is_ahead = true;
                 }
-                at => at == Some(&offset),
-            };
-            if !is_kept {
-                changes.push((name.clone(), offset));
+                _ => changes.push((name.clone(), offset)),
             }
         }
-        Ok(destination.set_share_offsets(group, &changes).await?)
+        Ok(destination.set_share_offsets(group, &changes).await? && !is_ahead)
     }
 }
 

@@ -33,7 +33,6 @@ impl Refresher<'_> {
         let described = described.inspect_err(|_| self.cluster = None)?;
         let brokers = self.cluster().await?.broker_addresses().clone();
         self.learn(described, brokers)?;
-        self.context.update_discovery();
         self.follow();
         self.fail_replaced_topics().await
     }

@@ -119,11 +119,6 @@ impl<'a> Refresher<'a> {
     /// Returns false if it should be tried again soon.
     async fn refresh(&mut self) -> bool {
         let context = self.context;
-        let is_known = context.status.borrow().source_cluster_id.is_some();
-        // After the end, only another source would need attention.
-        if context.config().is_some() && !is_known && !context.is_discovering() {
-            let _ = self.refresh_leaders().await;
-        }
         if !context.is_discovering() {
             self.cluster = None;
             context.status.borrow_mut().problems.retain(|part, _| *part == Part::Promotion);

@@ -26,6 +26,17 @@ const ALL_ACLS: AclFields<Option<&str>> = AclFields {
 };
 const USERS_NAMED_MAX: usize = 50;
 
+/// What the source's ACLs would change of those that this broker has had as a primary.
+#[derive(Default)]
+pub(crate) struct AclChanges {
+    /// The source was this broker's standby. It has copied all local ACLs, so one that it lacks has
+    /// been revoked there.
+    pub(crate) replaces_all: bool,
+    pub(crate) removed: Vec<Acl>,
+    /// These may have been revoked here.
+    pub(crate) added: Vec<Acl>,
+}
+
 impl Refresher<'_> {
     /// Fails if nothing may be mirrored. Returns false if the topics that exist go on, but a new
     /// one might lack its ACLs.
@@ -116,22 +127,33 @@ impl Refresher<'_> {
         [at_source, kept].concat()
     }
 
-    /// If the source was this broker's standby, it has copied all local ACLs, so one that it lacks
-    /// has been revoked there. Returns those; `None` for any other source.
-    pub(crate) async fn revoked_acls(
+    /// Compares the ACLs before `start` resumes their copying.
+    pub(crate) async fn compare_acls(
         &mut self,
         topics: &[TopicName],
-    ) -> Result<Option<Vec<Acl>>, Problem> {
+    ) -> Result<AclChanges, Problem> {
         let copies_acls = self.context.config().is_some_and(|config| config.copies_acls);
         let is_former_standby = self.is_former_standby(topics).await?;
-        if !(is_former_standby && copies_acls && self.context.destination.has_authorizer()) {
-            return Ok(None);
+        if !(copies_acls && self.context.destination.has_authorizer()) {
+            return Ok(AclChanges::default());
         }
-        let Some(kept) = self.read_acls().await? else { return Ok(None) };
-        let kept: HashSet<_> = kept.into_iter().collect();
+        let Some(at_source) = self.read_acls().await? else { return Ok(AclChanges::default()) };
         let image = self.context.destination.image();
-        let local = image.acl_records().filter_map(|(id, _)| image.acl(id));
-        Ok(Some(local.filter(|acl| !kept.contains(acl)).collect()))
+        let local = image.acl_records().filter_map(|(id, _)| Some((id, image.acl(id)?)));
+        let local: Vec<_> = local.collect();
+        // While the ACLs are being copied, no client can have changed the copies.
+        if !is_former_standby && self.context.is_discovering() {
+            return Ok(AclChanges::default());
+        }
+        let listed: HashSet<_> = at_source.iter().collect();
+        let removed = local.iter().filter(|(id, acl)| {
+            !listed.contains(acl) && (is_former_standby || image.is_copied_acl(*id))
+        });
+        let removed = removed.map(|(_, acl)| acl.clone()).collect();
+        let present: HashSet<_> = local.iter().map(|(_, acl)| acl).collect();
+        let added =
+            at_source.into_iter().filter(|acl| !is_former_standby && !present.contains(acl));
+        Ok(AclChanges { replaces_all: is_former_standby, removed, added: added.collect() })
     }
 
     /// `None` if the source has no authorizer.

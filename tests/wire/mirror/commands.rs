@@ -224,7 +224,7 @@ fn a_stop_lasts_without_any_promoted_topic_until_the_next_start() {
         topics.iter().for_each(|name| drop(mirror.run(&format!("topic delete {name}"))));
         source.run("topic create later");
         mirror.crash_and_restart();
-        let described = wait_for(|| mirror.describe(), |all| all["sourceClusterId"].is_string());
+        let described = mirror.describe();
         assert!(described["notes"].to_string().contains("has ended"), "{described}");
         assert_eq!(described["partitions"], json!([]));
         mirror.run("mirror start");
@@ -287,4 +287,38 @@ fn tools_that_copy_configs_can_tell_that_the_state_is_not_theirs_to_set() {
     let configs = mirror.connect().call(4, &request).unwrap().results.remove(0).configs;
     let state = configs.iter().filter(|config| config.name.starts_with("highwater.mirror."));
     assert_eq!(Vec::from_iter(state.map(|config| config.read_only)), [true; 4]);
+}
+
+#[test]
+fn a_stop_lasts_when_another_cluster_takes_the_address() {
+    let source = Node::with_topic();
+    let mirror = source.mirror();
+    mirror.run("mirror stop");
+    source.replace_directory(None);
+    source.run("topic create other");
+    mirror.restart().unwrap();
+    mirror.assert_refuses("mirror start --topics typo", &["no topic matches"]);
+    assert!(mirror.describe()["notes"].to_string().contains("has ended"));
+    assert!(mirror.row("other").is_null());
+}
+
+#[test]
+fn a_deleted_topic_can_be_mirrored_again_with_its_id() {
+    let source = Node::with_topic();
+    source.produce("t", &["a"]);
+    let mirror = source.mirror();
+    for restart in [Node::crash_and_restart, |node: &Node| node.restart().unwrap()] {
+        for _ in 0..2 {
+            mirror.run("mirror stop");
+            mirror.produce("t", &["local"]);
+            mirror.commit("g", "t", (2, 0, ""));
+            mirror.run("topic delete t");
+            wait_for(|| mirror.committed("g", "t"), Option::is_none);
+            mirror.run("mirror start");
+            mirror.await_end("t", 1);
+        }
+        restart(&mirror);
+        mirror.await_end("t", 1);
+        assert_eq!(mirror.values("t"), ["a"]);
+    }
 }

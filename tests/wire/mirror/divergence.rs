@@ -1,9 +1,12 @@
 //! Sources that lose or replace what the mirror has copied, and the way back to an old primary.
 
-use kafka_protocol::ResponseError::ProducerFenced;
+use std::time::Duration;
+
+use kafka_protocol::ResponseError::{self, FencedLeaderEpoch, NotLeaderOrFollower, ProducerFenced};
 
 use super::contents::epoch_end;
-use super::node::{Node, Settings};
+use super::node::{Node, Settings, wait_for};
+use crate::support::scheduling::fetch_at;
 
 /// The newest protocol, and that without topic ids and without the diverging epoch in Fetch.
 const RELEASES: [Settings; 2] = [&[], &[("highwater.advertised.release", "2.1")]];
@@ -214,4 +217,43 @@ fn a_local_transaction_does_not_commit_without_its_removed_records() {
     source.produce("t", &["a"]);
     mirror.await_end("t", 1);
     assert_eq!(mirror.values("t"), ["a"]);
+}
+
+#[test]
+fn a_removed_leader_epoch_does_not_return_at_a_restart() {
+    let source = Node::with_topic();
+    source.produce("t", &["a"]);
+    let mirror = source.mirror();
+    mirror.run("mirror stop");
+    mirror.produce("t", &["replaced"]);
+    mirror.run("mirror start --truncate");
+    source.produce("t", &["b"]);
+    mirror.await_end("t", 2);
+    mirror.restart().unwrap();
+    assert_eq!(epoch_end(&mut mirror.connect(), "t", 0, 0), (0, 2));
+}
+
+#[test]
+fn a_waiting_consumer_sees_a_truncation_only_together_with_a_new_leader_epoch() {
+    let source = Node::with_topic();
+    source.produce("t", &["a"]);
+    let mirror = source.mirror();
+    mirror.run("mirror stop");
+    mirror.produce("t", &["replaced"]);
+    let mut fetch = fetch_at("t", 0, 2, Duration::from_millis(1));
+    fetch.topics[0].partitions[0].current_leader_epoch = mirror.leader_epoch("t");
+    let mut connection = mirror.connect();
+    std::thread::scope(|scope| {
+        scope.spawn(|| mirror.run("mirror start --truncate"));
+        let next = || {
+            let code = connection.call(11, &fetch).unwrap().responses[0].partitions[0].error_code;
+            let error = ResponseError::try_from_code(code);
+            assert!(
+                matches!(error, None | Some(NotLeaderOrFollower | FencedLeaderEpoch)),
+                "{code}"
+            );
+            error
+        };
+        wait_for(next, |error| *error == Some(FencedLeaderEpoch));
+    });
 }

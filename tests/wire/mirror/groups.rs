@@ -66,7 +66,7 @@ fn a_group_with_local_members_is_left_alone() {
     assert_eq!(member.call(3, &join).unwrap().error_code, 0);
     source.commit("g", "t", (2, 0, ""));
     await_refresh(&source, &mirror);
-    assert!(mirror.run("mirror stop").contains("newer offsets are not copied: g"));
+    assert!(mirror.run("mirror stop").contains("offsets are not copied: g"));
     assert_eq!(mirror.committed("g", "t").unwrap().offset, 1);
 }
 
@@ -212,7 +212,7 @@ fn a_queue_that_is_rewound_while_the_mirror_is_down_follows_unless_it_was_consum
         mirror.stop().unwrap();
         start_queue_at(&source, 0);
         mirror.restart().unwrap();
-        mirror.run("mirror stop");
+        assert_eq!(mirror.run("mirror stop").contains("are not copied: q"), is_consumed);
         let next = if is_consumed { "c\n" } else { "a\n" };
         assert_eq!(mirror.run("queue receive q --topic t --max 1"), next);
     }

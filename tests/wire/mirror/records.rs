@@ -103,6 +103,15 @@ fn a_gap_may_be_wider_than_an_index_can_span() {
 
 #[test]
 fn a_compacted_topic_that_may_have_missed_a_tombstone_fails_and_is_copied_anew() {
+    // The source may no longer show how briefly it has kept the tombstone.
+    for later in
+        ["delete.retention.ms=60000", "delete.retention.ms=999999999", "cleanup.policy=delete"]
+    {
+        miss_tombstone(later);
+    }
+}
+
+fn miss_tombstone(later_config: &str) {
     const TWO_MINUTES: Duration = Duration::from_secs(120);
     let source = Node::start(&[]);
     source.run("topic create t --set cleanup.policy=compact --set delete.retention.ms=60000");
@@ -118,6 +127,7 @@ fn a_compacted_topic_that_may_have_missed_a_tombstone_fails_and_is_copied_anew()
         mirror.advance_clock(TWO_MINUTES);
     }
     assert_eq!(source.connect().read_all("t", 0).unwrap().len(), 1);
+    source.run(&format!("topic alter t --set {later_config}"));
     mirror.restart().unwrap();
     mirror.await_error("t", "FAILED", "delete.retention.ms");
     mirror.assert_refuses("mirror start", &["t-0", "--truncate"]);

@@ -202,3 +202,17 @@ fn the_records_of_a_failed_topic_keep_their_acls() {
     wait_for(|| mirror.run("mirror describe"), |text| text.contains("topics are FAILED: 2"));
     assert_eq!(acls(&mut mirror.connect()), left);
 }
+
+#[test]
+fn a_start_does_not_undo_a_revocation_unasked() {
+    let source = Node::start(AUTHORIZER);
+    source.run("topic create t");
+    source.run("acl create --principal User:revoked --operation read --topic t");
+    let mirror = Node::mirror_of(source.bootstrap_servers(), "", AUTHORIZER);
+    mirror.run("mirror stop");
+    mirror.run("acl delete --principal User:revoked");
+    mirror.assert_refuses("mirror start", &["User:revoked", "--truncate adds it"]);
+    assert!(acls(&mut mirror.connect()).is_empty());
+    assert!(mirror.run("mirror start --truncate").contains("adding an ACL"));
+    mirror.await_copy_of(&source);
+}

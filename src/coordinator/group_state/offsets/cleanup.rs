@@ -1,6 +1,7 @@
 //! The progress of offset deletion and expiration, both of which span several turns.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::sync::Arc;
 
 use highwater_metadata::Image;
 use highwater_types::{TopicId, TopicName};
@@ -20,17 +21,15 @@ pub struct Deletions {
     /// For offsets whose records have no topic id: the id that the topic had when the shard was
     /// loaded.
     assumed_ids: HashMap<TopicName, TopicId>,
-    /// The most recently deleted topic at the last check.
-    last_removed: Option<TopicId>,
-    has_checked: bool,
+    /// The deleted topics at the last check. A mirror's topic can be deleted twice with one id.
+    removed_topics: Option<Arc<VecDeque<TopicId>>>,
 }
 
 impl Deletions {
     /// True on the first call, and whenever a topic was deleted since the previous call.
     pub(crate) fn needs_topic_check(&mut self, image: &Image) -> bool {
-        let last_removed = image.removed_topics.back().copied();
-        let was_checked = std::mem::replace(&mut self.has_checked, true);
-        std::mem::replace(&mut self.last_removed, last_removed) != last_removed || !was_checked
+        let checked = self.removed_topics.replace(Arc::clone(&image.removed_topics));
+        checked.is_none_or(|checked| !Arc::ptr_eq(&checked, &image.removed_topics))
     }
 
     /// The id of the topic that an offset with the recorded id `id` belongs to.

@@ -4,6 +4,7 @@
 mod admin;
 mod cluster;
 mod group_consumer;
+mod mirror;
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
