@@ -49,7 +49,7 @@ fn assert_shown(client: &Client, text: &str) {
     assert!(shown.contains(text), "{shown}");
     // A filter must not take a record in doubt for one that does not match.
     if [CONTEXT_IN_DOUBT, MONEY_IN_DOUBT].contains(&text) {
-        assert_refused(&client.get("/api/v1/topics/t/search?decode=true&text=42"), 50003, text);
+        assert_refused(&client.get("/api/v1/topics/t/search?decode=true&text=42"), 503, text);
     }
 }
 
@@ -188,8 +188,8 @@ fn an_import_confirms_a_version_until_more_records_are_lost() {
     let (broker, client) = start(&[]);
     id_of(&client, "money", &money("cents"));
     id_of(&client, "first", &fixed(1));
-    id_of(&client, "second", &fixed(2));
     produce(&client, id_of(&client, "t-value", &order("total")) as u8);
+    id_of(&client, "second", &fixed(2));
     for victim in ["first", "second"] {
         lose(&broker, &client, victim);
         assert_shown(&client, MONEY_IN_DOUBT);
