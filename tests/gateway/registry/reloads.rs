@@ -1,11 +1,14 @@
 //! A log that no longer continues what the registry has read.
 
+use std::time::{Duration, Instant};
+
 use kafka_protocol::messages::{DeleteTopicsRequest, TopicName};
 use serde_json::json;
 
+use super::losses::delete_before;
 use super::store::{EAGER_CLEANER, append, compact_away, start_with_topic};
 use super::texts::line;
-use super::{connect, fixed, id_of};
+use super::{connect, fixed, id_of, purge};
 
 #[test]
 fn a_tombstone_that_compaction_has_removed_before_it_was_read_takes_effect() {
@@ -14,6 +17,23 @@ fn a_tombstone_that_compaction_has_removed_before_it_was_read_takes_effect() {
     append(&client, &line("doomed", 1, json!(null)));
     compact_away(&client, "doomed");
     assert_eq!(client.get("/subjects?deleted=true").ok(), json!(["kept"]));
+}
+
+/// A reload would drop the schema whose record is lost.
+#[test]
+fn the_removal_of_tombstones_that_were_read_causes_no_reload() {
+    let (broker, client) = start_with_topic(&[("log.cleaner.delete.retention.ms", "0")]);
+    assert_eq!(id_of(&client, "kept", &fixed(1)), 1);
+    delete_before(&broker, -1);
+    id_of(&client, "doomed", &fixed(2));
+    purge(&client, "/subjects/doomed");
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while client.read("_schemas", "offset=1").text().contains(r#""value":null"#) {
+        assert!(Instant::now() < deadline, "not compacted");
+        broker.compact("_schemas").unwrap();
+    }
+    id_of(&client, "next", &fixed(3));
+    assert_eq!(id_of(&client, "kept", &fixed(1)), 1);
 }
 
 /// The new records follow without a gap, as after a truncation.

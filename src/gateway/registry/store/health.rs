@@ -6,10 +6,12 @@ use std::collections::BTreeMap;
 use highwater_broker::session::SessionFactory;
 use highwater_env::Shutdown;
 use highwater_gateway_service::error::ApiError;
+use highwater_observe::warn;
 use highwater_types::Offset;
 
 use super::model::SchemaVersion;
 use super::names::{self, ALL_CONTEXTS, DEFAULT_CONTEXT};
+use super::state::State;
 use super::{Registry, TOPIC};
 
 /// The subject of the problem, and of the note on the capacity.
@@ -137,6 +139,28 @@ impl Registry {
         self.set_note(LOST_SCHEMAS, note);
     }
 
+    /// Names the versions that a reload drops although no deletion of them is known. Nothing else
+    /// remembers their ids afterwards.
+    pub(super) fn report_dropped(&self, fresh: &State) {
+        let lost = self.lost_schemas.lock();
+        let old = self.state();
+        let is_lost = |version: &&SchemaVersion| {
+            fresh.losses.contains(version.offset)
+                || lost.contains_key(&(version.definition.context.clone(), version.id))
+        };
+        let is_dropped =
+            |version: &&SchemaVersion| fresh.version(&version.subject, version.version).is_none();
+        let versions =
+            name_versions(old.versions_in(ALL_CONTEXTS).filter(is_dropped).filter(is_lost));
+        if !versions.is_empty() {
+            warn!(
+                %versions,
+                "reloading {TOPIC} drops schemas whose records are lost; import each with its id \
+                 and version"
+            );
+        }
+    }
+
     fn describe_losses(&self) -> Option<String> {
         let state = self.state();
         if state.losses.is_empty() {
@@ -213,7 +237,7 @@ impl Registry {
 }
 
 /// Names the first few.
-pub(super) fn name_versions<'a>(mut versions: impl Iterator<Item = &'a SchemaVersion>) -> String {
+fn name_versions<'a>(mut versions: impl Iterator<Item = &'a SchemaVersion>) -> String {
     let name = |SchemaVersion { subject, version, id, .. }: &SchemaVersion| {
         format!("version {version} of {subject:?} (id {id})")
     };

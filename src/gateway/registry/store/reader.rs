@@ -38,6 +38,8 @@ pub(super) struct Progress {
     pub(super) topic_id: Option<TopicId>,
     pub(super) next_offset: Offset,
     pub(super) last_record: Option<RecordMark>,
+    /// The last record that is no tombstone.
+    pub(super) last_value: Option<RecordMark>,
     /// `None` until the end of this topic has been reached.
     pub(super) checkpoint: Option<Checkpoint>,
     pub(super) stale: Option<Stale>,
@@ -68,6 +70,7 @@ impl Progress {
         topic_id: None,
         next_offset: Offset::ZERO,
         last_record: None,
+        last_value: None,
         checkpoint: None,
         stale: None,
     };
@@ -296,8 +299,11 @@ impl Registry {
         }
         lost.for_each(|offsets| self.state.write().miss(offsets));
         let last_record = read.records.last().map(RecordMark::of);
+        let last_value = read.records.iter().rfind(|record| record.value.is_some());
+        let last_value = last_value.map(RecordMark::of);
         let mut progress = self.progress.lock();
         progress.next_offset = read.next_offset;
+        progress.last_value = last_value.or(progress.last_value);
         progress.last_record = last_record.or(progress.last_record);
         drop(progress);
         self.report_usage();

@@ -19,7 +19,7 @@ use highwater_types::Offset;
 use tokio::sync::OwnedMutexGuard;
 
 use super::model::{Digest, digest_of};
-use super::reader::{Reader, unavailable};
+use super::reader::{READ_BYTES_MAX, Reader, unavailable};
 use super::{Registry, TOPIC};
 
 /// Why the topic must be loaded again.
@@ -50,6 +50,7 @@ pub(super) struct RecordMark {
 pub(super) struct Checkpoint {
     pub(super) next_offset: Offset,
     last_record: Option<RecordMark>,
+    last_value: Option<RecordMark>,
     /// The value of [`Registry::topic_changes`] before the read.
     pub(super) topic_changes: u64,
 }
@@ -92,11 +93,13 @@ impl Registry {
         let new = Checkpoint {
             next_offset: progress.next_offset,
             last_record: progress.last_record,
+            last_value: progress.last_value,
             topic_changes,
         };
         if let Some(old) = progress.checkpoint.filter(|old| *old != new)
             && let Some(mark) = old.last_record
             && self.has_changed(mark).await?
+            && !(old.topic_changes == topic_changes && self.lacks_only_tombstones(old).await)
         {
             self.mark_stale(Stale::Diverged);
             return Ok(());
@@ -145,6 +148,7 @@ impl Registry {
         let progress = *fresh.progress.lock();
         if progress.topic_id == self.progress.lock().topic_id {
             fresh.state.write().note_ids_of(&self.state());
+            self.report_dropped(&fresh.state());
         }
         // The state goes first, so that the old one never counts as current.
         swap(&mut *self.state.write(), &mut *fresh.state.write());
@@ -156,6 +160,18 @@ impl Registry {
             self.report_usage();
         }
         *self.progress.lock() = progress;
+    }
+
+    /// True if the log up to `old` still ends with the same value, so that only the tombstones
+    /// after it are gone, which the state has applied.
+    async fn lacks_only_tombstones(&self, old: Checkpoint) -> bool {
+        let Some(mark) = old.last_value else { return false };
+        let read = self.read_from(mark.offset, READ_BYTES_MAX, Duration::ZERO).await;
+        let Ok((mut read, _memory)) = read else { return false };
+        read.records.retain(|record| record.offset < old.next_offset);
+        let Ok([record]) = <[OwnedRecord; 1]>::try_from(read.records) else { return false };
+        read.next_offset >= old.next_offset
+            && compute(record.memory_bytes(), move || RecordMark::of(&record)).await == mark
     }
 
     /// False for a record that is lost, since the state is then all that remains of it.
