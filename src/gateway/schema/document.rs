@@ -74,6 +74,12 @@ pub(super) fn with_plain_numbers(json: &str) -> String {
     plain
 }
 
+/// Returns a text that is the same for equal JSON values, whatever the order of their members and
+/// the notation of their numbers. It is `None` for invalid JSON, and beyond the limits of a tree.
+pub fn comparable_json(json: &str) -> Option<String> {
+    Some(Json::parse(json, &mut TreeSize::default()).ok()?.into_comparable())
+}
+
 /// Whether two valid JSON texts differ only in white space.
 pub(super) fn is_same(first: &str, second: &str) -> bool {
     Tokens(first).eq(Tokens(second))
@@ -126,6 +132,12 @@ impl<'a> Json<'a> {
             Json::Object(members) => members.iter_mut().for_each(|(_, value)| value.visit(change)),
             _ => {}
         }
+    }
+
+    /// See [`comparable_json`].
+    pub(super) fn into_comparable(mut self) -> String {
+        self.sort_members();
+        with_plain_numbers(&self.to_string())
     }
 
     pub(super) fn sort_members(&mut self) {

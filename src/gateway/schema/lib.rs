@@ -33,6 +33,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 pub(crate) use compatibility::Incompatibility;
 pub use decimal::Decimal;
+#[doc(hidden)]
+pub use document::comparable_json;
 pub use error::InvalidRecord;
 pub use error::InvalidSchema;
 pub use limits::{REFERENCES_MAX, SCHEMA_BYTES_MAX, TOTAL_BYTES_MAX};

@@ -1,13 +1,18 @@
 //! Makes up a document that shows the structure of a schema. It follows types, enumerations,
 //! formats and lower bounds, but need not satisfy the other keywords.
 
-use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
 
+use serde_json::Value;
+
+use super::super::document::{Json, Member};
 use super::super::error::InvalidRecord;
 use super::super::example::{Example, TEXT};
 use super::super::logical::{EXAMPLE_UUID, Temporal, Unit};
 use super::graph::{Graph, NEVER, Node, NodeId, Type, weight};
 use super::keywords::names;
+use super::literals::digit_weight;
+use super::number_example::number;
 
 pub(super) fn example(graph: &Graph, example: Example<NodeId>) -> Result<String, InvalidRecord> {
     Ok(Writer { graph, example }.value(graph.root)?.to_string())
@@ -19,7 +24,7 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    fn value(&mut self, id: NodeId) -> Result<Value, InvalidRecord> {
+    fn value(&mut self, id: NodeId) -> Result<Json<'static>, InvalidRecord> {
         let node = &self.graph[id];
         self.example.enter(id)?;
         let mut value = self.own(node)?;
@@ -27,8 +32,11 @@ impl Writer<'_> {
         let parts = node.list("allOf").iter().copied().chain(node.one("$ref"));
         for part in parts.chain(choices.into_iter().flatten()) {
             match (&mut value, self.value(part)?) {
-                (Value::Object(members), Value::Object(more)) => members.extend(more),
-                (Value::Null, other) => value = other,
+                (Json::Object(members), Json::Object(more)) => {
+                    let merged = BTreeMap::from_iter(members.drain(..).chain(more));
+                    members.extend(merged);
+                }
+                (Json::Null, other) => value = other,
                 _ => {}
             }
         }
@@ -53,20 +61,24 @@ impl Writer<'_> {
     }
 
     /// The value that the node's own keywords describe; null if they describe none.
-    fn own(&mut self, node: &Node) -> Result<Value, InvalidRecord> {
-        let listed = node.assertions.get("enum").and_then(|values| values.get(0));
-        if let Some(value) = node.assertions.get("const").or(listed) {
-            self.example.add_bytes(16 * weight(value))?;
-            return Ok(value.clone());
+    fn own(&mut self, node: &Node) -> Result<Json<'static>, InvalidRecord> {
+        let first = node.assertions.get("enum").and_then(|values| values.get(0));
+        let first_literal = node.literal("enum").and_then(|values| values.as_array()?.first());
+        let fixed = node.assertions.get("const").or(first);
+        if let Some((value, literal)) = fixed.zip(node.literal("const").or(first_literal)) {
+            self.example.add_bytes(16 * (weight(value) + digit_weight(literal)))?;
+            return Ok(literal.clone());
         }
         let implied = (!node.named("properties").is_empty()).then_some(Type::Object);
         Ok(match node.types.iter().copied().find(|of| *of != Type::Null).or(implied) {
-            None | Some(Type::Null) => Value::Null,
-            Some(Type::Boolean) => false.into(),
-            Some(Type::Integer | Type::Number) => number(node),
-            Some(Type::String) => self.string(node)?.into(),
-            Some(Type::Array) => self.items(node)?.into(),
-            Some(Type::Object) => self.members(node)?.into(),
+            None | Some(Type::Null) => Json::Null,
+            Some(Type::Boolean) => Json::Bool(false),
+            Some(Type::Integer | Type::Number) => {
+                Json::Number(number(node, &mut self.example)?.into())
+            }
+            Some(Type::String) => Json::String(self.string(node)?.into()),
+            Some(Type::Array) => Json::Array(self.items(node)?),
+            Some(Type::Object) => Json::Object(self.members(node)?),
         })
     }
 
@@ -88,7 +100,7 @@ impl Writer<'_> {
         })
     }
 
-    fn items(&mut self, node: &Node) -> Result<Vec<Value>, InvalidRecord> {
+    fn items(&mut self, node: &Node) -> Result<Vec<Json<'static>>, InvalidRecord> {
         let prefix = node.list("prefixItems");
         let rest = node.one("items");
         let shown = usize::from(rest.is_some_and(|id| self.may_expand(id)));
@@ -97,36 +109,18 @@ impl Writer<'_> {
         ids.take(len).map(|id| self.value(id)).collect()
     }
 
-    fn members(&mut self, node: &Node) -> Result<Map<String, Value>, InvalidRecord> {
+    fn members(&mut self, node: &Node) -> Result<Vec<Member<'static>>, InvalidRecord> {
         self.example.add_bytes(node.weight)?;
         let required = names(node.assertions.get("required"));
-        let mut members = Map::new();
+        let mut members = Vec::new();
         for (name, id) in node.named("properties") {
             self.example.add_bytes(name.len())?;
             if required.contains(name.as_str()) || self.may_expand(*id) {
-                members.insert(name.clone(), self.value(*id)?);
+                members.push((name.clone().into(), self.value(*id)?));
             }
         }
         Ok(members)
     }
-}
-
-/// The multiple of `multipleOf`, or else the integer, that is nearest to zero within the bounds. If
-/// there is none, the middle of the bounds.
-fn number(node: &Node) -> Value {
-    let bound = |keyword| node.assertions.get(keyword).and_then(Value::as_f64);
-    let step = bound("multipleOf").filter(|step| step.fract() == 0.0).unwrap_or(1.0);
-    let lowest = bound("minimum").map(|bound| (bound / step).ceil());
-    let lowest = lowest.or(bound("exclusiveMinimum").map(|bound| (bound / step).floor() + 1.0));
-    let highest = bound("maximum").map(|bound| (bound / step).floor());
-    let highest = highest.or(bound("exclusiveMaximum").map(|bound| (bound / step).ceil() - 1.0));
-    if lowest.zip(highest).is_some_and(|(lowest, highest)| lowest > highest) {
-        let bounds = ["minimum", "exclusiveMinimum", "maximum", "exclusiveMaximum"].map(bound);
-        return json!(
-            bounds.iter().flatten().sum::<f64>() / bounds.iter().flatten().count() as f64
-        );
-    }
-    json!((lowest.unwrap_or(0.0).max(0.0).min(highest.unwrap_or(f64::MAX)) * step) as i64)
 }
 
 fn count(node: &Node, keyword: &str) -> Option<usize> {

@@ -122,6 +122,10 @@ impl Node {
         self.applicators.iter().find(|(of, _)| *of == keyword).map(|(_, subschemas)| subschemas)
     }
 
+    pub(super) fn literal(&self, keyword: &str) -> Option<&Json<'static>> {
+        self.literals.iter().find(|(of, _)| *of == keyword).map(|(_, literal)| literal)
+    }
+
     pub(super) fn one(&self, keyword: &str) -> Option<NodeId> {
         if let Some(Subschemas::One(id)) = self.applicator(keyword) { Some(*id) } else { None }
     }

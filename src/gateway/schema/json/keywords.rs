@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use serde_json::Value;
 
 use super::super::compatibility::{Condition, Conditions};
+use super::super::document::Json;
 use super::assertions::{decimal_of, is_multiple};
 use super::graph::{Node, Type};
 
@@ -35,7 +36,7 @@ pub(super) fn compare<P>(of: Type, reader: &Node, writer: &Node, out: &mut Condi
         let written = writer.assertions.get(keyword);
         if keyword == "dependentRequired" {
             dependencies(read, written.unwrap_or(&Value::Null), out);
-        } else if let Some(kind) = tightening(keyword, read, written) {
+        } else if let Some(kind) = tightening(keyword, reader, writer) {
             let written = written.map_or("none".to_owned(), Value::to_string);
             let problem = format!("has {keyword} {read} in the reader and {written} in the writer");
             out.add(Condition::violated(kind, problem).at(keyword));
@@ -43,9 +44,11 @@ pub(super) fn compare<P>(of: Type, reader: &Node, writer: &Node, out: &mut Condi
     }
 }
 
-fn tightening(keyword: &str, read: &Value, written: Option<&Value>) -> Option<&'static str> {
-    let number = read.as_f64();
-    let written_number = written.and_then(Value::as_f64);
+fn tightening(keyword: &str, reader: &Node, writer: &Node) -> Option<&'static str> {
+    let read = reader.assertions.get(keyword)?;
+    let written = writer.assertions.get(keyword);
+    let number = bound(reader, keyword);
+    let written_number = bound(writer, keyword);
     let find = |bounds: &'static [Bound]| bounds.iter().find(|(of, _, _)| *of == keyword);
     match (find(&UPPER_BOUNDS), find(&LOWER_BOUNDS), written) {
         (Some(&(_, added, _)), _, None) | (_, Some(&(_, added, _)), None) => Some(added),
@@ -62,6 +65,14 @@ fn tightening(keyword: &str, read: &Value, written: Option<&Value>) -> Option<&'
             ("multipleOf", _) => Some("MULTIPLE_OF_CHANGED"),
             _ => None,
         },
+    }
+}
+
+/// Confluent compares the nearest doubles. The parser of schemas may miss their last digit.
+fn bound(node: &Node, keyword: &str) -> Option<f64> {
+    match node.literal(keyword) {
+        Some(literal) => literal.as_number_or_str()?.parse().ok(),
+        None => node.assertions.get(keyword)?.as_f64(),
     }
 }
 
@@ -90,23 +101,43 @@ pub(super) fn names(list: Option<&Value>) -> HashSet<&str> {
     list.and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str).collect()
 }
 
-/// Compares `enum` and `const`.
+/// Compares `enum` and `const`. As for Confluent, every digit counts, and 1 differs from 1.0.
 pub(super) fn compare_values<P>(reader: &Node, writer: &Node, out: &mut Conditions<P>) {
     let (keyword, read) = values(reader);
     let (_, written) = values(writer);
-    let read_set: HashSet<_> = read.iter().collect();
-    let written_set: HashSet<_> = written.iter().collect();
-    if let Some(missing) = written.iter().find(|value| !read_set.contains(value)) {
+    let read_set: HashSet<_> = read.iter().map(Allowed::key).collect();
+    let written_set: HashSet<_> = written.iter().map(Allowed::key).collect();
+    if let Some(missing) = written.iter().find(|value| !read_set.contains(&value.key())) {
         let is_narrowed = read_set.is_subset(&written_set);
         let kind = if is_narrowed { "ENUM_ARRAY_NARROWED" } else { "ENUM_ARRAY_CHANGED" };
+        let missing = missing.literal;
         let problem = format!("does not allow the writer's value {missing} in the reader");
         out.add(Condition::violated(kind, problem).at(keyword));
     }
 }
 
-fn values(node: &Node) -> (&'static str, &[Value]) {
-    match (node.assertions.get("const"), node.assertions.get("enum")) {
-        (Some(value), _) => ("const", std::slice::from_ref(value)),
-        (_, values) => ("enum", values.and_then(Value::as_array).map_or(&[], Vec::as_slice)),
+/// The value of `const`, or one of `enum`.
+struct Allowed<'a> {
+    rounded: &'a Value,
+    literal: &'a Json<'static>,
+}
+
+impl<'a> Allowed<'a> {
+    fn key(&self) -> (&'a Value, Option<String>) {
+        let is_exact = match self.rounded {
+            Value::Null | Value::Bool(_) | Value::String(_) => true,
+            Value::Number(number) => !number.is_f64(),
+            Value::Array(_) | Value::Object(_) => false,
+        };
+        (self.rounded, (!is_exact).then(|| self.literal.clone().into_comparable()))
     }
+}
+
+fn values(node: &Node) -> (&'static str, Vec<Allowed<'_>>) {
+    if let Some((rounded, literal)) = node.assertions.get("const").zip(node.literal("const")) {
+        return ("const", vec![Allowed { rounded, literal }]);
+    }
+    let rounded = node.assertions.get("enum").and_then(Value::as_array).into_iter().flatten();
+    let literals = node.literal("enum").and_then(Json::as_array).into_iter().flatten();
+    ("enum", rounded.zip(literals).map(|(rounded, literal)| Allowed { rounded, literal }).collect())
 }

@@ -14,6 +14,7 @@ mod formats;
 mod graph;
 mod keywords;
 mod literals;
+mod number_example;
 mod parse;
 mod pattern;
 mod program;

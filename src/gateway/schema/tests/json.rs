@@ -149,6 +149,50 @@ fn numbers_are_compared_with_all_their_digits() {
 }
 
 #[test]
+fn an_example_has_the_digits_that_its_schema_needs() {
+    for (keywords, expected) in [
+        (r#""const":0.9199999999999999"#, "0.9199999999999999"),
+        (r#""enum":[{"a":[18446744073709551617]}]"#, r#"{"a":[18446744073709551617]}"#),
+        (r#""minimum":9007199254740993"#, "9007199254740993"),
+        (r#""exclusiveMinimum":1e20"#, "100000000000000000001"),
+        (r#""exclusiveMaximum":-9223372036854775808"#, "-9223372036854775809"),
+        (r#""minimum":1,"exclusiveMinimum":5"#, "6"),
+        (r#""minimum":-7,"maximum":1e308"#, "0"),
+        (r#""minimum":1e20,"multipleOf":7"#, "100000000000000000005"),
+        (r#""minimum":1,"multipleOf":0.3"#, "3"),
+        (r#""minimum":-2,"maximum":-1,"multipleOf":0.3"#, "-1.2"),
+        (r#""exclusiveMinimum":0,"exclusiveMaximum":1"#, "0.5"),
+        (
+            r#""exclusiveMinimum":0.1,"exclusiveMaximum":0.10000000000000000001"#,
+            "0.100000000000000000005",
+        ),
+    ] {
+        let schema = json(&format!(r#"{{"type":["number","object"],{keywords}}}"#));
+        assert_eq!(schema.example(0).unwrap(), expected, "{keywords}");
+        assert!(is_valid(&schema, expected), "{keywords}");
+    }
+    assert_fails(json(r#"{"type":"number","minimum":1e-99999}"#).example(0), "too many digits");
+}
+
+/// Confluent's `ConstSchemaDiff` and `EnumSchemaDiff` use `equals`, and its `NumberSchemaDiff`
+/// compares the `doubleValue` of bounds.
+#[test]
+fn compatibility_compares_values_by_all_their_digits_and_bounds_as_doubles() {
+    for (keyword, read, written, is_compatible) in [
+        ("const", "100000000000000000001", "100000000000000000000", false),
+        ("const", "0.1", "0.10000000000000000001", false),
+        ("enum", r#"[{"a":[18446744073709551617]}]"#, r#"[{"a":[18446744073709551616]}]"#, false),
+        ("enum", r#"[1,{"a":0.5,"b":1e30}]"#, r#"[{"b":1e30,"a":0.5}]"#, true),
+        ("maximum", "0.9199999999999999", "0.92", false),
+        ("minimum", "0.92", "0.9199999999999999", false),
+        ("maximum", "9223372036854775807", "9223372036854776000", true),
+    ] {
+        let [reader, writer] = [read, written].map(|of| json(&format!(r#"{{"{keyword}":{of}}}"#)));
+        assert_eq!(findings(&reader, &writer).is_empty(), is_compatible, "{keyword} {read}");
+    }
+}
+
+#[test]
 fn a_record_is_stored_as_written_and_an_invalid_one_is_refused_with_its_place() {
     let schema = json(
         r#"{"properties":{"a":{"items":{"oneOf":[{"type":"null"},{"required":["b"],"properties":{"b":{"type":"string"}},"type":"object"}]}}}}"#,

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use highwater_gateway_schema::{Decimal, parse_instant};
+use highwater_gateway_schema::{Decimal, comparable_json, parse_instant};
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
@@ -11,7 +11,7 @@ const TREE_BYTES_MAX: usize = 64 * 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Operator {
-    /// The parameter `equals`: it compares fractions as doubles, and times as text.
+    /// The parameter `equals`: it compares times as text.
     Identical,
     Equal,
     NotEqual,
@@ -31,8 +31,9 @@ pub(super) struct Comparison {
     /// Unless it was in quotes.
     number: Option<Decimal>,
     instant: Option<i128>,
-    /// The text, and the JSON value that it spells.
-    values: Vec<Value>,
+    written: String,
+    /// The JSON value that it spells, as [`comparable_json`] returns it.
+    value: Option<String>,
 }
 
 impl Comparison {
@@ -44,7 +45,8 @@ impl Comparison {
             text: if operator == Operator::Contains { text.to_lowercase() } else { text.into() },
             number: Decimal::parse(written),
             instant: parse_instant(text),
-            values: spelled.iter().cloned().chain([Value::from(written)]).collect(),
+            written: written.to_owned(),
+            value: comparable_json(written),
         }
     }
 
@@ -64,7 +66,7 @@ impl Comparison {
             json.starts_with('"').then(|| serde_json::from_str::<String>(json).ok()).flatten();
         let order = || self.order(json, text.as_deref());
         match self.operator {
-            Operator::Identical => self.is_any_value(json) && !self.is_another_integer(json),
+            Operator::Identical => self.is_identical(json, text.as_deref()),
             Operator::Equal => self.equals(json, text.as_deref()),
             Operator::NotEqual => !self.equals(json, text.as_deref()),
             Operator::Less => order().is_some_and(Ordering::is_lt),
@@ -94,28 +96,18 @@ impl Comparison {
             return self.number == Some(number);
         }
         self.instant.is_some() && self.instant == text.and_then(parse_instant)
-            || self.is_any_value(json)
+            || self.is_identical(json, text)
     }
 
-    /// Integers beyond 64 bits are parsed as doubles, so that different ones can look equal.
-    fn is_another_integer(&self, json: &str) -> bool {
-        let Some(wanted) = &self.number else { return false };
-        !self.text.contains('.')
-            && !json.contains('.')
-            && Decimal::parse(json).is_some_and(|stored| stored != *wanted)
-    }
-
-    fn is_any_value(&self, json: &str) -> bool {
-        // Unlike `==`, this takes 1 and 1.0 for the same number.
-        let is_equal = |a: &Value, b: &Value| match (a, b) {
-            (Value::Number(a), Value::Number(b)) if a.is_f64() || b.is_f64() => {
-                a.as_f64() == b.as_f64()
-            }
-            _ => a == b,
-        };
-        let value =
-            (json.len() <= TREE_BYTES_MAX).then(|| serde_json::from_str(json).ok()).flatten();
-        value.is_some_and(|value| self.values.iter().any(|wanted| is_equal(wanted, &value)))
+    /// Whether `json` is the string that was written, or the value that this spells.
+    fn is_identical(&self, json: &str, text: Option<&str>) -> bool {
+        if let Some(text) = text {
+            return text == self.text || text == self.written;
+        }
+        if let (Some(wanted), Some(stored)) = (&self.number, Decimal::parse(json)) {
+            return self.value.is_some() && *wanted == stored;
+        }
+        self.value.is_some() && json.len() <= TREE_BYTES_MAX && comparable_json(json) == self.value
     }
 
     /// A number is compared only with numbers, also in quotes, and a time only with times.
