@@ -155,7 +155,12 @@ impl FakeEtcd {
 
     /// Delays the next confirmation until [`Self::release`].
     pub fn hold_next_confirmation(&self) {
-        self.change(|state| state.hold = Some(("request_range", "wal/".to_owned())));
+        self.hold_next_confirmation_of("wal/");
+    }
+
+    /// The same for the write-ahead log whose key starts with `wal`.
+    pub fn hold_next_confirmation_of(&self, wal: &str) {
+        self.change(|state| state.hold = Some(("request_range", wal.to_owned())));
     }
 
     /// Delays the next write of a key that starts with `key` until [`Self::release`]. A timer

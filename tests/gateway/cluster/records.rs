@@ -3,6 +3,7 @@
 use super::*;
 use crate::client::base64;
 use crate::grpc::call::Channel;
+use crate::support::tier::short_or_long;
 
 #[test]
 fn every_broker_writes_and_reads_every_partition() {
@@ -62,6 +63,57 @@ fn writes_and_half_messages_succeed_once_while_partitions_and_coordinators_move(
         stored.sort();
         assert_eq!(stored, written);
     }
+}
+
+/// A move cancels the request for a producer id, before or after that has taken effect.
+#[test]
+fn transactions_begin_while_their_coordinator_moves() {
+    let (mut cluster, client) = start(&THREE_SHARDS);
+    cluster.transaction_coordinator("any");
+    let move_all = || {
+        for round in 1..=short_or_long(12, 60) {
+            cluster.place_shards("__transaction_state", &[round % 3 + 1]);
+        }
+    };
+    std::thread::scope(|scope| {
+        let mover = scope.spawn(move_all);
+        let begin_while_moving = |writer: i32| {
+            for number in (0..).take_while(|_| !mover.is_finished()) {
+                let id = format!("{writer}-{number}");
+                begin_half_message(&client, &id);
+                assert_eq!(end_half_message(&client, &id, "rollback"), "rolled_back");
+            }
+        };
+        std::thread::scope(|scope| {
+            (0..16).for_each(|writer| _ = scope.spawn(move || begin_while_moving(writer)));
+        });
+    });
+}
+
+/// The coordinator has written the producer id to the store, but not responded.
+#[test]
+fn a_transaction_begins_although_the_response_with_its_producer_id_is_lost() {
+    let (mut cluster, client) = start(&THREE_SHARDS);
+    cluster.transaction_coordinator("any");
+    cluster.place_shards("__transaction_state", &[3]);
+    begin_half_message(&client, "first");
+    end_half_message(&client, "first", "rollback");
+    // It has the same shard, which is loaded and writable by now.
+    let id = "firsw";
+    let wal = cluster.wal_of(3);
+    cluster.etcd.hold_next_confirmation_of(&wal);
+    std::thread::scope(|scope| {
+        scope.spawn(|| begin_half_message(&client, id));
+        cluster.etcd.wait_until_holding();
+        // The first confirmation is for the check that the id is new.
+        cluster.etcd.hold_next_confirmation_of(&wal);
+        cluster.etcd.release();
+        cluster.etcd.wait_until_holding();
+        cluster.kill(3);
+        cluster.etcd.release();
+    });
+    assert_eq!(end_half_message(&client, id, "commit"), "committed");
+    (0..3).for_each(|partition| assert_eq!(values(&client, partition), json!([id])));
 }
 
 #[test]

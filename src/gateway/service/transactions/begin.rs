@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_broker::GATEWAY_TRANSACTIONS;
-use highwater_broker::session::{Session, TxnPartitions, TxnRequester};
+use highwater_broker::session::{Session, TransactionRequestError, TxnPartitions, TxnRequester};
+use highwater_broker::{CoordinatorError, GATEWAY_TRANSACTIONS};
 use highwater_coordinator::TransactionalId;
-use highwater_coordinator::transactions::InitProducer;
+use highwater_coordinator::runtime::CallError;
+use highwater_coordinator::transactions::{InitProducer, TransactionState};
 use highwater_env::{Pool, Random, SystemRandom};
 use highwater_types::{ProducerId, ProducerIdAndEpoch};
 
@@ -30,6 +31,9 @@ const CHECKS_MAX: u32 = 1000;
 
 /// The version of InitProducerId that goes with transaction version 2.
 pub(super) const INIT_VERSION: i16 = 5;
+
+/// Each further attempt takes another move or failure of the coordinator.
+const INIT_ATTEMPTS_MAX: usize = 5;
 
 #[derive(Clone, Debug, Default)]
 pub struct Begin {
@@ -190,9 +194,31 @@ async fn init_producer(
     if describe(session, id).await?.is_some() {
         return Err(id_in_use(id));
     }
-    let init = InitProducer { id: id.into(), timeout_ms, current: None, version: INIT_VERSION };
-    let producer = session.init_transactional_producer(init).finish().await?;
+    let producer = init_new_producer(session, id, timeout_ms).await?;
     if producer.epoch == FIRST_EPOCH { Ok(producer.id) } else { Err(id_in_use(id)) }
+}
+
+/// If the coordinator moves or fails before it responds, the request may have taken effect, and a
+/// second one would then bump the epoch. The id was unknown, so its state tells which is the case.
+async fn init_new_producer(
+    session: &Session,
+    id: &str,
+    timeout_ms: i32,
+) -> Result<ProducerIdAndEpoch, ApiError> {
+    for _ in 0..INIT_ATTEMPTS_MAX {
+        let init = InitProducer { id: id.into(), timeout_ms, current: None, version: INIT_VERSION };
+        match session.init_transactional_producer(init).finish().await {
+            Err(TransactionRequestError::Unavailable(CoordinatorError::Call(
+                CallError::GivenUp,
+            ))) => {}
+            result => return Ok(result?),
+        }
+        if let Some(found) = describe(session, id).await? {
+            let is_own = found.state == TransactionState::Empty && found.timeout_ms == timeout_ms;
+            return if is_own { Ok(found.producer) } else { Err(id_in_use(id)) };
+        }
+    }
+    Err(ApiError::new(503, CallError::GivenUp))
 }
 
 fn id_in_use(id: &str) -> ApiError {
