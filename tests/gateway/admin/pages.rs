@@ -58,6 +58,46 @@ fn the_partitions_of_a_group_or_queue_are_paged_only_on_request() {
 }
 
 #[test]
+fn the_members_of_a_group_are_paged_only_on_request() {
+    let (_broker, api) = start(&[]);
+    for name in ["a", "b", "c"] {
+        let instance = format!("/consumers/g/instances/{name}");
+        api.post("/consumers/g", json!({ "name": name })).ok();
+        api.post(&format!("{instance}/subscription"), json!({ "topics": ["t"] }));
+        api.get(&format!("{instance}/records?timeout=0")).ok();
+    }
+    let get = |query: &str| api.get(&format!("/api/v1/groups/g?{query}")).ok();
+    let ids = |query: &str| column(&get(query)["members"], "member_id");
+    let all = ids("list=members");
+    assert_eq!(ids("limit=1").as_array().unwrap().len(), 3);
+    assert_eq!(ids("list=members&offset=1&limit=1"), json!([all[1]]));
+    assert_eq!(ids("list=members&order=desc&limit=1"), json!([all[2]]));
+    let none = get("list=members&filter=absent");
+    let shown = ["total", "member_count", "members", "partitions"].map(|field| &none[field]);
+    assert_eq!(json!(shown), json!([0, 3, [], []]));
+    let page = get("list=partitions");
+    assert_eq!(column(&page["members"], "member_id"), column(&page["partitions"], "member_id"));
+}
+
+#[test]
+fn users_and_quotas_are_paged_only_on_request() {
+    let (_broker, api) = start(&[]);
+    for user in ["ann", "bob", "joanna"] {
+        api.send("PUT", &format!("/api/v1/users/{user}"), json!({ "password": "secret" }));
+        let quota = json!({ "entity": { "user": user }, "values": { "producer_byte_rate": 1024 } });
+        api.send("PATCH", "/api/v1/quotas", quota);
+    }
+    for (list, field, last) in
+        [("users", "name", json!("joanna")), ("quotas", "entity", json!({ "user": "joanna" }))]
+    {
+        let all = api.get(&format!("/api/v1/{list}")).ok();
+        assert!(all["total"].is_null() && all[list].as_array().unwrap().len() == 3, "{all}");
+        let page = api.get(&format!("/api/v1/{list}?filter=ANN&offset=1&limit=5")).ok();
+        assert_eq!(json!([page["total"], column(&page[list], field)]), json!([2, [last]]));
+    }
+}
+
+#[test]
 fn subjects_are_listed_with_their_topics_as_far_as_the_caller_may_see_them() {
     let (_broker, admin, pat) = start_secured();
     for subject in [":.lab:t-value", "t-value", "t-shop.Order", "t-2-value", "common", "gone-key"] {

@@ -27,6 +27,10 @@ fn a_queue_shows_the_state_of_its_records() {
     });
     assert_eq!(queue["partitions"], json!([partition]));
     assert_eq!(column(&queue["members"], "client_id"), json!(["highwater-gateway"]));
+    assert_eq!(api.get("~?list=members&limit=1").ok()["members"], queue["members"]);
+    for query in ["list=members&offset=1", "list=partitions"] {
+        assert_eq!(api.get(&format!("~?{query}")).ok()["members"], json!([]));
+    }
     let summary = json!({
         "group": "g", "state": "Stable", "member_count": 1, "topics": ["t"], "lag": 4,
         "in_flight": 1, "in_backoff": 1, "awaiting_dead_letter": 1, "archived": 1,

@@ -1,5 +1,7 @@
 //! Consumer groups with their lag, and changes to their offsets.
 
+use std::collections::HashSet;
+
 use axum::Extension;
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -45,6 +47,18 @@ pub(crate) struct PartitionsQuery {
     /// The order of the partitions; `name`, which is `TOPIC-PARTITION`, by default.
     #[param(inline)]
     sort: Option<PartitionOrder>,
+    /// `members` applies the page to the members, by client id, and lists no partitions.
+    /// `partitions` lists only the members that the listed partitions name. By default the page
+    /// applies to the partitions, and all members are listed.
+    #[param(inline)]
+    pub(crate) list: Option<Listed>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Listed {
+    Members,
+    Partitions,
 }
 
 #[derive(Clone, Copy, Debug, Deserialize, ToSchema)]
@@ -82,7 +96,9 @@ struct GroupDetails {
     /// Present if `truncate` has left out this many.
     #[serde(skip_serializing_if = "Option::is_none")]
     omitted_topics: Option<usize>,
-    /// The number of matching partitions on all pages.
+    /// Including those that are not listed.
+    member_count: usize,
+    /// The number of matching partitions on all pages; with `list=members`, that of the members.
     total: usize,
     partitions: Vec<PartitionLag>,
 }
@@ -164,15 +180,35 @@ pub(super) async fn get_group_details(
     let lag = total.records;
     let is_lag_partial = total.is_partial;
     let details = off_thread(move || {
-        for member in &mut group.members {
-            member.omitted_partitions = truncation.apply(&mut member.assignment);
-        }
+        let member_count = group.members.len();
         let by_topic = partitions.chunk_by(|a, b| a.topic == b.topic);
         let mut topics = by_topic.map(|partitions| partitions[0].topic.clone()).collect();
         let omitted_topics = truncation.apply(&mut topics);
-        let (total, partitions) =
-            query.cut(page, partitions, |row| (&row.topic, row.partition, row.lag));
-        GroupDetails { group, lag, is_lag_partial, topics, omitted_topics, total, partitions }
+        let (total, partitions) = if query.list == Some(Listed::Members) {
+            let total = cut_members(page, &mut group.members, |member| {
+                [&member.client_id, &member.member_id, &member.client_host]
+            });
+            (total, Vec::new())
+        } else {
+            query.cut(page, partitions, |row| (&row.topic, row.partition, row.lag))
+        };
+        if query.list == Some(Listed::Partitions) {
+            let named: HashSet<_> = partitions.iter().flat_map(|row| &row.member_id).collect();
+            group.members.retain(|member| named.contains(&member.member_id));
+        }
+        for member in &mut group.members {
+            member.omitted_partitions = truncation.apply(&mut member.assignment);
+        }
+        GroupDetails {
+            group,
+            lag,
+            is_lag_partial,
+            topics,
+            omitted_topics,
+            member_count,
+            total,
+            partitions,
+        }
     });
     measured::json(&session, details.await).await
 }
@@ -240,6 +276,22 @@ impl PartitionsQuery {
             PartitionOrder::Lag => (total, page.by_key(rows, |row| describe(row).2)),
         }
     }
+}
+
+/// Keeps the page of `members`, and returns the number of matching ones. `describe` gives the
+/// client id, the member id and the host.
+pub(crate) fn cut_members<T>(
+    page: Page,
+    members: &mut Vec<T>,
+    describe: fn(&T) -> [&String; 3],
+) -> usize {
+    let page = page.unlimited_by_default();
+    let matcher = page.matcher();
+    members.retain(|member| matcher.matches_with(describe(member)[0], describe(member)));
+    members.sort_by(|a, b| describe(a).cmp(&describe(b)));
+    let total = members.len();
+    *members = page.by_name(std::mem::take(members), |member| describe(member)[0]);
+    total
 }
 
 impl GroupResetRequest {

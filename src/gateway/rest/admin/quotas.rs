@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use axum::Extension;
 use axum::http::StatusCode;
 use axum::response::Response;
+use highwater_broker::off_thread;
 use highwater_broker::session::Session;
+use highwater_gateway_service::admin::page::Page;
 use highwater_gateway_service::admin::quotas::{self, EntityQuotas};
 use highwater_gateway_service::error::ApiError;
-use highwater_gateway_service::http::extract::Json;
+use highwater_gateway_service::http::extract::{Json, Query};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -16,6 +18,9 @@ use crate::measured;
 
 #[derive(Debug, Serialize, ToSchema)]
 struct QuotaList {
+    /// With `limit`: the number of matching entities on all pages.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    total: Option<usize>,
     quotas: Vec<EntityQuotas>,
 }
 
@@ -31,12 +36,18 @@ pub(super) struct QuotaChanges {
 }
 
 /// List the client quotas
-#[utoipa::path(get, path = "/api/v1/quotas",
+#[utoipa::path(get, path = "/api/v1/quotas", params(Page),
     responses((status = 200, description = "The quotas by entity", body = QuotaList)))]
 pub(super) async fn list_quotas(
     Extension(session): Extension<Session>,
+    Query(page): Query<Page>,
 ) -> Result<Response, ApiError> {
-    measured::json(&session, QuotaList { quotas: quotas::list(&session).await? }).await
+    let quotas = quotas::list(&session).await?;
+    let listed = off_thread(move || {
+        let (total, quotas) = page.select(quotas, EntityQuotas::name);
+        QuotaList { total, quotas }
+    });
+    measured::json(&session, listed.await).await
 }
 
 /// Set or remove quotas of one entity

@@ -3,7 +3,9 @@
 use axum::Extension;
 use axum::http::StatusCode;
 use axum::response::Response;
+use highwater_broker::off_thread;
 use highwater_broker::session::Session;
+use highwater_gateway_service::admin::page::Page;
 use highwater_gateway_service::admin::users::{self, User};
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Json, Path, Query};
@@ -16,6 +18,9 @@ use crate::measured;
 
 #[derive(Debug, Serialize, ToSchema)]
 struct UserList {
+    /// With `limit`: the number of matching users on all pages.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    total: Option<usize>,
     users: Vec<User>,
 }
 
@@ -42,12 +47,18 @@ pub(super) struct MechanismQuery {
 }
 
 /// List the SCRAM users
-#[utoipa::path(get, path = "/api/v1/users",
+#[utoipa::path(get, path = "/api/v1/users", params(Page),
     responses((status = 200, description = "The users", body = UserList)))]
 pub(super) async fn list_users(
     Extension(session): Extension<Session>,
+    Query(page): Query<Page>,
 ) -> Result<Response, ApiError> {
-    measured::json(&session, UserList { users: users::list(&session).await? }).await
+    let users = users::list(&session).await?;
+    let listed = off_thread(move || {
+        let (total, users) = page.select(users, |user| user.name.clone());
+        UserList { total, users }
+    });
+    measured::json(&session, listed.await).await
 }
 
 /// Create a SCRAM user, or change its password

@@ -21,7 +21,9 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::Services;
-use crate::admin::groups::{GroupResetRequest, GroupResetResponse, PartitionsQuery};
+use crate::admin::groups::{
+    GroupResetRequest, GroupResetResponse, Listed, PartitionsQuery, cut_members,
+};
 use crate::measured;
 
 /// The group configs that apply to share groups start with one of these.
@@ -82,7 +84,7 @@ struct QueueDetails {
     #[serde(flatten)]
     summary: QueueSummary,
     members: Vec<GroupMember>,
-    /// The number of matching partitions on all pages.
+    /// The number of matching partitions on all pages; with `list=members`, that of the members.
     total: usize,
     partitions: Vec<QueuePartition>,
 }
@@ -162,11 +164,20 @@ pub(super) async fn get_queue(
         let mut summary = QueueSummary::of(&queue);
         summary.omitted_topics = truncation.apply(&mut summary.topics);
         let Queue { mut members, partitions, .. } = queue;
+        let (total, partitions) = if query.list == Some(Listed::Members) {
+            let total = cut_members(page, &mut members, |member| {
+                [&member.client_id, &member.member_id, &member.client_host]
+            });
+            (total, Vec::new())
+        } else {
+            query.cut(page, partitions, |row| (&row.topic, row.partition, row.lag))
+        };
+        if query.list == Some(Listed::Partitions) {
+            members.clear();
+        }
         for member in &mut members {
             member.omitted_partitions = truncation.apply(&mut member.assignment);
         }
-        let (total, partitions) =
-            query.cut(page, partitions, |row| (&row.topic, row.partition, row.lag));
         QueueDetails { summary, members, total, partitions }
     });
     measured::json(&session, details.await).await

@@ -65,6 +65,22 @@ impl Page {
         Matcher { search: lower(&self.search), words }
     }
 
+    /// Searches and pages a list that is complete by default, and is in its ascending order. Also
+    /// returns [`Self::total_if_limited`].
+    pub fn select<T>(
+        self,
+        entries: Vec<T>,
+        name: impl Fn(&T) -> String,
+    ) -> (Option<usize>, Vec<T>) {
+        let page = self.unlimited_by_default();
+        let matcher = page.matcher();
+        let named = entries.into_iter().map(|entry| (name(&entry), entry));
+        let matching = Vec::from_iter(named.filter(|(name, _)| matcher.matches(name)));
+        let total = page.total_if_limited(matching.len());
+        let listed = page.by_name(matching, |(name, _)| name);
+        (total, listed.into_iter().map(|(_, entry)| entry).collect())
+    }
+
     /// The page of `entries`, which are sorted by name.
     pub fn by_name<T>(&self, mut entries: Vec<T>, name: impl Fn(&T) -> &str) -> Vec<T> {
         match self.order {

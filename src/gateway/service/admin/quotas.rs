@@ -21,6 +21,16 @@ pub struct EntityQuotas {
     pub(crate) values: BTreeMap<String, f64>,
 }
 
+impl EntityQuotas {
+    /// What a search looks in, such as `user alice, client-id (default)`.
+    pub fn name(&self) -> String {
+        let part = |(kind, name): (&String, &Option<String>)| {
+            format!("{kind} {}", name.as_deref().unwrap_or("(default)"))
+        };
+        Vec::from_iter(self.entity.iter().rev().map(part)).join(", ")
+    }
+}
+
 pub async fn list(session: &Session) -> Result<Vec<EntityQuotas>, ApiError> {
     blocking(session, |session| {
         let quotas: Vec<Quota> = session.describe_quotas()?.iter().collect();

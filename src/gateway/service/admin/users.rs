@@ -18,7 +18,7 @@ use crate::error::ApiError;
 
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub struct User {
-    pub(crate) name: String,
+    pub name: String,
     pub(crate) credentials: Vec<UserCredential>,
 }
 

@@ -26,7 +26,8 @@ export const TRUNCATE = { list: 3, details: 50 };
  * @property {string} assignor
  * @property {Int64 | null} lag
  * @property {boolean} [is_lag_partial]
- * @property {Member[]} members
+ * @property {number} member_count
+ * @property {Member[]} members those of the page
  * @property {string[]} topics
  * @property {number} [omitted_topics]
  * @property {number} total the number of partitions on all pages
@@ -76,12 +77,12 @@ export function listGroups(query, signal) {
 
 /**
  * @param {string} id
- * @param {Page} page of the partitions
+ * @param {Page & { list?: "members" }} page of the partitions, or of the members
  * @param {AbortSignal} signal
  * @returns {Promise<Group>}
  */
 export function getGroup(id, page, signal) {
-  const rest = queryString({ ...page, truncate: TRUNCATE.details }).slice(1);
+  const rest = queryString({ list: "partitions", ...page, truncate: TRUNCATE.details }).slice(1);
   return request("GET", `/api/v1/groups/-${idQuery(id)}&${rest}`, { signal });
 }
 

@@ -58,12 +58,12 @@ export function listQueues(page, signal) {
 
 /**
  * @param {string} group
- * @param {Page} page of the partitions
+ * @param {Page & { list?: "members" }} page of the partitions, or of the members
  * @param {AbortSignal} signal
  * @returns {Promise<Queue>}
  */
 export async function getQueue(group, page, signal) {
-  const query = { ...page, truncate: TRUNCATE.details };
+  const query = { list: "partitions", ...page, truncate: TRUNCATE.details };
   return request("GET", path`/api/v1/queues/${group}`, { query, signal });
 }
 

@@ -24,11 +24,12 @@ import { path, request } from "./http.js";
  */
 
 /**
+ * @param {Page} query
  * @param {AbortSignal} signal
- * @returns {Promise<{ users: User[] }>}
+ * @returns {Promise<{ total: number, users: User[] }>}
  */
-export function listUsers(signal) {
-  return request("GET", "/api/v1/users", { signal });
+export function listUsers(query, signal) {
+  return request("GET", "/api/v1/users", { query, signal });
 }
 
 /**
@@ -76,11 +77,12 @@ export async function deleteAcl(acl) {
 }
 
 /**
+ * @param {Page} query
  * @param {AbortSignal} signal
- * @returns {Promise<{ quotas: Quota[] }>}
+ * @returns {Promise<{ total: number, quotas: Quota[] }>}
  */
-export function listQuotas(signal) {
-  return request("GET", "/api/v1/quotas", { signal });
+export function listQuotas(query, signal) {
+  return request("GET", "/api/v1/quotas", { query, signal });
 }
 
 /** @param {Quota} body */

@@ -38,18 +38,18 @@ export function groupPage(id, { path, signal }) {
     lagChart(id, live, signal),
     tabs(["groups", id], path[2], {
       offsets: ["Offsets", () => offsets],
-      members: ["Members", () => memberTable(live)],
+      members: ["Members", () => memberTable(getGroup.bind(null, id), signal)],
     }),
   ];
   return [header(id, { parent: "groups", actions }), live.whenLoaded(content)];
 }
 
 /** @param {Group} group */
-function summary({ state, lag, is_lag_partial, members, type, assignor }) {
+function summary({ state, lag, is_lag_partial, member_count, type, assignor }) {
   return stats({
     State: stateBadge(state),
     Lag: totalLag(lag, is_lag_partial),
-    Members: integer(members.length),
+    Members: integer(member_count),
     Protocol: type,
     Assignor: assignor || UNKNOWN,
   });

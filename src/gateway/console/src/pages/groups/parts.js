@@ -1,13 +1,13 @@
 // What the pages of consumer groups and of queues share.
 
 /** @import { Member, TopicPartition } from "../../api/groups.js" */
-/** @import { Live } from "../../ui/live.js" */
+/** @import { Page } from "../../api/http.js" */
 /** @import { Column } from "../../ui/table.js" */
 import { h } from "../../lib/dom.js";
 import { count, words } from "../../lib/format.js";
 import { field, select } from "../../ui/form.js";
 import { badge, empty, link, muted } from "../../ui/parts.js";
-import { Table, textColumn } from "../../ui/table.js";
+import { pagedTable, textColumn } from "../../ui/table.js";
 import { topicField } from "../../ui/topic-input.js";
 
 /** @param {string} state */
@@ -27,8 +27,12 @@ export const TOPIC_AND_PARTITION = [
   { title: "Partition", cell: (it) => it.partition, class: "number" },
 ];
 
-/** @param {Pick<Live<{ members: Member[] }>, "subscribe">} live */
-export function memberTable(live) {
+/**
+ * @param {(page: Page & { list: "members" }, signal: AbortSignal) =>
+ *   Promise<{ total: number, members: Member[] }>} describe
+ * @param {AbortSignal} signal
+ */
+export function memberTable(describe, signal) {
   /** @type {Column<Member>[]} */
   const columns = [
     {
@@ -39,15 +43,18 @@ export function memberTable(live) {
     textColumn("Host", (it) => it.client_host.replace(/^\//, ""), { optional: true }),
     { title: "Assignment", cell: assignmentOf },
   ];
-  const table = new Table({
+  /** @type {(page: Page, signal: AbortSignal) => ReturnType<typeof describe>} */
+  const load = (page, signal) => describe({ ...page, list: "members" }, signal);
+  const { live, element } = pagedTable(signal, load, 2000, {
     label: "Members",
     columns,
+    rows: (page) => page.members,
+    sorts: { Client: "name" },
     key: (member) => member.member_id,
     sortBy: "Client",
     empty: empty("No members", "No consumer is connected. The group keeps its offsets."),
   });
-  live.subscribe((group) => table.setRows(group.members));
-  return table.element;
+  return live.whenLoaded(() => element);
 }
 
 /** @param {Member} member */

@@ -44,7 +44,7 @@ export function queuePage(group, { path, signal }) {
       tabs(["queues", group], path[2], {
         partitions: ["Partitions", () => [chart, partitions]],
         "dead-letters": ["Dead letters", () => deadLetters(queue, signal)],
-        members: ["Members", () => memberTable(live)],
+        members: ["Members", () => memberTable(getQueue.bind(null, group), signal)],
         configuration: ["Configuration", () => configTable(queueConfigs(group), signal)],
       }),
     ];

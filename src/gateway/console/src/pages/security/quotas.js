@@ -6,9 +6,9 @@ import { bytesPerSecond, integer, UNKNOWN } from "../../lib/format.js";
 import { configValue, editable, quantityOf } from "../../ui/amounts.js";
 import { confirm, openForm } from "../../ui/dialog.js";
 import { field, input, row, select, shownFor } from "../../ui/form.js";
-import { Live, SLOW_INTERVAL_MS } from "../../ui/live.js";
+import { SLOW_INTERVAL_MS } from "../../ui/live.js";
 import { button, empty } from "../../ui/parts.js";
-import { actionColumn, numberColumn, Table, textColumn } from "../../ui/table.js";
+import { actionColumn, numberColumn, pagedTable, textColumn } from "../../ui/table.js";
 
 /** @type {Record<string, string>} */
 const ENTITIES = { user: "User", "client-id": "Client id", ip: "IP address" };
@@ -53,8 +53,9 @@ const LIMITS = [
 
 /** @param {AbortSignal} signal */
 export function quotas(signal) {
-  const live = new Live(signal, listQuotas, SLOW_INTERVAL_MS);
-  /** @param {Quota} quota */
+  /** @type {() => unknown} */
+  const refresh = () => live.refresh();
+  /** @type {(quota: Quota) => Quota | undefined} */
   const current = (quota) => live.value?.quotas.find((it) => keyOf(it) === keyOf(quota));
   /** @type {Column<Quota>[]} */
   const columns = [
@@ -66,17 +67,18 @@ export function quotas(signal) {
       }),
     ),
     actionColumn((quota) => [
-      button("Edit", () => edit(current(quota), live.refresh)),
-      button("Delete", () => remove(current(quota) ?? quota, live.refresh)),
+      button("Edit", () => edit(current(quota), refresh)),
+      button("Delete", () => remove(current(quota) ?? quota, refresh)),
     ]),
   ];
-  const table = new Table({
+  const { live, element } = pagedTable(signal, listQuotas, SLOW_INTERVAL_MS, {
     label: "Quotas",
     columns,
+    rows: (page) => page.quotas,
     key: keyOf,
     sortBy: "Applies to",
-    search: entityOf,
-    tools: button("Set quota", () => edit(undefined, live.refresh), {
+    sorts: { "Applies to": "name" },
+    tools: button("Set quota", () => edit(undefined, refresh), {
       kind: "primary",
       icon: "plus",
     }),
@@ -85,8 +87,7 @@ export function quotas(signal) {
       "A quota slows down a user, client id or address that exceeds a rate.",
     ),
   });
-  live.subscribe((it) => table.setRows(it.quotas));
-  return live.whenLoaded(() => table.element);
+  return live.whenLoaded(() => element);
 }
 
 /** @param {Quota} quota */

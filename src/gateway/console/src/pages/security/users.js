@@ -1,13 +1,14 @@
 /** @import { User } from "../../api/security.js" */
 /** @import { Column } from "../../ui/table.js" */
+import { bestMatches } from "../../api/http.js";
 import { deleteUser, listUsers, setPassword } from "../../api/security.js";
 import { h } from "../../lib/dom.js";
 import { href } from "../../lib/location.js";
 import { confirm, openForm } from "../../ui/dialog.js";
 import { field, input, select } from "../../ui/form.js";
-import { Live, SLOW_INTERVAL_MS } from "../../ui/live.js";
+import { SLOW_INTERVAL_MS } from "../../ui/live.js";
 import { badge, button, code, empty } from "../../ui/parts.js";
-import { actionColumn, Table, textColumn } from "../../ui/table.js";
+import { actionColumn, pagedTable, textColumn } from "../../ui/table.js";
 
 const MECHANISMS = {
   "": "Both",
@@ -17,7 +18,8 @@ const MECHANISMS = {
 
 /** @param {AbortSignal} signal */
 export function users(signal) {
-  const live = new Live(signal, listUsers, SLOW_INTERVAL_MS);
+  /** @type {() => unknown} */
+  const refresh = () => live.refresh();
   /** @type {Column<User>[]} */
   const columns = [
     textColumn("User", (user) => user.name),
@@ -38,24 +40,24 @@ export function users(signal) {
       class: "optional",
     },
     actionColumn(({ name }) => [
-      button("Set password", () => changePassword(name, live.refresh)),
-      button("Delete", () => remove(name, live.refresh)),
+      button("Set password", () => changePassword(name, refresh)),
+      button("Delete", () => remove(name, refresh)),
     ]),
   ];
-  const table = new Table({
+  const { live, element } = pagedTable(signal, listUsers, SLOW_INTERVAL_MS, {
     label: "Users",
     columns,
+    rows: (page) => page.users,
     key: (user) => user.name,
     sortBy: "User",
-    search: (user) => user.name,
-    tools: button("Create user", () => create(live.refresh), { kind: "primary", icon: "plus" }),
+    sorts: { User: "name" },
+    tools: button("Create user", () => create(refresh), { kind: "primary", icon: "plus" }),
     empty: empty(
       "No SCRAM users",
       "They log in on a SASL listener. Users of PLAIN, OAuth and certificates are not stored by the broker, and are not listed.",
     ),
   });
-  live.subscribe((it) => table.setRows(it.users));
-  return live.whenLoaded(() => table.element);
+  return live.whenLoaded(() => element);
 }
 
 /** @param {() => unknown} done */
@@ -107,7 +109,9 @@ function changePassword(name, done) {
  * @param {AbortSignal} signal
  */
 async function find(name, signal) {
-  return (await listUsers(signal)).users.find((user) => user.name === name);
+  // Names that differ only in case match equally well.
+  const page = await listUsers(bestMatches(name, 100), signal);
+  return page.users.find((user) => user.name === name);
 }
 
 function passwordInput() {
