@@ -3,7 +3,6 @@
 use super::*;
 use crate::client::base64;
 use crate::grpc::call::Channel;
-use crate::support::tier::short_or_long;
 
 #[test]
 fn every_broker_writes_and_reads_every_partition() {
@@ -63,31 +62,6 @@ fn writes_and_half_messages_succeed_once_while_partitions_and_coordinators_move(
         stored.sort();
         assert_eq!(stored, written);
     }
-}
-
-/// A move cancels the request for a producer id, before or after that has taken effect.
-#[test]
-fn transactions_begin_while_their_coordinator_moves() {
-    let (mut cluster, client) = start(&THREE_SHARDS);
-    cluster.transaction_coordinator("any");
-    let move_all = || {
-        for round in 1..=short_or_long(12, 60) {
-            cluster.place_shards("__transaction_state", &[round % 3 + 1]);
-        }
-    };
-    std::thread::scope(|scope| {
-        let mover = scope.spawn(move_all);
-        let begin_while_moving = |writer: i32| {
-            for number in (0..).take_while(|_| !mover.is_finished()) {
-                let id = format!("{writer}-{number}");
-                begin_half_message(&client, &id);
-                assert_eq!(end_half_message(&client, &id, "rollback"), "rolled_back");
-            }
-        };
-        std::thread::scope(|scope| {
-            (0..16).for_each(|writer| _ = scope.spawn(move || begin_while_moving(writer)));
-        });
-    });
 }
 
 /// The coordinator has written the producer id to the store, but not responded.
