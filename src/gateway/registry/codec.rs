@@ -68,7 +68,7 @@ pub enum DecodeError {
     MaybeLost(String),
     #[error("cannot decode the data with schema {schema_id}: {cause}")]
     Invalid { schema_id: i32, cause: String },
-    /// Its text cannot be read, or lost records leave it in doubt, so nothing is known about the data.
+    /// Its text cannot be read or is in doubt, so nothing is known about the data.
     #[error("cannot load schema {schema_id}: {cause}")]
     Unavailable { schema_id: i32, cause: String },
 }
