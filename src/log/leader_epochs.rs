@@ -2,6 +2,8 @@
 //!
 //! Immutable: a change creates a new list, which the view shares with readers.
 
+use std::cmp::Reverse;
+
 use highwater_records::format::leader_epochs::EpochStart;
 use highwater_types::{LeaderEpoch, Offset};
 
@@ -73,6 +75,12 @@ impl LeaderEpochCache {
     pub(super) fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
         let after = self.entries.partition_point(|entry| entry.start <= offset);
         after.checked_sub(1).map(|index| self.entries[index].epoch)
+    }
+
+    /// Each truncation marks the partition's epoch, which only rises.
+    pub(super) fn last_divergence(&self) -> Option<Offset> {
+        let last = self.diverged.iter().max_by_key(|mark| (mark.epoch, Reverse(mark.offset)));
+        last.map(|mark| mark.offset)
     }
 
     /// A mark does not count once the log has records of its epoch.

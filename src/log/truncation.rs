@@ -63,7 +63,8 @@ impl Log {
     /// again. Blocks.
     pub fn mark_divergence(&self, offset: Offset, leader_epoch: LeaderEpoch) -> io::Result<()> {
         let removed = self.leader_epoch_cache.truncated(offset, self.log_end_offset);
-        let epochs = removed.entries().iter().map(|entry| entry.epoch).chain([leader_epoch]);
+        let removed = removed.entries().iter().filter(|entry| entry.start < self.log_end_offset);
+        let epochs = removed.map(|entry| entry.epoch).chain([leader_epoch]);
         let marks: Vec<_> = epochs.map(|epoch| DivergenceMark { epoch, offset }).collect();
         divergence_mark::write_all(self.env.files.as_ref(), &self.directory, &marks)
     }

@@ -136,14 +136,17 @@ impl Coordinators {
         }
     }
 
-    /// Sends a command of the mirror to every group shard that has a log.
+    /// Sends a command of the mirror to every group shard that has a log. Returns false if one has
+    /// refused it.
     pub(crate) async fn mirror_call_each(
         &self,
         command: MirrorCommand,
-    ) -> Result<(), CoordinatorError> {
+    ) -> Result<bool, CoordinatorError> {
         let replies =
             self.call_each_shard_of::<GroupShard>(|| ShardCommand::Mirror(command.clone()));
-        replies.await.into_iter().try_for_each(|reply| reply.map(drop))
+        let accepts =
+            |all, reply: Result<_, _>| Ok(matches!(reply?, ShardReply::Mirror(Ok(()))) && all);
+        replies.await.into_iter().try_fold(true, accepts)
     }
 
     /// Sends a command to every group shard that has a log. Returns the responses in shard order.

@@ -252,6 +252,9 @@ fn resolve_open(
         OffsetQuery::Tiered | OffsetQuery::EARLIEST_PENDING_UPLOAD => ListedOffset::NONE,
         OffsetQuery::MaxTimestamp => return search_by_time(partition, TimeQuery::Max, isolation),
         OffsetQuery::At(time) => return search_by_time(partition, TimeQuery::At(time), isolation),
+        OffsetQuery::EndOfEpoch(_) if partition.is_refilling(view) => {
+            return Err(FetchError::NotLeader);
+        }
         OffsetQuery::EndOfEpoch(epoch) => {
             let end = end_of_epoch(view, epoch, partition.leader_epoch());
             end.map_or(ListedOffset::NONE, |known| untimed(known.end, known.epoch))

@@ -45,7 +45,7 @@ impl Destination {
         ends: HashMap<TopicName, Vec<Offset>>,
     ) -> Result<(), DestinationError> {
         let command = MirrorCommand::Restamp { timestamp, ends: Arc::new(ends) };
-        Ok(self.0.coordinators.mirror_call_each(command).await?)
+        Ok(self.0.coordinators.mirror_call_each(command).await.map(drop)?)
     }
 
     /// The start offsets of a share group.
@@ -88,7 +88,7 @@ impl Destination {
         for group in listed.map_err(CoordinatorError::from)? {
             let lowered = |(name, offset): (TopicPartition, Offset)| {
                 let log = self.log(topics.get(&name.topic)?.id, name.partition).ok()?;
-                Some((name, offset.min(log.offsets().end)))
+                Some((name, offset.min(log.known_end())))
             };
             let offsets = self.share_offsets(&group).await?;
             let offsets: Vec<_> = offsets.into_iter().filter_map(lowered).collect();

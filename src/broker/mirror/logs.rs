@@ -35,6 +35,12 @@ impl LocalLog {
         view.map_or(Offset::ZERO..Offset::ZERO, |view| view.log_start..view.log_end)
     }
 
+    /// The log end offset, or that which a log that is being copied anew will reach again.
+    pub fn known_end(&self) -> Offset {
+        let view = self.0.as_ref().map(|partition| partition.offsets().view);
+        view.map_or(Offset::ZERO, |view| view.known_end())
+    }
+
     pub fn synced_offset(&self) -> Offset {
         self.0.as_ref().map_or(Offset::ZERO, |partition| partition.synced_offset())
     }
@@ -156,7 +162,8 @@ impl Destination {
     }
 
     /// Lets consumers that have read beyond `offset` find out that the source has other records
-    /// there. [`Self::truncate`] must follow.
+    /// there, and makes the others wait until the log has reached it again. [`Self::truncate`] must
+    /// follow.
     pub fn mark_divergence(&self, log: &LocalLog, offset: Offset) -> Result<(), DestinationError> {
         let Some(partition) = &log.0 else { return Ok(()) };
         Ok(partition.lock().log.mark_divergence(offset, partition.leader_epoch())?)

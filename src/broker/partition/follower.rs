@@ -101,6 +101,12 @@ impl Partition {
         true
     }
 
+    /// True while a mirror copies records again that consumers may have read. Their positions are
+    /// valid although the log does not reach them, so they must wait.
+    pub(crate) fn is_refilling(&self, view: &highwater_log::LogView) -> bool {
+        view.log_end < view.known_end() && self.topic.policy().is_read_only
+    }
+
     /// Appends a batch that the promotion has built, in the partition's own leader epoch.
     pub(crate) fn append_for_promotion(
         self: &Arc<Self>,

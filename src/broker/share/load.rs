@@ -111,6 +111,9 @@ async fn valid_end_within(
         other => off_thread(move || other.open_existing()).await,
     };
     let valid_end = match log {
+        Ok(Some(log)) if log.is_refilling(&log.offsets().view) => {
+            return Err(SharePartitionError::NotLeader);
+        }
         Ok(log) => log.map_or(Offset::ZERO, |log| valid_end(&log, stored.leader_epoch)),
         Err(OpenPartitionError::Removed) => return Err(SharePartitionError::UnknownPartition),
         Err(_) => return Err(SharePartitionError::Storage),

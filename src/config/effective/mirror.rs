@@ -85,6 +85,16 @@ impl MirroredTopic {
         }
     }
 
+    /// The commit timestamp of the offsets that local groups had before the mirroring began.
+    pub fn inherited_at(&self) -> Timestamp {
+        Timestamp::new(self.changed_at.get().saturating_sub(1))
+    }
+
+    /// False if a local client has committed an offset with this timestamp since then.
+    pub fn may_replace(&self, commit_timestamp: Timestamp) -> bool {
+        [self.changed_at, self.inherited_at()].contains(&commit_timestamp)
+    }
+
     pub fn of(overrides: &Overrides) -> Option<Self> {
         let time = |name| overrides.get(name).and_then(|text| text.parse().ok()).unwrap_or(0);
         Some(Self {

@@ -1,6 +1,7 @@
 //! The committed offsets that a mirror copies from its source.
 //!
-//! A copied offset has the topic's `changed_at` as its commit timestamp. Any other offset has been
+//! A copied offset has the topic's `changed_at` as its commit timestamp. One from before the
+//! mirroring has `inherited_at`, and is replaced but not deleted. Any other offset has been
 //! committed by a local client since, and is never replaced. No clock is compared for that.
 
 use std::collections::{HashMap, HashSet};
@@ -9,7 +10,7 @@ use std::sync::Arc;
 use highwater_config::mirror::MirrorState;
 use highwater_metadata::Image;
 use highwater_types::error_code::ErrorCode;
-use highwater_types::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicName};
+use highwater_types::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp, TopicName};
 
 use super::delete::tombstone;
 use super::{bulk_delete, commit, commit_size};
@@ -26,6 +27,8 @@ pub enum MirrorCommand {
     /// Gives all offsets of these topics a commit timestamp, and lowers those that are beyond the
     /// end of their log.
     Restamp { timestamp: Timestamp, ends: Arc<HashMap<TopicName, Vec<Offset>>> },
+    /// Gets UNSTABLE_OFFSET_COMMIT if the open transaction of `producer` has offsets in `topics`.
+    CheckPending { producer: ProducerId, topics: Arc<HashSet<TopicName>> },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,6 +55,11 @@ pub(crate) fn run(
             restamp(turn, *timestamp, ends);
             Ok(())
         }
+        MirrorCommand::CheckPending { producer, topics } => {
+            let is_pending =
+                turn.hard().offsets.pending().topics_of(*producer).any(|at| topics.contains(at));
+            if is_pending { Err(ErrorCode::UnstableOffsetCommit) } else { Ok(()) }
+        }
     }
 }
 
@@ -76,25 +84,21 @@ fn copy(
     offsets: &[CopiedOffset],
 ) -> Result<(), ErrorCode> {
     let has_members = !commit::accepts_outside_commit(shard, turn, group);
-    let mut stamps = HashMap::new();
-    let mut stamp_of = |topic: &TopicName| {
-        *stamps.entry(topic.clone()).or_insert_with(|| {
-            let mirrored = turn.image.mirror_state(topic).filter(|_| topics.contains(topic));
-            mirrored
-                .filter(|topic| topic.state == MirrorState::Mirroring)
-                .map(|topic| topic.changed_at)
-        })
+    let state_of = |topic: &TopicName| {
+        let state = turn.image.mirror_state(topic).filter(|_| topics.contains(topic));
+        state.filter(|topic| topic.state == MirrorState::Mirroring)
     };
     let stored = &turn.hard().offsets;
     let mut changes = Vec::new();
-    for copied in offsets {
-        let Some(stamp) = stamp_of(&copied.topic) else { continue };
-        let present = stored.get(group.as_str(), copied.topic.as_str(), copied.partition);
-        if present
-            .is_none_or(|stored| stored.commit_timestamp == stamp && !copied.is_stored_as(&stored))
-        {
-            changes.push((copied, stamp));
-        }
+    for of_topic in offsets.chunk_by(|a, b| a.topic == b.topic) {
+        let Some(state) = state_of(&of_topic[0].topic) else { continue };
+        let is_needed = |copied: &&CopiedOffset| {
+            let present = stored.get(group.as_str(), copied.topic.as_str(), copied.partition);
+            present.is_none_or(|present| {
+                state.may_replace(present.commit_timestamp) && !copied.is_stored_as(&present)
+            })
+        };
+        changes.extend(of_topic.iter().filter(is_needed).map(|copied| (copied, state.changed_at)));
     }
     if has_members {
         return if changes.is_empty() { Ok(()) } else { Err(ErrorCode::NonEmptyGroup) };
@@ -102,13 +106,14 @@ fn copy(
     // A group that has moved here still needs the copied offsets of its idle partitions.
     let has_moved = stored.of_group(group.as_str()).any(|present| {
         let mirrored = turn.image.mirror_state(present.topic);
-        mirrored.is_some_and(|topic| topic.changed_at != present.commit_timestamp)
+        mirrored.is_some_and(|topic| !topic.may_replace(present.commit_timestamp))
     });
     let kept: HashSet<_> = offsets.iter().map(|copied| (&copied.topic, copied.partition)).collect();
     let is_gone = |present: &CommittedOffset<'_>| {
         !has_moved
             && !kept.contains(&(present.topic, present.partition))
-            && stamp_of(present.topic) == Some(present.commit_timestamp)
+            && state_of(present.topic)
+                .is_some_and(|topic| topic.changed_at == present.commit_timestamp)
     };
     let gone = stored.of_group(group.as_str()).filter(is_gone);
     let tombstones: Vec<_> =

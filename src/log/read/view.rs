@@ -113,6 +113,13 @@ impl LogView {
         self.leader_epoch_cache.end_offset_for(epoch, self.log_end)
     }
 
+    /// The log end offset, or the higher offset up to which a mirror has found the records equal to
+    /// its source's when it last truncated the log.
+    #[doc(hidden)]
+    pub fn known_end(&self) -> Offset {
+        self.leader_epoch_cache.last_divergence().map_or(self.log_end, |end| end.max(self.log_end))
+    }
+
     /// The leader epoch in which `offset` was written.
     pub fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
         self.leader_epoch_cache.epoch_at(offset)

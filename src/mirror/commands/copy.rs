@@ -78,7 +78,7 @@ async fn run(
     let topics: Vec<_> = context.status.borrow().topics.keys().cloned().collect();
     if topics.is_empty() {
         let reason = "the file selects no topic that the source has and lets it describe";
-        return Err(Refusal([vec![reason.to_owned()], describe::notes(context)].concat()));
+        return Err(refusal_with_notes(context, reason));
     }
     // Before the high watermarks, so that no offset is ahead of the records.
     let offsets = refresher.read_offsets().await?;
@@ -94,13 +94,12 @@ async fn run(
         if measured != last.0 {
             last = (measured, context.monotonic());
         }
-        let throttled_until = context.status.borrow().throttled_until.unwrap_or_default();
-        let is_stalled = context.monotonic() > last.1.max(throttled_until) + STALL_MAX;
+        let is_stalled = context.monotonic() > last.1 + STALL_MAX;
         check(context, |cause| {
             is_stalled || matches!(cause, Cause::Authentication | Cause::Authorization)
         })?;
         if is_stalled {
-            return Err(Problem::other("the source sends no more records").into());
+            return Err(refusal_with_notes(context, "the source sends no more records"));
         }
         if context.timers().timeout(POLL_INTERVAL, context.leaders_stale.notified()).await.is_ok() {
             // A failure shows in the partitions.
@@ -118,6 +117,11 @@ async fn run(
         }),
     );
     Ok(notes)
+}
+
+/// The notes may name the cause, such as a quota or a misspelled pattern.
+fn refusal_with_notes(context: &Context, reason: &str) -> Refusal {
+    Refusal([vec![reason.to_owned()], describe::notes(context)].concat())
 }
 
 async fn set_bounds(

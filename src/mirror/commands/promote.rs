@@ -64,7 +64,8 @@ async fn finish(context: &Context) -> Result<Vec<AbortedTransaction>, Problem> {
     destination.persist_log_start_offsets()?;
     // Kafka, should it start on the directory, would expire the offsets by their old timestamp.
     let now = context.wall();
-    if let Err(error) = destination.restamp_offsets(now, log_ends(destination, &topics)).await {
+    let ends = log_ends(destination, &topics, |log| log.offsets().end);
+    if let Err(error) = destination.restamp_offsets(now, ends).await {
         warn!(%error, "cannot renew the committed offsets of promoted topics; they are kept all the same");
     }
     let stopped = |_: &_, state: Option<_>| {
@@ -99,8 +100,9 @@ pub(super) fn logs_of<'a>(
 pub(super) fn log_ends(
     destination: &Destination,
     topics: &[Arc<Topic>],
+    end_of: fn(&LocalLog) -> Offset,
 ) -> HashMap<TopicName, Vec<Offset>> {
-    let end = |log: Option<LocalLog>| log.map_or(Offset::new(i64::MAX), |log| log.offsets().end);
+    let end = |log: Option<LocalLog>| log.map_or(Offset::new(i64::MAX), |log| end_of(&log));
     topics
         .iter()
         .map(|topic| (topic.name.clone(), logs_of(destination, topic).map(end).collect()))

@@ -1,6 +1,6 @@
 //! `mirror start`: compares stopped and failed topics with the source, and mirrors them again.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use highwater_broker::mirror::{LocalLog, MirrorResponse};
@@ -37,8 +37,9 @@ struct Truncation {
     index: PartitionIndex,
     /// The log stays up to this offset.
     kept: Offset,
-    /// Where the source has other records. A log that is copied anew has no such offset.
-    diverges_at: Option<Offset>,
+    /// The source has the same records up to this offset. It exceeds `kept` if the log is copied
+    /// anew.
+    common: Offset,
 }
 
 pub(super) async fn run(
@@ -91,6 +92,7 @@ pub(super) async fn run(
     notes.extend(added.map(|acl| format!("adding an ACL of the source: {acl}")));
     for plan in &plans {
         remove_records(context, plan, &mut notes)
+            .await
             .map_err(|problem| problem.during(&plan.topic.name))?;
     }
     let kept: Vec<_> =
@@ -149,7 +151,43 @@ fn select(context: &Context, patterns: &Patterns) -> Result<Vec<Arc<Topic>>, Ref
         }
         false
     });
+    if !patterns.is_empty() {
+        check_schedules(context, &covered, &mut refusal)?;
+    }
     refusal.into_result().map(|()| covered)
+}
+
+/// If only one of a schedule topic and its target is mirrored, records fire twice or never.
+fn check_schedules(
+    context: &Context,
+    started: &[Arc<Topic>],
+    refusal: &mut Refusal,
+) -> Result<(), Problem> {
+    let destination = &context.destination;
+    let image = destination.image();
+    let is_started =
+        |name: &TopicName| started.binary_search_by(|topic| topic.name.cmp(name)).is_ok();
+    let stays_writable = |name: &TopicName| {
+        context.status.borrow().topics.contains_key(name)
+            && image.topic(name.as_str()).is_some()
+            && !(is_started(name) || image.is_read_only(name.as_str()))
+    };
+    for topic in image.topics.values() {
+        let overrides = image.overrides(&ConfigResource::Topic(topic.name.clone()));
+        let delivery = Delivery::of(&overrides);
+        let Some(schedule) = delivery.schedule() else { continue };
+        let mut targets = BTreeSet::from_iter(schedule.target.clone());
+        for log in logs_of(destination, topic).flatten() {
+            targets.extend(destination.schedule_targets(&log)?);
+        }
+        let pairs =
+            targets.iter().flat_map(|target| [[&topic.name, target], [target, &topic.name]]);
+        for [one, other] in pairs.filter(|[one, other]| is_started(one) && stays_writable(other)) {
+            let reason = "a schedule topic and its targets must be started together";
+            refusal.add(one, format_args!("{reason}; add {other} to --topics"));
+        }
+    }
+    Ok(())
 }
 
 async fn plan(
@@ -190,16 +228,18 @@ async fn plan(
                     .await
                     .map_err(|problem| problem.during(&name))?,
             };
-            let diverges_at = (common < local.end).then_some(common);
+            let source_start = starts.get(&name).cloned().and_then(Result::ok).unwrap_or_default();
             let is_copied_anew = keeps_nothing
                 || common < local.start
                 // A log cannot grow at its start, and the source may have other records there.
-                || starts[&name].as_ref().is_ok_and(|start| *start < local.start)
+                || source_start < local.start
+                // Following the source's log start would delete records that it may never have had.
+                || (common <= source_start && !local.is_empty())
                 // The local cleaner may have removed records for the sake of those that go.
-                || diverges_at.is_some_and(|offset| log.cleaned_to() > Some(offset));
+                || (common < local.end && log.cleaned_to() > Some(common));
             let kept = if is_copied_anew { Offset::ZERO } else { common };
             if kept < local.end {
-                truncations.push(Truncation { index, kept, diverges_at });
+                truncations.push(Truncation { index, kept, common });
                 if let Err(error) = context.destination.check_truncation(&log, kept) {
                     refusal.add(
                         &name,
@@ -302,34 +342,44 @@ async fn abort_transactions(
     Ok(notes)
 }
 
-fn remove_records(context: &Context, plan: &Plan, notes: &mut Vec<String>) -> Result<(), Problem> {
+async fn remove_records(
+    context: &Context,
+    plan: &Plan,
+    notes: &mut Vec<String>,
+) -> Result<(), Problem> {
     let destination = &context.destination;
     let Plan { topic, is_replaced, truncations } = plan;
-    for Truncation { index, kept, diverges_at } in truncations {
+    let mut epochs = Vec::new();
+    for Truncation { index, kept, common } in truncations {
+        // A truncation blocks, and `describe` and the other topics share the thread.
+        tokio::task::yield_now().await;
         let log = destination.log(topic.id, *index)?;
         let name = TopicPartition { topic: topic.name.clone(), partition: *index };
         let records = Some(removed(&log, *kept)).filter(|_| !log.offsets().is_empty());
-        if let Some(offset) = diverges_at {
-            destination.mark_divergence(&log, *offset)?;
-        }
+        destination.mark_divergence(&log, *common)?;
         let epoch = topic.partition(*index).map_or(LeaderEpoch::NONE, |state| state.leader_epoch);
-        destination.truncate(log, *kept, epoch_covering(epoch))?;
+        let epoch = epoch_covering(epoch);
+        destination.truncate(log, *kept, epoch)?;
+        epochs.push((topic.id, *index, epoch_covering(epoch)));
         if let Some(records) = records {
             warn!(partition = %name, records, "removed the records that the source does not have; they are saved in highwater-cut.* files");
             notes.push(format!("{name}: removed {records}; they are saved as highwater-cut.{name}.* in the log directory"));
         }
     }
+    // Readers inside the broker watch the metadata, which has changed before the logs.
+    destination.raise_leader_epochs(&epochs)?;
     if *is_replaced {
         destination.delete_topic(topic)?;
     }
     Ok(())
 }
 
-/// From here on, the offsets that local groups have committed count as copied.
+/// From here on, the source's offsets replace those that local groups have committed.
 async fn resume(context: &Context, topics: &[Arc<Topic>], source_id: &str) -> Result<(), Problem> {
     let destination = &context.destination;
     let starting = MirroredTopic::starting(source_id, context.wall());
-    destination.restamp_offsets(starting.changed_at, log_ends(destination, topics)).await?;
+    let ends = log_ends(destination, topics, LocalLog::known_end);
+    destination.restamp_offsets(starting.inherited_at(), ends).await?;
     destination.reset_share_offsets(topics).await?;
     let mut last_written = HashMap::new();
     for topic in topics {

@@ -75,3 +75,17 @@ fn a_standby_has_the_records_that_a_delay_topic_still_hides() {
     mirror.advance_clock(HOUR);
     wait_for(|| mirror.values("t"), |values| *values == ["hidden"]);
 }
+
+#[test]
+fn a_schedule_topic_is_not_started_without_its_target_nor_the_target_without_it() {
+    let source = Node::with_topic();
+    source.run(
+        "topic create timers --set highwater.delivery.mode=schedule \
+         --set highwater.delivery.target.topic=t",
+    );
+    let mirror = source.mirror();
+    mirror.run("mirror stop");
+    mirror.assert_refuses("mirror start --topics t", &["add timers to --topics"]);
+    mirror.assert_refuses("mirror start --topics timers", &["add t to --topics"]);
+    assert!(mirror.run("mirror start --topics t,timers").contains("2 topics"));
+}

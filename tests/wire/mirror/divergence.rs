@@ -210,9 +210,15 @@ fn a_local_transaction_does_not_commit_without_its_removed_records() {
     let [mut open, mut unrelated] = ["open", "unrelated"].map(|id| mirror.producer(Some(id)));
     open.send(&mirror, "t", &["removed"]);
     unrelated.send(&mirror, "local", &["kept"]);
-    mirror.assert_refuses("mirror start", &["transaction open: it is open", "--truncate"]);
+    unrelated.send_offset(&mirror, "local", 1);
+    let reader = mirror.producer(Some("reader"));
+    reader.send_offset(&mirror, "t", 1);
+    mirror.assert_refuses("mirror start", &["transaction open: it", "transaction reader: it"]);
     assert!(mirror.run("mirror start --truncate").contains("aborted the open transaction open"));
-    assert_eq!(open.try_commit(&mirror), Some(ProducerFenced));
+    assert_eq!(
+        [open, reader].map(|producer| producer.try_commit(&mirror)),
+        [Some(ProducerFenced); 2]
+    );
     unrelated.commit(&mirror);
     source.produce("t", &["a"]);
     mirror.await_end("t", 1);
@@ -256,4 +262,45 @@ fn a_waiting_consumer_sees_a_truncation_only_together_with_a_new_leader_epoch() 
         };
         wait_for(next, |error| *error == Some(FencedLeaderEpoch));
     });
+}
+
+#[test]
+fn a_consumer_waits_for_its_position_while_a_log_is_copied_anew() {
+    let source = Node::with_topic();
+    source.run("topic alter t --set max.message.bytes=10000000");
+    source.produce("t", &["a"]);
+    source.produce("t", &[&"x".repeat(3 << 20)]);
+    source.produce("t", &["b"]);
+    let mirror = source.mirror();
+    mirror.run("mirror stop");
+    mirror.run("topic trim t --before 2 --execute");
+    // Now the copy cannot get past the large batch.
+    let mirror = mirror.restart_with(&[("highwater.memory.bytes", "16MiB")]);
+    mirror.run("mirror start --truncate");
+    mirror.await_error("t", "MIRRORING", "too large");
+    let error_at = |offset| {
+        let fetched = mirror.connect().call(11, &fetch_at("t", 0, offset, Duration::ZERO)).unwrap();
+        ResponseError::try_from_code(fetched.responses[0].partitions[0].error_code)
+    };
+    assert_eq!([error_at(0), error_at(3)], [None, Some(NotLeaderOrFollower)]);
+    mirror.run("mirror stop --force");
+    assert_eq!(error_at(3), Some(ResponseError::OffsetOutOfRange));
+}
+
+#[test]
+fn records_that_the_source_cannot_confirm_are_only_removed_on_request_and_saved() {
+    // The source's log starts among the local records, at their end, or beyond it.
+    for start in [2, 3, 4] {
+        let source = Node::with_topic();
+        source.produce("t", &["a"]);
+        let mirror = source.mirror();
+        mirror.run("mirror stop");
+        mirror.produce("t", &["local", "local too"]);
+        source.produce("t", &["b", "c", "d", "e"]);
+        source.run(&format!("topic trim t --before {start} --execute"));
+        mirror.assert_refuses("mirror start", &["t-0: 3 records"]);
+        mirror.run("mirror start --truncate");
+        assert_eq!(saved_files(&mirror), 1);
+        mirror.await_copy_of(&source);
+    }
 }

@@ -217,3 +217,18 @@ fn a_queue_that_is_rewound_while_the_mirror_is_down_follows_unless_it_was_consum
         assert_eq!(mirror.run("queue receive q --topic t --max 1"), next);
     }
 }
+
+#[test]
+fn groups_that_only_this_broker_has_keep_their_place_in_a_log_that_is_copied_anew() {
+    let source = source_with_records();
+    source.commit("of the source", "t", (0, 0, ""));
+    let mirror = source.mirror();
+    mirror.run("mirror stop");
+    mirror.run("topic trim t --before 1 --execute");
+    mirror.commit("local", "t", (2, 0, ""));
+    start_queue_at(&mirror, 2);
+    mirror.run("mirror start --truncate");
+    await_refresh(&source, &mirror);
+    assert_eq!(mirror.committed("local", "t").unwrap().offset, 2);
+    assert_eq!(mirror.run("queue receive q --topic t --max 1"), "c\n");
+}

@@ -92,14 +92,18 @@ impl Node {
 
     /// Restarts on another port, as the mirror of `source` or of nothing.
     pub(super) fn restart_as_mirror_of(self, source: Option<&Self>) -> Self {
+        let file = |source: &Self| write_file(self.files.path(), source.bootstrap_servers(), "");
+        let path = source.map(file).unwrap_or_default();
+        self.restart_with(&[("highwater.mirror.config", path.to_str().unwrap())])
+    }
+
+    /// Restarts on another port, with further settings.
+    pub(super) fn restart_with(self, further: Settings) -> Self {
         let Self { broker, settings, directory, files } = self;
         broker.stop().unwrap();
         drop(broker);
-        let path = source.map(|source| write_file(files.path(), source.bootstrap_servers(), ""));
-        let path = path.unwrap_or_default();
         let settings = settings.iter().map(|(key, value)| (key.as_str(), value.as_str()));
-        let file = ("highwater.mirror.config", path.to_str().unwrap());
-        Self::start_on(directory, files, &Vec::from_iter(settings.chain([file])))
+        Self::start_on(directory, files, &Vec::from_iter(settings.chain(further.iter().copied())))
     }
 
     /// Restarts with another file.

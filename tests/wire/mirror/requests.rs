@@ -7,6 +7,9 @@ use highwater::log::builder::BatchTemplate;
 use highwater::types::{ProducerEpoch, ProducerId};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+use kafka_protocol::messages::txn_offset_commit_request::{
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
 use kafka_protocol::messages::*;
 
 use super::contents::{self, Commit, READ_COMMITTED};
@@ -151,6 +154,28 @@ impl Producer {
         self.sequence += values.len() as i32;
         let request = produce_batch(topic, 0, node.batch(&messages(values), template));
         node.send(request.with_transactional_id(self.transactional_id.clone())).unwrap()
+    }
+
+    /// For the group `g`.
+    pub(super) fn send_offset(&self, node: &Node, topic: &str, offset: i64) {
+        node.find_coordinator(0, "g");
+        let id = self.transactional_id.clone().unwrap();
+        let add = AddOffsetsToTxnRequest::default()
+            .with_transactional_id(id.clone())
+            .with_producer_id(self.id.into())
+            .with_producer_epoch(self.epoch)
+            .with_group_id(text("g").into());
+        wait_for(|| node.connect().call(3, &add).unwrap().error_code, |code| *code == 0);
+        let partition = TxnOffsetCommitRequestPartition::default().with_committed_offset(offset);
+        let topic = TxnOffsetCommitRequestTopic::default().with_name(text(topic).into());
+        let commit = TxnOffsetCommitRequest::default()
+            .with_transactional_id(id)
+            .with_producer_id(self.id.into())
+            .with_producer_epoch(self.epoch)
+            .with_group_id(text("g").into())
+            .with_topics(vec![topic.with_partitions(vec![partition])]);
+        let send = || node.connect().call(2, &commit).unwrap().topics[0].partitions[0].error_code;
+        wait_for(send, |code| *code == 0);
     }
 
     pub(super) fn commit(&self, node: &Node) {

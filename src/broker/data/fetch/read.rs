@@ -333,11 +333,13 @@ fn validate(
     let view = &offsets.view;
     let last_epoch = requested.last_fetched_epoch;
     let known_end = end_of_epoch(view, last_epoch, partition.leader_epoch());
-    let diverging = check_divergence(requested.offset, last_epoch, view.log_start, known_end)?;
-    if diverging.is_none() && (requested.offset < view.log_start || requested.offset > view.log_end)
+    let is_in_range = (view.log_start..=view.log_end).contains(&requested.offset);
+    let diverging = match check_divergence(requested.offset, last_epoch, view.log_start, known_end)
     {
-        return Err(FetchError::OutOfRange);
-    }
+        Ok(None) if is_in_range => None,
+        _ if partition.is_refilling(view) => return Err(FetchError::NotLeader),
+        checked => Some(checked?.ok_or(FetchError::OutOfRange)?),
+    };
     Ok(Fetched {
         high_watermark: offsets.high_watermark,
         last_stable_offset: offsets.last_stable_offset,

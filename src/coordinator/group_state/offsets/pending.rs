@@ -161,6 +161,14 @@ impl PendingOffsets {
         })
     }
 
+    /// The topics in which `producer` has offsets, with repetitions.
+    pub(crate) fn topics_of(&self, producer: ProducerId) -> impl Iterator<Item = &TopicName> {
+        let topics = self.groups.values().flatten();
+        topics.filter_map(move |(topic, partitions)| {
+            partitions.values().flatten().any(|at| at.producer == producer).then_some(topic)
+        })
+    }
+
     /// The offsets that would take effect, those of a partition in log order.
     pub(crate) fn effective(&self) -> Vec<(ProducerId, CommittedEntry)> {
         let mut all = Vec::new();
