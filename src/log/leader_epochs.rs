@@ -26,6 +26,10 @@ impl LeaderEpochCache {
         Self { diverged: marks.into(), ..self }
     }
 
+    pub(super) fn marks(&self) -> &[DivergenceMark] {
+        &self.diverged
+    }
+
     fn with_entries(&self, entries: impl Iterator<Item = EpochStart>) -> Self {
         Self { entries: entries.collect(), diverged: self.diverged.clone() }
     }

@@ -4,12 +4,14 @@
 //! crash at any step leaves a prefix of the log.
 
 use std::io;
+use std::sync::Arc;
 
 use highwater_env::OpenMode;
 use highwater_storage::quarantine;
 use highwater_types::{LeaderEpoch, Offset};
 
 use crate::divergence_mark::{self, DivergenceMark};
+use crate::leader_epochs::LeaderEpochCache;
 use crate::recovery::partition_directory::create_empty_segment;
 use crate::round_mark;
 use crate::schedule::is_index_file;
@@ -67,6 +69,19 @@ impl Log {
         let epochs = removed.map(|entry| entry.epoch).chain([leader_epoch]);
         let marks: Vec<_> = epochs.map(|epoch| DivergenceMark { epoch, offset }).collect();
         divergence_mark::write_all(self.env.files.as_ref(), &self.directory, &marks)
+    }
+
+    /// Records that the log will not get back the records that the marks count on. Blocks.
+    pub fn lower_divergences(&mut self) -> io::Result<()> {
+        let offset = self.log_end_offset;
+        let marks = self.leader_epoch_cache.marks().iter();
+        let lowered = marks.map(|mark| DivergenceMark { offset: mark.offset.min(offset), ..*mark });
+        let lowered: Vec<_> = lowered.collect();
+        divergence_mark::write_all(self.env.files.as_ref(), &self.directory, &lowered)?;
+        let epochs = LeaderEpochCache::clone(&self.leader_epoch_cache);
+        self.leader_epoch_cache = Arc::new(epochs.with_marks(&lowered));
+        self.publish();
+        Ok(())
     }
 
     /// The log must be closed and is not used again. The journal must hold none of its batches, and

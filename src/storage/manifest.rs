@@ -200,10 +200,22 @@ impl Manifest {
     pub fn retain(&self, keep: impl Fn(&TopicPartition, TopicId) -> bool) -> io::Result<()> {
         let mut state = self.state.lock();
         state.entries.retain(|partition, topic| keep(partition, *topic));
-        let live = state.entries.len();
-        if state.lines <= 2 * live + OBSOLETE_LINES_MIN {
+        if state.lines <= 2 * state.entries.len() + OBSOLETE_LINES_MIN {
             return Ok(());
         }
+        self.rewrite(&mut state)
+    }
+
+    /// Removes every line with one of these ids from the file. Blocks.
+    #[doc(hidden)]
+    pub fn forget(&self, topics: &[TopicId]) -> io::Result<()> {
+        let mut state = self.state.lock();
+        state.entries.retain(|_, topic| !topics.contains(topic));
+        // An entry that was dropped earlier may still have its line.
+        if state.lines <= state.entries.len() { Ok(()) } else { self.rewrite(&mut state) }
+    }
+
+    fn rewrite(&self, state: &mut State) -> io::Result<()> {
         let lines = state.entries.iter().map(|(partition, topic)| encode_line(partition, *topic));
         let text: String = lines.collect();
         let written = write_atomically(self.files.as_ref(), &self.path, text.as_bytes());
@@ -215,7 +227,7 @@ impl Manifest {
         self.synced.fetch_max(self.appended.load(Ordering::Acquire), Ordering::AcqRel);
         state.ends_mid_line = written.is_err();
         written?;
-        state.lines = live;
+        state.lines = state.entries.len();
         state.len_bytes = text.len() as u64;
         Ok(())
     }

@@ -17,6 +17,13 @@ use super::{Destination, DestinationError};
 use crate::CoordinatorError;
 use crate::session::ShareGroupRequestError;
 
+/// Which start offsets [`Destination::lower_share_offsets`] resets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ShareReset {
+    All,
+    BeyondEnd,
+}
+
 impl Destination {
     /// The ids of the local groups of all types.
     pub async fn groups(&self) -> Result<Vec<String>, DestinationError> {
@@ -77,9 +84,13 @@ impl Destination {
         Ok(read.map_err(failed)?.delivery_complete_count.is_some())
     }
 
-    /// Makes the start offsets of the share groups without members in these read-only topics count
-    /// as copied, and lowers them to the ends of the logs.
-    pub async fn reset_share_offsets(&self, topics: &[Arc<Topic>]) -> Result<(), DestinationError> {
+    /// Lowers the start offsets of the share groups without members in these read-only topics to
+    /// the ends of the logs. Those that it resets count as copied.
+    pub async fn lower_share_offsets(
+        &self,
+        topics: &[Arc<Topic>],
+        reset: ShareReset,
+    ) -> Result<(), DestinationError> {
         let add = |groups: &mut Vec<_>, group: ListedGroup| {
             groups.extend(group.group_type.eq_ignore_ascii_case("share").then_some(group.id));
         };
@@ -88,7 +99,8 @@ impl Destination {
         for group in listed.map_err(CoordinatorError::from)? {
             let lowered = |(name, offset): (TopicPartition, Offset)| {
                 let log = self.log(topics.get(&name.topic)?.id, name.partition).ok()?;
-                Some((name, offset.min(log.known_end())))
+                let end = log.known_end();
+                (reset == ShareReset::All || offset > end).then_some((name, offset.min(end)))
             };
             let offsets = self.share_offsets(&group).await?;
             let offsets: Vec<_> = offsets.into_iter().filter_map(lowered).collect();

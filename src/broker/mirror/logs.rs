@@ -140,8 +140,8 @@ impl Destination {
 
     /// Removes the batches that reach `end` or beyond, and saves them beside the log. Below the log
     /// start offset, that leaves an empty log at offset 0.
-    /// Consumers check their positions when the leader epoch changes, so `leader_epoch` takes effect
-    /// together with the truncation.
+    /// Consumers check their positions when the leader epoch changes, so `leader_epoch` takes
+    /// effect together with the truncation.
     pub fn truncate(
         &self,
         log: LocalLog,
@@ -167,6 +167,11 @@ impl Destination {
     pub fn mark_divergence(&self, log: &LocalLog, offset: Offset) -> Result<(), DestinationError> {
         let Some(partition) = &log.0 else { return Ok(()) };
         Ok(partition.lock().log.mark_divergence(offset, partition.leader_epoch())?)
+    }
+
+    /// Gives up the records that a log which is being copied anew does not have again.
+    pub fn end_refill(&self, log: &LocalLog) -> Result<(), DestinationError> {
+        Ok(log.0.iter().try_for_each(Partition::end_refill)?)
     }
 
     /// Completes a restart of the log at a higher offset, whose new log start offset a crash has

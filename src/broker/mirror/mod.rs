@@ -24,10 +24,10 @@ use highwater_env::{ByteBudget, Env, Pool, Shutdown};
 use highwater_metadata::{ChangeError, ConfigChange, ConfigResource, Image, MetadataError, Topic};
 use highwater_observe::Health;
 use highwater_security::acl::Acl;
-use highwater_storage::journal::CheckpointScope;
 use highwater_types::error_code::ErrorCode;
 use highwater_types::{LeaderEpoch, PartitionIndex, TopicId};
 
+pub use self::groups::ShareReset;
 pub use self::logs::{AbortedTransaction, LocalLog};
 use crate::configs::BrokerConfigs;
 pub use crate::mirror_link::{
@@ -119,13 +119,8 @@ impl Destination {
         topics: Vec<(TopicSpec, Option<TopicId>)>,
         state: &MirroredTopic,
     ) -> Result<Vec<Result<TopicId, DestinationError>>, DestinationError> {
-        let removed = Arc::clone(&self.image().removed_topics);
-        if topics.iter().any(|(_, id)| id.is_some_and(|id| removed.contains(&id))) {
-            // A replay would take the batches of the deleted topic for those of the new one.
-            for directory in self.0.partitions.directories() {
-                self.0.partitions.checkpoint_journal(directory, CheckpointScope::Everything)?;
-            }
-        }
+        let ids: Vec<_> = topics.iter().filter_map(|(_, id)| *id).collect();
+        self.0.partitions.forget_topics(&ids)?;
         let created = self.0.admin().create_mirrored_topics(topics, state);
         Ok(created.into_iter().map(|result| Ok(result?)).collect())
     }

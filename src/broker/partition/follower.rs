@@ -107,6 +107,14 @@ impl Partition {
         view.log_end < view.known_end() && self.topic.policy().is_read_only
     }
 
+    /// Lets the consumers that wait go on from the log end offset.
+    pub(crate) fn end_refill(self: &Arc<Self>) -> Result<(), PartitionAppendError> {
+        if !self.is_refilling(&self.offsets().view) {
+            return Ok(());
+        }
+        self.change_log(|log| log.lower_divergences().map_err(AppendError::Io))
+    }
+
     /// Appends a batch that the promotion has built, in the partition's own leader epoch.
     pub(crate) fn append_for_promotion(
         self: &Arc<Self>,

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 
 use highwater_log::Truncation;
 use highwater_storage::journal::CheckpointScope;
-use highwater_types::{LeaderEpoch, Offset};
+use highwater_types::{LeaderEpoch, Offset, TopicId};
 
 use super::open::OpenParams;
 use super::{ClosedPartition, PartitionRegistry};
@@ -15,6 +15,23 @@ use crate::log_dir::{FutureLogOffsets, LogDir};
 use crate::partition::Partition;
 
 impl PartitionRegistry {
+    /// Must precede the creation of topics with given ids, which deleted topics may have had. Their
+    /// traces would pass for the batches, the offsets or the lost logs of the new ones. Blocks.
+    pub(crate) fn forget_topics(self: &Arc<Self>, ids: &[TopicId]) -> io::Result<()> {
+        let image = self.metadata.image();
+        let mut ids = ids.to_vec();
+        ids.retain(|id| image.topic_by_id(*id).is_none());
+        for directory in self.directories().iter().filter(|directory| !directory.is_offline()) {
+            if ids.iter().any(|id| image.removed_topics.contains(id)) {
+                self.checkpoint_journal(directory, CheckpointScope::Everything)?;
+            }
+            self.purge_checkpoints(directory)?;
+            let mut manifests = [directory.manifest()].into_iter().chain(directory.new_logs());
+            manifests.try_for_each(|manifest| manifest.forget(&ids))?;
+        }
+        Ok(())
+    }
+
     /// Removes the batches that reach `end` or beyond, and saves a copy of them. Nothing else may
     /// append to the partition or move it. Clients get NOT_LEADER_OR_FOLLOWER meanwhile, and then
     /// the truncated log in `leader_epoch`. Blocks.

@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use highwater_types::Timestamp;
+use highwater_types::{LeaderEpoch, Timestamp};
 
 use super::broker::BrokerSettings;
 use super::tiering::is_tiering_config;
@@ -13,6 +13,7 @@ use crate::setting::value::InvalidValue;
 
 pub const MIRROR_CONFIG: &str = "highwater.mirror.config";
 pub const MIRROR_STOPPED: &str = "highwater.mirror.stopped";
+pub const EPOCH_MIN: &str = "highwater.mirror.epoch.min";
 const REFRESH_INTERVAL: &str = "mirror.metadata.refresh.interval.ms";
 
 /// Only the broker sets the topic configs with this prefix.
@@ -130,6 +131,11 @@ pub fn is_read_only(overrides: &Overrides) -> bool {
 /// True from `highwater mirror stop` until `start`.
 pub fn is_stopped(layers: Layers<'_>) -> bool {
     layers.flag(MIRROR_STOPPED)
+}
+
+/// Exceeds the leader epochs of promoted topics, also after their deletion.
+pub fn epoch_min(layers: Layers<'_>) -> LeaderEpoch {
+    LeaderEpoch::new(layers.int(EPOCH_MIN))
 }
 
 /// False for the topic configs that describe a cluster's own storage and replication.

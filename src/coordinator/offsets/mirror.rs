@@ -90,18 +90,22 @@ fn copy(
     };
     let stored = &turn.hard().offsets;
     let mut changes = Vec::new();
+    let mut differs = false;
     for of_topic in offsets.chunk_by(|a, b| a.topic == b.topic) {
         let Some(state) = state_of(&of_topic[0].topic) else { continue };
-        let is_needed = |copied: &&CopiedOffset| {
+        for copied in of_topic {
             let present = stored.get(group.as_str(), copied.topic.as_str(), copied.partition);
-            present.is_none_or(|present| {
-                state.may_replace(present.commit_timestamp) && !copied.is_stored_as(&present)
-            })
-        };
-        changes.extend(of_topic.iter().filter(is_needed).map(|copied| (copied, state.changed_at)));
+            let stamp = present.as_ref().map(|present| present.commit_timestamp);
+            let is_equal = present.is_some_and(|present| copied.is_stored_as(&present));
+            let is_copied = is_equal && stamp == Some(state.changed_at);
+            if !is_copied && stamp.is_none_or(|stamp| state.may_replace(stamp)) {
+                differs |= !is_equal;
+                changes.push((copied, state.changed_at));
+            }
+        }
     }
     if has_members {
-        return if changes.is_empty() { Ok(()) } else { Err(ErrorCode::NonEmptyGroup) };
+        return if differs { Err(ErrorCode::NonEmptyGroup) } else { Ok(()) };
     }
     // A group that has moved here still needs the copied offsets of its idle partitions.
     let has_moved = stored.of_group(group.as_str()).any(|present| {

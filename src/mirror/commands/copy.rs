@@ -43,7 +43,8 @@ pub struct CopyProgress {
 }
 
 /// Copies into a broker without topics, and returns what the operator should know, or why it has
-/// failed. `interrupted` returns the name of a signal. The runtime of the broker must be entered. Blocks.
+/// failed. `interrupted` returns the name of a signal. The runtime of the broker must be entered.
+/// Blocks.
 pub fn copy(
     broker: Arc<Broker>,
     mut config: MirrorConfig,

@@ -1,7 +1,6 @@
 //! The commands `highwater mirror`. `describe` is served at any time. The others run one at a time,
 //! and interrupt the refresh.
 
-mod compare;
 pub(crate) mod copy;
 mod describe;
 mod promote;

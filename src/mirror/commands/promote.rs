@@ -4,9 +4,10 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use highwater_broker::mirror::{AbortedTransaction, Destination, LocalLog};
-use highwater_config::mirror::{MirrorState, MirroredTopic};
-use highwater_metadata::Topic;
+use highwater_broker::mirror::{AbortedTransaction, Destination, LocalLog, ShareReset};
+use highwater_config::mirror::{EPOCH_MIN, MirrorState, MirroredTopic, epoch_min};
+use highwater_log::FOLLOWED_EPOCH_MAX;
+use highwater_metadata::{ConfigResource, Topic};
 use highwater_observe::{info, warn};
 use highwater_types::{LeaderEpoch, Offset, TopicName};
 
@@ -54,6 +55,7 @@ async fn finish(context: &Context) -> Result<Vec<AbortedTransaction>, Problem> {
     let mut aborted = Vec::new();
     for log in topics.iter().flat_map(|topic| logs_of(destination, topic)).flatten() {
         destination.skip_empty_start(&log);
+        destination.end_refill(&log)?;
         aborted.extend(destination.abort_transactions(&log)?);
     }
     destination.sync(&topics).await?;
@@ -64,9 +66,12 @@ async fn finish(context: &Context) -> Result<Vec<AbortedTransaction>, Problem> {
     destination.persist_log_start_offsets()?;
     // Kafka, should it start on the directory, would expire the offsets by their old timestamp.
     let now = context.wall();
-    let ends = log_ends(destination, &topics, |log| log.offsets().end);
+    let ends = log_ends(destination, &topics);
     if let Err(error) = destination.restamp_offsets(now, ends).await {
         warn!(%error, "cannot renew the committed offsets of promoted topics; they are kept all the same");
+    }
+    if let Err(error) = destination.lower_share_offsets(&topics, ShareReset::BeyondEnd).await {
+        warn!(%error, "cannot check the start offsets of queues; each is checked when it is next used");
     }
     let stopped = |_: &_, state: Option<_>| {
         Some(MirroredTopic { state: MirrorState::Stopped, changed_at: now, ..state? })
@@ -85,7 +90,16 @@ fn raise_epochs(destination: &Destination, topics: &[Arc<Topic>]) -> Result<(), 
             (topic.id, index, LeaderEpoch::new(state.leader_epoch.get().saturating_add(EPOCH_STEP)))
         })
     });
-    Ok(destination.raise_leader_epochs(&epochs.collect::<Vec<_>>())?)
+    let epochs: Vec<_> = epochs.collect();
+    if let Some(highest) = epochs.iter().map(|(_, _, epoch)| epoch.get()).max() {
+        // Restarts raise the epochs further.
+        let above = LeaderEpoch::new(highest.saturating_add(EPOCH_STEP)).min(FOLLOWED_EPOCH_MAX);
+        let least = epoch_min(destination.configs().layers()).max(above);
+        destination.change_configs(&[ConfigResource::ClusterDefault], |_, overrides| {
+            overrides.insert(EPOCH_MIN.to_owned(), least.to_string());
+        })?;
+    }
+    Ok(destination.raise_leader_epochs(&epochs)?)
 }
 
 /// An offline log is `None`. It does not hold up a failover, and its open transactions are ended
@@ -100,9 +114,8 @@ pub(super) fn logs_of<'a>(
 pub(super) fn log_ends(
     destination: &Destination,
     topics: &[Arc<Topic>],
-    end_of: fn(&LocalLog) -> Offset,
 ) -> HashMap<TopicName, Vec<Offset>> {
-    let end = |log: Option<LocalLog>| log.map_or(Offset::new(i64::MAX), |log| end_of(&log));
+    let end = |log: Option<LocalLog>| log.map_or(Offset::new(i64::MAX), |log| log.known_end());
     topics
         .iter()
         .map(|topic| (topic.name.clone(), logs_of(destination, topic).map(end).collect()))

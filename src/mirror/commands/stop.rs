@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use highwater_broker::mirror::{AbortedTransaction, MirrorResponse};
 use highwater_config::mirror::MirrorState;
+use highwater_metadata::leaders::SCHEMAS_TOPIC;
 use highwater_observe::MirrorErrorCause as Cause;
 use highwater_types::{Offset, TopicName, TopicPartition};
 
@@ -22,6 +23,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// After `--wait`, an attempt that has found nothing missing so far still gets this long.
 const GRACE: Duration = Duration::from_secs(10);
 const TRANSACTIONS_NAMED_MAX: usize = 1_000;
+const LOST_SCHEMAS: &str = "the ids of schemas that were registered during the lag will be issued \
+                            again; import those schemas before clients register others";
 
 type Watermarks = BTreeMap<TopicPartition, Offset>;
 
@@ -55,6 +58,8 @@ fn note_missing(context: &Context, topics: &[TopicName]) -> Vec<String> {
     let problems = problems.into_iter().flatten();
     let lasting = problems.filter(|problem| problem.cause != Cause::Unreachable);
     notes.extend(lasting.map(ToString::to_string));
+    let has_schemas = topics.iter().any(|name| name.as_str() == SCHEMAS_TOPIC);
+    notes.extend(has_schemas.then(|| LOST_SCHEMAS.to_owned()));
     notes.extend(damage(context, topics).into_reasons());
     notes
 }

@@ -74,7 +74,12 @@ impl Fetcher<'_> {
     ) -> Result<(), Setback> {
         let destination = &self.context.destination;
         let topic_id = self.cursors[name].following.local_id;
-        let local = destination.log(topic_id, name.partition)?.offsets();
+        let log = destination.log(topic_id, name.partition)?;
+        let local = log.offsets();
+        if local.end == source.end {
+            // The source may have lost records since `start` has compared the logs.
+            destination.end_refill(&log)?;
+        }
         match batches.first().map(|batch| batch.offset_field()) {
             Some(first) if first < local.end => {
                 let how =

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use highwater_config::mirror::{MirrorState, MirroredTopic};
+use highwater_config::mirror::{MirrorState, MirroredTopic, epoch_min};
 use highwater_config::{Delivery, TopicSettings};
 use highwater_kafka_client::{Client, ClientError, ClusterDescription, TopicDescription, Topics};
 use highwater_log::FOLLOWED_EPOCH_MAX;
@@ -117,6 +117,7 @@ impl Refresher<'_> {
         let mut status = context.status.borrow_mut();
         let status = &mut *status;
         status.problems.retain(|part, _| !matches!(part, Part::Topic(_)));
+        let new_min = epoch_min(context.destination.configs().layers());
         let mut epochs = Vec::new();
         for (name, source) in &mut status.topics {
             let state = image.mirror_state(name).filter(|state| {
@@ -133,7 +134,7 @@ impl Refresher<'_> {
                 let problem = Problem::from(error).during("cannot add the source's new partitions");
                 status.problems.insert(Part::Topic(name.clone()), problem);
             } else if self.is_admitted && (is_bounded || !self.is_copy || previous.is_some()) {
-                epochs.extend(epochs_to_raise(local, source));
+                epochs.extend(epochs_to_raise(local, source, new_min));
                 source.following = Some(self.following(local, &state, source, previous));
             }
         }
@@ -273,14 +274,17 @@ fn updated(known: Option<SourceTopic>, described: &TopicDescription) -> SourceTo
     topic
 }
 
-/// A Java consumer whose committed epoch exceeds the partition's reads nothing.
+/// A Java consumer whose committed epoch exceeds the partition's reads nothing. A new partition
+/// starts at `new_min`, since it may have had a higher epoch before its topic was deleted.
 fn epochs_to_raise<'a>(
     local: &'a Topic,
     source: &'a SourceTopic,
+    new_min: LeaderEpoch,
 ) -> impl Iterator<Item = RaisedEpoch> + 'a {
-    indexes(source.partitions.len()).zip(&source.partitions).filter_map(|(index, source)| {
-        let epoch = local.partition(index).map_or(LeaderEpoch::new(0), |state| state.leader_epoch);
-        (epoch < source.leader_epoch)
-            .then(|| (local.id, index, epoch_covering(source.leader_epoch)))
+    const FIRST: LeaderEpoch = LeaderEpoch::new(0);
+    indexes(source.partitions.len()).zip(&source.partitions).filter_map(move |(index, source)| {
+        let epoch = local.partition(index).map_or(FIRST, |state| state.leader_epoch);
+        let least = source.leader_epoch.max(if epoch == FIRST { new_min } else { FIRST });
+        (epoch < least).then(|| (local.id, index, epoch_covering(least)))
     })
 }

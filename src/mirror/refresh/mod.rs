@@ -23,6 +23,7 @@ use highwater_types::{LeaderEpoch, TopicName};
 
 use self::groups::{GatedOffsets, GroupOffsets};
 pub(crate) use self::leaders::is_copy_of;
+pub(crate) use self::security::AclChanges;
 pub(crate) use self::topics::ConfigScope;
 pub(crate) use self::watermarks::Listed;
 use crate::context::Context;

@@ -142,7 +142,8 @@ impl Refresher<'_> {
         let local = image.acl_records().filter_map(|(id, _)| Some((id, image.acl(id)?)));
         let local: Vec<_> = local.collect();
         // While the ACLs are being copied, no client can have changed the copies.
-        if !is_former_standby && self.context.is_discovering() {
+        let is_copying = self.context.is_discovering();
+        if is_copying && !is_former_standby {
             return Ok(AclChanges::default());
         }
         let listed: HashSet<_> = at_source.iter().collect();
@@ -151,8 +152,7 @@ impl Refresher<'_> {
         });
         let removed = removed.map(|(_, acl)| acl.clone()).collect();
         let present: HashSet<_> = local.iter().map(|(_, acl)| acl).collect();
-        let added =
-            at_source.into_iter().filter(|acl| !is_former_standby && !present.contains(acl));
+        let added = at_source.into_iter().filter(|acl| !is_copying && !present.contains(acl));
         Ok(AclChanges { replaces_all: is_former_standby, removed, added: added.collect() })
     }
 

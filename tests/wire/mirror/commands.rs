@@ -306,19 +306,24 @@ fn a_stop_lasts_when_another_cluster_takes_the_address() {
 fn a_deleted_topic_can_be_mirrored_again_with_its_id() {
     let source = Node::with_topic();
     source.produce("t", &["a"]);
+    source.run("topic create empty");
     let mirror = source.mirror();
     for restart in [Node::crash_and_restart, |node: &Node| node.restart().unwrap()] {
         for _ in 0..2 {
             mirror.run("mirror stop");
             mirror.produce("t", &["local"]);
             mirror.commit("g", "t", (2, 0, ""));
+            mirror.produce("empty", &["local"]);
+            let epoch = mirror.leader_epoch("t");
             mirror.run("topic delete t");
+            mirror.run("topic delete empty");
             wait_for(|| mirror.committed("g", "t"), Option::is_none);
             mirror.run("mirror start");
             mirror.await_end("t", 1);
+            assert!(mirror.leader_epoch("t") > epoch, "clients would ignore the topic");
         }
         restart(&mirror);
-        mirror.await_end("t", 1);
+        mirror.await_copy_of(&source);
         assert_eq!(mirror.values("t"), ["a"]);
     }
 }

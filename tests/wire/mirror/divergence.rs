@@ -275,6 +275,7 @@ fn a_consumer_waits_for_its_position_while_a_log_is_copied_anew() {
     mirror.run("mirror stop");
     mirror.run("topic trim t --before 2 --execute");
     // Now the copy cannot get past the large batch.
+    super::groups::start_queue_at(&mirror, 3);
     let mirror = mirror.restart_with(&[("highwater.memory.bytes", "16MiB")]);
     mirror.run("mirror start --truncate");
     mirror.await_error("t", "MIRRORING", "too large");
@@ -285,6 +286,11 @@ fn a_consumer_waits_for_its_position_while_a_log_is_copied_anew() {
     assert_eq!([error_at(0), error_at(3)], [None, Some(NotLeaderOrFollower)]);
     mirror.run("mirror stop --force");
     assert_eq!(error_at(3), Some(ResponseError::OffsetOutOfRange));
+    let queue = mirror.run("queue describe q --output json").parse::<serde_json::Value>().unwrap();
+    assert_eq!(queue["offsets"][0]["startOffset"], 1, "{queue}");
+    mirror.run("mirror start");
+    mirror.crash_and_restart();
+    assert_eq!(error_at(3), Some(ResponseError::OffsetOutOfRange), "the wait is over for good");
 }
 
 #[test]

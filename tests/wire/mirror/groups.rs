@@ -174,7 +174,7 @@ fn offsets_that_do_not_fit_in_the_memory_do_not_hold_up_the_records() {
     mirror.await_end("t", 1);
 }
 
-fn start_queue_at(node: &Node, offset: i64) {
+pub(super) fn start_queue_at(node: &Node, offset: i64) {
     node.find_coordinator(0, "q");
     let alter = || node.connect().call(0, &start_at("q", "t", 0, offset)).unwrap();
     wait_for(alter, |response| {
@@ -231,4 +231,32 @@ fn groups_that_only_this_broker_has_keep_their_place_in_a_log_that_is_copied_ane
     await_refresh(&source, &mirror);
     assert_eq!(mirror.committed("local", "t").unwrap().offset, 2);
     assert_eq!(mirror.run("queue receive q --topic t --max 1"), "c\n");
+}
+
+#[test]
+fn a_local_group_skips_nothing_if_retention_has_removed_the_point_of_divergence() {
+    for before in ["4", "end"] {
+        let source = source_with_records();
+        let mirror = source.mirror();
+        mirror.run("mirror stop");
+        mirror.produce("t", &["own", "own too"]);
+        mirror.commit("local", "t", (5, -1, ""));
+        mirror.run(&format!("topic trim t --before {before} --execute"));
+        source.produce("t", &["d", "e", "f"]);
+        source.run("topic trim t --before 1 --execute");
+        mirror.run("mirror start --truncate");
+        assert_eq!(mirror.committed("local", "t").unwrap().offset, 1);
+    }
+}
+
+#[test]
+fn a_group_that_the_source_deletes_after_a_start_is_deleted_too() {
+    let source = source_with_records();
+    source.commit("g", "t", (1, 0, ""));
+    let mirror = source.mirror();
+    mirror.run("mirror stop");
+    mirror.run("mirror start");
+    await_refresh(&source, &mirror);
+    source.run("group delete g");
+    wait_for(|| mirror.committed("g", "t"), Option::is_none);
 }

@@ -11,6 +11,8 @@ use highwater_types::{LeaderEpoch, Offset, TopicId};
 use crate::identity::BatchIdentity;
 use crate::problem::Problem;
 
+const THROTTLED_FETCHES_MAX: usize = 10;
+
 /// One partition on both sides.
 pub(super) struct Comparison<'a> {
     pub(super) led: Led,
@@ -23,11 +25,15 @@ pub(super) struct Comparison<'a> {
 
 impl Comparison<'_> {
     /// The offset from which the local log has other records than the source, or else its end.
+    /// Without any equal batch, that may be any offset from the source's log start on.
     pub(super) async fn common_end(&self, client: &mut Client) -> Result<Offset, Problem> {
         let local = self.log.offsets();
         let end = self.common_epochs_end(client, local.end.min(self.source.end)).await?;
         let first = self.source.start.max(local.start);
-        if end <= first || !self.differs(client, end.plus(-1)).await? {
+        if end <= first {
+            return Ok(end.min(self.source.start));
+        }
+        if !self.differs(client, end.plus(-1)).await? {
             return Ok(end);
         }
         // The two logs share a prefix. This finds the first offset after it.
@@ -39,7 +45,7 @@ impl Comparison<'_> {
                 false => offsets.start = middle.plus(1),
             }
         }
-        Ok(if offsets.end == first { Offset::ZERO } else { offsets.end })
+        Ok(if offsets.end == first { self.source.start } else { offsets.end })
     }
 
     /// Lowers `end` to where the leader epochs of the two logs agree (KIP-101).
@@ -76,10 +82,21 @@ impl Comparison<'_> {
             Position { topic_id: self.source_id, leader_epoch: *leader_epoch, offset, last_epoch },
         );
         let limits = FetchLimits::one_batch(self.is_delayed);
-        let fetched = session.fetch(client, limits).await?.remove(partition).transpose()?;
+        let mut fetched = None;
+        // A broker that throttles a client responds without records, and delays the next request.
+        for _ in 0..THROTTLED_FETCHES_MAX {
+            fetched = session.fetch(client, limits).await?.remove(partition).transpose()?;
+            let is_empty = fetched.as_ref().is_none_or(|fetched| fetched.records.is_empty());
+            if !is_empty || session.throttle_time.is_zero() {
+                break;
+            }
+        }
         let records = fetched.map(|fetched| fetched.records).unwrap_or_default();
         match VerifiedBatches::verify(&records).0.first() {
             Some(source) => Ok(local.differs_from(&BatchIdentity::of(&source))),
+            None if !session.throttle_time.is_zero() => {
+                Err(Problem::other("a quota at the source keeps the logs from being compared"))
+            }
             None => Err(Problem::other(format!(
                 "the source returned no valid batch at offset {offset}"
             ))),

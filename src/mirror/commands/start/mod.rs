@@ -1,0 +1,209 @@
+//! `mirror start`: compares stopped and failed topics with the source, and mirrors them again.
+
+mod compare;
+mod plan;
+mod selection;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use highwater_broker::mirror::{LocalLog, MirrorResponse, ShareReset};
+use highwater_config::mirror::{MirrorState, MirroredTopic};
+use highwater_metadata::Topic;
+use highwater_observe::{info, warn};
+use highwater_types::{LeaderEpoch, Timestamp, TopicName, TopicPartition};
+
+use self::plan::{Plan, Truncation, plan, removed};
+use self::selection::select;
+use super::promote::{log_ends, logs_of};
+use super::{REASONS_MAX, Refusal, describe, unless_cancelled};
+use crate::context::Context;
+use crate::identity::BatchIdentity;
+use crate::patterns::Patterns;
+use crate::problem::Problem;
+use crate::refresh::{AclChanges, ConfigScope, Refresher, epoch_covering};
+
+const INTERRUPTED: &str = "`highwater mirror start` has not finished; run it again";
+const REMOVING_ACL: &str = "removing an ACL that the source no longer has";
+const ADDING_ACL: &str = "adding an ACL of the source";
+
+pub(super) async fn run(
+    refresher: &mut Refresher<'_>,
+    patterns: &Patterns,
+    may_truncate: bool,
+    cancelled: impl Future<Output = ()>,
+) -> Result<MirrorResponse, Refusal> {
+    let context = refresher.context;
+    let checks = async {
+        refresher.refresh_leaders().await?;
+        refresher.check_access().await?;
+        let topics = select(context, patterns)?;
+        let acls = refresher.compare_acls(&names_of(&topics)).await?;
+        let mut refusal = plan(refresher, &topics, may_truncate).await.err().unwrap_or_default();
+        if !may_truncate {
+            refuse_side_effects(context, &topics, &acls, &mut refusal).await?;
+        }
+        refusal.into_result().map(|()| (topics, acls))
+    };
+    let (topics, acls) = unless_cancelled(cancelled, checks).await?;
+    let names = names_of(&topics);
+    let source_id = context.status.borrow().source_cluster_id.clone().unwrap_or_default();
+    let previous = make_read_only(context, &names, &source_id)?;
+    // Producers may have appended since the first comparison.
+    let plans = match plan(refresher, &topics, may_truncate).await {
+        Ok(plans) => plans,
+        Err(refusal) => {
+            context.change_states(names, |name, _| previous[name].clone())?;
+            return Err(refusal);
+        }
+    };
+    let mut notes = abort_transactions(context, &names).await?;
+    if acls.replaces_all {
+        context.destination.mark_acls_as_copied()?;
+    }
+    // The refresh below makes these changes.
+    for (acls, change) in [(&acls.removed, REMOVING_ACL), (&acls.added, ADDING_ACL)] {
+        notes.extend(acls.iter().take(REASONS_MAX).map(|acl| format!("{change}: {acl}")));
+    }
+    for plan in &plans {
+        remove_records(context, plan, &mut notes)
+            .await
+            .map_err(|problem| problem.during(&plan.topic.name))?;
+    }
+    let kept: Vec<_> =
+        plans.into_iter().filter(|plan| !plan.is_replaced).map(|plan| plan.topic).collect();
+    resume(context, &kept, &source_id).await?;
+    context.set_stopped(false)?;
+    let before = context.destination.image();
+    refresher.restart();
+    // The next refresh reports a failure, and tries again.
+    let _ = refresher.refresh_topics(ConfigScope::Started(patterns)).await;
+    let after = context.destination.image();
+    let created = after.topics.keys().filter(|name| before.topic(name.as_str()).is_none());
+    let mut started: Vec<_> = kept.iter().map(|topic| &topic.name).chain(created).collect();
+    started.sort_unstable();
+    let mut response = describe::of_topics(context, started.into_iter());
+    response.notes.extend(notes);
+    Ok(response)
+}
+
+/// Besides the removal of records, these need `--truncate`.
+async fn refuse_side_effects(
+    context: &Context,
+    topics: &[Arc<Topic>],
+    acls: &AclChanges,
+    refusal: &mut Refusal,
+) -> Result<(), Problem> {
+    for acl in &acls.removed {
+        refusal.add(acl, "the source no longer has this ACL; --truncate removes it");
+    }
+    for acl in &acls.added {
+        refusal.add(acl, "the source has this ACL, and this broker does not; --truncate adds it");
+    }
+    for id in context.destination.open_transactions(&names_of(topics)).await? {
+        let subject = Problem::other(format!("transaction {id}"));
+        refusal.add(subject, "it is open in these topics; --truncate aborts it");
+    }
+    Ok(())
+}
+
+fn names_of(topics: &[Arc<Topic>]) -> Vec<TopicName> {
+    topics.iter().map(|topic| topic.name.clone()).collect()
+}
+
+/// Returns the previous states. A crash from here on leaves the topics FAILED.
+fn make_read_only(
+    context: &Context,
+    topics: &[TopicName],
+    source_id: &str,
+) -> Result<HashMap<TopicName, Option<MirroredTopic>>, Problem> {
+    let mut previous = HashMap::new();
+    let starting = MirroredTopic::starting(source_id, context.wall());
+    context.change_states(topics.iter().cloned(), |name, state| {
+        previous.insert(name.clone(), state.clone());
+        let failed = state.filter(|state| state.state == MirrorState::Failed);
+        let state = failed.unwrap_or_else(|| starting.clone());
+        Some(MirroredTopic {
+            state: MirrorState::Failed,
+            error: Some(INTERRUPTED.to_owned()),
+            ..state
+        })
+    })?;
+    Ok(previous)
+}
+
+/// A commit could not write its markers, and would make only a part of the transaction visible.
+async fn abort_transactions(
+    context: &Context,
+    topics: &[TopicName],
+) -> Result<Vec<String>, Problem> {
+    let mut notes = Vec::new();
+    for id in context.destination.open_transactions(topics).await? {
+        context.destination.fence_producer(&id).await?;
+        warn!(transactional_id = id, "aborted a transaction in a topic that is mirrored again");
+        notes.push(Problem::other(format!("aborted the open transaction {id}")).to_string());
+    }
+    notes.truncate(REASONS_MAX);
+    Ok(notes)
+}
+
+async fn remove_records(
+    context: &Context,
+    plan: &Plan,
+    notes: &mut Vec<String>,
+) -> Result<(), Problem> {
+    let destination = &context.destination;
+    let Plan { topic, is_replaced, truncations } = plan;
+    let mut epochs = Vec::new();
+    for Truncation { index, kept, common } in truncations {
+        // A truncation blocks, and `describe` and the other topics share the thread.
+        tokio::task::yield_now().await;
+        let log = destination.log(topic.id, *index)?;
+        let name = TopicPartition { topic: topic.name.clone(), partition: *index };
+        let records = Some(removed(&log, *kept)).filter(|_| !log.offsets().is_empty());
+        destination.mark_divergence(&log, *common)?;
+        let epoch = topic.partition(*index).map_or(LeaderEpoch::NONE, |state| state.leader_epoch);
+        let epoch = epoch_covering(epoch);
+        destination.truncate(log, *kept, epoch)?;
+        epochs.push((topic.id, *index, epoch_covering(epoch)));
+        if let Some(records) = records {
+            warn!(partition = %name, records, "removed the records that the source does not have; they are saved in highwater-cut.* files");
+            notes.push(format!("{name}: removed {records}; they are saved as highwater-cut.{name}.* in the log directory"));
+        }
+    }
+    // Readers inside the broker watch the metadata, which has changed before the logs.
+    destination.raise_leader_epochs(&epochs)?;
+    if *is_replaced {
+        destination.delete_topic(topic)?;
+    }
+    Ok(())
+}
+
+/// From here on, the source's offsets replace those that local groups have committed.
+async fn resume(context: &Context, topics: &[Arc<Topic>], source_id: &str) -> Result<(), Problem> {
+    let destination = &context.destination;
+    let starting = MirroredTopic::starting(source_id, context.wall());
+    let ends = log_ends(destination, topics);
+    destination.restamp_offsets(starting.inherited_at(), ends).await?;
+    destination.lower_share_offsets(topics, ShareReset::All).await?;
+    let mut last_written = HashMap::new();
+    for topic in topics {
+        let last_batch =
+            |log: LocalLog| log.with_batch(log.offsets().end.plus(-1), BatchIdentity::of).ok()?;
+        let times = logs_of(destination, topic)
+            .flatten()
+            .filter_map(last_batch)
+            .map(|batch| batch.max_timestamp);
+        last_written.insert(topic.name.clone(), times.max());
+    }
+    context.change_states(last_written.keys().cloned(), |name, failed| {
+        info!(topic = %name, "mirroring the topic again");
+        // The source may have compacted anything that it got after the last local record.
+        let caught_up_at = match last_written[name] {
+            Some(time) => time.max(Timestamp::new(0)).min(failed?.caught_up_at),
+            None => starting.caught_up_at,
+        };
+        Some(MirroredTopic { caught_up_at, ..starting.clone() })
+    })?;
+    Ok(())
+}

@@ -1,0 +1,171 @@
+//! Which records `mirror start` must remove. Changes nothing.
+
+use std::sync::Arc;
+
+use highwater_broker::mirror::LocalLog;
+use highwater_config::Delivery;
+use highwater_kafka_client::mirroring::Led;
+use highwater_kafka_client::{Client, OffsetAt, Route};
+use highwater_metadata::{ConfigResource, Topic};
+use highwater_types::{Offset, PartitionIndex, Timestamp, TopicPartition};
+
+use super::compare::Comparison;
+use super::names_of;
+use crate::commands::Refusal;
+use crate::problem::Problem;
+use crate::refresh::{Listed, Refresher, is_copy_of};
+use crate::status::indexes;
+
+const REPLACE: &str = "to give up its records, delete the topic here and run the command again";
+
+/// What starting one topic takes.
+pub(super) struct Plan {
+    pub(super) topic: Arc<Topic>,
+    /// The source has another topic of this name.
+    pub(super) is_replaced: bool,
+    pub(super) truncations: Vec<Truncation>,
+}
+
+/// A partition that loses records.
+pub(super) struct Truncation {
+    pub(super) index: PartitionIndex,
+    /// The log stays up to this offset.
+    pub(super) kept: Offset,
+    /// The source has the same records up to this offset. It exceeds `kept` if the log is copied
+    /// anew.
+    pub(super) common: Offset,
+}
+
+pub(super) async fn plan(
+    refresher: &mut Refresher<'_>,
+    topics: &[Arc<Topic>],
+    may_truncate: bool,
+) -> Result<Vec<Plan>, Refusal> {
+    let context = refresher.context;
+    let names = names_of(topics);
+    let starts = refresher.list_offsets(&names, OffsetAt::Earliest).await?;
+    let ends = refresher.list_offsets(&names, OffsetAt::Latest).await?;
+    let mut refusal = Refusal::default();
+    let mut plans = Vec::new();
+    for topic in topics {
+        let is_replaced = context
+            .status
+            .borrow()
+            .topics
+            .get(&topic.name)
+            .is_none_or(|source| !is_copy_of(topic, source.id, source.partitions.len()));
+        let state = context.destination.image().mirror_state(&topic.name);
+        let keeps_nothing =
+            is_replaced || state.is_some_and(|state| state.caught_up_at == Timestamp::NONE);
+        let mut truncations = Vec::new();
+        for index in indexes(topic.partitions.len()) {
+            let name = TopicPartition { topic: topic.name.clone(), partition: index };
+            let log = context
+                .destination
+                .log(topic.id, index)
+                .map_err(|error| Problem::from(error).during(&name))?;
+            let local = log.offsets();
+            if local.end == Offset::ZERO {
+                continue;
+            }
+            let common = match is_replaced {
+                true => Offset::ZERO,
+                false => common_end(refresher, &name, &log, [&starts, &ends])
+                    .await
+                    .map_err(|problem| problem.during(&name))?,
+            };
+            let source_start = starts.get(&name).cloned().and_then(Result::ok).unwrap_or_default();
+            let new_copy = match keeps_nothing {
+                true => Some("the topic must be copied anew"),
+                false => why_copied_anew(&log, source_start, common),
+            };
+            let kept = if new_copy.is_some() { Offset::ZERO } else { common };
+            let cause = new_copy.map(|cause| format!(", since {cause}")).unwrap_or_default();
+            if kept < local.end {
+                truncations.push(Truncation { index, kept, common });
+                if let Err(error) = context.destination.check_truncation(&log, kept) {
+                    refusal.add(
+                        &name,
+                        format_args!(
+                            "it must be truncated at offset {kept}{cause}, but {error}; {REPLACE}"
+                        ),
+                    );
+                } else if !may_truncate && !local.is_empty() {
+                    refusal.add(
+                        &name,
+                        format_args!(
+                            "{} would be removed{cause}; add --truncate",
+                            removed(&log, kept)
+                        ),
+                    );
+                }
+            }
+        }
+        if is_replaced && !may_truncate {
+            refusal.add(
+                &topic.name,
+                "the source has another topic of this name; --truncate replaces the local one",
+            );
+        }
+        plans.push(Plan { topic: Arc::clone(topic), is_replaced, truncations });
+    }
+    refusal.into_result().map(|()| plans)
+}
+
+/// Returns `None` if the log can stay up to `common`.
+fn why_copied_anew(log: &LocalLog, source_start: Offset, common: Offset) -> Option<&'static str> {
+    let local = log.offsets();
+    if source_start < local.start {
+        // A log cannot grow at its start.
+        Some("the source's log starts earlier")
+    } else if common <= source_start && !local.is_empty() {
+        // Following the source's log start would delete them without a copy.
+        Some("the source has none of them")
+    } else if common < local.end && log.cleaned_to() > Some(common) {
+        Some("records were compacted here for the sake of some that the source lacks")
+    } else {
+        None
+    }
+}
+
+async fn common_end(
+    refresher: &mut Refresher<'_>,
+    name: &TopicPartition,
+    log: &LocalLog,
+    [starts, ends]: [&Listed; 2],
+) -> Result<Offset, Problem> {
+    let context = refresher.context;
+    let overrides =
+        context.destination.image().overrides(&ConfigResource::Topic(name.topic.clone()));
+    let (leader, comparison) = {
+        let status = context.status.borrow();
+        let partition =
+            status.partition(name).expect("the source has at least the local partitions");
+        let comparison = Comparison {
+            led: Led { partition: name.clone(), leader_epoch: partition.leader_epoch },
+            source_id: status.topics[&name.topic].id,
+            source: starts[name].clone()?..ends[name].clone()?,
+            log,
+            is_delayed: Delivery::of(&overrides).delay_ms() > 0,
+        };
+        (partition.leader, comparison)
+    };
+    // After a failure, the connection may be in the middle of a response.
+    let mut problem = None;
+    let mut compare = async |client: &mut Client| {
+        comparison.common_end(client).await.map_err(|failure| {
+            problem = Some(failure);
+            highwater_kafka_client::ClientError::Closed { address: String::new() }
+        })
+    };
+    let end = refresher.cluster().await?.once(Route::Broker(leader), &mut compare).await;
+    end.map_err(|error| problem.unwrap_or_else(|| error.into()))
+}
+
+pub(super) fn removed(log: &LocalLog, kept: Offset) -> String {
+    let offsets = log.offsets();
+    let from = offsets.start.max(kept);
+    let count = offsets.end.get() - from.get();
+    let noun = if count == 1 { "record" } else { "records" };
+    format!("{count} {noun} at the offsets {from} to {}", offsets.end.plus(-1))
+}
