@@ -58,6 +58,18 @@ impl Submission {
             spelling: Spelling::Canonical,
         }
     }
+
+    /// Removes `context` from the references, to which a response may have added it. Returns `None`
+    /// if no reference names it.
+    pub(super) fn with_relative_references(&self, context: &str) -> Option<Self> {
+        let prefix = names::qualify_explicitly(context, "");
+        let relative = |reference: &SchemaReference| {
+            let subject = reference.subject.strip_prefix(&prefix).unwrap_or(&reference.subject);
+            SchemaReference { subject: subject.to_owned(), ..reference.clone() }
+        };
+        let references = Vec::from_iter(self.references.iter().map(relative));
+        (references != self.references).then(|| Self { references, ..self.clone() })
+    }
 }
 
 impl Registry {

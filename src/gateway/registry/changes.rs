@@ -36,6 +36,7 @@ pub(super) fn delete_version(state: &State, old: &SchemaVersion, deletion: Delet
         return Err(errors::soft_deleted(subject, Some(*version)));
     }
     check_writable(state, subject)?;
+    state.check_undamaged()?;
     check_unreferenced(state, &[old], deletion)?;
     // A soft deletion writes the record again, which would hide a doubt.
     let doubt = state.check_movable(old).err();
@@ -65,6 +66,7 @@ pub(super) fn delete_subject(state: &State, subject: &str, deletion: Deletion) -
         return Err(errors::soft_deleted(subject, None));
     }
     check_writable(state, subject)?;
+    state.check_undamaged()?;
     let is_affected =
         |version: &&SchemaVersion| deletion == Deletion::Permanent || !version.is_deleted;
     let versions: Vec<_> = state.versions(subject).filter(is_affected).collect();
@@ -120,6 +122,9 @@ pub(super) fn set_mode(state: &State, subject: String, mode: Mode, existing: Exi
         }
         check_unreferenced(state, &versions, Deletion::Permanent)?;
         records = removals(state, &versions);
+        if !records.is_empty() {
+            state.check_undamaged()?;
+        }
     }
     records.push(Record::Mode { subject, mode: Some(mode) });
     Ok((records, ()))

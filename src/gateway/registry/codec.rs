@@ -10,7 +10,7 @@ use highwater_log::{Framed, Guid, OwnedHeader, RecordPart, SchemaId};
 
 use super::candidate::Submission;
 use super::errors;
-use super::queries::{Deleted, View};
+use super::queries::{Deleted, View, subject_name};
 use super::register::Wanted;
 use super::rights::may_read;
 use super::store::contract::StoredContract;
@@ -63,7 +63,7 @@ pub enum DecodeError {
     /// Or the caller may not read it.
     #[error("schema {0} is not registered")]
     UnknownSchema(SchemaId),
-    /// No context has the id, but lost records may have had it. It has the cause and the remedy.
+    /// The id is unknown, but lost records may have had it. It has the cause and the remedy.
     #[error("{0}")]
     MaybeLost(String),
     #[error("cannot decode the data with schema {schema_id}: {cause}")]
@@ -121,13 +121,14 @@ impl Registry {
     ) -> Result<SchemaVersion, ApiError> {
         match selector {
             SchemaSelector::Id { subject, id } => {
-                let find = |view: View<'_>| view.by_id(id, &view.follow_alias(subject)).cloned();
+                let find =
+                    |view: View<'_>| view.by_id(id, &view.scope_of_id(id, &subject)?).cloned();
                 self.query(session, find).await
             }
             SchemaSelector::IdIn { subject, id } => {
-                let subject = self.subject(session, &subject).await?;
+                let name = subject_name(&subject)?;
                 let find = |view: View<'_>| {
-                    view.check_id(SchemaId::Number(id), &subject)?;
+                    let subject = view.scope_of_id(SchemaId::Number(id), &name)?;
                     let found = view.state.version_in_namesakes(&subject, SchemaId::Number(id));
                     if let Some(found) =
                         found.filter(|found| may_read(session, &subject) && view.may_read(found))
@@ -199,13 +200,17 @@ impl Decoder {
         notation: Notation,
     ) -> Result<(Rendered, KnownSchema), DecodeError> {
         let SchemaVersion { id: schema_id, definition, .. } =
-            self.find(framed.id, part.subject_of(topic)).inspect_err(|_| {
+            self.find(framed.id, &part.subject_of(topic)).inspect_err(|_| {
                 self.registry.request_catch_up();
             })?;
         let invalid = |cause: String| DecodeError::Invalid { schema_id, cause };
         let schema = self.registry.parse(&definition).map_err(|error| match error {
             ParseError::Text(_) | ParseError::InDoubt(_) => {
                 DecodeError::Unavailable { schema_id, cause: error.to_string() }
+            }
+            ParseError::MissingReference(_) if self.registry.state().has_missed_records() => {
+                let cause = format!("{error}; records of _schemas are lost, so import it");
+                DecodeError::Unavailable { schema_id, cause }
             }
             other => invalid(other.to_string()),
         })?;
@@ -215,17 +220,23 @@ impl Decoder {
         Ok((rendered, KnownSchema { id: schema_id, guid: definition.guid, schema }))
     }
 
-    fn find(&self, id: SchemaId, subject: String) -> Result<SchemaVersion, DecodeError> {
+    fn find(&self, id: SchemaId, subject: &str) -> Result<SchemaVersion, DecodeError> {
         let view = View { state: &self.registry.state(), session: &self.session };
-        let subject = view.follow_alias(subject);
-        if let Err(ApiError { message: cause, .. }) = view.check_id(id, &subject) {
-            let candidate = view.state.versions_anywhere(id).find(|other| view.may_read(other));
-            return Err(match candidate {
+        let scope =
+            view.scope_of_id(id, subject).map_err(|ApiError { message: cause, .. }| match view
+                .state
+                .versions_anywhere(id)
+                .find(|other| view.may_read(other))
+            {
                 Some(candidate) => DecodeError::Unavailable { schema_id: candidate.id, cause },
                 None => DecodeError::MaybeLost(cause),
-            });
-        }
-        view.by_id(id, &subject).cloned().map_err(|_| DecodeError::UnknownSchema(id))
+            })?;
+        view.by_id(id, &scope).cloned().map_err(|_| match view.state.has_missed_records() {
+            true => DecodeError::MaybeLost(format!(
+                "schema {id} is not registered, and records of _schemas are lost; import it"
+            )),
+            false => DecodeError::UnknownSchema(id),
+        })
     }
 }
 

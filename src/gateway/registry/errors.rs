@@ -36,6 +36,29 @@ pub(super) fn context_in_doubt(subject: &str) -> ApiError {
     ApiError::new(40401, format_args!("{what}: {CONTEXT_IN_DOUBT}"))
 }
 
+/// Confluent's code for an unknown id, with the cause.
+pub(super) fn alias_in_doubt(id: i32, subject: &str) -> ApiError {
+    let message = format_args!(
+        "Schema {id} of subject '{subject}' is in doubt: several contexts have that id, and lost \
+         records of _schemas may have changed the subject's alias; set the alias again"
+    );
+    ApiError::new(40403, message)
+}
+
+pub(super) fn alias_not_repeated(subject: &str) -> ApiError {
+    not_permitted(format_args!(
+        "Lost records of _schemas may have changed the alias of '{subject}'; set the alias again, \
+         in this request or before it"
+    ))
+}
+
+pub(super) fn target_not_imported(subject: &str, version: i32) -> ApiError {
+    not_permitted(format_args!(
+        "Records of _schemas are lost, so version {version} of subject '{subject}' may not be the \
+         schema that this one refers to; import that schema first, with its id and version"
+    ))
+}
+
 /// Without a version, it is about the whole subject.
 pub(super) fn soft_deleted(subject: &str, version: Option<i32>) -> ApiError {
     let code = if version.is_some() { 40406 } else { 40404 };

@@ -186,17 +186,25 @@ impl<'a> View<'a> {
         Ok(())
     }
 
-    /// Fails if lost records may have given `id` to `scope` in another context.
-    pub(super) fn check_id(self, id: SchemaId, scope: &str) -> Result<(), ApiError> {
-        match id {
-            SchemaId::Number(number)
-                if self.state.is_context_in_doubt(scope)
-                    && self.state.version_with_id(scope, number).is_none() =>
-            {
-                Err(errors::id_in_doubt(number, scope))
-            }
-            _ => Ok(()),
+    /// Follows an alias. Fails if lost records may have given `id` to `name` in another context.
+    pub(super) fn scope_of_id(self, id: SchemaId, name: &str) -> Result<String, ApiError> {
+        let scope = self.follow_alias(name.to_owned());
+        let SchemaId::Number(number) = id else { return Ok(scope) };
+        if scope != name
+            && self.state.is_alias_in_doubt(name)
+            && self.state.is_id_in_other_context(names::context_of(&scope), number)
+        {
+            return Err(errors::alias_in_doubt(number, name));
         }
+        if self.state.is_context_in_doubt(&scope) {
+            let unknown = || errors::id_in_doubt(number, &scope);
+            let own = self.state.version_with_id(&scope, number).ok_or_else(unknown)?;
+            self.state.check_own_id(own).map_err(|doubt| match self.may_read(own) {
+                true => ApiError::new(40403, doubt),
+                false => unknown(),
+            })?;
+        }
+        Ok(scope)
     }
 
     /// The subjects with a live version; with [`Deleted::Only`], those without.
@@ -236,9 +244,8 @@ impl<'a> View<'a> {
 
     /// Returns a version with this id. `scope` tells its context: that of the subject with this
     /// name which has the id, or else the default one. Rights never change the context, and
-    /// neither do lost records: see [`Self::check_id`].
+    /// neither do lost records, if `scope` is from [`Self::scope_of_id`].
     pub(super) fn by_id(self, id: SchemaId, scope: &str) -> Result<&'a SchemaVersion, ApiError> {
-        self.check_id(id, scope)?;
         let in_subject = self.state.version_in_namesakes(scope, id);
         let context = names::context_of(scope);
         let found = match (in_subject, id) {

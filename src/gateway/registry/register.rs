@@ -150,6 +150,7 @@ impl Registry {
             return Ok((Vec::new(), found.clone()));
         }
         check_admission(&self.state(), candidate, wanted)?;
+        self.state().check_undamaged()?;
         let version = assign_version(&self.state(), subject, wanted)?;
         let contract = new_contract(&self.state(), candidate, wanted, version)?;
         let new = candidate.definition.respelled(parsed, candidate.spelling, to_stored(&contract)?);
@@ -183,7 +184,7 @@ impl Registry {
             is_deleted: false,
         };
         let mut records = match wanted.id {
-            Some(_) => records_before_import(&state, &new),
+            Some(_) => records_before_import(&state, &new, wanted.version),
             None => Vec::from_iter(skip_before(&state, &new)),
         };
         records.extend(records_of(&state, &new));
@@ -249,10 +250,9 @@ impl Wanted {
             }
             (None, WantedVersion::Number(version)) => last != Some(version - 1),
         };
-        // An import that names a version in doubt has to confirm it.
+        // After a loss, an import that names a version has to confirm it.
         let names_version = matches!(self.version, WantedVersion::Number(_));
-        let is_id_met =
-            |id| id == found.id && !(names_version && state.check_version(found).is_err());
+        let is_id_met = |id| id == found.id && !(names_version && state.needs_import(found));
         !found.is_deleted && is_version_met && self.id.is_none_or(is_id_met)
     }
 }
@@ -274,7 +274,7 @@ fn check_admission(state: &State, candidate: &Candidate, wanted: Wanted) -> Resu
         (Mode::ReadOnly | Mode::ReadOnlyOverride, _) => return Err(errors::read_only(subject)),
         (Mode::ReadWrite, Some(_)) => return Err(not_in("import")),
         (Mode::Import, None) => return Err(not_in("read-write")),
-        (Mode::Import, Some(_)) => return Ok(()),
+        (Mode::Import, Some(_)) => return check_imported_targets(state, definition),
         (Mode::ReadWrite, None) => {}
     }
     let is_gone = |reference: &&SchemaReference| {
@@ -292,6 +292,18 @@ fn check_admission(state: &State, candidate: &Candidate, wanted: Wanted) -> Resu
     let rules =
         candidate.contract.rule_set.as_ref().filter(|_| config.validate_rules != Some(false));
     rules.map_or(Ok(()), |rules| rules.validate().map_err(errors::invalid_rule_set))
+}
+
+/// An imported schema may be a lost one, and the numbers of its references may have been given to
+/// other schemas, before or after the loss.
+fn check_imported_targets(state: &State, definition: &Definition) -> Result<(), ApiError> {
+    let mut targets = definition.references.iter().filter_map(|reference| {
+        state.version(&definition.subject_of(reference), reference.version)
+    });
+    match targets.find(|target| state.needs_import(target)) {
+        Some(target) => Err(errors::target_not_imported(&target.subject, target.version)),
+        None => Ok(()),
+    }
 }
 
 /// An import is stored as it was sent.
@@ -348,22 +360,22 @@ fn skip_before(state: &State, new: &SchemaVersion) -> Option<Record> {
     (last_id > state.ids(context).max_id()).then(skip)
 }
 
-/// An import confirms its version. It may replace one that is in doubt, whose id stays reserved.
-fn records_before_import(state: &State, new: &SchemaVersion) -> Vec<Record> {
+/// An import confirms the version that it names. The id of one that it replaces stays reserved.
+fn records_before_import(state: &State, new: &SchemaVersion, wanted: WantedVersion) -> Vec<Record> {
     let replaced = state.version(&new.subject, new.version).filter(|old| old.id != new.id);
     let reservation = replaced.map(SchemaVersion::reservation);
-    reservation.into_iter().chain(state.confirmation_of_import(new)).collect()
+    let names_version = matches!(wanted, WantedVersion::Number(_));
+    let confirmation = state.confirmation_of_import(new).filter(|_| names_version);
+    reservation.into_iter().chain(confirmation).collect()
 }
 
 fn assign_version(state: &State, subject: &str, wanted: Wanted) -> Result<i32, ApiError> {
     let last = state.last_version_number(subject).unwrap_or(0);
     match (wanted.id, wanted.version) {
         (Some(id), WantedVersion::Number(version)) => match state.version(subject, version) {
-            Some(old) if old.id != id && state.check_version(old).is_ok() => {
-                Err(errors::not_permitted(format_args!(
-                    "Version {version} of subject {subject} has another schema id"
-                )))
-            }
+            Some(old) if old.id != id && !state.is_replaceable(old) => Err(errors::not_permitted(
+                format_args!("Version {version} of subject {subject} has another schema id"),
+            )),
             _ => Ok(version),
         },
         (None, WantedVersion::Number(version)) if version - 1 != last => {

@@ -154,3 +154,25 @@ fn an_alias_in_a_context_is_followed_for_versions_look_ups_and_examples() {
     assert!(!client.get("/api/v1/topics/t/example").ok()["value"].is_null());
     assert_eq!(client.get("/subjects/:.other:t-value/versions/1").error(), (404, 40401));
 }
+
+#[test]
+fn a_schema_from_another_context_than_the_requested_one_has_qualified_references() {
+    let (_broker, client) = start(&[]);
+    let references = json!([{ "name": "f", "subject": "f", "version": 1 }]);
+    let list = with(avro(json!(["f"])), "references", references);
+    id_of(&client, "f", &fixed(1));
+    id_of(&client, ":.lab:f", &fixed(2));
+    let guid = register(&client, ":.lab:a", &list).ok()["guid"].as_str().unwrap().to_owned();
+    let target = |path: &str| client.get(path).ok()["references"][0]["subject"].clone();
+    let by_guid = format!("/schemas/guids/{guid}");
+    for path in ["/schemas/ids/2?subject=a", "/subjects/a/versions/latest", &by_guid] {
+        assert_eq!(target(path), ":.lab:f", "{path}");
+        assert_eq!(target(&format!("/contexts/.lab{path}")), "f", "{path}");
+        // Clients look up the version of a schema that they have fetched.
+        assert_eq!(post(&client, "/subjects/a", &as_request(client.get(path).ok())).ok()["id"], 2);
+    }
+
+    id_of(&client, "b", &list);
+    assert_eq!(target(&format!("/contexts/.lab{by_guid}")), "f");
+    assert_eq!(target(&format!("/contexts/.other{by_guid}")), ":.:f");
+}

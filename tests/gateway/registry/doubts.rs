@@ -1,19 +1,18 @@
 //! After a loss in `_schemas`, data is decoded with its own schema or not at all.
 
-use highwater::testing::TestBroker;
 use serde_json::{Value, json};
 
-use super::losses::{delete_before, flip_bit, lose, probe};
+use super::losses::{LOSS, delete_before, lose, lose_all, probe};
 use super::store::{append, dump, start_with_topic};
 use super::texts::line;
 use super::{avro, fixed, id_of, post, purge, put, register, remove, with};
 use crate::client::{Client, Reply, base64};
-use crate::process::run_command;
 use crate::start;
 
 const CONFIRMATION: &str = include_str!("../../golden/schema-registry/confirmed-version-v1.tsv");
 
 const CONTEXT_IN_DOUBT: &str = "its context is in doubt";
+const ID_IN_DOUBT: &str = "Schema 1 of subject 't-value' is in doubt";
 const MONEY_IN_DOUBT: &str = "Version 1 of subject 'money'";
 
 /// A record with one field.
@@ -31,10 +30,15 @@ fn order(field: &str) -> Value {
 }
 
 fn import(client: &Client, subject: &str, schema: Value, id: i32) {
+    try_import(client, subject, schema, id).ok();
+}
+
+fn try_import(client: &Client, subject: &str, schema: Value, id: i32) -> Reply {
     let mode = format!("/mode/{subject}");
     put(client, &format!("{mode}?force=true"), json!({ "mode": "IMPORT" })).ok();
-    register(client, subject, &with(with(schema, "id", id), "version", 1)).ok();
+    let reply = register(client, subject, &with(with(schema, "id", id), "version", 1));
     remove(client, &mode).ok();
+    reply
 }
 
 /// Writes the number 42 with this schema id to the topic `t`.
@@ -48,7 +52,7 @@ fn assert_shown(client: &Client, text: &str) {
     let shown = client.get("/api/v1/topics/t/search").ok()["records"][0]["value"].to_string();
     assert!(shown.contains(text), "{shown}");
     // A filter must not take a record in doubt for one that does not match.
-    if [CONTEXT_IN_DOUBT, MONEY_IN_DOUBT].contains(&text) {
+    if [CONTEXT_IN_DOUBT, MONEY_IN_DOUBT, ID_IN_DOUBT, LOSS].contains(&text) {
         assert_refused(&client.get("/api/v1/topics/t/search?decode=true&text=42"), 503, text);
     }
 }
@@ -57,22 +61,6 @@ fn assert_shown(client: &Client, text: &str) {
 fn assert_refused(reply: &Reply, code: u64, text: &str) {
     assert_eq!(reply.error().1, code, "{}", reply.text());
     assert!(reply.text().contains(text), "{}", reply.text());
-}
-
-/// Restarts the broker without the batches that have the last occurrences of `texts`.
-fn lose_all(broker: &TestBroker, client: &Client, texts: &[&str]) {
-    append(client, "{\"keytype\":\"NOOP\",\"magic\":0}\tnull");
-    broker.stop().unwrap();
-    texts.iter().for_each(|text| flip_bit(broker.data_dir(), text));
-    broker.restart().unwrap();
-}
-
-/// Restarts the broker with empty batches in the place of the damaged ones.
-fn repair(broker: &TestBroker) {
-    broker.stop().unwrap();
-    let directory = broker.data_dir().to_str().unwrap();
-    run_command(&["repair", directory, "--drop-damaged", "--execute"], "");
-    broker.restart().unwrap();
 }
 
 #[test]
@@ -119,10 +107,15 @@ fn an_id_without_a_subject_or_with_a_context_is_not_in_doubt() {
 
 #[test]
 fn a_search_names_the_loss_for_an_id_that_no_context_has() {
-    let (broker, client) = start(&[]);
-    produce(&client, id_of(&client, "t-value", &money("victim")) as u8);
-    lose(&broker, &client, "victim");
-    assert_shown(&client, "records of _schemas are lost");
+    for subject in ["t-value", ":.lab:real"] {
+        let (broker, client) = start(&[]);
+        produce(&client, id_of(&client, subject, &money("victim")) as u8);
+        lose(&broker, &client, "victim");
+        if subject != "t-value" {
+            put(&client, "/config/t-value", json!({ "alias": subject })).ok();
+        }
+        assert_shown(&client, LOSS);
+    }
 }
 
 #[test]
@@ -159,7 +152,6 @@ fn a_purged_version_does_not_return_for_the_referrers_of_its_successor() {
     import(&client, "money", money("cents"), 2);
     assert_shown(&client, "cents");
     assert!(!probe(&client).contains("money"), "{}", probe(&client));
-    repair(&broker);
     broker.compact("_schemas").unwrap();
     broker.restart().unwrap();
     assert_shown(&client, "cents");
@@ -194,7 +186,7 @@ fn an_import_confirms_a_version_until_more_records_are_lost() {
         lose(&broker, &client, victim);
         assert_shown(&client, MONEY_IN_DOUBT);
         import(&client, "money", money("cents"), 1);
-        repair(&broker);
+        broker.restart().unwrap();
         assert!(dump(&client).contains(CONFIRMATION));
         assert_shown(&client, "cents");
     }
@@ -221,4 +213,113 @@ fn writes_after_a_loss_put_no_version_in_doubt() {
         broker.restart().unwrap();
         assert_shown(&client, "cents");
     }
+}
+
+#[test]
+fn a_confirmation_is_void_after_a_later_loss_however_many_offsets_it_counts() {
+    let (broker, client) = start(&[]);
+    id_of(&client, "money", &money("cents"));
+    let key = CONFIRMATION.split('\t').next().unwrap();
+    let value = json!({ "version": 1, "id": 1, "lostOffsets": 1, "lostEnd": 1, "imported": true });
+    append(&client, &format!("{key}\t{value}"));
+    id_of(&client, "victim", &fixed(1));
+    produce(&client, id_of(&client, "t-value", &order("total")) as u8);
+    lose(&broker, &client, "victim");
+    assert_shown(&client, MONEY_IN_DOUBT);
+}
+
+#[test]
+fn a_lost_referrer_is_imported_only_after_its_target() {
+    for is_purge_lost in [true, false] {
+        let (broker, client) = start(&[]);
+        let mut lost = vec!["cents", "total"];
+        if is_purge_lost {
+            id_of(&client, "money", &money("euros"));
+            purge(&client, "/subjects/money");
+            lost.push("reservedId");
+        }
+        let target = id_of(&client, "money", &money("cents")) as i32;
+        let referrer = id_of(&client, "t-value", &order("total")) as i32;
+        produce(&client, referrer as u8);
+        lose_all(&broker, &client, &lost);
+        if !is_purge_lost {
+            assert_eq!(register(&client, "money", &money("euros")).ok()["version"], 1);
+        }
+
+        let refused = try_import(&client, "t-value", order("total"), referrer);
+        assert_refused(&refused, 42205, "import that schema first");
+        import(&client, "money", money("cents"), target);
+        broker.restart().unwrap();
+        import(&client, "t-value", order("total"), referrer);
+        assert_shown(&client, "cents");
+    }
+}
+
+#[test]
+fn a_new_referrer_neither_vouches_for_a_lost_one_nor_loses_its_target() {
+    let (broker, client) = start(&[]);
+    id_of(&client, "money", &money("cents"));
+    id_of(&client, "t-value", &order("total"));
+    lose_all(&broker, &client, &["cents", "total"]);
+    id_of(&client, "money", &money("euros"));
+    id_of(&client, "new", &order("sum"));
+    id_of(&client, "newer", &order("amount"));
+    assert_refused(&try_import(&client, "t-value", order("total"), 2), 42205, "first");
+    assert_refused(&try_import(&client, "money", money("cents"), 1), 42205, "another schema id");
+}
+
+#[test]
+fn a_subject_whose_deletion_may_be_lost_does_not_shadow_another_context() {
+    for is_purged in [true, false] {
+        let (broker, client) = start(&[]);
+        id_of(&client, "t-value", &money("plain"));
+        id_of(&client, "victim", &fixed(1));
+        if is_purged {
+            append(&client, &line("t-value", 1, json!(null)));
+        }
+        id_of(&client, ":.lab:t-value", &money("moved"));
+        produce(&client, 1);
+        lose(&broker, &client, if is_purged { r#""t-value""# } else { "victim" });
+
+        // Only the operator can tell, so no other write may end the doubt.
+        let path = "/subjects/t-value/versions/1";
+        id_of(&client, "t-value", &money("plain"));
+        assert_refused(&remove(&client, path), 42205, "permanent=true");
+        assert_shown(&client, ID_IN_DOUBT);
+        assert_refused(&client.get("/schemas/ids/1?subject=t-value"), 40403, ID_IN_DOUBT);
+        if is_purged {
+            remove(&client, &format!("{path}?permanent=true")).ok();
+            put(&client, "/config/t-value", json!({ "alias": ":.lab:t-value" })).ok();
+        } else {
+            import(&client, "t-value", money("plain"), 1);
+        }
+        assert_shown(&client, if is_purged { "moved" } else { "plain" });
+    }
+}
+
+#[test]
+fn an_alias_whose_change_may_be_lost_selects_no_context_until_it_is_set_again() {
+    let (broker, client) = start(&[]);
+    id_of(&client, ":.a:real", &money("wrong"));
+    id_of(&client, ":.b:real", &money("right"));
+    let set_alias = |alias| put(&client, "/config/t-value", json!({ "alias": alias })).ok();
+    set_alias(":.a:real");
+    set_alias(":.b:real");
+    produce(&client, 1);
+    lose(&broker, &client, ":.b:real");
+
+    let other_setting = put(&client, "/config/t-value", json!({ "compatibility": "NONE" }));
+    assert_refused(&other_setting, 42205, "set the alias again");
+    assert_shown(&client, ID_IN_DOUBT);
+    set_alias(":.b:real");
+    assert_shown(&client, "right");
+}
+
+#[test]
+fn a_search_names_the_loss_for_a_schema_whose_reference_is_lost() {
+    let (broker, client) = start(&[]);
+    id_of(&client, "money", &money("cents"));
+    produce(&client, id_of(&client, "t-value", &order("total")) as u8);
+    lose(&broker, &client, "cents");
+    assert_shown(&client, LOSS);
 }

@@ -68,9 +68,21 @@ fn check_notes(broker: &TestBroker) -> String {
 
 /// Restarts the broker without the batch that has the last occurrence of `text`.
 pub(super) fn lose(broker: &TestBroker, client: &Client, text: &str) {
+    lose_all(broker, client, &[text]);
+}
+
+/// Restarts the broker without the batches that have the last occurrences of `texts`.
+pub(super) fn lose_all(broker: &TestBroker, client: &Client, texts: &[&str]) {
     append(client, "{\"keytype\":\"NOOP\",\"magic\":0}\tnull");
     broker.stop().unwrap();
-    flip_bit(broker.data_dir(), text);
+    texts.iter().for_each(|text| flip_bit(broker.data_dir(), text));
+    repair(broker);
+}
+
+/// Starts the stopped broker with empty batches in the place of the damaged ones.
+pub(super) fn repair(broker: &TestBroker) {
+    let directory = broker.data_dir().to_str().unwrap();
+    run_command(&["repair", directory, "--drop-damaged", "--execute"], "");
     broker.restart().unwrap();
 }
 
@@ -97,9 +109,26 @@ fn assert_id_3_is_skipped(broker: &TestBroker, client: &Client) {
 }
 
 #[test]
-fn the_id_of_a_damaged_record_is_not_issued_again() {
+fn no_version_is_added_or_deleted_until_damage_is_repaired() {
     let (broker, client) = stopped_with_damage();
-    assert_id_3_is_skipped(&broker, &client);
+    broker.restart().unwrap();
+    super::put(&client, "/mode/imported", json!({ "mode": "IMPORT" })).ok();
+    for refused in [
+        register(&client, "victim", &fixed(4)),
+        register(&client, "victim", &fixed(1)),
+        register(&client, "imported", &with(fixed(3), "id", 3)),
+        super::remove(&client, "/subjects/a"),
+        super::remove(&client, "/subjects/a/versions/1"),
+    ] {
+        assert_eq!(refused.error(), (422, 42205));
+        assert!(refused.text().contains("highwater repair"), "{}", refused.text());
+    }
+    assert!(probe(&client).contains("highwater repair"), "{}", probe(&client));
+    assert_eq!(id_of(&client, "a", &fixed(1)), 1);
+
+    broker.stop().unwrap();
+    repair(&broker);
+    assert_eq!(id_of(&client, "victim", &fixed(4)), 4);
 }
 
 #[test]

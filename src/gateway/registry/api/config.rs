@@ -169,6 +169,10 @@ async fn set_config(
     check_new_name(&subject)?;
     rights::authorize(session, Operation::AlterConfigs, &subject)?;
     let written = registry.write(session, move |registry| {
+        // The new record repeats the alias, which would hide the doubt.
+        if !request.names_alias() && registry.state().is_alias_in_doubt(&subject) {
+            return Err(errors::alias_not_repeated(&subject));
+        }
         let old = registry.state().settings.configs.get(&subject).cloned();
         let old_bytes = old.as_ref().map(Config::content_bytes);
         let (config, request) = request.apply_to(old.unwrap_or_default())?;

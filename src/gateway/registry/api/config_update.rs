@@ -66,6 +66,10 @@ pub(super) struct RegistryConfigUpdate {
 }
 
 impl RegistryConfigUpdate {
+    pub(super) fn names_alias(&self) -> bool {
+        self.alias.is_some()
+    }
+
     /// Returns the new config, and the request as the response repeats it.
     pub(super) fn apply_to(mut self, mut config: Config) -> Result<(Config, Self), ApiError> {
         self.check_others()?;

@@ -24,6 +24,7 @@ pub(super) struct IdPath {
 
 #[derive(Debug, Deserialize)]
 pub(super) struct GuidPath {
+    context: Option<String>,
     pub(super) guid: String,
 }
 
@@ -39,6 +40,12 @@ impl ContextPath {
     /// Returns `None` outside of `/contexts`.
     pub(super) fn context(&self) -> Result<Option<String>, ApiError> {
         self.context.as_deref().map(parse_context).transpose()
+    }
+}
+
+impl GuidPath {
+    pub(super) fn context(&self) -> Result<String, ApiError> {
+        scope(self.context.as_deref(), None)
     }
 }
 

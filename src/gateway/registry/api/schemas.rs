@@ -140,8 +140,18 @@ pub(super) async fn get_schema_by_guid(
     Query(format): Query<FormatQuery>,
 ) -> Result<Response, ApiError> {
     let guid = parse_guid(&path)?;
-    let found = registry.query(&session, |view| view.by_id(guid, DEFAULT_CONTEXT).cloned()).await?;
-    let adjust = |schema: &mut RegisteredSchema| {
+    let context = path.context()?;
+    let find = |view: View<'_>| {
+        // The same GUID can refer to other schemas in another context.
+        let all = view.state.versions_anywhere(guid);
+        let mut own = all.filter(|version| *version.definition.context == *context);
+        let own = own.find(|version| view.may_read(version));
+        own.map_or_else(|| view.by_id(guid, DEFAULT_CONTEXT), Ok).cloned()
+    };
+    let found = registry.query(&session, find).await?;
+    let definition = Arc::clone(&found.definition);
+    let adjust = move |schema: &mut RegisteredSchema| {
+        schema.qualify_references(&definition.context, &context);
         schema.subject = None;
         schema.version = None;
         schema.id = None;
@@ -200,7 +210,10 @@ pub(super) async fn get_schema(
     let found = query.find(&registry, &session, &path).await?;
     let max_id = is_set(query.fetch_max_id)
         .then(|| registry.state().ids(&found.definition.context).max_id());
+    let scope = path.scope(query.subject.as_deref())?;
+    let definition = Arc::clone(&found.definition);
     let adjust = move |schema: &mut RegisteredSchema| {
+        schema.qualify_references(&definition.context, names::context_of(&scope));
         schema.id = None;
         schema.max_id = max_id;
     };
@@ -306,7 +319,9 @@ impl IdQuery {
     ) -> Result<SchemaVersion, ApiError> {
         let scope = path.scope(self.subject.as_deref())?;
         let id = SchemaId::Number(path.id);
-        registry.query(session, |view| view.by_id(id, &view.follow_alias(scope)).cloned()).await
+        registry
+            .query(session, |view| view.by_id(id, &view.scope_of_id(id, &scope)?).cloned())
+            .await
     }
 
     async fn versions(
@@ -325,7 +340,7 @@ impl IdQuery {
     }
 }
 
-fn parse_guid(GuidPath { guid }: &GuidPath) -> Result<SchemaId, ApiError> {
+fn parse_guid(GuidPath { guid, .. }: &GuidPath) -> Result<SchemaId, ApiError> {
     Guid::parse(guid).map(SchemaId::Guid).ok_or_else(|| errors::id_not_found(guid))
 }
 

@@ -212,6 +212,17 @@ impl RegisteredSchema {
             max_id: None,
         }
     }
+
+    /// Adds `own_context` to the references if the request has named another context, in which a
+    /// client would resolve them.
+    pub(super) fn qualify_references(&mut self, own_context: &str, named_context: &str) {
+        if own_context == named_context {
+            return;
+        }
+        for reference in &mut self.references {
+            reference.subject = names::qualify_explicitly(own_context, &reference.subject);
+        }
+    }
 }
 
 impl<'de> Deserialize<'de> for Flag {

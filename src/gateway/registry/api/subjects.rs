@@ -21,8 +21,8 @@ use super::shapes::{
 use crate::candidate::Purpose;
 use crate::changes::{self, Deletion};
 use crate::queries::{Deleted, View};
-use crate::store::Registry;
 use crate::store::model::SchemaVersion;
+use crate::store::{Registry, names};
 use crate::{errors, rights};
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -93,10 +93,15 @@ pub(super) async fn look_up_schema(
         let existing = view.namesakes(&subject).filter(|name| view.versions(name, deleted).is_ok());
         Ok(Vec::from_iter(existing.map(String::from)))
     });
+    let attempts = namesakes.await?.into_iter().flat_map(|namesake| {
+        let relative = submission.with_relative_references(names::context_of(&namesake));
+        let submissions = [Some(submission.clone()), relative].into_iter().flatten();
+        Vec::from_iter(submissions.map(|submission| (namesake.clone(), submission)))
+    });
     let mut first_error = None;
-    for namesake in namesakes.await? {
+    for (namesake, submission) in attempts {
         let found = async {
-            let candidate = registry.candidate(&session, namesake, submission.clone()).await?;
+            let candidate = registry.candidate(&session, namesake, submission).await?;
             let found = registry.look_up(&candidate, Purpose::LookUp).await?;
             found.filter(|found| deleted.admits(found)).ok_or_else(errors::schema_not_found)
         };
@@ -261,7 +266,12 @@ pub(super) async fn get_subject_version(
     Query(format): Query<FormatQuery>,
 ) -> Result<Response, ApiError> {
     let found = find(&registry, &session, &path, deleted.filter()).await?;
-    format.reply(&registry, &session, found, |_| ()).await
+    let scope = path.scope()?;
+    let definition = Arc::clone(&found.definition);
+    let adjust = move |schema: &mut RegisteredSchema| {
+        schema.qualify_references(&definition.context, names::context_of(&scope));
+    };
+    format.reply(&registry, &session, found, adjust).await
 }
 
 /// Get the text of a version of a subject

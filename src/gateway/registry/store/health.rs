@@ -172,6 +172,9 @@ impl Registry {
              context resolves only its own ids",
             state.losses
         );
+        if state.losses.has_damage() {
+            note += "; no version can be added or deleted until `highwater repair` has run";
+        }
         let in_doubt = name_versions(state.versions_in_doubt());
         if !in_doubt.is_empty() {
             note += &format!(

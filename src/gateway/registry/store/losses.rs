@@ -27,11 +27,22 @@ pub(super) struct Losses {
     log_start_offset: i64,
     /// In ascending order.
     ranges: Vec<Range<i64>>,
+    /// The end of the last range that is damage, which a repair may turn back into records.
+    damaged_end: i64,
 }
 
 impl Losses {
     pub(super) fn note_log_start(&mut self, offset: i64) {
         self.log_start_offset = self.log_start_offset.max(offset);
+    }
+
+    pub(super) fn add_damage(&mut self, offsets: Range<Offset>) {
+        self.damaged_end = self.damaged_end.max(offsets.end.get());
+        self.add(offsets);
+    }
+
+    pub(super) fn has_damage(&self) -> bool {
+        self.damaged_end > self.log_start_offset
     }
 
     pub(super) fn add(&mut self, offsets: Range<Offset>) {
@@ -60,6 +71,15 @@ impl Losses {
     pub(super) fn lies_between(&self, one: Offset, other: Offset) -> bool {
         let next = self.ranges_from(one.min(other).get()).next();
         next.is_some_and(|range| range.start < one.max(other).get())
+    }
+
+    pub(super) fn follows(&self, offset: Offset) -> bool {
+        self.end() > offset.get() + 1
+    }
+
+    /// The offset after the last lost one, or 0.
+    pub(super) fn end(&self) -> i64 {
+        self.ranges.last().map_or(0, |range| range.end).max(self.log_start_offset)
     }
 
     pub(super) fn offset_count(&self) -> i64 {

@@ -48,6 +48,12 @@ pub(crate) fn qualify(context: &str, name: &str) -> String {
     if name.starts_with(CONTEXT_START) { normalize(name) } else { format!("{context}{name}") }
 }
 
+/// Like [`qualify`], but also names the default context, so the result means the same anywhere.
+pub(crate) fn qualify_explicitly(context: &str, name: &str) -> String {
+    let scope = qualify(context, name);
+    if context_of(&scope) == DEFAULT_CONTEXT { format!("{EXPLICIT_DEFAULT}{scope}") } else { scope }
+}
+
 /// Accepts `lab`, `.lab` and `:.lab:`. Returns `None` if the name has another colon.
 pub(crate) fn parse_context(name: &str) -> Option<String> {
     let name = name.strip_prefix(':').unwrap_or(name);

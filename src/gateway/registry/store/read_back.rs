@@ -150,7 +150,7 @@ impl Registry {
                     }
                     // The reader has passed this offset, so only a later load would notice.
                     if extent == Extent::Record {
-                        self.state.write().losses.add(offset..Offset::new(next));
+                        self.state.write().losses.add_damage(offset..Offset::new(next));
                         self.report_losses();
                         return Ok(None);
                     }

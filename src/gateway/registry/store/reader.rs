@@ -236,6 +236,7 @@ impl Registry {
         {
             let key = offset.get().to_be_bytes();
             reader.skip(&key, offset, &error, "skipping an unreadable batch");
+            self.state.write().losses.add_damage(offset..next_offset);
             self.state.write().miss(offset..next_offset);
             self.progress.lock().next_offset = next_offset;
             return Ok(());
@@ -324,6 +325,7 @@ impl Registry {
             }
             Record::SkipIds { offset, .. } => *offset = stored.offset,
             Record::Config { config: Some(config), .. } => {
+                config.offset = Some(stored.offset);
                 if let Some(name) = config.unsupported.keys().next() {
                     let cause = format_args!("{name} is not supported");
                     reader.warn(stored.offset, &cause, "a registry config has no effect");

@@ -5,13 +5,13 @@
 //! Three kinds of record are ours, and Confluent's registry skips them like any other NOOP. The
 //! first keeps a deleted schema's id from being reused once compaction has removed the schema. The
 //! second says that no earlier record, not even a lost one, has a higher id. The third says which
-//! schema the referrers of a version mean, despite that many lost offsets:
+//! schema the referrers of a version mean, while the lost offsets have that count and end:
 //!
 //! ```text
 //! {"keytype":"NOOP","reservedId":7,"magic":0}    {"version":1,"sha256":"<Definition::digest>"}
 //! {"keytype":"NOOP","skippedIds":true,"magic":0} {"version":1,"lastId":9}
 //! {"keytype":"NOOP","subject":"s","confirmedVersion":1,"magic":0}
-//!                                                {"version":1,"id":7,"lostOffsets":2}
+//!                           {"version":1,"id":7,"lostOffsets":2,"lostEnd":5,"imported":true}
 //! ```
 //!
 //! The key of an id in a context has that context as its `subject`.
@@ -208,6 +208,8 @@ struct ConfirmationValue {
     version: u32,
     id: i32,
     lost_offsets: i64,
+    lost_end: i64,
+    imported: bool,
 }
 
 pub(super) fn is_schema_key(key: &[u8]) -> bool {
@@ -347,8 +349,15 @@ impl Record {
                 to_json(&Skip { version: SKIP_VERSION, last_id: *last_id })
             }
             Self::ConfirmVersion { confirmation, .. } => {
-                let Confirmation { id, lost_offsets } = (*confirmation)?;
-                to_json(&ConfirmationValue { version: CONFIRMATION_VERSION, id, lost_offsets })
+                let Confirmation { id, lost_offsets, lost_end, is_imported } = (*confirmation)?;
+                let version = CONFIRMATION_VERSION;
+                to_json(&ConfirmationValue {
+                    version,
+                    id,
+                    lost_offsets,
+                    lost_end,
+                    imported: is_imported,
+                })
             }
             Self::Context { context, exists: true } => {
                 to_json(&ContextValue { tenant: TENANT, context: names::context_name(context) })
@@ -424,11 +433,11 @@ fn decode_skip(context: &str, value: Option<&[u8]>) -> Result<Record, Unreadable
 }
 
 fn decode_confirmation(value: &[u8]) -> Result<Confirmation, UnreadableRecord> {
-    let ConfirmationValue { version, id, lost_offsets } = from_slice(value)?;
+    let ConfirmationValue { version, id, lost_offsets, lost_end, imported } = from_slice(value)?;
     if version != CONFIRMATION_VERSION {
         return Err(UnreadableRecord::Field("the confirmation has an unknown version"));
     }
-    Ok(Confirmation { id, lost_offsets })
+    Ok(Confirmation { id, lost_offsets, lost_end, is_imported: imported })
 }
 
 fn reserved_digest(value: &[u8]) -> Result<Digest, UnreadableRecord> {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use highwater_types::Offset;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
@@ -66,6 +67,9 @@ pub(crate) struct Config {
     #[serde(flatten, skip_deserializing)]
     #[schema(ignore, value_type = Object)]
     pub(crate) unsupported: BTreeMap<String, Box<RawValue>>,
+    /// That of its record; `None` until it is read from the topic.
+    #[serde(skip)]
+    pub(crate) offset: Option<Offset>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -143,9 +143,9 @@ fn to_json(renderer: Renderer, topic: &str) -> Decode {
             renderer.render(Part { topic: &topic, part, key: record.key, bytes, framed });
         match rendering {
             Some(Ok(rendering)) => Ok(Some(rendering.rendered.json)),
-            Some(Err(Failure::Schema(error @ DecodeError::Unavailable { .. }))) => {
-                Err(io::Error::new(io::ErrorKind::ResourceBusy, error))
-            }
+            Some(Err(Failure::Schema(
+                error @ (DecodeError::Unavailable { .. } | DecodeError::MaybeLost(_)),
+            ))) => Err(io::Error::new(io::ErrorKind::ResourceBusy, error)),
             Some(Err(_)) | None => Ok(None),
         }
     })
