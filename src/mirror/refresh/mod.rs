@@ -3,6 +3,7 @@
 //! - `leaders`: the source's topics and leaders, and which of them are followed.
 //! - `security`: whether this source may be mirrored at all; ACLs and users.
 //! - `topics`, `configs`: new topics, and the configs of topics and groups.
+//! - `tombstones`: changes of configs that would hide a missed tombstone.
 //! - `watermarks`, `groups`: high watermarks, and the committed offsets that wait for them.
 //!
 //! Every step is cancel safe: what it changes locally, it changes between two awaits or in one
@@ -12,6 +13,7 @@ mod configs;
 mod groups;
 mod leaders;
 mod security;
+mod tombstones;
 mod topics;
 mod watermarks;
 

@@ -1,10 +1,10 @@
 //! Creates the source's new topics, and copies the configs of topics and groups.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
 use highwater_broker::topics::TopicSpec;
 use highwater_config::mirror::{MirrorState, MirroredTopic};
-use highwater_config::{Overrides, TopicSettings, validate_topic_overrides};
+use highwater_config::{Overrides, validate_topic_overrides};
 use highwater_kafka_client::{
     Client, ClientError, ConfigEntry, ConfigResource as Described, Route,
 };
@@ -12,11 +12,11 @@ use highwater_metadata::ConfigResource;
 use highwater_observe::{info, warn};
 use highwater_types::TopicName;
 
-use super::Refresher;
 use super::configs::{self, CopiedConfigs};
+use super::{Refresher, tombstones};
 use crate::patterns::Patterns;
 use crate::problem::Problem;
-use crate::status::{Part, SourcePartition, indexes};
+use crate::status::Part;
 
 /// The resources of one DescribeConfigs request, and the topics of one metadata change.
 const RESOURCES_MAX: usize = 100;
@@ -24,7 +24,6 @@ const RESOURCES_MAX: usize = 100;
 const FIRST_PARTITIONS_MAX: usize = 50;
 /// With more topics, each refresh copies the configs of the next ones.
 const TOPICS_IN_TURN: usize = 1_000;
-const COMPACTION_CONFIGS: [&str; 2] = ["cleanup.policy", "delete.retention.ms"];
 const NOTES_MAX: usize = 100;
 /// The subject of a note.
 const GROUP_CONFIGS: &str = "the configs of groups";
@@ -211,44 +210,18 @@ impl Refresher<'_> {
 
     fn update_topics(&self, mut described: HashMap<TopicName, Overrides>) -> Result<(), Problem> {
         let excluded = &self.context.config().expect("there is a source").excluded_configs;
+        for (name, overrides) in &mut described {
+            tombstones::guard(self.context, name, overrides)?;
+        }
         let resources: Vec<_> = described.keys().cloned().map(ConfigResource::Topic).collect();
-        let behind = described.iter().filter(|(name, new)| self.would_hide_tombstones(name, new));
-        let behind: HashSet<_> = behind.map(|(name, _)| name.clone()).collect();
         Ok(self.context.destination.change_configs(&resources, |resource, overrides| {
             let ConfigResource::Topic(name) = resource else { return };
             if MirrorState::of(overrides) == Some(MirrorState::Mirroring) {
-                let is_replaced = |key: &str| {
-                    configs::is_copied(key, excluded)
-                        && !(behind.contains(name) && COMPACTION_CONFIGS.contains(&key))
-                };
-                overrides.retain(|key, _| !is_replaced(key));
+                overrides.retain(|name, _| !configs::is_copied(name, excluded));
                 let copied = described.remove(name).into_iter().flatten();
-                overrides.extend(copied.filter(|(key, _)| is_replaced(key)));
+                overrides.extend(copied.filter(|(name, _)| configs::is_copied(name, excluded)));
             }
         })?)
-    }
-
-    /// True if the source now keeps tombstones longer than when it may have removed some that a
-    /// local log still lacks. The earlier configs then stay until the topic has caught up.
-    fn would_hide_tombstones(&self, name: &TopicName, new: &Overrides) -> bool {
-        let destination = &self.context.destination;
-        let (image, defaults) = (destination.image(), destination.configs());
-        let tombstone_ms = |overrides: &Overrides| {
-            let settings = TopicSettings::resolve(defaults.layers(), overrides);
-            if settings.cleanup_policy.compact { settings.delete_retention_ms } else { i64::MAX }
-        };
-        let old = image.overrides(&ConfigResource::Topic(name.clone()));
-        let status = self.context.status.borrow();
-        let Some((local, source)) = image.topic(name.as_str()).zip(status.topics.get(name)) else {
-            return false;
-        };
-        let is_behind = |(index, source): (_, &SourcePartition)| {
-            let Ok(log) = destination.log(local.id, index) else { return true };
-            let source_end = source.high_watermark.filter(|_| source.is_current);
-            !log.offsets().is_empty() && source_end.is_none_or(|end| log.offsets().end < end)
-        };
-        tombstone_ms(new) > tombstone_ms(&old)
-            && indexes(local.partitions.len()).zip(&source.partitions).any(is_behind)
     }
 
     /// Copies the configs of the source's groups that have any, and removes those of `listed`

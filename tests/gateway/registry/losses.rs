@@ -1,5 +1,6 @@
 //! Records of `_schemas` that are lost, and settings of the topic that would lose them.
 
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -55,10 +56,11 @@ pub(super) fn delete_before(broker: &TestBroker, offset: i64) {
 /// Changes a bit of the last occurrence of `text` in the first segment.
 pub(super) fn flip_bit(data_dir: &Path, text: &str) {
     let path = data_dir.join("_schemas-0/00000000000000000000.log");
-    let mut bytes = std::fs::read(&path).unwrap();
-    let position = bytes.windows(text.len()).rposition(|window| window == text.as_bytes());
-    bytes[position.unwrap()] ^= 1;
-    std::fs::write(path, bytes).unwrap();
+    let bytes = std::fs::read(&path).unwrap();
+    let position = bytes.windows(text.len()).rposition(|window| window == text.as_bytes()).unwrap();
+    // In place, because a running broker would notice that the file is shorter for a moment.
+    let file = std::fs::File::options().write(true).open(path).unwrap();
+    file.write_all_at(&[bytes[position] ^ 1], position as u64).unwrap();
 }
 
 fn check_notes(broker: &TestBroker) -> String {

@@ -307,3 +307,32 @@ fn a_restore_leaves_the_end_of_a_mirrored_transaction_to_the_source() {
     mirror.run("mirror stop");
     assert_eq!(mirror.values("t"), ["a"]);
 }
+
+#[test]
+fn the_end_of_compaction_is_copied_although_the_topic_is_behind() {
+    let source = Node::start(&[]);
+    source.run("topic create t --set cleanup.policy=compact --set max.message.bytes=10000000");
+    source.produce("t", &["a=1"]);
+    source.produce("t", &[&format!("large={}", "x".repeat(3 << 20))]);
+    let mirror =
+        Node::mirror_of(source.bootstrap_servers(), "", &[("highwater.memory.bytes", "16MiB")]);
+    mirror.await_error("t", "MIRRORING", "too large");
+    source.run("topic alter t --set cleanup.policy=delete");
+    wait_for(|| mirror.run("topic configs t --set-only"), |configs| !configs.contains("compact"));
+    assert_eq!(mirror.row("t")["state"], "MIRRORING");
+}
+
+#[test]
+fn a_restore_names_a_topic_that_was_deleted_and_mirrored_again_since() {
+    let source = Node::with_topic();
+    let mirror = source.mirror();
+    mirror.run("mirror stop");
+    let at = jiff::Timestamp::from_millisecond(SystemClock::default().wall().get()).unwrap();
+    wait_for(|| SystemClock::default().wall().get(), |now| *now > at.as_millisecond());
+    mirror.run("topic delete t");
+    mirror.run("mirror start");
+    let [archive, directory] = [mirror.back_up(), mirror.files.path().join("restored")];
+    let words = format!("restore {} --data-dir {}", archive.display(), directory.display());
+    let error = run(&format!("{words} --at {at}")).unwrap_err().to_string();
+    assert!(error.contains("topic t was deleted"), "{error}");
+}

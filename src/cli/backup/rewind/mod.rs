@@ -172,7 +172,8 @@ fn clock_set_back_error(before: Timestamp, after: Timestamp) -> RewindError {
 }
 
 fn was_deleted(metadata: &journal::Rewound, topic: TopicId) -> bool {
-    metadata.latest.topic_by_id(topic).is_none()
+    // A mirror may have created it again with the same id.
+    metadata.latest.topic_by_id(topic).is_none() || metadata.removed.contains_key(&topic)
 }
 
 /// The topics that were created, or given more partitions, after the restore point.

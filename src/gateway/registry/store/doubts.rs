@@ -114,7 +114,8 @@ impl State {
     /// Fails if data that has the id and the subject of `own` may be of another context.
     pub(crate) fn check_own_id(&self, own: &SchemaVersion) -> Result<(), IdInDoubt> {
         if self.is_context_in_doubt(&own.subject)
-            && self.missed.follows(own.offset)
+            // A soft deletion has moved the record, perhaps before the other context had the id.
+            && (own.is_deleted || self.missed.follows(own.offset))
             && self.is_id_in_other_context(DEFAULT_CONTEXT, own.id)
         {
             let subject = Arc::clone(&own.subject);
