@@ -298,6 +298,18 @@ fn a_subject_whose_deletion_may_be_lost_does_not_shadow_another_context() {
 }
 
 #[test]
+fn a_soft_deletion_before_the_other_context_has_the_id_hides_no_doubt() {
+    let (broker, client) = start(&[]);
+    id_of(&client, "t-value", &money("plain"));
+    id_of(&client, "victim", &fixed(1));
+    produce(&client, 1);
+    lose(&broker, &client, "victim");
+    remove(&client, "/subjects/t-value/versions/1").ok();
+    import(&client, ":.lab:t-value", money("moved"), 1);
+    assert_shown(&client, ID_IN_DOUBT);
+}
+
+#[test]
 fn an_alias_whose_change_may_be_lost_selects_no_context_until_it_is_set_again() {
     let (broker, client) = start(&[]);
     id_of(&client, ":.a:real", &money("wrong"));

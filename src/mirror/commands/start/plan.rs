@@ -17,6 +17,8 @@ use crate::refresh::{Listed, Refresher, is_copy_of};
 use crate::status::indexes;
 
 const REPLACE: &str = "to give up its records, delete the topic here and run the command again";
+const REPLACED: &str = "the source has another topic of this name, or fewer partitions; --truncate \
+                        replaces the local one";
 
 /// What starting one topic takes.
 pub(super) struct Plan {
@@ -84,28 +86,16 @@ pub(super) async fn plan(
             if kept < local.end {
                 truncations.push(Truncation { index, kept, common });
                 if let Err(error) = context.destination.check_truncation(&log, kept) {
-                    refusal.add(
-                        &name,
-                        format_args!(
-                            "it must be truncated at offset {kept}{cause}, but {error}; {REPLACE}"
-                        ),
-                    );
+                    let need = format!("it must be truncated at offset {kept}{cause}");
+                    refusal.add(&name, format_args!("{need}, but {error}; {REPLACE}"));
                 } else if !may_truncate && !local.is_empty() {
-                    refusal.add(
-                        &name,
-                        format_args!(
-                            "{} would be removed{cause}; add --truncate",
-                            removed(&log, kept)
-                        ),
-                    );
+                    let loss = format!("{} would be removed{cause}", removed(&log, kept));
+                    refusal.add(&name, format_args!("{loss}; add --truncate"));
                 }
             }
         }
         if is_replaced && !may_truncate {
-            refusal.add(
-                &topic.name,
-                "the source has another topic of this name; --truncate replaces the local one",
-            );
+            refusal.add(&topic.name, REPLACED);
         }
         plans.push(Plan { topic: Arc::clone(topic), is_replaced, truncations });
     }
