@@ -310,6 +310,19 @@ fn a_soft_deletion_before_the_other_context_has_the_id_hides_no_doubt() {
 }
 
 #[test]
+fn no_config_replaces_one_that_damage_may_hide() {
+    let (broker, client) = start(&[]);
+    id_of(&client, ":.lab:real", &money("right"));
+    put(&client, "/config/t-value", json!({ "alias": ":.lab:real" })).ok();
+    id_of(&client, "later", &fixed(1));
+    broker.stop().unwrap();
+    super::losses::flip_bit(broker.data_dir(), "t-value");
+    broker.restart().unwrap();
+    let reply = put(&client, "/config/t-value", json!({ "compatibility": "FULL" }));
+    assert_refused(&reply, 42205, "highwater repair");
+}
+
+#[test]
 fn an_alias_whose_change_may_be_lost_selects_no_context_until_it_is_set_again() {
     let (broker, client) = start(&[]);
     id_of(&client, ":.a:real", &money("wrong"));

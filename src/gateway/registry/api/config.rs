@@ -169,6 +169,7 @@ async fn set_config(
     check_new_name(&subject)?;
     rights::authorize(session, Operation::AlterConfigs, &subject)?;
     let written = registry.write(session, move |registry| {
+        registry.state().check_undamaged()?;
         // The new record repeats the alias, which would hide the doubt.
         if !request.names_alias() && registry.state().is_alias_in_doubt(&subject) {
             return Err(errors::alias_not_repeated(&subject));

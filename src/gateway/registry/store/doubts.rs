@@ -11,7 +11,7 @@
 //! for a version in doubt, and adds a [`Confirmation`] for any other. Only an import ends a doubt.
 //!
 //! Damage may hide records that a repair brings back. A write with the key of one would replace it,
-//! so no version is added or deleted until then.
+//! so no version is added or deleted, and no config set, until then.
 
 use std::sync::Arc;
 
@@ -69,8 +69,9 @@ pub(crate) enum Immovable {
 
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error(
-    "No version can be added or deleted while _schemas is damaged, because the damage may hide \
-     versions; stop the broker and run `highwater repair`"
+    "No version can be added or deleted, and no config set, while _schemas is damaged, because the \
+     damage may hide records; stop the broker and run `highwater repair`, or in a cluster \
+     `highwater cluster repair --read-segments`"
 )]
 pub(crate) struct UnrepairedDamage;
 
