@@ -91,15 +91,21 @@ fn raise_epochs(destination: &Destination, topics: &[Arc<Topic>]) -> Result<(), 
         })
     });
     let epochs: Vec<_> = epochs.collect();
-    if let Some(highest) = epochs.iter().map(|(_, _, epoch)| epoch.get()).max() {
-        // Restarts raise the epochs further.
-        let above = LeaderEpoch::new(highest.saturating_add(EPOCH_STEP)).min(FOLLOWED_EPOCH_MAX);
-        let least = epoch_min(destination.configs().layers()).max(above);
-        destination.change_configs(&[ConfigResource::ClusterDefault], |_, overrides| {
-            overrides.insert(EPOCH_MIN.to_owned(), least.to_string());
-        })?;
-    }
+    raise_epoch_min(destination, epochs.iter().map(|(_, _, epoch)| *epoch))?;
     Ok(destination.raise_leader_epochs(&epochs)?)
+}
+
+/// Makes a topic that returns with its id start above `epochs`, which restarts may raise further.
+pub(super) fn raise_epoch_min(
+    destination: &Destination,
+    epochs: impl Iterator<Item = LeaderEpoch>,
+) -> Result<(), Problem> {
+    let Some(highest) = epochs.max() else { return Ok(()) };
+    let above = LeaderEpoch::new(highest.get().saturating_add(EPOCH_STEP)).min(FOLLOWED_EPOCH_MAX);
+    let least = epoch_min(destination.configs().layers()).max(above);
+    Ok(destination.change_configs(&[ConfigResource::ClusterDefault], |_, overrides| {
+        overrides.insert(EPOCH_MIN.to_owned(), least.to_string());
+    })?)
 }
 
 /// An offline log is `None`. It does not hold up a failover, and its open transactions are ended

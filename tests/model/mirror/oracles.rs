@@ -148,8 +148,9 @@ impl Pair {
         let node = &mut self.standby.node;
         let start = poll(|| data::list_offset(node, PLAIN, EARLIEST, Isolation::ReadUncommitted));
         let end = poll(|| data::end_of_epoch(node, PLAIN, epoch));
+        // A consumer whose position is not above the log start offset has nothing to skip.
         assert!(
-            (0..=offset.max(start)).contains(&end),
+            offset < start || (0..=offset).contains(&end),
             "epoch {epoch} ends at {end}, not {offset}"
         );
     }

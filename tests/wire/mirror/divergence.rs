@@ -69,8 +69,10 @@ fn a_topic_that_was_deleted_or_created_again_fails_and_keeps_its_records() {
     source.produce("t", &["new", "newer"]);
     mirror.assert_refuses("mirror start", &["another topic of this name"]);
     assert_eq!(mirror.values("t"), ["old"]);
-    mirror.run("mirror start --truncate");
+    let epoch = mirror.leader_epoch("t");
+    assert!(mirror.run("mirror start --truncate").contains("restart its consumers"));
     mirror.await_copy_of(&source);
+    assert!(mirror.leader_epoch("t") > epoch);
     assert_eq!(saved_files(&mirror), 1);
     mirror.crash_and_restart();
     mirror.await_copy_of(&source);

@@ -15,7 +15,7 @@ use highwater_types::{LeaderEpoch, Timestamp, TopicName, TopicPartition};
 
 use self::plan::{Plan, Truncation, plan, removed};
 use self::selection::select;
-use super::promote::{log_ends, logs_of};
+use super::promote::{log_ends, logs_of, raise_epoch_min};
 use super::{REASONS_MAX, Refusal, describe, unless_cancelled};
 use crate::context::Context;
 use crate::identity::BatchIdentity;
@@ -174,7 +174,9 @@ async fn remove_records(
     // Readers inside the broker watch the metadata, which has changed before the logs.
     destination.raise_leader_epochs(&epochs)?;
     if *is_replaced {
+        raise_epoch_min(destination, topic.partitions.iter().map(|state| state.leader_epoch))?;
         destination.delete_topic(topic)?;
+        notes.push(format!("{}: the topic is replaced; restart its consumers", topic.name));
     }
     Ok(())
 }
