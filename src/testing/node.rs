@@ -50,8 +50,8 @@ struct State {
     run: Option<Run>,
     /// While there is no run, also the ports that [`ReservedPorts::assign`] could not keep.
     reserved: Option<ReservedPorts>,
-    /// The cluster is ending, so a restart that is in progress must not start another run.
-    is_discarded: bool,
+    /// The cluster is ending, so controls neither start nor end a run.
+    is_frozen: bool,
 }
 
 impl ClusterBroker {
@@ -80,7 +80,7 @@ impl ClusterBroker {
             http_address: running.http_address(),
             gateway_url: running.gateway_url(),
             _ports: ports,
-            state: Mutex::new(State { run: Some(run), reserved: None, is_discarded: false }),
+            state: Mutex::new(State { run: Some(run), reserved: None, is_frozen: false }),
         })
     }
 
@@ -133,25 +133,32 @@ impl ClusterBroker {
         });
     }
 
-    /// Does nothing if the broker is stopped.
+    /// Does nothing if the broker is stopped or frozen.
     pub(super) fn end(&self, end: fn(Run) -> Result<(), BrokerError>) -> Result<(), BrokerError> {
         let mut state = self.state.lock();
-        let Some(run) = state.run.take() else { return Ok(()) };
+        let is_frozen = state.is_frozen;
+        let Some(run) = state.run.take_if(|_| !is_frozen) else { return Ok(()) };
         let ended = self.faults.without_delays(|| end(run));
         let http = self.http_address.iter().chain(&self.gateway_address);
         state.reserved = Some(ReservedPorts::bind(self.addresses.iter().chain(http)));
         ended
     }
 
+    /// Waits for a start or stop that is in progress, and prevents later ones.
+    pub(super) fn freeze(&self) {
+        self.state.lock().is_frozen = true;
+    }
+
+    /// The broker must be frozen.
     pub(super) fn discard(&self) -> Result<(), BrokerError> {
-        self.state.lock().is_discarded = true;
-        self.end(Run::discard)
+        let run = self.state.lock().run.take();
+        run.map_or(Ok(()), |run| self.faults.without_delays(|| run.discard()))
     }
 
     /// The broker must be stopped.
     pub(super) fn start_again(&self) -> Result<(), ControlError> {
         let mut state = self.state.lock();
-        if state.is_discarded {
+        if state.is_frozen {
             return Err(ControlError::Failed("the brokers are shutting down".to_owned()));
         }
         state.reserved = None;

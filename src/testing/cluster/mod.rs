@@ -159,6 +159,8 @@ impl TestCluster {
     /// Ends all brokers, and so the waits of other threads.
     #[doc(hidden)]
     pub fn discard_brokers(&self) {
+        // A broker that is starting or stopping would wait forever for an isolated one.
+        self.brokers.iter().for_each(ClusterBroker::freeze);
         // All at once, so that none takes over from another.
         self.brokers.iter().for_each(|broker| _ = broker.with_run(Run::isolate));
         for broker in &self.brokers {

@@ -1,6 +1,8 @@
 //! `TestCluster`, as seen by librdkafka.
 
 use std::net::TcpStream;
+use std::sync::{Arc, mpsc};
+use std::thread;
 use std::time::Duration;
 
 use highwater::testing::{BrokerState, ControlError, ErrorCode, Fault, TestCluster, Topic};
@@ -148,5 +150,26 @@ fn a_cluster_refuses_the_settings_that_it_chooses_itself() {
     }
     for brokers in [0, 33] {
         assert!(TestCluster::builder().start_cluster(brokers).is_err());
+    }
+}
+
+#[test]
+fn a_cluster_ends_while_any_broker_starts_or_stops() {
+    for (id, awaited) in (1..=3).flat_map(|id| [(id, BrokerState::Running), (id, BrokerState::Stopped)]) {
+        let cluster = Arc::new(with_orders());
+        let (changed, changes) = mpsc::channel();
+        let shared = Arc::clone(&cluster);
+        thread::spawn(move || {
+            while shared.stop(id).is_ok() && changed.send(BrokerState::Stopped).is_ok() {
+                let _ = shared.restart(id).map(|()| changed.send(BrokerState::Running));
+            }
+        });
+        assert!(changes.iter().any(|state| state == awaited));
+        let (discarded, has_ended) = mpsc::channel();
+        thread::spawn(move || {
+            cluster.discard_brokers();
+            discarded.send(cluster.controller())
+        });
+        assert_eq!(has_ended.recv_timeout(TIMEOUT), Ok(None), "broker {id}");
     }
 }
