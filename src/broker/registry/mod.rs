@@ -48,11 +48,10 @@ use std::sync::atomic::Ordering;
 
 use highwater_config::{
     BrokerSettings, CleanerSettings, Delivery, Durability, SchemaValidation, Tiering,
-    TopicSettings, adjust_for_lowered_delay, mirror,
+    adjust_for_lowered_delay, mirror,
 };
 use highwater_env::ByteBudget;
 use highwater_log::TailPool;
-use highwater_metadata::leaders::SCHEMAS_TOPIC;
 use highwater_metadata::{ConfigResource, Image, MetadataStore, Topic};
 use highwater_observe::Health;
 use highwater_storage::remote::RemoteStorage;
@@ -75,7 +74,7 @@ use self::vacated::VacatedNames;
 use super::delivery_context::DeliveryContext;
 use super::deployment::Deployment;
 use super::dynamic_config::DynamicConfig;
-use super::internal_topics::is_internal;
+use super::internal_topics::{is_internal, topic_settings};
 use super::log_dir::LogDir;
 use super::partition::{Partition, Slot, TopicPartitions, TopicPolicy};
 use super::scheduler::Scheduler;
@@ -475,15 +474,11 @@ impl PartitionRegistry {
         let cluster = image.overrides(&ConfigResource::ClusterDefault);
         let overrides = image.overrides(&ConfigResource::Topic(topic.name.clone()));
         let layers = self.settings.layers(&broker, &cluster);
-        let mut settings = TopicSettings::resolve(layers, &overrides);
+        let mut settings = topic_settings(&topic.name, layers, &overrides);
         if self.deployment.disk_is_cache() {
             // Every response waits for the write-ahead log.
             settings.durability = Durability::Fsync;
             settings.flush_messages = 1;
-        }
-        if topic.name.as_str() == SCHEMAS_TOPIC {
-            // If recovery truncated a record of the schema registry, its id would be issued again.
-            settings.durability = Durability::Fsync;
         }
         // A coordinator's log is always delivered as it is.
         let is_ordinary = !is_internal(topic.name.as_str());

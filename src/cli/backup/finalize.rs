@@ -8,6 +8,7 @@ use std::sync::Arc;
 use highwater_env::{EntryKind, FileSystem, OpenMode};
 use highwater_log::compaction::mark_round;
 use highwater_log::{segment_bases, topic_id_in};
+use highwater_metadata::leaders::SCHEMAS_TOPIC;
 use highwater_storage::manifest::Manifest as PartitionManifest;
 use highwater_storage::{Checkpoint, DirectoryName, OffsetCheckpoint, boot_mark};
 use highwater_types::Offset;
@@ -45,7 +46,8 @@ pub(super) fn mark_compaction(
 /// - A recovery point at the base offset of each log's last segment. Recovery would otherwise treat
 ///   a gap between segments as writes lost in a crash and truncate the log there, and a topic that
 ///   was ever compacted has such gaps. A log whose end was damaged keeps its own recovery point,
-///   so that it stays offline until it is repaired.
+///   so that it stays offline until it is repaired. That of `_schemas` is at its end, since the id
+///   in a batch that passes for a torn write would be issued again.
 /// - The recovery points of the `absent` logs, for the same reason. Startup keeps each only in the
 ///   log directory that the metadata names.
 /// - The boot mark. No write is missing from the last segments either, so zeros there are
@@ -73,6 +75,10 @@ pub(super) fn finalize_log_dir(
         }
         let last_base_offset = segments.iter().skip(1).next_back().map(|(base, _)| *base);
         let recovery_point = last_base_offset.max(archive.synced_offsets.get(&name).copied());
+        // Recovery and `repair` report a log that cannot be read.
+        let read_end = || RestoredLog::find(files, &path).and_then(|log| log.read_end()).ok();
+        let end = (partition.topic.as_str() == SCHEMAS_TOPIC).then(read_end).flatten();
+        let recovery_point = recovery_point.max(end.map(|end| end.log_end_offset));
         recovery_points.extend(recovery_point.map(|offset| (partition, offset)));
     }
     // The recovery points assert that the segments are durable, so the sync comes first.

@@ -11,10 +11,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use highwater_broker::displaced_logs::{UsableDirectory, reject_displaced_logs};
-use highwater_config::{Durability, Layers, StaticValues, TopicSettings};
+use highwater_broker::topics::topic_settings;
+use highwater_config::{Layers, StaticValues, TopicSettings};
 use highwater_env::{FileSystem, Overlay};
 use highwater_log::{DamageRules, Evidence, StartMode, topic_id_in};
-use highwater_metadata::leaders::SCHEMAS_TOPIC;
 use highwater_metadata::{ConfigResource, Image};
 use highwater_storage::journal::held::{self, HeldLogs};
 use highwater_storage::log_starts::LogStarts;
@@ -230,10 +230,6 @@ impl Directory<'_> {
             statics: &StaticValues::default(),
         };
         let overrides = self.image.overrides(&ConfigResource::Topic(topic.clone()));
-        let mut settings = TopicSettings::resolve(layers, &overrides);
-        if topic.as_str() == SCHEMAS_TOPIC {
-            settings.durability = Durability::Fsync;
-        }
-        settings
+        topic_settings(topic, layers, &overrides)
     }
 }

@@ -8,7 +8,6 @@ use highwater_gateway_schema::{Format, REFERENCES_MAX, SCHEMA_BYTES_MAX};
 use highwater_gateway_service::compute;
 use highwater_gateway_service::error::ApiError;
 
-use super::errors;
 use super::queries::{Deleted, View, subject_name};
 use super::store::contract::{Contract, StoredContract};
 use super::store::likeness::{Likeness, Spelling};
@@ -17,6 +16,7 @@ use super::store::names::{self, DEFAULT_CONTEXT};
 use super::store::settings::Mode;
 use super::store::state::State;
 use super::store::{ParsedSchema, Registry};
+use super::{errors, rights};
 
 /// A schema as a caller has sent it.
 #[derive(Clone, Debug)]
@@ -104,6 +104,31 @@ impl Registry {
             })
         };
         compute(bytes, build).await
+    }
+
+    /// As [`Self::candidate`], but with relative references if the subject has the schema only in
+    /// that form.
+    pub(super) async fn candidate_as_stored(
+        self: &Arc<Self>,
+        session: &Session,
+        subject: String,
+        submission: Submission,
+    ) -> Result<Candidate, ApiError> {
+        let relative = submission.with_relative_references(names::context_of(&subject));
+        let sent = self.candidate(session, subject.clone(), submission).await?;
+        let is_live = async |candidate: &Candidate| {
+            let found = self.look_up(candidate, Purpose::Registration).await;
+            found.map(|found| found.is_some_and(|found| !found.is_deleted))
+        };
+        if let Some(relative) = relative.filter(|_| rights::may_read(session, &subject))
+            && !is_live(&sent).await?
+        {
+            let relative = self.candidate(session, subject, relative).await?;
+            if is_live(&relative).await? {
+                return Ok(relative);
+            }
+        }
+        Ok(sent)
     }
 
     /// Finds the version that has this schema. The caller has checked the right to read.

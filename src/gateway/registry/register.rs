@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use highwater_broker::session::Session;
 use highwater_gateway_service::error::ApiError;
+use highwater_observe::warn;
 use highwater_types::Offset;
 
 use super::candidate::{Candidate, Purpose, missing, to_stored};
@@ -65,7 +66,19 @@ impl Registry {
         if !self.sessions.is_controller() {
             return self.register_elsewhere(session, &candidate).await;
         }
+        let previous = candidate.preferred_version.and_then(|version| {
+            self.state().version(&candidate.subject, version).map(|old| (version, old.id))
+        });
         let new = self.write_registration(session, candidate, wanted).await?;
+        if let Some((version, id)) = previous.filter(|old| old.0 == new.version && old.1 != new.id)
+        {
+            warn!(
+                subject = &*new.subject,
+                version,
+                id,
+                "an import has replaced a version; data with its id cannot be read until that is imported as another version"
+            );
+        }
         let state = self.state();
         let stored = state.ids(&new.definition.context).definition(new.id);
         if stored.is_some_and(|stored| stored.digest != new.definition.digest) {

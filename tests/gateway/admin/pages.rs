@@ -82,7 +82,7 @@ fn the_members_of_a_group_are_paged_only_on_request() {
 #[test]
 fn users_and_quotas_are_paged_only_on_request() {
     let (_broker, api) = start(&[]);
-    for user in ["ann", "bob", "joanna"] {
+    for user in ["annabelle", "bob", "joanna"] {
         api.send("PUT", &format!("/api/v1/users/{user}"), json!({ "password": "secret" }));
         let quota = json!({ "entity": { "user": user }, "values": { "producer_byte_rate": 1024 } });
         api.send("PATCH", "/api/v1/quotas", quota);

@@ -171,6 +171,8 @@ fn a_schema_from_another_context_than_the_requested_one_has_qualified_references
         // Clients look up the version of a schema that they have fetched.
         assert_eq!(post(&client, "/subjects/a", &as_request(client.get(path).ok())).ok()["id"], 2);
     }
+    let fetched = as_request(client.get("/subjects/a/versions/latest").ok());
+    assert_eq!(id_of(&client, ":.lab:a", &fetched), 2);
 
     id_of(&client, "b", &list);
     assert_eq!(target(&format!("/contexts/.lab{by_guid}")), "f");

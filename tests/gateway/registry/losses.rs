@@ -327,3 +327,22 @@ fn a_damaged_last_record_is_no_torn_tail_whatever_durability_is_configured() {
         assert_eq!(client.get("/schemas/ids/2").ok()["subject"], "victim");
     }
 }
+
+#[test]
+fn a_last_record_that_is_cut_short_after_a_restore_is_no_torn_tail() {
+    let (broker, client) = start(&[]);
+    assert_eq!(id_of(&client, "kept", &fixed(1)), 1);
+    assert_eq!(id_of(&client, "victim", &fixed(2)), 2);
+    broker.stop().unwrap();
+    let archive = tempfile::TempDir::new().unwrap();
+    let archive = archive.path().join("backup.tar.zst");
+    let [archive, directory] = [&archive, broker.data_dir()].map(|path| path.to_str().unwrap());
+    run_command(&["backup", archive, "--data-dir", directory], "");
+    std::fs::remove_dir_all(directory).unwrap();
+    run_command(&["restore", archive, "--data-dir", directory], "");
+    let segment = broker.data_dir().join("_schemas-0/00000000000000000000.log");
+    let segment = std::fs::File::options().write(true).open(segment).unwrap();
+    segment.set_len(segment.metadata().unwrap().len() - 10).unwrap();
+    repair(&broker);
+    assert!(id_of(&client, "next", &fixed(3)) > 2);
+}

@@ -33,7 +33,7 @@ pub use delete::{DeleteTopicError, DeleteTopicOutcome, TopicToDelete};
 pub use highwater_metadata::ChangeError;
 
 pub use super::Mode;
-pub use crate::internal_topics::is_internal;
+pub use crate::internal_topics::{is_internal, topic_settings};
 
 /// The most partitions that one request may create, and the most metadata records that it may write
 /// (Kafka's `MAX_PARTITIONS_PER_BATCH` and `MAX_RECORDS_PER_USER_OP`). A larger request is rejected

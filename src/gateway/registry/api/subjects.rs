@@ -237,7 +237,7 @@ pub(super) async fn register_schema(
 ) -> Result<Response, ApiError> {
     let (submission, wanted) = request.split(&normalize)?;
     let subject = path.subject(&registry, &session).await?;
-    let candidate = registry.candidate(&session, subject, submission).await?;
+    let candidate = registry.candidate_as_stored(&session, subject, submission).await?;
     let found = registry.register(&session, candidate, wanted).await?;
     format.reply(&registry, &session, found, |schema| schema.subject = None).await
 }

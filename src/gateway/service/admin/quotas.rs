@@ -41,7 +41,9 @@ pub async fn list(session: &Session) -> Result<Vec<EntityQuotas>, ApiError> {
                 values: quotas.iter().map(|quota| (quota.key.clone(), quota.value)).collect(),
             }
         });
-        Ok(entities.collect())
+        let mut entities = Vec::from_iter(entities);
+        entities.sort_by_cached_key(EntityQuotas::name);
+        Ok(entities)
     })
     .await
 }
