@@ -1,4 +1,4 @@
-//! An empty file whose name says that a leader epoch had other records from some offset on, which
+//! An empty file whose name says that some leader epochs had other records from an offset on, which
 //! `highwater mirror start` has removed. The leader epoch cache cannot express that, because the
 //! records that replace them may be of a lower epoch. Kafka ignores the file.
 
@@ -10,20 +10,33 @@ use highwater_types::{LeaderEpoch, Offset};
 
 const PREFIX: &str = "highwater-diverged.v1.";
 
-/// A consumer whose position is in `epoch` has read other records than the log's from `offset` on.
+/// A consumer whose position is in one of these epochs has read other records than the log's from
+/// `offset` on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DivergenceMark {
-    pub(crate) epoch: LeaderEpoch,
+    pub(crate) first_epoch: LeaderEpoch,
+    pub(crate) last_epoch: LeaderEpoch,
     pub(crate) offset: Offset,
+}
+
+impl DivergenceMark {
+    pub(crate) fn covers(&self, epoch: LeaderEpoch) -> bool {
+        (self.first_epoch..=self.last_epoch).contains(&epoch)
+    }
 }
 
 pub(crate) fn parse_all<'a>(names: impl IntoIterator<Item = &'a String>) -> Vec<DivergenceMark> {
     let parse = |name: &String| {
-        let (epoch, offset) = name.strip_prefix(PREFIX)?.split_once('.')?;
-        let epoch = LeaderEpoch::new(epoch.parse().ok()?);
+        let (epochs, offset) = name.strip_prefix(PREFIX)?.split_once('.')?;
+        let (first, last) = epochs.split_once('-')?;
+        let first_epoch = LeaderEpoch::new(first.parse().ok()?);
+        let last_epoch = LeaderEpoch::new(last.parse().ok()?);
         let offset = Offset::new(offset.parse().ok()?);
-        (epoch > LeaderEpoch::NONE && offset >= Offset::ZERO)
-            .then_some(DivergenceMark { epoch, offset })
+        (first_epoch <= last_epoch && offset >= Offset::ZERO).then_some(DivergenceMark {
+            first_epoch,
+            last_epoch,
+            offset,
+        })
     };
     names.into_iter().filter_map(parse).collect()
 }
@@ -34,9 +47,9 @@ pub(crate) fn write_all(
     directory: &Path,
     marks: &[DivergenceMark],
 ) -> io::Result<()> {
-    for DivergenceMark { epoch, offset } in marks {
+    for DivergenceMark { first_epoch, last_epoch, offset } in marks {
         files.open(
-            &directory.join(format!("{PREFIX}{epoch}.{offset}")),
+            &directory.join(format!("{PREFIX}{first_epoch}-{last_epoch}.{offset}")),
             OpenMode::CreateOrTruncate,
         )?;
     }
@@ -48,10 +61,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_name_with_a_possible_epoch_and_offset_is_a_mark() {
-        let endings = ["1000.7", "", "1", "1.", ".1", "-1.7", "1.-7", "1.7.0", "2147483648.7"];
+    fn only_a_name_with_possible_epochs_and_an_offset_is_a_mark() {
+        let endings =
+            ["5-9.7", "", "1.7", "1-1.", "-1-1.7", "2-1.7", "1-1.-7", "1-1.7.0", "1-2147483648.7"];
         let names = endings.map(|ending| format!("highwater-diverged.v1.{ending}"));
-        let mark = DivergenceMark { epoch: LeaderEpoch::new(1000), offset: Offset::new(7) };
+        let [first_epoch, last_epoch] = [5, 9].map(LeaderEpoch::new);
+        let mark = DivergenceMark { first_epoch, last_epoch, offset: Offset::new(7) };
         assert_eq!(parse_all(&names), [mark]);
     }
 }

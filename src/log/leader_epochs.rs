@@ -83,15 +83,16 @@ impl LeaderEpochCache {
 
     /// Each truncation marks the partition's epoch, which only rises.
     pub(super) fn last_divergence(&self) -> Option<Offset> {
-        let last = self.diverged.iter().max_by_key(|mark| (mark.epoch, Reverse(mark.offset)));
+        let last = self.diverged.iter().max_by_key(|mark| (mark.last_epoch, Reverse(mark.offset)));
         last.map(|mark| mark.offset)
     }
 
-    /// A mark does not count once the log has records of its epoch.
+    /// A mark does not count once the log has records of one of its epochs.
     fn diverged_at(&self, epoch: LeaderEpoch) -> Option<Offset> {
-        let marks = self.diverged.iter().filter(|mark| mark.epoch == epoch);
-        let offset = marks.map(|mark| mark.offset).min()?;
-        self.entries.iter().all(|entry| entry.epoch != epoch).then_some(offset)
+        let counts = |mark: &&DivergenceMark| {
+            mark.covers(epoch) && !self.entries.iter().any(|entry| mark.covers(entry.epoch))
+        };
+        self.diverged.iter().filter(counts).map(|mark| mark.offset).min()
     }
 
     /// Returns the largest known epoch at or below `epoch`, and its end offset (Kafka's

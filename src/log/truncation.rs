@@ -4,6 +4,7 @@
 //! crash at any step leaves a prefix of the log.
 
 use std::io;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use highwater_env::OpenMode;
@@ -60,14 +61,20 @@ impl Log {
         })
     }
 
-    /// Records that the epochs from `offset` on, up to the partition's `leader_epoch`, belong to
-    /// another history than the records that will follow. Takes effect when the log is opened
-    /// again. Blocks.
-    pub fn mark_divergence(&self, offset: Offset, leader_epoch: LeaderEpoch) -> io::Result<()> {
+    /// Records that the epochs of the records from `offset` on belong to another history than the
+    /// records that will follow. So do `own_epochs`, which may have no records any more. Takes
+    /// effect when the log is opened again. Blocks.
+    pub fn mark_divergence(
+        &self,
+        offset: Offset,
+        own_epochs: RangeInclusive<LeaderEpoch>,
+    ) -> io::Result<()> {
         let removed = self.leader_epoch_cache.truncated(offset, self.log_end_offset);
         let removed = removed.entries().iter().filter(|entry| entry.start < self.log_end_offset);
-        let epochs = removed.map(|entry| entry.epoch).chain([leader_epoch]);
-        let marks: Vec<_> = epochs.map(|epoch| DivergenceMark { epoch, offset }).collect();
+        let ranges =
+            removed.map(|entry| (entry.epoch, entry.epoch)).chain([own_epochs.into_inner()]);
+        let mark = |(first_epoch, last_epoch)| DivergenceMark { first_epoch, last_epoch, offset };
+        let marks: Vec<_> = ranges.map(mark).collect();
         divergence_mark::write_all(self.env.files.as_ref(), &self.directory, &marks)
     }
 

@@ -41,6 +41,6 @@ pub use directory_name::{
     DirectoryName, METADATA_DIRECTORY, NAME_LENGTH_MAX, deleted_name, future_name, stray_name,
 };
 pub use error::OpenDirectoryError;
-pub use log_directory::LOCK_FILE;
 pub use log_directory::{Checkpoint, LastShutdown, LogDirectory};
+pub use log_directory::{LOCK_FILE, UNFINISHED_COPY_FILE};
 pub use meta_properties::{MetaProperties, MetaPropertiesError};

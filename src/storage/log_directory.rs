@@ -21,6 +21,10 @@ use super::meta_properties::MetaProperties;
 /// Locked while a directory is open, and removed by a clean shutdown.
 pub const LOCK_FILE: &str = highwater_env::DIRECTORY_LOCK_FILE;
 
+/// An empty file that exists while `highwater mirror copy` fills a directory.
+#[doc(hidden)]
+pub const UNFINISHED_COPY_FILE: &str = "highwater-copying.v1";
+
 /// The offset checkpoint files, each of which covers all partitions of a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Checkpoint {

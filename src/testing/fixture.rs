@@ -5,7 +5,7 @@ use std::path::Path;
 
 use highwater_app::BrokerError;
 use highwater_env::{Disk, EntryKind, FileSystem, OpenMode};
-use highwater_storage::{LOCK_FILE, METADATA_DIRECTORY};
+use highwater_storage::{LOCK_FILE, METADATA_DIRECTORY, UNFINISHED_COPY_FILE};
 
 /// The name of the option in errors.
 pub(super) const OPTION: &str = "from-dir";
@@ -24,7 +24,11 @@ pub(super) fn copy(from: &Path, to: &Path) -> Result<(), BrokerError> {
     let refuse = |reason: &dyn std::fmt::Display| {
         BrokerError::setting(OPTION, format!("{}: {reason}", from.display()))
     };
-    if Disk.stat(&from.join(METADATA_DIRECTORY)).map_err(|error| refuse(&error))?.is_none() {
+    let stat = |name| Disk.stat(&from.join(name)).map_err(|error| refuse(&error));
+    if stat(UNFINISHED_COPY_FILE)?.is_some() {
+        return Err(refuse(&"`highwater mirror copy` has not finished; remove it, and copy again"));
+    }
+    if stat(METADATA_DIRECTORY)?.is_none() {
         return Err(refuse(
             &"it is not the data directory of a node, since it has no metadata log",
         ));

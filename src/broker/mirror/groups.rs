@@ -32,6 +32,35 @@ impl Destination {
         Ok(listed.map_err(CoordinatorError::from)?)
     }
 
+    /// The sorted ids of the groups whose members consume one of `topics`, and of the share groups
+    /// with members and a start offset in one of `share_topics`.
+    pub async fn consuming_groups(
+        &self,
+        topics: HashSet<TopicName>,
+        share_topics: &HashSet<TopicName>,
+    ) -> Result<Vec<String>, DestinationError> {
+        let add = |groups: &mut Vec<_>, group: ListedGroup| {
+            groups.extend((group.members > 0).then_some(group));
+        };
+        let listed = self.session().fold_groups(ListGroups::default(), Vec::new(), add).await;
+        let topics = Arc::new(topics);
+        let mut ids = Vec::new();
+        for group in listed.map_err(CoordinatorError::from)? {
+            let is_consuming = if is_share_group(&group) {
+                let offsets = self.share_offsets(&group.id).await?;
+                offsets.keys().any(|name| share_topics.contains(&name.topic))
+            } else {
+                let topics = Arc::clone(&topics);
+                let check =
+                    MirrorCommand::CheckSubscribed { group: group.id.as_str().into(), topics };
+                self.0.coordinators.mirror_call(&group.id, check).await?.is_err()
+            };
+            ids.extend(is_consuming.then_some(group.id));
+        }
+        ids.sort_unstable();
+        Ok(ids)
+    }
+
     /// Makes `offsets` the copied offsets of `group` in `topics`, unless it has members. An offset
     /// that a local client has committed stays.
     pub async fn copy_offsets(
@@ -92,7 +121,7 @@ impl Destination {
         reset: ShareReset,
     ) -> Result<(), DestinationError> {
         let add = |groups: &mut Vec<_>, group: ListedGroup| {
-            groups.extend(group.group_type.eq_ignore_ascii_case("share").then_some(group.id));
+            groups.extend(is_share_group(&group).then_some(group.id));
         };
         let listed = self.session().fold_groups(ListGroups::default(), Vec::new(), add).await;
         let topics: HashMap<_, _> = topics.iter().map(|topic| (&topic.name, topic)).collect();
@@ -125,4 +154,8 @@ impl Destination {
             Err(error) => Err(error.into()),
         }
     }
+}
+
+fn is_share_group(group: &ListedGroup) -> bool {
+    group.group_type.eq_ignore_ascii_case("share")
 }

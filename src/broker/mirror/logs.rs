@@ -60,6 +60,16 @@ impl LocalLog {
         self.0.as_ref()?.cleaning().cleaned_to()
     }
 
+    /// Lets the local cleaner compact the records below `offset`. Until then, it leaves a log of a
+    /// read-only topic alone.
+    pub fn allow_cleaning_to(&self, offset: Offset) {
+        if let Some(partition) = &self.0
+            && partition.cleaning().confirm_to(offset)
+        {
+            partition.request_cleaning_check();
+        }
+    }
+
     /// The largest epoch with records at or below `epoch`, and its end offset.
     pub fn end_of_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
         self.0.as_ref()?.offsets().view.end_of_epoch(epoch)
@@ -150,9 +160,7 @@ impl Destination {
     ) -> Result<(), DestinationError> {
         let Some(partition) = log.0 else { return Ok(()) };
         let _requests = self.0.moves.lock_requests();
-        if self.0.moves.of(&partition.name()).is_some() {
-            return Err(io::Error::other("it is being moved to another log directory").into());
-        }
+        self.check_not_moving(&partition)?;
         let raised = [(partition.topic().id, partition.index(), leader_epoch)];
         self.0.metadata.raise_leader_epochs(&raised)?;
         let truncated = self.0.partitions.truncate(&partition, end, leader_epoch);
@@ -162,11 +170,17 @@ impl Destination {
     }
 
     /// Lets consumers that have read beyond `offset` find out that the source has other records
-    /// there, and makes the others wait until the log has reached it again. [`Self::truncate`] must
-    /// follow.
-    pub fn mark_divergence(&self, log: &LocalLog, offset: Offset) -> Result<(), DestinationError> {
+    /// there, and makes the others wait until the log has reached it again. The leader epochs from
+    /// `own_from` on are not the source's. [`Self::truncate`] must follow.
+    pub fn mark_divergence(
+        &self,
+        log: &LocalLog,
+        offset: Offset,
+        own_from: LeaderEpoch,
+    ) -> Result<(), DestinationError> {
         let Some(partition) = &log.0 else { return Ok(()) };
-        Ok(partition.lock().log.mark_divergence(offset, partition.leader_epoch())?)
+        let current = partition.leader_epoch();
+        Ok(partition.lock().log.mark_divergence(offset, own_from.min(current)..=current)?)
     }
 
     /// Gives up the records that a log which is being copied anew does not have again.
@@ -179,18 +193,29 @@ impl Destination {
     pub fn skip_empty_start(&self, log: &LocalLog) {
         let offsets = log.offsets();
         let has_no_batch = |offset| matches!(log.with_batch(offset, |_| ()), Ok(None));
-        if let Some(partition) = &log.0
-            && has_no_batch(offsets.end.plus(-1))
-            && has_no_batch(offsets.start)
-        {
+        let Some(partition) = &log.0 else { return };
+        // Compaction leaves empty segments too, and their offsets are valid positions.
+        let is_compacted = partition.topic().policy().settings.cleanup_policy.compact;
+        if has_no_batch(offsets.end.plus(-1)) && has_no_batch(offsets.start) {
             partition.follow_log_start(offsets.end);
+        } else if !is_compacted && log.cleaned_to().is_none() {
+            let first_used = partition.lock().log.first_used_base_offset();
+            partition.follow_log_start(first_used);
         }
     }
 
     /// Fails if [`Self::truncate`] cannot remove these batches.
     pub fn check_truncation(&self, log: &LocalLog, end: Offset) -> Result<(), DestinationError> {
-        let planned = log.0.as_ref().map(|partition| partition.lock().log.plan_truncation(end));
-        Ok(planned.transpose().map(drop)?)
+        let Some(partition) = &log.0 else { return Ok(()) };
+        self.check_not_moving(partition)?;
+        Ok(partition.lock().log.plan_truncation(end).map(drop)?)
+    }
+
+    fn check_not_moving(&self, partition: &Partition) -> io::Result<()> {
+        match self.0.moves.of(&partition.name()) {
+            Some(_) => Err(io::Error::other("it is being moved to another log directory")),
+            None => Ok(()),
+        }
     }
 
     /// Appends an abort marker for each open transaction.

@@ -20,6 +20,7 @@ use std::sync::Arc;
 
 use highwater_config::mirror::MirroredTopic;
 use highwater_config::{BrokerSettings, Overrides};
+pub use highwater_coordinator::forwarding::listings::ListedTransaction;
 use highwater_env::{ByteBudget, Env, Pool, Shutdown};
 use highwater_metadata::{ChangeError, ConfigChange, ConfigResource, Image, MetadataError, Topic};
 use highwater_observe::Health;
@@ -58,7 +59,7 @@ pub enum DestinationError {
     Coordinator(#[from] CoordinatorError),
     #[error("the local group coordinator refused the offsets: {}", .0.text())]
     Offsets(ErrorCode),
-    #[error("the local coordinator refused to abort the transaction {0}")]
+    #[error("the transaction {0} has changed while it was being aborted; run the command again")]
     Transaction(String),
     #[error(transparent)]
     ShareGroup(#[from] ShareGroupRequestError),

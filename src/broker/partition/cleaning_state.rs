@@ -12,6 +12,8 @@ pub struct CleaningState {
     cleaning_lock: Mutex<()>,
     /// The first dirty offset, or -1 if the log has never been cleaned.
     cleaned_to: AtomicI64,
+    /// In a read-only topic, the source is known to compact the records below this offset too.
+    confirmed_to: AtomicI64,
     /// A check is scheduled or queued, so further changes need not schedule another.
     is_pending: AtomicBool,
     /// The cleaner needs another check when the last stable offset or the synced offset advances.
@@ -27,6 +29,7 @@ impl CleaningState {
         Self {
             cleaning_lock: Mutex::new(()),
             cleaned_to: AtomicI64::new(cleaned_to.unwrap_or(Offset::NONE).get()),
+            confirmed_to: AtomicI64::new(0),
             is_pending: AtomicBool::new(false),
             rechecks_on_advance: AtomicBool::new(false),
             next_check: AtomicI64::new(i64::MIN),
@@ -53,6 +56,16 @@ impl CleaningState {
 
     pub(crate) fn set_cleaned_to(&self, offset: Offset) {
         self.cleaned_to.store(offset.get(), Ordering::Release);
+    }
+
+    pub(crate) fn confirmed_to(&self) -> Offset {
+        Offset::new(self.confirmed_to.load(Ordering::Acquire))
+    }
+
+    /// Returns true if the caller must request a check.
+    pub(crate) fn confirm_to(&self, offset: Offset) -> bool {
+        self.confirmed_to.swap(offset.get(), Ordering::AcqRel) < offset.get()
+            && self.take_recheck_on_advance()
     }
 
     /// Marks a check as pending. Returns true if the caller must schedule it.

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use highwater_log::Truncation;
+use highwater_log::tiering::delete_unknown_topics;
+use highwater_observe::warn;
 use highwater_storage::journal::CheckpointScope;
 use highwater_types::{LeaderEpoch, Offset, TopicId};
 
@@ -21,8 +23,14 @@ impl PartitionRegistry {
         let image = self.metadata.image();
         let mut ids = ids.to_vec();
         ids.retain(|id| image.topic_by_id(*id).is_none());
+        let has_removed = ids.iter().any(|id| image.removed_topics.contains(id));
+        if let Some(storage) = self.remote_storage().filter(|_| has_removed)
+            && let Err(error) = delete_unknown_topics(storage, |id| !ids.contains(&id))
+        {
+            warn!(%error, "cannot delete the objects of a deleted topic before it is mirrored again; they are kept until its next deletion");
+        }
         for directory in self.directories().iter().filter(|directory| !directory.is_offline()) {
-            if ids.iter().any(|id| image.removed_topics.contains(id)) {
+            if has_removed {
                 self.checkpoint_journal(directory, CheckpointScope::Everything)?;
             }
             self.purge_checkpoints(directory)?;

@@ -7,8 +7,9 @@ use std::sync::Arc;
 
 use clap::Args;
 use highwater_app::{self as app, Blueprint, Preflight};
-use highwater_env::{EntryKind, Env, FileSystem};
+use highwater_env::{EntryKind, Env, FileSystem, write_atomically};
 use highwater_mirror::{CopyFrom, CopyProgress, MirrorConfig};
+use highwater_storage::UNFINISHED_COPY_FILE;
 use highwater_types::Offset;
 
 use super::refusal;
@@ -69,6 +70,8 @@ pub(super) fn run(arguments: &CopyArguments, out: &mut dyn Write) -> Result<(), 
     let mut signals = runtime.block_on(async { Signals::new() })?;
     let preflight = Preflight::read(&env, settings).map_err(failed)?;
     let broker = runtime.block_on(app::open_checked(env.clone(), preflight)).map_err(failed)?;
+    let mark = data_dir.join(UNFINISHED_COPY_FILE);
+    write_atomically(env.files.as_ref(), &mark, &[])?;
     let _context = runtime.enter();
     let mut display = Display::default();
     let show = &mut |progress| display.show(progress);
@@ -79,6 +82,8 @@ pub(super) fn run(arguments: &CopyArguments, out: &mut dyn Write) -> Result<(), 
         copied.map_err(|reasons| refusal(&reasons)).and_then(|notes| closed.map(|()| notes));
     // An incomplete copy is of no use, and would be in the way of the next attempt.
     let notes = notes.inspect_err(|_| drop(remove_contents(env.files.as_ref(), data_dir)))?;
+    env.files.remove_file(&mark)?;
+    env.files.sync_dir(data_dir)?;
     let CopyProgress { topics, total, bytes, .. } = display.finish();
     let topics = format_count(topics as u64, "topic");
     let size = format_size(i64::try_from(bytes).unwrap_or(i64::MAX));

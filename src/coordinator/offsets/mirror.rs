@@ -16,7 +16,7 @@ use super::delete::tombstone;
 use super::{bulk_delete, commit, commit_size};
 use crate::GroupId;
 use crate::group_state::offsets::committed::CommittedOffset;
-use crate::group_state::{GroupTurn, Groups, with_group};
+use crate::group_state::{GroupKind, GroupTurn, Groups, with_group};
 use crate::records::{GroupRecord, OffsetCommitValue};
 
 #[derive(Clone, Debug)]
@@ -29,6 +29,8 @@ pub enum MirrorCommand {
     Restamp { timestamp: Timestamp, ends: Arc<HashMap<TopicName, Vec<Offset>>> },
     /// Gets UNSTABLE_OFFSET_COMMIT if the open transaction of `producer` has offsets in `topics`.
     CheckPending { producer: ProducerId, topics: Arc<HashSet<TopicName>> },
+    /// Gets GROUP_SUBSCRIBED_TO_TOPIC if a member of the group subscribes to one of `topics`.
+    CheckSubscribed { group: GroupId, topics: Arc<HashSet<TopicName>> },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,6 +61,13 @@ pub(crate) fn run(
             let is_pending =
                 turn.hard().offsets.pending().topics_of(*producer).any(|at| topics.contains(at));
             if is_pending { Err(ErrorCode::UnstableOffsetCommit) } else { Ok(()) }
+        }
+        MirrorCommand::CheckSubscribed { group, topics } => {
+            let is_subscribed =
+                GroupKind::of(shard, turn.hard(), group.as_str()).is_some_and(|kind| {
+                    topics.iter().any(|topic| kind.is_subscribed(shard, turn.hard(), group, topic))
+                });
+            if is_subscribed { Err(ErrorCode::GroupSubscribedToTopic) } else { Ok(()) }
         }
     }
 }

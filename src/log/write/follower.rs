@@ -150,6 +150,13 @@ impl Log {
         Ok(())
     }
 
+    /// The base offset of the first segment that has any batch, or else of the last one.
+    pub fn first_used_base_offset(&self) -> Offset {
+        let mut segments = self.segments.iter_from(self.log_start_offset);
+        let used = segments.find(|(number, _)| self.view.segment_len(*number) > 0);
+        used.map_or(self.active_base_offset(), |(_, segment)| segment.base_offset)
+    }
+
     /// Describes the first damage that recovery or a read has found.
     pub fn known_damage(&self) -> Option<String> {
         let lost = self.lost_start().map(|lost| format!("the offsets below {} are lost", lost.end));

@@ -18,6 +18,11 @@ use crate::status::{Part, indexes};
 /// An old primary that is restarted must not reach the same leader epoch with other records.
 const EPOCH_STEP: i32 = 1_000;
 
+/// Separates the leader epochs that a source may reach from those after a promotion.
+pub(super) fn first_own_epoch(source: LeaderEpoch) -> LeaderEpoch {
+    LeaderEpoch::new(source.get().saturating_add(EPOCH_STEP / 2))
+}
+
 pub(super) async fn promote(
     context: &Context,
     topics: &[TopicName],
@@ -101,7 +106,9 @@ pub(super) fn raise_epoch_min(
     epochs: impl Iterator<Item = LeaderEpoch>,
 ) -> Result<(), Problem> {
     let Some(highest) = epochs.max() else { return Ok(()) };
-    let above = LeaderEpoch::new(highest.get().saturating_add(EPOCH_STEP)).min(FOLLOWED_EPOCH_MAX);
+    // The other half is left for promotions, after which another node must be able to follow.
+    let most = FOLLOWED_EPOCH_MAX.get() / 2;
+    let above = LeaderEpoch::new(highest.get().saturating_add(EPOCH_STEP).min(most));
     let least = epoch_min(destination.configs().layers()).max(above);
     Ok(destination.change_configs(&[ConfigResource::ClusterDefault], |_, overrides| {
         overrides.insert(EPOCH_MIN.to_owned(), least.to_string());

@@ -134,11 +134,18 @@ impl Fetcher<'_> {
         if is_too_far_behind != Some(true) || batches.end_of_gaps(local.end).is_none() {
             return Ok(());
         }
+        let remedy = match self.with_status(name, |partition| partition.bounds.is_some()) {
+            Some(true) => "or list it in topic.properties.exclude, and copy again".to_owned(),
+            _ => format!(
+                "`highwater mirror start --truncate --topics {}` copies the topic anew",
+                name.topic
+            ),
+        };
         let reason = format!(
             "{name} is further behind than delete.retention.ms ({tombstone_ms}), and the source has \
              compacted offsets from {} on, so tombstones may be missing; raise that config if a \
-             copy takes longer; `highwater mirror start --truncate --topics {}` copies the topic anew",
-            local.end, name.topic
+             copy takes longer; {remedy}",
+            local.end
         );
         Err(Setback::Fail(Failure { reason, needs_new_copy: true }))
     }

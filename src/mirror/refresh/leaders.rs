@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use highwater_broker::mirror::Destination;
 use highwater_config::mirror::{MirrorState, MirroredTopic, epoch_min};
 use highwater_config::{Delivery, TopicSettings};
 use highwater_kafka_client::{Client, ClientError, ClusterDescription, TopicDescription, Topics};
@@ -10,7 +11,7 @@ use highwater_log::FOLLOWED_EPOCH_MAX;
 use highwater_metadata::{ConfigResource, Topic};
 use highwater_observe::MirrorErrorCause as Cause;
 use highwater_types::error_code::ErrorCode;
-use highwater_types::{LeaderEpoch, PartitionIndex, TopicId, TopicName};
+use highwater_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName};
 
 use super::{Refresher, epoch_covering};
 use crate::context::{Failure, mirrored_topics};
@@ -134,7 +135,7 @@ impl Refresher<'_> {
                 let problem = Problem::from(error).during("cannot add the source's new partitions");
                 status.problems.insert(Part::Topic(name.clone()), problem);
             } else if self.is_admitted && (is_bounded || !self.is_copy || previous.is_some()) {
-                epochs.extend(epochs_to_raise(local, source, new_min));
+                epochs.extend(epochs_to_raise(&context.destination, local, source, new_min));
                 source.following = Some(self.following(local, &state, source, previous));
             }
         }
@@ -274,9 +275,11 @@ fn updated(known: Option<SourceTopic>, described: &TopicDescription) -> SourceTo
     topic
 }
 
-/// A Java consumer whose committed epoch exceeds the partition's reads nothing. A new partition
-/// starts at `new_min`, since it may have had a higher epoch before its topic was deleted.
+/// A Java consumer whose committed epoch exceeds the partition's reads nothing. A partition
+/// without records may be new, and have had a higher epoch before its topic was deleted, so it gets
+/// `new_min`.
 fn epochs_to_raise<'a>(
+    destination: &'a Destination,
     local: &'a Topic,
     source: &'a SourceTopic,
     new_min: LeaderEpoch,
@@ -284,7 +287,9 @@ fn epochs_to_raise<'a>(
     const FIRST: LeaderEpoch = LeaderEpoch::new(0);
     indexes(source.partitions.len()).zip(&source.partitions).filter_map(move |(index, source)| {
         let epoch = local.partition(index).map_or(FIRST, |state| state.leader_epoch);
-        let least = source.leader_epoch.max(if epoch == FIRST { new_min } else { FIRST });
+        let is_empty = || matches!(destination.high_watermark(local, index), Ok(Offset::ZERO));
+        let least =
+            source.leader_epoch.max(if epoch < new_min && is_empty() { new_min } else { FIRST });
         (epoch < least).then(|| (local.id, index, epoch_covering(least)))
     })
 }

@@ -1,10 +1,13 @@
 //! A fetcher tells from a topic's configs whether the source may have removed a tombstone that the
 //! log lacks. The source may have changed those configs after the removal.
 
+use std::collections::HashMap;
+
 use highwater_config::{Overrides, TopicSettings};
 use highwater_metadata::ConfigResource;
 use highwater_types::TopicName;
 
+use super::Refresher;
 use super::configs::is_copied;
 use crate::context::{Context, Failure};
 use crate::problem::Problem;
@@ -12,38 +15,60 @@ use crate::status::{CatchUp, indexes};
 
 const RETENTION: &str = "delete.retention.ms";
 
-/// Precedes the copying of the source's overrides, `new`. While a log is behind, a longer retention
-/// of tombstones has to wait. The end of compaction cannot, since the local cleaner would go on, so
-/// it fails a topic that is too far behind.
-pub(super) fn guard(
-    context: &Context,
-    name: &TopicName,
-    new: &mut Overrides,
-) -> Result<(), Problem> {
-    let destination = &context.destination;
-    let excluded = &context.config().expect("there is a source").excluded_configs;
-    let old = destination.image().overrides(&ConfigResource::Topic(name.clone()));
-    let defaults = destination.configs();
-    let [before, after] = [&*old, &*new].map(|all| TopicSettings::resolve(defaults.layers(), all));
-    let retention_ms = before.delete_retention_ms;
-    let ends_compaction = !after.cleanup_policy.compact && is_copied("cleanup.policy", excluded);
-    if !before.cleanup_policy.compact
-        || (!ends_compaction && after.delete_retention_ms <= retention_ms)
-    {
-        return Ok(());
+impl Refresher<'_> {
+    /// Precedes the copying of the source's overrides. While a log is behind, a longer retention of
+    /// tombstones has to wait. The end of compaction cannot, since the local cleaner would go on
+    /// after a failover, so it fails a topic that is too far behind.
+    pub(super) async fn guard_tombstones(
+        &mut self,
+        described: &mut HashMap<TopicName, Overrides>,
+    ) -> Result<(), Problem> {
+        let context = self.context;
+        let excluded = &context.config().expect("there is a source").excluded_configs;
+        let defaults = context.destination.configs();
+        for (name, new) in described {
+            let old = context.destination.image().overrides(&ConfigResource::Topic(name.clone()));
+            let [before, after] =
+                [&*old, &*new].map(|all| TopicSettings::resolve(defaults.layers(), all));
+            if !before.cleanup_policy.compact {
+                continue;
+            }
+            let retention_ms = before.delete_retention_ms;
+            if !after.cleanup_policy.compact && is_copied("cleanup.policy", excluded) {
+                self.fail_if_too_far_behind(name, retention_ms).await?;
+            } else if after.delete_retention_ms > retention_ms
+                && furthest_behind(context, name).is_some()
+            {
+                new.insert(RETENTION.to_owned(), retention_ms.to_string());
+            }
+        }
+        Ok(())
     }
-    let Some(behind) = furthest_behind(context, name) else { return Ok(()) };
-    if !ends_compaction {
-        new.insert(RETENTION.to_owned(), retention_ms.to_string());
-    } else if behind.is_too_far_behind(context.wall(), retention_ms) {
+
+    async fn fail_if_too_far_behind(
+        &mut self,
+        name: &TopicName,
+        retention_ms: i64,
+    ) -> Result<(), Problem> {
+        let context = self.context;
+        let is_too_far_behind = || {
+            furthest_behind(context, name)
+                .is_some_and(|behind| behind.is_too_far_behind(context.wall(), retention_ms))
+        };
+        if is_too_far_behind() {
+            // Without a high watermark, even a complete log counts as behind.
+            self.read_watermarks(std::slice::from_ref(name)).await?;
+        }
+        if !is_too_far_behind() {
+            return Ok(());
+        }
         let reason = format!(
             "the source has stopped compacting the topic while it was further behind than \
              {RETENTION}, so tombstones may be missing; `highwater mirror start --truncate \
              --topics {name}` copies it anew"
         );
-        context.fail_topic(name, &Failure { reason, needs_new_copy: true })?;
+        context.fail_topic(name, &Failure { reason, needs_new_copy: true })
     }
-    Ok(())
 }
 
 /// Of the logs that have records, and may lack some of the source's.

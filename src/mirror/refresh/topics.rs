@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use highwater_broker::mirror::LocalLog;
 use highwater_broker::topics::TopicSpec;
 use highwater_config::mirror::{MirrorState, MirroredTopic};
 use highwater_config::{Overrides, validate_topic_overrides};
@@ -10,13 +11,13 @@ use highwater_kafka_client::{
 };
 use highwater_metadata::ConfigResource;
 use highwater_observe::{info, warn};
-use highwater_types::TopicName;
+use highwater_types::{Offset, TopicName};
 
+use super::Refresher;
 use super::configs::{self, CopiedConfigs};
-use super::{Refresher, tombstones};
 use crate::patterns::Patterns;
 use crate::problem::Problem;
-use crate::status::Part;
+use crate::status::{Part, indexes};
 
 /// The resources of one DescribeConfigs request, and the topics of one metadata change.
 const RESOURCES_MAX: usize = 100;
@@ -57,10 +58,36 @@ impl Refresher<'_> {
             self.create_topics(described)?;
         }
         for names in existing.chunks(RESOURCES_MAX) {
-            let described = self.describe_topics(names).await?;
+            // The source may have ended compaction for any record that arrives after its response.
+            let mut ends = self.compacted_log_ends(names);
+            let mut described = self.describe_topics(names).await?;
+            self.guard_tombstones(&mut described).await?;
+            ends.retain(|(name, ..)| described.contains_key(*name));
             self.update_topics(described)?;
+            ends.iter().for_each(|(_, log, end)| log.allow_cleaning_to(*end));
         }
         Ok(())
+    }
+
+    fn compacted_log_ends<'a>(
+        &self,
+        names: &'a [TopicName],
+    ) -> Vec<(&'a TopicName, LocalLog, Offset)> {
+        let status = self.context.status.borrow();
+        let mut ends = Vec::new();
+        for (name, source) in names.iter().filter_map(|name| Some((name, status.topics.get(name)?)))
+        {
+            let following = source.following.as_ref();
+            let Some(topic) = following.filter(|topic| topic.tombstone_ms.is_some()) else {
+                continue;
+            };
+            let open = |index| self.context.destination.log(topic.local_id, index).ok();
+            for log in indexes(source.partitions.len()).filter_map(open) {
+                let end = log.offsets().end;
+                ends.push((name, log, end));
+            }
+        }
+        ends
     }
 
     /// Returns the topics that are missing here, and the mirrored ones that are in `scope`.
@@ -210,9 +237,6 @@ impl Refresher<'_> {
 
     fn update_topics(&self, mut described: HashMap<TopicName, Overrides>) -> Result<(), Problem> {
         let excluded = &self.context.config().expect("there is a source").excluded_configs;
-        for (name, overrides) in &mut described {
-            tombstones::guard(self.context, name, overrides)?;
-        }
         let resources: Vec<_> = described.keys().cloned().map(ConfigResource::Topic).collect();
         Ok(self.context.destination.change_configs(&resources, |resource, overrides| {
             let ConfigResource::Topic(name) = resource else { return };

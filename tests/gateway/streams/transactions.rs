@@ -305,3 +305,21 @@ fn only_the_owner_acts_on_a_transaction_and_only_within_its_rights() {
     assert_eq!(status(&pat, "a").ok()["state"], "open");
     abort(&admin).ok();
 }
+
+#[test]
+fn a_half_message_in_a_topic_that_is_mirrored_again_is_rolled_back() {
+    let source = TestBroker::builder().topic("m", 1).start().unwrap();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, format!("bootstrap.servers={}", source.bootstrap_servers())).unwrap();
+    let (broker, client) = start(&[("highwater.mirror.config", file.path().to_str().unwrap())]);
+    let mirror = |words: &[&str]| {
+        let broker = ["--broker", broker.bootstrap_servers()];
+        crate::process::run_command(&[&["mirror"], words, &broker].concat(), "")
+    };
+    mirror(&["stop"]);
+    let records = json!([{ "topic": "m", "value": 1 }, { "topic": "t", "value": 2 }]);
+    post(&client, "half-messages", json!({ "id": "h", "records": records })).ok();
+    mirror(&["start", "--truncate"]);
+    assert_eq!(status(&client, "h").ok()["state"], "rolled_back");
+    assert_eq!(committed(&client), json!([]));
+}

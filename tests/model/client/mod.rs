@@ -7,7 +7,7 @@ pub mod data;
 pub mod http;
 pub mod messages;
 pub mod quotas;
-mod share_offsets;
+pub mod share_offsets;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::TopicName;

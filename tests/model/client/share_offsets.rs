@@ -12,7 +12,7 @@ use super::{Reply, TopicPartition, check, text, topic_name};
 use crate::cluster::Recipient;
 use crate::node::Node;
 
-pub(super) fn alter(node: &mut Node, group: &str, at: TopicPartition, offset: i64) -> Reply<()> {
+pub fn alter(node: &mut Node, group: &str, at: TopicPartition, offset: i64) -> Reply<()> {
     let partition = AlterShareGroupOffsetsRequestPartition::default()
         .with_partition_index(at.index)
         .with_start_offset(offset);
@@ -28,12 +28,7 @@ pub(super) fn alter(node: &mut Node, group: &str, at: TopicPartition, offset: i6
 }
 
 /// The start offset of each of the first `count` partitions; -1 where there is none.
-pub(super) fn describe(
-    node: &mut Node,
-    group: &str,
-    topic: &str,
-    count: usize,
-) -> Reply<Vec<Reply<i64>>> {
+pub fn describe(node: &mut Node, group: &str, topic: &str, count: usize) -> Reply<Vec<Reply<i64>>> {
     let topic = DescribeShareGroupOffsetsRequestTopic::default()
         .with_topic_name(topic_name(topic))
         .with_partitions((0..count as i32).collect());

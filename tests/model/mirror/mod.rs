@@ -4,6 +4,7 @@
 //! The primary syncs what it acknowledges, so it keeps one history. A failover cuts that history at
 //! the ends of the standby's logs.
 
+mod drill;
 mod oracles;
 mod side;
 mod writes;
@@ -41,7 +42,7 @@ enum Step {
     Audit,
     Switch(Switch),
     /// The standby is promoted, takes records of its own, and then mirrors again.
-    Drill,
+    Drill(drill::Change),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -112,8 +113,8 @@ impl Pair {
     fn draw(&self) -> Step {
         let role = [Role::Primary, Role::Standby, Role::Standby][self.below(3)];
         match self.below(60) {
-            0..37 => Step::Write(writes::Write::draw(&self.random)),
-            37 => Step::Drill,
+            0..36 => Step::Write(writes::Write::draw(&self.random)),
+            36 | 37 => Step::Drill(drill::Change::ALL[self.below(drill::Change::ALL.len())]),
             38..44 => Step::AdvanceClock([500, 5_000, 60_000][self.below(3)]),
             44..46 => Step::Disconnect,
             46 => Step::Restart(role, Shutdown::Clean),
@@ -143,7 +144,7 @@ impl Pair {
             }
             Step::Audit => self.audit(),
             Step::Switch(switch) => self.switch(switch),
-            Step::Drill => self.drill(),
+            Step::Drill(change) => self.drill(change),
         }
     }
 
@@ -219,20 +220,6 @@ impl Pair {
         }
         self.run_with_crashes("start --truncate");
         trace::cover(if switch == Switch::Cutover { "cutovers" } else { "failovers" });
-    }
-
-    /// A consumer that has read the standby's own records must learn where they were replaced.
-    fn drill(&mut self) {
-        self.heal(Role::Standby);
-        self.heal(Role::Primary);
-        self.run_with_crashes("stop --force");
-        let (epoch, offset) = writes::produce_unrecorded(&mut self.standby.node);
-        self.write(writes::Write::Produce(PLAIN));
-        self.primary.connect();
-        self.run_with_crashes("start --truncate");
-        self.audit();
-        self.check_divergence(epoch, offset);
-        trace::cover("failovers that were undone");
     }
 
     /// Repeats a command on the standby until no crash has interrupted it.

@@ -143,18 +143,6 @@ impl Pair {
         );
     }
 
-    /// The standby had a record of its own at `offset`, which it has removed.
-    pub(super) fn check_divergence(&mut self, epoch: i32, offset: i64) {
-        let node = &mut self.standby.node;
-        let start = poll(|| data::list_offset(node, PLAIN, EARLIEST, Isolation::ReadUncommitted));
-        let end = poll(|| data::end_of_epoch(node, PLAIN, epoch));
-        // A consumer whose position is not above the log start offset has nothing to skip.
-        assert!(
-            offset < start || (0..=offset).contains(&end),
-            "epoch {epoch} ends at {end}, not {offset}"
-        );
-    }
-
     pub(super) fn await_equality(&mut self) {
         poll(|| {
             let difference =

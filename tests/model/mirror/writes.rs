@@ -194,11 +194,3 @@ fn template(producer: Producer) -> BatchTemplate {
         ..BatchTemplate::default()
     }
 }
-
-/// Appends a record to [`PLAIN`] that is no part of the history. Returns its epoch and offset.
-pub(super) fn produce_unrecorded(node: &mut Node) -> (i32, i64) {
-    let message = Message { timestamp: node.now_ms(), ..Message::new("unrecorded") };
-    let batch = bytes::Bytes::from(encode(&[message], BatchTemplate::default()));
-    let offset = poll(|| data::produce(node, PLAIN, batch.clone(), Acks::All, None));
-    (poll(|| data::leader_epoch(node, PLAIN)), offset)
-}

@@ -327,3 +327,39 @@ fn a_deleted_topic_can_be_mirrored_again_with_its_id() {
         assert_eq!(mirror.values("t"), ["a"]);
     }
 }
+
+#[cfg(feature = "store")]
+#[test]
+fn a_tiered_topic_that_returns_with_its_id_leaves_no_objects_behind() {
+    let source = Node::start(&[]);
+    source.run("topic create t --set internal.segment.bytes=100");
+    for value in ["a", "b"] {
+        source.produce("t", &[value]);
+    }
+    let store = tempfile::TempDir::new().unwrap();
+    let url = format!("file://{}", store.path().display());
+    let mirror = Node::mirror_of(source.bootstrap_servers(), "", &[("highwater.store", &url)]);
+    mirror.run("mirror stop");
+    mirror.run("topic alter t --set remote.storage.enable=true");
+    let id = mirror.internals().unwrap().metadata.image().topic("t").unwrap().id;
+    let folder = store.path().join(format!("log/{id}/0"));
+    let objects = || folder.read_dir().map_or(0, Iterator::count);
+    wait_for(objects, |count| *count > 0);
+    mirror.restart().unwrap();
+    mirror.run("topic delete t");
+    mirror.run("mirror start");
+    assert_eq!(objects(), 0);
+    mirror.await_copy_of(&source);
+}
+
+#[test]
+fn the_highest_least_epoch_leaves_a_way_back() {
+    let source = Node::with_topic();
+    let highest = [("highwater.mirror.epoch.min", "536870912")];
+    let standby = Node::mirror_of(source.bootstrap_servers(), "", &highest);
+    standby.run("mirror stop");
+    standby.produce("t", &["a"]);
+    let source = source.restart_as_mirror_of(Some(&standby));
+    source.run("mirror start");
+    source.await_end("t", 1);
+}

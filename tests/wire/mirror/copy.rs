@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use highwater::cli::CommandError;
-use highwater::testing::TestBroker;
+use highwater::testing::{Fault, TestBroker};
 use tempfile::TempDir;
 
 use super::contents::{Contents, commits, list_offset};
@@ -124,4 +124,20 @@ fn a_test_broker_refuses_a_directory_that_is_in_use_or_of_no_node() {
         let error = TestBroker::builder().from_dir(directory).start().unwrap_err().to_string();
         assert!(error.contains(cause), "{error}");
     }
+}
+
+#[test]
+fn a_test_broker_refuses_a_copy_that_has_not_finished() {
+    let source = Node::with_topic();
+    source.produce("t", &["a"]);
+    let held = source.inject(Fault::delay(TIMEOUT).api("Fetch")).unwrap();
+    let directory = TempDir::new().unwrap();
+    let start = || TestBroker::builder().from_dir(directory.path()).start();
+    std::thread::scope(|scope| {
+        scope.spawn(|| copy(&source, "", &directory).unwrap());
+        wait_for(|| source.fault(held).unwrap().fired, |fired| *fired > 0);
+        assert!(start().unwrap_err().to_string().contains("copy` has not finished"));
+        source.clear_faults();
+    });
+    start().unwrap();
 }

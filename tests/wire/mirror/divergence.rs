@@ -189,11 +189,13 @@ fn a_consumer_learns_where_the_records_of_a_promoted_standby_were_replaced() {
         let written = mirror.leader_epoch("t");
         mirror.crash_and_restart();
         let unwritten = mirror.leader_epoch("t");
+        mirror.crash_and_restart();
+        let last = mirror.leader_epoch("t");
         source.produce("t", &["c", "d"]);
         mirror.run("mirror start --truncate");
         for _ in 0..2 {
             mirror.await_copy_of(&source);
-            for epoch in [written, unwritten] {
+            for epoch in [written, unwritten, last] {
                 assert_eq!(epoch_end(&mut mirror.connect(), "t", 0, epoch), (0, 2));
             }
             assert_eq!(epoch_end(&mut mirror.connect(), "t", 0, 0), (0, 4));

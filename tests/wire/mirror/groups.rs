@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use highwater::testing::{ErrorCode, Fault};
+use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ShareGroupHeartbeatRequest};
 
 use super::contents::Commit;
 use super::node::{Node, wait_for};
-use crate::support::group_requests::{commit_request, join_request, offsets_with};
+use crate::support::group_requests::{commit_request, join_request, offsets_with, text};
 use crate::support::share::start_at;
 
 fn source_with_records() -> Node {
@@ -259,4 +260,61 @@ fn a_group_that_the_source_deletes_after_a_start_is_deleted_too() {
     await_refresh(&source, &mirror);
     source.run("group delete g");
     wait_for(|| mirror.committed("g", "t"), Option::is_none);
+}
+
+#[test]
+fn local_groups_go_back_in_an_empty_log_only_on_request() {
+    let source = source_with_records();
+    let mirror = source.mirror();
+    mirror.run("mirror stop");
+    mirror.commit("local", "t", (3, -1, ""));
+    mirror.run("topic trim t --before end --execute");
+    let rewind = "local groups go back to offset 0";
+    mirror.assert_refuses("mirror start", &[rewind, "--truncate"]);
+    assert_eq!(mirror.committed("local", "t").unwrap().offset, 3);
+    assert!(mirror.run("mirror start --truncate").contains(rewind));
+}
+
+#[test]
+fn start_refuses_while_consumers_run_that_would_skip_records() {
+    let source = source_with_records();
+    let mirror = source.mirror();
+    mirror.run("mirror stop");
+    start_queue_at(&mirror, 3);
+    let mut members = mirror.connect();
+    let mut queue_member = ShareGroupHeartbeatRequest::default()
+        .with_group_id(text("q").into())
+        .with_member_id(text("member"))
+        .with_subscribed_topic_names(Some(vec![text("t").into()]));
+    assert_eq!(members.call(1, &queue_member).unwrap().error_code, 0);
+    let group_member = |group: &str, topic: &str| {
+        ConsumerGroupHeartbeatRequest::default()
+            .with_group_id(text(group).into())
+            .with_member_id(text("member"))
+            .with_rebalance_timeout_ms(600_000)
+            .with_subscribed_topic_names(Some(vec![text(topic).into()]))
+            .with_topic_partitions(Some(Vec::new()))
+    };
+    for (group, topic) in [("g", "t"), ("unrelated", "other")] {
+        assert_eq!(members.call(1, &group_member(group, topic)).unwrap().error_code, 0);
+    }
+    let refused = || {
+        let error = mirror.try_run("mirror start --truncate").unwrap_err().to_string();
+        ["g", "q", "unrelated"]
+            .map(|group| error.contains(&format!("group {group}: it would skip")))
+    };
+    // The members of a consumer group detect a truncation, but no replacement.
+    mirror.produce("t", &["own"]);
+    assert_eq!(refused(), [false, true, false]);
+    mirror.run("topic add-partitions t --total 2");
+    assert_eq!(refused(), [true, true, false]);
+    assert_eq!(mirror.row("t")["state"], "STOPPED");
+    queue_member.member_epoch = -1;
+    assert_eq!(members.call(1, &queue_member).unwrap().error_code, 0);
+    assert_eq!(
+        members.call(1, &group_member("g", "t").with_member_epoch(-1)).unwrap().error_code,
+        0
+    );
+    mirror.run("mirror start --truncate");
+    mirror.await_end("t", 3);
 }

@@ -275,6 +275,20 @@ fn damage_prevents_a_cutover_and_its_repair_leaves_no_gap() {
 #[test]
 fn a_promotion_completes_the_restart_of_a_log_that_a_crash_has_interrupted() {
     let source = Node::with_topic();
+    source.produce("t", &["missed", "missed too"]);
+    source.produce("t", &["copied"]);
+    source.run("topic trim t --before 2 --execute");
+    let mirror = source.mirror();
+    mirror.await_end("t", 3);
+    source.stop().unwrap();
+    mirror.crash_and_restart();
+    mirror.run("mirror stop --force");
+    assert_eq!(super::contents::list_offset(&mut mirror.connect(), "t", 0, -2, 0), 2);
+}
+
+#[test]
+fn a_promotion_completes_an_interrupted_restart_that_no_record_has_followed() {
+    let source = Node::with_topic();
     source.produce("t", &["copied"]);
     let mirror = source.mirror();
     mirror.await_copy_of(&source);
@@ -335,4 +349,37 @@ fn a_restore_names_a_topic_that_was_deleted_and_mirrored_again_since() {
     let words = format!("restore {} --data-dir {}", archive.display(), directory.display());
     let error = run(&format!("{words} --at {at}")).unwrap_err().to_string();
     assert!(error.contains("topic t was deleted"), "{error}");
+}
+
+#[test]
+fn the_cleaner_takes_only_records_that_precede_the_last_copy_of_the_configs() {
+    let source = Node::start(&[("log.cleaner.enable", "false")]);
+    source.run("topic create t --set cleanup.policy=compact --set internal.segment.bytes=100");
+    let slow = [("mirror.metadata.refresh.interval.ms", "3600000")];
+    let mirror = Node::mirror_of(source.bootstrap_servers(), "", &slow);
+    mirror.await_end("t", 0);
+    // The mirror cannot know whether the source still compacts these.
+    for value in ["a=1", "a=2", "a=3"] {
+        source.produce("t", &[value]);
+    }
+    mirror.await_end("t", 3);
+    mirror.compact("t").unwrap();
+    assert_eq!(mirror.values("t"), ["a=1", "a=2", "a=3"]);
+    let mirror = mirror.restart_with(&[(slow[0].0, "50"), ("log.cleaner.backoff.ms", "10")]);
+    wait_for(|| mirror.values("t"), |values| *values == ["a=3"]);
+}
+
+#[test]
+fn an_idle_topic_that_the_source_no_longer_compacts_is_mirrored_again() {
+    let source = Node::start(&[]);
+    source.run("topic create t --set cleanup.policy=compact --set delete.retention.ms=60000");
+    source.produce("t", &["a=1"]);
+    let standby = source.mirror();
+    standby.run("mirror stop");
+    standby.run("topic alter t --set cleanup.policy=delete");
+    let source = source.restart_as_mirror_of(Some(&standby));
+    source.advance_clock(Duration::from_secs(120));
+    source.run("mirror start");
+    assert_eq!(source.row("t")["state"], "MIRRORING");
+    assert!(!source.run("topic configs t --set-only").contains("compact"));
 }

@@ -3,6 +3,7 @@
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use highwater::testing::TestBroker;
 use tempfile::TempDir;
 
 use super::contents::{acls, epoch_end};
@@ -54,7 +55,7 @@ fn a_mirror_goes_on_from_what_version_1_has_stored() {
     let file = write_file(files.path(), source.bootstrap_servers(), "");
     let settings = [&settings[..], &[("highwater.mirror.config", file.to_str().unwrap())]].concat();
     let stored = directory("mirror.tar.gz");
-    let mark = "highwater-diverged.v1.1000.4";
+    let mark = "highwater-diverged.v1.500-1000.4";
     std::fs::copy(format!("{FIXTURE}/{mark}"), stored.path().join("t-0").join(mark)).unwrap();
     let mirror = Node::start_on(stored, files, &settings);
     assert_eq!(epoch_end(&mut mirror.connect(), "t", 0, 1000), (0, 4));
@@ -67,4 +68,13 @@ fn a_mirror_goes_on_from_what_version_1_has_stored() {
     mirror.await_end("t", 9);
     mirror.crash_and_restart();
     assert_eq!(mirror.values("t"), ["d=1", "e=1", "a=2", "b=2", "c=2", "new"]);
+}
+
+#[test]
+fn the_mark_of_an_unfinished_copy_is_understood() {
+    let directory = golden::unpack("mirror-v1", "source.tar.gz");
+    let mark = "highwater-copying.v1";
+    std::fs::copy(format!("{FIXTURE}/{mark}"), directory.path().join(mark)).unwrap();
+    let error = TestBroker::builder().from_dir(directory.path()).start().unwrap_err();
+    assert!(error.to_string().contains("has not finished"), "{error}");
 }

@@ -155,7 +155,9 @@ fn a_cluster_refuses_the_settings_that_it_chooses_itself() {
 
 #[test]
 fn a_cluster_ends_while_any_broker_starts_or_stops() {
-    for (id, awaited) in (1..=3).flat_map(|id| [(id, BrokerState::Running), (id, BrokerState::Stopped)]) {
+    for (id, awaited) in
+        (1..=3).flat_map(|id| [(id, BrokerState::Running), (id, BrokerState::Stopped)])
+    {
         let cluster = Arc::new(with_orders());
         let (changed, changes) = mpsc::channel();
         let shared = Arc::clone(&cluster);

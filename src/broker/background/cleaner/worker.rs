@@ -446,10 +446,12 @@ fn records_removed(stats: CleanerStats) -> u64 {
 }
 
 /// Returns the offset below which all records are synced and all transactions are decided. In a
-/// tiered log they must also be uploaded.
+/// tiered log they must also be uploaded, and in a read-only topic confirmed by the mirror.
 fn cleanable_limit(partition: &Partition) -> Offset {
     let offsets = partition.offsets();
     let stable = offsets.last_stable_offset.min(partition.synced_offset());
     let stable = offsets.view.tiered_end().map_or(stable, |tiered_end| tiered_end.min(stable));
-    partition.first_held().map_or(stable, |held| held.min(stable))
+    let is_read_only = partition.topic().policy().is_read_only;
+    let confirmed = is_read_only.then(|| partition.cleaning().confirmed_to());
+    partition.first_held().into_iter().chain(confirmed).fold(stable, Offset::min)
 }

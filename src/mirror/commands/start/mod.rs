@@ -7,15 +7,15 @@ mod selection;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use highwater_broker::mirror::{LocalLog, MirrorResponse, ShareReset};
+use highwater_broker::mirror::{ListedTransaction, LocalLog, MirrorResponse, ShareReset};
 use highwater_config::mirror::{MirrorState, MirroredTopic};
 use highwater_metadata::Topic;
 use highwater_observe::{info, warn};
 use highwater_types::{LeaderEpoch, Timestamp, TopicName, TopicPartition};
 
-use self::plan::{Plan, Truncation, plan, removed};
+use self::plan::{Plan, Truncation, plan, removed, rewound};
 use self::selection::select;
-use super::promote::{log_ends, logs_of, raise_epoch_min};
+use super::promote::{first_own_epoch, log_ends, logs_of, raise_epoch_min};
 use super::{REASONS_MAX, Refusal, describe, unless_cancelled};
 use crate::context::Context;
 use crate::identity::BatchIdentity;
@@ -39,25 +39,23 @@ pub(super) async fn run(
         refresher.check_access().await?;
         let topics = select(context, patterns)?;
         let acls = refresher.compare_acls(&names_of(&topics)).await?;
-        let mut refusal = plan(refresher, &topics, may_truncate).await.err().unwrap_or_default();
-        if !may_truncate {
-            refuse_side_effects(context, &topics, &acls, &mut refusal).await?;
-        }
-        refusal.into_result().map(|()| (topics, acls))
+        check(refresher, &topics, &acls, may_truncate).await?;
+        Ok((topics, acls))
     };
     let (topics, acls) = unless_cancelled(cancelled, checks).await?;
     let names = names_of(&topics);
     let source_id = context.status.borrow().source_cluster_id.clone().unwrap_or_default();
     let previous = make_read_only(context, &names, &source_id)?;
     // Producers may have appended since the first comparison.
-    let plans = match plan(refresher, &topics, may_truncate).await {
+    let plans = match check(refresher, &topics, &acls, may_truncate).await {
         Ok(plans) => plans,
         Err(refusal) => {
             context.change_states(names, |name, _| previous[name].clone())?;
             return Err(refusal);
         }
     };
-    let mut notes = abort_transactions(context, &names).await?;
+    let mut notes =
+        if may_truncate { abort_transactions(context, &names).await? } else { Vec::new() };
     if acls.replaces_all {
         context.destination.mark_acls_as_copied()?;
     }
@@ -87,6 +85,42 @@ pub(super) async fn run(
     Ok(response)
 }
 
+/// Changes nothing.
+async fn check(
+    refresher: &mut Refresher<'_>,
+    topics: &[Arc<Topic>],
+    acls: &AclChanges,
+    may_truncate: bool,
+) -> Result<Vec<Plan>, Refusal> {
+    let context = refresher.context;
+    let mut refusal = Refusal::default();
+    let plans = plan(refresher, topics, may_truncate, &mut refusal).await?;
+    refuse_consumers(context, &plans, &mut refusal).await?;
+    if !may_truncate {
+        refuse_side_effects(context, topics, acls, &mut refusal).await?;
+    }
+    refusal.into_result().map(|()| plans)
+}
+
+/// A running consumer would keep its position in a topic that is replaced, and so skip records. One
+/// of a queue does not even notice a truncation.
+async fn refuse_consumers(
+    context: &Context,
+    plans: &[Plan],
+    refusal: &mut Refusal,
+) -> Result<(), Problem> {
+    let names = |is_affected: fn(&&Plan) -> bool| {
+        plans.iter().filter(is_affected).map(|plan| plan.topic.name.clone()).collect()
+    };
+    let replaced = names(|plan| plan.is_replaced);
+    let truncated = names(|plan| plan.is_replaced || !plan.truncations.is_empty());
+    for group in context.destination.consuming_groups(replaced, &truncated).await? {
+        let subject = Problem::other(format!("group {group}"));
+        refusal.add(subject, "it would skip the source's records; stop its consumers first");
+    }
+    Ok(())
+}
+
 /// Besides the removal of records, these need `--truncate`.
 async fn refuse_side_effects(
     context: &Context,
@@ -100,7 +134,9 @@ async fn refuse_side_effects(
     for acl in &acls.added {
         refusal.add(acl, "the source has this ACL, and this broker does not; --truncate adds it");
     }
-    for id in context.destination.open_transactions(&names_of(topics)).await? {
+    for ListedTransaction { id, .. } in
+        context.destination.open_transactions(&names_of(topics)).await?
+    {
         let subject = Problem::other(format!("transaction {id}"));
         refusal.add(subject, "it is open in these topics; --truncate aborts it");
     }
@@ -138,8 +174,9 @@ async fn abort_transactions(
     topics: &[TopicName],
 ) -> Result<Vec<String>, Problem> {
     let mut notes = Vec::new();
-    for id in context.destination.open_transactions(topics).await? {
-        context.destination.fence_producer(&id).await?;
+    for transaction in context.destination.open_transactions(topics).await? {
+        context.destination.abort_transaction(&transaction).await?;
+        let id = transaction.id;
         warn!(transactional_id = id, "aborted a transaction in a topic that is mirrored again");
         notes.push(Problem::other(format!("aborted the open transaction {id}")).to_string());
     }
@@ -160,8 +197,10 @@ async fn remove_records(
         tokio::task::yield_now().await;
         let log = destination.log(topic.id, *index)?;
         let name = TopicPartition { topic: topic.name.clone(), partition: *index };
-        let records = Some(removed(&log, *kept)).filter(|_| !log.offsets().is_empty());
-        destination.mark_divergence(&log, *common)?;
+        let offsets = log.offsets();
+        let records = Some(removed(&log, *kept)).filter(|_| !offsets.is_empty());
+        let source = context.status.borrow().partition(&name).map(|source| source.leader_epoch);
+        destination.mark_divergence(&log, *common, first_own_epoch(source.unwrap_or_default()))?;
         let epoch = topic.partition(*index).map_or(LeaderEpoch::NONE, |state| state.leader_epoch);
         let epoch = epoch_covering(epoch);
         destination.truncate(log, *kept, epoch)?;
@@ -169,6 +208,8 @@ async fn remove_records(
         if let Some(records) = records {
             warn!(partition = %name, records, "removed the records that the source does not have; they are saved in highwater-cut.* files");
             notes.push(format!("{name}: removed {records}; they are saved as highwater-cut.{name}.* in the log directory"));
+        } else if *common < offsets.end && !is_replaced {
+            notes.push(format!("{name}: {}", rewound(*common)));
         }
     }
     // Readers inside the broker watch the metadata, which has changed before the logs.

@@ -38,16 +38,17 @@ pub(super) struct Truncation {
     pub(super) common: Offset,
 }
 
+/// Adds to `refusal` what stands in the way.
 pub(super) async fn plan(
     refresher: &mut Refresher<'_>,
     topics: &[Arc<Topic>],
     may_truncate: bool,
-) -> Result<Vec<Plan>, Refusal> {
+    refusal: &mut Refusal,
+) -> Result<Vec<Plan>, Problem> {
     let context = refresher.context;
     let names = names_of(topics);
     let starts = refresher.list_offsets(&names, OffsetAt::Earliest).await?;
     let ends = refresher.list_offsets(&names, OffsetAt::Latest).await?;
-    let mut refusal = Refusal::default();
     let mut plans = Vec::new();
     for topic in topics {
         let is_replaced = context
@@ -91,6 +92,8 @@ pub(super) async fn plan(
                 } else if !may_truncate && !local.is_empty() {
                     let loss = format!("{} would be removed{cause}", removed(&log, kept));
                     refusal.add(&name, format_args!("{loss}; add --truncate"));
+                } else if !may_truncate && common < local.end {
+                    refusal.add(&name, format_args!("{}; add --truncate", rewound(common)));
                 }
             }
         }
@@ -99,7 +102,7 @@ pub(super) async fn plan(
         }
         plans.push(Plan { topic: Arc::clone(topic), is_replaced, truncations });
     }
-    refusal.into_result().map(|()| plans)
+    Ok(plans)
 }
 
 /// Returns `None` if the log can stay up to `common`.
@@ -158,4 +161,11 @@ pub(super) fn removed(log: &LocalLog, kept: Offset) -> String {
     let count = offsets.end.get() - from.get();
     let noun = if count == 1 { "record" } else { "records" };
     format!("{count} {noun} at the offsets {from} to {}", offsets.end.plus(-1))
+}
+
+/// For a log without records.
+pub(super) fn rewound(common: Offset) -> String {
+    format!(
+        "no record shows that the source has the same, so local groups go back to offset {common}"
+    )
 }
