@@ -4,6 +4,7 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
+use highwater_log::compaction::unfinished_round_end;
 use highwater_log::schedule::reading::read_batches;
 use highwater_log::{Origin, StoredBatch, VerifiedBatches, build_marker};
 use highwater_metadata::Topic;
@@ -53,11 +54,6 @@ impl LocalLog {
     /// Describes damage that is known to keep consumers from reading a record.
     pub fn damage(&self) -> Option<String> {
         self.0.as_ref()?.lock().log.known_damage()
-    }
-
-    /// The local cleaner may have removed records for the sake of any record below this offset.
-    pub fn cleaned_to(&self) -> Option<Offset> {
-        self.0.as_ref()?.cleaning().cleaned_to()
     }
 
     /// Lets the local cleaner compact the records below `offset`. Until then, it leaves a log of a
@@ -114,6 +110,14 @@ impl Destination {
             return Ok(offset);
         }
         Ok(lookup.open_existing()?.map_or(Offset::ZERO, |partition| partition.high_watermark()))
+    }
+
+    /// A cleaner, here or at an earlier source, may have removed records for the sake of any record
+    /// below this offset.
+    pub fn compacted_to(&self, log: &LocalLog) -> io::Result<Option<Offset>> {
+        let Some(partition) = &log.0 else { return Ok(None) };
+        let marked = unfinished_round_end(self.0.env.files.as_ref(), &partition.path())?;
+        Ok(marked.max(partition.cleaning().cleaned_to()))
     }
 
     /// Appends the source's batches, and follows its log start offset. If that is above the log end
@@ -198,9 +202,12 @@ impl Destination {
         let is_compacted = partition.topic().policy().settings.cleanup_policy.compact;
         if has_no_batch(offsets.end.plus(-1)) && has_no_batch(offsets.start) {
             partition.follow_log_start(offsets.end);
-        } else if !is_compacted && log.cleaned_to().is_none() {
-            let first_used = partition.lock().log.first_used_base_offset();
-            partition.follow_log_start(first_used);
+        } else if !is_compacted
+            && partition.cleaning().cleaned_to().is_none()
+            && let Ok(Some(first)) = log.with_batch(offsets.start, |batch| batch.offset_field())
+        {
+            let base_offset = partition.lock().log.base_offset_for(first);
+            partition.follow_log_start(base_offset);
         }
     }
 

@@ -6,13 +6,14 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use highwater_log::LogStartCheckpoint;
 use highwater_storage::journal::CheckpointScope;
 use highwater_storage::{Checkpoint, OffsetCheckpoint};
 use highwater_types::{Offset, TopicPartition};
 
-use super::PartitionRegistry;
+use super::{ClosedPartition, PartitionRegistry};
 use crate::log_dir::{CHECKPOINTS, LogDir};
 use crate::partition::Partition;
 use crate::sync::{checkpoint_journal, complete_new_logs};
@@ -44,11 +45,17 @@ impl PartitionRegistry {
         self: &Arc<Self>,
         directory: &Arc<LogDir>,
     ) -> io::Result<()> {
+        self.learn_log_start_offsets(directory);
+        self.write_checkpoint(directory, Checkpoint::LogStart)
+    }
+
+    /// Opens every log of `directory` if its log start offset checkpoint cannot be written
+    /// otherwise. Blocks.
+    pub(super) fn learn_log_start_offsets(self: &Arc<Self>, directory: &Arc<LogDir>) {
         if self.lacks_log_start_offsets(directory) {
             // `open` reports its own failures.
             self.unopened(directory).iter().for_each(|closed| drop(closed.ensure_open()));
         }
-        self.write_checkpoint(directory, Checkpoint::LogStart)
     }
 
     /// Lets `directory` vouch for its log start offsets, once no log awaits recovery. Blocks.
@@ -154,10 +161,13 @@ impl PartitionRegistry {
 
     /// Returns true if the log start offset checkpoint was lost and some logs are still unopened. A
     /// checkpoint without their entries would wrongly tell the next run that no records were
-    /// deleted from them.
+    /// deleted from them. A log that is being truncated has the entries of a future log.
     fn lacks_log_start_offsets(self: &Arc<Self>, directory: &Arc<LogDir>) -> bool {
+        let is_unknown = |closed: &ClosedPartition| {
+            !closed.is_missing() && !closed.slot.is_withheld.load(Ordering::Acquire)
+        };
         directory.log_start_checkpoint() == LogStartCheckpoint::Lost
-            && self.unopened(directory).iter().any(|closed| !closed.is_missing())
+            && self.unopened(directory).iter().any(is_unknown)
     }
 
     /// Returns the current content for one checkpoint of `directory`.

@@ -31,6 +31,7 @@ impl PartitionRegistry {
         }
         for directory in self.directories().iter().filter(|directory| !directory.is_offline()) {
             if has_removed {
+                self.learn_log_start_offsets(directory);
                 self.checkpoint_journal(directory, CheckpointScope::Everything)?;
             }
             self.purge_checkpoints(directory)?;
@@ -51,6 +52,7 @@ impl PartitionRegistry {
     ) -> io::Result<()> {
         let _in_use = self.enter().ok_or(io::ErrorKind::Interrupted)?;
         let directory = Arc::clone(&old.directory());
+        self.learn_log_start_offsets(&directory);
         // A replay of the journal would restore the removed batches.
         self.checkpoint_journal(&directory, CheckpointScope::Everything)?;
         let closed = ClosedPartition {
@@ -94,18 +96,22 @@ impl ClosedPartition {
         directory: &Arc<LogDir>,
         truncation: &Truncation,
     ) -> io::Result<Arc<Partition>> {
+        let compacted_to = old.cleaning().cleaned_to();
+        if let Some(offset) = compacted_to {
+            // After a crash, only this mark shows how far the remaining records were compacted.
+            old.lock().log.expect_gaps_below(offset).map_err(io::Error::other)?;
+        }
         let syncs = Partition::lock_syncs(&mut vec![old]);
         old.lock().log.close()?;
         drop(syncs);
         let Truncation { recovery_point, log_start, .. } = *truncation;
-        let compacted_to = old.cleaning().cleaned_to();
         let cleaned_to = compacted_to.map(|offset| offset.min(recovery_point));
         let offsets =
             FutureLogOffsets { recovery_point, log_start, high_watermark: log_start, cleaned_to };
         // Until the log is open again, these replace the entries that were read at startup.
         directory.add_future_log(&self.name(), offsets);
-        directory.discard_entries(&self.name());
         self.slot.set_partition(None);
+        directory.discard_entries(&self.name());
         self.registry.purge_checkpoints(directory)?;
         old.lock().log.truncate_files(truncation, compacted_to.unwrap_or(Offset::ZERO))?;
         let log = self.open_log(directory, &OpenParams::of_truncated_log(offsets));

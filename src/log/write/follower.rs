@@ -150,11 +150,10 @@ impl Log {
         Ok(())
     }
 
-    /// The base offset of the first segment that has any batch, or else of the last one.
-    pub fn first_used_base_offset(&self) -> Offset {
-        let mut segments = self.segments.iter_from(self.log_start_offset);
-        let used = segments.find(|(number, _)| self.view.segment_len(*number) > 0);
-        used.map_or(self.active_base_offset(), |(_, segment)| segment.base_offset)
+    /// The base offset of the segment that holds `offset`, or 0 if there is none.
+    pub fn base_offset_for(&self, offset: Offset) -> Offset {
+        let segment = self.segments.get(self.segments.number_of(offset));
+        segment.map_or(Offset::ZERO, |segment| segment.base_offset)
     }
 
     /// Describes the first damage that recovery or a read has found.

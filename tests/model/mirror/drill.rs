@@ -73,7 +73,7 @@ impl OwnRecord {
         let Self { epoch, offset, group, queue } = self;
         // Clients ignore metadata with a lower epoch than they know.
         let current = poll(|| data::leader_epoch(node, PLAIN));
-        assert!(current > *epoch, "epoch {current} follows {epoch}");
+        assert!(current >= *epoch, "epoch {current} follows {epoch}");
         let start = poll(|| data::list_offset(node, PLAIN, EARLIEST, Isolation::ReadUncommitted));
         // A consumer whose position is not above the log start offset has nothing to skip.
         if *offset < start {

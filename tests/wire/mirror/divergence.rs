@@ -169,8 +169,12 @@ fn a_log_that_starts_later_than_the_source_is_copied_anew() {
         source.produce("t", &["a", "b"]);
         let mirror = source.mirror();
         mirror.run("mirror stop");
+        // This run begins without a checkpoint of the log start offsets.
+        mirror.crash_and_restart();
         mirror.run(&format!("topic trim t --before {before} --execute"));
         mirror.run("mirror start --truncate");
+        mirror.await_copy_of(&source);
+        mirror.crash_and_restart();
         mirror.await_copy_of(&source);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use highwater_broker::mirror::LocalLog;
+use highwater_broker::mirror::{Destination, DestinationError, LocalLog};
 use highwater_config::Delivery;
 use highwater_kafka_client::mirroring::Led;
 use highwater_kafka_client::{Client, OffsetAt, Route};
@@ -80,7 +80,7 @@ pub(super) async fn plan(
             let source_start = starts.get(&name).cloned().and_then(Result::ok).unwrap_or_default();
             let new_copy = match keeps_nothing {
                 true => Some("the topic must be copied anew"),
-                false => why_copied_anew(&log, source_start, common),
+                false => why_copied_anew(&context.destination, &log, source_start, common)?,
             };
             let kept = if new_copy.is_some() { Offset::ZERO } else { common };
             let cause = new_copy.map(|cause| format!(", since {cause}")).unwrap_or_default();
@@ -106,19 +106,24 @@ pub(super) async fn plan(
 }
 
 /// Returns `None` if the log can stay up to `common`.
-fn why_copied_anew(log: &LocalLog, source_start: Offset, common: Offset) -> Option<&'static str> {
+fn why_copied_anew(
+    destination: &Destination,
+    log: &LocalLog,
+    source_start: Offset,
+    common: Offset,
+) -> Result<Option<&'static str>, DestinationError> {
     let local = log.offsets();
-    if source_start < local.start {
+    Ok(if source_start < local.start {
         // A log cannot grow at its start.
         Some("the source's log starts earlier")
     } else if common <= source_start && !local.is_empty() {
         // Following the source's log start would delete them without a copy.
         Some("the source has none of them")
-    } else if common < local.end && log.cleaned_to() > Some(common) {
+    } else if common < local.end && destination.compacted_to(log)? > Some(common) {
         Some("records were compacted here for the sake of some that the source lacks")
     } else {
         None
-    }
+    })
 }
 
 async fn common_end(
