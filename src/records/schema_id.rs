@@ -7,11 +7,16 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use highwater_types::TopicName;
+
 const NUMBER_MAGIC: u8 = 0;
 const GUID_MAGIC: u8 = 1;
 
 /// The message indexes that stand for the first message of a Protobuf schema.
 const FIRST_MESSAGE: &[u8] = &[0];
+
+/// The headers that name the topic for which a dead letter or a scheduled record was serialized.
+const ORIGIN_HEADERS: [&[u8]; 2] = [b"__dlq.errors.topic", b"x-deliver-topic"];
 
 /// The key or the value of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -36,6 +41,8 @@ pub struct Guid(pub [u8; 16]);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Framed<'a> {
     pub id: SchemaId,
+    /// The topic whose subject selects the context of the id, if it is not the record's own.
+    pub origin: Option<&'a str>,
     /// What follows the id, if that is in a header.
     header_rest: Option<&'a [u8]>,
     payload: &'a [u8],
@@ -68,17 +75,26 @@ impl RecordPart {
         data: &'a [u8],
     ) -> Option<Framed<'a>> {
         let wanted = self.header_name().as_bytes();
-        let header = headers.into_iter().filter(|(name, _)| name.as_ref() == wanted).last();
-        match header.and_then(|(_, value)| value) {
-            Some(header) => SchemaId::split(header).map(|(id, rest)| Framed {
-                id,
-                header_rest: Some(rest),
-                payload: data,
-            }),
-            None => {
-                SchemaId::split(data).map(|(id, payload)| Framed { id, header_rest: None, payload })
+        let mut header = None;
+        let mut origin = None;
+        for (name, value) in headers {
+            if name.as_ref() == wanted {
+                header = value;
             }
+            origin = origin_in(name.as_ref(), value).or(origin);
         }
+        let (id, rest) = SchemaId::split(header.unwrap_or(data))?;
+        Some(match header {
+            Some(_) => Framed { id, origin, header_rest: Some(rest), payload: data },
+            None => Framed { id, origin, header_rest: None, payload: rest },
+        })
+    }
+
+    /// The subject that selects the context of an id in a record with these headers.
+    pub fn subject_for_id(self, topic: &str, headers: &[(String, Option<Vec<u8>>)]) -> String {
+        let mut headers = headers.iter().rev();
+        let origin = headers.find_map(|(name, value)| origin_in(name.as_bytes(), value.as_deref()));
+        self.subject_of(origin.unwrap_or(topic))
     }
 
     /// Like [`Self::unframe`], for the headers of an owned record.
@@ -89,6 +105,11 @@ impl RecordPart {
     ) -> Option<Framed<'a>> {
         self.unframe(headers.iter().map(|(name, value)| (name, value.as_deref())), data)
     }
+}
+
+fn origin_in<'a>(header: &[u8], value: Option<&'a [u8]>) -> Option<&'a str> {
+    let topic = str::from_utf8(value.filter(|_| ORIGIN_HEADERS.contains(&header))?).ok()?;
+    TopicName::new(topic).is_ok().then_some(topic)
 }
 
 impl SchemaId {

@@ -106,9 +106,12 @@ impl RecordEncoder {
             return payload.to_bytes(None).map_err(|error| error.to_string());
         }
         let subject = part.subject_of(&self.topic);
-        let id = match payload.wanted_schema(part, headers) {
-            Some(id) => id,
-            None => self.latest(part).await?.ok_or_else(|| format!("{subject} has no schema"))?,
+        let (id, subject) = match payload.wanted_schema(part, headers) {
+            Some(id) => (id, part.subject_for_id(&self.topic, headers)),
+            None => (
+                self.latest(part).await?.ok_or_else(|| format!("{subject} has no schema"))?,
+                subject,
+            ),
         };
         let found = self.schemas.get(subject, id).await.map_err(|error| error.to_string())?;
         let schema = found.as_ref().map_err(String::clone)?.registered(part, headers);

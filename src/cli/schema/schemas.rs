@@ -43,10 +43,22 @@ impl Schemas {
         Self { client, schemas: HashMap::new() }
     }
 
+    /// Fails if consumers would take the id for another schema, which another context has.
     pub(super) async fn latest(&self, subject: &str) -> Result<Option<SchemaId>, CommandError> {
         let found = self.fetch(&format!("/subjects/{}/versions/latest", escape(subject))).await?;
-        let id = found.ok().and_then(|version| version["id"].as_i64()?.try_into().ok());
-        Ok(id.map(SchemaId::Number))
+        let latest = found.unwrap_or_default();
+        let Some(id) = latest["id"].as_i64().and_then(|id| id.try_into().ok()) else {
+            return Ok(None);
+        };
+        if let Ok((_, read)) = self.fetch_root(subject, SchemaId::Number(id)).await?
+            && read["guid"] != latest["guid"]
+        {
+            return Err(CommandError::Failed(format!(
+                "consumers would take the id {id} of {subject} for the schema of another context; \
+                 register a version with an id that only one of them has"
+            )));
+        }
+        Ok(Some(SchemaId::Number(id)))
     }
 
     pub(super) async fn get(

@@ -60,14 +60,20 @@ struct Setting {
     path: &'static str,
     in_request: &'static str,
     in_response: &'static str,
+    /// Keeps a deletion from removing other settings.
+    reset_query: &'static str,
 }
 
 pub(super) async fn compatibility(
     arguments: &CompatibilityArguments,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let setting =
-        Setting { path: "/config", in_request: "compatibility", in_response: "compatibilityLevel" };
+    let setting = Setting {
+        path: "/config",
+        in_request: "compatibility",
+        in_response: "compatibilityLevel",
+        reset_query: "?levelOnly=true",
+    };
     arguments.scope.run(&setting, arguments.set.as_deref(), "", out).await
 }
 
@@ -75,7 +81,8 @@ pub(super) async fn mode(
     arguments: &ModeArguments,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let setting = Setting { path: "/mode", in_request: "mode", in_response: "mode" };
+    let setting =
+        Setting { path: "/mode", in_request: "mode", in_response: "mode", reset_query: "" };
     let query = if arguments.force { "?force=true" } else { "" };
     arguments.scope.run(&setting, arguments.set.as_deref(), query, out).await
 }
@@ -97,7 +104,8 @@ impl ScopeArguments {
             let request = json!({ setting.in_request: new.to_ascii_uppercase() });
             client.call("PUT", &format!("{path}{query}"), Some(&request)).await?;
         } else if self.reset
-            && let Err(refusal) = client.try_call("DELETE", &path, None).await?
+            && let Err(refusal) =
+                client.try_call("DELETE", &format!("{path}{}", setting.reset_query), None).await?
             && refusal.code != NOT_SET
         {
             return Err(refusal.into());

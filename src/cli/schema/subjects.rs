@@ -46,7 +46,7 @@ pub struct DeleteArguments {
     /// Delete only this version
     #[arg(long, value_name = "N", value_parser = version)]
     version: Option<String>,
-    /// Remove what has been deleted before, so that records with its ids cannot be decoded
+    /// Remove what has been deleted before, so that its ids no longer stand for its schemas
     #[arg(long)]
     permanent: bool,
     #[command(flatten)]
@@ -123,7 +123,16 @@ pub(super) async fn delete(
     let version =
         version.as_ref().map(|version| format!("/versions/{version}")).unwrap_or_default();
     let path = format!("/subjects/{}{version}?permanent={permanent}", escape(subject));
-    let versions = match shared.client()?.call("DELETE", &path, None).await? {
+    let client = shared.client()?;
+    let config = client.try_call("GET", &format!("/config/{}", escape(subject)), None).await?;
+    if let Some(target) = config.unwrap_or_default()["alias"].as_str() {
+        return Err(CommandError::Failed(format!(
+            "{} is an alias of {}, whose versions would be deleted; name that subject, or remove the alias",
+            printable(subject),
+            printable(target)
+        )));
+    }
+    let versions = match client.call("DELETE", &path, None).await? {
         Value::Array(versions) => versions,
         version => vec![version],
     };

@@ -111,6 +111,21 @@ pub(super) fn delete_config(state: &State, subject: String) -> Plan<Config> {
     Ok((exists.then_some(Record::Config { subject, config: None }).into_iter().collect(), old))
 }
 
+/// Like [`delete_config`], but keeps the settings besides the compatibility level.
+pub(super) fn delete_level(state: &State, subject: String) -> Plan<Config> {
+    let rest =
+        state.settings.configs.get(&subject).map(|old| Config { level: None, ..old.clone() });
+    let Some(rest) = rest.filter(|rest| !rest.is_empty()) else {
+        return delete_config(state, subject);
+    };
+    state.check_undamaged()?;
+    if state.is_alias_in_doubt(&subject) {
+        return Err(errors::alias_not_repeated(&subject));
+    }
+    let old = state.settings.effective_config(&subject);
+    set_config(state, subject, rest).map(|(records, ())| (records, old))
+}
+
 pub(super) fn set_mode(state: &State, subject: String, mode: Mode, existing: Existing) -> Plan<()> {
     let mut records = Vec::new();
     let begins_import =

@@ -144,13 +144,21 @@ impl Registry {
                 let subject = self.subject(session, &subject).await?;
                 let version = version.filter(|version| *version != -1);
                 let find = |view: View<'_>| {
-                    view.version_in_namesakes(&subject, version, Deleted::Hidden).cloned()
+                    let found = view.version_in_namesakes(&subject, version, Deleted::Hidden)?;
+                    check_readers(view, &subject, found)
                 };
                 self.query(session, find).await
             }
             SchemaSelector::Text { subject, format, text } => {
                 let subject = self.subject(session, &subject).await?;
-                self.register_text(session, subject, format, text).await
+                // A new subject would hide the ids of the one in its context.
+                let existing = |view: View<'_>| {
+                    let latest = view.version_in_namesakes(&subject, None, Deleted::Hidden);
+                    Ok(latest.map_or(subject.clone(), |latest| latest.subject.to_string()))
+                };
+                let existing = self.query(session, existing).await?;
+                let found = self.register_text(session, existing, format, text).await?;
+                self.query(session, |view| check_readers(view, &subject, &found)).await
             }
         }
     }
@@ -164,6 +172,20 @@ impl Registry {
     ) -> Result<SchemaVersion, ApiError> {
         let candidate = self.candidate(session, subject, Submission::of_text(format, text)).await?;
         self.register(session, candidate, Wanted::default()).await
+    }
+}
+
+/// Returns `version`, unless consumers of `subject` would take its id for another schema.
+fn check_readers(
+    view: View<'_>,
+    subject: &str,
+    version: &SchemaVersion,
+) -> Result<SchemaVersion, ApiError> {
+    match view.state.version_in_namesakes(subject, SchemaId::Number(version.id)) {
+        Some(read) if read.definition.digest != version.definition.digest => {
+            Err(errors::id_hidden(version.id, &version.subject, &read.subject))
+        }
+        _ => Ok(version.clone()),
     }
 }
 
@@ -199,8 +221,9 @@ impl Decoder {
         framed: Framed<'_>,
         notation: Notation,
     ) -> Result<(Rendered, KnownSchema), DecodeError> {
-        let SchemaVersion { id: schema_id, definition, .. } =
-            self.find(framed.id, &part.subject_of(topic)).inspect_err(|_| {
+        let SchemaVersion { id: schema_id, definition, .. } = self
+            .find(framed.id, &part.subject_of(framed.origin.unwrap_or(topic)))
+            .inspect_err(|_| {
                 self.registry.request_catch_up();
             })?;
         let invalid = |cause: String| DecodeError::Invalid { schema_id, cause };

@@ -20,6 +20,13 @@ pub(super) fn id_not_found(id: impl Display) -> ApiError {
     ApiError::new(40403, format_args!("Schema {id} not found"))
 }
 
+pub(super) fn id_hidden(id: i32, subject: &str, hiding: &str) -> ApiError {
+    not_permitted(format_args!(
+        "Consumers would take the id {id} of subject '{subject}' for another schema, that of \
+         '{hiding}'; register a version with an id that only one of them has"
+    ))
+}
+
 const CONTEXT_IN_DOUBT: &str = "records of _schemas are lost, so its context is in doubt; name the \
                                 context, make the subject an alias of the one in its context, or \
                                 register or import the schema under the subject";

@@ -243,10 +243,11 @@ impl<'a> View<'a> {
     }
 
     /// Returns a version with this id. `scope` tells its context: that of the subject with this
-    /// name which has the id, or else the default one. Rights never change the context, and
-    /// neither do lost records, if `scope` is from [`Self::scope_of_id`].
+    /// name which has the id, then that of a related one, or else the default one. Rights never
+    /// change the context, and neither do lost records, if `scope` is from [`Self::scope_of_id`].
     pub(super) fn by_id(self, id: SchemaId, scope: &str) -> Result<&'a SchemaVersion, ApiError> {
         let in_subject = self.state.version_in_namesakes(scope, id);
+        let in_subject = in_subject.or_else(|| self.in_related_subjects(id, scope));
         let context = names::context_of(scope);
         let found = match (in_subject, id) {
             (Some(version), _) if self.may_read(version) => Some(version),
@@ -260,6 +261,22 @@ impl<'a> View<'a> {
             (None, SchemaId::Number(number)) => self.versions_with_id(context, number).next(),
         };
         found.ok_or_else(|| errors::id_not_found(id))
+    }
+
+    /// If `subject` is that of a topic, searches the subjects that the topic's name and a record's
+    /// name make up, and that of the default target of a schedule topic.
+    fn in_related_subjects(self, id: SchemaId, subject: &str) -> Option<&'a SchemaVersion> {
+        let SchemaId::Number(number) = id else { return None };
+        let (topic, part) =
+            subject.rsplit_once('-').filter(|(_, part)| ["key", "value"].contains(part))?;
+        if self.state.context_count() == 1 || names::context_of(subject) != DEFAULT_CONTEXT {
+            return None;
+        }
+        self.state.version_in_record_subjects(topic, number).or_else(|| {
+            let subject = format!("{}-{part}", self.session.schedule_target(topic)?);
+            let subject = self.state.settings.target_of(&subject).unwrap_or(subject);
+            self.state.version_in_namesakes(&subject, id)
+        })
     }
 
     /// The ids of the live schemas that refer to `target`.

@@ -3,9 +3,9 @@
 use highwater::testing::TestBroker;
 use serde_json::{Value, json};
 
-use super::{avro, id_of, rights};
+use super::{avro, id_of, put, remove, rights};
 use crate::client::{base64, fixture};
-use crate::process::{run_command, run_failing, run_failing_with};
+use crate::process::{run_command, run_failing, run_failing_on, run_failing_with};
 use crate::start;
 
 const SCHEMAS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/compat/clients/schemas");
@@ -138,4 +138,82 @@ fn the_commands_use_tls() {
     let in_clear = words(&broker, "schema mode --tls --sasl-user=u");
     let in_clear: Vec<_> = in_clear.iter().map(String::as_str).collect();
     assert_eq!(run_failing_with(&in_clear, &[("HIGHWATER_SASL_PASSWORD", "p")]).0, Some(2));
+}
+
+#[test]
+fn the_commands_change_nothing_that_they_do_not_name() {
+    let (broker, client) = start(&[]);
+    for subject in ["old", "new"] {
+        id_of(&client, subject, &avro(json!("int")));
+    }
+    put(&client, "/config/old", json!({ "alias": "new", "compatibility": "FULL" })).ok();
+    assert_eq!(run(&broker, "schema compatibility old --reset"), "BACKWARD\n");
+    assert_eq!(client.get("/config/old").ok()["alias"], "new");
+    assert!(fail(&broker, "schema delete old").1.contains("old is an alias of new"));
+    assert_eq!(client.get("/subjects").ok(), json!(["new", "old"]));
+    run(&broker, "schema compatibility new --set full");
+    run(&broker, "schema compatibility new --reset");
+    assert_eq!(client.get("/config/new").error().0, 404);
+}
+
+fn record_with(field: &str) -> Value {
+    avro(json!({ "type": "record", "name": "R", "fields": [{ "name": field, "type": "int" }] }))
+}
+
+#[test]
+fn the_topic_that_a_record_was_serialized_for_selects_its_context() {
+    let (broker, client) = start(&[]);
+    assert_eq!(id_of(&client, "other-value", &record_with("wrong")), 1);
+    for subject in [":.lab:t-value", ":.lab:named-com.acme.R"] {
+        assert_eq!(id_of(&client, subject, &record_with("right")), 1);
+    }
+    let kafka = |line: &str| {
+        let line = format!("{line} --broker={}", broker.addresses()[0]);
+        run_command(&Vec::from_iter(line.split(' ')), "")
+    };
+    let schedule = "--set highwater.delivery.mode=schedule";
+    let due = ("x-deliver-after", "1h");
+    for (topic, options, headers) in [
+        ("named", String::new(), vec![]),
+        ("letters", String::new(), vec![("__dlq.errors.topic", "t")]),
+        ("routed", schedule.to_owned(), vec![due, ("x-deliver-topic", "t")]),
+        ("later", format!("{schedule} --set highwater.delivery.target.topic=t"), vec![due]),
+    ] {
+        kafka(format!("topic create {topic} {options}").trim());
+        let header =
+            |(key, value)| json!({ "key": key, "value": { "encoding": "text", "data": value } });
+        let value = json!({ "encoding": "readable", "schema_id": 1, "data": { "right": 1 } });
+        let record =
+            json!({ "value": value, "headers": Value::from_iter(headers.into_iter().map(header)) });
+        client.post(&format!("/api/v1/topics/{topic}/records"), "application/json", &record).ok();
+        assert_eq!(run(&broker, &format!("consume {topic} --readable")), "{\"right\":1}\n");
+        let found = client
+            .get(&format!("/api/v1/topics/{topic}/search?format=readable&where=right%3D1"))
+            .ok();
+        assert_eq!(found["records"][0]["value"]["data"], json!({ "right": 1 }), "{topic}");
+    }
+}
+
+#[test]
+fn nothing_is_encoded_with_an_id_that_consumers_would_take_for_another_schema() {
+    let (broker, client) = start(&[]);
+    assert_eq!(id_of(&client, ":.lab:t-value", &record_with("n")), 1);
+    let with_text =
+        json!({ "value_schema": record_with("n")["schema"], "records": [{ "value": { "n": 1 } }] });
+    let produce_text =
+        || client.post("/topics/t", "application/vnd.kafka.avro.v2+json", &with_text);
+    produce_text().ok();
+    assert_eq!(client.get("/subjects?subjectPrefix=:*:").ok(), json!([":.lab:t-value"]));
+
+    assert_eq!(id_of(&client, "t-value", &record_with("hides")), 1);
+    remove(&client, "/subjects/t-value").ok();
+    let record = json!({ "value": { "encoding": "readable", "data": { "n": 1 } } });
+    for refused in
+        [produce_text(), client.post("/api/v1/topics/t/records", "application/json", &record)]
+    {
+        assert!(refused.text().contains("for another schema"), "{}", refused.text());
+    }
+    let words = words(&broker, "produce t --readable");
+    let error = run_failing_on(&Vec::from_iter(words.iter().map(String::as_str)), "{\"n\":1}\n");
+    assert!(error.contains("another context"), "{error}");
 }

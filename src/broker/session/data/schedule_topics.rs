@@ -5,7 +5,7 @@ use std::time::Duration;
 use highwater_config::{Delivery, ScheduleSettings};
 use highwater_metadata::{ConfigResource, Topic};
 use highwater_security::acl::{Operation, Resource};
-use highwater_types::{Offset, PartitionIndex, Uuid};
+use highwater_types::{Offset, PartitionIndex, TopicName, Uuid};
 
 use crate::background::schedules::progress::{DescribeSchedules, PendingSchedules};
 use crate::registry::Lookup;
@@ -17,6 +17,13 @@ use crate::step::BoxFuture;
 const INDEX_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Session {
+    /// The default target of a schedule topic, whatever the caller's rights. It must not be shown.
+    #[doc(hidden)]
+    pub fn schedule_target(&self, topic: &str) -> Option<TopicName> {
+        let resource = ConfigResource::Topic(TopicName::new(topic).ok()?);
+        Delivery::of(&self.metadata().image.overrides(&resource)).schedule()?.target.clone()
+    }
+
     /// The settings of `topic`, which the caller has found in `metadata`, if it is a schedule
     /// topic. Its target is left out unless the caller may describe its configs.
     pub fn schedule_settings(

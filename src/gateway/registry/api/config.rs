@@ -15,7 +15,7 @@ use utoipa_axum::routes;
 
 use super::config_update::RegistryConfigUpdate;
 use super::paths::SubjectPath;
-use super::shapes::{DefaultQuery, ITEM_BYTES, V1};
+use super::shapes::{DefaultQuery, ITEM_BYTES, LevelQuery, V1};
 use crate::queries::check_new_name;
 use crate::store::Registry;
 use crate::store::settings::Config;
@@ -114,6 +114,7 @@ async fn set_subject_config(
     delete,
     path = "/config",
     tag = "registry",
+    params(LevelQuery),
     responses(
         (status = 200, description = "The previous config", body = Config, content_type = V1),
         (status = "default", description = "An error", body = ApiError, content_type = V1),
@@ -123,8 +124,9 @@ async fn delete_global_config(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
     Path(path): Path<SubjectPath>,
+    Query(query): Query<LevelQuery>,
 ) -> Result<Response, ApiError> {
-    delete_config(&registry, &session, path.scope()?).await
+    delete_config(&registry, &session, path.scope()?, query).await
 }
 
 /// Delete the config of a subject
@@ -132,7 +134,7 @@ async fn delete_global_config(
     delete,
     path = "/config/{subject}",
     tag = "registry",
-    params(("subject" = String, Path)),
+    params(("subject" = String, Path), LevelQuery),
     responses(
         (status = 200, description = "The previous config", body = Config, content_type = V1),
         (status = "default", description = "An error", body = ApiError, content_type = V1),
@@ -142,8 +144,9 @@ async fn delete_subject_config(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
     Path(path): Path<SubjectPath>,
+    Query(query): Query<LevelQuery>,
 ) -> Result<Response, ApiError> {
-    delete_config(&registry, &session, path.scope()?).await
+    delete_config(&registry, &session, path.scope()?, query).await
 }
 
 async fn get_config(
@@ -193,11 +196,11 @@ async fn delete_config(
     registry: &Arc<Registry>,
     session: &Session,
     subject: String,
+    query: LevelQuery,
 ) -> Result<Response, ApiError> {
     rights::authorize(session, Operation::AlterConfigs, &subject)?;
-    let old = registry
-        .write(session, |registry| changes::delete_config(&registry.state(), subject))
-        .await?;
+    let delete = if query.is_set() { changes::delete_level } else { changes::delete_config };
+    let old = registry.write(session, move |registry| delete(&registry.state(), subject)).await?;
     reply_with_config(session, old).await
 }
 

@@ -404,3 +404,18 @@ pub(super) async fn reply_with_names(
     let build = move || names.iter().map(|name| name.to_string()).collect::<Vec<_>>();
     reply::large_json(session, V1, bytes, build).await
 }
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct LevelQuery {
+    /// Delete the compatibility level, and keep the other settings.
+    #[param(value_type = Option<bool>)]
+    level_only: Option<Flag>,
+}
+
+impl LevelQuery {
+    pub(super) fn is_set(&self) -> bool {
+        is_set(self.level_only)
+    }
+}

@@ -142,6 +142,10 @@ fn layers(scope: &str) -> impl Iterator<Item = &str> + Clone {
 }
 
 impl Config {
+    pub(crate) fn is_empty(&self) -> bool {
+        serde_json::to_string(self).is_ok_and(|json| json == "{}")
+    }
+
     pub(super) fn decode(value: &[u8]) -> Result<Self, serde_json::Error> {
         let mut unsupported: BTreeMap<String, Box<RawValue>> = serde_json::from_slice(value)?;
         unsupported.retain(|name, value| {

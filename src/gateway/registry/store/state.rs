@@ -173,6 +173,23 @@ impl State {
         })
     }
 
+    /// Finds a version with this id in a subject `TOPIC-RECORD`, starting with the default context.
+    pub(crate) fn version_in_record_subjects(
+        &self,
+        topic: &str,
+        id: i32,
+    ) -> Option<&SchemaVersion> {
+        let is_record_name = |name: &str| !name.contains('-') && !["key", "value"].contains(&name);
+        self.contexts.iter().find_map(|(context, ids)| {
+            let prefix = format!("{context}{topic}-");
+            let users = ids.users(id, prefix.as_str().into());
+            let mut users = users.take_while(|(subject, _)| subject.starts_with(&prefix));
+            let (subject, version) =
+                users.find(|(subject, _)| is_record_name(&subject[prefix.len()..]))?;
+            self.version(subject, version)
+        })
+    }
+
     /// The versions that refer to `target`, including soft-deleted ones, by context and id.
     pub(crate) fn referrers<'a>(
         &'a self,

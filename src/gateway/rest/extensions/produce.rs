@@ -161,10 +161,9 @@ impl Browser {
         if payload.encoding != Encoding::Readable {
             return Ok(Some(Resolved { part, payload, schema: None }));
         }
-        let subject = part.subject_of(topic);
         let selector = match payload.wanted_schema(part, headers) {
-            Some(id) => SchemaSelector::Id { subject, id },
-            None => SchemaSelector::Version { subject, version: None },
+            Some(id) => SchemaSelector::Id { subject: part.subject_for_id(topic, headers), id },
+            None => SchemaSelector::Version { subject: part.subject_of(topic), version: None },
         };
         let schema = Some(self.registry.encoder(session, selector).await?.into_schema());
         Ok(Some(Resolved { part, payload, schema }))

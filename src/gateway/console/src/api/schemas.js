@@ -128,8 +128,10 @@ export async function getSettings(subject, signal) {
  */
 export async function setSetting(subject, name, value) {
   const route = (name === "mode" ? "/mode" : "/config") + scope(subject);
+  const query = name === "mode" ? {} : { levelOnly: true };
   try {
-    await (value ? request("PUT", route, { body: { [name]: value } }) : request("DELETE", route));
+    if (value) await request("PUT", route, { body: { [name]: value } });
+    else await request("DELETE", route, { query });
   } catch (error) {
     const isAlreadyUnset = !value && error instanceof ApiError && error.status === 404;
     if (!isAlreadyUnset) throw error;

@@ -19,6 +19,8 @@ const CELL_CHARACTERS_MAX = 240;
 const SHOWN_CHARACTERS_MAX = 1024 * 1024;
 const DUMPED_BYTES_MAX = 64 * 1024;
 
+const ORIGIN_HEADERS = ["__dlq.errors.topic", "x-deliver-topic"];
+
 const ENCODINGS = {
   text: "Text",
   json: "JSON",
@@ -107,7 +109,7 @@ function payloadSection(topic, record, part) {
         ]),
       (failure) => fill(problem, notice("danger", failure.message)),
     );
-  const address = href(["schemas"], { id, subject: `${topic}-${part}` });
+  const address = href(["schemas"], { id, subject: `${originOf(record) ?? topic}-${part}` });
   const schema = id !== undefined && h("a", { href: address }, `Schema ${id}`);
   return section(
     title,
@@ -118,6 +120,15 @@ function payloadSection(topic, record, part) {
       button("Download", download),
     ],
   );
+}
+
+/**
+ * The topic for which a dead letter or a scheduled record was serialized.
+ * @param {StoredRecord} record
+ */
+function originOf({ headers }) {
+  const origin = headers.findLast(({ key }) => ORIGIN_HEADERS.includes(key))?.value;
+  return origin?.encoding === "text" ? textOf(origin) : undefined;
 }
 
 /** @param {Payload} payload */

@@ -36,12 +36,14 @@ export function subjectPage(name, { query, signal }) {
   const settings = new Live(signal, (signal) => getSettings(name, signal));
   const configure = () => settings.value && openSettings(name, settings.value, settings.refresh);
   const actions = live.render(({ shown }) => [
-    button("Delete", () => remove(name), { kind: "danger" }),
+    shown.subject === name && button("Delete", () => remove(name), { kind: "danger" }),
     button("Settings", configure),
     button("New version", () => openRegister(shown), { kind: "primary", icon: "plus" }),
   ]);
   /** @param {Subject} subject */
   const content = (subject) => [
+    subject.shown.subject !== name &&
+      notice("info", ["This name stands for ", subjectLink(subject.shown.subject), "."]),
     stats({
       Format: formatOf(subject.shown),
       Versions: subject.versions.length,
@@ -160,7 +162,7 @@ function remove(name) {
 /** @param {Version} version */
 function removeVersion(version) {
   confirm({
-    title: `Delete version ${version.version}`,
+    title: `Delete version ${version.version} of ${visible(version.subject)}`,
     content: "Its schema stays readable by id, so existing records can still be decoded.",
     submit: "Delete",
     action: () => deleteVersion(version).then(() => `Deleted version ${version.version}`),
