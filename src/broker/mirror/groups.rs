@@ -32,12 +32,10 @@ impl Destination {
         Ok(listed.map_err(CoordinatorError::from)?)
     }
 
-    /// The sorted ids of the groups whose members consume one of `topics`, and of the share groups
-    /// with members and a start offset in one of `share_topics`.
+    /// The sorted ids of the groups whose members consume one of `topics`.
     pub async fn consuming_groups(
         &self,
         topics: HashSet<TopicName>,
-        share_topics: &HashSet<TopicName>,
     ) -> Result<Vec<String>, DestinationError> {
         let add = |groups: &mut Vec<_>, group: ListedGroup| {
             groups.extend((group.members > 0).then_some(group));
@@ -48,7 +46,7 @@ impl Destination {
         for group in listed.map_err(CoordinatorError::from)? {
             let is_consuming = if is_share_group(&group) {
                 let offsets = self.share_offsets(&group.id).await?;
-                offsets.keys().any(|name| share_topics.contains(&name.topic))
+                offsets.keys().any(|name| topics.contains(&name.topic))
             } else {
                 let topics = Arc::clone(&topics);
                 let check =

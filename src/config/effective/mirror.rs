@@ -24,6 +24,9 @@ const CHANGED_AT: &str = "highwater.mirror.changed.at";
 const CAUGHT_UP_AT: &str = "highwater.mirror.caught.up.at";
 const ERROR: &str = "highwater.mirror.error";
 
+/// The error of a topic while `mirror start` works on it, and after a crash meanwhile.
+pub const UNFINISHED_START: &str = "`highwater mirror start` has not finished; run it again";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MirrorState {
     Mirroring,
@@ -89,6 +92,11 @@ impl MirroredTopic {
     /// The commit timestamp of the offsets that local groups had before the mirroring began.
     pub fn inherited_at(&self) -> Timestamp {
         Timestamp::new(self.changed_at.get().saturating_sub(1))
+    }
+
+    /// False while `mirror start` may still refuse, and make the topic writable again.
+    pub fn stays_read_only(&self) -> bool {
+        self.state.is_read_only() && self.error.as_deref() != Some(UNFINISHED_START)
     }
 
     /// False if a local client has committed an offset with this timestamp since then.

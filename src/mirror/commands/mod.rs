@@ -21,8 +21,8 @@ use crate::refresh::Refresher;
 
 /// The most reasons that a refusal lists.
 const REASONS_MAX: usize = 100;
-const BUSY: &str =
-    "another `highwater mirror stop` or `start` is running; wait for it, or interrupt it";
+const BUSY: &str = "another `highwater mirror stop` or `start` is running; wait for it, or interrupt it unless it \
+     has begun to change topics";
 
 /// Why a command has changed nothing.
 #[derive(Debug, Default)]

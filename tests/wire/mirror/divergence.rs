@@ -1,11 +1,14 @@
 //! Sources that lose or replace what the mirror has copied, and the way back to an old primary.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kafka_protocol::ResponseError::{self, FencedLeaderEpoch, NotLeaderOrFollower, ProducerFenced};
 
 use super::contents::epoch_end;
 use super::node::{Node, Settings, wait_for};
+use crate::support::relay::Relay;
 use crate::support::scheduling::fetch_at;
 
 /// The newest protocol, and that without topic ids and without the diverging epoch in Fetch.
@@ -317,4 +320,35 @@ fn records_that_the_source_cannot_confirm_are_only_removed_on_request_and_saved(
         assert_eq!(saved_files(&mirror), 1);
         mirror.await_copy_of(&source);
     }
+}
+
+#[test]
+fn a_transaction_that_ends_during_a_start_that_then_fails_gets_its_marker() {
+    let relay = Relay::new();
+    let advertised = format!("PLAINTEXT://{}", relay.address());
+    let source = Node::start(&[("advertised.listeners", &advertised)]);
+    // The source stalls once `start` has made the topic read-only, and then fails.
+    let watched = Arc::new(OnceLock::<Arc<highwater::broker::Broker>>::new());
+    let is_released = Arc::new(AtomicBool::new(false));
+    let (broker, released) = (Arc::clone(&watched), Arc::clone(&is_released));
+    relay.connect(source.addresses()[0], move |_, _| {
+        let is_late = broker.get().is_some_and(|broker| broker.metadata.image().is_read_only("t"));
+        wait_for(|| !is_late || released.load(Ordering::Acquire), |goes_on| *goes_on);
+        !is_late
+    });
+    source.run("topic create t");
+    source.produce("t", &["a"]);
+    let mirror = Node::mirror_of(&relay.address().to_string(), "", &[]);
+    mirror.run("mirror stop");
+    let mut producer = mirror.producer(Some("id"));
+    producer.send(&mirror, "t", &["committed"]);
+    watched.get_or_init(|| mirror.internals().unwrap());
+    std::thread::scope(|scope| {
+        scope.spawn(|| mirror.try_run("mirror start --truncate").unwrap_err());
+        mirror.await_error("t", "FAILED", "has not finished");
+        producer.commit(&mirror);
+        is_released.store(true, Ordering::Release);
+    });
+    assert_eq!(mirror.row("t")["state"], "STOPPED");
+    wait_for(|| mirror.values("t"), |values| *values == ["a", "committed"]);
 }

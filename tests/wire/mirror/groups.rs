@@ -303,9 +303,10 @@ fn start_refuses_while_consumers_run_that_would_skip_records() {
         ["g", "q", "unrelated"]
             .map(|group| error.contains(&format!("group {group}: it would skip")))
     };
-    // The members of a consumer group detect a truncation, but no replacement.
+    mirror.run("mirror start");
+    mirror.run("mirror stop");
     mirror.produce("t", &["own"]);
-    assert_eq!(refused(), [false, true, false]);
+    assert_eq!(refused(), [true, true, false]);
     mirror.run("topic add-partitions t --total 2");
     assert_eq!(refused(), [true, true, false]);
     assert_eq!(mirror.row("t")["state"], "STOPPED");

@@ -12,6 +12,7 @@
 //! - A new coordinator repeats the markers with a higher coordinator epoch, which fences those of
 //!   its predecessor. That is the leader epoch in which the shard was loaded, never a later one.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_coordinator::runtime::ShardRef;
@@ -28,6 +29,7 @@ use highwater_types::{
 use super::markers::{MarkerTarget, WriteMarkerError};
 use crate::coordinators::Coordinators;
 use crate::internal_topics::TRANSACTION_STATE;
+use crate::partition::PartitionAppendError;
 use crate::peers::PeerRequest;
 use crate::router::PartitionRef;
 use crate::step::Step;
@@ -192,8 +194,23 @@ impl Coordinators {
             .iter()
             .map(|partition| target(partition).unwrap_or(MarkerTarget::UNKNOWN));
         let appended = self.append_markers(&request.marker(), targets);
-        appended.map(|results| results.into_iter().map(MarkerOutcome::of).collect())
+        let metadata = Arc::clone(&self.metadata);
+        let outcome = move |(result, partition): (_, MarkedPartition)| match result {
+            // Without this marker, the producer's next one would decide the transaction.
+            Err(WriteMarkerError::Append(PartitionAppendError::ReadOnly(_)))
+                if !stays_read_only(&metadata.image(), partition.topic) =>
+            {
+                MarkerOutcome::of(Err(WriteMarkerError::NotLeader))
+            }
+            result => MarkerOutcome::of(result),
+        };
+        appended.map(|results| results.into_iter().zip(request.partitions).map(outcome).collect())
     }
+}
+
+fn stays_read_only(image: &Image, topic: TopicId) -> bool {
+    let state = image.topic_by_id(topic).and_then(|topic| image.mirror_state(&topic.name));
+    state.is_some_and(|state| state.stays_read_only())
 }
 
 /// Adds the leader epoch. Returns `None` if the partition no longer exists.

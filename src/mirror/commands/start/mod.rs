@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use highwater_broker::mirror::{ListedTransaction, LocalLog, MirrorResponse, ShareReset};
-use highwater_config::mirror::{MirrorState, MirroredTopic};
+use highwater_config::mirror::{MirrorState, MirroredTopic, UNFINISHED_START};
 use highwater_metadata::Topic;
 use highwater_observe::{info, warn};
 use highwater_types::{LeaderEpoch, Timestamp, TopicName, TopicPartition};
@@ -23,7 +23,9 @@ use crate::patterns::Patterns;
 use crate::problem::Problem;
 use crate::refresh::{AclChanges, ConfigScope, Refresher, epoch_covering};
 
-const INTERRUPTED: &str = "`highwater mirror start` has not finished; run it again";
+const REPLACED: &str = "the topic is replaced, and its committed offsets are deleted; wait for those \
+                        of the source or reset them, and then restart its consumers";
+const NOTES_MAX: usize = 1_000;
 const REMOVING_ACL: &str = "removing an ACL that the source no longer has";
 const ADDING_ACL: &str = "adding an ACL of the source";
 
@@ -81,7 +83,11 @@ pub(super) async fn run(
     let mut started: Vec<_> = kept.iter().map(|topic| &topic.name).chain(created).collect();
     started.sort_unstable();
     let mut response = describe::of_topics(context, started.into_iter());
-    response.notes.extend(notes);
+    let more = notes.len().saturating_sub(NOTES_MAX);
+    response.notes.extend(notes.into_iter().take(NOTES_MAX));
+    response.notes.extend(
+        (more > 0).then(|| format!("and {more} more; the broker's log lists the removed records")),
+    );
     Ok(response)
 }
 
@@ -102,19 +108,16 @@ async fn check(
     refusal.into_result().map(|()| plans)
 }
 
-/// A running consumer would keep its position in a topic that is replaced, and so skip records. One
-/// of a queue does not even notice a truncation.
+/// A running consumer keeps its position, and so skips records, unless it checks leader epochs.
+/// Those of queues and of the gateway do not, nor does librdkafka before 2.1.
 async fn refuse_consumers(
     context: &Context,
     plans: &[Plan],
     refusal: &mut Refusal,
 ) -> Result<(), Problem> {
-    let names = |is_affected: fn(&&Plan) -> bool| {
-        plans.iter().filter(is_affected).map(|plan| plan.topic.name.clone()).collect()
-    };
-    let replaced = names(|plan| plan.is_replaced);
-    let truncated = names(|plan| plan.is_replaced || !plan.truncations.is_empty());
-    for group in context.destination.consuming_groups(replaced, &truncated).await? {
+    let diverged =
+        plans.iter().filter(|plan| plan.has_diverged).map(|plan| plan.topic.name.clone());
+    for group in context.destination.consuming_groups(diverged.collect()).await? {
         let subject = Problem::other(format!("group {group}"));
         refusal.add(subject, "it would skip the source's records; stop its consumers first");
     }
@@ -161,7 +164,7 @@ fn make_read_only(
         let state = failed.unwrap_or_else(|| starting.clone());
         Some(MirroredTopic {
             state: MirrorState::Failed,
-            error: Some(INTERRUPTED.to_owned()),
+            error: Some(UNFINISHED_START.to_owned()),
             ..state
         })
     })?;
@@ -190,7 +193,7 @@ async fn remove_records(
     notes: &mut Vec<String>,
 ) -> Result<(), Problem> {
     let destination = &context.destination;
-    let Plan { topic, is_replaced, truncations } = plan;
+    let Plan { topic, is_replaced, truncations, .. } = plan;
     let mut epochs = Vec::new();
     for Truncation { index, kept, common } in truncations {
         // A truncation blocks, and `describe` and the other topics share the thread.
@@ -217,7 +220,7 @@ async fn remove_records(
     if *is_replaced {
         raise_epoch_min(destination, topic.partitions.iter().map(|state| state.leader_epoch))?;
         destination.delete_topic(topic)?;
-        notes.push(format!("{}: the topic is replaced; restart its consumers", topic.name));
+        notes.push(format!("{}: {REPLACED}", topic.name));
     }
     Ok(())
 }

@@ -25,6 +25,8 @@ pub(super) struct Plan {
     pub(super) topic: Arc<Topic>,
     /// The source has another topic of this name.
     pub(super) is_replaced: bool,
+    /// It is replaced, or the source may have other records at some of its offsets.
+    pub(super) has_diverged: bool,
     pub(super) truncations: Vec<Truncation>,
 }
 
@@ -61,6 +63,7 @@ pub(super) async fn plan(
         let keeps_nothing =
             is_replaced || state.is_some_and(|state| state.caught_up_at == Timestamp::NONE);
         let mut truncations = Vec::new();
+        let mut has_diverged = is_replaced;
         for index in indexes(topic.partitions.len()) {
             let name = TopicPartition { topic: topic.name.clone(), partition: index };
             let log = context
@@ -77,6 +80,7 @@ pub(super) async fn plan(
                     .await
                     .map_err(|problem| problem.during(&name))?,
             };
+            has_diverged |= common < local.end;
             let source_start = starts.get(&name).cloned().and_then(Result::ok).unwrap_or_default();
             let new_copy = match keeps_nothing {
                 true => Some("the topic must be copied anew"),
@@ -100,7 +104,7 @@ pub(super) async fn plan(
         if is_replaced && !may_truncate {
             refusal.add(&topic.name, REPLACED);
         }
-        plans.push(Plan { topic: Arc::clone(topic), is_replaced, truncations });
+        plans.push(Plan { topic: Arc::clone(topic), is_replaced, has_diverged, truncations });
     }
     Ok(plans)
 }
