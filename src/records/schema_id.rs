@@ -41,7 +41,7 @@ pub struct Guid(pub [u8; 16]);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Framed<'a> {
     pub id: SchemaId,
-    /// The topic whose subject selects the context of the id, if it is not the record's own.
+    /// The topic for which a dead letter or a scheduled record was serialized.
     pub origin: Option<&'a str>,
     /// What follows the id, if that is in a header.
     header_rest: Option<&'a [u8]>,
@@ -90,11 +90,9 @@ impl RecordPart {
         })
     }
 
-    /// The subject that selects the context of an id in a record with these headers.
-    pub fn subject_for_id(self, topic: &str, headers: &[(String, Option<Vec<u8>>)]) -> String {
-        let mut headers = headers.iter().rev();
-        let origin = headers.find_map(|(name, value)| origin_in(name.as_bytes(), value.as_deref()));
-        self.subject_of(origin.unwrap_or(topic))
+    /// [`Framed::origin`] of a record with these headers.
+    pub fn origin(headers: &[(String, Option<Vec<u8>>)]) -> Option<&str> {
+        headers.iter().rev().find_map(|(name, value)| origin_in(name.as_bytes(), value.as_deref()))
     }
 
     /// Like [`Self::unframe`], for the headers of an owned record.

@@ -1,5 +1,6 @@
 //! The logs of read-only topics.
 
+use std::collections::HashSet;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -225,10 +226,11 @@ impl Destination {
         }
     }
 
-    /// Appends an abort marker for each open transaction.
+    /// Appends an abort marker for each open transaction, except for those of `local` producers.
     pub fn abort_transactions(
         &self,
         log: &LocalLog,
+        local: &HashSet<ProducerId>,
     ) -> Result<Vec<AbortedTransaction>, DestinationError> {
         let Some(partition) = log.0.as_ref().filter(|_| log.first_open().is_some()) else {
             return Ok(Vec::new());
@@ -236,7 +238,7 @@ impl Destination {
         let now = self.0.env.clock.wall();
         let producers = partition.lock().log.active_producers();
         let mut aborted = Vec::new();
-        for producer in producers {
+        for producer in producers.into_iter().filter(|producer| !local.contains(&producer.id)) {
             let Some(first_offset) = producer.transaction_start else { continue };
             let marker = marker_for(&producer, TransactionResult::Abort);
             let origin = Origin::Marker(marker.version);

@@ -7,7 +7,7 @@ use highwater_coordinator::TransactionalId;
 use highwater_coordinator::forwarding::listings::{ListTransactions, ListedTransaction};
 use highwater_coordinator::group_shard::MirrorCommand;
 use highwater_coordinator::transactions::End;
-use highwater_types::{TopicName, TransactionResult, TransactionVersion};
+use highwater_types::{ProducerId, TopicName, TransactionResult, TransactionVersion};
 
 use super::{Destination, DestinationError};
 use crate::session::TransactionRequestError;
@@ -38,6 +38,17 @@ impl Destination {
         }
         open.sort_unstable_by(|a, b| a.id.cmp(&b.id));
         Ok(open)
+    }
+
+    /// The producers whose transactions the local coordinator has yet to end with markers.
+    pub async fn unfinished_producers(&self) -> Result<HashSet<ProducerId>, DestinationError> {
+        let states = ["Ongoing", "PrepareCommit", "PrepareAbort"].map(str::to_owned).to_vec();
+        let unfinished = ListTransactions { states, prefix: String::new() };
+        let add = |ids: &mut HashSet<_>, listed: ListedTransaction| {
+            ids.insert(listed.description.producer.id);
+        };
+        let listed = self.session().fold_transactions(unfinished, HashSet::new(), add).await;
+        Ok(listed.map_err(CoordinatorError::from)?)
     }
 
     /// Also raises the producer's epoch, so that it cannot add to the transaction or commit it.

@@ -172,12 +172,12 @@ async fn render<'a>(
             rendered.map(|rendered| Ok((rendered.map_err(|error| error.to_string())?, None)))
         );
     };
-    let known =
-        match schemas.get(part.subject_of(framed.origin.unwrap_or(topic)), framed.id).await? {
-            Err(_) if framed.may_be_accidental() => return Ok(None),
-            Err(cause) => return Ok(Some(Err(cause.clone()))),
-            Ok(known) => known,
-        };
+    let subject = schemas.subject_for(topic, framed.origin, part, framed.id).await?;
+    let known = match schemas.get(subject, framed.id).await? {
+        Err(_) if framed.may_be_accidental() => return Ok(None),
+        Err(cause) => return Ok(Some(Err(cause.clone()))),
+        Ok(known) => known,
+    };
     Ok(Some(match known.schema.render(framed, notation, usize::MAX) {
         Ok(mut rendered) => {
             rendered.schema_id = Some(known.id);

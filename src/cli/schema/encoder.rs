@@ -107,7 +107,11 @@ impl RecordEncoder {
         }
         let subject = part.subject_of(&self.topic);
         let (id, subject) = match payload.wanted_schema(part, headers) {
-            Some(id) => (id, part.subject_for_id(&self.topic, headers)),
+            Some(id) => {
+                let origin = RecordPart::origin(headers);
+                let subject = self.schemas.subject_for(&self.topic, origin, part, id).await;
+                (id, subject.map_err(|error| error.to_string())?)
+            }
             None => (
                 self.latest(part).await?.ok_or_else(|| format!("{subject} has no schema"))?,
                 subject,

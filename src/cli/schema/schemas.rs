@@ -25,6 +25,8 @@ pub(super) struct Schemas {
 pub(super) struct KnownSchema {
     pub(super) id: i32,
     guid: Option<Guid>,
+    /// One that has the id, without its context.
+    subject: String,
     pub(super) schema: Schema,
 }
 
@@ -61,6 +63,22 @@ impl Schemas {
         Ok(Some(SchemaId::Number(id)))
     }
 
+    /// The subject that selects the context of `id`: that of `topic` if it has the id, or else
+    /// that of the topic for which the record was serialized.
+    pub(super) async fn subject_for(
+        &mut self,
+        topic: &str,
+        origin: Option<&str>,
+        part: RecordPart,
+        id: SchemaId,
+    ) -> Result<String, CommandError> {
+        let own = part.subject_of(topic);
+        let Some(origin) = origin else { return Ok(own) };
+        let found = self.get(own.clone(), id).await?;
+        let has_id = found.as_ref().is_ok_and(|known| known.subject == own);
+        Ok(if has_id { own } else { part.subject_of(origin) })
+    }
+
     pub(super) async fn get(
         &mut self,
         subject: String,
@@ -90,6 +108,8 @@ impl Schemas {
             Err(cause) => return Ok(Err(cause)),
         };
         let guid = root["guid"].as_str().and_then(Guid::parse);
+        let name = root["subject"].as_str().and_then(|subject| subject.rsplit(':').next());
+        let subject = name.unwrap_or_default().to_owned();
         let mut path = vec![(String::new(), root)];
         loop {
             let (name, schema) = path.pop().expect("the root ends the loop");
@@ -102,7 +122,7 @@ impl Schemas {
             let Some(next) = next else {
                 if path.is_empty() {
                     let parsed = parse(type_of(&schema), text, &references);
-                    return Ok(parsed.map(|schema| KnownSchema { id, guid, schema }));
+                    return Ok(parsed.map(|schema| KnownSchema { id, guid, subject, schema }));
                 }
                 references.push(Reference { name, text: text.into() });
                 continue;

@@ -94,9 +94,10 @@ impl MirroredTopic {
         Timestamp::new(self.changed_at.get().saturating_sub(1))
     }
 
-    /// False while `mirror start` may still refuse, and make the topic writable again.
+    /// False during a promotion, and while `mirror start` may still refuse.
     pub fn stays_read_only(&self) -> bool {
-        self.state.is_read_only() && self.error.as_deref() != Some(UNFINISHED_START)
+        matches!(self.state, MirrorState::Mirroring | MirrorState::Failed)
+            && self.error.as_deref() != Some(UNFINISHED_START)
     }
 
     /// False if a local client has committed an offset with this timestamp since then.

@@ -15,7 +15,7 @@ use super::register::Wanted;
 use super::rights::may_read;
 use super::store::contract::StoredContract;
 use super::store::model::{Definition, SchemaVersion};
-use super::store::names::DEFAULT_CONTEXT;
+use super::store::names::{self, DEFAULT_CONTEXT};
 use super::store::{ParseError, ParsedSchema, Registry};
 
 /// How a producer names its schema.
@@ -133,7 +133,7 @@ impl Registry {
                     if let Some(found) =
                         found.filter(|found| may_read(session, &subject) && view.may_read(found))
                     {
-                        return Ok(found.clone());
+                        return check_readers(view, &name, found);
                     }
                     view.version_in_namesakes(&subject, None, Deleted::Included)?;
                     Err(errors::id_not_found(id))
@@ -151,12 +151,8 @@ impl Registry {
             }
             SchemaSelector::Text { subject, format, text } => {
                 let subject = self.subject(session, &subject).await?;
-                // A new subject would hide the ids of the one in its context.
-                let existing = |view: View<'_>| {
-                    let latest = view.version_in_namesakes(&subject, None, Deleted::Hidden);
-                    Ok(latest.map_or(subject.clone(), |latest| latest.subject.to_string()))
-                };
-                let existing = self.query(session, existing).await?;
+                let existing =
+                    self.query(session, |view| Ok(in_its_context(view, &subject))).await?;
                 let found = self.register_text(session, existing, format, text).await?;
                 self.query(session, |view| check_readers(view, &subject, &found)).await
             }
@@ -175,13 +171,28 @@ impl Registry {
     }
 }
 
+/// Consumers ask for the subject of a topic without a context.
+fn name_for_readers(subject: &str) -> Option<&str> {
+    let (_, name) = names::split(subject);
+    (name.ends_with("-key") || name.ends_with("-value")).then_some(name)
+}
+
+/// A new subject of a topic would hide the ids of its namesake in another context.
+fn in_its_context(view: View<'_>, subject: &str) -> String {
+    let latest = |deleted| view.version_in_namesakes(subject, None, deleted).ok();
+    let existing = name_for_readers(subject)
+        .and_then(|_| latest(Deleted::Hidden).or_else(|| latest(Deleted::Included)));
+    existing.map_or(subject, |latest| &latest.subject).to_owned()
+}
+
 /// Returns `version`, unless consumers of `subject` would take its id for another schema.
 fn check_readers(
     view: View<'_>,
     subject: &str,
     version: &SchemaVersion,
 ) -> Result<SchemaVersion, ApiError> {
-    match view.state.version_in_namesakes(subject, SchemaId::Number(version.id)) {
+    let id = SchemaId::Number(version.id);
+    match name_for_readers(subject).and_then(|name| view.state.version_in_namesakes(name, id)) {
         Some(read) if read.definition.digest != version.definition.digest => {
             Err(errors::id_hidden(version.id, &version.subject, &read.subject))
         }
@@ -221,9 +232,9 @@ impl Decoder {
         framed: Framed<'_>,
         notation: Notation,
     ) -> Result<(Rendered, KnownSchema), DecodeError> {
-        let SchemaVersion { id: schema_id, definition, .. } = self
-            .find(framed.id, &part.subject_of(framed.origin.unwrap_or(topic)))
-            .inspect_err(|_| {
+        let subject = self.subject_for(topic, framed.origin, part, framed.id);
+        let SchemaVersion { id: schema_id, definition, .. } =
+            self.find(framed.id, &subject).inspect_err(|_| {
                 self.registry.request_catch_up();
             })?;
         let invalid = |cause: String| DecodeError::Invalid { schema_id, cause };
@@ -241,6 +252,24 @@ impl Decoder {
         let mut rendered = rendered.map_err(|error| invalid(error.to_string()))?;
         rendered.schema_id = Some(schema_id);
         Ok((rendered, KnownSchema { id: schema_id, guid: definition.guid, schema }))
+    }
+
+    /// The subject that selects the context of `id`: that of `topic` if it has the id, or else
+    /// that of the topic for which the record was serialized.
+    pub fn subject_for(
+        &self,
+        topic: &str,
+        origin: Option<&str>,
+        part: RecordPart,
+        id: SchemaId,
+    ) -> String {
+        let own = part.subject_of(topic);
+        let lacks_id = |_: &&str| {
+            let state = self.registry.state();
+            let target = state.settings.target_of(&own);
+            state.version_in_namesakes(target.as_ref().unwrap_or(&own), id).is_none()
+        };
+        origin.filter(lacks_id).map_or_else(|| own.clone(), |origin| part.subject_of(origin))
     }
 
     fn find(&self, id: SchemaId, subject: &str) -> Result<SchemaVersion, DecodeError> {

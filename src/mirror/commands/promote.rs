@@ -57,11 +57,14 @@ async fn finish(context: &Context) -> Result<Vec<AbortedTransaction>, Problem> {
     let topics = topics.filter(|(_, stored)| stored.state == MirrorState::Stopping);
     let topics: Vec<_> = topics.map(|(topic, _)| topic).collect();
     raise_epochs(destination, &topics)?;
+    // After an interrupted `start`, the logs may have local transactions. A coordinator that has
+    // failed must not hold up a failover.
+    let local = destination.unfinished_producers().await.unwrap_or_default();
     let mut aborted = Vec::new();
     for log in topics.iter().flat_map(|topic| logs_of(destination, topic)).flatten() {
         destination.skip_empty_start(&log);
         destination.end_refill(&log)?;
-        aborted.extend(destination.abort_transactions(&log)?);
+        aborted.extend(destination.abort_transactions(&log, &local)?);
     }
     destination.sync(&topics).await?;
     for log in topics.iter().flat_map(|topic| logs_of(destination, topic)).flatten() {

@@ -164,7 +164,7 @@ fn record_with(field: &str) -> Value {
 fn the_topic_that_a_record_was_serialized_for_selects_its_context() {
     let (broker, client) = start(&[]);
     assert_eq!(id_of(&client, "other-value", &record_with("wrong")), 1);
-    for subject in [":.lab:t-value", ":.lab:named-com.acme.R"] {
+    for subject in [":.lab:t-value", ":.lab:forwarded-value", ":.lab:named-com.acme.R"] {
         assert_eq!(id_of(&client, subject, &record_with("right")), 1);
     }
     let kafka = |line: &str| {
@@ -175,6 +175,7 @@ fn the_topic_that_a_record_was_serialized_for_selects_its_context() {
     let due = ("x-deliver-after", "1h");
     for (topic, options, headers) in [
         ("named", String::new(), vec![]),
+        ("forwarded", String::new(), vec![("__dlq.errors.topic", "other")]),
         ("letters", String::new(), vec![("__dlq.errors.topic", "t")]),
         ("routed", schedule.to_owned(), vec![due, ("x-deliver-topic", "t")]),
         ("later", format!("{schedule} --set highwater.delivery.target.topic=t"), vec![due]),
@@ -203,6 +204,8 @@ fn nothing_is_encoded_with_an_id_that_consumers_would_take_for_another_schema() 
     let produce_text =
         || client.post("/topics/t", "application/vnd.kafka.avro.v2+json", &with_text);
     produce_text().ok();
+    remove(&client, "/subjects/:.lab:t-value").ok();
+    produce_text().ok();
     assert_eq!(client.get("/subjects?subjectPrefix=:*:").ok(), json!([":.lab:t-value"]));
 
     assert_eq!(id_of(&client, "t-value", &record_with("hides")), 1);
@@ -213,6 +216,17 @@ fn nothing_is_encoded_with_an_id_that_consumers_would_take_for_another_schema() 
     {
         assert!(refused.text().contains("for another schema"), "{}", refused.text());
     }
+    let cluster = client.get("/v3/clusters").ok()["data"][0]["cluster_id"].take();
+    let v3 = format!("/v3/clusters/{}/topics/t/records", cluster.as_str().unwrap());
+    let named = json!({ "value": { "subject": ":.lab:t-value", "data": { "n": 1 } } });
+    assert!(client.post(&v3, "application/json", &named).text().contains("for another schema"));
+    // Consumers do not ask for a subject that is named after a record.
+    id_of(&client, ":.lab:R", &record_with("n"));
+    let schema = &with_text["value_schema"];
+    let value = json!({ "type": "AVRO", "subject_name_strategy": "RECORD_NAME", "schema": schema, "data": { "n": 1 } });
+    let produced = client.post(&v3, "application/json", &json!({ "value": value })).ok();
+    assert_eq!(produced["value"]["subject"], "R", "{produced}");
+
     let words = words(&broker, "produce t --readable");
     let error = run_failing_on(&Vec::from_iter(words.iter().map(String::as_str)), "{\"n\":1}\n");
     assert!(error.contains("another context"), "{error}");

@@ -1,9 +1,10 @@
 //! Sources that lose or replace what the mirror has copied, and the way back to an old primary.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use highwater::broker::Broker;
 use kafka_protocol::ResponseError::{self, FencedLeaderEpoch, NotLeaderOrFollower, ProducerFenced};
 
 use super::contents::epoch_end;
@@ -324,15 +325,31 @@ fn records_that_the_source_cannot_confirm_are_only_removed_on_request_and_saved(
 
 #[test]
 fn a_transaction_that_ends_during_a_start_that_then_fails_gets_its_marker() {
+    commit_during_start(|_| ());
+}
+
+#[test]
+fn a_promotion_after_a_crash_in_start_leaves_a_local_transaction_to_its_coordinator() {
+    commit_during_start(|mirror| {
+        mirror.crash_and_restart();
+        assert!(!mirror.run("mirror stop --force").contains("aborted"));
+    });
+}
+
+/// `interrupt` runs after the commit, while `start` waits for the source.
+fn commit_during_start(interrupt: fn(&Node)) {
     let relay = Relay::new();
     let advertised = format!("PLAINTEXT://{}", relay.address());
     let source = Node::start(&[("advertised.listeners", &advertised)]);
     // The source stalls once `start` has made the topic read-only, and then fails.
-    let watched = Arc::new(OnceLock::<Arc<highwater::broker::Broker>>::new());
+    let watched = Arc::new(OnceLock::<Weak<Broker>>::new());
     let is_released = Arc::new(AtomicBool::new(false));
     let (broker, released) = (Arc::clone(&watched), Arc::clone(&is_released));
     relay.connect(source.addresses()[0], move |_, _| {
-        let is_late = broker.get().is_some_and(|broker| broker.metadata.image().is_read_only("t"));
+        let is_late = broker
+            .get()
+            .and_then(Weak::upgrade)
+            .is_some_and(|broker| broker.metadata.image().is_read_only("t"));
         wait_for(|| !is_late || released.load(Ordering::Acquire), |goes_on| *goes_on);
         !is_late
     });
@@ -342,11 +359,12 @@ fn a_transaction_that_ends_during_a_start_that_then_fails_gets_its_marker() {
     mirror.run("mirror stop");
     let mut producer = mirror.producer(Some("id"));
     producer.send(&mirror, "t", &["committed"]);
-    watched.get_or_init(|| mirror.internals().unwrap());
+    watched.get_or_init(|| Arc::downgrade(&mirror.internals().unwrap()));
     std::thread::scope(|scope| {
         scope.spawn(|| mirror.try_run("mirror start --truncate").unwrap_err());
         mirror.await_error("t", "FAILED", "has not finished");
         producer.commit(&mirror);
+        interrupt(&mirror);
         is_released.store(true, Ordering::Release);
     });
     assert_eq!(mirror.row("t")["state"], "STOPPED");

@@ -162,7 +162,11 @@ impl Browser {
             return Ok(Some(Resolved { part, payload, schema: None }));
         }
         let selector = match payload.wanted_schema(part, headers) {
-            Some(id) => SchemaSelector::Id { subject: part.subject_for_id(topic, headers), id },
+            Some(id) => {
+                let decoder = self.registry.decoder(session).await?;
+                let subject = decoder.subject_for(topic, RecordPart::origin(headers), part, id);
+                SchemaSelector::Id { subject, id }
+            }
             None => SchemaSelector::Version { subject: part.subject_of(topic), version: None },
         };
         let schema = Some(self.registry.encoder(session, selector).await?.into_schema());
