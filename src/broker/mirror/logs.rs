@@ -226,11 +226,11 @@ impl Destination {
         }
     }
 
-    /// Appends an abort marker for each open transaction, except for those of `local` producers.
+    /// Appends an abort marker for each open transaction, unless its marker is `pending`.
     pub fn abort_transactions(
         &self,
         log: &LocalLog,
-        local: &HashSet<ProducerId>,
+        pending: &HashSet<(TopicPartition, ProducerId)>,
     ) -> Result<Vec<AbortedTransaction>, DestinationError> {
         let Some(partition) = log.0.as_ref().filter(|_| log.first_open().is_some()) else {
             return Ok(Vec::new());
@@ -238,7 +238,10 @@ impl Destination {
         let now = self.0.env.clock.wall();
         let producers = partition.lock().log.active_producers();
         let mut aborted = Vec::new();
-        for producer in producers.into_iter().filter(|producer| !local.contains(&producer.id)) {
+        for producer in producers
+            .into_iter()
+            .filter(|producer| !pending.contains(&(partition.name(), producer.id)))
+        {
             let Some(first_offset) = producer.transaction_start else { continue };
             let marker = marker_for(&producer, TransactionResult::Abort);
             let origin = Origin::Marker(marker.version);

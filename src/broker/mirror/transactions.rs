@@ -7,7 +7,9 @@ use highwater_coordinator::TransactionalId;
 use highwater_coordinator::forwarding::listings::{ListTransactions, ListedTransaction};
 use highwater_coordinator::group_shard::MirrorCommand;
 use highwater_coordinator::transactions::End;
-use highwater_types::{ProducerId, TopicName, TransactionResult, TransactionVersion};
+use highwater_types::{
+    ProducerId, TopicName, TopicPartition, TransactionResult, TransactionVersion,
+};
 
 use super::{Destination, DestinationError};
 use crate::session::TransactionRequestError;
@@ -40,12 +42,20 @@ impl Destination {
         Ok(open)
     }
 
-    /// The producers whose transactions the local coordinator has yet to end with markers.
-    pub async fn unfinished_producers(&self) -> Result<HashSet<ProducerId>, DestinationError> {
+    /// The markers that the local coordinator has yet to write in `topics`.
+    pub async fn pending_markers(
+        &self,
+        topics: HashSet<TopicName>,
+    ) -> Result<HashSet<(TopicPartition, ProducerId)>, DestinationError> {
+        if topics.is_empty() {
+            return Ok(HashSet::new());
+        }
         let states = ["Ongoing", "PrepareCommit", "PrepareAbort"].map(str::to_owned).to_vec();
         let unfinished = ListTransactions { states, prefix: String::new() };
-        let add = |ids: &mut HashSet<_>, listed: ListedTransaction| {
-            ids.insert(listed.description.producer.id);
+        let add = move |markers: &mut HashSet<_>, ListedTransaction { description, .. }| {
+            let partitions =
+                description.partitions.iter().filter(|name| topics.contains(&name.topic));
+            markers.extend(partitions.map(|name| (name.clone(), description.producer.id)));
         };
         let listed = self.session().fold_transactions(unfinished, HashSet::new(), add).await;
         Ok(listed.map_err(CoordinatorError::from)?)

@@ -25,8 +25,8 @@ pub(super) struct Schemas {
 pub(super) struct KnownSchema {
     pub(super) id: i32,
     guid: Option<Guid>,
-    /// One that has the id, without its context.
-    subject: String,
+    /// The id is of the topic that was asked for, and not just one of the default context.
+    is_of_topic: bool,
     pub(super) schema: Schema,
 }
 
@@ -75,7 +75,7 @@ impl Schemas {
         let own = part.subject_of(topic);
         let Some(origin) = origin else { return Ok(own) };
         let found = self.get(own.clone(), id).await?;
-        let has_id = found.as_ref().is_ok_and(|known| known.subject == own);
+        let has_id = found.as_ref().is_ok_and(|known| known.is_of_topic);
         Ok(if has_id { own } else { part.subject_of(origin) })
     }
 
@@ -108,8 +108,7 @@ impl Schemas {
             Err(cause) => return Ok(Err(cause)),
         };
         let guid = root["guid"].as_str().and_then(Guid::parse);
-        let name = root["subject"].as_str().and_then(|subject| subject.rsplit(':').next());
-        let subject = name.unwrap_or_default().to_owned();
+        let is_of_topic = self.is_of_topic(subject, &root).await;
         let mut path = vec![(String::new(), root)];
         loop {
             let (name, schema) = path.pop().expect("the root ends the loop");
@@ -122,7 +121,7 @@ impl Schemas {
             let Some(next) = next else {
                 if path.is_empty() {
                     let parsed = parse(type_of(&schema), text, &references);
-                    return Ok(parsed.map(|schema| KnownSchema { id, guid, subject, schema }));
+                    return Ok(parsed.map(|schema| KnownSchema { id, guid, is_of_topic, schema }));
                 }
                 references.push(Reference { name, text: text.into() });
                 continue;
@@ -138,6 +137,19 @@ impl Schemas {
                 Err(cause) => return Ok(Err(cause)),
             }
         }
+    }
+
+    /// True if `found` is in a subject of the topic of `subject`, or in its alias's target.
+    async fn is_of_topic(&self, subject: &str, found: &Value) -> bool {
+        let name_of =
+            |version: &Value| Some(version["subject"].as_str()?.rsplit(':').next()?.to_owned());
+        let topic_of = |subject: &str| subject.rsplit_once('-').map(|(topic, _)| topic.to_owned());
+        let Some(name) = name_of(found) else { return false };
+        if topic_of(&name) == topic_of(subject) {
+            return true;
+        }
+        let path = format!("/subjects/{}/versions/latest?deleted=true", escape(subject));
+        matches!(self.fetch(&path).await, Ok(Ok(latest)) if name_of(&latest) == Some(name))
     }
 
     /// Returns the number too. The context of the response's subject is that of its references.

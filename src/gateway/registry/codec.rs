@@ -171,10 +171,10 @@ impl Registry {
     }
 }
 
-/// Consumers ask for the subject of a topic without a context.
+/// Consumers find the subjects of a topic without a context. The name of a record has no hyphen.
 fn name_for_readers(subject: &str) -> Option<&str> {
     let (_, name) = names::split(subject);
-    (name.ends_with("-key") || name.ends_with("-value")).then_some(name)
+    name.contains('-').then_some(name)
 }
 
 /// A new subject of a topic would hide the ids of its namesake in another context.
@@ -268,6 +268,7 @@ impl Decoder {
             let state = self.registry.state();
             let target = state.settings.target_of(&own);
             state.version_in_namesakes(target.as_ref().unwrap_or(&own), id).is_none()
+                && !matches!(id, SchemaId::Number(id) if state.version_in_record_subjects(topic, id).is_some())
         };
         origin.filter(lacks_id).map_or_else(|| own.clone(), |origin| part.subject_of(origin))
     }

@@ -5,7 +5,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use highwater_broker::mirror::{AbortedTransaction, Destination, LocalLog, ShareReset};
-use highwater_config::mirror::{EPOCH_MIN, MirrorState, MirroredTopic, epoch_min};
+use highwater_config::mirror::{
+    EPOCH_MIN, MirrorState, MirroredTopic, UNFINISHED_START, epoch_min,
+};
 use highwater_log::FOLLOWED_EPOCH_MAX;
 use highwater_metadata::{ConfigResource, Topic};
 use highwater_observe::{info, warn};
@@ -28,7 +30,9 @@ pub(super) async fn promote(
     topics: &[TopicName],
 ) -> Result<Vec<AbortedTransaction>, Problem> {
     let stopping = |_: &_, state: Option<_>| {
-        Some(MirroredTopic { state: MirrorState::Stopping, error: None, ..state? })
+        let state: MirroredTopic = state?;
+        let error = state.error.filter(|error| error == UNFINISHED_START);
+        Some(MirroredTopic { state: MirrorState::Stopping, error, ..state })
     };
     context.change_states(topics.iter().cloned(), stopping)?;
     let finished = finish(context)
@@ -55,16 +59,18 @@ async fn finish(context: &Context) -> Result<Vec<AbortedTransaction>, Problem> {
     let destination = &context.destination;
     let topics = mirrored_topics(&destination.image()).into_iter();
     let topics = topics.filter(|(_, stored)| stored.state == MirrorState::Stopping);
+    let interrupted = topics.clone().filter(|(_, stored)| stored.error.is_some());
+    let interrupted = interrupted.map(|(topic, _)| topic.name.clone()).collect();
     let topics: Vec<_> = topics.map(|(topic, _)| topic).collect();
     raise_epochs(destination, &topics)?;
     // After an interrupted `start`, the logs may have local transactions. A coordinator that has
     // failed must not hold up a failover.
-    let local = destination.unfinished_producers().await.unwrap_or_default();
+    let pending = destination.pending_markers(interrupted).await.unwrap_or_default();
     let mut aborted = Vec::new();
     for log in topics.iter().flat_map(|topic| logs_of(destination, topic)).flatten() {
         destination.skip_empty_start(&log);
         destination.end_refill(&log)?;
-        aborted.extend(destination.abort_transactions(&log, &local)?);
+        aborted.extend(destination.abort_transactions(&log, &pending)?);
     }
     destination.sync(&topics).await?;
     for log in topics.iter().flat_map(|topic| logs_of(destination, topic)).flatten() {
@@ -82,7 +88,7 @@ async fn finish(context: &Context) -> Result<Vec<AbortedTransaction>, Problem> {
         warn!(%error, "cannot check the start offsets of queues; each is checked when it is next used");
     }
     let stopped = |_: &_, state: Option<_>| {
-        Some(MirroredTopic { state: MirrorState::Stopped, changed_at: now, ..state? })
+        Some(MirroredTopic { state: MirrorState::Stopped, changed_at: now, error: None, ..state? })
     };
     context.change_states(topics.iter().map(|topic| topic.name.clone()), stopped)?;
     for AbortedTransaction { partition, producer, first_offset } in &aborted {

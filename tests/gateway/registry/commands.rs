@@ -167,6 +167,7 @@ fn the_topic_that_a_record_was_serialized_for_selects_its_context() {
     for subject in [":.lab:t-value", ":.lab:forwarded-value", ":.lab:named-com.acme.R"] {
         assert_eq!(id_of(&client, subject, &record_with("right")), 1);
     }
+    put(&client, "/config/renamed-value", json!({ "alias": ":.lab:t-value" })).ok();
     let kafka = |line: &str| {
         let line = format!("{line} --broker={}", broker.addresses()[0]);
         run_command(&Vec::from_iter(line.split(' ')), "")
@@ -174,7 +175,8 @@ fn the_topic_that_a_record_was_serialized_for_selects_its_context() {
     let schedule = "--set highwater.delivery.mode=schedule";
     let due = ("x-deliver-after", "1h");
     for (topic, options, headers) in [
-        ("named", String::new(), vec![]),
+        ("named", String::new(), vec![("__dlq.errors.topic", "other")]),
+        ("renamed", String::new(), vec![("__dlq.errors.topic", "other")]),
         ("forwarded", String::new(), vec![("__dlq.errors.topic", "other")]),
         ("letters", String::new(), vec![("__dlq.errors.topic", "t")]),
         ("routed", schedule.to_owned(), vec![due, ("x-deliver-topic", "t")]),
@@ -221,11 +223,15 @@ fn nothing_is_encoded_with_an_id_that_consumers_would_take_for_another_schema() 
     let named = json!({ "value": { "subject": ":.lab:t-value", "data": { "n": 1 } } });
     assert!(client.post(&v3, "application/json", &named).text().contains("for another schema"));
     // Consumers do not ask for a subject that is named after a record.
-    id_of(&client, ":.lab:R", &record_with("n"));
-    let schema = &with_text["value_schema"];
-    let value = json!({ "type": "AVRO", "subject_name_strategy": "RECORD_NAME", "schema": schema, "data": { "n": 1 } });
-    let produced = client.post(&v3, "application/json", &json!({ "value": value })).ok();
-    assert_eq!(produced["value"]["subject"], "R", "{produced}");
+    for (strategy, name, used) in
+        [("RECORD_NAME", "R", "R"), ("TOPIC_RECORD_NAME", "t-R", ":.lab:t-R")]
+    {
+        id_of(&client, &format!(":.lab:{name}"), &record_with("m"));
+        let schema = &record_with("m")["schema"];
+        let value = json!({ "type": "AVRO", "subject_name_strategy": strategy, "schema": schema, "data": { "m": 1 } });
+        let produced = client.post(&v3, "application/json", &json!({ "value": value })).ok();
+        assert_eq!(produced["value"]["subject"], used, "{produced}");
+    }
 
     let words = words(&broker, "produce t --readable");
     let error = run_failing_on(&Vec::from_iter(words.iter().map(String::as_str)), "{\"n\":1}\n");
