@@ -9,7 +9,7 @@ use highwater_records::schema_id::RecordPart;
 
 use super::client::RegistryArguments;
 use super::formats::FormatArguments;
-use super::schemas::Schemas;
+use super::schemas::{Schemas, Wanted};
 use crate::CommandError;
 use crate::connect::Connection;
 use crate::output::progress::note;
@@ -172,8 +172,9 @@ async fn render<'a>(
             rendered.map(|rendered| Ok((rendered.map_err(|error| error.to_string())?, None)))
         );
     };
-    let subject = schemas.subject_for(topic, framed.origin, part, framed.id).await?;
-    let known = match schemas.get(subject, framed.id).await? {
+    let origin = framed.origin.map(String::from);
+    let wanted = Wanted { id: framed.id, subject: part.subject_of(topic), origin };
+    let known = match schemas.get(&wanted).await? {
         Err(_) if framed.may_be_accidental() => return Ok(None),
         Err(cause) => return Ok(Some(Err(cause.clone()))),
         Ok(known) => known,

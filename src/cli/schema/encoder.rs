@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 
 use super::client::RegistryArguments;
 use super::formats::FormatArguments;
-use super::schemas::Schemas;
+use super::schemas::{Schemas, Wanted};
 use crate::connect::Connection;
 use crate::output::progress::note;
 use crate::output::table::printable;
@@ -106,18 +106,14 @@ impl RecordEncoder {
             return payload.to_bytes(None).map_err(|error| error.to_string());
         }
         let subject = part.subject_of(&self.topic);
-        let (id, subject) = match payload.wanted_schema(part, headers) {
-            Some(id) => {
-                let origin = RecordPart::origin(headers);
-                let subject = self.schemas.subject_for(&self.topic, origin, part, id).await;
-                (id, subject.map_err(|error| error.to_string())?)
+        let (id, origin) = match payload.wanted_schema(part, headers) {
+            Some(id) => (id, RecordPart::origin(headers).map(String::from)),
+            None => {
+                (self.latest(part).await?.ok_or_else(|| format!("{subject} has no schema"))?, None)
             }
-            None => (
-                self.latest(part).await?.ok_or_else(|| format!("{subject} has no schema"))?,
-                subject,
-            ),
         };
-        let found = self.schemas.get(subject, id).await.map_err(|error| error.to_string())?;
+        let wanted = Wanted { id, subject, origin };
+        let found = self.schemas.get(&wanted).await.map_err(|error| error.to_string())?;
         let schema = found.as_ref().map_err(String::clone)?.registered(part, headers);
         payload.to_bytes(Some(schema)).map_err(|error| error.to_string())
     }

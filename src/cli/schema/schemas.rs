@@ -18,15 +18,22 @@ const CACHED_MAX: usize = 1024;
 pub(super) struct Schemas {
     /// An invalid address is an error only when a schema is needed.
     client: Result<RegistryClient, CommandError>,
-    /// A schema, or why it cannot be used. The subject selects the context of the id.
-    schemas: HashMap<(String, SchemaId), Result<KnownSchema, String>>,
+    /// A schema, or why it cannot be used.
+    schemas: HashMap<Wanted, Result<KnownSchema, String>>,
+}
+
+/// An id, with what the registry needs to find its context.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Wanted {
+    pub(super) id: SchemaId,
+    pub(super) subject: String,
+    /// The topic for which a dead letter or a scheduled record was serialized.
+    pub(super) origin: Option<String>,
 }
 
 pub(super) struct KnownSchema {
     pub(super) id: i32,
     guid: Option<Guid>,
-    /// The id is of the topic that was asked for, and not just one of the default context.
-    is_of_topic: bool,
     pub(super) schema: Schema,
 }
 
@@ -52,63 +59,41 @@ impl Schemas {
         let Some(id) = latest["id"].as_i64().and_then(|id| id.try_into().ok()) else {
             return Ok(None);
         };
-        if let Ok((_, read)) = self.fetch_root(subject, SchemaId::Number(id)).await?
+        let wanted = Wanted { id: SchemaId::Number(id), subject: subject.to_owned(), origin: None };
+        if let Ok((_, read)) = self.fetch_root(&wanted).await?
             && read["guid"] != latest["guid"]
         {
             return Err(CommandError::Failed(format!(
                 "consumers would take the id {id} of {subject} for the schema of another context; \
-                 register a version with an id that only one of them has"
+                 register a version whose id no other context has"
             )));
         }
-        Ok(Some(SchemaId::Number(id)))
-    }
-
-    /// The subject that selects the context of `id`: that of `topic` if it has the id, or else
-    /// that of the topic for which the record was serialized.
-    pub(super) async fn subject_for(
-        &mut self,
-        topic: &str,
-        origin: Option<&str>,
-        part: RecordPart,
-        id: SchemaId,
-    ) -> Result<String, CommandError> {
-        let own = part.subject_of(topic);
-        let Some(origin) = origin else { return Ok(own) };
-        let found = self.get(own.clone(), id).await?;
-        let has_id = found.as_ref().is_ok_and(|known| known.is_of_topic);
-        Ok(if has_id { own } else { part.subject_of(origin) })
+        Ok(Some(wanted.id))
     }
 
     pub(super) async fn get(
         &mut self,
-        subject: String,
-        id: SchemaId,
+        wanted: &Wanted,
     ) -> Result<&Result<KnownSchema, String>, CommandError> {
-        let key = (subject, id);
-        if !self.schemas.contains_key(&key) {
-            let schema = self.load(&key.0, id).await?;
+        if !self.schemas.contains_key(wanted) {
+            let schema = self.load(wanted).await?;
             if self.schemas.len() == CACHED_MAX {
                 self.schemas.clear();
             }
-            self.schemas.insert(key.clone(), schema);
+            self.schemas.insert(wanted.clone(), schema);
         }
-        Ok(&self.schemas[&key])
+        Ok(&self.schemas[wanted])
     }
 
     /// Fetches the references depth first, so that dependencies come before their users.
-    async fn load(
-        &self,
-        subject: &str,
-        id: SchemaId,
-    ) -> Result<Result<KnownSchema, String>, CommandError> {
+    async fn load(&self, wanted: &Wanted) -> Result<Result<KnownSchema, String>, CommandError> {
         let mut references = Vec::new();
         let mut seen = HashSet::new();
-        let (id, root) = match self.fetch_root(subject, id).await? {
+        let (id, root) = match self.fetch_root(wanted).await? {
             Ok(found) => found,
             Err(cause) => return Ok(Err(cause)),
         };
         let guid = root["guid"].as_str().and_then(Guid::parse);
-        let is_of_topic = self.is_of_topic(subject, &root).await;
         let mut path = vec![(String::new(), root)];
         loop {
             let (name, schema) = path.pop().expect("the root ends the loop");
@@ -121,7 +106,7 @@ impl Schemas {
             let Some(next) = next else {
                 if path.is_empty() {
                     let parsed = parse(type_of(&schema), text, &references);
-                    return Ok(parsed.map(|schema| KnownSchema { id, guid, is_of_topic, schema }));
+                    return Ok(parsed.map(|schema| KnownSchema { id, guid, schema }));
                 }
                 references.push(Reference { name, text: text.into() });
                 continue;
@@ -139,26 +124,12 @@ impl Schemas {
         }
     }
 
-    /// True if `found` is in a subject of the topic of `subject`, or in its alias's target.
-    async fn is_of_topic(&self, subject: &str, found: &Value) -> bool {
-        let name_of =
-            |version: &Value| Some(version["subject"].as_str()?.rsplit(':').next()?.to_owned());
-        let topic_of = |subject: &str| subject.rsplit_once('-').map(|(topic, _)| topic.to_owned());
-        let Some(name) = name_of(found) else { return false };
-        if topic_of(&name) == topic_of(subject) {
-            return true;
-        }
-        let path = format!("/subjects/{}/versions/latest?deleted=true", escape(subject));
-        matches!(self.fetch(&path).await, Ok(Ok(latest)) if name_of(&latest) == Some(name))
-    }
-
     /// Returns the number too. The context of the response's subject is that of its references.
     async fn fetch_root(
         &self,
-        subject: &str,
-        id: SchemaId,
+        Wanted { id, subject, origin }: &Wanted,
     ) -> Result<Result<(i32, Value), String>, CommandError> {
-        let (number, scope) = match id {
+        let (number, scope) = match *id {
             SchemaId::Number(number) => (number, subject.to_owned()),
             SchemaId::Guid(guid) => {
                 let ids =
@@ -170,8 +141,9 @@ impl Schemas {
                 }
             }
         };
-        let root = self.fetch(&format!("/schemas/ids/{number}?subject={}", escape(&scope))).await?;
-        Ok(root.map(|root| (number, root)))
+        let origin = origin.as_ref().map(|origin| format!("&origin={}", escape(origin)));
+        let query = format!("subject={}{}", escape(&scope), origin.unwrap_or_default());
+        Ok(self.fetch(&format!("/schemas/ids/{number}?{query}")).await?.map(|root| (number, root)))
     }
 
     /// The inner error is for a schema that the registry does not have.

@@ -30,6 +30,13 @@ pub(super) enum Existing {
     Keep,
 }
 
+/// Whether the request for a new config says what its alias is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Alias {
+    Named,
+    Kept,
+}
+
 pub(super) fn delete_version(state: &State, old: &SchemaVersion, deletion: Deletion) -> Plan<i32> {
     let SchemaVersion { subject, version, .. } = old;
     if deletion == Deletion::Soft && old.is_deleted {
@@ -95,7 +102,13 @@ pub(super) fn delete_context(state: &State, context: String) -> Plan<()> {
     Ok((record.into_iter().collect(), ()))
 }
 
-pub(super) fn set_config(state: &State, subject: String, config: Config) -> Plan<()> {
+/// Stores a config that is made from the existing one.
+pub(super) fn set_config(state: &State, subject: String, config: Config, alias: Alias) -> Plan<()> {
+    state.check_undamaged()?;
+    // A record that repeats the alias would hide the doubt.
+    if alias == Alias::Kept && state.is_alias_in_doubt(&subject) {
+        return Err(errors::alias_not_repeated(&subject));
+    }
     check_writable(state, &subject)?;
     Ok((vec![Record::Config { subject, config: Some(config) }], ()))
 }
@@ -118,12 +131,8 @@ pub(super) fn delete_level(state: &State, subject: String) -> Plan<Config> {
     let Some(rest) = rest.filter(|rest| !rest.is_empty()) else {
         return delete_config(state, subject);
     };
-    state.check_undamaged()?;
-    if state.is_alias_in_doubt(&subject) {
-        return Err(errors::alias_not_repeated(&subject));
-    }
     let old = state.settings.effective_config(&subject);
-    set_config(state, subject, rest).map(|(records, ())| (records, old))
+    set_config(state, subject, rest, Alias::Kept).map(|(records, ())| (records, old))
 }
 
 pub(super) fn set_mode(state: &State, subject: String, mode: Mode, existing: Existing) -> Plan<()> {

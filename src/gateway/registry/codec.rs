@@ -21,8 +21,8 @@ use super::store::{ParseError, ParsedSchema, Registry};
 /// How a producer names its schema.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum SchemaSelector {
-    /// Any id. The subject selects its context, as it does for a consumer.
-    Id { subject: String, id: SchemaId },
+    /// Any id, in the context in which a consumer finds it. See [`Framed::origin`].
+    Id { id: SchemaId, origin: Option<String> },
     /// An id that must be a version of the subject.
     IdIn { subject: String, id: i32 },
     /// Without a version, the latest.
@@ -74,14 +74,17 @@ pub enum DecodeError {
 }
 
 impl Registry {
-    /// Fails with the error codes of the registry's API.
+    /// Finds the schema for the keys or values of `topic`. Fails with the error codes of the
+    /// registry's API.
     pub async fn encoder(
         self: &Arc<Self>,
         session: &Session,
+        topic: &str,
+        part: RecordPart,
         selector: SchemaSelector,
     ) -> Result<Encoder, ApiError> {
         let SchemaVersion { subject, version, id, definition, .. } =
-            self.select(session, selector).await?;
+            self.select(session, topic, part, selector).await?;
         let Definition { format, guid, .. } = *definition;
         let schema = self.work(move |this| this.parse(&definition)).await;
         Ok(Encoder { id, format, subject: subject.to_string(), version, guid, schema: schema? })
@@ -117,46 +120,50 @@ impl Registry {
     async fn select(
         self: &Arc<Self>,
         session: &Session,
+        topic: &str,
+        part: RecordPart,
         selector: SchemaSelector,
     ) -> Result<SchemaVersion, ApiError> {
-        match selector {
-            SchemaSelector::Id { subject, id } => {
-                let find =
-                    |view: View<'_>| view.by_id(id, &view.scope_of_id(id, &subject)?).cloned();
-                self.query(session, find).await
+        let read_as = part.subject_of(topic);
+        let is_of_topic = |subject: &str| {
+            names::split(subject).1 == read_as || names::is_of_record_in(topic, subject)
+        };
+        let (name, found) = match selector {
+            SchemaSelector::Id { id, origin } => {
+                let find = |view: View<'_>| {
+                    view.by_id(id, &view.scope_of_id(id, &read_as, origin.as_deref())?).cloned()
+                };
+                return self.query(session, find).await;
             }
             SchemaSelector::IdIn { subject, id } => {
                 let name = subject_name(&subject)?;
-                let find = |view: View<'_>| {
-                    let subject = view.scope_of_id(SchemaId::Number(id), &name)?;
-                    let found = view.state.version_in_namesakes(&subject, SchemaId::Number(id));
-                    if let Some(found) =
-                        found.filter(|found| may_read(session, &subject) && view.may_read(found))
-                    {
-                        return check_readers(view, &name, found);
-                    }
-                    view.version_in_namesakes(&subject, None, Deleted::Included)?;
-                    Err(errors::id_not_found(id))
-                };
-                self.query(session, find).await
+                let found = self.query(session, |view| id_in(view, &name, id)).await?;
+                (name, found)
             }
             SchemaSelector::Version { subject, version } => {
-                let subject = self.subject(session, &subject).await?;
+                let name = subject_name(&subject)?;
                 let version = version.filter(|version| *version != -1);
                 let find = |view: View<'_>| {
-                    let found = view.version_in_namesakes(&subject, version, Deleted::Hidden)?;
-                    check_readers(view, &subject, found)
+                    let subject = view.follow_alias(name.clone());
+                    view.version_in_namesakes(&subject, version, Deleted::Hidden).cloned()
                 };
-                self.query(session, find).await
+                let found = self.query(session, find).await?;
+                (name, found)
             }
             SchemaSelector::Text { subject, format, text } => {
-                let subject = self.subject(session, &subject).await?;
-                let existing =
-                    self.query(session, |view| Ok(in_its_context(view, &subject))).await?;
-                let found = self.register_text(session, existing, format, text).await?;
-                self.query(session, |view| check_readers(view, &subject, &found)).await
+                let name = subject_name(&subject)?;
+                let mut subject = self.subject(session, &name).await?;
+                if is_of_topic(&name) {
+                    subject = self.query(session, |view| Ok(in_its_context(view, subject))).await?;
+                }
+                (name, self.register_text(session, subject, format, text).await?)
             }
+        };
+        // Any other subject in a named context is for consumers that use that context's URL.
+        if is_of_topic(&name) || names::context_of(&name) == DEFAULT_CONTEXT {
+            View { state: &self.state(), session }.check_readers(&read_as, &found)?;
         }
+        Ok(found)
     }
 
     pub(super) async fn register_text(
@@ -171,33 +178,23 @@ impl Registry {
     }
 }
 
-/// Consumers find the subjects of a topic without a context. The name of a record has no hyphen.
-fn name_for_readers(subject: &str) -> Option<&str> {
-    let (_, name) = names::split(subject);
-    name.contains('-').then_some(name)
+fn id_in(view: View<'_>, name: &str, id: i32) -> Result<SchemaVersion, ApiError> {
+    let subject = view.scope_of_id(SchemaId::Number(id), name, None)?;
+    let found = view.state.version_in_namesakes(&subject, SchemaId::Number(id));
+    match found.filter(|found| may_read(view.session, &subject) && view.may_read(found)) {
+        Some(found) => Ok(found.clone()),
+        None => {
+            view.version_in_namesakes(&subject, None, Deleted::Included)?;
+            Err(errors::id_not_found(id))
+        }
+    }
 }
 
 /// A new subject of a topic would hide the ids of its namesake in another context.
-fn in_its_context(view: View<'_>, subject: &str) -> String {
-    let latest = |deleted| view.version_in_namesakes(subject, None, deleted).ok();
-    let existing = name_for_readers(subject)
-        .and_then(|_| latest(Deleted::Hidden).or_else(|| latest(Deleted::Included)));
-    existing.map_or(subject, |latest| &latest.subject).to_owned()
-}
-
-/// Returns `version`, unless consumers of `subject` would take its id for another schema.
-fn check_readers(
-    view: View<'_>,
-    subject: &str,
-    version: &SchemaVersion,
-) -> Result<SchemaVersion, ApiError> {
-    let id = SchemaId::Number(version.id);
-    match name_for_readers(subject).and_then(|name| view.state.version_in_namesakes(name, id)) {
-        Some(read) if read.definition.digest != version.definition.digest => {
-            Err(errors::id_hidden(version.id, &version.subject, &read.subject))
-        }
-        _ => Ok(version.clone()),
-    }
+fn in_its_context(view: View<'_>, subject: String) -> String {
+    let latest = |deleted| view.version_in_namesakes(&subject, None, deleted).ok();
+    let existing = latest(Deleted::Hidden).or_else(|| latest(Deleted::Included));
+    existing.map_or(subject, |latest| latest.subject.to_string())
 }
 
 impl Encoder {
@@ -232,9 +229,8 @@ impl Decoder {
         framed: Framed<'_>,
         notation: Notation,
     ) -> Result<(Rendered, KnownSchema), DecodeError> {
-        let subject = self.subject_for(topic, framed.origin, part, framed.id);
         let SchemaVersion { id: schema_id, definition, .. } =
-            self.find(framed.id, &subject).inspect_err(|_| {
+            self.find(framed, &part.subject_of(topic)).inspect_err(|_| {
                 self.registry.request_catch_up();
             })?;
         let invalid = |cause: String| DecodeError::Invalid { schema_id, cause };
@@ -254,36 +250,18 @@ impl Decoder {
         Ok((rendered, KnownSchema { id: schema_id, guid: definition.guid, schema }))
     }
 
-    /// The subject that selects the context of `id`: that of `topic` if it has the id, or else
-    /// that of the topic for which the record was serialized.
-    pub fn subject_for(
-        &self,
-        topic: &str,
-        origin: Option<&str>,
-        part: RecordPart,
-        id: SchemaId,
-    ) -> String {
-        let own = part.subject_of(topic);
-        let lacks_id = |_: &&str| {
-            let state = self.registry.state();
-            let target = state.settings.target_of(&own);
-            state.version_in_namesakes(target.as_ref().unwrap_or(&own), id).is_none()
-                && !matches!(id, SchemaId::Number(id) if state.version_in_record_subjects(topic, id).is_some())
-        };
-        origin.filter(lacks_id).map_or_else(|| own.clone(), |origin| part.subject_of(origin))
-    }
-
-    fn find(&self, id: SchemaId, subject: &str) -> Result<SchemaVersion, DecodeError> {
+    fn find(&self, framed: Framed<'_>, subject: &str) -> Result<SchemaVersion, DecodeError> {
+        let Framed { id, origin, .. } = framed;
         let view = View { state: &self.registry.state(), session: &self.session };
-        let scope =
-            view.scope_of_id(id, subject).map_err(|ApiError { message: cause, .. }| match view
-                .state
-                .versions_anywhere(id)
-                .find(|other| view.may_read(other))
-            {
-                Some(candidate) => DecodeError::Unavailable { schema_id: candidate.id, cause },
-                None => DecodeError::MaybeLost(cause),
-            })?;
+        let in_doubt = |ApiError { message: cause, .. }| match view
+            .state
+            .versions_anywhere(id)
+            .find(|other| view.may_read(other))
+        {
+            Some(candidate) => DecodeError::Unavailable { schema_id: candidate.id, cause },
+            None => DecodeError::MaybeLost(cause),
+        };
+        let scope = view.scope_of_id(id, subject, origin).map_err(in_doubt)?;
         view.by_id(id, &scope).cloned().map_err(|_| match view.state.has_missed_records() {
             true => DecodeError::MaybeLost(format!(
                 "schema {id} is not registered, and records of _schemas are lost; import it"

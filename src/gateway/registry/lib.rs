@@ -19,6 +19,7 @@ mod errors;
 mod queries;
 mod register;
 mod remote;
+mod resolve;
 mod rights;
 mod store;
 

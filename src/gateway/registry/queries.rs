@@ -1,17 +1,16 @@
-//! Finds subjects, versions and ids. What a caller may not read looks as if it did not exist.
+//! Finds subjects and versions. What a caller may not read looks as if it did not exist.
 
 use std::sync::Arc;
 
 use highwater_broker::session::Session;
 use highwater_gateway_service::compute;
 use highwater_gateway_service::error::ApiError;
-use highwater_log::SchemaId;
 
 use super::errors;
 use super::rights::may_read;
 use super::store::Registry;
 use super::store::model::SchemaVersion;
-use super::store::names::{self, ALL_CONTEXTS, DEFAULT_CONTEXT};
+use super::store::names::{self, ALL_CONTEXTS};
 use super::store::state::State;
 
 const SUBJECT_BYTES_MAX: usize = 1024;
@@ -186,27 +185,6 @@ impl<'a> View<'a> {
         Ok(())
     }
 
-    /// Follows an alias. Fails if lost records may have given `id` to `name` in another context.
-    pub(super) fn scope_of_id(self, id: SchemaId, name: &str) -> Result<String, ApiError> {
-        let scope = self.follow_alias(name.to_owned());
-        let SchemaId::Number(number) = id else { return Ok(scope) };
-        if scope != name
-            && self.state.is_alias_in_doubt(name)
-            && self.state.is_id_in_other_context(names::context_of(&scope), number)
-        {
-            return Err(errors::alias_in_doubt(number, name));
-        }
-        if self.state.is_context_in_doubt(&scope) {
-            let unknown = || errors::id_in_doubt(number, &scope);
-            let own = self.state.version_with_id(&scope, number).ok_or_else(unknown)?;
-            self.state.check_own_id(own).map_err(|doubt| match self.may_read(own) {
-                true => ApiError::new(40403, doubt),
-                false => unknown(),
-            })?;
-        }
-        Ok(scope)
-    }
-
     /// The subjects with a live version; with [`Deleted::Only`], those without.
     pub(super) fn subjects(
         self,
@@ -240,43 +218,6 @@ impl<'a> View<'a> {
         id: i32,
     ) -> impl Iterator<Item = &'a SchemaVersion> + use<'a> {
         self.state.versions_with_id(context, id).filter(move |version| self.may_read(version))
-    }
-
-    /// Returns a version with this id. `scope` tells its context: that of the subject with this
-    /// name which has the id, then that of a related one, or else the default one. Rights never
-    /// change the context, and neither do lost records, if `scope` is from [`Self::scope_of_id`].
-    pub(super) fn by_id(self, id: SchemaId, scope: &str) -> Result<&'a SchemaVersion, ApiError> {
-        let in_subject = self.state.version_in_namesakes(scope, id);
-        let in_subject = in_subject.or_else(|| self.in_related_subjects(id, scope));
-        let context = names::context_of(scope);
-        let found = match (in_subject, id) {
-            (Some(version), _) if self.may_read(version) => Some(version),
-            (Some(version), _) => {
-                self.versions_with_id(&version.definition.context, version.id).next()
-            }
-            (None, SchemaId::Guid(_)) => {
-                self.state.versions_anywhere(id).find(|version| self.may_read(version))
-            }
-            (None, SchemaId::Number(_)) if context != DEFAULT_CONTEXT && context != scope => None,
-            (None, SchemaId::Number(number)) => self.versions_with_id(context, number).next(),
-        };
-        found.ok_or_else(|| errors::id_not_found(id))
-    }
-
-    /// If `subject` is that of a topic, searches the subjects that the topic's name and a record's
-    /// name make up, and that of the default target of a schedule topic.
-    fn in_related_subjects(self, id: SchemaId, subject: &str) -> Option<&'a SchemaVersion> {
-        let SchemaId::Number(number) = id else { return None };
-        let (topic, part) =
-            subject.rsplit_once('-').filter(|(_, part)| ["key", "value"].contains(part))?;
-        if self.state.context_count() == 1 || names::context_of(subject) != DEFAULT_CONTEXT {
-            return None;
-        }
-        self.state.version_in_record_subjects(topic, number).or_else(|| {
-            let subject = format!("{}-{part}", self.session.schedule_target(topic)?);
-            let subject = self.state.settings.target_of(&subject).unwrap_or(subject);
-            self.state.version_in_namesakes(&subject, id)
-        })
     }
 
     /// The ids of the live schemas that refer to `target`.

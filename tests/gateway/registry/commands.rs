@@ -167,6 +167,10 @@ fn the_topic_that_a_record_was_serialized_for_selects_its_context() {
     for subject in [":.lab:t-value", ":.lab:forwarded-value", ":.lab:named-com.acme.R"] {
         assert_eq!(id_of(&client, subject, &record_with("right")), 1);
     }
+    // Neither the other part nor a topic with a longer name is the value's own subject.
+    for subject in ["letters-key", "letters-old-value"] {
+        assert_eq!(id_of(&client, subject, &record_with("wrong")), 1);
+    }
     put(&client, "/config/renamed-value", json!({ "alias": ":.lab:t-value" })).ok();
     let kafka = |line: &str| {
         let line = format!("{line} --broker={}", broker.addresses()[0]);
@@ -179,7 +183,11 @@ fn the_topic_that_a_record_was_serialized_for_selects_its_context() {
         ("renamed", String::new(), vec![("__dlq.errors.topic", "other")]),
         ("forwarded", String::new(), vec![("__dlq.errors.topic", "other")]),
         ("letters", String::new(), vec![("__dlq.errors.topic", "t")]),
-        ("routed", schedule.to_owned(), vec![due, ("x-deliver-topic", "t")]),
+        (
+            "routed",
+            format!("{schedule} --set highwater.delivery.target.topic=other"),
+            vec![due, ("x-deliver-topic", "t")],
+        ),
         ("later", format!("{schedule} --set highwater.delivery.target.topic=t"), vec![due]),
     ] {
         kafka(format!("topic create {topic} {options}").trim());
@@ -236,4 +244,39 @@ fn nothing_is_encoded_with_an_id_that_consumers_would_take_for_another_schema() 
     let words = words(&broker, "produce t --readable");
     let error = run_failing_on(&Vec::from_iter(words.iter().map(String::as_str)), "{\"n\":1}\n");
     assert!(error.contains("another context"), "{error}");
+}
+
+#[test]
+fn whatever_subject_a_record_is_produced_with_it_is_refused_or_read_with_its_schema() {
+    let (broker, client) = start(&[]);
+    assert_eq!(id_of(&client, "other-value", &record_with("wrong")), 1);
+    let cluster = client.get("/v3/clusters").ok()["data"][0]["cluster_id"].take();
+    let schema = record_with("right");
+    let selectors = [
+        json!({}),
+        json!({ "schema_id": 1 }),
+        json!({ "type": "AVRO", "schema": schema["schema"] }),
+    ];
+    let subjects = ["T-value", "T-R", "T-key", "T_R", "T-old-value", "T-a-b", "x-T"];
+    let mut outcomes = String::new();
+    for (row, subject) in subjects.into_iter().enumerate() {
+        for (column, selector) in selectors.iter().enumerate() {
+            let topic = format!("t{row}{column}");
+            run_command(&["topic", "create", &topic, "-b", broker.bootstrap_servers()], "");
+            let subject = subject.replace('T', &topic);
+            assert_eq!(id_of(&client, &format!(":.lab:{subject}"), &schema), 1);
+            let mut value = selector.clone();
+            value["subject"] = subject.as_str().into();
+            value["data"] = json!({ "right": 1 });
+            let path = format!("/v3/clusters/{}/topics/{topic}/records", cluster.as_str().unwrap());
+            let response = client.post(&path, "application/json", &json!({ "value": value }));
+            let is_refused = response.text().contains("for another schema");
+            let read = run(&broker, &format!("consume {topic} --readable"));
+            assert_eq!(read, if is_refused { "" } else { "{\"right\":1}\n" }, "{value}");
+            outcomes.push(if is_refused { '-' } else { '+' });
+        }
+        outcomes.push(' ');
+    }
+    // The topic's own subjects always work, and so does a text, which gets an id of its own.
+    assert_eq!(outcomes, "+++ +++ --+ --+ --+ --+ --+ ");
 }

@@ -16,6 +16,7 @@ use utoipa_axum::routes;
 use super::config_update::RegistryConfigUpdate;
 use super::paths::SubjectPath;
 use super::shapes::{DefaultQuery, ITEM_BYTES, LevelQuery, V1};
+use crate::changes::Alias;
 use crate::queries::check_new_name;
 use crate::store::Registry;
 use crate::store::settings::Config;
@@ -172,11 +173,7 @@ async fn set_config(
     check_new_name(&subject)?;
     rights::authorize(session, Operation::AlterConfigs, &subject)?;
     let written = registry.write(session, move |registry| {
-        registry.state().check_undamaged()?;
-        // The new record repeats the alias, which would hide the doubt.
-        if !request.names_alias() && registry.state().is_alias_in_doubt(&subject) {
-            return Err(errors::alias_not_repeated(&subject));
-        }
+        let alias = if request.names_alias() { Alias::Named } else { Alias::Kept };
         let old = registry.state().settings.configs.get(&subject).cloned();
         let old_bytes = old.as_ref().map(Config::content_bytes);
         let (config, request) = request.apply_to(old.unwrap_or_default())?;
@@ -185,7 +182,7 @@ async fn set_config(
         if old_bytes.is_none_or(|old_bytes| old_bytes < bytes) {
             registry.check_capacity(subject.len() + bytes)?;
         }
-        let (records, ()) = changes::set_config(&registry.state(), subject, config)?;
+        let (records, ()) = changes::set_config(&registry.state(), subject, config, alias)?;
         Ok((records, (request, bytes)))
     });
     let (request, bytes) = written.await?;

@@ -47,6 +47,9 @@ pub(super) struct ListQuery {
 pub(super) struct IdQuery {
     /// Selects the context: a context, or the first one in which a subject of this name has the id.
     subject: Option<String>,
+    /// The topic for which a dead letter or a scheduled record was serialized. It selects the
+    /// context if the topic of `subject` lacks the id.
+    origin: Option<String>,
     /// Also return the highest id.
     #[param(value_type = Option<bool>)]
     fetch_max_id: Option<Flag>,
@@ -319,9 +322,9 @@ impl IdQuery {
     ) -> Result<SchemaVersion, ApiError> {
         let scope = path.scope(self.subject.as_deref())?;
         let id = SchemaId::Number(path.id);
-        registry
-            .query(session, |view| view.by_id(id, &view.scope_of_id(id, &scope)?).cloned())
-            .await
+        let origin = self.origin.as_deref();
+        let find = |view: View<'_>| view.by_id(id, &view.scope_of_id(id, &scope, origin)?).cloned();
+        registry.query(session, find).await
     }
 
     async fn versions(

@@ -34,6 +34,18 @@ pub(crate) fn context_of(scope: &str) -> &str {
     split(scope).0
 }
 
+/// Splits `TOPIC-key` or `TOPIC-value`, unless it names a context.
+pub(crate) fn topic_and_part(subject: &str) -> Option<(&str, &str)> {
+    let is_unqualified = context_of(subject) == DEFAULT_CONTEXT;
+    subject.rsplit_once('-').filter(|(_, part)| is_unqualified && ["key", "value"].contains(part))
+}
+
+/// True for `TOPIC-RECORD` in any context. The name of a record is taken to have no hyphen.
+pub(crate) fn is_of_record_in(topic: &str, subject: &str) -> bool {
+    let parts = split(subject).1.rsplit_once('-');
+    parts.is_some_and(|(first, record)| first == topic && !["key", "value"].contains(&record))
+}
+
 pub(crate) fn is_context(scope: &str) -> bool {
     split(scope).1.is_empty()
 }

@@ -179,13 +179,12 @@ impl State {
         topic: &str,
         id: i32,
     ) -> Option<&SchemaVersion> {
-        let is_record_name = |name: &str| !name.contains('-') && !["key", "value"].contains(&name);
         self.contexts.iter().find_map(|(context, ids)| {
             let prefix = format!("{context}{topic}-");
             let users = ids.users(id, prefix.as_str().into());
             let mut users = users.take_while(|(subject, _)| subject.starts_with(&prefix));
             let (subject, version) =
-                users.find(|(subject, _)| is_record_name(&subject[prefix.len()..]))?;
+                users.find(|(subject, _)| names::is_of_record_in(topic, subject))?;
             self.version(subject, version)
         })
     }

@@ -136,8 +136,8 @@ pub(super) async fn get_example_record(
     State(browser): State<Arc<Browser>>,
     Path(topic): Path<String>,
 ) -> Result<Response, ApiError> {
-    let key = browser.example(&session, RecordPart::Key.subject_of(&topic)).await?;
-    let value = browser.example(&session, RecordPart::Value.subject_of(&topic)).await?;
+    let key = browser.example(&session, &topic, RecordPart::Key).await?;
+    let value = browser.example(&session, &topic, RecordPart::Value).await?;
     measured::json(&session, RecordExample { key, value }).await
 }
 
@@ -163,23 +163,23 @@ impl Browser {
         }
         let selector = match payload.wanted_schema(part, headers) {
             Some(id) => {
-                let decoder = self.registry.decoder(session).await?;
-                let subject = decoder.subject_for(topic, RecordPart::origin(headers), part, id);
-                SchemaSelector::Id { subject, id }
+                SchemaSelector::Id { id, origin: RecordPart::origin(headers).map(String::from) }
             }
             None => SchemaSelector::Version { subject: part.subject_of(topic), version: None },
         };
-        let schema = Some(self.registry.encoder(session, selector).await?.into_schema());
+        let schema =
+            Some(self.registry.encoder(session, topic, part, selector).await?.into_schema());
         Ok(Some(Resolved { part, payload, schema }))
     }
 
     async fn example(
         &self,
         session: &Session,
-        subject: String,
+        topic: &str,
+        part: RecordPart,
     ) -> Result<Option<SchemaExample>, ApiError> {
-        let latest = SchemaSelector::Version { subject, version: None };
-        let encoder = match self.registry.encoder(session, latest).await {
+        let latest = SchemaSelector::Version { subject: part.subject_of(topic), version: None };
+        let encoder = match self.registry.encoder(session, topic, part, latest).await {
             Err(error) if error.error_code == SUBJECT_NOT_FOUND => return Ok(None),
             found => found?,
         };

@@ -109,7 +109,7 @@ function payloadSection(topic, record, part) {
         ]),
       (failure) => fill(problem, notice("danger", failure.message)),
     );
-  const address = href(["schemas"], { id, subject: `${originOf(record) ?? topic}-${part}` });
+  const address = href(["schemas"], { id, subject: `${topic}-${part}`, origin: originOf(record) });
   const schema = id !== undefined && h("a", { href: address }, `Schema ${id}`);
   return section(
     title,

@@ -64,12 +64,12 @@ impl Target<'_> {
         part: RecordPart,
         schema: Option<GivenSchema>,
     ) -> Result<Option<Encoder>, ApiError> {
-        let subject = part.subject_of(self.topic);
         let encoder = match schema {
             None => return Ok(None),
-            Some(GivenSchema::Id(id)) => self.encoder_by_id(subject, id).await?,
+            Some(GivenSchema::Id(id)) => self.encoder_by_id(part, id).await?,
             Some(GivenSchema::Text(text)) => {
-                self.select(SchemaSelector::Text { subject, format, text }).await?
+                let subject = part.subject_of(self.topic);
+                self.select(part, SchemaSelector::Text { subject, format, text }).await?
             }
         };
         if encoder.format != format {
@@ -83,18 +83,19 @@ impl Target<'_> {
     }
 
     /// The id of another subject would evade the compatibility check.
-    async fn encoder_by_id(self, subject: String, id: i32) -> Result<Encoder, ApiError> {
-        match self.select(SchemaSelector::IdIn { subject: subject.clone(), id }).await {
+    async fn encoder_by_id(self, part: RecordPart, id: i32) -> Result<Encoder, ApiError> {
+        let subject = part.subject_of(self.topic);
+        match self.select(part, SchemaSelector::IdIn { subject: subject.clone(), id }).await {
             Err(error) if error.error_code == INVALID_SCHEMA => {}
             found => return found,
         }
         let message = format!("schema {id} is not a version of the subject {subject}");
-        self.select(SchemaSelector::Id { subject, id: SchemaId::Number(id) }).await?;
+        self.select(part, SchemaSelector::Id { id: SchemaId::Number(id), origin: None }).await?;
         Err(ApiError::new(NOT_IN_SUBJECT, message))
     }
 
-    async fn select(self, selector: SchemaSelector) -> Result<Encoder, ApiError> {
-        self.registry.encoder(self.session, selector).await.map_err(|error| {
+    async fn select(self, part: RecordPart, selector: SchemaSelector) -> Result<Encoder, ApiError> {
+        self.registry.encoder(self.session, self.topic, part, selector).await.map_err(|error| {
             // The registry's codes for these have other meanings in this API.
             match error.status().as_u16() {
                 404 | 422 => ApiError::new(INVALID_SCHEMA, error),

@@ -9,6 +9,7 @@ use highwater_gateway_registry::Registry;
 use highwater_gateway_service::admin::topics;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::produce::{NewRecord, Written, produce};
+use highwater_log::RecordPart;
 use highwater_security::acl::Operation;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -155,7 +156,7 @@ async fn resolve(
     mut record: RecordToProduce,
 ) -> Result<ResolvedRecord, ApiError> {
     let mut encodings = [None, None];
-    let parts = [("key", &mut record.key), ("value", &mut record.value)];
+    let parts = [(RecordPart::Key, &mut record.key), (RecordPart::Value, &mut record.value)];
     for (encoding, (role, part)) in encodings.iter_mut().zip(parts) {
         if let Some(part) = part {
             *encoding = Some(schemas.encoding(role, part).await?);

@@ -7,7 +7,7 @@ use highwater_broker::session::Session;
 use highwater_gateway_registry::{Encoder, Registry, SchemaSelector};
 use highwater_gateway_schema::Format;
 use highwater_gateway_service::error::ApiError;
-use highwater_log::SchemaId;
+use highwater_log::{RecordPart, SchemaId};
 
 use super::record::{EmbeddedFormat, Encoding, ProduceRequestData, SubjectNameStrategy};
 
@@ -16,7 +16,7 @@ pub(super) struct Schemas<'a> {
     session: &'a Session,
     registry: &'a Arc<Registry>,
     topic: &'a str,
-    found: HashMap<(Subject, Version), Result<Encoder, ApiError>>,
+    found: HashMap<(RecordPart, Subject, Version), Result<Encoder, ApiError>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -39,17 +39,17 @@ impl<'a> Schemas<'a> {
         Self { session, registry, topic, found: HashMap::new() }
     }
 
-    /// `role` is `key` or `value`.
     pub(super) async fn encoding(
         &mut self,
-        role: &str,
+        role: RecordPart,
         part: &mut ProduceRequestData,
     ) -> Result<Encoding, ApiError> {
-        let invalid = |cause| ApiError::new(400, format_args!("invalid {role}: {cause}"));
+        let invalid = |cause| ApiError::new(400, format_args!("invalid {}: {cause}", role.name()));
         if let Some(encoding) = without_schema(part).map_err(invalid)? {
             return Ok(encoding);
         }
-        let key = (self.subject(role, part).map_err(invalid)?, version(part).map_err(invalid)?);
+        let key =
+            (role, self.subject(role, part).map_err(invalid)?, version(part).map_err(invalid)?);
         if !self.found.contains_key(&key) {
             let found = self.look_up(key.clone()).await;
             self.found.insert(key.clone(), found);
@@ -57,36 +57,42 @@ impl<'a> Schemas<'a> {
         self.found[&key].clone().map(Encoding::Schema)
     }
 
-    fn subject(&self, role: &str, part: &mut ProduceRequestData) -> Result<Subject, &'static str> {
+    fn subject(
+        &self,
+        role: RecordPart,
+        part: &mut ProduceRequestData,
+    ) -> Result<Subject, &'static str> {
         use SubjectNameStrategy::*;
         Ok(match (part.subject.take(), part.subject_name_strategy) {
             (Some(_), Some(_)) => return Err("give either subject or subject_name_strategy"),
             (Some(subject), None) => Subject::Named(subject),
-            (None, None | Some(TopicName)) => Subject::Named(format!("{}-{role}", self.topic)),
+            (None, None | Some(TopicName)) => Subject::Named(role.subject_of(self.topic)),
             (None, Some(RecordName)) => Subject::OfRecord(String::new()),
             (None, Some(TopicRecordName)) => Subject::OfRecord(format!("{}-", self.topic)),
         })
     }
 
-    async fn look_up(&self, (subject, version): (Subject, Version)) -> Result<Encoder, ApiError> {
+    async fn look_up(
+        &self,
+        (role, subject, version): (RecordPart, Subject, Version),
+    ) -> Result<Encoder, ApiError> {
         let subject = match subject {
             Subject::Named(subject) => subject,
-            Subject::OfRecord(prefix) => prefix + &self.record_name(&version).await?,
+            Subject::OfRecord(prefix) => prefix + &self.record_name(role, &version).await?,
         };
         let selector = match version {
             Version::Id(id) => SchemaSelector::IdIn { subject, id },
             Version::Number(version) => SchemaSelector::Version { subject, version },
             Version::Text(format, text) => SchemaSelector::Text { subject, format, text },
         };
-        self.registry.encoder(self.session, selector).await
+        self.registry.encoder(self.session, self.topic, role, selector).await
     }
 
-    async fn record_name(&self, version: &Version) -> Result<String, ApiError> {
+    async fn record_name(&self, role: RecordPart, version: &Version) -> Result<String, ApiError> {
         let name = match version.clone() {
             Version::Id(id) => {
-                let selector =
-                    SchemaSelector::Id { subject: String::new(), id: SchemaId::Number(id) };
-                self.registry.encoder(self.session, selector).await?.record_name()
+                let selector = SchemaSelector::Id { id: SchemaId::Number(id), origin: None };
+                self.registry.encoder(self.session, self.topic, role, selector).await?.record_name()
             }
             Version::Text(format, text) => self.registry.record_name(format, text).await?,
             Version::Number(_) => {
