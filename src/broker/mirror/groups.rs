@@ -37,6 +37,9 @@ impl Destination {
         &self,
         topics: HashSet<TopicName>,
     ) -> Result<Vec<String>, DestinationError> {
+        if topics.is_empty() {
+            return Ok(Vec::new());
+        }
         let add = |groups: &mut Vec<_>, group: ListedGroup| {
             groups.extend((group.members > 0).then_some(group));
         };

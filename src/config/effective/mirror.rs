@@ -24,7 +24,8 @@ const CHANGED_AT: &str = "highwater.mirror.changed.at";
 const CAUGHT_UP_AT: &str = "highwater.mirror.caught.up.at";
 const ERROR: &str = "highwater.mirror.error";
 
-/// The error of a topic while `mirror start` works on it, and after a crash meanwhile.
+/// The error of a topic while `mirror start` works on it, and after a crash meanwhile. It is
+/// stored, and later runs recognize it by its text.
 pub const UNFINISHED_START: &str = "`highwater mirror start` has not finished; run it again";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,7 +98,12 @@ impl MirroredTopic {
     /// False during a promotion, and while `mirror start` may still refuse.
     pub fn stays_read_only(&self) -> bool {
         matches!(self.state, MirrorState::Mirroring | MirrorState::Failed)
-            && self.error.as_deref() != Some(UNFINISHED_START)
+            && !self.has_unfinished_start()
+    }
+
+    /// The logs may then have open local transactions, although the topic is read-only.
+    pub fn has_unfinished_start(&self) -> bool {
+        self.error.as_deref() == Some(UNFINISHED_START)
     }
 
     /// False if a local client has committed an offset with this timestamp since then.

@@ -43,12 +43,17 @@ impl Refusal {
         if self.0.is_empty() { Ok(()) } else { Err(self) }
     }
 
-    fn into_reasons(mut self) -> Vec<String> {
-        let more = self.0.len().saturating_sub(REASONS_MAX);
-        self.0.truncate(REASONS_MAX);
-        self.0.extend((more > 0).then(|| format!("and {more} more")));
-        self.0
+    fn into_reasons(self) -> Vec<String> {
+        abridged(self.0, REASONS_MAX, "")
     }
+}
+
+/// Keeps `max` lines, and counts the others in one that ends with `hint`.
+fn abridged(mut lines: Vec<String>, max: usize, hint: &str) -> Vec<String> {
+    let more = lines.len().saturating_sub(max);
+    lines.truncate(max);
+    lines.extend((more > 0).then(|| format!("and {more} more{hint}")));
+    lines
 }
 
 /// Serves the commands, and refreshes between them, until the broker has gone.

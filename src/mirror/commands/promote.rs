@@ -5,9 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use highwater_broker::mirror::{AbortedTransaction, Destination, LocalLog, ShareReset};
-use highwater_config::mirror::{
-    EPOCH_MIN, MirrorState, MirroredTopic, UNFINISHED_START, epoch_min,
-};
+use highwater_config::mirror::{EPOCH_MIN, MirrorState, MirroredTopic, epoch_min};
 use highwater_log::FOLLOWED_EPOCH_MAX;
 use highwater_metadata::{ConfigResource, Topic};
 use highwater_observe::{info, warn};
@@ -31,7 +29,7 @@ pub(super) async fn promote(
 ) -> Result<Vec<AbortedTransaction>, Problem> {
     let stopping = |_: &_, state: Option<_>| {
         let state: MirroredTopic = state?;
-        let error = state.error.filter(|error| error == UNFINISHED_START);
+        let error = state.error.clone().filter(|_| state.has_unfinished_start());
         Some(MirroredTopic { state: MirrorState::Stopping, error, ..state })
     };
     context.change_states(topics.iter().cloned(), stopping)?;
@@ -59,7 +57,7 @@ async fn finish(context: &Context) -> Result<Vec<AbortedTransaction>, Problem> {
     let destination = &context.destination;
     let topics = mirrored_topics(&destination.image()).into_iter();
     let topics = topics.filter(|(_, stored)| stored.state == MirrorState::Stopping);
-    let interrupted = topics.clone().filter(|(_, stored)| stored.error.is_some());
+    let interrupted = topics.clone().filter(|(_, stored)| stored.has_unfinished_start());
     let interrupted = interrupted.map(|(topic, _)| topic.name.clone()).collect();
     let topics: Vec<_> = topics.map(|(topic, _)| topic).collect();
     raise_epochs(destination, &topics)?;

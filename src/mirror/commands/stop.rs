@@ -10,7 +10,7 @@ use highwater_observe::MirrorErrorCause as Cause;
 use highwater_types::{Offset, TopicName, TopicPartition};
 
 use super::promote::{logs_of, promote};
-use super::{Refusal, covers, describe, unless_cancelled};
+use super::{Refusal, abridged, covers, describe, unless_cancelled};
 use crate::context::{Context, mirrored_topics};
 use crate::patterns::Patterns;
 use crate::problem::Problem;
@@ -321,14 +321,11 @@ async fn finish(
         row.error = None;
     }
     response.errors.clear();
-    let named = aborted.iter().take(TRANSACTIONS_NAMED_MAX);
-    response.notes.extend(named.map(|AbortedTransaction { partition, producer, first_offset }| {
+    let notes = aborted.iter().map(|AbortedTransaction { partition, producer, first_offset }| {
         format!("aborted the transaction of producer {producer} in {partition}, open since offset {first_offset}")
-    }));
-    let more = aborted.len().saturating_sub(TRANSACTIONS_NAMED_MAX);
-    response
-        .notes
-        .extend((more > 0).then(|| format!("aborted {more} more; the broker's log lists them")));
+    });
+    let hint = "; the broker's log lists the aborted transactions";
+    response.notes.extend(abridged(notes.collect(), TRANSACTIONS_NAMED_MAX, hint));
     Ok(response)
 }
 

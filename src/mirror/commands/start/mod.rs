@@ -16,7 +16,7 @@ use highwater_types::{LeaderEpoch, Timestamp, TopicName, TopicPartition};
 use self::plan::{Plan, Truncation, plan, removed, rewound};
 use self::selection::select;
 use super::promote::{first_own_epoch, log_ends, logs_of, raise_epoch_min};
-use super::{REASONS_MAX, Refusal, describe, unless_cancelled};
+use super::{REASONS_MAX, Refusal, abridged, describe, unless_cancelled};
 use crate::context::Context;
 use crate::identity::BatchIdentity;
 use crate::patterns::Patterns;
@@ -83,11 +83,8 @@ pub(super) async fn run(
     let mut started: Vec<_> = kept.iter().map(|topic| &topic.name).chain(created).collect();
     started.sort_unstable();
     let mut response = describe::of_topics(context, started.into_iter());
-    let more = notes.len().saturating_sub(NOTES_MAX);
-    response.notes.extend(notes.into_iter().take(NOTES_MAX));
-    response.notes.extend(
-        (more > 0).then(|| format!("and {more} more; the broker's log lists the removed records")),
-    );
+    let hint = "; the broker's log lists the removed records";
+    response.notes.extend(abridged(notes, NOTES_MAX, hint));
     Ok(response)
 }
 
@@ -109,7 +106,7 @@ async fn check(
 }
 
 /// A running consumer keeps its position, and so skips records, unless it checks leader epochs.
-/// Those of queues and of the gateway do not, nor does librdkafka before 2.1.
+/// Those of queues do not, nor does librdkafka before 2.1.
 async fn refuse_consumers(
     context: &Context,
     plans: &[Plan],
