@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use highwater_types::error_code::ErrorCode;
-use highwater_types::{Offset, PartitionIndex, TopicId};
+use highwater_types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -68,6 +68,7 @@ pub enum FetchedOffset {
     Absent,
     Committed {
         offset: Offset,
+        epoch: LeaderEpoch,
         metadata: String,
     },
     /// An open transaction has committed an offset.
@@ -110,13 +111,17 @@ impl Sender<'_> {
         GroupCommand::ConsumerHeartbeat(Call { version: HEARTBEAT_VERSION, client, request })
     }
 
-    /// `offsets` are the next ones to read, each with its metadata.
-    pub fn commit(self, offsets: &[(KnownPartition<'_>, Offset, &str)]) -> GroupCommand {
+    /// `offsets` are the next ones to read, each with its leader epoch and its metadata.
+    pub fn commit(
+        self,
+        offsets: &[(KnownPartition<'_>, Offset, LeaderEpoch, &str)],
+    ) -> GroupCommand {
         let topics = offsets.chunk_by(|a, b| a.0.topic_id == b.0.topic_id).map(|of_topic| {
-            let partitions = of_topic.iter().map(|(partition, offset, metadata)| {
+            let partitions = of_topic.iter().map(|(partition, offset, epoch, metadata)| {
                 OffsetCommitRequestPartition::default()
                     .with_partition_index(partition.index.get())
                     .with_committed_offset(offset.get())
+                    .with_committed_leader_epoch(epoch.get())
                     .with_committed_metadata(Some(text(metadata)))
             });
             OffsetCommitRequestTopic::default()
@@ -189,9 +194,10 @@ pub fn fetched_offsets(reply: GroupReply) -> Result<Vec<FetchedOffset>, Refusal>
         }
         check(partition.error_code, None)?;
         let metadata = partition.metadata.as_deref().unwrap_or_default().to_owned();
+        let epoch = LeaderEpoch::new(partition.committed_leader_epoch).max(LeaderEpoch::NONE);
         Ok(match partition.committed_offset {
             ..0 => FetchedOffset::Absent,
-            offset => FetchedOffset::Committed { offset: Offset::new(offset), metadata },
+            offset => FetchedOffset::Committed { offset: Offset::new(offset), epoch, metadata },
         })
     });
     offsets.collect()

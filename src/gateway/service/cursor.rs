@@ -1,7 +1,8 @@
 //! The partitions that a tail or a search covers, and the text with which a client resumes it.
 //!
 //! A cursor is `TOPIC_ID.PARTITION-OFFSET.PARTITION-OFFSET...`, with two offsets per partition for
-//! a search. It needs no escaping in a URL, and grants nothing: rights are checked on every read.
+//! a search. An entry ends with `_EPOCH` if its leader epoch is known. It needs no escaping in a
+//! URL, and grants nothing: rights are checked on every read.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,9 +10,10 @@ use std::sync::Arc;
 
 use highwater_broker::session::{Session, TopicRef};
 use highwater_security::acl::Operation;
-use highwater_types::{Offset, PartitionIndex, TopicId};
+use highwater_types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 
 use super::error::ApiError;
+use super::read::NextOffset;
 
 /// Keeps a cursor below the size limit of request headers.
 const PARTITIONS_MAX: usize = 2000;
@@ -82,11 +84,11 @@ impl Selection {
     }
 }
 
-/// `N` offsets for each partition.
+/// `N` offsets for each partition, and their [epoch](NextOffset::epoch).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cursor<const N: usize> {
     pub topic_id: TopicId,
-    pub offsets: BTreeMap<PartitionIndex, [Offset; N]>,
+    pub offsets: BTreeMap<PartitionIndex, ([Offset; N], LeaderEpoch)>,
 }
 
 impl<const N: usize> Cursor<N> {
@@ -94,21 +96,41 @@ impl<const N: usize> Cursor<N> {
         let mut entries = text.split('.');
         let topic_id = entries.next()?.parse().ok()?;
         let offsets = entries.map(|entry| {
+            let (entry, epoch) = match entry.split_once('_') {
+                Some((entry, epoch)) => (entry, epoch.parse().ok().filter(|epoch| *epoch >= 0)?),
+                None => (entry, LeaderEpoch::NONE.get()),
+            };
             let mut numbers = entry.split('-');
             let partition = PartitionIndex::new(numbers.next()?.parse().ok()?);
             let offsets = numbers.map(|number| number.parse().ok().map(Offset::new));
-            Some((partition, offsets.collect::<Option<Vec<_>>>()?.try_into().ok()?))
+            let offsets = offsets.collect::<Option<Vec<_>>>()?.try_into().ok()?;
+            Some((partition, (offsets, LeaderEpoch::new(epoch))))
         });
         Some(Self { topic_id, offsets: offsets.collect::<Option<_>>()? })
+    }
+}
+
+impl Cursor<1> {
+    /// A partition that the cursor lacks is new, and is read from its start.
+    pub fn get(&self, partition: PartitionIndex) -> NextOffset {
+        let next = |&([offset], epoch): &([Offset; 1], _)| NextOffset { offset, epoch };
+        self.offsets.get(&partition).map_or(Offset::ZERO.into(), next)
+    }
+
+    pub fn set(&mut self, partition: PartitionIndex, NextOffset { offset, epoch }: NextOffset) {
+        self.offsets.insert(partition, ([offset], epoch));
     }
 }
 
 impl<const N: usize> fmt::Display for Cursor<N> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.topic_id)?;
-        for (partition, offsets) in &self.offsets {
+        for (partition, (offsets, epoch)) in &self.offsets {
             write!(f, ".{partition}")?;
             offsets.iter().try_for_each(|offset| write!(f, "-{offset}"))?;
+            if *epoch != LeaderEpoch::NONE {
+                write!(f, "_{epoch}")?;
+            }
         }
         Ok(())
     }
@@ -122,7 +144,7 @@ mod tests {
 
     #[test]
     fn a_damaged_cursor_is_refused_or_has_no_negative_offset() {
-        let valid = "ABCDEFGHIJKLMNOPQRSTUw.0-5-9.17-0-9223372036854775807";
+        let valid = "ABCDEFGHIJKLMNOPQRSTUw.0-5-9_3.17-0-9223372036854775807";
         let random = SeededRandom::new(1);
         assert_eq!(Cursor::<2>::parse(valid).unwrap().to_string(), valid);
         assert_eq!(Cursor::<1>::parse(valid), None);
@@ -130,10 +152,11 @@ mod tests {
         for _ in 0..5000 {
             let mut text: Vec<char> = valid.chars().collect();
             for _ in 0..=pick(3) {
-                text[pick(valid.len())] = ['-', '.', '9', '+', 'é', ' '][pick(6)];
+                text[pick(valid.len())] = ['-', '.', '9', '+', 'é', ' ', '_'][pick(7)];
             }
             let Some(cursor) = Cursor::<2>::parse(&String::from_iter(text)) else { continue };
-            assert!(cursor.offsets.values().flatten().all(|offset| *offset >= Offset::ZERO));
+            let mut offsets = cursor.offsets.values().flat_map(|(offsets, _)| offsets);
+            assert!(offsets.all(|offset| *offset >= Offset::ZERO));
             assert_eq!(Cursor::parse(&cursor.to_string()), Some(cursor));
         }
     }

@@ -1,6 +1,7 @@
 //! Follows partitions of a topic. A tail has no task and no buffer: it reads when its consumer asks
 //! for more, which is its back pressure.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,14 +9,14 @@ use highwater_broker::OffsetQuery;
 use highwater_broker::session::Session;
 use highwater_env::{BytePermit, Shutdown};
 use highwater_log::{Isolation, OwnedRecord};
-use highwater_types::{Offset, PartitionIndex};
+use highwater_types::{LeaderEpoch, Offset, PartitionIndex};
 
 use super::cursor::{Cursor, Selection};
 use super::error::ApiError;
 use super::filter::RecordFilter;
 use super::read::{
-    Filter, OFFSET_OUT_OF_RANGE, OVER_QUOTA, Position, ReadOptions, Skipped, Start, find_offset,
-    find_offsets, read,
+    Filter, NextOffset, OFFSET_OUT_OF_RANGE, OVER_QUOTA, Position, ReadOptions, Skipped, Start,
+    find_next_offsets, find_offset, find_offsets, read,
 };
 
 /// The size of one read. A client that stops reading pins about twice as much.
@@ -25,7 +26,6 @@ const READ_BYTES: usize = 128 * 1024;
 pub enum Origin {
     /// The same start in each partition.
     New(Start),
-    /// A partition that the cursor lacks is new, and is read from its start.
     Resume(Cursor<1>),
 }
 
@@ -54,6 +54,8 @@ pub struct Events {
 pub enum Event {
     Record(PartitionIndex, OwnedRecord),
     Skipped(Skipped),
+    /// The log has lost the records from this offset on, and the tail goes back there.
+    Truncated(PartitionIndex, Offset),
 }
 
 impl Tail {
@@ -65,29 +67,22 @@ impl Tail {
         filter: RecordFilter,
     ) -> Result<Self, ApiError> {
         let Selection { topic, topic_id, partitions, .. } = &selection;
-        let find = |query, isolation| find_offsets(&session, topic, partitions, query, isolation);
-        let offsets = match origin {
-            Origin::New(Start::At(offset)) => vec![offset; partitions.len()],
-            Origin::New(Start::Find(query)) => find(query, isolation).await?,
-            Origin::Resume(cursor) => {
-                let offset = |partition| cursor.offsets.get(partition).map(|[offset]| *offset);
-                partitions
-                    .iter()
-                    .map(|partition| offset(partition).unwrap_or(Offset::ZERO))
-                    .collect()
+        let starts: Vec<_> = match origin {
+            Origin::New(Start::At(offset)) => vec![offset.into(); partitions.len()],
+            Origin::New(Start::Find(query)) => {
+                let found = find_offsets(&session, topic, partitions, query, isolation).await?;
+                found.into_iter().map(NextOffset::from).collect()
             }
+            Origin::Resume(cursor) => partitions.iter().map(|index| cursor.get(*index)).collect(),
         };
-        let ends = find(OffsetQuery::Latest, Isolation::ReadUncommitted).await?;
-        let starts = partitions.iter().copied().zip(offsets);
-        if let Some(((partition, offset), end)) =
-            starts.clone().zip(ends).find(|bounds| bounds.0.1 > bounds.1)
-        {
-            let message =
-                format!("offset {offset} is past the end of partition {partition}, {end}");
-            return Err(ApiError::new(OFFSET_OUT_OF_RANGE, message));
+        let latest = OffsetQuery::Latest;
+        let ends =
+            find_next_offsets(&session, topic, partitions, latest, Isolation::ReadUncommitted)
+                .await?;
+        let mut cursor = Cursor { topic_id: *topic_id, offsets: BTreeMap::new() };
+        for ((&partition, start), end) in partitions.iter().zip(starts).zip(ends) {
+            cursor.set(partition, check_start(partition, start, end)?);
         }
-        let offsets = starts.map(|(partition, offset)| (partition, [offset])).collect();
-        let cursor = Cursor { topic_id: *topic_id, offsets };
         let filter: Filter = Arc::new(move |record| filter.matches(record));
         Ok(Self { session, selection, cursor, isolation, filter, turn: 0, failure: None })
     }
@@ -125,35 +120,36 @@ impl Tail {
         };
         let mut events = Vec::new();
         for (at, result) in positions.iter().zip(read.partitions) {
-            let next_offset = match result {
+            let next = match result {
                 Ok(read) => {
+                    let next = read.next();
+                    if next.offset < at.offset {
+                        events.push(Event::Truncated(at.partition, next.offset));
+                    }
                     events.extend(
                         read.records.into_iter().map(|record| Event::Record(at.partition, record)),
                     );
-                    read.next_offset
+                    next
                 }
                 Err(error) => match self.skip(at, error).await {
                     Ok(skipped) => {
                         events.push(Event::Skipped(skipped.clone()));
-                        skipped.offsets.end
+                        skipped.offsets.end.into()
                     }
                     Err(error) => {
                         self.failure = Some(error);
-                        at.offset
+                        NextOffset { offset: at.offset, epoch: at.epoch }
                     }
                 },
             };
-            self.cursor.offsets.insert(at.partition, [next_offset]);
+            self.cursor.set(at.partition, next);
         }
         Ok(Events { events, memory: Some(read.memory) })
     }
 
     fn next_positions(&mut self) -> Vec<Position> {
         let Selection { topic, partitions, .. } = &self.selection;
-        let position = |&partition| {
-            let [offset] = *self.cursor.offsets.entry(partition).or_insert([Offset::ZERO]);
-            Position { topic: Arc::clone(topic), partition, offset }
-        };
+        let position = |&index| Position::new(Arc::clone(topic), index, self.cursor.get(index));
         let mut positions: Vec<_> = partitions.iter().map(position).collect();
         positions.rotate_left(self.turn % partitions.len().max(1));
         self.turn += 1;
@@ -162,7 +158,7 @@ impl Tail {
 
     /// Finds the way past unreadable or deleted records.
     async fn skip(&self, at: &Position, error: ApiError) -> Result<Skipped, ApiError> {
-        let Position { ref topic, partition, offset } = *at;
+        let Position { ref topic, partition, offset, .. } = *at;
         if error.error_code != OFFSET_OUT_OF_RANGE {
             return Skipped::of(partition, offset, error);
         }
@@ -173,4 +169,30 @@ impl Tail {
         }
         Ok(Skipped { partition, offsets: offset..start, cause: "the records were deleted".into() })
     }
+}
+
+/// A start with an epoch may be past `end`: the first read finds where the log was truncated.
+fn check_start(
+    partition: PartitionIndex,
+    start: NextOffset,
+    end: NextOffset,
+) -> Result<NextOffset, ApiError> {
+    let message = match start.epoch {
+        LeaderEpoch::NONE if start.offset <= end.offset => {
+            return Ok(NextOffset { epoch: end.epoch, ..start });
+        }
+        LeaderEpoch::NONE => {
+            format!(
+                "offset {} is past the end of partition {partition}, {}",
+                start.offset, end.offset
+            )
+        }
+        epoch if epoch <= end.epoch => return Ok(start),
+        epoch => format!(
+            "the cursor is from another copy of partition {partition}: its leader epoch is {epoch}, \
+             and this one has reached {}",
+            end.epoch
+        ),
+    };
+    Err(ApiError::new(OFFSET_OUT_OF_RANGE, message))
 }

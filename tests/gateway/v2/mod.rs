@@ -9,6 +9,7 @@ mod polls;
 mod produce;
 mod rights;
 mod schemas;
+mod truncation;
 
 use std::time::{Duration, Instant};
 

@@ -84,6 +84,9 @@ pub struct Fetched {
     pub log_start: Offset,
     /// Set, instead of records, if the consumer's log has diverged.
     pub diverging: Option<EpochEnd>,
+    /// The epoch of the log's last batch. It can be the `last_fetched_epoch` of a fetch that
+    /// continues anywhere in `records`. Another broker's partition does not tell it.
+    pub last_epoch: Option<LeaderEpoch>,
     /// The aborted transactions that a read_committed consumer must skip; `None` for
     /// read_uncommitted.
     pub aborted: Option<Vec<AbortedTransaction>>,

@@ -345,6 +345,7 @@ fn validate(
         last_stable_offset: offsets.last_stable_offset,
         log_start: view.log_start,
         diverging,
+        last_epoch: view.epoch_at(view.log_end),
         ..Fetched::default()
     })
 }

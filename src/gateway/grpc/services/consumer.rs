@@ -73,5 +73,5 @@ async fn start(
         Some(Start::Boundary(boundary)) => find(convert::boundary(boundary)?).await?,
         None => find(OffsetQuery::Earliest).await?,
     };
-    Ok(Position { topic: topic.into(), partition, offset })
+    Ok(Position::new(topic.into(), partition, offset))
 }

@@ -98,7 +98,7 @@ impl Membership {
                 topic: offset.topic.into(),
                 index: PartitionIndex::new(offset.partition),
             },
-            offset: Offset::new(offset.offset),
+            next: Offset::new(offset.offset).into(),
             metadata: offset.metadata,
         });
         let result = self.consumer.commit(&self.call.session, offsets.collect()).await;

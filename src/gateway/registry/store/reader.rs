@@ -212,7 +212,7 @@ impl Registry {
         bytes_max: usize,
         wait: Duration,
     ) -> Result<(PartitionRecords, BytePermit), ApiError> {
-        let position = [Position { topic: TOPIC.into(), partition: PARTITION, offset }];
+        let position = [Position::new(TOPIC.into(), PARTITION, offset)];
         let options = ReadOptions {
             records_max: usize::MAX,
             bytes_max,

@@ -86,7 +86,7 @@ pub(super) async fn read_partition(
             find_offset(&session, &topic, partition, query, options.isolation).await?
         }
     };
-    let position = [Position { topic: Arc::clone(&topic), partition, offset }];
+    let position = [Position::new(Arc::clone(&topic), partition, offset)];
     let Read { mut partitions, memory } =
         read(&session, &position, options, &context.stopping).await?;
     let PartitionRecords { records, next_offset, end_offset, .. } = partitions.remove(0)?;

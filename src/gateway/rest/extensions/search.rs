@@ -134,7 +134,7 @@ impl SearchPage {
     fn new(found: Found, view: View) -> Self {
         let Found { records, memory: _memory, skipped, cursor, stop, scanned } = found;
         let mut presenter = Presenter::new(view);
-        let remaining = cursor.offsets.values().map(|[start, end]| end.get() - start.get());
+        let remaining = cursor.offsets.values().map(|([start, end], _)| end.get() - start.get());
         Self {
             records: records.into_iter().map(|(at, record)| presenter.show(at, record)).collect(),
             cursor: (stop != Stop::End).then(|| cursor.to_string()),

@@ -18,7 +18,7 @@ use highwater_gateway_service::cursor::Cursor;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Path, Query};
 use highwater_gateway_service::http::reply;
-use highwater_gateway_service::read::Start;
+use highwater_gateway_service::read::{NextOffset, Start};
 use highwater_gateway_service::streams::{StreamPermit, login_expiry};
 use highwater_gateway_service::tail::{Event, Events, Origin, Tail};
 use serde::{Deserialize, Serialize};
@@ -37,7 +37,7 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const EXACT_ID_PARTITIONS_MAX: usize = 64;
 
 /// The most bytes that a partition adds to an id.
-const ID_BYTES_PER_PARTITION: usize = 24;
+const ID_BYTES_PER_PARTITION: usize = 36;
 
 /// The limit on one read. With ids, events can be far larger than their records.
 const READ_RECORDS_MAX: usize = 500;
@@ -60,7 +60,8 @@ pub(super) struct TailQuery {
 
 /// Follow a topic
 ///
-/// The events are `open`, `record`, `skipped`, `end` and `failure`, each with JSON as its data.
+/// The events are `open`, `record`, `skipped`, `truncated`, `end` and `failure`, each with JSON as
+/// its data.
 #[utoipa::path(
     get,
     path = "/api/v1/topics/{topic}/tail",
@@ -191,17 +192,23 @@ fn encode(
     let last = events.len() - 1;
     let has_exact_ids = after.offsets.len() <= EXACT_ID_PARTITIONS_MAX;
     for (index, item) in events.into_iter().enumerate() {
-        let (partition, next_offset) = match &item {
+        let (partition, offset) = match &item {
             Event::Record(partition, record) => (*partition, record.offset.plus(1)),
             Event::Skipped(skipped) => (skipped.partition, skipped.offsets.end),
+            Event::Truncated(partition, offset) => (*partition, *offset),
         };
-        cursor.offsets.insert(partition, [next_offset]);
+        cursor.set(partition, NextOffset { offset, ..after.get(partition) });
         let id = if index == last { Some(after) } else { has_exact_ids.then_some(&cursor) };
         text.extend(match item {
             Event::Record(partition, record) => {
                 event("record", &presenter.show(partition, record), id)
             }
             Event::Skipped(skipped) => event("skipped", &SkippedOffsets::from(skipped), id),
+            Event::Truncated(..) => event(
+                "truncated",
+                &json!({ "partition": partition.get(), "offset": offset.get() }),
+                id,
+            ),
         });
     }
     text

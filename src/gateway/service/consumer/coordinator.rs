@@ -90,7 +90,8 @@ impl Group<'_> {
     ) -> Result<(), ApiError> {
         let metadata = self.session.metadata_for_commit(self.id, None)?;
         let offsets = commits.iter().map(|commit| {
-            Ok((readable(&metadata, &commit.partition)?, commit.offset, commit.metadata.as_str()))
+            let partition = readable(&metadata, &commit.partition)?;
+            Ok((partition, commit.next.offset, commit.next.epoch, commit.metadata.as_str()))
         });
         let offsets = offsets.collect::<Result<Vec<_>, ApiError>>()?;
         if offsets.is_empty() {

@@ -34,7 +34,7 @@ pub use self::poll::{Delivery, PollOptions, Polled, PolledPartition};
 use self::positions::Positions;
 pub use self::subscription::Subscription;
 use super::error::ApiError;
-use super::read::find_offset;
+use super::read::{NextOffset, find_offset};
 use super::tasks::BackgroundTasks;
 
 /// Confluent's code for an operation that the state of the consumer does not allow.
@@ -83,8 +83,7 @@ pub struct Partition {
 #[derive(Clone, Debug)]
 pub struct Commit {
     pub partition: Partition,
-    /// The next offset to read.
-    pub offset: Offset,
+    pub next: NextOffset,
     pub metadata: String,
 }
 
@@ -230,7 +229,7 @@ impl Consumer {
     /// Returns once the offsets are durable.
     pub async fn commit(&self, session: &Session, offsets: Vec<Commit>) -> Result<(), ApiError> {
         for commit in &offsets {
-            check_offset(&commit.partition, commit.offset)?;
+            check_offset(&commit.partition, commit.next.offset)?;
         }
         self.request(session, Command::Commit(offsets)).await
     }
@@ -250,8 +249,8 @@ impl Consumer {
         partitions.dedup();
         let fetched = self.shared.group(session).committed(partitions).await?;
         let commits = fetched.into_iter().filter_map(|(partition, fetched)| match fetched {
-            FetchedOffset::Committed { offset, metadata } => {
-                Some(Commit { partition, offset, metadata })
+            FetchedOffset::Committed { offset, epoch, metadata } => {
+                Some(Commit { partition, next: NextOffset { offset, epoch }, metadata })
             }
             FetchedOffset::Absent | FetchedOffset::Unstable => None,
         });

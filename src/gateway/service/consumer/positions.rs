@@ -9,6 +9,7 @@ use highwater_types::{Offset, TopicId};
 
 use super::{Commit, ILLEGAL_STATE, Partition, Subscription};
 use crate::error::ApiError;
+use crate::read::NextOffset;
 
 /// How long a revoked partition is kept for a client that has not finished its records. The next
 /// owner then reads them again.
@@ -43,13 +44,13 @@ pub(super) struct Cursor {
     pub(super) topic_id: TopicId,
     pub(super) version: Version,
     /// The next offset to deliver. The first poll looks it up.
-    pub(super) position: Option<Offset>,
+    pub(super) position: Option<NextOffset>,
     /// The end offset at the time of the assignment, if the consumer resets to the latest offset.
     pub(super) initial_end: Option<Offset>,
     /// The offset after the last record that the client may still be processing.
     pub(super) processing_until: Option<Offset>,
     /// The position at the latest acknowledgement.
-    acknowledged: Option<Offset>,
+    acknowledged: Option<NextOffset>,
     /// Whether auto commit has yet to save `acknowledged`.
     is_commit_due: bool,
     /// On the monotonic clock.
@@ -154,7 +155,7 @@ impl Positions {
         let version = self.next_version();
         for (partition, offset) in offsets {
             if let Some(cursor) = self.cursors.get_mut(partition) {
-                cursor.position = Some(*offset);
+                cursor.position = Some((*offset).into());
                 cursor.version = version;
             }
         }
@@ -163,7 +164,7 @@ impl Positions {
 
     pub(super) fn acknowledge(&mut self) {
         for cursor in self.cursors.values_mut() {
-            cursor.is_commit_due |= cursor.acknowledged != cursor.position;
+            cursor.is_commit_due |= offset_of(cursor.acknowledged) != offset_of(cursor.position);
             cursor.acknowledged = cursor.position;
             cursor.processing_until = None;
         }
@@ -182,7 +183,7 @@ impl Positions {
     /// Takes note that auto commit is done with an entry of [`Self::due`].
     pub(super) fn settle(&mut self, commit: &Commit) {
         if let Some(cursor) = self.cursors.get_mut(&commit.partition) {
-            cursor.is_commit_due &= cursor.acknowledged != Some(commit.offset);
+            cursor.is_commit_due &= offset_of(cursor.acknowledged) != Some(commit.next.offset);
         }
     }
 
@@ -190,20 +191,20 @@ impl Positions {
     /// acknowledgement.
     pub(super) fn committed(&mut self, commit: &Commit) {
         if let Some(cursor) = self.cursors.get_mut(&commit.partition) {
-            cursor.processing_until.take_if(|until| *until <= commit.offset);
+            cursor.processing_until.take_if(|until| *until <= commit.next.offset);
             cursor.is_commit_due = false;
-            if cursor.position == Some(commit.offset) {
+            if offset_of(cursor.position) == Some(commit.next.offset) {
                 cursor.acknowledged = cursor.position;
             }
         }
     }
 
-    fn commits(&self, offset: impl Fn(&Cursor) -> Option<Offset>) -> Vec<(Commit, TopicId)> {
+    fn commits(&self, next: impl Fn(&Cursor) -> Option<NextOffset>) -> Vec<(Commit, TopicId)> {
         let commits = self.cursors.iter().filter_map(|(partition, cursor)| {
             Some((
                 Commit {
                     partition: partition.clone(),
-                    offset: offset(cursor)?,
+                    next: next(cursor)?,
                     metadata: String::new(),
                 },
                 cursor.topic_id,
@@ -224,10 +225,15 @@ impl Cursor {
     }
 
     /// Starts at an offset of the group, which need not be committed again.
-    pub(super) fn resume_at(&mut self, committed: Offset) {
+    pub(super) fn resume_at(&mut self, committed: NextOffset) {
         self.position = Some(committed);
         self.acknowledged = Some(committed);
     }
+}
+
+/// A new epoch alone is no reason for a commit.
+fn offset_of(next: Option<NextOffset>) -> Option<Offset> {
+    next.map(|next| next.offset)
 }
 
 #[cfg(test)]
@@ -242,8 +248,8 @@ mod tests {
         let mut positions = Positions::default();
         positions.add(partition.clone(), &Assigned { topic_id: TopicId::ZERO, initial_end: None });
         let cursor = positions.cursors.get_mut(&partition).expect("it was added");
-        cursor.resume_at(Offset::new(5));
-        cursor.position = Some(Offset::new(8));
+        cursor.resume_at(Offset::new(5).into());
+        cursor.position = Some(Offset::new(8).into());
         cursor.processing_until = Some(Offset::new(8));
         positions.assign(BTreeMap::new(), Duration::ZERO);
         (positions, partition)
@@ -261,7 +267,7 @@ mod tests {
         for (offset, kept) in [(7, true), (8, false)] {
             positions.committed(&Commit {
                 partition: partition.clone(),
-                offset: Offset::new(offset),
+                next: Offset::new(offset).into(),
                 metadata: String::new(),
             });
             assert_eq!(is_kept(&mut positions, Duration::ZERO), kept);
@@ -275,7 +281,7 @@ mod tests {
         positions.acknowledge();
         assert!(is_kept(&mut positions, Duration::ZERO));
         let (due, _) = positions.due().remove(0);
-        assert_eq!(due.offset, Offset::new(8));
+        assert_eq!(due.next.offset, Offset::new(8));
         positions.settle(&due);
         assert!(!is_kept(&mut positions, Duration::ZERO));
     }

@@ -106,7 +106,7 @@ impl<'a> Scan<'a> {
     ) -> Result<Records, ApiError> {
         let topic = &self.of.topic;
         let isolation = Isolation::ReadCommitted;
-        let at = Position { topic: Arc::clone(topic), partition, offset: range.start };
+        let at = Position::new(Arc::clone(topic), partition, range.start);
         let (mut records, next_offset, _memory) = match self.read(at).await {
             Ok((read, memory)) => (read.records, read.next_offset, Some(memory)),
             // The records were deleted meanwhile.
@@ -147,7 +147,7 @@ impl<'a> Scan<'a> {
         at: &Location,
     ) -> Result<(SourceRange, Option<BytePermit>), ApiError> {
         let Location { topic, partition, offset } = at;
-        let position = Position { topic: (**topic).into(), partition: *partition, offset: *offset };
+        let position = Position::new((**topic).into(), *partition, *offset);
         let (read, memory) = match self.read(position).await {
             Ok(read) => read,
             // The record is not there, or is corrupt.

@@ -5,6 +5,7 @@
 //! batch. This probes for the first offset that can be fetched, and looks where its batch starts.
 
 use std::slice;
+use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_broker::session::Session;
@@ -30,7 +31,7 @@ pub(super) async fn fetch_past(
     if next_offset <= at.offset {
         return Ok(fetched);
     }
-    let Position { topic, partition, offset } = at;
+    let Position { topic, partition, offset, .. } = at;
     let message = format!("partition {partition} of {topic} is corrupt at offset {offset}");
     Err(ApiError::new(422, message).continuing_at(next_offset))
 }
@@ -41,7 +42,8 @@ async fn first_readable(
     at: &Position,
     isolation: Isolation,
 ) -> Result<(Offset, Fetched), ApiError> {
-    let probe = |offset| probe(session, Position { offset, ..at.clone() }, isolation);
+    let position = |offset: Offset| Position::new(Arc::clone(&at.topic), at.partition, offset);
+    let probe = |offset| probe(session, position(offset), isolation);
     let mut corrupt = at.offset;
     let mut distance = 1_i64;
     let (mut passed, mut result) = loop {

@@ -44,6 +44,17 @@ pub struct Position {
     pub topic: Arc<str>,
     pub partition: PartitionIndex,
     pub offset: Offset,
+    /// See [`NextOffset::epoch`].
+    pub epoch: LeaderEpoch,
+}
+
+/// Where a reader continues.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NextOffset {
+    pub offset: Offset,
+    /// The leader epoch of the record before `offset` or of a later one, if it is known. By it a
+    /// read finds out that the log has been truncated since (KIP-320).
+    pub epoch: LeaderEpoch,
 }
 
 /// Where a caller wants to start reading.
@@ -81,8 +92,11 @@ pub struct Read {
 #[derive(Debug)]
 pub struct PartitionRecords {
     pub records: Vec<OwnedRecord>,
-    /// Where to continue. It moves past markers and aborted or filtered records.
+    /// Where to continue. It moves past markers and aborted or filtered records. If the log has
+    /// been truncated, it moves back to that point, and there are no records.
     pub next_offset: Offset,
+    /// The epoch that goes with `next_offset`, and with the offset after each record.
+    pub epoch: LeaderEpoch,
     /// The high watermark or the last stable offset, depending on the isolation level.
     pub end_offset: Offset,
     #[doc(hidden)]
@@ -107,6 +121,25 @@ pub struct Skipped {
     pub partition: PartitionIndex,
     pub offsets: Range<Offset>,
     pub cause: String,
+}
+
+impl Position {
+    pub fn new(topic: Arc<str>, partition: PartitionIndex, next: impl Into<NextOffset>) -> Self {
+        let NextOffset { offset, epoch } = next.into();
+        Self { topic, partition, offset, epoch }
+    }
+}
+
+impl From<Offset> for NextOffset {
+    fn from(offset: Offset) -> Self {
+        Self { offset, epoch: LeaderEpoch::NONE }
+    }
+}
+
+impl PartitionRecords {
+    pub(crate) fn next(&self) -> NextOffset {
+        NextOffset { offset: self.next_offset, epoch: self.epoch }
+    }
 }
 
 impl Skipped {
@@ -149,19 +182,41 @@ pub async fn read(
             await_quota(session, time_left(), stopping).await?;
             continue;
         };
+        if lower_epochs(&mut positions, &fetched) {
+            continue;
+        }
         let read = decode(session, &positions, fetched, &options).await?;
         let mut has_advanced = false;
         for (position, result) in positions.iter_mut().zip(&read.partitions) {
-            let Some(empty) = result.as_ref().ok().filter(|read| read.records.is_empty()) else {
-                return Ok(read);
+            let is_uneventful = |read: &&PartitionRecords| {
+                read.records.is_empty() && read.next_offset >= position.offset
             };
+            let Some(empty) = result.as_ref().ok().filter(is_uneventful) else { return Ok(read) };
             has_advanced |= position.offset != empty.next_offset;
             position.offset = empty.next_offset;
+            if position.epoch != LeaderEpoch::NONE {
+                position.epoch = empty.epoch;
+            }
         }
         if !has_advanced || time_left().is_zero() || stopping.is_requested() {
             return Ok(read);
         }
     }
+}
+
+/// A position stays valid if the log lacks its epoch, but has not lost a record before it. Gives
+/// such positions the epoch that the log has instead, and returns true if there was one.
+fn lower_epochs(positions: &mut [Position], fetched: &[Result<Fetched, ApiError>]) -> bool {
+    let mut has_lowered = false;
+    for (position, fetched) in positions.iter_mut().zip(fetched) {
+        if let Ok(Fetched { diverging: Some(common), .. }) = fetched
+            && position.offset <= common.end
+        {
+            position.epoch = common.epoch;
+            has_lowered = true;
+        }
+    }
+    has_lowered
 }
 
 /// The largest effective [`ReadOptions::bytes_max`].
@@ -188,6 +243,18 @@ pub(crate) async fn find_offsets(
     query: OffsetQuery,
     isolation: Isolation,
 ) -> Result<Vec<Offset>, ApiError> {
+    let found = find_next_offsets(session, topic, partitions, query, isolation).await?;
+    Ok(found.into_iter().map(|next| next.offset).collect())
+}
+
+/// [`find_offsets`] with epochs. That of the end is the partition's current one.
+pub(crate) async fn find_next_offsets(
+    session: &Session,
+    topic: &str,
+    partitions: &[PartitionIndex],
+    query: OffsetQuery,
+    isolation: Isolation,
+) -> Result<Vec<NextOffset>, ApiError> {
     let described = session.topic_for_offsets(topic)?;
     // The end is looked up first, so that it is not past a record that arrives in between.
     let lookups = partitions.iter().flat_map(|partition| {
@@ -195,12 +262,12 @@ pub(crate) async fn find_offsets(
         queries.map(|query| described.offset_lookup(*partition, LeaderEpoch::NONE, query))
     });
     let listed = session.list_offsets(lookups.collect(), isolation).finish().await;
-    let mut offsets = vec![Offset::NONE; partitions.len()];
+    let mut offsets = vec![NextOffset::from(Offset::NONE); partitions.len()];
     for (index, listed) in listed.into_iter().enumerate() {
         let listed =
             listed.map_err(|error| failure(session, topic, partitions[index / 2], error))?;
         if listed.offset != Offset::NONE {
-            offsets[index / 2] = listed.offset;
+            offsets[index / 2] = NextOffset { offset: listed.offset, epoch: listed.leader_epoch };
         }
     }
     Ok(offsets)
@@ -250,12 +317,12 @@ async fn fetch_stored(
     let reader = Reader::Consumer;
     let isolation = options.isolation;
     let max_bytes = options.bytes_max;
-    let asked = positions.iter().map(|Position { topic, partition, offset }| {
+    let asked = positions.iter().map(|Position { topic, partition, offset, epoch }| {
         let topic = SessionTopic::Name(Arc::clone(topic));
         let params = PartitionFetchParams {
             offset: *offset,
             current_leader_epoch: LeaderEpoch::NONE,
-            last_fetched_epoch: LeaderEpoch::NONE,
+            last_fetched_epoch: *epoch,
             bytes_max: i32::try_from(max_bytes).unwrap_or(i32::MAX),
         };
         (SessionPartition { topic, partition: *partition }, params)

@@ -207,7 +207,7 @@ impl<'a> Reader<'a> {
     }
 
     fn position(&self, partition: PartitionIndex, offset: Offset) -> Position {
-        Position { topic: Arc::clone(&self.topic), partition, offset }
+        Position::new(Arc::clone(&self.topic), partition, offset)
     }
 
     fn time_left(&self) -> Result<Duration, ApiError> {

@@ -135,7 +135,7 @@ impl Lane {
         let partition = self.partition;
         let offset = pass.offsets.end;
         let visited = pass.collector.visited;
-        let at = Position { topic: Arc::clone(&scan.search.selection.topic), partition, offset };
+        let at = Position::new(Arc::clone(&scan.search.selection.topic), partition, offset);
         let walked;
         (pass.collector, walked) =
             scan.scanner.scan(at, self.remaining.end, self.fetch_bytes, pass.collector).await?;

@@ -163,8 +163,9 @@ impl Search {
     ) -> Result<Vec<(PartitionIndex, Range<Offset>)>, ApiError> {
         let Selection { topic, partitions, .. } = &self.selection;
         if let Some(Cursor { offsets, .. }) = &self.cursor {
-            let remaining =
-                |partition| offsets.get(partition).map(|[start, end]| (*partition, *start..*end));
+            let remaining = |partition| {
+                offsets.get(partition).map(|([start, end], _)| (*partition, *start..*end))
+            };
             return Ok(partitions.iter().filter_map(remaining).collect());
         }
         let find = |query| find_offsets(session, topic, partitions, query, self.isolation);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use highwater_env::BytePermit;
 use highwater_log::OwnedRecord;
-use highwater_types::TopicId;
+use highwater_types::{LeaderEpoch, TopicId};
 
 use super::lane::{Lane, Rank, Stretch};
 use super::{Effort, Found, Stop};
@@ -77,7 +77,9 @@ impl Page {
     pub(super) fn finish(self, topic_id: TopicId, stop: Stop, scanned: Effort) -> Found {
         let Self { lanes, skipped, records, memory, .. } = self;
         let open = lanes.iter().filter(|lane| !lane.remaining.is_empty());
-        let offsets = open.map(|lane| (lane.partition, [lane.remaining.start, lane.remaining.end]));
+        let offsets = open.map(|lane| {
+            (lane.partition, ([lane.remaining.start, lane.remaining.end], LeaderEpoch::NONE))
+        });
         // A later page reports what a lane was rewound over.
         let passed = skipped.into_iter().filter_map(|(lane, skipped)| {
             (!lanes[lane].remaining.contains(&skipped.offsets.start)).then_some(skipped)

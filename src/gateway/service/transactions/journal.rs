@@ -204,7 +204,7 @@ pub(super) async fn load(
         filter: None,
     };
     while offset < end {
-        let at = [Position { topic: TOPIC.into(), partition: PARTITION, offset }];
+        let at = [Position::new(TOPIC.into(), PARTITION, offset)];
         let mut read = read(session, &at, options.clone(), stopping).await?;
         offset = match read.partitions.remove(0) {
             Ok(read) if read.next_offset == offset => break,

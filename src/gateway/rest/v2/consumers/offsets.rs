@@ -91,7 +91,7 @@ pub(super) async fn commit_consumer_offsets(
         Some(offsets) => {
             let commits = offsets.into_iter().map(|consumed| Commit {
                 partition: partition(consumed.topic, consumed.partition),
-                offset: Offset::new(consumed.offset.saturating_add(1)),
+                next: Offset::new(consumed.offset.saturating_add(1)).into(),
                 metadata: consumed.metadata.unwrap_or_default(),
             });
             instance.consumer.commit(&session, commits.collect()).await?;
@@ -133,7 +133,7 @@ pub(super) async fn get_consumer_offsets(
         let offsets = commits.into_iter().map(|commit| ConsumerOffset {
             topic: commit.partition.topic.to_string(),
             partition: commit.partition.index.get(),
-            offset: commit.offset.get(),
+            offset: commit.next.offset.get(),
             metadata: Some(commit.metadata),
         });
         ConsumerCommittedOffsets { offsets: offsets.collect() }

@@ -6,13 +6,15 @@ use std::time::Duration;
 use highwater_broker::session::Session;
 use highwater_env::BytePermit;
 use highwater_log::OwnedRecord;
-use highwater_types::{Offset, TopicId};
+use highwater_types::TopicId;
 
 use super::PollOptions;
 use crate::consumer::positions::{Cursor, Version};
 use crate::consumer::{Partition, Shared};
 use crate::error::ApiError;
-use crate::read::{PartitionRecords, Position, RECORDS_MAX, ReadOptions, bytes_max, read};
+use crate::read::{
+    NextOffset, PartitionRecords, Position, RECORDS_MAX, ReadOptions, bytes_max, read,
+};
 
 /// One partition of a poll.
 #[derive(Debug)]
@@ -21,7 +23,7 @@ pub(super) struct Source {
     pub(super) topic_id: TopicId,
     pub(super) version: Version,
     /// The offset behind `records`.
-    pub(super) next_offset: Offset,
+    pub(super) next: NextOffset,
     pub(super) records: Vec<OwnedRecord>,
     /// Why not even one record could be read.
     pub(super) error: Option<ApiError>,
@@ -88,30 +90,29 @@ impl Source {
             partition: partition.clone(),
             topic_id: cursor.topic_id,
             version: cursor.version,
-            next_offset: cursor.position?,
+            next: cursor.position?,
             records: Vec::new(),
             error: None,
         })
     }
 
     fn position(&self) -> Position {
-        let topic = Arc::clone(&self.partition.topic);
-        Position { topic, partition: self.partition.index, offset: self.next_offset }
+        Position::new(Arc::clone(&self.partition.topic), self.partition.index, self.next)
     }
 
     fn add(&mut self, read: Result<PartitionRecords, ApiError>) {
         match read {
             Ok(read) if self.records.is_empty() => {
+                self.next = read.next();
                 self.records = read.records;
-                self.next_offset = read.next_offset;
             }
-            Ok(read) => {
+            Ok(read) if read.next_offset >= self.next.offset => {
+                self.next = read.next();
                 self.records.extend(read.records);
-                self.next_offset = read.next_offset;
             }
             Err(error) if self.records.is_empty() => self.error = Some(error),
-            // The next poll reports it.
-            Err(_) => {}
+            // The next poll meets the truncation or the error again.
+            Ok(_) | Err(_) => {}
         }
     }
 }

@@ -10,14 +10,14 @@ use std::time::Duration;
 use highwater_broker::session::Session;
 use highwater_env::BytePermit;
 use highwater_log::OwnedRecord;
-use highwater_types::Offset;
+use highwater_types::{LeaderEpoch, Offset};
 use tokio::sync::OwnedSemaphorePermit;
 
 use self::gather::{Gathered, Source};
 use super::positions::Version;
 use super::{Consumer, Partition, Shared};
 use crate::error::ApiError;
-use crate::read::{OFFSET_OUT_OF_RANGE, WAIT_MAX};
+use crate::read::{NextOffset, OFFSET_OUT_OF_RANGE, WAIT_MAX};
 
 /// The time between checks whether a transaction that commits offsets has ended. The coordinator
 /// does not announce that.
@@ -54,7 +54,7 @@ pub struct PolledPartition {
 #[derive(Debug, Default)]
 pub struct Delivery {
     /// The next position of each polled partition.
-    moves: Vec<(Partition, Version, Offset)>,
+    moves: Vec<(Partition, Version, NextOffset)>,
     consumer: Option<(Arc<Shared>, OwnedSemaphorePermit)>,
 }
 
@@ -133,9 +133,12 @@ impl Shared {
     /// Handles an error that the client need not see, and returns true if there was one.
     async fn recover(&self, session: &Session, source: &mut Source) -> Result<bool, ApiError> {
         let Some(error) = &source.error else { return Ok(false) };
-        if error.error_code == OFFSET_OUT_OF_RANGE {
+        if error.error_code == OFFSET_OUT_OF_RANGE && source.next.epoch != LeaderEpoch::NONE {
+            // Any client can commit an epoch that the partition never had. The offset decides.
+            source.next.epoch = LeaderEpoch::NONE;
+        } else if error.error_code == OFFSET_OUT_OF_RANGE {
             let Some(query) = self.options.offset_reset.query() else { return Ok(false) };
-            source.next_offset = self.find(session, &source.partition, query).await?;
+            source.next = self.find(session, &source.partition, query).await?.into();
         } else if !self.has_lost_topic(session, source.topic_id) {
             return Ok(false);
         }
@@ -143,18 +146,19 @@ impl Shared {
         Ok(true)
     }
 
-    /// Drops what a seek or a rebalance has made stale, and sets `is_incomplete` if it does. The
-    /// error of a partition is returned unless an earlier partition has records.
+    /// Drops what a seek or a rebalance has made stale, and sets `is_incomplete` if it does, or if
+    /// a position goes back. The error of a partition is returned
+    /// unless an earlier partition has records.
     #[expect(clippy::type_complexity, reason = "the two halves of a poll")]
     fn accept(
         &self,
         sources: Vec<Source>,
         is_incomplete: &mut bool,
-    ) -> Result<(Vec<PolledPartition>, Vec<(Partition, Version, Offset)>), ApiError> {
+    ) -> Result<(Vec<PolledPartition>, Vec<(Partition, Version, NextOffset)>), ApiError> {
         let mut positions = self.positions.lock();
         let mut partitions = Vec::<PolledPartition>::new();
         let mut moves = Vec::new();
-        for Source { partition, version, next_offset, records, error, .. } in sources {
+        for Source { partition, version, next, records, error, .. } in sources {
             let Some(cursor) =
                 positions.unchanged(&partition, version).filter(|cursor| cursor.is_active())
             else {
@@ -164,16 +168,21 @@ impl Shared {
             match (records.last(), error) {
                 (Some(last), _) => {
                     cursor.processing_until = Some(last.offset.plus(1));
-                    moves.push((partition.clone(), version, next_offset));
+                    moves.push((partition.clone(), version, next));
                     partitions.push(PolledPartition { partition, records });
                 }
                 (None, Some(error)) if partitions.is_empty() => {
-                    cursor.position = error.next_offset.map(Offset::new).or(cursor.position);
+                    let skipped = error.next_offset.map(|offset| Offset::new(offset).into());
+                    cursor.position = skipped.or(cursor.position);
                     positions.served_first = Some(partition);
                     return Err(error);
                 }
                 (None, Some(_)) => {}
-                (None, None) => cursor.position = Some(next_offset),
+                (None, None) => {
+                    let previous = cursor.position.replace(next);
+                    *is_incomplete |=
+                        previous.is_some_and(|previous| next.offset < previous.offset);
+                }
             }
         }
         if let Some(first) = partitions.first() {
@@ -186,18 +195,18 @@ impl Shared {
 impl Delivery {
     /// Delivers the partition at `index` of the poll only up to `next_offset`.
     pub fn truncate(&mut self, index: usize, next_offset: Offset) {
-        self.moves[index].2 = next_offset;
+        self.moves[index].2.offset = next_offset;
     }
 
     /// Moves the positions behind the records.
     pub fn confirm(self) {
         let Some((shared, _turn)) = self.consumer else { return };
         let mut positions = shared.positions.lock();
-        for (partition, version, next_offset) in self.moves {
+        for (partition, version, next) in self.moves {
             if let Some(cursor) = positions.unchanged(&partition, version) {
-                cursor.position = Some(next_offset);
+                cursor.position = Some(next);
                 cursor.processing_until =
-                    cursor.processing_until.map(|offset| offset.min(next_offset));
+                    cursor.processing_until.map(|offset| offset.min(next.offset));
             }
         }
     }

@@ -9,6 +9,7 @@ use super::gather::Source;
 use crate::consumer::positions::{Assigned, Mode, Version};
 use crate::consumer::{ILLEGAL_STATE, OffsetReset, Partition, Shared};
 use crate::error::ApiError;
+use crate::read::NextOffset;
 
 impl Shared {
     /// Also returns whether a partition is missing because a transaction is committing its offset.
@@ -81,9 +82,9 @@ impl Shared {
         for (partition, version, initial_end) in new {
             match fetched.next_if(|entry| entry.0 == partition).map(|entry| entry.1) {
                 Some(FetchedOffset::Unstable) => has_unstable = true,
-                Some(FetchedOffset::Committed { offset, .. }) => {
+                Some(FetchedOffset::Committed { offset, epoch, .. }) => {
                     if let Some(cursor) = self.positions.lock().unchanged(&partition, version) {
-                        cursor.resume_at(offset);
+                        cursor.resume_at(NextOffset { offset, epoch });
                     }
                 }
                 // The topic was deleted, or is hidden.
@@ -92,7 +93,7 @@ impl Shared {
                 Some(FetchedOffset::Absent) => {
                     let offset = self.first_offset(session, &partition, initial_end).await?;
                     if let Some(cursor) = self.positions.lock().unchanged(&partition, version) {
-                        cursor.position = Some(offset);
+                        cursor.position = Some(offset.into());
                     }
                 }
             }

@@ -1,0 +1,164 @@
+//! Consumers and tails that have read records which `highwater mirror start --truncate` replaces.
+
+use std::ops::Range;
+
+use kafka_protocol::messages::OffsetCommitRequest;
+use kafka_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use kafka_protocol::protocol::StrBytes;
+use tempfile::NamedTempFile;
+
+use super::*;
+use crate::process::run_command;
+use crate::raw::Connection;
+
+/// The offset from which the standby has records of its own.
+const COMMON_END: i64 = 3;
+const DRILL_END: i64 = 6;
+
+/// A standby that was promoted, and has been written to, while its primary is still running.
+struct Drill {
+    _primary: TestBroker,
+    standby: TestBroker,
+    to_primary: Client,
+    to_standby: Client,
+    _file: NamedTempFile,
+}
+
+impl Drill {
+    fn start() -> Self {
+        let (primary, to_primary) = crate::start(&[]);
+        let file = NamedTempFile::new().unwrap();
+        std::fs::write(&file, format!("bootstrap.servers={}", primary.bootstrap_servers()))
+            .unwrap();
+        let standby = TestBroker::builder()
+            .set("highwater.gateway.listen", "127.0.0.1:0")
+            .set("highwater.mirror.config", file.path().to_str().unwrap())
+            .set("mirror.metadata.refresh.interval.ms", "50");
+        let standby = standby.start().unwrap();
+        let to_standby = Client::of(&standby);
+        let drill = Self { _primary: primary, standby, to_primary, to_standby, _file: file };
+        write_range(&drill.to_primary, 0..COMMON_END);
+        drill.await_end(COMMON_END);
+        drill.mirror("stop");
+        write_range(&drill.to_standby, COMMON_END..DRILL_END);
+        drill
+    }
+
+    /// The primary's log then ends at `end`, and the standby is its copy.
+    fn undo(&self, end: i64) {
+        write_range(&self.to_primary, COMMON_END..end);
+        self.mirror("start --truncate");
+        self.await_end(end);
+    }
+
+    fn mirror(&self, words: &str) {
+        let line = format!("mirror {words} --broker {}", self.standby.bootstrap_servers());
+        run_command(&Vec::from_iter(line.split(' ')), "");
+    }
+
+    fn await_end(&self, end: i64) {
+        let offsets = || self.to_standby.get("/topics/t/partitions/0/offsets").json();
+        eventually(|| offsets()["end_offset"] == end);
+    }
+
+    fn consumer(&self) -> Instance {
+        let instance = Instance::create(&self.to_standby, json!({}));
+        instance.set("/assignments", first_partition());
+        instance
+    }
+}
+
+fn write_range(client: &Client, offsets: Range<i64>) {
+    offsets.for_each(|offset| write(client, "t", 0, &[&offset.to_string()]));
+}
+
+/// Returns the names, ids and data of a tail's events.
+fn tail(client: &Client, query: &str) -> Vec<(String, String, Value)> {
+    let reply = client.get(&format!("/api/v1/topics/t/tail?{query}"));
+    let events = reply.text().split("\n\n").filter_map(|event| {
+        let field = |name| event.lines().find_map(|line| line.strip_prefix(name));
+        Some((field("event: ")?.into(), field("id: ")?.into(), field("data: ")?.parse().ok()?))
+    });
+    events.collect()
+}
+
+fn offsets_in(range: Range<i64>) -> Value {
+    range.collect()
+}
+
+/// The new log ends before the readers' position, at it, or beyond it.
+const ENDS: [i64; 3] = [COMMON_END + 1, DRILL_END, DRILL_END + 2];
+
+#[test]
+fn a_tail_resumes_at_the_first_replaced_record_from_any_of_its_ids() {
+    for end in ENDS {
+        let drill = Drill::start();
+        let read = tail(&drill.to_standby, &format!("offset=earliest&limit={DRILL_END}"));
+        let idle = tail(&drill.to_standby, "limit=0");
+        let positions = (0..=DRILL_END).chain([DRILL_END; 3]);
+        assert_eq!(read.len() + idle.len(), positions.clone().count());
+        drill.undo(end);
+        for ((_, id, _), position) in read.iter().chain(&idle).zip(positions) {
+            let from = position.min(COMMON_END);
+            let query = format!("cursor={id}&limit={}&timeout=30000", end - from);
+            let events = tail(&drill.to_standby, &query);
+            let offsets = |wanted: &str| {
+                let named = events.iter().filter(|(name, ..)| name == wanted);
+                Value::from_iter(named.map(|(.., data)| data["offset"].clone()))
+            };
+            assert_eq!(offsets("record"), offsets_in(from..end), "{id}");
+            let truncation = (from < position).then_some(from);
+            assert_eq!(offsets("truncated"), Value::from_iter(truncation), "{id}");
+        }
+        let at_primary = format!("/api/v1/topics/t/tail?cursor={}&limit=0", idle[0].1);
+        assert_eq!(drill.to_primary.get(&at_primary).error(), (416, 41601));
+    }
+}
+
+#[test]
+fn a_cursor_without_an_epoch_continues_at_its_offset() {
+    let (_broker, client) = crate::start(&[]);
+    write_range(&client, 0..2);
+    let (_, id, _) = tail(&client, "limit=0").remove(0);
+    let (topic_id, _) = id.split_once('.').unwrap();
+    assert_eq!(tail(&client, &format!("cursor={topic_id}.0-1&limit=1"))[1].2["offset"], 1);
+}
+
+#[test]
+fn a_consumer_continues_at_the_first_replaced_record_however_it_got_its_position() {
+    for end in ENDS {
+        let drill = Drill::start();
+        let [reader, seeker, committer] = [(); 3].map(|()| drill.consumer());
+        seeker.set("/positions/end", first_partition());
+        assert_eq!(seeker.offsets(""), json!([]));
+        for consumer in [&reader, &committer] {
+            assert_eq!(consumer.offsets(""), offsets_in(0..DRILL_END));
+        }
+        drill.undo(end);
+        committer.send_empty("POST", "/offsets").ok();
+        for consumer in [reader, seeker, drill.consumer()] {
+            assert_eq!(column(&consumer.poll().ok(), "offset"), offsets_in(COMMON_END..end));
+        }
+    }
+}
+
+#[test]
+fn a_consumer_ignores_a_committed_epoch_that_the_partition_never_had() {
+    let (broker, client) = crate::start(&[]);
+    write_range(&client, 0..3);
+    let partition = OffsetCommitRequestPartition::default()
+        .with_committed_offset(1)
+        .with_committed_leader_epoch(99);
+    let topic = OffsetCommitRequestTopic::default().with_name(StrBytes::from("t").into());
+    let commit = OffsetCommitRequest::default()
+        .with_group_id(StrBytes::from("g").into())
+        .with_topics(vec![topic.with_partitions(vec![partition])]);
+    let consumer = Instance::create(&client, json!({}));
+    consumer.set("/assignments", first_partition());
+    assert_eq!(consumer.committed(), json!([]));
+    let mut connection = Connection::open(broker.bootstrap_servers(), TIMEOUT).unwrap();
+    assert_eq!(connection.call(8, &commit).unwrap().topics[0].partitions[0].error_code, 0);
+    assert_eq!(column(&consumer.poll().ok(), "offset"), json!([1, 2]));
+}
