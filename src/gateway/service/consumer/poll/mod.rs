@@ -147,8 +147,8 @@ impl Shared {
     }
 
     /// Drops what a seek or a rebalance has made stale, and sets `is_incomplete` if it does, or if
-    /// a position goes back. The error of a partition is returned
-    /// unless an earlier partition has records.
+    /// a position goes back. The error of a partition is returned unless an earlier partition has
+    /// records.
     #[expect(clippy::type_complexity, reason = "the two halves of a poll")]
     fn accept(
         &self,
