@@ -81,7 +81,7 @@ impl RecordPart {
             if name.as_ref() == wanted {
                 header = value;
             }
-            origin = origin_in(name.as_ref(), value).or(origin);
+            origin = Self::origin_in(name.as_ref(), value).or(origin);
         }
         let (id, rest) = SchemaId::split(header.unwrap_or(data))?;
         Some(match header {
@@ -92,7 +92,14 @@ impl RecordPart {
 
     /// [`Framed::origin`] of a record with these headers.
     pub fn origin(headers: &[(String, Option<Vec<u8>>)]) -> Option<&str> {
-        headers.iter().rev().find_map(|(name, value)| origin_in(name.as_bytes(), value.as_deref()))
+        let mut headers = headers.iter().rev();
+        headers.find_map(|(name, value)| Self::origin_in(name.as_bytes(), value.as_deref()))
+    }
+
+    /// The origin that one header names. That of the last one counts.
+    pub fn origin_in<'a>(header: &[u8], value: Option<&'a [u8]>) -> Option<&'a str> {
+        let topic = str::from_utf8(value.filter(|_| ORIGIN_HEADERS.contains(&header))?).ok()?;
+        TopicName::new(topic).is_ok().then_some(topic)
     }
 
     /// Like [`Self::unframe`], for the headers of an owned record.
@@ -103,11 +110,6 @@ impl RecordPart {
     ) -> Option<Framed<'a>> {
         self.unframe(headers.iter().map(|(name, value)| (name, value.as_deref())), data)
     }
-}
-
-fn origin_in<'a>(header: &[u8], value: Option<&'a [u8]>) -> Option<&'a str> {
-    let topic = str::from_utf8(value.filter(|_| ORIGIN_HEADERS.contains(&header))?).ok()?;
-    TopicName::new(topic).is_ok().then_some(topic)
 }
 
 impl SchemaId {

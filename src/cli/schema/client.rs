@@ -35,6 +35,8 @@ pub(crate) struct RegistryClient {
     endpoint: Endpoint,
     security: Arc<ClientSecurity>,
     timeout: Duration,
+    /// The URL is that of one context.
+    pub(super) has_context: bool,
 }
 
 /// A response with an error status.
@@ -60,7 +62,7 @@ impl RegistryArguments {
         if security.tls.is_some() && security.login.is_some() && !url.starts_with("https:") {
             return Err(usage("it is not https, so the login would be sent without TLS"));
         }
-        Ok(RegistryClient { endpoint, security, timeout })
+        Ok(RegistryClient { endpoint, security, timeout, has_context: url.contains("/contexts/") })
     }
 }
 

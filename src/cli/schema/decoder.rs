@@ -182,6 +182,7 @@ async fn render<'a>(
     Ok(Some(match known.schema.render(framed, notation, usize::MAX) {
         Ok(mut rendered) => {
             rendered.schema_id = Some(known.id);
+            rendered.schema_context.clone_from(&known.context);
             Ok((rendered, Some(known.registered(part, &record.headers))))
         }
         Err(error) => Err(error.cause.to_string()),

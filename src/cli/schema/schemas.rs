@@ -1,6 +1,6 @@
 //! Fetches schemas with their references, and keeps them parsed.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use highwater_gateway_schema::payload::Registered;
 use highwater_gateway_schema::{Format, REFERENCES_MAX, Reference, Schema};
@@ -33,6 +33,8 @@ pub(super) struct Wanted {
 
 pub(super) struct KnownSchema {
     pub(super) id: i32,
+    /// Such as `.lab`; `None` for the default context.
+    pub(super) context: Option<String>,
     guid: Option<Guid>,
     pub(super) schema: Schema,
 }
@@ -61,7 +63,7 @@ impl Schemas {
         };
         let wanted = Wanted { id: SchemaId::Number(id), subject: subject.to_owned(), origin: None };
         if let Ok((_, read)) = self.fetch_root(&wanted).await?
-            && read["guid"] != latest["guid"]
+            && !means_the_same(&read, &latest)
         {
             return Err(CommandError::Failed(format!(
                 "consumers would take the id {id} of {subject} for the schema of another context; \
@@ -94,6 +96,7 @@ impl Schemas {
             Err(cause) => return Ok(Err(cause)),
         };
         let guid = root["guid"].as_str().and_then(Guid::parse);
+        let context = context_of(&root).map(String::from);
         let mut path = vec![(String::new(), root)];
         loop {
             let (name, schema) = path.pop().expect("the root ends the loop");
@@ -106,7 +109,7 @@ impl Schemas {
             let Some(next) = next else {
                 if path.is_empty() {
                     let parsed = parse(type_of(&schema), text, &references);
-                    return Ok(parsed.map(|schema| KnownSchema { id, guid, schema }));
+                    return Ok(parsed.map(|schema| KnownSchema { id, context, guid, schema }));
                 }
                 references.push(Reference { name, text: text.into() });
                 continue;
@@ -127,23 +130,46 @@ impl Schemas {
     /// Returns the number too. The context of the response's subject is that of its references.
     async fn fetch_root(
         &self,
-        Wanted { id, subject, origin }: &Wanted,
+        wanted: &Wanted,
     ) -> Result<Result<(i32, Value), String>, CommandError> {
-        let (number, scope) = match *id {
-            SchemaId::Number(number) => (number, subject.to_owned()),
-            SchemaId::Guid(guid) => {
-                let ids =
-                    self.fetch(&format!("/schemas/guids/{guid}/ids")).await?.unwrap_or_default();
-                let number = ids[0]["id"].as_i64().and_then(|number| number.try_into().ok());
-                match number.zip(ids[0]["context"].as_str()) {
-                    Some((number, context)) => (number, format!(":{context}:")),
-                    None => return Ok(Err(format!("Schema {guid} not found"))),
-                }
-            }
+        let guid = match wanted.id {
+            SchemaId::Number(number) => return self.fetch_id(number, &self.query_of(wanted)).await,
+            SchemaId::Guid(guid) => guid,
         };
+        let ids = self.fetch(&format!("/schemas/guids/{guid}/ids")).await?.unwrap_or_default();
+        let ids = ids.as_array().into_iter().flatten().filter_map(|entry| {
+            Some((i32::try_from(entry["id"].as_i64()?).ok()?, entry["context"].as_str()?))
+        });
+        let ids = Vec::from_iter(ids);
+        let Some(&(first, context)) = ids.first() else {
+            return Ok(Err(format!("Schema {guid} not found")));
+        };
+        // The same GUID can refer to other schemas in another context.
+        let numbers = ids.iter().filter(|_| ids.len() > 1).map(|(number, _)| *number);
+        for number in BTreeSet::from_iter(numbers) {
+            let found = self.fetch_id(number, &self.query_of(wanted)).await?;
+            if found.as_ref().is_ok_and(|(_, schema)| schema["guid"] == guid.to_string()) {
+                return Ok(found);
+            }
+        }
+        self.fetch_id(first, &format!("subject={}", escape(&format!(":{context}:")))).await
+    }
+
+    /// With the URL of a context, a subject could only keep the id from being found.
+    fn query_of(&self, Wanted { subject, origin, .. }: &Wanted) -> String {
+        if self.client.as_ref().is_ok_and(|client| client.has_context) {
+            return String::new();
+        }
         let origin = origin.as_ref().map(|origin| format!("&origin={}", escape(origin)));
-        let query = format!("subject={}{}", escape(&scope), origin.unwrap_or_default());
-        Ok(self.fetch(&format!("/schemas/ids/{number}?{query}")).await?.map(|root| (number, root)))
+        format!("subject={}{}", escape(subject), origin.unwrap_or_default())
+    }
+
+    async fn fetch_id(
+        &self,
+        id: i32,
+        query: &str,
+    ) -> Result<Result<(i32, Value), String>, CommandError> {
+        Ok(self.fetch(&format!("/schemas/ids/{id}?{query}")).await?.map(|schema| (id, schema)))
     }
 
     /// The inner error is for a schema that the registry does not have.
@@ -158,11 +184,22 @@ impl Schemas {
     }
 }
 
+/// Returns `None` for the default context.
+fn context_of(schema: &Value) -> Option<&str> {
+    let (context, _) = schema["subject"].as_str()?.strip_prefix(':')?.split_once(':')?;
+    Some(context).filter(|context| context.starts_with('.') && context.len() > 1)
+}
+
+/// Equal references can stand for other schemas in another context.
+fn means_the_same(one: &Value, other: &Value) -> bool {
+    let has_references = one["references"].as_array().is_some_and(|all| !all.is_empty());
+    one["guid"] == other["guid"] && (context_of(one) == context_of(other) || !has_references)
+}
+
 fn subject_in_context_of(schema: &Value, reference: &Value) -> String {
     let subject = reference["subject"].as_str().unwrap_or_default();
-    let parent = schema["subject"].as_str().and_then(|parent| parent.strip_prefix(":."));
-    match parent.and_then(|rest| rest.split_once(':')) {
-        Some((context, _)) if !subject.starts_with(":.") => format!(":.{context}:{subject}"),
+    match context_of(schema) {
+        Some(context) if !subject.starts_with(":.") => format!(":{context}:{subject}"),
         _ => subject.to_owned(),
     }
 }

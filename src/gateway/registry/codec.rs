@@ -12,6 +12,7 @@ use super::candidate::Submission;
 use super::errors;
 use super::queries::{Deleted, View, subject_name};
 use super::register::Wanted;
+use super::resolve::IdLookup;
 use super::rights::may_read;
 use super::store::contract::StoredContract;
 use super::store::model::{Definition, SchemaVersion};
@@ -21,14 +22,24 @@ use super::store::{ParseError, ParsedSchema, Registry};
 /// How a producer names its schema.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum SchemaSelector {
-    /// Any id, in the context in which a consumer finds it. See [`Framed::origin`].
-    Id { id: SchemaId, origin: Option<String> },
+    /// Any id, in the context in which a consumer finds it.
+    Id(SchemaId),
     /// An id that must be a version of the subject.
     IdIn { subject: String, id: i32 },
     /// Without a version, the latest.
     Version { subject: String, version: Option<i32> },
     /// It is registered unless the subject has it.
     Text { subject: String, format: Format, text: String },
+}
+
+/// The keys or values that a producer encodes. Their readers must be able to find the schema.
+#[derive(Clone, Copy, Debug)]
+pub struct RecordsFor<'a> {
+    pub topic: &'a str,
+    pub part: RecordPart,
+    /// The distinct [origins](Framed::origin) of the records. The first selects the context of
+    /// [`SchemaSelector::Id`].
+    pub origins: &'a [Option<&'a str>],
 }
 
 /// Encodes with one registered schema.
@@ -74,17 +85,15 @@ pub enum DecodeError {
 }
 
 impl Registry {
-    /// Finds the schema for the keys or values of `topic`. Fails with the error codes of the
-    /// registry's API.
+    /// Fails with the error codes of the registry's API.
     pub async fn encoder(
         self: &Arc<Self>,
         session: &Session,
-        topic: &str,
-        part: RecordPart,
+        records: RecordsFor<'_>,
         selector: SchemaSelector,
     ) -> Result<Encoder, ApiError> {
         let SchemaVersion { subject, version, id, definition, .. } =
-            self.select(session, topic, part, selector).await?;
+            self.select(session, records, selector).await?;
         let Definition { format, guid, .. } = *definition;
         let schema = self.work(move |this| this.parse(&definition)).await;
         Ok(Encoder { id, format, subject: subject.to_string(), version, guid, schema: schema? })
@@ -120,20 +129,23 @@ impl Registry {
     async fn select(
         self: &Arc<Self>,
         session: &Session,
-        topic: &str,
-        part: RecordPart,
+        records: RecordsFor<'_>,
         selector: SchemaSelector,
     ) -> Result<SchemaVersion, ApiError> {
+        let RecordsFor { topic, part, origins } = records;
         let read_as = part.subject_of(topic);
         let is_of_topic = |subject: &str| {
             names::split(subject).1 == read_as || names::is_of_record_in(topic, subject)
         };
         let (name, found) = match selector {
-            SchemaSelector::Id { id, origin } => {
-                let find = |view: View<'_>| {
-                    view.by_id(id, &view.scope_of_id(id, &read_as, origin.as_deref())?).cloned()
-                };
-                return self.query(session, find).await;
+            SchemaSelector::Id(id) => {
+                let lookup =
+                    IdLookup { id, scope: &read_as, origin: origins.first().copied().flatten() };
+                let found = self.query(session, |view| view.by_id(lookup).cloned()).await?;
+                if matches!(id, SchemaId::Guid(_)) {
+                    return Ok(found);
+                }
+                (read_as.clone(), found)
             }
             SchemaSelector::IdIn { subject, id } => {
                 let name = subject_name(&subject)?;
@@ -161,7 +173,7 @@ impl Registry {
         };
         // Any other subject in a named context is for consumers that use that context's URL.
         if is_of_topic(&name) || names::context_of(&name) == DEFAULT_CONTEXT {
-            View { state: &self.state(), session }.check_readers(&read_as, &found)?;
+            check_readers(View { state: &self.state(), session }, records, &found)?;
         }
         Ok(found)
     }
@@ -174,12 +186,30 @@ impl Registry {
         text: String,
     ) -> Result<SchemaVersion, ApiError> {
         let candidate = self.candidate(session, subject, Submission::of_text(format, text)).await?;
-        self.register(session, candidate, Wanted::default()).await
+        self.register(session, candidate, Wanted { has_distinct_id: true, ..Wanted::default() })
+            .await
     }
 }
 
+/// A scheduled record is also read in its target.
+fn check_readers(
+    view: View<'_>,
+    RecordsFor { topic, part, origins }: RecordsFor<'_>,
+    version: &SchemaVersion,
+) -> Result<(), ApiError> {
+    let subject = part.subject_of(topic);
+    for &origin in origins {
+        view.check_readers(&subject, origin, version)?;
+        if let Some(target) = view.session.schedule_target(topic, origin) {
+            view.check_readers(&part.subject_of(target.as_str()), None, version)?;
+        }
+    }
+    Ok(())
+}
+
 fn id_in(view: View<'_>, name: &str, id: i32) -> Result<SchemaVersion, ApiError> {
-    let subject = view.scope_of_id(SchemaId::Number(id), name, None)?;
+    view.check_losses(SchemaId::Number(id), name)?;
+    let subject = view.follow_alias(name.to_owned());
     let found = view.state.version_in_namesakes(&subject, SchemaId::Number(id));
     match found.filter(|found| may_read(view.session, &subject) && view.may_read(found)) {
         Some(found) => Ok(found.clone()),
@@ -247,6 +277,8 @@ impl Decoder {
         let rendered = self.registry.decode(|bytes_max| schema.render(framed, notation, bytes_max));
         let mut rendered = rendered.map_err(|error| invalid(error.to_string()))?;
         rendered.schema_id = Some(schema_id);
+        let context = Some(&*definition.context).filter(|context| *context != DEFAULT_CONTEXT);
+        rendered.schema_context = context.map(|context| names::context_name(context).to_owned());
         Ok((rendered, KnownSchema { id: schema_id, guid: definition.guid, schema }))
     }
 
@@ -261,8 +293,8 @@ impl Decoder {
             Some(candidate) => DecodeError::Unavailable { schema_id: candidate.id, cause },
             None => DecodeError::MaybeLost(cause),
         };
-        let scope = view.scope_of_id(id, subject, origin).map_err(in_doubt)?;
-        view.by_id(id, &scope).cloned().map_err(|_| match view.state.has_missed_records() {
+        let found = view.find_id(IdLookup { id, scope: subject, origin }).map_err(in_doubt)?;
+        found.cloned().ok_or_else(|| match view.state.has_missed_records() {
             true => DecodeError::MaybeLost(format!(
                 "schema {id} is not registered, and records of _schemas are lost; import it"
             )),

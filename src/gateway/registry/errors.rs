@@ -20,11 +20,11 @@ pub(super) fn id_not_found(id: impl Display) -> ApiError {
     ApiError::new(40403, format_args!("Schema {id} not found"))
 }
 
-pub(super) fn id_hidden(id: i32, subject: &str, read_as: &str) -> ApiError {
+pub(super) fn id_hidden(id: i32, subject: &str) -> ApiError {
     not_permitted(format_args!(
-        "Consumers would take the id {id} of subject '{subject}' for another schema, which \
-         /schemas/ids/{id}?subject={read_as} shows; register a version whose id no other \
-         context has"
+        "Consumers would look for the id {id} of subject '{subject}' in another context, and take \
+         it for another schema; register a version whose id no other context has, under a subject \
+         of the topic that they read"
     ))
 }
 

@@ -24,5 +24,5 @@ mod rights;
 mod store;
 
 pub use self::api::routes;
-pub use self::codec::{DecodeError, Decoder, Encoder, KnownSchema, SchemaSelector};
+pub use self::codec::{DecodeError, Decoder, Encoder, KnownSchema, RecordsFor, SchemaSelector};
 pub use self::store::{Inspection, Registry};

@@ -27,6 +27,8 @@ const CONTEXTS_MAX: usize = 1_000;
 pub(super) struct Wanted {
     pub(super) id: Option<i32>,
     pub(super) version: WantedVersion,
+    /// A new version must have an id that no other context has, so that it hides none of theirs.
+    pub(super) has_distinct_id: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -180,7 +182,7 @@ impl Registry {
                     Some(old) if self.are_same(&old.definition, sent, candidate.spelling)? => {
                         old.id
                     }
-                    _ => assign_id(&self.state(), &new)?,
+                    _ => assign_id(&self.state(), &new, wanted)?,
                 }
             }
         };
@@ -358,10 +360,12 @@ fn has_contract(definition: &Definition, contract: &Contract) -> bool {
     definition.contract.parse().is_ok_and(|own| own.is_same_as(contract))
 }
 
-/// A schema has the same id in every subject of a context.
-fn assign_id(state: &State, definition: &Definition) -> Result<i32, ApiError> {
-    let ids = state.ids(&definition.context);
-    let id = ids.of(definition).next().or(state.next_id(&definition.context));
+/// A schema has the same id in every subject of a context, unless that one is not distinct.
+fn assign_id(state: &State, definition: &Definition, wanted: Wanted) -> Result<i32, ApiError> {
+    let context = &*definition.context;
+    let unused = state.next_id(context).into_iter().flat_map(|next| next..=i32::MAX);
+    let mut ids = state.ids(context).of(definition).chain(unused);
+    let id = ids.find(|id| !(wanted.has_distinct_id && state.is_id_in_other_context(context, *id)));
     id.ok_or_else(|| errors::not_permitted("The highest possible schema id has been used"))
 }
 

@@ -1,106 +1,135 @@
-//! Finds the schema that an id stands for. A numeric id does not say its context, so the subject
-//! that the reader asks with selects one. Encoders check their ids by the same rule.
+//! Finds the schema that an id stands for. A numeric id does not say its context, so the subjects
+//! of the record's topics select one. Rights never change that choice. Encoders check their ids by
+//! the same rule.
+
+use std::borrow::Cow;
+use std::iter::{once, once_with};
 
 use highwater_gateway_service::error::ApiError;
 use highwater_log::SchemaId;
 
 use super::errors;
 use super::queries::View;
-use super::store::model::SchemaVersion;
+use super::store::model::{Definition, SchemaVersion};
 use super::store::names::{self, DEFAULT_CONTEXT};
 
+/// A request for an id.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct IdLookup<'a> {
+    pub(super) id: SchemaId,
+    /// A subject or a context.
+    pub(super) scope: &'a str,
+    /// The topic for which a dead letter or a scheduled record was serialized.
+    pub(super) origin: Option<&'a str>,
+}
+
 impl<'a> View<'a> {
-    /// Returns the scope for [`Self::by_id`]: `name`, or if its topic lacks the id, the same subject
-    /// of `origin`, the topic for which the record was serialized. Follows an alias. Fails if lost
-    /// records may have given `id` to that subject in another context.
-    pub(super) fn scope_of_id(
+    pub(super) fn by_id(self, lookup: IdLookup<'_>) -> Result<&'a SchemaVersion, ApiError> {
+        self.find_id(lookup)?.ok_or_else(|| errors::id_not_found(lookup.id))
+    }
+
+    /// Returns a version with the id that the caller may read. Fails if its context is in doubt.
+    pub(super) fn find_id(
         self,
-        id: SchemaId,
-        name: &str,
-        origin: Option<&str>,
-    ) -> Result<String, ApiError> {
-        let scope = self.follow_alias(name.to_owned());
-        if let Some(origin) = origin
-            && let Some((_, part)) = names::topic_and_part(name)
-            && self.in_own_subjects(id, &scope).is_none()
-        {
-            return self.scope_of_id(id, &format!("{origin}-{part}"), None);
-        }
-        let SchemaId::Number(number) = id else { return Ok(scope) };
-        if scope != name
-            && self.state.is_alias_in_doubt(name)
-            && self.state.is_id_in_other_context(names::context_of(&scope), number)
-        {
-            return Err(errors::alias_in_doubt(number, name));
-        }
-        if self.state.is_context_in_doubt(&scope) {
-            let unknown = || errors::id_in_doubt(number, &scope);
-            let own = self.state.version_with_id(&scope, number).ok_or_else(unknown)?;
-            self.state.check_own_id(own).map_err(|doubt| match self.may_read(own) {
-                true => ApiError::new(40403, doubt),
-                false => unknown(),
-            })?;
-        }
-        Ok(scope)
-    }
-
-    /// Returns a version with this id. Rights never change the context, and neither do lost
-    /// records, if `scope` is from [`Self::scope_of_id`].
-    pub(super) fn by_id(self, id: SchemaId, scope: &str) -> Result<&'a SchemaVersion, ApiError> {
-        let found = match self.resolve(id, scope) {
-            Some(version) if self.may_read(version) => Some(version),
-            Some(version) => self.versions_with_id(&version.definition.context, version.id).next(),
-            None if matches!(id, SchemaId::Number(_)) => None,
-            None => self.state.versions_anywhere(id).find(|version| self.may_read(version)),
+        lookup: IdLookup<'_>,
+    ) -> Result<Option<&'a SchemaVersion>, ApiError> {
+        let IdLookup { id, scope, .. } = lookup;
+        let selected = self.in_related_subjects(lookup);
+        self.check_losses(id, selected.as_ref().map_or(scope, |(subject, _)| subject))?;
+        let found = match (selected, id) {
+            (Some((_, version)), _) => Some(version),
+            (None, SchemaId::Number(number)) => self.in_context_of(number, scope),
+            (None, SchemaId::Guid(_)) => {
+                return Ok(self.state.versions_anywhere(id).find(|other| self.may_read(other)));
+            }
         };
-        found.ok_or_else(|| errors::id_not_found(id))
+        Ok(found.and_then(|version| match self.may_read(version) {
+            true => Some(version),
+            false => self.versions_with_id(&version.definition.context, version.id).next(),
+        }))
     }
 
-    /// Fails if those who read with `subject` would take the id of `version` for another schema.
+    /// Fails unless those who read a record with `subject` and `origin` find `version` by its id.
     pub(super) fn check_readers(
         self,
         subject: &str,
+        origin: Option<&str>,
         version: &SchemaVersion,
     ) -> Result<(), ApiError> {
-        let scope = self.follow_alias(subject.to_owned());
-        match self.resolve(SchemaId::Number(version.id), &scope) {
-            Some(read) if read.definition.digest != version.definition.digest => {
-                Err(errors::id_hidden(version.id, &version.subject, subject))
-            }
-            _ => Ok(()),
+        let lookup = IdLookup { id: SchemaId::Number(version.id), scope: subject, origin };
+        let read = self.in_related_subjects(lookup).map(|(_, read)| read);
+        match read.or_else(|| self.in_context_of(version.id, subject)) {
+            Some(read) if means_the_same(&read.definition, &version.definition) => Ok(()),
+            _ => Err(errors::id_hidden(version.id, &version.subject)),
         }
     }
 
-    /// Ignores rights. If no subject for `scope` has a numeric id, it is one of the context that
-    /// `scope` is, or of the default one.
-    fn resolve(self, id: SchemaId, scope: &str) -> Option<&'a SchemaVersion> {
-        let found = self.in_own_subjects(id, scope);
-        let SchemaId::Number(number) = id else { return found };
-        found.or_else(|| self.in_schedule_target(id, scope)).or_else(|| {
-            let context = names::context_of(scope);
-            let mut versions = self.state.versions_with_id(context, number);
-            versions.next().filter(|_| context == DEFAULT_CONTEXT || context == scope)
+    /// Fails if lost records may have given `id` to `name` in another context.
+    pub(super) fn check_losses(self, id: SchemaId, name: &str) -> Result<(), ApiError> {
+        let SchemaId::Number(number) = id else { return Ok(()) };
+        let target = self.state.settings.target_of(name);
+        let scope = target.as_deref().unwrap_or(name);
+        if scope != name
+            && self.state.is_alias_in_doubt(name)
+            && self.state.is_id_in_other_context(names::context_of(scope), number)
+        {
+            return Err(errors::alias_in_doubt(number, name));
+        }
+        if !self.state.is_context_in_doubt(scope) {
+            return Ok(());
+        }
+        let unknown = || errors::id_in_doubt(number, &self.follow_alias(name.to_owned()));
+        let own = self.state.version_with_id(scope, number).ok_or_else(unknown)?;
+        self.state.check_own_id(own).map_err(|doubt| match self.may_read(own) {
+            true => ApiError::new(40403, doubt),
+            false => unknown(),
         })
     }
 
-    /// Searches the namesakes of `subject`, and if that is a topic's, the subjects `TOPIC-RECORD`.
-    fn in_own_subjects(self, id: SchemaId, subject: &str) -> Option<&'a SchemaVersion> {
-        self.state.version_in_namesakes(subject, id).or_else(|| {
+    /// Searches the subjects of the record's topic, of its origin, and of the default target of a
+    /// schedule topic. Also returns the name that has led to the version.
+    fn in_related_subjects<'b>(
+        self,
+        IdLookup { id, scope, origin }: IdLookup<'b>,
+    ) -> Option<(Cow<'b, str>, &'a SchemaVersion)> {
+        let others = names::topic_and_part(scope).into_iter().flat_map(|(topic, part)| {
+            let target = move || self.session.schedule_target(self.worth_searching(topic)?, None);
+            let target = once_with(target).flatten().map(move |target| format!("{target}-{part}"));
+            origin.map(|origin| format!("{origin}-{part}")).into_iter().chain(target)
+        });
+        let mut subjects = once(Cow::from(scope)).chain(others.map(Cow::from));
+        subjects
+            .find_map(|subject| self.in_subjects_for(id, &subject).map(|found| (subject, found)))
+    }
+
+    /// Searches the target of an alias, the namesakes of `subject`, and if that is a topic's, the
+    /// subjects `TOPIC-RECORD`.
+    fn in_subjects_for(self, id: SchemaId, subject: &str) -> Option<&'a SchemaVersion> {
+        let target = self.state.settings.target_of(subject);
+        let mut names = target.as_deref().into_iter().chain([subject]);
+        names.find_map(|name| self.state.version_in_namesakes(name, id)).or_else(|| {
             let SchemaId::Number(number) = id else { return None };
-            self.state.version_in_record_subjects(self.topic_to_search(subject)?.0, number)
+            let (topic, _) = names::topic_and_part(subject)?;
+            self.state.version_in_record_subjects(self.worth_searching(topic)?, number)
         })
     }
 
-    /// If `subject` is that of a schedule topic, searches that of its default target.
-    fn in_schedule_target(self, id: SchemaId, subject: &str) -> Option<&'a SchemaVersion> {
-        let (topic, part) = self.topic_to_search(subject)?;
-        let subject = format!("{}-{part}", self.session.schedule_target(topic)?);
-        let subject = self.state.settings.target_of(&subject).unwrap_or(subject);
-        self.state.version_in_namesakes(&subject, id)
+    /// With one context, further subjects cannot change the answer.
+    fn worth_searching(self, topic: &str) -> Option<&str> {
+        (self.state.context_count() > 1).then_some(topic)
     }
 
-    /// With one context, the other subjects of a topic cannot change the answer.
-    fn topic_to_search(self, subject: &str) -> Option<(&str, &str)> {
-        names::topic_and_part(subject).filter(|_| self.state.context_count() > 1)
+    /// For an id that no related subject has. A subject in a named context stands only for its own.
+    fn in_context_of(self, id: i32, scope: &str) -> Option<&'a SchemaVersion> {
+        let target = self.state.settings.target_of(scope);
+        let scope = target.as_deref().unwrap_or(scope);
+        let context = names::context_of(scope);
+        let mut versions = self.state.versions_with_id(context, id);
+        versions.next().filter(|_| context == DEFAULT_CONTEXT || context == scope)
     }
+}
+
+/// Equal references can stand for other schemas in another context.
+fn means_the_same(one: &Definition, other: &Definition) -> bool {
+    one.digest == other.digest && (one.context == other.context || one.references.is_empty())
 }

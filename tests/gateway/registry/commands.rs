@@ -3,22 +3,22 @@
 use highwater::testing::TestBroker;
 use serde_json::{Value, json};
 
-use super::{avro, id_of, put, remove, rights};
+use super::{avro, id_of, put, rights};
 use crate::client::{base64, fixture};
-use crate::process::{run_command, run_failing, run_failing_on, run_failing_with};
+use crate::process::{run_command, run_failing, run_failing_with};
 use crate::start;
 
 const SCHEMAS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/compat/clients/schemas");
 
 /// The words of `line`, in which `@` stands for the directory of the schemas, and the addresses.
-fn words(broker: &TestBroker, line: &str) -> Vec<String> {
+pub(super) fn words(broker: &TestBroker, line: &str) -> Vec<String> {
     let kafka = broker.addresses()[0];
     let gateway = broker.gateway_address().unwrap();
     let line = format!("{line} --broker={kafka} --registry=http://{gateway}");
     line.split(' ').map(|word| word.replace('@', SCHEMAS)).collect()
 }
 
-fn run(broker: &TestBroker, line: &str) -> String {
+pub(super) fn run(broker: &TestBroker, line: &str) -> String {
     run_command(&words(broker, line).iter().map(String::as_str).collect::<Vec<_>>(), "")
 }
 
@@ -154,129 +154,4 @@ fn the_commands_change_nothing_that_they_do_not_name() {
     run(&broker, "schema compatibility new --set full");
     run(&broker, "schema compatibility new --reset");
     assert_eq!(client.get("/config/new").error().0, 404);
-}
-
-fn record_with(field: &str) -> Value {
-    avro(json!({ "type": "record", "name": "R", "fields": [{ "name": field, "type": "int" }] }))
-}
-
-#[test]
-fn the_topic_that_a_record_was_serialized_for_selects_its_context() {
-    let (broker, client) = start(&[]);
-    assert_eq!(id_of(&client, "other-value", &record_with("wrong")), 1);
-    for subject in [":.lab:t-value", ":.lab:forwarded-value", ":.lab:named-com.acme.R"] {
-        assert_eq!(id_of(&client, subject, &record_with("right")), 1);
-    }
-    // Neither the other part nor a topic with a longer name is the value's own subject.
-    for subject in ["letters-key", "letters-old-value"] {
-        assert_eq!(id_of(&client, subject, &record_with("wrong")), 1);
-    }
-    put(&client, "/config/renamed-value", json!({ "alias": ":.lab:t-value" })).ok();
-    let kafka = |line: &str| {
-        let line = format!("{line} --broker={}", broker.addresses()[0]);
-        run_command(&Vec::from_iter(line.split(' ')), "")
-    };
-    let schedule = "--set highwater.delivery.mode=schedule";
-    let due = ("x-deliver-after", "1h");
-    for (topic, options, headers) in [
-        ("named", String::new(), vec![("__dlq.errors.topic", "other")]),
-        ("renamed", String::new(), vec![("__dlq.errors.topic", "other")]),
-        ("forwarded", String::new(), vec![("__dlq.errors.topic", "other")]),
-        ("letters", String::new(), vec![("__dlq.errors.topic", "t")]),
-        (
-            "routed",
-            format!("{schedule} --set highwater.delivery.target.topic=other"),
-            vec![due, ("x-deliver-topic", "t")],
-        ),
-        ("later", format!("{schedule} --set highwater.delivery.target.topic=t"), vec![due]),
-    ] {
-        kafka(format!("topic create {topic} {options}").trim());
-        let header =
-            |(key, value)| json!({ "key": key, "value": { "encoding": "text", "data": value } });
-        let value = json!({ "encoding": "readable", "schema_id": 1, "data": { "right": 1 } });
-        let record =
-            json!({ "value": value, "headers": Value::from_iter(headers.into_iter().map(header)) });
-        client.post(&format!("/api/v1/topics/{topic}/records"), "application/json", &record).ok();
-        assert_eq!(run(&broker, &format!("consume {topic} --readable")), "{\"right\":1}\n");
-        let found = client
-            .get(&format!("/api/v1/topics/{topic}/search?format=readable&where=right%3D1"))
-            .ok();
-        assert_eq!(found["records"][0]["value"]["data"], json!({ "right": 1 }), "{topic}");
-    }
-}
-
-#[test]
-fn nothing_is_encoded_with_an_id_that_consumers_would_take_for_another_schema() {
-    let (broker, client) = start(&[]);
-    assert_eq!(id_of(&client, ":.lab:t-value", &record_with("n")), 1);
-    let with_text =
-        json!({ "value_schema": record_with("n")["schema"], "records": [{ "value": { "n": 1 } }] });
-    let produce_text =
-        || client.post("/topics/t", "application/vnd.kafka.avro.v2+json", &with_text);
-    produce_text().ok();
-    remove(&client, "/subjects/:.lab:t-value").ok();
-    produce_text().ok();
-    assert_eq!(client.get("/subjects?subjectPrefix=:*:").ok(), json!([":.lab:t-value"]));
-
-    assert_eq!(id_of(&client, "t-value", &record_with("hides")), 1);
-    remove(&client, "/subjects/t-value").ok();
-    let record = json!({ "value": { "encoding": "readable", "data": { "n": 1 } } });
-    for refused in
-        [produce_text(), client.post("/api/v1/topics/t/records", "application/json", &record)]
-    {
-        assert!(refused.text().contains("for another schema"), "{}", refused.text());
-    }
-    let cluster = client.get("/v3/clusters").ok()["data"][0]["cluster_id"].take();
-    let v3 = format!("/v3/clusters/{}/topics/t/records", cluster.as_str().unwrap());
-    let named = json!({ "value": { "subject": ":.lab:t-value", "data": { "n": 1 } } });
-    assert!(client.post(&v3, "application/json", &named).text().contains("for another schema"));
-    // Consumers do not ask for a subject that is named after a record.
-    for (strategy, name, used) in
-        [("RECORD_NAME", "R", "R"), ("TOPIC_RECORD_NAME", "t-R", ":.lab:t-R")]
-    {
-        id_of(&client, &format!(":.lab:{name}"), &record_with("m"));
-        let schema = &record_with("m")["schema"];
-        let value = json!({ "type": "AVRO", "subject_name_strategy": strategy, "schema": schema, "data": { "m": 1 } });
-        let produced = client.post(&v3, "application/json", &json!({ "value": value })).ok();
-        assert_eq!(produced["value"]["subject"], used, "{produced}");
-    }
-
-    let words = words(&broker, "produce t --readable");
-    let error = run_failing_on(&Vec::from_iter(words.iter().map(String::as_str)), "{\"n\":1}\n");
-    assert!(error.contains("another context"), "{error}");
-}
-
-#[test]
-fn whatever_subject_a_record_is_produced_with_it_is_refused_or_read_with_its_schema() {
-    let (broker, client) = start(&[]);
-    assert_eq!(id_of(&client, "other-value", &record_with("wrong")), 1);
-    let cluster = client.get("/v3/clusters").ok()["data"][0]["cluster_id"].take();
-    let schema = record_with("right");
-    let selectors = [
-        json!({}),
-        json!({ "schema_id": 1 }),
-        json!({ "type": "AVRO", "schema": schema["schema"] }),
-    ];
-    let subjects = ["T-value", "T-R", "T-key", "T_R", "T-old-value", "T-a-b", "x-T"];
-    let mut outcomes = String::new();
-    for (row, subject) in subjects.into_iter().enumerate() {
-        for (column, selector) in selectors.iter().enumerate() {
-            let topic = format!("t{row}{column}");
-            run_command(&["topic", "create", &topic, "-b", broker.bootstrap_servers()], "");
-            let subject = subject.replace('T', &topic);
-            assert_eq!(id_of(&client, &format!(":.lab:{subject}"), &schema), 1);
-            let mut value = selector.clone();
-            value["subject"] = subject.as_str().into();
-            value["data"] = json!({ "right": 1 });
-            let path = format!("/v3/clusters/{}/topics/{topic}/records", cluster.as_str().unwrap());
-            let response = client.post(&path, "application/json", &json!({ "value": value }));
-            let is_refused = response.text().contains("for another schema");
-            let read = run(&broker, &format!("consume {topic} --readable"));
-            assert_eq!(read, if is_refused { "" } else { "{\"right\":1}\n" }, "{value}");
-            outcomes.push(if is_refused { '-' } else { '+' });
-        }
-        outcomes.push(' ');
-    }
-    // The topic's own subjects always work, and so does a text, which gets an id of its own.
-    assert_eq!(outcomes, "+++ +++ --+ --+ --+ --+ --+ ");
 }

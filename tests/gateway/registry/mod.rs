@@ -10,6 +10,7 @@ pub(crate) mod losses;
 mod references;
 mod reloads;
 mod rights;
+mod shared_ids;
 pub(crate) mod store;
 mod takeover;
 pub(crate) mod texts;

@@ -166,3 +166,16 @@ fn a_readable_record_needs_the_right_to_write_and_a_schema_that_the_caller_may_r
     assert_eq!(produce(Some(hidden)).error(), (404, 40403));
     assert_eq!(produce(None).ok()["offset"], 0);
 }
+
+#[test]
+fn an_alias_that_the_caller_may_not_read_still_selects_the_context() {
+    let (broker, admin, pat) = start();
+    assert_eq!(id_of(&admin, "other-value", &fixed(1)), 1);
+    assert_eq!(id_of(&admin, ":.lab:real-value", &fixed(2)), 1);
+    put(&admin, "/config/t-value", json!({ "alias": ":.lab:real-value" })).ok();
+    allow(&broker, DESCRIBE, "other");
+    let path = "/schemas/ids/1?subject=letters-value&origin=t";
+    assert_eq!(pat.get(path).error(), (404, 40403));
+    allow(&broker, DESCRIBE, "real");
+    assert_eq!(pat.get(path).ok(), admin.get(path).ok());
+}

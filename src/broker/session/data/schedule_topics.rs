@@ -17,11 +17,14 @@ use crate::step::BoxFuture;
 const INDEX_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Session {
-    /// The default target of a schedule topic, whatever the caller's rights. It must not be shown.
+    /// If `topic` is a schedule topic, returns the target that a record has `named`, or else the
+    /// default one. That ignores the caller's rights, so it must not be shown.
     #[doc(hidden)]
-    pub fn schedule_target(&self, topic: &str) -> Option<TopicName> {
+    pub fn schedule_target(&self, topic: &str, named: Option<&str>) -> Option<TopicName> {
         let resource = ConfigResource::Topic(TopicName::new(topic).ok()?);
-        Delivery::of(&self.metadata().image.overrides(&resource)).schedule()?.target.clone()
+        let delivery = Delivery::of(&self.metadata().image.overrides(&resource));
+        let default = &delivery.schedule()?.target;
+        named.map_or_else(|| default.clone(), |named| TopicName::new(named).ok())
     }
 
     /// The settings of `topic`, which the caller has found in `metadata`, if it is a schedule

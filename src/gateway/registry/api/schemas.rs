@@ -22,6 +22,7 @@ use super::shapes::{
     is_set, reply_with_names,
 };
 use crate::queries::{Deleted, View};
+use crate::resolve::IdLookup;
 use crate::store::Registry;
 use crate::store::model::SchemaVersion;
 use crate::store::names::{self, DEFAULT_CONTEXT};
@@ -144,12 +145,13 @@ pub(super) async fn get_schema_by_guid(
 ) -> Result<Response, ApiError> {
     let guid = parse_guid(&path)?;
     let context = path.context()?;
+    let anywhere = IdLookup { id: guid, scope: DEFAULT_CONTEXT, origin: None };
     let find = |view: View<'_>| {
         // The same GUID can refer to other schemas in another context.
         let all = view.state.versions_anywhere(guid);
         let mut own = all.filter(|version| *version.definition.context == *context);
         let own = own.find(|version| view.may_read(version));
-        own.map_or_else(|| view.by_id(guid, DEFAULT_CONTEXT), Ok).cloned()
+        own.map_or_else(|| view.by_id(anywhere), Ok).cloned()
     };
     let found = registry.query(&session, find).await?;
     let definition = Arc::clone(&found.definition);
@@ -322,9 +324,8 @@ impl IdQuery {
     ) -> Result<SchemaVersion, ApiError> {
         let scope = path.scope(self.subject.as_deref())?;
         let id = SchemaId::Number(path.id);
-        let origin = self.origin.as_deref();
-        let find = |view: View<'_>| view.by_id(id, &view.scope_of_id(id, &scope, origin)?).cloned();
-        registry.query(session, find).await
+        let lookup = IdLookup { id, scope: &scope, origin: self.origin.as_deref() };
+        registry.query(session, |view| view.by_id(lookup).cloned()).await
     }
 
     async fn versions(

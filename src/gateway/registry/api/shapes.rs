@@ -189,7 +189,10 @@ impl SchemaRequest {
             Some(-1) => WantedVersion::Latest,
             _ => WantedVersion::Any,
         };
-        Ok((submission, Wanted { id: self.id.filter(|id| *id >= 0), version }))
+        Ok((
+            submission,
+            Wanted { id: self.id.filter(|id| *id >= 0), version, has_distinct_id: false },
+        ))
     }
 }
 

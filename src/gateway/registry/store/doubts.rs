@@ -16,7 +16,6 @@
 use std::sync::Arc;
 
 use highwater_gateway_service::error::ApiError;
-use highwater_log::SchemaId;
 
 use super::model::SchemaVersion;
 use super::names::{self, DEFAULT_CONTEXT};
@@ -108,8 +107,7 @@ impl State {
     }
 
     pub(crate) fn is_id_in_other_context(&self, context: &str, id: i32) -> bool {
-        let mut versions = self.versions_anywhere(SchemaId::Number(id));
-        versions.any(|version| *version.definition.context != *context)
+        self.definitions_with_id(id).any(|definition| *definition.context != *context)
     }
 
     /// Fails if data that has the id and the subject of `own` may be of another context.

@@ -142,6 +142,11 @@ impl State {
         })
     }
 
+    /// What the id means in each context that has it.
+    pub(crate) fn definitions_with_id(&self, id: i32) -> impl Iterator<Item = &Definition> {
+        self.contexts.values().filter_map(move |ids| ids.definition(id)).map(Arc::as_ref)
+    }
+
     pub(crate) fn definitions_with_guid(&self, guid: Guid) -> impl Iterator<Item = &Definition> {
         let contexts = self.contexts.values();
         contexts

@@ -8,7 +8,7 @@ use axum::response::Response;
 use highwater_broker::session::{Session, TopicRef};
 use highwater_broker::{Acks, off_thread};
 use highwater_env::Pool;
-use highwater_gateway_registry::{KnownSchema, SchemaSelector};
+use highwater_gateway_registry::{KnownSchema, RecordsFor, SchemaSelector};
 use highwater_gateway_schema::payload::{Encoding, Payload, embed};
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Json, Path};
@@ -162,13 +162,11 @@ impl Browser {
             return Ok(Some(Resolved { part, payload, schema: None }));
         }
         let selector = match payload.wanted_schema(part, headers) {
-            Some(id) => {
-                SchemaSelector::Id { id, origin: RecordPart::origin(headers).map(String::from) }
-            }
+            Some(id) => SchemaSelector::Id(id),
             None => SchemaSelector::Version { subject: part.subject_of(topic), version: None },
         };
-        let schema =
-            Some(self.registry.encoder(session, topic, part, selector).await?.into_schema());
+        let records = RecordsFor { topic, part, origins: &[RecordPart::origin(headers)] };
+        let schema = Some(self.registry.encoder(session, records, selector).await?.into_schema());
         Ok(Some(Resolved { part, payload, schema }))
     }
 
@@ -179,7 +177,8 @@ impl Browser {
         part: RecordPart,
     ) -> Result<Option<SchemaExample>, ApiError> {
         let latest = SchemaSelector::Version { subject: part.subject_of(topic), version: None };
-        let encoder = match self.registry.encoder(session, topic, part, latest).await {
+        let no_records = RecordsFor { topic, part, origins: &[] };
+        let encoder = match self.registry.encoder(session, no_records, latest).await {
             Err(error) if error.error_code == SUBJECT_NOT_FOUND => return Ok(None),
             found => found?,
         };

@@ -32,6 +32,9 @@ pub struct Payload {
     pub size: usize,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub schema_id: Option<i32>,
+    /// The context of the id, unless it is the default one. It is ignored on produce.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub schema_context: Option<String>,
     /// Tells whether the id means the same schema where the payload is produced.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub schema_guid: Option<String>,
@@ -82,12 +85,13 @@ pub struct Rendered {
     pub encoding: Encoding,
     pub json: String,
     pub schema_id: Option<i32>,
+    pub schema_context: Option<String>,
     envelope: Option<Envelope>,
 }
 
 impl Rendered {
     pub fn new(encoding: Encoding, json: String) -> Self {
-        Self { encoding, json, schema_id: None, envelope: None }
+        Self { encoding, json, schema_id: None, schema_context: None, envelope: None }
     }
 }
 
@@ -98,6 +102,7 @@ impl Payload {
             data,
             size: 0,
             schema_id: None,
+            schema_context: None,
             schema_guid: None,
             envelope: None,
             stored: None,

@@ -69,7 +69,7 @@ impl Payload {
 
     /// Shows `bytes` as they were rendered. JSON that is too long is truncated as text.
     pub fn rendered(bytes: &[u8], rendered: Rendered, bytes_max: usize) -> Self {
-        let Rendered { encoding, json, schema_id, envelope } = rendered;
+        let Rendered { encoding, json, schema_id, schema_context, envelope } = rendered;
         let payload = match (json.len() <= bytes_max).then(|| embed(&json)).flatten() {
             Some(data) => Self { envelope, ..Self::new(encoding, data) },
             // As text it would be produced again as text.
@@ -79,7 +79,7 @@ impl Payload {
             }
             None => Self::plain(json.as_bytes(), PayloadFormat::Auto, bytes_max),
         };
-        Self { size: bytes.len(), schema_id, ..payload }
+        Self { size: bytes.len(), schema_id, schema_context, ..payload }
     }
 
     pub fn with_error(self, error: impl Display) -> Self {

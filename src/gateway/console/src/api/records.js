@@ -29,6 +29,7 @@ const RECONNECT_MS = 1000;
  * @property {string} data JSON text, which for `text` and `base64` is a quoted string
  * @property {number} size
  * @property {number} [schema_id]
+ * @property {string} [schema_context]
  * @property {string} [stored] the bytes in base64, if encoding the data may give others
  * @property {string} [error] why decoding failed
  * @property {boolean} [deferred] it is decoded in a shorter list

@@ -66,12 +66,12 @@ export function getVersion(subject, version, signal) {
 
 /**
  * @param {string} id
- * @param {{ subject: string | null, origin: string | null }} query finds the context of the id
+ * @param {string | null} subject finds the context of the id
  * @param {AbortSignal} signal
  * @returns {Promise<{ subject: string, version: number }[]>}
  */
-export function versionsWithId(id, query, signal) {
-  return request("GET", path`/schemas/ids/${id}/versions`, { query, signal });
+export function versionsWithId(id, subject, signal) {
+  return request("GET", path`/schemas/ids/${id}/versions`, { query: { subject }, signal });
 }
 
 /**

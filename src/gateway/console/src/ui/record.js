@@ -19,8 +19,6 @@ const CELL_CHARACTERS_MAX = 240;
 const SHOWN_CHARACTERS_MAX = 1024 * 1024;
 const DUMPED_BYTES_MAX = 64 * 1024;
 
-const ORIGIN_HEADERS = ["__dlq.errors.topic", "x-deliver-topic"];
-
 const ENCODINGS = {
   text: "Text",
   json: "JSON",
@@ -99,7 +97,7 @@ function payloadSection(topic, record, part) {
   const payload = record[part];
   const title = part === "key" ? "Key" : "Value";
   if (!payload) return section(title, muted("null"));
-  const { encoding, size, schema_id: id, error } = payload;
+  const { encoding, size, schema_id: id, schema_context: context, error } = payload;
   const problem = h("div", { class: "contents" }, error && notice("warning", error));
   const download = () =>
     getRecord(topic, record, { format: "base64" }).then(
@@ -109,7 +107,7 @@ function payloadSection(topic, record, part) {
         ]),
       (failure) => fill(problem, notice("danger", failure.message)),
     );
-  const address = href(["schemas"], { id, subject: `${topic}-${part}`, origin: originOf(record) });
+  const address = href(["schemas"], { id, subject: context && `:${context}:` });
   const schema = id !== undefined && h("a", { href: address }, `Schema ${id}`);
   return section(
     title,
@@ -120,15 +118,6 @@ function payloadSection(topic, record, part) {
       button("Download", download),
     ],
   );
-}
-
-/**
- * The topic for which a dead letter or a scheduled record was serialized.
- * @param {StoredRecord} record
- */
-function originOf({ headers }) {
-  const origin = headers.findLast(({ key }) => ORIGIN_HEADERS.includes(key))?.value;
-  return origin?.encoding === "text" ? textOf(origin) : undefined;
 }
 
 /** @param {Payload} payload */

@@ -1,11 +1,12 @@
 //! Encodes the keys and values of a request with schemas from the registry.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use highwater_broker::off_thread;
 use highwater_broker::session::TopicRef;
 use highwater_env::{BytePermit, Pool};
-use highwater_gateway_registry::{Encoder, SchemaSelector};
+use highwater_gateway_registry::{Encoder, RecordsFor, SchemaSelector};
 use highwater_gateway_schema::Format;
 use highwater_gateway_service::error::ApiError;
 use highwater_log::RecordPart;
@@ -44,8 +45,11 @@ impl Target<'_> {
         if value_schema.is_none() && records.entries.iter().any(|entry| entry.value.is_some()) {
             return Err(missing(VALUE_SCHEMA_MISSING, "value"));
         }
-        let key = self.encoder(format, RecordPart::Key, key_schema).await?;
-        let value = self.encoder(format, RecordPart::Value, value_schema).await?;
+        let origins = records.entries.iter().map(|entry| RecordPart::origin(&entry.headers));
+        let origins = &Vec::from_iter(BTreeSet::from_iter(origins));
+        let of = |part| RecordsFor { topic: self.topic, part, origins };
+        let key = self.encoder(format, of(RecordPart::Key), key_schema).await?;
+        let value = self.encoder(format, of(RecordPart::Value), value_schema).await?;
         let id = |encoder: &Option<Encoder>| encoder.as_ref().map(|encoder| encoder.id);
         let pool = self.session.memory_pool(Pool::DecodedRequests);
         let mut encoded = Encoded {
@@ -61,15 +65,15 @@ impl Target<'_> {
     async fn encoder(
         self,
         format: Format,
-        part: RecordPart,
+        records: RecordsFor<'_>,
         schema: Option<GivenSchema>,
     ) -> Result<Option<Encoder>, ApiError> {
         let encoder = match schema {
             None => return Ok(None),
-            Some(GivenSchema::Id(id)) => self.encoder_by_id(part, id).await?,
+            Some(GivenSchema::Id(id)) => self.encoder_by_id(records, id).await?,
             Some(GivenSchema::Text(text)) => {
-                let subject = part.subject_of(self.topic);
-                self.select(part, SchemaSelector::Text { subject, format, text }).await?
+                let subject = records.part.subject_of(self.topic);
+                self.select(records, SchemaSelector::Text { subject, format, text }).await?
             }
         };
         if encoder.format != format {
@@ -83,19 +87,23 @@ impl Target<'_> {
     }
 
     /// The id of another subject would evade the compatibility check.
-    async fn encoder_by_id(self, part: RecordPart, id: i32) -> Result<Encoder, ApiError> {
-        let subject = part.subject_of(self.topic);
-        match self.select(part, SchemaSelector::IdIn { subject: subject.clone(), id }).await {
+    async fn encoder_by_id(self, records: RecordsFor<'_>, id: i32) -> Result<Encoder, ApiError> {
+        let subject = records.part.subject_of(self.topic);
+        match self.select(records, SchemaSelector::IdIn { subject: subject.clone(), id }).await {
             Err(error) if error.error_code == INVALID_SCHEMA => {}
             found => return found,
         }
         let message = format!("schema {id} is not a version of the subject {subject}");
-        self.select(part, SchemaSelector::Id { id: SchemaId::Number(id), origin: None }).await?;
+        self.select(records, SchemaSelector::Id(SchemaId::Number(id))).await?;
         Err(ApiError::new(NOT_IN_SUBJECT, message))
     }
 
-    async fn select(self, part: RecordPart, selector: SchemaSelector) -> Result<Encoder, ApiError> {
-        self.registry.encoder(self.session, self.topic, part, selector).await.map_err(|error| {
+    async fn select(
+        self,
+        records: RecordsFor<'_>,
+        selector: SchemaSelector,
+    ) -> Result<Encoder, ApiError> {
+        self.registry.encoder(self.session, records, selector).await.map_err(|error| {
             // The registry's codes for these have other meanings in this API.
             match error.status().as_u16() {
                 404 | 422 => ApiError::new(INVALID_SCHEMA, error),

@@ -14,7 +14,9 @@ use highwater_security::acl::Operation;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::record::{Descriptions, ProduceResponseData, RecordToProduce, ResolvedRecord};
+use super::record::{
+    Descriptions, ProduceRequestHeader, ProduceResponseData, RecordToProduce, ResolvedRecord,
+};
 use super::schemas::Schemas;
 use crate::v3::request::Failure;
 use crate::v3::resource::Cluster;
@@ -156,10 +158,11 @@ async fn resolve(
     mut record: RecordToProduce,
 ) -> Result<ResolvedRecord, ApiError> {
     let mut encodings = [None, None];
+    let origin = record.headers.iter().flatten().rev().find_map(ProduceRequestHeader::origin);
     let parts = [(RecordPart::Key, &mut record.key), (RecordPart::Value, &mut record.value)];
     for (encoding, (role, part)) in encodings.iter_mut().zip(parts) {
         if let Some(part) = part {
-            *encoding = Some(schemas.encoding(role, part).await?);
+            *encoding = Some(schemas.encoding(role, origin, part).await?);
         }
     }
     Ok(ResolvedRecord { record, encodings })

@@ -5,6 +5,7 @@ use highwater_gateway_schema::Format;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::quoted;
 use highwater_gateway_service::produce::NewRecord;
+use highwater_log::RecordPart;
 use highwater_types::{PartitionIndex, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -106,6 +107,12 @@ pub(super) struct ResolvedRecord {
 
 /// Of the key and of the value.
 pub(super) type Descriptions = [Option<ProduceResponseData>; 2];
+
+impl ProduceRequestHeader {
+    pub(super) fn origin(&self) -> Option<&str> {
+        RecordPart::origin_in(self.name.as_bytes(), self.value.as_ref().map(|value| &*value.0))
+    }
+}
 
 impl RecordToProduce {
     /// The size of the text of the key and the value.

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use highwater_broker::session::Session;
-use highwater_gateway_registry::{Encoder, Registry, SchemaSelector};
+use highwater_gateway_registry::{Encoder, RecordsFor, Registry, SchemaSelector};
 use highwater_gateway_schema::Format;
 use highwater_gateway_service::error::ApiError;
 use highwater_log::{RecordPart, SchemaId};
@@ -16,7 +16,15 @@ pub(super) struct Schemas<'a> {
     session: &'a Session,
     registry: &'a Arc<Registry>,
     topic: &'a str,
-    found: HashMap<(RecordPart, Subject, Version), Result<Encoder, ApiError>>,
+    found: HashMap<Wanted, Result<Encoder, ApiError>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Wanted {
+    role: RecordPart,
+    origin: Option<String>,
+    subject: Subject,
+    version: Version,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -42,14 +50,19 @@ impl<'a> Schemas<'a> {
     pub(super) async fn encoding(
         &mut self,
         role: RecordPart,
+        origin: Option<&str>,
         part: &mut ProduceRequestData,
     ) -> Result<Encoding, ApiError> {
         let invalid = |cause| ApiError::new(400, format_args!("invalid {}: {cause}", role.name()));
         if let Some(encoding) = without_schema(part).map_err(invalid)? {
             return Ok(encoding);
         }
-        let key =
-            (role, self.subject(role, part).map_err(invalid)?, version(part).map_err(invalid)?);
+        let key = Wanted {
+            role,
+            origin: origin.map(String::from),
+            subject: self.subject(role, part).map_err(invalid)?,
+            version: version(part).map_err(invalid)?,
+        };
         if !self.found.contains_key(&key) {
             let found = self.look_up(key.clone()).await;
             self.found.insert(key.clone(), found);
@@ -72,27 +85,30 @@ impl<'a> Schemas<'a> {
         })
     }
 
-    async fn look_up(
-        &self,
-        (role, subject, version): (RecordPart, Subject, Version),
-    ) -> Result<Encoder, ApiError> {
+    async fn look_up(&self, wanted: Wanted) -> Result<Encoder, ApiError> {
+        let Wanted { role, origin, subject, version } = wanted;
+        let records = RecordsFor { topic: self.topic, part: role, origins: &[origin.as_deref()] };
         let subject = match subject {
             Subject::Named(subject) => subject,
-            Subject::OfRecord(prefix) => prefix + &self.record_name(role, &version).await?,
+            Subject::OfRecord(prefix) => prefix + &self.record_name(records, &version).await?,
         };
         let selector = match version {
             Version::Id(id) => SchemaSelector::IdIn { subject, id },
             Version::Number(version) => SchemaSelector::Version { subject, version },
             Version::Text(format, text) => SchemaSelector::Text { subject, format, text },
         };
-        self.registry.encoder(self.session, self.topic, role, selector).await
+        self.registry.encoder(self.session, records, selector).await
     }
 
-    async fn record_name(&self, role: RecordPart, version: &Version) -> Result<String, ApiError> {
+    async fn record_name(
+        &self,
+        records: RecordsFor<'_>,
+        version: &Version,
+    ) -> Result<String, ApiError> {
         let name = match version.clone() {
             Version::Id(id) => {
-                let selector = SchemaSelector::Id { id: SchemaId::Number(id), origin: None };
-                self.registry.encoder(self.session, self.topic, role, selector).await?.record_name()
+                let selector = SchemaSelector::Id(SchemaId::Number(id));
+                self.registry.encoder(self.session, records, selector).await?.record_name()
             }
             Version::Text(format, text) => self.registry.record_name(format, text).await?,
             Version::Number(_) => {

@@ -23,7 +23,7 @@ const COLUMNS = [
 /** @param {Visit} visit */
 export function schemasPage({ query, signal }) {
   const id = query.get("id");
-  if (id) return schemaById(id, query, signal);
+  if (id) return schemaById(id, query.get("subject"), signal);
   const settings = new Live(signal, (signal) => getSettings(undefined, signal));
   const { live, element } = pagedTable(signal, listSubjects, SLOW_INTERVAL_MS, {
     label: "Subjects",
@@ -96,11 +96,10 @@ function deletedSubjects(signal) {
 /**
  * A record names only the id of its schema. This goes on to the subject if there is just one.
  * @param {string} id
- * @param {URLSearchParams} query has the subject and the origin that tell the context of the id
+ * @param {string | null} hint the context of the id, or a subject that has it
  * @param {AbortSignal} signal
  */
-function schemaById(id, query, signal) {
-  const hint = { subject: query.get("subject"), origin: query.get("origin") };
+function schemaById(id, hint, signal) {
   const live = new Live(signal, (signal) => versionsWithId(id, hint, signal));
   const content = live.whenLoaded((versions) => {
     const choices = versions.map(({ subject, version }) => subjectLink(subject, version));
