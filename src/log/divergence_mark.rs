@@ -25,6 +25,11 @@ impl DivergenceMark {
     }
 }
 
+#[doc(hidden)]
+pub fn is_divergence_mark(name: &str) -> bool {
+    name.starts_with(PREFIX)
+}
+
 pub(crate) fn parse_all<'a>(names: impl IntoIterator<Item = &'a String>) -> Vec<DivergenceMark> {
     let parse = |name: &String| {
         let (epochs, offset) = name.strip_prefix(PREFIX)?.split_once('.')?;

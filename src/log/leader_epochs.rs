@@ -3,6 +3,7 @@
 //! Immutable: a change creates a new list, which the view shares with readers.
 
 use std::cmp::Reverse;
+use std::sync::Arc;
 
 use highwater_records::format::leader_epochs::EpochStart;
 use highwater_types::{LeaderEpoch, Offset};
@@ -119,6 +120,19 @@ impl LeaderEpochCache {
         let end = self.entries[after].start;
         let floor = after.checked_sub(1).map_or(epoch, |index| self.entries[index].epoch);
         Some((floor, end))
+    }
+}
+
+/// The leader epochs of a log at one moment.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct LeaderEpochs(pub(crate) Arc<LeaderEpochCache>);
+
+impl LeaderEpochs {
+    /// The epoch of the record before `offset`. If that is deleted, it may be a later one.
+    pub fn before(&self, offset: Offset) -> LeaderEpoch {
+        let epoch = self.0.epoch_at(offset.plus(-1)).or_else(|| self.0.epoch_at(offset));
+        epoch.unwrap_or(LeaderEpoch::NONE)
     }
 }
 

@@ -43,6 +43,7 @@ mod truncation;
 mod validation;
 mod write;
 
+pub use divergence_mark::is_divergence_mark;
 pub use error::{AppendError, OpenError};
 pub use highwater_records::marker::build_marker;
 #[doc(hidden)]
@@ -55,6 +56,7 @@ pub use highwater_records::{
     builder::{BatchBuilder, BatchTemplate, HeaderField},
     scan::{ScanEnd, StoredBatch, scan as scan_batches},
 };
+pub use leader_epochs::LeaderEpochs;
 pub use loss::{SKIPPED_OFFSETS, covers_loss};
 pub use partitioner::partition_of;
 pub use producer_state::ProducerMemory;

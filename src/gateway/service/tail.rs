@@ -1,12 +1,11 @@
 //! Follows partitions of a topic. A tail has no task and no buffer: it reads when its consumer asks
 //! for more, which is its back pressure.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_broker::OffsetQuery;
-use highwater_broker::session::Session;
+use highwater_broker::session::{Session, TopicRef};
 use highwater_env::{BytePermit, Shutdown};
 use highwater_log::{Isolation, OwnedRecord};
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex};
@@ -16,7 +15,7 @@ use super::error::ApiError;
 use super::filter::RecordFilter;
 use super::read::{
     Filter, NextOffset, OFFSET_OUT_OF_RANGE, OVER_QUOTA, Position, ReadOptions, Skipped, Start,
-    find_next_offsets, find_offset, find_offsets, read,
+    add_epochs, find_offset, find_offsets, read,
 };
 
 /// The size of one read. A client that stops reading pins about twice as much.
@@ -52,10 +51,11 @@ pub struct Events {
 
 #[derive(Debug)]
 pub enum Event {
-    Record(PartitionIndex, OwnedRecord),
+    /// With the position after the record.
+    Record(PartitionIndex, OwnedRecord, NextOffset),
     Skipped(Skipped),
-    /// The log has lost the records from this offset on, and the tail goes back there.
-    Truncated(PartitionIndex, Offset),
+    /// The log has lost the records from this position on, and the tail goes back there.
+    Truncated(PartitionIndex, NextOffset),
 }
 
 impl Tail {
@@ -67,22 +67,21 @@ impl Tail {
         filter: RecordFilter,
     ) -> Result<Self, ApiError> {
         let Selection { topic, topic_id, partitions, .. } = &selection;
-        let starts: Vec<_> = match origin {
+        let find = |query, isolation| find_offsets(&session, topic, partitions, query, isolation);
+        let starts: Vec<NextOffset> = match origin {
             Origin::New(Start::At(offset)) => vec![offset.into(); partitions.len()],
             Origin::New(Start::Find(query)) => {
-                let found = find_offsets(&session, topic, partitions, query, isolation).await?;
-                found.into_iter().map(NextOffset::from).collect()
+                find(query, isolation).await?.into_iter().map(NextOffset::from).collect()
             }
             Origin::Resume(cursor) => partitions.iter().map(|index| cursor.get(*index)).collect(),
         };
-        let latest = OffsetQuery::Latest;
-        let ends =
-            find_next_offsets(&session, topic, partitions, latest, Isolation::ReadUncommitted)
-                .await?;
-        let mut cursor = Cursor { topic_id: *topic_id, offsets: BTreeMap::new() };
-        for ((&partition, start), end) in partitions.iter().zip(starts).zip(ends) {
-            cursor.set(partition, check_start(partition, start, end)?);
-        }
+        let position = |(&index, start)| Position::new(Arc::clone(topic), index, start);
+        let mut starts = Vec::from_iter(partitions.iter().zip(starts).map(position));
+        let ends = find(OffsetQuery::Latest, Isolation::ReadUncommitted).await?;
+        starts.iter().zip(ends).try_for_each(|(start, end)| check_start(&session, start, end))?;
+        add_epochs(&session, &mut starts).await;
+        let offsets = starts.iter().map(|start| (start.partition, ([start.offset], start.epoch)));
+        let cursor = Cursor { topic_id: *topic_id, offsets: offsets.collect() };
         let filter: Filter = Arc::new(move |record| filter.matches(record));
         Ok(Self { session, selection, cursor, isolation, filter, turn: 0, failure: None })
     }
@@ -124,11 +123,12 @@ impl Tail {
                 Ok(read) => {
                     let next = read.next();
                     if next.offset < at.offset {
-                        events.push(Event::Truncated(at.partition, next.offset));
+                        events.push(Event::Truncated(at.partition, next));
                     }
-                    events.extend(
-                        read.records.into_iter().map(|record| Event::Record(at.partition, record)),
-                    );
+                    events.extend(read.records.into_iter().map(|record| {
+                        let after = NextOffset::within(read.epochs.as_ref(), record.offset.plus(1));
+                        Event::Record(at.partition, record, after)
+                    }));
                     next
                 }
                 Err(error) => match self.skip(at, error).await {
@@ -138,7 +138,7 @@ impl Tail {
                     }
                     Err(error) => {
                         self.failure = Some(error);
-                        NextOffset { offset: at.offset, epoch: at.epoch }
+                        at.next()
                     }
                 },
             };
@@ -172,27 +172,17 @@ impl Tail {
 }
 
 /// A start with an epoch may be past `end`: the first read finds where the log was truncated.
-fn check_start(
-    partition: PartitionIndex,
-    start: NextOffset,
-    end: NextOffset,
-) -> Result<NextOffset, ApiError> {
-    let message = match start.epoch {
-        LeaderEpoch::NONE if start.offset <= end.offset => {
-            return Ok(NextOffset { epoch: end.epoch, ..start });
-        }
-        LeaderEpoch::NONE => {
-            format!(
-                "offset {} is past the end of partition {partition}, {}",
-                start.offset, end.offset
-            )
-        }
-        epoch if epoch <= end.epoch => return Ok(start),
-        epoch => format!(
-            "the cursor is from another copy of partition {partition}: its leader epoch is {epoch}, \
-             and this one has reached {}",
-            end.epoch
-        ),
+fn check_start(session: &Session, start: &Position, end: Offset) -> Result<(), ApiError> {
+    let Position { ref topic, partition, offset, epoch } = *start;
+    let metadata = session.metadata();
+    let described = metadata.topic_for_describe(TopicRef::Name(topic));
+    let state = described.and_then(|topic| topic.partition(partition));
+    let message = if epoch == LeaderEpoch::NONE && offset > end {
+        format!("offset {offset} is past the end of partition {partition}, {end}")
+    } else if state.is_some_and(|state| state.leader_epoch < epoch) {
+        format!("the cursor is of records that only another copy of partition {partition} has")
+    } else {
+        return Ok(());
     };
     Err(ApiError::new(OFFSET_OUT_OF_RANGE, message))
 }

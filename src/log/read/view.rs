@@ -10,7 +10,7 @@ use std::sync::Arc;
 use highwater_config::TopicSettings;
 use highwater_types::{LeaderEpoch, Offset, ProducerId, Timestamp};
 
-use crate::leader_epochs::LeaderEpochCache;
+use crate::leader_epochs::{LeaderEpochCache, LeaderEpochs};
 use crate::segment::{LargestTimestamp, SegmentList};
 use crate::tail::Tail;
 
@@ -118,6 +118,17 @@ impl LogView {
     #[doc(hidden)]
     pub fn known_end(&self) -> Offset {
         self.leader_epoch_cache.last_divergence().map_or(self.log_end, |end| end.max(self.log_end))
+    }
+
+    #[doc(hidden)]
+    pub fn leader_epochs(&self) -> LeaderEpochs {
+        LeaderEpochs(Arc::clone(&self.leader_epoch_cache))
+    }
+
+    /// True if a truncation has removed records of `epoch`.
+    #[doc(hidden)]
+    pub fn has_lost_records_of(&self, epoch: LeaderEpoch) -> bool {
+        self.leader_epoch_cache.marks().iter().any(|mark| mark.covers(epoch))
     }
 
     /// The leader epoch in which `offset` was written.

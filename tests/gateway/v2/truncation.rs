@@ -19,7 +19,7 @@ const DRILL_END: i64 = 6;
 
 /// A standby that was promoted, and has been written to, while its primary is still running.
 struct Drill {
-    _primary: TestBroker,
+    primary: TestBroker,
     standby: TestBroker,
     to_primary: Client,
     to_standby: Client,
@@ -28,6 +28,13 @@ struct Drill {
 
 impl Drill {
     fn start() -> Self {
+        let drill = Self::before_promotion();
+        drill.mirror("stop");
+        write_range(&drill.to_standby, COMMON_END..DRILL_END);
+        drill
+    }
+
+    fn before_promotion() -> Self {
         let (primary, to_primary) = crate::start(&[]);
         let file = NamedTempFile::new().unwrap();
         std::fs::write(&file, format!("bootstrap.servers={}", primary.bootstrap_servers()))
@@ -38,11 +45,9 @@ impl Drill {
             .set("mirror.metadata.refresh.interval.ms", "50");
         let standby = standby.start().unwrap();
         let to_standby = Client::of(&standby);
-        let drill = Self { _primary: primary, standby, to_primary, to_standby, _file: file };
+        let drill = Self { primary, standby, to_primary, to_standby, _file: file };
         write_range(&drill.to_primary, 0..COMMON_END);
         drill.await_end(COMMON_END);
-        drill.mirror("stop");
-        write_range(&drill.to_standby, COMMON_END..DRILL_END);
         drill
     }
 
@@ -112,9 +117,42 @@ fn a_tail_resumes_at_the_first_replaced_record_from_any_of_its_ids() {
             let truncation = (from < position).then_some(from);
             assert_eq!(offsets("truncated"), Value::from_iter(truncation), "{id}");
         }
-        let at_primary = format!("/api/v1/topics/t/tail?cursor={}&limit=0", idle[0].1);
-        assert_eq!(drill.to_primary.get(&at_primary).error(), (416, 41601));
+        for ((_, id, _), position) in read.iter().zip(0..=DRILL_END) {
+            let reply = drill.to_primary.get(&format!("/api/v1/topics/t/tail?cursor={id}&limit=0"));
+            assert_eq!(reply.status, if position <= COMMON_END { 200 } else { 416 }, "{id}");
+        }
     }
+}
+
+#[test]
+fn a_standby_that_is_behind_takes_no_cursor_back_until_it_is_promoted() {
+    let drill = Drill::before_promotion();
+    drill.standby.stop().unwrap();
+    write_range(&drill.to_primary, COMMON_END..DRILL_END);
+    let (_, id, _) = tail(&drill.to_primary, "limit=0").remove(0);
+    drill.primary.stop().unwrap();
+    drill.standby.restart().unwrap();
+    let client = Client::of(&drill.standby);
+    let resume = || client.get(&format!("/api/v1/topics/t/tail?cursor={id}&timeout=100"));
+    let behind = resume();
+    assert!(behind.text().contains(r#""error_code":503"#), "{}", behind.text());
+    assert!(!behind.text().contains("truncated"));
+    drill.mirror("stop --force");
+    assert!(resume().text().contains(&format!(r#""offset":{COMMON_END}"#)));
+}
+
+#[test]
+fn auto_commit_saves_a_position_that_has_returned_to_its_offset() {
+    let drill = Drill::start();
+    let consumer = Instance::create(&drill.to_standby, json!({ "auto.commit.enable": "true" }));
+    consumer.set("/assignments", first_partition());
+    assert_eq!(consumer.offsets(""), offsets_in(0..DRILL_END));
+    assert_eq!(consumer.offsets(""), json!([]));
+    eventually(|| consumer.committed() == json!([DRILL_END]));
+    drill.undo(DRILL_END);
+    assert_eq!(column(&consumer.poll().ok(), "offset"), offsets_in(COMMON_END..DRILL_END));
+    assert_eq!(consumer.send_empty("DELETE", "").status, 204);
+    assert_eq!(drill.consumer().committed(), json!([DRILL_END]));
 }
 
 #[test]
@@ -132,12 +170,12 @@ fn a_consumer_continues_at_the_first_replaced_record_however_it_got_its_position
         let drill = Drill::start();
         let [reader, seeker, committer] = [(); 3].map(|()| drill.consumer());
         seeker.set("/positions/end", first_partition());
-        assert_eq!(seeker.offsets(""), json!([]));
         for consumer in [&reader, &committer] {
             assert_eq!(consumer.offsets(""), offsets_in(0..DRILL_END));
         }
         drill.undo(end);
         committer.send_empty("POST", "/offsets").ok();
+        assert_eq!(committer.committed(), json!([COMMON_END]));
         for consumer in [reader, seeker, drill.consumer()] {
             assert_eq!(column(&consumer.poll().ok(), "offset"), offsets_in(COMMON_END..end));
         }

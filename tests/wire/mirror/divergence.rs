@@ -201,15 +201,15 @@ fn a_consumer_learns_where_the_records_of_a_promoted_standby_were_replaced() {
         let last = mirror.leader_epoch("t");
         source.produce("t", &["c", "d"]);
         mirror.run("mirror start --truncate");
-        for _ in 0..2 {
+        let restore = |node: &Node| node.replace_directory(Some(&node.back_up()));
+        for then in [Node::crash_and_restart, restore, |_: &Node| ()] {
             mirror.await_copy_of(&source);
             for epoch in [written, unwritten, last] {
                 assert_eq!(epoch_end(&mut mirror.connect(), "t", 0, epoch), (0, 2));
             }
             assert_eq!(epoch_end(&mut mirror.connect(), "t", 0, 0), (0, 4));
-            mirror.crash_and_restart();
+            then(&mirror);
         }
-        mirror.back_up();
     }
 }
 

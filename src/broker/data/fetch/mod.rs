@@ -18,7 +18,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_log::{AbortedTransaction, Isolation, Slice};
+use highwater_log::{AbortedTransaction, Isolation, LeaderEpochs, Slice};
 use highwater_observe::ReadFrom;
 use highwater_storage::remote::without_waiting;
 use highwater_types::{LeaderEpoch, Offset};
@@ -84,9 +84,8 @@ pub struct Fetched {
     pub log_start: Offset,
     /// Set, instead of records, if the consumer's log has diverged.
     pub diverging: Option<EpochEnd>,
-    /// The epoch of the log's last batch. It can be the `last_fetched_epoch` of a fetch that
-    /// continues anywhere in `records`. Another broker's partition does not tell it.
-    pub last_epoch: Option<LeaderEpoch>,
+    /// For the `last_fetched_epoch` of a later fetch. Another broker's partition does not tell them.
+    pub epochs: Option<LeaderEpochs>,
     /// The aborted transactions that a read_committed consumer must skip; `None` for
     /// read_uncommitted.
     pub aborted: Option<Vec<AbortedTransaction>>,

@@ -310,12 +310,21 @@ fn read_without_log(
     let last_epoch = requested.last_fetched_epoch;
     let known_end = end_of_epoch_without_log(last_epoch, leader_epoch);
     let diverging = check_divergence(requested.offset, last_epoch, Offset::ZERO, known_end)?;
+    if diverging.is_some() && is_ahead_of_mirror(requested, Offset::ZERO) {
+        return Err(FetchError::NotLeader);
+    }
     if diverging.is_none() && requested.offset != Offset::ZERO {
         return Err(FetchError::OutOfRange);
     }
     let reads = diverging.is_none() && request.isolation == Isolation::ReadCommitted;
     let aborted = reads.then(Vec::new);
     Ok(Fetched { aborted, diverging, ..Fetched::default() })
+}
+
+/// A reader may have its position from the source, and must then wait instead of going back.
+fn is_ahead_of_mirror(requested: &FetchPartition, log_end: Offset) -> bool {
+    let topic = requested.partition.topic();
+    requested.offset > log_end && topic.is_some_and(|topic| topic.policy().is_read_only)
 }
 
 /// Validates the request, and returns the parts of the response that need no read.
@@ -334,10 +343,15 @@ fn validate(
     let last_epoch = requested.last_fetched_epoch;
     let known_end = end_of_epoch(view, last_epoch, partition.leader_epoch());
     let is_in_range = (view.log_start..=view.log_end).contains(&requested.offset);
+    let is_behind =
+        || is_ahead_of_mirror(requested, view.log_end) && !view.has_lost_records_of(last_epoch);
     let diverging = match check_divergence(requested.offset, last_epoch, view.log_start, known_end)
     {
         Ok(None) if is_in_range => None,
         _ if partition.is_refilling(view) => return Err(FetchError::NotLeader),
+        Ok(Some(common)) if common.end == view.log_end && is_behind() => {
+            return Err(FetchError::NotLeader);
+        }
         checked => Some(checked?.ok_or(FetchError::OutOfRange)?),
     };
     Ok(Fetched {
@@ -345,7 +359,7 @@ fn validate(
         last_stable_offset: offsets.last_stable_offset,
         log_start: view.log_start,
         diverging,
-        last_epoch: view.epoch_at(view.log_end),
+        epochs: Some(view.leader_epochs()),
         ..Fetched::default()
     })
 }

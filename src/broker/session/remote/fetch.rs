@@ -247,7 +247,7 @@ impl ReadOutcome {
             last_stable_offset: self.last_stable_offset,
             log_start: self.log_start_offset,
             diverging: None,
-            last_epoch: None,
+            epochs: None,
             aborted: self.aborted.map(|all| all.iter().map(aborted).collect()),
             records,
         })

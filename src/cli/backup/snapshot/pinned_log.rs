@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use highwater_env::{File, FileSystem, PinBudget, PinnedFile};
 use highwater_log::moving::PARTITION_METADATA;
-use highwater_log::{is_loss_mark, read_tier_manifest, topic_id_in};
+use highwater_log::{is_divergence_mark, is_loss_mark, read_tier_manifest, topic_id_in};
 use highwater_records::format::tier_manifest::TierManifest;
 use highwater_records::scan::StoredBatch;
 use highwater_types::{Offset, TopicId};
@@ -265,7 +265,8 @@ impl Listing {
                 unfinished = base.map_or(unfinished, |base| base.min(unfinished));
             }
             let is_small = name == "leader-epoch-checkpoint" || name == PARTITION_METADATA;
-            if is_small || is_loss_mark(&name) || parse_base_offset(&name, ".snapshot").is_some() {
+            let is_mark = is_loss_mark(&name) || is_divergence_mark(&name);
+            if is_small || is_mark || parse_base_offset(&name, ".snapshot").is_some() {
                 listing.small_files.push(name);
             }
         }

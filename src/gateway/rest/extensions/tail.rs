@@ -18,7 +18,7 @@ use highwater_gateway_service::cursor::Cursor;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Path, Query};
 use highwater_gateway_service::http::reply;
-use highwater_gateway_service::read::{NextOffset, Start};
+use highwater_gateway_service::read::Start;
 use highwater_gateway_service::streams::{StreamPermit, login_expiry};
 use highwater_gateway_service::tail::{Event, Events, Origin, Tail};
 use serde::{Deserialize, Serialize};
@@ -167,7 +167,7 @@ impl Source {
             * after.offsets.len().min(EXACT_ID_PARTITIONS_MAX)
             * ID_BYTES_PER_PARTITION;
         for event in &events {
-            if let Event::Record(_, record) = event {
+            if let Event::Record(_, record, _) = event {
                 self.records_left -= 1;
                 bytes += Presenter::estimate(record);
             }
@@ -192,21 +192,22 @@ fn encode(
     let last = events.len() - 1;
     let has_exact_ids = after.offsets.len() <= EXACT_ID_PARTITIONS_MAX;
     for (index, item) in events.into_iter().enumerate() {
-        let (partition, offset) = match &item {
-            Event::Record(partition, record) => (*partition, record.offset.plus(1)),
-            Event::Skipped(skipped) => (skipped.partition, skipped.offsets.end),
-            Event::Truncated(partition, offset) => (*partition, *offset),
+        let (partition, next) = match &item {
+            Event::Record(partition, _, next) | Event::Truncated(partition, next) => {
+                (*partition, *next)
+            }
+            Event::Skipped(skipped) => (skipped.partition, skipped.offsets.end.into()),
         };
-        cursor.set(partition, NextOffset { offset, ..after.get(partition) });
+        cursor.set(partition, next);
         let id = if index == last { Some(after) } else { has_exact_ids.then_some(&cursor) };
         text.extend(match item {
-            Event::Record(partition, record) => {
+            Event::Record(partition, record, _) => {
                 event("record", &presenter.show(partition, record), id)
             }
             Event::Skipped(skipped) => event("skipped", &SkippedOffsets::from(skipped), id),
             Event::Truncated(..) => event(
                 "truncated",
-                &json!({ "partition": partition.get(), "offset": offset.get() }),
+                &json!({ "partition": partition.get(), "offset": next.offset.get() }),
                 id,
             ),
         });

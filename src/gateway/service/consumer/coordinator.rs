@@ -14,6 +14,7 @@ use highwater_types::error_code::ErrorCode;
 use super::{Commit, ILLEGAL_STATE, Partition};
 use crate::CLIENT_ID;
 use crate::error::ApiError;
+use crate::read::check_epoch;
 
 /// Creates member ids that name the broker and this run of its gateway. Consumers end with their
 /// process, so after a crash their members can be removed without waiting for a session timeout.
@@ -89,11 +90,13 @@ impl Group<'_> {
         commits: &[Commit],
     ) -> Result<(), ApiError> {
         let metadata = self.session.metadata_for_commit(self.id, None)?;
-        let offsets = commits.iter().map(|commit| {
-            let partition = readable(&metadata, &commit.partition)?;
-            Ok((partition, commit.next.offset, commit.next.epoch, commit.metadata.as_str()))
-        });
-        let offsets = offsets.collect::<Result<Vec<_>, ApiError>>()?;
+        let mut offsets = Vec::with_capacity(commits.len());
+        for Commit { partition, next, metadata: text } in commits {
+            let known = readable(&metadata, partition)?;
+            // Not every client that continues here checks the epoch.
+            let next = check_epoch(self.session, known.topic, known.index, *next).await;
+            offsets.push((known, next.offset, next.epoch, text.as_str()));
+        }
         if offsets.is_empty() {
             return Ok(());
         }

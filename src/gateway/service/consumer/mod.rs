@@ -14,6 +14,7 @@ mod poll;
 mod positions;
 mod subscription;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -34,7 +35,7 @@ pub use self::poll::{Delivery, PollOptions, Polled, PolledPartition};
 use self::positions::Positions;
 pub use self::subscription::Subscription;
 use super::error::ApiError;
-use super::read::{NextOffset, find_offset};
+use super::read::{NextOffset, Position, add_epochs, find_offset};
 use super::tasks::BackgroundTasks;
 
 /// Confluent's code for an operation that the state of the consumer does not allow.
@@ -213,15 +214,21 @@ impl Consumer {
         targets: Vec<(Partition, SeekTarget)>,
     ) -> Result<(), ApiError> {
         self.shared.positions.lock().check_assigned(targets.iter().map(|target| &target.0))?;
-        let mut offsets = Vec::with_capacity(targets.len());
+        let mut offsets = BTreeMap::new();
         for (partition, target) in targets {
             let offset = match target {
                 SeekTarget::Offset(offset) => check_offset(&partition, offset)?,
                 SeekTarget::Query(query) => self.shared.find(session, &partition, query).await?,
             };
-            offsets.push((partition, offset));
+            offsets.insert(partition, offset);
         }
-        self.shared.positions.lock().seek(&offsets)?;
+        let position = |(Partition { topic, index }, offset): (&Partition, &Offset)| {
+            Position::new(Arc::clone(topic), *index, *offset)
+        };
+        let mut positions = Vec::from_iter(offsets.iter().map(position));
+        add_epochs(session, &mut positions).await;
+        let nexts = offsets.into_keys().zip(positions.iter().map(Position::next));
+        self.shared.positions.lock().seek(&Vec::from_iter(nexts))?;
         self.shared.changes.send_replace(());
         Ok(())
     }

@@ -150,12 +150,12 @@ impl Positions {
         })
     }
 
-    pub(super) fn seek(&mut self, offsets: &[(Partition, Offset)]) -> Result<(), ApiError> {
+    pub(super) fn seek(&mut self, offsets: &[(Partition, NextOffset)]) -> Result<(), ApiError> {
         self.check_assigned(offsets.iter().map(|(partition, _)| partition))?;
         let version = self.next_version();
         for (partition, offset) in offsets {
             if let Some(cursor) = self.cursors.get_mut(partition) {
-                cursor.position = Some((*offset).into());
+                cursor.position = Some(*offset);
                 cursor.version = version;
             }
         }
@@ -222,6 +222,17 @@ impl Positions {
 impl Cursor {
     pub(super) fn is_active(&self) -> bool {
         self.revoked_at.is_none()
+    }
+
+    /// Moves the position without a delivery, and returns true if it goes back. What was
+    /// acknowledged is then no longer in the log.
+    pub(super) fn move_to(&mut self, next: NextOffset) -> bool {
+        let goes_back = self.position.replace(next).is_some_and(|old| next.offset < old.offset);
+        if goes_back {
+            self.acknowledged = None;
+            self.is_commit_due = false;
+        }
+        goes_back
     }
 
     /// Starts at an offset of the group, which need not be committed again.

@@ -9,7 +9,6 @@ use std::time::Duration;
 use highwater_broker::Fetched;
 use highwater_env::{ByteBudget, BytePermit, Clock};
 use highwater_log::{OwnedRecord, StoredRecord};
-use highwater_types::LeaderEpoch;
 
 use super::walk::{Visitor, content_and_overhead, copy, readable_end, too_large, walk};
 use super::{Gaps, PartitionRecords, Position, Read, ReadOptions};
@@ -72,19 +71,15 @@ impl Decoder {
 
     fn partition(&mut self, at: &Position, fetched: Fetched) -> Result<PartitionRecords, ApiError> {
         let end_offset = readable_end(&fetched, self.options.isolation);
-        let empty = |next_offset, epoch| PartitionRecords {
-            records: Vec::new(),
-            next_offset,
-            epoch,
-            end_offset,
-            gaps: Gaps::default(),
-        };
-        if let Some(common) = fetched.diverging {
-            return Ok(empty(common.end, common.epoch));
-        }
-        let epoch = fetched.last_epoch.unwrap_or(LeaderEpoch::NONE);
-        if self.is_full {
-            return Ok(empty(at.offset, epoch));
+        let epochs = fetched.epochs.clone();
+        if self.is_full || fetched.diverging.is_some() {
+            return Ok(PartitionRecords {
+                records: Vec::new(),
+                next_offset: fetched.diverging.map_or(at.offset, |common| common.end),
+                epochs,
+                end_offset,
+                gaps: Gaps::default(),
+            });
         }
         self.batch_bytes = fetched.records.len;
         let walked = walk(at, end_offset, &fetched, &Arc::clone(&self.pool), self);
@@ -95,7 +90,7 @@ impl Decoder {
             _ => Ok(PartitionRecords {
                 records,
                 next_offset: walked.next_offset,
-                epoch,
+                epochs,
                 end_offset,
                 gaps: walked.gaps,
             }),

@@ -3,6 +3,7 @@
 pub(super) mod batches;
 mod corruption;
 mod decode;
+mod epochs;
 pub(super) mod scan;
 pub(super) mod walk;
 
@@ -16,11 +17,14 @@ use highwater_broker::fetch_sessions::{
 use highwater_broker::session::{Denied, FetchOptions, Session, TopicRef};
 use highwater_broker::{FetchError, Fetched, OffsetQuery, Reader, off_thread};
 use highwater_env::{BytePermit, Pool, Shutdown};
-use highwater_log::{Isolation, OwnedRecord, StoredRecord};
+use highwater_log::{Isolation, LeaderEpochs, OwnedRecord, StoredRecord};
 use highwater_security::acl::{Operation, ResourceType};
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex};
 
 use self::decode::Decoder;
+pub use self::epochs::NextOffset;
+use self::epochs::lower_epochs;
+pub(crate) use self::epochs::{add_epochs, check_epoch};
 use super::error::ApiError;
 use super::{open_session, quotas, reserve};
 
@@ -45,15 +49,6 @@ pub struct Position {
     pub partition: PartitionIndex,
     pub offset: Offset,
     /// See [`NextOffset::epoch`].
-    pub epoch: LeaderEpoch,
-}
-
-/// Where a reader continues.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NextOffset {
-    pub offset: Offset,
-    /// The leader epoch of the record before `offset` or of a later one, if it is known. By it a
-    /// read finds out that the log has been truncated since (KIP-320).
     pub epoch: LeaderEpoch,
 }
 
@@ -95,8 +90,8 @@ pub struct PartitionRecords {
     /// Where to continue. It moves past markers and aborted or filtered records. If the log has
     /// been truncated, it moves back to that point, and there are no records.
     pub next_offset: Offset,
-    /// The epoch that goes with `next_offset`, and with the offset after each record.
-    pub epoch: LeaderEpoch,
+    /// They give [`NextOffset::epoch`] for `next_offset`, and for the offset after each record.
+    pub epochs: Option<LeaderEpochs>,
     /// The high watermark or the last stable offset, depending on the isolation level.
     pub end_offset: Offset,
     #[doc(hidden)]
@@ -128,17 +123,15 @@ impl Position {
         let NextOffset { offset, epoch } = next.into();
         Self { topic, partition, offset, epoch }
     }
-}
 
-impl From<Offset> for NextOffset {
-    fn from(offset: Offset) -> Self {
-        Self { offset, epoch: LeaderEpoch::NONE }
+    pub(crate) fn next(&self) -> NextOffset {
+        NextOffset { offset: self.offset, epoch: self.epoch }
     }
 }
 
 impl PartitionRecords {
     pub(crate) fn next(&self) -> NextOffset {
-        NextOffset { offset: self.next_offset, epoch: self.epoch }
+        NextOffset::within(self.epochs.as_ref(), self.next_offset)
     }
 }
 
@@ -195,28 +188,13 @@ pub async fn read(
             has_advanced |= position.offset != empty.next_offset;
             position.offset = empty.next_offset;
             if position.epoch != LeaderEpoch::NONE {
-                position.epoch = empty.epoch;
+                position.epoch = empty.next().epoch;
             }
         }
         if !has_advanced || time_left().is_zero() || stopping.is_requested() {
             return Ok(read);
         }
     }
-}
-
-/// A position stays valid if the log lacks its epoch, but has not lost a record before it. Gives
-/// such positions the epoch that the log has instead, and returns true if there was one.
-fn lower_epochs(positions: &mut [Position], fetched: &[Result<Fetched, ApiError>]) -> bool {
-    let mut has_lowered = false;
-    for (position, fetched) in positions.iter_mut().zip(fetched) {
-        if let Ok(Fetched { diverging: Some(common), .. }) = fetched
-            && position.offset <= common.end
-        {
-            position.epoch = common.epoch;
-            has_lowered = true;
-        }
-    }
-    has_lowered
 }
 
 /// The largest effective [`ReadOptions::bytes_max`].
@@ -243,18 +221,6 @@ pub(crate) async fn find_offsets(
     query: OffsetQuery,
     isolation: Isolation,
 ) -> Result<Vec<Offset>, ApiError> {
-    let found = find_next_offsets(session, topic, partitions, query, isolation).await?;
-    Ok(found.into_iter().map(|next| next.offset).collect())
-}
-
-/// [`find_offsets`] with epochs. That of the end is the partition's current one.
-pub(crate) async fn find_next_offsets(
-    session: &Session,
-    topic: &str,
-    partitions: &[PartitionIndex],
-    query: OffsetQuery,
-    isolation: Isolation,
-) -> Result<Vec<NextOffset>, ApiError> {
     let described = session.topic_for_offsets(topic)?;
     // The end is looked up first, so that it is not past a record that arrives in between.
     let lookups = partitions.iter().flat_map(|partition| {
@@ -262,12 +228,12 @@ pub(crate) async fn find_next_offsets(
         queries.map(|query| described.offset_lookup(*partition, LeaderEpoch::NONE, query))
     });
     let listed = session.list_offsets(lookups.collect(), isolation).finish().await;
-    let mut offsets = vec![NextOffset::from(Offset::NONE); partitions.len()];
+    let mut offsets = vec![Offset::NONE; partitions.len()];
     for (index, listed) in listed.into_iter().enumerate() {
         let listed =
             listed.map_err(|error| failure(session, topic, partitions[index / 2], error))?;
         if listed.offset != Offset::NONE {
-            offsets[index / 2] = NextOffset { offset: listed.offset, epoch: listed.leader_epoch };
+            offsets[index / 2] = listed.offset;
         }
     }
     Ok(offsets)

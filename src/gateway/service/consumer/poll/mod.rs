@@ -178,11 +178,7 @@ impl Shared {
                     return Err(error);
                 }
                 (None, Some(_)) => {}
-                (None, None) => {
-                    let previous = cursor.position.replace(next);
-                    *is_incomplete |=
-                        previous.is_some_and(|previous| next.offset < previous.offset);
-                }
+                (None, None) => *is_incomplete |= cursor.move_to(next),
             }
         }
         if let Some(first) = partitions.first() {
