@@ -22,9 +22,9 @@ pub(super) fn id_not_found(id: impl Display) -> ApiError {
 
 pub(super) fn id_hidden(id: i32, subject: &str) -> ApiError {
     not_permitted(format_args!(
-        "Consumers would look for the id {id} of subject '{subject}' in another context, and take \
-         it for another schema; register a version whose id no other context has, under a subject \
-         of the topic that they read"
+        "Consumers would look for the id {id} of subject '{subject}' in another context, and miss \
+         it or take it for another schema; register a version whose id no other context has, under \
+         a subject of the topic that they read"
     ))
 }
 

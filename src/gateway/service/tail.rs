@@ -15,7 +15,7 @@ use super::error::ApiError;
 use super::filter::RecordFilter;
 use super::read::{
     Filter, NextOffset, OFFSET_OUT_OF_RANGE, OVER_QUOTA, Position, ReadOptions, Skipped, Start,
-    add_epochs, find_offset, find_offsets, read,
+    add_epochs, find_offset, find_offsets, of_another_copy, read,
 };
 
 /// The size of one read. A client that stops reading pins about twice as much.
@@ -177,12 +177,12 @@ fn check_start(session: &Session, start: &Position, end: Offset) -> Result<(), A
     let metadata = session.metadata();
     let described = metadata.topic_for_describe(TopicRef::Name(topic));
     let state = described.and_then(|topic| topic.partition(partition));
-    let message = if epoch == LeaderEpoch::NONE && offset > end {
-        format!("offset {offset} is past the end of partition {partition}, {end}")
-    } else if state.is_some_and(|state| state.leader_epoch < epoch) {
-        format!("the cursor is of records that only another copy of partition {partition} has")
-    } else {
-        return Ok(());
-    };
-    Err(ApiError::new(OFFSET_OUT_OF_RANGE, message))
+    if state.is_some_and(|state| state.leader_epoch < epoch) {
+        return Err(of_another_copy(partition));
+    }
+    if epoch == LeaderEpoch::NONE && offset > end {
+        let message = format!("offset {offset} is past the end of partition {partition}, {end}");
+        return Err(ApiError::new(OFFSET_OUT_OF_RANGE, message));
+    }
+    Ok(())
 }

@@ -29,22 +29,15 @@ struct Drill {
 impl Drill {
     fn start() -> Self {
         let drill = Self::before_promotion();
-        drill.mirror("stop");
+        run(&drill.standby, "mirror stop");
         write_range(&drill.to_standby, COMMON_END..DRILL_END);
         drill
     }
 
     fn before_promotion() -> Self {
         let (primary, to_primary) = crate::start(&[]);
-        let file = NamedTempFile::new().unwrap();
-        std::fs::write(&file, format!("bootstrap.servers={}", primary.bootstrap_servers()))
-            .unwrap();
-        let standby = TestBroker::builder()
-            .set("highwater.gateway.listen", "127.0.0.1:0")
-            .set("highwater.mirror.config", file.path().to_str().unwrap())
-            .set("mirror.metadata.refresh.interval.ms", "50");
-        let standby = standby.start().unwrap();
-        let to_standby = Client::of(&standby);
+        let file = mirror_file(&primary);
+        let (standby, to_standby) = start_mirror(&file);
         let drill = Self { primary, standby, to_primary, to_standby, _file: file };
         write_range(&drill.to_primary, 0..COMMON_END);
         drill.await_end(COMMON_END);
@@ -54,13 +47,8 @@ impl Drill {
     /// The primary's log then ends at `end`, and the standby is its copy.
     fn undo(&self, end: i64) {
         write_range(&self.to_primary, COMMON_END..end);
-        self.mirror("start --truncate");
+        run(&self.standby, "mirror start --truncate");
         self.await_end(end);
-    }
-
-    fn mirror(&self, words: &str) {
-        let line = format!("mirror {words} --broker {}", self.standby.bootstrap_servers());
-        run_command(&Vec::from_iter(line.split(' ')), "");
     }
 
     fn await_end(&self, end: i64) {
@@ -73,6 +61,27 @@ impl Drill {
         instance.set("/assignments", first_partition());
         instance
     }
+}
+
+fn mirror_file(source: &TestBroker) -> NamedTempFile {
+    let file = NamedTempFile::new().unwrap();
+    std::fs::write(&file, format!("bootstrap.servers={}", source.bootstrap_servers())).unwrap();
+    file
+}
+
+fn start_mirror(file: &NamedTempFile) -> (TestBroker, Client) {
+    let builder = TestBroker::builder()
+        .set("highwater.gateway.listen", "127.0.0.1:0")
+        .set("highwater.mirror.config", file.path().to_str().unwrap())
+        .set("mirror.metadata.refresh.interval.ms", "50");
+    let broker = builder.start().unwrap();
+    let client = Client::of(&broker);
+    (broker, client)
+}
+
+fn run(broker: &TestBroker, words: &str) {
+    let line = format!("{words} --broker {}", broker.bootstrap_servers());
+    run_command(&Vec::from_iter(line.split(' ')), "");
 }
 
 fn write_range(client: &Client, offsets: Range<i64>) {
@@ -125,6 +134,20 @@ fn a_tail_resumes_at_the_first_replaced_record_from_any_of_its_ids() {
 }
 
 #[test]
+fn a_tail_gets_past_replaced_records_that_have_been_deleted_since() {
+    for start in COMMON_END..=DRILL_END + 1 {
+        let drill = Drill::start();
+        let (_, id, _) = tail(&drill.to_standby, "limit=0").remove(0);
+        drill.undo(DRILL_END + 2);
+        run(&drill.standby, "mirror stop");
+        run(&drill.standby, &format!("topic trim t --before {start} --execute"));
+        let events = tail(&drill.to_standby, &format!("cursor={id}&limit=1&timeout=30000"));
+        let (.., record) = events.iter().find(|(name, ..)| name == "record").unwrap();
+        assert_eq!(record["offset"], start);
+    }
+}
+
+#[test]
 fn a_standby_that_is_behind_takes_no_cursor_back_until_it_is_promoted() {
     let drill = Drill::before_promotion();
     drill.standby.stop().unwrap();
@@ -137,8 +160,23 @@ fn a_standby_that_is_behind_takes_no_cursor_back_until_it_is_promoted() {
     let behind = resume();
     assert!(behind.text().contains(r#""error_code":503"#), "{}", behind.text());
     assert!(!behind.text().contains("truncated"));
-    drill.mirror("stop --force");
+    run(&drill.standby, "mirror stop --force");
     assert!(resume().text().contains(&format!(r#""offset":{COMMON_END}"#)));
+}
+
+#[test]
+fn a_copy_that_never_had_the_records_of_a_cursor_refuses_it() {
+    let drill = Drill::start();
+    let (_, id, _) = tail(&drill.to_standby, "limit=0").remove(0);
+    write_range(&drill.to_primary, COMMON_END..DRILL_END + 1);
+    // Two promotions take another mirror's leader epoch beyond that of the drill.
+    let file = mirror_file(&drill.primary);
+    let (other, client) = start_mirror(&file);
+    for words in ["mirror stop", "mirror start", "mirror stop"] {
+        run(&other, words);
+    }
+    let reply = client.get(&format!("/api/v1/topics/t/tail?cursor={id}&timeout=30000&limit=1"));
+    assert!(reply.text().contains(r#""error_code":41601"#), "{}", reply.text());
 }
 
 #[test]

@@ -7,7 +7,7 @@ use highwater_broker::{Fetched, OffsetQuery};
 use highwater_log::{Isolation, LeaderEpochs};
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex};
 
-use super::{Position, ReadOptions, fetch_stored, find_offset};
+use super::{OFFSET_OUT_OF_RANGE, Position, ReadOptions, fetch_stored, find_offset};
 use crate::error::ApiError;
 use crate::open_unmetered_session;
 
@@ -65,20 +65,32 @@ pub(crate) async fn check_epoch(
     }
 }
 
-/// A position stays valid if the log lacks its epoch, but has not lost a record before it. Gives
-/// such positions the epoch that the log has instead, and returns true if there was one.
-pub(super) fn lower_epochs(
+/// Handles the positions that the log reaches, but whose epoch it lacks. One at the start of the log
+/// or at the point of divergence is valid, and gets the epoch that the log has there. Any other
+/// follows a record that this log never had. Returns true if the fetch must be repeated.
+pub(super) fn resolve_missing_epochs(
     positions: &mut [Position],
-    fetched: &[Result<Fetched, ApiError>],
+    fetched: &mut [Result<Fetched, ApiError>],
 ) -> bool {
-    let mut has_lowered = false;
-    for (position, fetched) in positions.iter_mut().zip(fetched) {
-        if let Ok(Fetched { diverging: Some(common), .. }) = fetched
-            && position.offset <= common.end
-        {
+    let mut has_changed = false;
+    for (position, result) in positions.iter_mut().zip(fetched) {
+        let Ok(Fetched { diverging: Some(common), log_start, .. }) = *result else { continue };
+        if position.offset > common.end {
+            continue;
+        }
+        if position.offset == common.end || position.offset == log_start {
             position.epoch = common.epoch;
-            has_lowered = true;
+            has_changed = true;
+        } else {
+            *result = Err(of_another_copy(position.partition));
         }
     }
-    has_lowered
+    has_changed
+}
+
+pub(crate) fn of_another_copy(partition: PartitionIndex) -> ApiError {
+    let message = format!(
+        "the position follows a record that only another copy of partition {partition} has"
+    );
+    ApiError::new(OFFSET_OUT_OF_RANGE, message)
 }

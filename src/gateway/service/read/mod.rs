@@ -23,8 +23,8 @@ use highwater_types::{LeaderEpoch, Offset, PartitionIndex};
 
 use self::decode::Decoder;
 pub use self::epochs::NextOffset;
-use self::epochs::lower_epochs;
-pub(crate) use self::epochs::{add_epochs, check_epoch};
+use self::epochs::resolve_missing_epochs;
+pub(crate) use self::epochs::{add_epochs, check_epoch, of_another_copy};
 use super::error::ApiError;
 use super::{open_session, quotas, reserve};
 
@@ -171,11 +171,11 @@ pub async fn read(
             fetched = fetch(session, &positions, &options, time_left()) => fetched,
             () = stopping.requested() => fetch(session, &positions, &options, Duration::ZERO).await,
         };
-        let Some(fetched) = fetched? else {
+        let Some(mut fetched) = fetched? else {
             await_quota(session, time_left(), stopping).await?;
             continue;
         };
-        if lower_epochs(&mut positions, &fetched) {
+        if resolve_missing_epochs(&mut positions, &mut fetched) {
             continue;
         }
         let read = decode(session, &positions, fetched, &options).await?;
