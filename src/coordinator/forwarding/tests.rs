@@ -1,8 +1,8 @@
 use std::fmt::Debug;
 
 use highwater_types::{
-    Offset, PartitionIndex, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TopicId,
-    TopicName, TopicPartition, TransactionResult, TransactionVersion,
+    LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp,
+    TopicId, TopicName, TopicPartition, TransactionResult, TransactionVersion,
 };
 
 use super::*;
@@ -94,7 +94,7 @@ fn the_commands_of_the_gateway_for_groups_arrive_unchanged() {
     let groups = [
         sender().heartbeat(Some(report)),
         sender().heartbeat(None),
-        sender().commit(&[(known, Offset::new(6), "note")]),
+        sender().commit(&[(known, Offset::new(6), LeaderEpoch::new(2), "note")]),
         plain_member::fetch_offsets("g", &[known], true),
         admin_requests::fetch_offsets("g").command,
         admin_requests::delete_offsets("g", "t", 2).command,
