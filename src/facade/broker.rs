@@ -4,7 +4,7 @@ pub use highwater_broker::compat::errors::{
     OpenPartitionError, PartitionAppendError, ProduceError, Produced, WriteMarkerError,
     WriteMarkerError as MarkError,
 };
-pub use highwater_broker::compat::fetch::{Fetch, Reader};
+pub use highwater_broker::compat::fetch::{Fetch, Fetched, Reader};
 pub use highwater_broker::compat::read_errors::{
     DeleteRecordsError, DeletedRecords, DescribeProducersError, FetchError, FetchedPartitions,
     ListedOffsets,
@@ -12,13 +12,12 @@ pub use highwater_broker::compat::read_errors::{
 pub use highwater_broker::{
     Acks, BoxFuture, Broker, CONSUMER_OFFSETS, CloseError, ClosedPartition, CoordinatorError,
     DeleteRecords, DirectoryUsage, DynamicConfig, DynamicConfig as SettingsInForce, EpochEnd,
-    FailedDirectory, FetchPartition, Fetched, GROUP_VERSION, GroupLag, GroupLags,
-    ListOffsetsPartition, ListOffsetsPartition as OffsetQuestion, ListedOffset, Lookup, Move,
-    MoveRequestError, Moves, OffsetQuery, OffsetSnapshot, OffsetSnapshot as Ends, OpenBroker,
-    OpenTransactions, Partition, PartitionLag, PartitionRegistry, PartitionUsage, Produce,
-    ProduceBatch, ProduceTransaction, ResponseMemory, ResponseMemory as AnswerMemory,
-    ResponsePermit, ResponsePermit as AnswerPermit, Step, TRANSACTION_STATE, TRANSACTION_VERSION,
-    WriteMarker, off_thread,
+    FailedDirectory, FetchPartition, GROUP_VERSION, GroupLag, GroupLags, ListOffsetsPartition,
+    ListOffsetsPartition as OffsetQuestion, ListedOffset, Lookup, Move, MoveRequestError, Moves,
+    OffsetQuery, OffsetSnapshot, OffsetSnapshot as Ends, OpenBroker, OpenTransactions, Partition,
+    PartitionLag, PartitionRegistry, PartitionUsage, Produce, ProduceBatch, ProduceTransaction,
+    ResponseMemory, ResponseMemory as AnswerMemory, ResponsePermit, ResponsePermit as AnswerPermit,
+    Step, TRANSACTION_STATE, TRANSACTION_VERSION, WriteMarker, off_thread,
 };
 
 pub mod cluster {

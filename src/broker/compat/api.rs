@@ -53,7 +53,8 @@ impl Broker {
     }
 
     pub fn fetch(self: &Arc<Self>, request: super::fetch::Fetch) -> Step<FetchedPartitions> {
-        self.data_plane.fetch(request.into()).map(released_results)
+        let fetched = self.data_plane.fetch(request.into()).map(released_results);
+        fetched.map(|results| results.into_iter().map(|result| result.map(Into::into)).collect())
     }
 
     pub fn list_offsets(

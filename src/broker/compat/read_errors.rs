@@ -3,7 +3,8 @@
 
 use highwater_types::Offset;
 
-use crate::{Fetched, ListedOffset};
+use super::fetch::Fetched;
+use crate::ListedOffset;
 
 /// The result for each partition, in request order.
 pub type FetchedPartitions = Vec<Result<Fetched, FetchError>>;

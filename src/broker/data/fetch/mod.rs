@@ -84,7 +84,7 @@ pub struct Fetched {
     pub log_start: Offset,
     /// Set, instead of records, if the consumer's log has diverged.
     pub diverging: Option<EpochEnd>,
-    /// For the `last_fetched_epoch` of a later fetch. Another broker's partition does not tell them.
+    /// For the `last_fetched_epoch` of a later fetch. Unknown for another broker's partition.
     pub epochs: Option<LeaderEpochs>,
     /// The aborted transactions that a read_committed consumer must skip; `None` for
     /// read_uncommitted.

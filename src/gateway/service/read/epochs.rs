@@ -65,8 +65,8 @@ pub(crate) async fn check_epoch(
     }
 }
 
-/// Handles the positions that the log reaches, but whose epoch it lacks. One at the start of the log
-/// or at the point of divergence is valid, and gets the epoch that the log has there. Any other
+/// Handles the positions that the log reaches, but whose epoch it lacks. One at the start of the
+/// log or at the point of divergence is valid, and gets the epoch that the log has there. Any other
 /// follows a record that this log never had. Returns true if the fetch must be repeated.
 pub(super) fn resolve_missing_epochs(
     positions: &mut [Position],
