@@ -47,7 +47,7 @@ pub use divergence_mark::is_divergence_mark;
 pub use error::{AppendError, OpenError};
 pub use highwater_records::marker::build_marker;
 #[doc(hidden)]
-pub use highwater_records::schema_id::{Framed, Guid, RecordPart, SchemaId};
+pub use highwater_records::schema_id::{Framed, Guid, RecordPart, Route, SchemaId};
 pub use highwater_records::{
     aborted::AbortedFilter,
     owned::{OwnedHeader, OwnedRecord},

@@ -15,8 +15,10 @@ const GUID_MAGIC: u8 = 1;
 /// The message indexes that stand for the first message of a Protobuf schema.
 const FIRST_MESSAGE: &[u8] = &[0];
 
+const TARGET_HEADER: &[u8] = b"x-deliver-topic";
+
 /// The headers that name the topic for which a dead letter or a scheduled record was serialized.
-const ORIGIN_HEADERS: [&[u8]; 2] = [b"__dlq.errors.topic", b"x-deliver-topic"];
+const ORIGIN_HEADERS: [&[u8]; 2] = [b"__dlq.errors.topic", TARGET_HEADER];
 
 /// The key or the value of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -46,6 +48,15 @@ pub struct Framed<'a> {
     /// What follows the id, if that is in a header.
     header_rest: Option<&'a [u8]>,
     payload: &'a [u8],
+}
+
+/// The other topics that the headers of a record name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Route {
+    /// See [`Framed::origin`].
+    pub origin: Option<String>,
+    /// Where a schedule topic delivers the record, instead of its default target.
+    pub target: Option<String>,
 }
 
 impl RecordPart {
@@ -81,25 +92,13 @@ impl RecordPart {
             if name.as_ref() == wanted {
                 header = value;
             }
-            origin = Self::origin_in(name.as_ref(), value).or(origin);
+            origin = origin_in(name.as_ref(), value).or(origin);
         }
         let (id, rest) = SchemaId::split(header.unwrap_or(data))?;
         Some(match header {
             Some(_) => Framed { id, origin, header_rest: Some(rest), payload: data },
             None => Framed { id, origin, header_rest: None, payload: rest },
         })
-    }
-
-    /// [`Framed::origin`] of a record with these headers.
-    pub fn origin(headers: &[(String, Option<Vec<u8>>)]) -> Option<&str> {
-        let mut headers = headers.iter().rev();
-        headers.find_map(|(name, value)| Self::origin_in(name.as_bytes(), value.as_deref()))
-    }
-
-    /// The origin that one header names. That of the last one counts.
-    pub fn origin_in<'a>(header: &[u8], value: Option<&'a [u8]>) -> Option<&'a str> {
-        let topic = str::from_utf8(value.filter(|_| ORIGIN_HEADERS.contains(&header))?).ok()?;
-        TopicName::new(topic).is_ok().then_some(topic)
     }
 
     /// Like [`Self::unframe`], for the headers of an owned record.
@@ -110,6 +109,29 @@ impl RecordPart {
     ) -> Option<Framed<'a>> {
         self.unframe(headers.iter().map(|(name, value)| (name, value.as_deref())), data)
     }
+}
+
+impl Route {
+    pub fn of<'a>(headers: impl IntoIterator<Item = (&'a str, Option<&'a [u8]>)>) -> Self {
+        let mut route = Self::default();
+        for (name, value) in headers {
+            let Some(topic) = origin_in(name.as_bytes(), value) else { continue };
+            route.origin = Some(topic.to_owned());
+            if name.as_bytes() == TARGET_HEADER {
+                route.target = Some(topic.to_owned());
+            }
+        }
+        route
+    }
+
+    pub fn of_owned(headers: &[(String, Option<Vec<u8>>)]) -> Self {
+        Self::of(headers.iter().map(|(name, value)| (name.as_str(), value.as_deref())))
+    }
+}
+
+fn origin_in<'a>(header: &[u8], value: Option<&'a [u8]>) -> Option<&'a str> {
+    let topic = str::from_utf8(value.filter(|_| ORIGIN_HEADERS.contains(&header))?).ok()?;
+    TopicName::new(topic).is_ok().then_some(topic)
 }
 
 impl SchemaId {

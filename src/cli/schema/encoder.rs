@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use clap::Args;
 use highwater_gateway_schema::payload::{Encoding, Payload, PayloadFormat};
-use highwater_records::schema_id::{RecordPart, SchemaId};
+use highwater_records::schema_id::{RecordPart, Route, SchemaId};
 use serde_json::value::RawValue;
 
 use super::client::RegistryArguments;
@@ -107,7 +107,7 @@ impl RecordEncoder {
         }
         let subject = part.subject_of(&self.topic);
         let (id, origin) = match payload.wanted_schema(part, headers) {
-            Some(id) => (id, RecordPart::origin(headers).map(String::from)),
+            Some(id) => (id, Route::of_owned(headers).origin),
             None => {
                 (self.latest(part).await?.ok_or_else(|| format!("{subject} has no schema"))?, None)
             }

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use highwater_broker::session::Session;
 use highwater_gateway_schema::payload::{Registered, Rendered};
 use highwater_gateway_schema::{Format, InvalidRecord, Notation};
+use highwater_gateway_service::compute;
 use highwater_gateway_service::error::ApiError;
-use highwater_log::{Framed, Guid, OwnedHeader, RecordPart, SchemaId};
+use highwater_log::{Framed, Guid, OwnedHeader, RecordPart, Route, SchemaId};
 
 use super::candidate::Submission;
 use super::errors;
@@ -18,6 +19,9 @@ use super::store::contract::StoredContract;
 use super::store::model::{Definition, SchemaVersion};
 use super::store::names::{self, DEFAULT_CONTEXT};
 use super::store::{ParseError, ParsedSchema, Registry};
+
+/// The check of one route may visit every context. It takes about as long as parsing this much.
+const ROUTE_COST_BYTES: usize = 4096;
 
 /// How a producer names its schema.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -37,9 +41,9 @@ pub enum SchemaSelector {
 pub struct RecordsFor<'a> {
     pub topic: &'a str,
     pub part: RecordPart,
-    /// The distinct [origins](Framed::origin) of the records. The first selects the context of
+    /// Those of the records, without duplicates. The first selects the context of
     /// [`SchemaSelector::Id`].
-    pub origins: &'a [Option<&'a str>],
+    pub routes: &'a [Route],
 }
 
 /// Encodes with one registered schema.
@@ -132,15 +136,15 @@ impl Registry {
         records: RecordsFor<'_>,
         selector: SchemaSelector,
     ) -> Result<SchemaVersion, ApiError> {
-        let RecordsFor { topic, part, origins } = records;
+        let RecordsFor { topic, part, routes } = records;
         let read_as = part.subject_of(topic);
         let is_of_topic = |subject: &str| {
             names::split(subject).1 == read_as || names::is_of_record_in(topic, subject)
         };
         let (name, found) = match selector {
             SchemaSelector::Id(id) => {
-                let lookup =
-                    IdLookup { id, scope: &read_as, origin: origins.first().copied().flatten() };
+                let origin = routes.first().and_then(|route| route.origin.as_deref());
+                let lookup = IdLookup { id, scope: &read_as, origin };
                 let found = self.query(session, |view| view.by_id(lookup).cloned()).await?;
                 if matches!(id, SchemaId::Guid(_)) {
                     return Ok(found);
@@ -173,9 +177,35 @@ impl Registry {
         };
         // Any other subject in a named context is for consumers that use that context's URL.
         if is_of_topic(&name) || names::context_of(&name) == DEFAULT_CONTEXT {
-            check_readers(View { state: &self.state(), session }, records, &found)?;
+            self.check_readers(session, records, &found).await?;
         }
         Ok(found)
+    }
+
+    /// A scheduled record is also read in its target.
+    async fn check_readers(
+        self: &Arc<Self>,
+        session: &Session,
+        RecordsFor { topic, part, routes }: RecordsFor<'_>,
+        version: &SchemaVersion,
+    ) -> Result<(), ApiError> {
+        let this = Arc::clone(self);
+        let session = session.clone();
+        let topic = topic.to_owned();
+        let version = version.clone();
+        let check = move |Route { origin, target }| {
+            let view = View { state: &this.state(), session: &session };
+            view.check_readers(&part.subject_of(&topic), origin.as_deref(), &version)?;
+            match session.schedule_target(&topic, target.as_deref()) {
+                Some(target) => {
+                    view.check_readers(&part.subject_of(target.as_str()), None, &version)
+                }
+                None => Ok(()),
+            }
+        };
+        let routes = routes.to_vec();
+        compute(routes.len() * ROUTE_COST_BYTES, move || routes.into_iter().try_for_each(check))
+            .await
     }
 
     pub(super) async fn register_text(
@@ -189,22 +219,6 @@ impl Registry {
         self.register(session, candidate, Wanted { has_distinct_id: true, ..Wanted::default() })
             .await
     }
-}
-
-/// A scheduled record is also read in its target.
-fn check_readers(
-    view: View<'_>,
-    RecordsFor { topic, part, origins }: RecordsFor<'_>,
-    version: &SchemaVersion,
-) -> Result<(), ApiError> {
-    let subject = part.subject_of(topic);
-    for &origin in origins {
-        view.check_readers(&subject, origin, version)?;
-        if let Some(target) = view.session.schedule_target(topic, origin) {
-            view.check_readers(&part.subject_of(target.as_str()), None, version)?;
-        }
-    }
-    Ok(())
 }
 
 fn id_in(view: View<'_>, name: &str, id: i32) -> Result<SchemaVersion, ApiError> {

@@ -5,7 +5,8 @@ use highwater::testing::TestBroker;
 use serde_json::{Value, json};
 
 use super::commands::{run, words};
-use super::{avro, id_of, put, remove, with};
+use super::losses::lose;
+use super::{avro, fixed, id_of, put, remove, with};
 use crate::client::{Client, base64, column};
 use crate::process::{run_command, run_failing_on};
 use crate::start;
@@ -204,7 +205,9 @@ fn a_scheduled_record_is_encoded_for_the_consumers_of_its_target() {
     for (topic, value, headers, code) in [
         ("later", &of_later, &[due][..], 42205),
         ("later", &of_later, &to("plain"), 200),
+        ("later", &of_later, &[due, ("__dlq.errors.topic", "plain")], 42205),
         ("routed", &of_later, &to("t"), 42205),
+        ("routed", &of_later, &[due, to("t")[1], ("__dlq.errors.topic", "plain")], 42205),
         ("routed", &of_target, &to("t"), 200),
     ] {
         let produced = produce_v3(&client, topic, value.clone(), headers);
@@ -215,6 +218,24 @@ fn a_scheduled_record_is_encoded_for_the_consumers_of_its_target() {
     let both = json!({ "value_schema_id": 1, "records": [record("plain"), record("t")] });
     let refused = client.post("/topics/later", "application/vnd.kafka.avro.v2+json", &both);
     assert_eq!(refused.error(), (422, 42205));
+}
+
+#[test]
+fn an_id_that_has_passed_over_those_of_another_context_is_not_issued_again_after_its_loss() {
+    let (broker, client) = start(&[]);
+    put(&client, "/mode/:.__GLOBAL:", json!({ "mode": "IMPORT" })).ok();
+    id_of(&client, "first", &with(fixed(1), "id", 100));
+    for id in 100..110 {
+        id_of(&client, &format!(":.lab:s{id}"), &with(fixed(id), "id", id));
+    }
+    remove(&client, "/mode/:.__GLOBAL:").ok();
+    let id_for = |field: &str| {
+        let value = with(with(record_with(field), "type", "AVRO"), "data", json!({ field: 1 }));
+        produce_v3(&client, "t", value, &[])["value"]["schema_id"].as_i64().unwrap()
+    };
+    assert_eq!(id_for("victim"), 110);
+    lose(&broker, &client, "victim");
+    assert!(id_for("next") > 110);
 }
 
 /// Each round has two contexts that have the ids 1 to 3 under random subjects.

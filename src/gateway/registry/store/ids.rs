@@ -74,9 +74,15 @@ impl Ids {
         self.max_id
     }
 
-    /// The first id above all that may have been issued; `None` if there is none.
-    pub(super) fn next_id(&self, losses: &Losses) -> Option<i32> {
-        (losses.highest_possible_id(self.max_id, self.skipped_at) + 1).try_into().ok()
+    /// The first id above all that may have been issued; `None` if there is none. `all` are the
+    /// ids of every context.
+    pub(super) fn next_id<'a>(
+        &self,
+        losses: &Losses,
+        all: impl Iterator<Item = &'a Self>,
+    ) -> Option<i32> {
+        let others = || all.flat_map(|ids| ids.schemas.keys()).copied().collect();
+        (losses.highest_possible_id(self.max_id, self.skipped_at, others) + 1).try_into().ok()
     }
 
     pub(crate) fn has_schemas(&self) -> bool {

@@ -6,6 +6,7 @@
 //! ids that it has deleted. That follows from the log alone, which makes it the same after a
 //! restart and on every broker.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::iter::once;
 use std::ops::Range;
@@ -87,9 +88,19 @@ impl Losses {
     }
 
     /// The highest id that a context may have issued. `max_id` covers the records before the offset
-    /// `covered_end`, and all readable ones.
-    pub(super) fn highest_possible_id(&self, max_id: i32, covered_end: i64) -> i64 {
-        let after_known = i64::from(max_id) + self.id_count_from(covered_end);
+    /// `covered_end`, and all readable ones. A lost record may have passed over the ids of other
+    /// contexts, which `others` returns.
+    pub(super) fn highest_possible_id(
+        &self,
+        max_id: i32,
+        covered_end: i64,
+        others: impl FnOnce() -> BTreeSet<i32>,
+    ) -> i64 {
+        let lost = self.id_count_from(covered_end);
+        let others = if lost > 0 { others() } else { BTreeSet::new() };
+        let passed_over = others.into_iter().filter(|id| *id > max_id);
+        let after_known = passed_over
+            .fold(i64::from(max_id) + lost, |last, id| last + i64::from(i64::from(id) <= last));
         let lost_end = self.ranges_from(covered_end).last().map_or(0, |range| range.end);
         let highest = after_known.max(id_count(0..lost_end));
         if self.log_start_offset <= covered_end {

@@ -95,7 +95,7 @@ impl State {
 
     /// The id for a new schema; `None` if the highest possible one may have been used.
     pub(crate) fn next_id(&self, context: &str) -> Option<i32> {
-        self.ids(context).next_id(&self.losses)
+        self.ids(context).next_id(&self.losses, self.contexts.values())
     }
 
     /// The contexts other than the default one that have a record or a schema, in order.

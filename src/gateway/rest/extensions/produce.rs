@@ -15,7 +15,7 @@ use highwater_gateway_service::http::extract::{Json, Path};
 use highwater_gateway_service::http::reply;
 use highwater_gateway_service::produce::{NewRecord, produce};
 use highwater_gateway_service::reserve;
-use highwater_log::{OwnedHeader, RecordPart};
+use highwater_log::{OwnedHeader, RecordPart, Route};
 use highwater_security::acl::Operation;
 use highwater_types::PartitionIndex;
 use serde::{Deserialize, Serialize};
@@ -165,7 +165,7 @@ impl Browser {
             Some(id) => SchemaSelector::Id(id),
             None => SchemaSelector::Version { subject: part.subject_of(topic), version: None },
         };
-        let records = RecordsFor { topic, part, origins: &[RecordPart::origin(headers)] };
+        let records = RecordsFor { topic, part, routes: &[Route::of_owned(headers)] };
         let schema = Some(self.registry.encoder(session, records, selector).await?.into_schema());
         Ok(Some(Resolved { part, payload, schema }))
     }
@@ -177,7 +177,7 @@ impl Browser {
         part: RecordPart,
     ) -> Result<Option<SchemaExample>, ApiError> {
         let latest = SchemaSelector::Version { subject: part.subject_of(topic), version: None };
-        let no_records = RecordsFor { topic, part, origins: &[] };
+        let no_records = RecordsFor { topic, part, routes: &[] };
         let encoder = match self.registry.encoder(session, no_records, latest).await {
             Err(error) if error.error_code == SUBJECT_NOT_FOUND => return Ok(None),
             found => found?,

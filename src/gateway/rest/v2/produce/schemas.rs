@@ -9,8 +9,7 @@ use highwater_env::{BytePermit, Pool};
 use highwater_gateway_registry::{Encoder, RecordsFor, SchemaSelector};
 use highwater_gateway_schema::Format;
 use highwater_gateway_service::error::ApiError;
-use highwater_log::RecordPart;
-use highwater_log::SchemaId;
+use highwater_log::{RecordPart, Route, SchemaId};
 use highwater_security::acl::Operation;
 
 use super::Target;
@@ -45,9 +44,9 @@ impl Target<'_> {
         if value_schema.is_none() && records.entries.iter().any(|entry| entry.value.is_some()) {
             return Err(missing(VALUE_SCHEMA_MISSING, "value"));
         }
-        let origins = records.entries.iter().map(|entry| RecordPart::origin(&entry.headers));
-        let origins = &Vec::from_iter(BTreeSet::from_iter(origins));
-        let of = |part| RecordsFor { topic: self.topic, part, origins };
+        let routes = records.entries.iter().map(|entry| Route::of_owned(&entry.headers));
+        let routes = &Vec::from_iter(BTreeSet::from_iter(routes));
+        let of = |part| RecordsFor { topic: self.topic, part, routes };
         let key = self.encoder(format, of(RecordPart::Key), key_schema).await?;
         let value = self.encoder(format, of(RecordPart::Value), value_schema).await?;
         let id = |encoder: &Option<Encoder>| encoder.as_ref().map(|encoder| encoder.id);

@@ -9,7 +9,7 @@ use highwater_gateway_registry::Registry;
 use highwater_gateway_service::admin::topics;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::produce::{NewRecord, Written, produce};
-use highwater_log::RecordPart;
+use highwater_log::{RecordPart, Route};
 use highwater_security::acl::Operation;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -158,11 +158,11 @@ async fn resolve(
     mut record: RecordToProduce,
 ) -> Result<ResolvedRecord, ApiError> {
     let mut encodings = [None, None];
-    let origin = record.headers.iter().flatten().rev().find_map(ProduceRequestHeader::origin);
+    let route = Route::of(record.headers.iter().flatten().map(ProduceRequestHeader::parts));
     let parts = [(RecordPart::Key, &mut record.key), (RecordPart::Value, &mut record.value)];
     for (encoding, (role, part)) in encodings.iter_mut().zip(parts) {
         if let Some(part) = part {
-            *encoding = Some(schemas.encoding(role, origin, part).await?);
+            *encoding = Some(schemas.encoding(role, &route, part).await?);
         }
     }
     Ok(ResolvedRecord { record, encodings })

@@ -5,7 +5,6 @@ use highwater_gateway_schema::Format;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::quoted;
 use highwater_gateway_service::produce::NewRecord;
-use highwater_log::RecordPart;
 use highwater_types::{PartitionIndex, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -109,8 +108,8 @@ pub(super) struct ResolvedRecord {
 pub(super) type Descriptions = [Option<ProduceResponseData>; 2];
 
 impl ProduceRequestHeader {
-    pub(super) fn origin(&self) -> Option<&str> {
-        RecordPart::origin_in(self.name.as_bytes(), self.value.as_ref().map(|value| &*value.0))
+    pub(super) fn parts(&self) -> (&str, Option<&[u8]>) {
+        (&self.name, self.value.as_ref().map(|value| &*value.0))
     }
 }
 

@@ -7,7 +7,7 @@ use highwater_broker::session::Session;
 use highwater_gateway_registry::{Encoder, RecordsFor, Registry, SchemaSelector};
 use highwater_gateway_schema::Format;
 use highwater_gateway_service::error::ApiError;
-use highwater_log::{RecordPart, SchemaId};
+use highwater_log::{RecordPart, Route, SchemaId};
 
 use super::record::{EmbeddedFormat, Encoding, ProduceRequestData, SubjectNameStrategy};
 
@@ -22,7 +22,7 @@ pub(super) struct Schemas<'a> {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Wanted {
     role: RecordPart,
-    origin: Option<String>,
+    route: Route,
     subject: Subject,
     version: Version,
 }
@@ -50,7 +50,7 @@ impl<'a> Schemas<'a> {
     pub(super) async fn encoding(
         &mut self,
         role: RecordPart,
-        origin: Option<&str>,
+        route: &Route,
         part: &mut ProduceRequestData,
     ) -> Result<Encoding, ApiError> {
         let invalid = |cause| ApiError::new(400, format_args!("invalid {}: {cause}", role.name()));
@@ -59,7 +59,7 @@ impl<'a> Schemas<'a> {
         }
         let key = Wanted {
             role,
-            origin: origin.map(String::from),
+            route: route.clone(),
             subject: self.subject(role, part).map_err(invalid)?,
             version: version(part).map_err(invalid)?,
         };
@@ -86,8 +86,8 @@ impl<'a> Schemas<'a> {
     }
 
     async fn look_up(&self, wanted: Wanted) -> Result<Encoder, ApiError> {
-        let Wanted { role, origin, subject, version } = wanted;
-        let records = RecordsFor { topic: self.topic, part: role, origins: &[origin.as_deref()] };
+        let Wanted { role, route, subject, version } = wanted;
+        let records = RecordsFor { topic: self.topic, part: role, routes: &[route] };
         let subject = match subject {
             Subject::Named(subject) => subject,
             Subject::OfRecord(prefix) => prefix + &self.record_name(records, &version).await?,
