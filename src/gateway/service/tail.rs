@@ -171,13 +171,14 @@ impl Tail {
     }
 }
 
-/// A start with an epoch may be past `end`: the first read finds where the log was truncated.
+/// A start with an epoch may be past `end`: the first read finds out if the log was truncated, or
+/// is a mirror that is behind.
 fn check_start(session: &Session, start: &Position, end: Offset) -> Result<(), ApiError> {
     let Position { ref topic, partition, offset, epoch } = *start;
     let metadata = session.metadata();
     let described = metadata.topic_for_describe(TopicRef::Name(topic));
     let state = described.and_then(|topic| topic.partition(partition));
-    if state.is_some_and(|state| state.leader_epoch < epoch) {
+    if offset <= end && state.is_some_and(|state| state.leader_epoch < epoch) {
         return Err(of_another_copy(partition));
     }
     if epoch == LeaderEpoch::NONE && offset > end {

@@ -127,8 +127,9 @@ fn a_tail_resumes_at_the_first_replaced_record_from_any_of_its_ids() {
             assert_eq!(offsets("truncated"), Value::from_iter(truncation), "{id}");
         }
         for ((_, id, _), position) in read.iter().zip(0..=DRILL_END) {
-            let reply = drill.to_primary.get(&format!("/api/v1/topics/t/tail?cursor={id}&limit=0"));
-            assert_eq!(reply.status, if position <= COMMON_END { 200 } else { 416 }, "{id}");
+            let path = format!("/api/v1/topics/t/tail?cursor={id}&limit=1&timeout=30000");
+            let is_refused = drill.to_primary.get(&path).text().contains(r#""error_code":41601"#);
+            assert_eq!(is_refused, position > COMMON_END, "{id}");
         }
     }
 }
@@ -153,15 +154,24 @@ fn a_standby_that_is_behind_takes_no_cursor_back_until_it_is_promoted() {
     drill.standby.stop().unwrap();
     write_range(&drill.to_primary, COMMON_END..DRILL_END);
     let (_, id, _) = tail(&drill.to_primary, "limit=0").remove(0);
+    // The standby has not heard of the epoch of these records.
+    drill.primary.stop().unwrap();
+    drill.primary.restart().unwrap();
+    let to_primary = Client::of(&drill.primary);
+    write_range(&to_primary, DRILL_END..DRILL_END + 1);
+    let (_, later_id, _) = tail(&to_primary, "limit=0").remove(0);
     drill.primary.stop().unwrap();
     drill.standby.restart().unwrap();
     let client = Client::of(&drill.standby);
-    let resume = || client.get(&format!("/api/v1/topics/t/tail?cursor={id}&timeout=100"));
-    let behind = resume();
-    assert!(behind.text().contains(r#""error_code":503"#), "{}", behind.text());
-    assert!(!behind.text().contains("truncated"));
+    let resume = |id| client.get(&format!("/api/v1/topics/t/tail?cursor={id}&timeout=100"));
+    for behind in [&id, &later_id].map(resume) {
+        assert!(behind.text().contains(r#""error_code":503"#), "{}", behind.text());
+        assert!(!behind.text().contains("truncated"));
+    }
     run(&drill.standby, "mirror stop --force");
-    assert!(resume().text().contains(&format!(r#""offset":{COMMON_END}"#)));
+    for promoted in [&id, &later_id].map(resume) {
+        assert!(promoted.text().contains(&format!(r#""offset":{COMMON_END}"#)));
+    }
 }
 
 #[test]

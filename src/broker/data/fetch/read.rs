@@ -308,11 +308,11 @@ fn read_without_log(
 ) -> Result<Fetched, FetchError> {
     check_reader(request.reader, requested.current_leader_epoch, leader_epoch)?;
     let last_epoch = requested.last_fetched_epoch;
-    let known_end = end_of_epoch_without_log(last_epoch, leader_epoch);
-    let diverging = check_divergence(requested.offset, last_epoch, Offset::ZERO, known_end)?;
-    if diverging.is_some() && is_ahead_of_mirror(requested, Offset::ZERO) {
+    if last_epoch != LeaderEpoch::NONE && is_ahead_of_mirror(requested, Offset::ZERO) {
         return Err(FetchError::NotLeader);
     }
+    let known_end = end_of_epoch_without_log(last_epoch, leader_epoch);
+    let diverging = check_divergence(requested.offset, last_epoch, Offset::ZERO, known_end)?;
     if diverging.is_none() && requested.offset != Offset::ZERO {
         return Err(FetchError::OutOfRange);
     }
@@ -343,15 +343,16 @@ fn validate(
     let last_epoch = requested.last_fetched_epoch;
     let known_end = end_of_epoch(view, last_epoch, partition.leader_epoch());
     let is_in_range = (view.log_start..=view.log_end).contains(&requested.offset);
-    let is_behind =
-        || is_ahead_of_mirror(requested, view.log_end) && !view.has_lost_records_of(last_epoch);
+    let is_behind = || {
+        known_end.is_none_or(|known| known.end == view.log_end)
+            && is_ahead_of_mirror(requested, view.log_end)
+            && !view.has_lost_records_of(last_epoch)
+    };
     let diverging = match check_divergence(requested.offset, last_epoch, view.log_start, known_end)
     {
         Ok(None) if is_in_range => None,
         _ if partition.is_refilling(view) => return Err(FetchError::NotLeader),
-        Ok(Some(common)) if common.end == view.log_end && is_behind() => {
-            return Err(FetchError::NotLeader);
-        }
+        Ok(Some(_)) | Err(_) if is_behind() => return Err(FetchError::NotLeader),
         checked => Some(checked?.ok_or(FetchError::OutOfRange)?),
     };
     Ok(Fetched {

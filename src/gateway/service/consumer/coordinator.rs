@@ -1,5 +1,7 @@
 //! The requests of a consumer to the group coordinator, and the errors that they give.
 
+use std::sync::Arc;
+
 use highwater_broker::session::{GroupRequestError, MetadataView, Session, TopicRef};
 use highwater_coordinator::GroupId;
 use highwater_coordinator::groups::plain_member::{
@@ -14,7 +16,7 @@ use highwater_types::error_code::ErrorCode;
 use super::{Commit, ILLEGAL_STATE, Partition};
 use crate::CLIENT_ID;
 use crate::error::ApiError;
-use crate::read::check_epoch;
+use crate::read::{Position, check_epoch};
 
 /// Creates member ids that name the broker and this run of its gateway. Consumers end with their
 /// process, so after a crash their members can be removed without waiting for a session timeout.
@@ -94,7 +96,8 @@ impl Group<'_> {
         for Commit { partition, next, metadata: text } in commits {
             let known = readable(&metadata, partition)?;
             // Not every client that continues here checks the epoch.
-            let next = check_epoch(self.session, known.topic, known.index, *next).await;
+            let at = Position::new(Arc::clone(&partition.topic), partition.index, *next);
+            let next = check_epoch(self.session, &at).await;
             offsets.push((known, next.offset, next.epoch, text.as_str()));
         }
         if offsets.is_empty() {

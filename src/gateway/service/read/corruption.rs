@@ -70,7 +70,7 @@ async fn first_readable(
 }
 
 /// Fetches one batch. Returns `None` if that fails because of corruption.
-async fn probe(
+pub(super) async fn probe(
     session: &Session,
     at: Position,
     isolation: Isolation,
@@ -83,7 +83,10 @@ async fn probe(
 }
 
 /// Returns `None` if there is no batch, or if it is older than magic 2.
-async fn base_offset(session: &Session, fetched: &Fetched) -> Result<Option<Offset>, ApiError> {
+pub(super) async fn base_offset(
+    session: &Session,
+    fetched: &Fetched,
+) -> Result<Option<Offset>, ApiError> {
     let batch = fetched.records.clone();
     let pool = Pool::DecodedRequests;
     let bytes = batch.len.min(session.memory_pool(pool).limit_bytes());

@@ -1,13 +1,15 @@
 //! The leader epochs by which a reader finds out that the log has been truncated (KIP-320).
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_broker::session::Session;
-use highwater_broker::{Fetched, OffsetQuery};
+use highwater_broker::{EpochEnd, FetchError, Fetched, OffsetQuery};
 use highwater_log::{Isolation, LeaderEpochs};
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex};
 
-use super::{OFFSET_OUT_OF_RANGE, Position, ReadOptions, fetch_stored, find_offset};
+use super::corruption::{base_offset, probe};
+use super::{OFFSET_OUT_OF_RANGE, Position, ReadOptions, fetch_stored};
 use crate::error::ApiError;
 use crate::open_unmetered_session;
 
@@ -48,44 +50,81 @@ pub(crate) async fn add_epochs(session: &Session, positions: &mut [Position]) {
     }
 }
 
-/// Returns `next`, or the lower offset at which the log has been truncated since.
-pub(crate) async fn check_epoch(
-    session: &Session,
-    topic: &str,
-    partition: PartitionIndex,
-    next: NextOffset,
-) -> NextOffset {
-    if next.epoch == LeaderEpoch::NONE {
-        return next;
+/// Returns the position, or the lower offset at which the log has been truncated since.
+pub(crate) async fn check_epoch(session: &Session, at: &Position) -> NextOffset {
+    if at.epoch == LeaderEpoch::NONE {
+        return at.next();
     }
-    let query = OffsetQuery::EndOfEpoch(next.epoch);
-    match find_offset(session, topic, partition, query, Isolation::ReadUncommitted).await {
-        Ok(end) if end < next.offset => end.into(),
-        _ => next,
+    match end_of_epoch(session, at).await {
+        Ok(common) if common.end < at.offset => common.end.into(),
+        _ => at.next(),
     }
 }
 
-/// Handles the positions that the log reaches, but whose epoch it lacks. One at the start of the
-/// log or at the point of divergence is valid, and gets the epoch that the log has there. Any other
-/// follows a record that this log never had. Returns true if the fetch must be repeated.
-pub(super) fn resolve_missing_epochs(
+/// Checks an epoch that the fetch has not: in a cluster, none reaches the partition's leader.
+pub(super) async fn check_unverified(
+    session: &Session,
+    at: &Position,
+    result: Result<Fetched, FetchError>,
+) -> Result<Fetched, FetchError> {
+    let is_unverified = matches!(
+        result,
+        Ok(Fetched { epochs: None, diverging: None, .. }) | Err(FetchError::OutOfRange)
+    );
+    if at.epoch == LeaderEpoch::NONE || !is_unverified {
+        return result;
+    }
+    match end_of_epoch(session, at).await? {
+        common if common.end < at.offset => {
+            Ok(Fetched { diverging: Some(common), ..result.unwrap_or_default() })
+        }
+        common if common.epoch < at.epoch => Ok(Fetched { diverging: Some(common), ..result? }),
+        _ => result,
+    }
+}
+
+async fn end_of_epoch(session: &Session, at: &Position) -> Result<EpochEnd, FetchError> {
+    let topic = session.topic_for_offsets(&at.topic).map_err(|_| FetchError::UnknownPartition)?;
+    let query = OffsetQuery::EndOfEpoch(at.epoch);
+    let lookups = vec![topic.offset_lookup(at.partition, LeaderEpoch::NONE, query)];
+    let listed =
+        session.list_offsets(lookups, Isolation::ReadUncommitted).finish().await.remove(0)?;
+    let common = EpochEnd { epoch: listed.leader_epoch, end: listed.offset };
+    (common.end != Offset::NONE).then_some(common).ok_or(FetchError::OutOfRange)
+}
+
+/// Handles the positions that the log reaches, but whose epoch it lacks. One that follows a batch
+/// of another epoch is from another copy of the partition. Any other gets the epoch that the log
+/// has there, since compaction can remove a whole epoch. Returns true if it needs a new fetch.
+pub(super) async fn resolve_missing_epochs(
+    session: &Session,
     positions: &mut [Position],
     fetched: &mut [Result<Fetched, ApiError>],
 ) -> bool {
     let mut has_changed = false;
     for (position, result) in positions.iter_mut().zip(fetched) {
-        let Ok(Fetched { diverging: Some(common), log_start, .. }) = *result else { continue };
+        let Ok(Fetched { diverging: Some(common), .. }) = *result else { continue };
         if position.offset > common.end {
             continue;
         }
-        if position.offset == common.end || position.offset == log_start {
+        // A position that was taken at the start of a log can have the epoch of the next record.
+        if position.offset < common.end && follows_a_batch(session, position).await {
+            *result = Err(of_another_copy(position.partition));
+        } else {
             position.epoch = common.epoch;
             has_changed = true;
-        } else {
-            *result = Err(of_another_copy(position.partition));
         }
     }
     has_changed
+}
+
+async fn follows_a_batch(session: &Session, at: &Position) -> bool {
+    let session = &open_unmetered_session(session, session.caller().principal.clone());
+    let before = Position::new(Arc::clone(&at.topic), at.partition, at.offset.plus(-1));
+    let Ok(Some(Ok(fetched))) = probe(session, before, Isolation::ReadUncommitted).await else {
+        return false;
+    };
+    matches!(base_offset(session, &fetched).await, Ok(Some(base)) if base < at.offset)
 }
 
 pub(crate) fn of_another_copy(partition: PartitionIndex) -> ApiError {

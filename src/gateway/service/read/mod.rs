@@ -23,8 +23,8 @@ use highwater_types::{LeaderEpoch, Offset, PartitionIndex};
 
 use self::decode::Decoder;
 pub use self::epochs::NextOffset;
-use self::epochs::resolve_missing_epochs;
 pub(crate) use self::epochs::{add_epochs, check_epoch, of_another_copy};
+use self::epochs::{check_unverified, resolve_missing_epochs};
 use super::error::ApiError;
 use super::{open_session, quotas, reserve};
 
@@ -175,7 +175,7 @@ pub async fn read(
             await_quota(session, time_left(), stopping).await?;
             continue;
         };
-        if resolve_missing_epochs(&mut positions, &mut fetched) {
+        if resolve_missing_epochs(session, &mut positions, &mut fetched).await {
             continue;
         }
         let read = decode(session, &positions, fetched, &options).await?;
@@ -263,7 +263,7 @@ async fn fetch(
     }
     let mut results = Vec::with_capacity(positions.len());
     for (result, at) in fetched.into_iter().zip(positions) {
-        results.push(match result {
+        results.push(match check_unverified(session, at, result).await {
             Err(FetchError::Corrupt) => {
                 Box::pin(corruption::fetch_past(session, at, options.isolation)).await
             }
@@ -351,7 +351,9 @@ fn failure(
         FetchError::NotLeader => {
             return ApiError::new(
                 503,
-                format_args!("partition {partition} of {topic} has no leader"),
+                format_args!(
+                    "partition {partition} of {topic} has no leader, or is a mirror that is behind"
+                ),
             );
         }
         FetchError::FencedLeaderEpoch
