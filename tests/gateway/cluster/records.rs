@@ -184,3 +184,20 @@ fn grpc_streams_keep_the_order_of_each_partition() {
     }
     assert_eq!(received, vec![Vec::from_iter((0..20_u8).map(|round| base64([round]))); 3]);
 }
+
+#[test]
+fn a_cursor_from_before_a_failover_and_a_migration_goes_back_to_the_end_of_its_epoch() {
+    let (_cluster, client) = start(&[]);
+    for value in ["a", "b"] {
+        write(&client, 0, value);
+    }
+    let tail = |query: &str| {
+        client.get(&format!("/api/v1/topics/t/tail?partitions=0&{query}")).text().to_owned()
+    };
+    let opened = tail("limit=0");
+    let (topic_id, _) = opened.split_once("id: ").unwrap().1.split_once('.').unwrap();
+    let valid = tail(&format!("cursor={topic_id}.0-1_0&limit=1&timeout=30000"));
+    assert!(valid.contains(r#""offset":1,"#) && !valid.contains("truncated"), "{valid}");
+    let ahead = tail(&format!("cursor={topic_id}.0-5_0&timeout=1000"));
+    assert!(ahead.contains("event: truncated") && ahead.contains(r#""offset":2"#), "{ahead}");
+}

@@ -10,6 +10,7 @@ use kafka_protocol::protocol::StrBytes;
 use tempfile::NamedTempFile;
 
 use super::*;
+use crate::client::base64;
 use crate::process::run_command;
 use crate::raw::Connection;
 
@@ -187,6 +188,34 @@ fn a_copy_that_never_had_the_records_of_a_cursor_refuses_it() {
     }
     let reply = client.get(&format!("/api/v1/topics/t/tail?cursor={id}&timeout=30000&limit=1"));
     assert!(reply.text().contains(r#""error_code":41601"#), "{}", reply.text());
+}
+
+#[test]
+fn a_mirror_accepts_a_cursor_of_an_epoch_that_compaction_has_removed() {
+    let (primary, _) = crate::start(&[("log.cleaner.backoff.ms", "10")]);
+    let compacted = "cleanup.policy=compact --set segment.ms=1 --set min.cleanable.dirty.ratio=0";
+    run(&primary, &format!("topic alter t --set {compacted}"));
+    let put = |key: &str| {
+        let record = json!([{ "key": base64(key), "value": "" }]);
+        Client::of(&primary).produce("t", record).ok();
+    };
+    // Each restart begins an epoch. The second one has only the offsets 1 and 2.
+    for keys in [&["kept"][..], &["replaced"; 2]] {
+        keys.iter().copied().for_each(put);
+        primary.stop().unwrap();
+        primary.restart().unwrap();
+    }
+    let client = Client::of(&primary);
+    let (_, id, _) = tail(&client, "offset=2&limit=0").remove(0);
+    eventually(|| {
+        put("replaced");
+        client.read("t", "offset=1").ok()[0]["offset"].as_i64() > Some(2)
+    });
+    let file = mirror_file(&primary);
+    let (mirror, client) = start_mirror(&file);
+    run(&mirror, "mirror stop");
+    let events = tail(&client, &format!("cursor={id}&limit=1&timeout=30000"));
+    assert_eq!(Vec::from_iter(events.iter().map(|(name, ..)| name)), ["open", "record", "end"]);
 }
 
 #[test]
