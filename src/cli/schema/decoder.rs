@@ -9,7 +9,7 @@ use highwater_records::schema_id::RecordPart;
 
 use super::client::RegistryArguments;
 use super::formats::FormatArguments;
-use super::schemas::{Schemas, Wanted};
+use super::schemas::{Purpose, Schemas, Wanted};
 use crate::CommandError;
 use crate::connect::Connection;
 use crate::output::progress::note;
@@ -173,7 +173,8 @@ async fn render<'a>(
         );
     };
     let origin = framed.origin.map(String::from);
-    let wanted = Wanted { id: framed.id, subject: part.subject_of(topic), origin };
+    let subject = part.subject_of(topic);
+    let wanted = Wanted { id: framed.id, subject, origin, purpose: Purpose::Read };
     let known = match schemas.get(&wanted).await? {
         Err(_) if framed.may_be_accidental() => return Ok(None),
         Err(cause) => return Ok(Some(Err(cause.clone()))),

@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 
 use super::client::RegistryArguments;
 use super::formats::FormatArguments;
-use super::schemas::{Schemas, Wanted};
+use super::schemas::{Purpose, Schemas, Wanted};
 use crate::connect::Connection;
 use crate::output::progress::note;
 use crate::output::table::printable;
@@ -106,13 +106,12 @@ impl RecordEncoder {
             return payload.to_bytes(None).map_err(|error| error.to_string());
         }
         let subject = part.subject_of(&self.topic);
-        let (id, origin) = match payload.wanted_schema(part, headers) {
-            Some(id) => (id, Route::of_owned(headers).origin),
-            None => {
-                (self.latest(part).await?.ok_or_else(|| format!("{subject} has no schema"))?, None)
-            }
+        let id = match payload.wanted_schema(part, headers) {
+            Some(id) => id,
+            None => self.latest(part).await?.ok_or_else(|| format!("{subject} has no schema"))?,
         };
-        let wanted = Wanted { id, subject, origin };
+        let Route { origin, target } = Route::of_owned(headers);
+        let wanted = Wanted { id, subject, origin, purpose: Purpose::Produce { target } };
         let found = self.schemas.get(&wanted).await.map_err(|error| error.to_string())?;
         let schema = found.as_ref().map_err(String::clone)?.registered(part, headers);
         payload.to_bytes(Some(schema)).map_err(|error| error.to_string())

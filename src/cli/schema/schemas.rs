@@ -29,6 +29,17 @@ pub(super) struct Wanted {
     pub(super) subject: String,
     /// The topic for which a dead letter or a scheduled record was serialized.
     pub(super) origin: Option<String>,
+    pub(super) purpose: Purpose,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Purpose {
+    Read,
+    /// Our registry refuses an id that the record's consumers would take for another schema.
+    Produce {
+        /// Where a schedule topic delivers the record, instead of its default target.
+        target: Option<String>,
+    },
 }
 
 pub(super) struct KnownSchema {
@@ -61,7 +72,12 @@ impl Schemas {
         let Some(id) = latest["id"].as_i64().and_then(|id| id.try_into().ok()) else {
             return Ok(None);
         };
-        let wanted = Wanted { id: SchemaId::Number(id), subject: subject.to_owned(), origin: None };
+        let wanted = Wanted {
+            id: SchemaId::Number(id),
+            subject: subject.to_owned(),
+            origin: None,
+            purpose: Purpose::Read,
+        };
         if let Ok((_, read)) = self.fetch_root(&wanted).await?
             && !means_the_same(&read, &latest)
         {
@@ -156,12 +172,17 @@ impl Schemas {
     }
 
     /// With the URL of a context, a subject could only keep the id from being found.
-    fn query_of(&self, Wanted { subject, origin, .. }: &Wanted) -> String {
+    fn query_of(&self, wanted: &Wanted) -> String {
         if self.client.as_ref().is_ok_and(|client| client.has_context) {
             return String::new();
         }
-        let origin = origin.as_ref().map(|origin| format!("&origin={}", escape(origin)));
-        format!("subject={}{}", escape(subject), origin.unwrap_or_default())
+        let mut parameters = vec![format!("subject={}", escape(&wanted.subject))];
+        parameters.extend(wanted.origin.iter().map(|origin| format!("origin={}", escape(origin))));
+        if let (SchemaId::Number(_), Purpose::Produce { target }) = (wanted.id, &wanted.purpose) {
+            parameters.push("forProduce=true".to_owned());
+            parameters.extend(target.iter().map(|target| format!("target={}", escape(target))));
+        }
+        parameters.join("&")
     }
 
     async fn fetch_id(

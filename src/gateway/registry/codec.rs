@@ -182,7 +182,6 @@ impl Registry {
         Ok(found)
     }
 
-    /// A scheduled record is also read in its target.
     async fn check_readers(
         self: &Arc<Self>,
         session: &Session,
@@ -191,17 +190,11 @@ impl Registry {
     ) -> Result<(), ApiError> {
         let this = Arc::clone(self);
         let session = session.clone();
-        let topic = topic.to_owned();
+        let subject = part.subject_of(topic);
         let version = version.clone();
-        let check = move |Route { origin, target }| {
+        let check = move |route| {
             let view = View { state: &this.state(), session: &session };
-            view.check_readers(&part.subject_of(&topic), origin.as_deref(), &version)?;
-            match session.schedule_target(&topic, target.as_deref()) {
-                Some(target) => {
-                    view.check_readers(&part.subject_of(target.as_str()), None, &version)
-                }
-                None => Ok(()),
-            }
+            view.check_readers(&subject, &route, &version)
         };
         let routes = routes.to_vec();
         compute(routes.len() * ROUTE_COST_BYTES, move || routes.into_iter().try_for_each(check))

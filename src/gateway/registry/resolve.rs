@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use std::iter::{once, once_with};
 
 use highwater_gateway_service::error::ApiError;
-use highwater_log::SchemaId;
+use highwater_log::{Route, SchemaId};
 
 use super::errors;
 use super::queries::View;
@@ -49,8 +49,23 @@ impl<'a> View<'a> {
         }))
     }
 
-    /// Fails unless those who read a record with `subject` and `origin` find `version` by its id.
+    /// Fails unless those who read a record of a topic's `subject` find `version` by its id. A
+    /// scheduled record is also read in its target.
     pub(super) fn check_readers(
+        self,
+        subject: &str,
+        route: &Route,
+        version: &SchemaVersion,
+    ) -> Result<(), ApiError> {
+        self.check_lookup(subject, route.origin.as_deref(), version)?;
+        let in_target = names::topic_and_part(subject).and_then(|(topic, part)| {
+            let target = self.session.schedule_target(topic, route.target.as_deref())?;
+            Some(format!("{target}-{part}"))
+        });
+        in_target.map_or(Ok(()), |subject| self.check_lookup(&subject, None, version))
+    }
+
+    fn check_lookup(
         self,
         subject: &str,
         origin: Option<&str>,

@@ -212,12 +212,30 @@ fn a_scheduled_record_is_encoded_for_the_consumers_of_its_target() {
     ] {
         let produced = produce_v3(&client, topic, value.clone(), headers);
         assert_eq!(produced["error_code"], code, "{topic} {headers:?}: {produced}");
+
+        let options = headers.iter().map(|(name, value)| format!(" --header {name}={value}"));
+        let words =
+            words(&broker, &format!("produce {topic} --json{}", String::from_iter(options)));
+        let words = Vec::from_iter(words.iter().map(String::as_str));
+        let payload = json!({ "encoding": "readable", "schema_id": 1, "data": value["data"] });
+        let line = format!("{}\n", json!({ "value": payload }));
+        if code == 200 {
+            run_command(&words, &line);
+        } else {
+            let error = run_failing_on(&words, &line);
+            assert!(error.contains("line 1"), "{topic} {headers:?}: {error}");
+        }
     }
     let header = |(key, value)| json!({ "key": key, "value": base64(value) });
     let record = |target| json!({ "value": { "wrong": 1 }, "headers": to(target).map(header) });
     let both = json!({ "value_schema_id": 1, "records": [record("plain"), record("t")] });
     let refused = client.post("/topics/later", "application/vnd.kafka.avro.v2+json", &both);
     assert_eq!(refused.error(), (422, 42205));
+
+    let words = words(&broker, "produce later --readable --header x-deliver-after=1h");
+    let words = Vec::from_iter(words.iter().map(String::as_str));
+    let error = run_failing_on(&words, "{\"wrong\":1}\n");
+    assert!(error.contains("for another schema"), "{error}");
 }
 
 #[test]

@@ -11,7 +11,7 @@ use highwater_gateway_schema::Format;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Path, Query};
 use highwater_gateway_service::http::reply;
-use highwater_log::{Guid, SchemaId};
+use highwater_log::{Guid, Route, SchemaId};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -51,6 +51,12 @@ pub(super) struct IdQuery {
     /// The topic for which a dead letter or a scheduled record was serialized. It selects the
     /// context if the topic of `subject` lacks the id.
     origin: Option<String>,
+    /// Fail with 42205 if the consumers of a record that is produced to the topic of `subject`
+    /// would not find the same schema, also after a schedule has delivered it.
+    #[param(value_type = Option<bool>)]
+    for_produce: Option<Flag>,
+    /// With `forProduce`, the record's header `x-deliver-topic`.
+    target: Option<String>,
     /// Also return the highest id.
     #[param(value_type = Option<bool>)]
     fetch_max_id: Option<Flag>,
@@ -325,7 +331,15 @@ impl IdQuery {
         let scope = path.scope(self.subject.as_deref())?;
         let id = SchemaId::Number(path.id);
         let lookup = IdLookup { id, scope: &scope, origin: self.origin.as_deref() };
-        registry.query(session, |view| view.by_id(lookup).cloned()).await
+        let find = |view: View<'_>| {
+            let found = view.by_id(lookup)?;
+            if is_set(self.for_produce) {
+                let route = Route { origin: self.origin.clone(), target: self.target.clone() };
+                view.check_readers(&scope, &route, found)?;
+            }
+            Ok(found.clone())
+        };
+        registry.query(session, find).await
     }
 
     async fn versions(
