@@ -22,7 +22,8 @@ use crate::records::{GroupRecord, OffsetCommitValue};
 #[derive(Clone, Debug)]
 pub enum MirrorCommand {
     /// Makes `offsets` the copied offsets of the group in `topics`. A group with members is left
-    /// alone, and gets NON_EMPTY_GROUP if an offset would have changed.
+    /// alone, and gets NON_EMPTY_GROUP if an offset would have changed. So does any group with a
+    /// local commit that is behind the source's, after its other offsets are copied.
     Copy { group: GroupId, topics: Arc<HashSet<TopicName>>, offsets: Vec<CopiedOffset> },
     /// Gives all offsets of these topics a commit timestamp, and lowers those that are beyond the
     /// end of their log.
@@ -100,27 +101,26 @@ fn copy(
     let stored = &turn.hard().offsets;
     let mut changes = Vec::new();
     let mut differs = false;
+    let mut is_behind = false;
     for of_topic in offsets.chunk_by(|a, b| a.topic == b.topic) {
         let Some(state) = state_of(&of_topic[0].topic) else { continue };
         for copied in of_topic {
             let present = stored.get(group.as_str(), copied.topic.as_str(), copied.partition);
             let stamp = present.as_ref().map(|present| present.commit_timestamp);
-            let is_equal = present.is_some_and(|present| copied.is_stored_as(&present));
+            let is_equal = present.as_ref().is_some_and(|present| copied.is_stored_as(present));
             let is_copied = is_equal && stamp == Some(state.changed_at);
             if !is_copied && stamp.is_none_or(|stamp| state.may_replace(stamp)) {
                 differs |= !is_equal;
                 changes.push((copied, state.changed_at));
+            } else {
+                is_behind |= present.is_some_and(|present| present.offset < copied.offset);
             }
         }
     }
     if has_members {
-        return if differs { Err(ErrorCode::NonEmptyGroup) } else { Ok(()) };
+        return if differs || is_behind { Err(ErrorCode::NonEmptyGroup) } else { Ok(()) };
     }
-    // A group that has moved here still needs the copied offsets of its idle partitions.
-    let has_moved = stored.of_group(group.as_str()).any(|present| {
-        let mirrored = turn.image.mirror_state(present.topic);
-        mirrored.is_some_and(|topic| !topic.may_replace(present.commit_timestamp))
-    });
+    let has_moved = has_moved(shard, turn, group);
     let kept: HashSet<_> = offsets.iter().map(|copied| (&copied.topic, copied.partition)).collect();
     let is_gone = |present: &CommittedOffset<'_>| {
         !has_moved
@@ -139,7 +139,18 @@ fn copy(
     for (copied, stamp) in changes {
         write(shard, turn, group, copied, stamp);
     }
-    Ok(())
+    if is_behind { Err(ErrorCode::NonEmptyGroup) } else { Ok(()) }
+}
+
+/// A group that has had members or commits here still needs the copied offsets of idle partitions.
+fn has_moved(shard: &Groups, turn: &GroupTurn<'_>, group: &GroupId) -> bool {
+    let kind = GroupKind::of(shard, turn.hard(), group.as_str());
+    let is_local = |present: CommittedOffset<'_>| {
+        let mirrored = turn.image.mirror_state(present.topic);
+        mirrored.is_some_and(|topic| !topic.may_replace(present.commit_timestamp))
+    };
+    kind.is_some_and(|kind| kind != GroupKind::Simple)
+        || turn.hard().offsets.of_group(group.as_str()).any(is_local)
 }
 
 fn write(

@@ -10,7 +10,8 @@ use highwater_observe::MirrorErrorCause as Cause;
 use highwater_types::{Offset, TopicName, TopicPartition};
 
 use crate::context::Context;
-use crate::status::{Part, indexes};
+use crate::refresh::is_copy_of;
+use crate::status::{Part, SourceTopic, indexes};
 
 /// A source that has not responded for this long after a refresh was due counts as unreachable,
 /// although no request has timed out yet.
@@ -71,10 +72,16 @@ pub(super) fn notes(context: &Context) -> Vec<String> {
 fn hidden_topics(context: &Context, image: &Image) -> Option<String> {
     const NAMED_MAX: usize = 50;
     let status = context.status.borrow();
-    let is_local = |name: &&TopicName| {
-        image.topic(name.as_str()).is_some() && image.mirror_state(name).is_none()
+    let hides = |name: &TopicName, source: &SourceTopic| {
+        image.topic(name.as_str()).is_some_and(|local| match image.mirror_state(name) {
+            Some(stored) if stored.state == MirrorState::Stopped => {
+                !is_copy_of(local, source.id, usize::MAX)
+            }
+            stored => stored.is_none(),
+        })
     };
-    let hidden: Vec<_> = status.topics.keys().filter(is_local).map(TopicName::as_str).collect();
+    let hidden = status.topics.iter().filter(|(name, source)| hides(name, source));
+    let hidden: Vec<_> = hidden.map(|(name, _)| name.as_str()).collect();
     let (named, others) = hidden.split_at(hidden.len().min(NAMED_MAX));
     let others =
         if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };

@@ -242,7 +242,8 @@ impl Refresher<'_> {
     }
 
     fn note_groups_in_use(&self, groups: &[&str]) {
-        let what = "these groups are in use here, so the source's offsets are not copied";
+        let what =
+            "these groups have members or commits here, so the source's offsets are not copied";
         let note = Problem::other(groups.join(", ")).during(what).to_string();
         self.context.status.borrow_mut().set_note("members", (!groups.is_empty()).then_some(note));
     }

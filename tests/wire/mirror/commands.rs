@@ -100,6 +100,18 @@ fn a_local_topic_is_not_taken_over_and_a_selected_name_is_not_created_automatica
 }
 
 #[test]
+fn a_promoted_topic_that_hides_a_new_one_of_the_source_is_named() {
+    let source = Node::with_topic();
+    source.run("topic create other");
+    let mirror = source.mirror();
+    mirror.await_copy_of(&source);
+    assert!(!mirror.run("mirror stop --topics t").contains("same name"));
+    source.run("topic delete t");
+    source.run("topic create t");
+    assert!(mirror.run("mirror stop").contains("its own of the same name: t;"));
+}
+
+#[test]
 fn the_lag_is_unknown_while_the_source_is_unreachable() {
     let source = Node::with_topic();
     source.produce("t", &["a"]);

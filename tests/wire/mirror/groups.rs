@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use highwater::testing::{ErrorCode, Fault};
-use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ShareGroupHeartbeatRequest};
+use kafka_protocol::messages::{
+    ConsumerGroupHeartbeatRequest, LeaveGroupRequest, ShareGroupHeartbeatRequest,
+};
 
 use super::contents::Commit;
 use super::node::{Node, wait_for};
@@ -82,6 +84,41 @@ fn a_group_that_has_moved_keeps_its_copied_offsets_when_the_source_deletes_it() 
     source.run("group delete g");
     mirror.run("mirror stop");
     assert_eq!(mirror.committed("g", "idle").unwrap().offset, 0);
+}
+
+#[test]
+fn a_group_that_has_had_members_here_keeps_its_offsets_without_a_commit() {
+    let source = source_with_records();
+    source.commit("g", "t", (3, 0, ""));
+    let mirror = source.mirror();
+    mirror.await_commit("g", "t", 3);
+    let mut member = mirror.connect();
+    let join =
+        join_request("g", 0).with_session_timeout_ms(600_000).with_rebalance_timeout_ms(600_000);
+    let joined = member.call(3, &join).unwrap();
+    assert_eq!(joined.error_code, 0);
+    let leave = LeaveGroupRequest::default()
+        .with_group_id(text("g").into())
+        .with_member_id(joined.member_id);
+    assert_eq!(member.call(1, &leave).unwrap().error_code, 0);
+    source.run("group delete g");
+    mirror.run("mirror stop");
+    assert_eq!(mirror.committed("g", "t").unwrap().offset, 3);
+}
+
+#[test]
+fn a_group_that_has_gone_back_to_the_source_is_named_until_it_is_deleted_here() {
+    let source = source_with_records();
+    let mirror = source.mirror();
+    mirror.await_end("t", 3);
+    mirror.commit("g", "t", (1, 0, ""));
+    source.commit("other", "t", (1, 0, ""));
+    source.commit("g", "t", (2, 0, ""));
+    await_refresh(&source, &mirror);
+    assert!(mirror.run("mirror describe").contains("offsets are not copied: g\n"));
+    mirror.run("group delete g");
+    assert!(!mirror.run("mirror stop").contains("not copied"));
+    assert_eq!(mirror.committed("g", "t").unwrap().offset, 2);
 }
 
 #[test]
