@@ -11,7 +11,8 @@ use highwater_types::{LeaderEpoch, Offset};
 const PREFIX: &str = "highwater-diverged.v1.";
 
 /// A consumer whose position is in one of these epochs has read other records than the log's from
-/// `offset` on.
+/// `offset` on. If `first_epoch` follows `last_epoch`, the mark has no epoch, and only says how far
+/// a log that is copied anew has reached before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DivergenceMark {
     pub(crate) first_epoch: LeaderEpoch,
@@ -37,7 +38,8 @@ pub(crate) fn parse_all<'a>(names: impl IntoIterator<Item = &'a String>) -> Vec<
         let first_epoch = LeaderEpoch::new(first.parse().ok()?);
         let last_epoch = LeaderEpoch::new(last.parse().ok()?);
         let offset = Offset::new(offset.parse().ok()?);
-        (first_epoch <= last_epoch && offset >= Offset::ZERO).then_some(DivergenceMark {
+        let is_range = first_epoch.get().saturating_sub(1) <= last_epoch.get();
+        (is_range && offset >= Offset::ZERO).then_some(DivergenceMark {
             first_epoch,
             last_epoch,
             offset,
@@ -68,7 +70,7 @@ mod tests {
     #[test]
     fn only_a_name_with_possible_epochs_and_an_offset_is_a_mark() {
         let endings =
-            ["5-9.7", "", "1.7", "1-1.", "-1-1.7", "2-1.7", "1-1.-7", "1-1.7.0", "1-2147483648.7"];
+            ["5-9.7", "", "1.7", "1-1.", "-1-1.7", "3-1.7", "1-1.-7", "1-1.7.0", "1-2147483648.7"];
         let names = endings.map(|ending| format!("highwater-diverged.v1.{ending}"));
         let [first_epoch, last_epoch] = [5, 9].map(LeaderEpoch::new);
         let mark = DivergenceMark { first_epoch, last_epoch, offset: Offset::new(7) };

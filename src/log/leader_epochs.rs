@@ -88,6 +88,13 @@ impl LeaderEpochCache {
         last.map(|mark| mark.offset)
     }
 
+    /// True if the latest epoch has lost its records from `offset` on.
+    pub(super) fn has_diverged_at(&self, offset: Offset) -> bool {
+        let is_marked =
+            |latest| self.diverged.iter().any(|at| at.covers(latest) && at.offset == offset);
+        self.latest().is_some_and(is_marked)
+    }
+
     /// A mark does not count once the log has records of one of its epochs.
     fn diverged_at(&self, epoch: LeaderEpoch) -> Option<Offset> {
         let counts = |mark: &&DivergenceMark| {

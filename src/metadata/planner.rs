@@ -204,8 +204,17 @@ impl Planner {
         }
     }
 
+    /// The former source of a promoted topic may have added the same partition, with the epoch 0.
+    fn promoted_epoch(&self, topic_id: TopicId) -> Option<LeaderEpoch> {
+        let image = self.builder.image_without_topic_changes();
+        let topic = image.topics_by_id.get(&topic_id)?;
+        image.mirror_state(&topic.name).filter(|stored| !stored.state.is_read_only())?;
+        topic.partitions.iter().map(|partition| partition.leader_epoch).max()
+    }
+
     fn add_partitions(&mut self, topic_id: TopicId, first: i32, added: Vec<Vec<BrokerId>>) {
         let name = self.builder.topic_name(topic_id);
+        let leader_epoch = self.promoted_epoch(topic_id).unwrap_or(LeaderEpoch::new(0));
         let live =
             self.is_of_cluster.then(|| LiveBrokers::of(self.builder.image_without_topic_changes()));
         for (index, replicas) in (first..).map(PartitionIndex::new).zip(added) {
@@ -227,7 +236,7 @@ impl Planner {
                 removing_replicas: Vec::new(),
                 adding_replicas: Vec::new(),
                 leader_recovery_state: 0,
-                leader_epoch: LeaderEpoch::new(0),
+                leader_epoch,
                 partition_epoch: 0,
                 directories,
                 eligible_leader_replicas: None,

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use highwater_log::compaction::unfinished_round_end;
-use highwater_log::schedule::reading::read_batches;
+use highwater_log::schedule::reading::{read_batches, whole_batches};
 use highwater_log::{Origin, StoredBatch, VerifiedBatches, build_marker};
 use highwater_metadata::Topic;
 use highwater_types::{
@@ -50,6 +50,32 @@ impl LocalLog {
     /// The first offset of the oldest open transaction.
     pub fn first_open(&self) -> Option<Offset> {
         self.0.as_ref()?.offsets().view.first_open
+    }
+
+    /// The first offset of the oldest transaction that a marker at or after `offset` has aborted.
+    pub fn first_aborted_from(&self, offset: Offset) -> io::Result<Option<Offset>> {
+        let Some(partition) = &self.0 else { return Ok(None) };
+        let aborted = partition.offsets().view.aborted_between(offset, offset.plus(1));
+        partition.files_were_read();
+        Ok(aborted?.iter().map(|transaction| transaction.first_offset).min())
+    }
+
+    /// True if a transaction may span `offsets`: begin before them, and have its marker after them.
+    pub fn may_have_transaction_across(&self, offsets: Range<Offset>) -> io::Result<bool> {
+        let Some(partition) = &self.0 else { return Ok(false) };
+        let mut began_later = HashSet::new();
+        let mut is_found = false;
+        for_each_batch(partition, offsets.start, |batch| {
+            let Some(header) = batch.header().filter(|header| header.is_transactional()) else {
+                return Ok(());
+            };
+            if header.is_control() || header.base_sequence == 0 {
+                let is_first = began_later.insert(header.producer_id);
+                is_found |= is_first && header.is_control() && header.base_offset >= offsets.end;
+            }
+            Ok(())
+        })?;
+        Ok(is_found)
     }
 
     /// Describes damage that is known to keep consumers from reading a record.
@@ -185,7 +211,11 @@ impl Destination {
     ) -> Result<(), DestinationError> {
         let Some(partition) = &log.0 else { return Ok(()) };
         let current = partition.leader_epoch();
-        Ok(partition.lock().log.mark_divergence(offset, own_from.min(current)..=current)?)
+        // The source may reach an epoch that is not our own, so that is marked only if it must be.
+        let is_needed = own_from <= current || offset < log.offsets().end;
+        let none = LeaderEpoch::new(current.get().saturating_add(1));
+        let first = if is_needed { own_from.min(current) } else { none };
+        Ok(partition.lock().log.mark_divergence(offset, first..=current)?)
     }
 
     /// Gives up the records that a log which is being copied anew does not have again.
@@ -291,4 +321,23 @@ impl Destination {
             _ => None,
         })
     }
+}
+
+pub(super) fn for_each_batch(
+    partition: &Partition,
+    from: Offset,
+    mut visit: impl FnMut(&StoredBatch<'_>) -> io::Result<()>,
+) -> io::Result<()> {
+    let view = partition.offsets().view;
+    let mut next = from.max(view.log_start);
+    while next < view.log_end {
+        let bytes = read_batches(&view, next..view.log_end)?;
+        partition.files_were_read();
+        next = view.log_end;
+        for (_, batch) in whole_batches(&bytes)? {
+            next = batch.last_offset().plus(1);
+            visit(&batch)?;
+        }
+    }
+    Ok(())
 }

@@ -9,13 +9,14 @@ use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::sync::Arc;
 
+use highwater_log::Origin;
 use highwater_log::schedule::firing_log::{Event, Intent, ROUND_RECORDS_MAX, Target, may_be_fired};
 use highwater_log::schedule::headers::{Instruction, Provenance};
-use highwater_log::schedule::reading::{for_each_record, read_batches, whole_batches};
-use highwater_log::{Origin, StoredBatch};
+use highwater_log::schedule::reading::for_each_record;
 use highwater_metadata::Topic;
 use highwater_types::{Offset, PartitionIndex, TopicId, TopicName};
 
+use super::logs::for_each_batch;
 use super::{Destination, DestinationError, LocalLog};
 use crate::partition::Partition;
 
@@ -155,23 +156,4 @@ impl Firings {
         let settled_to = self.settled_to.entry((target.topic_id, target.partition)).or_default();
         *settled_to = offset.max(*settled_to);
     }
-}
-
-fn for_each_batch(
-    partition: &Partition,
-    from: Offset,
-    mut visit: impl FnMut(&StoredBatch<'_>) -> io::Result<()>,
-) -> io::Result<()> {
-    let view = partition.offsets().view;
-    let mut next = from.max(view.log_start);
-    while next < view.log_end {
-        let bytes = read_batches(&view, next..view.log_end)?;
-        partition.files_were_read();
-        next = view.log_end;
-        for (_, batch) in whole_batches(&bytes)? {
-            next = batch.last_offset().plus(1);
-            visit(&batch)?;
-        }
-    }
-    Ok(())
 }

@@ -125,10 +125,11 @@ impl LogView {
         LeaderEpochs(Arc::clone(&self.leader_epoch_cache))
     }
 
-    /// True if a truncation has removed records of `epoch`.
+    /// True if a truncation has removed records of `epoch`, and the log has not grown since.
     #[doc(hidden)]
     pub fn has_lost_records_of(&self, epoch: LeaderEpoch) -> bool {
-        self.leader_epoch_cache.marks().iter().any(|mark| mark.covers(epoch))
+        let mut marks = self.leader_epoch_cache.marks().iter();
+        marks.any(|mark| mark.covers(epoch) && mark.offset >= self.log_end)
     }
 
     /// The leader epoch in which `offset` was written.

@@ -9,6 +9,7 @@ use kafka_protocol::ResponseError::{self, FencedLeaderEpoch, NotLeaderOrFollower
 
 use super::contents::epoch_end;
 use super::node::{Node, Settings, wait_for};
+use crate::support::process::run_command;
 use crate::support::relay::Relay;
 use crate::support::scheduling::fetch_at;
 
@@ -369,4 +370,86 @@ fn commit_during_start(interrupt: fn(&Node)) {
     });
     assert_eq!(mirror.row("t")["state"], "STOPPED");
     wait_for(|| mirror.values("t"), |values| *values == ["a", "committed"]);
+}
+
+#[test]
+fn readers_go_back_to_a_transaction_that_a_promotion_has_aborted_and_the_source_commits() {
+    let source = Node::with_topic();
+    source.produce("t", &["before"]);
+    let mut producer = source.producer(Some("id"));
+    producer.send(&source, "t", &["open"]);
+    source.produce("t", &["after"]);
+    let mirror = source.mirror();
+    mirror.await_copy_of(&source);
+    mirror.run("mirror stop --force");
+    let promoted = mirror.leader_epoch("t");
+    mirror.commit("local", "t", (4, promoted, ""));
+    producer.commit(&source);
+    mirror.run("mirror start --truncate");
+    mirror.await_end("t", 4);
+    assert_eq!(mirror.values("t"), ["before", "open", "after"]);
+    assert_eq!(mirror.committed("local", "t").unwrap().offset, 1);
+    assert_eq!(epoch_end(&mut mirror.connect(), "t", 0, promoted), (0, 1));
+}
+
+/// The old primary commits a transaction that its standby aborts. Or a standby aborts one in a
+/// drill, and its source commits it.
+#[test]
+fn a_log_that_was_compacted_by_a_removed_marker_gets_its_records_back() {
+    for is_drill in [false, true] {
+        let primary = Node::start(&[]);
+        primary.run("topic create t --set cleanup.policy=compact");
+        primary.produce("t", &["a=old"]);
+        let mut producer = primary.producer(Some("id"));
+        producer.send(&primary, "t", &["a=new"]);
+        primary.produce("t", &["b=1"]);
+        let standby = primary.mirror();
+        standby.await_copy_of(&primary);
+        standby.run("mirror stop --force");
+        producer.commit(&primary);
+        let (source, follower, expected) = match is_drill {
+            true => (primary, standby, "a=new"),
+            false => (standby, primary, "a=old"),
+        };
+        follower.compact("t").unwrap();
+        let follower = follower.restart_as_mirror_of(Some(&source));
+        follower.run("mirror start --truncate");
+        follower.await_end("t", 4);
+        assert!(follower.values("t").iter().any(|value| value == expected), "drill: {is_drill}");
+    }
+}
+
+#[test]
+fn a_partition_that_both_sides_add_after_a_failover_has_two_histories() {
+    let primary = Node::with_topic();
+    let standby = primary.mirror();
+    standby.run("mirror stop");
+    for (node, value) in [(&primary, "lost"), (&standby, "new")] {
+        node.run("topic add-partitions t --total 2");
+        let line = format!("produce t --partition 1 --broker {}", node.bootstrap_servers());
+        run_command(&Vec::from_iter(line.split(' ')), value);
+    }
+    assert_eq!(epoch_end(&mut standby.connect(), "t", 1, 0), (0, 0));
+}
+
+#[test]
+fn a_removed_epoch_ends_at_the_divergence_although_the_source_has_compacted_what_follows() {
+    let primary = Node::start(&[]);
+    primary.run("topic create t --set cleanup.policy=compact");
+    primary.produce("t", &["a=1"]);
+    let standby = primary.mirror();
+    standby.run("mirror stop");
+    primary.produce("t", &["lost=1"]);
+    for value in ["b=1", "b=2", "b=3"] {
+        standby.produce("t", &[value]);
+    }
+    standby.compact("t").unwrap();
+    let primary = primary.restart_as_mirror_of(Some(&standby));
+    primary.run("mirror start --truncate");
+    for _ in 0..2 {
+        primary.await_end("t", 4);
+        assert_eq!(primary.values("t"), ["a=1", "b=3"]);
+        assert_eq!(epoch_end(&mut primary.connect(), "t", 0, 0), (0, 1));
+        primary.crash_and_restart();
+    }
 }

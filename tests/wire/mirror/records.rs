@@ -131,8 +131,11 @@ fn miss_tombstone(later_config: &str) {
     mirror.restart().unwrap();
     mirror.await_error("t", "FAILED", "delete.retention.ms");
     mirror.assert_refuses("mirror start", &["t-0", "--truncate"]);
+    let epoch = mirror.leader_epoch("t");
     mirror.run("mirror start --truncate");
     mirror.await_copy_of(&source);
+    // Nothing has diverged, and the source may have records in that epoch.
+    assert_eq!(super::contents::epoch_end(&mut mirror.connect(), "t", 0, epoch), (0, 5));
 }
 
 #[test]

@@ -12,6 +12,7 @@ use highwater_types::{Offset, PartitionIndex, Timestamp, TopicPartition};
 use super::compare::Comparison;
 use super::names_of;
 use crate::commands::Refusal;
+use crate::commands::promote::first_own_epoch;
 use crate::problem::Problem;
 use crate::refresh::{Listed, Refresher, is_copy_of};
 use crate::status::indexes;
@@ -123,11 +124,24 @@ fn why_copied_anew(
     } else if common <= source_start && !local.is_empty() {
         // Following the source's log start would delete them without a copy.
         Some("the source has none of them")
-    } else if common < local.end && destination.compacted_to(log)? > Some(common) {
+    } else if common < local.end && is_compacted_for(destination, log, common)? {
         Some("records were compacted here for the sake of some that the source lacks")
     } else {
         None
     })
+}
+
+/// True if a cleaner may have removed a record because of one at or after `offset`. A marker
+/// counts, since it decides which records of its transaction stay.
+fn is_compacted_for(
+    destination: &Destination,
+    log: &LocalLog,
+    offset: Offset,
+) -> Result<bool, DestinationError> {
+    let Some(compacted_to) = destination.compacted_to(log)? else { return Ok(false) };
+    let has_gaps = compacted_to > log.offsets().start;
+    Ok(compacted_to > offset
+        || (has_gaps && log.may_have_transaction_across(compacted_to..offset)?))
 }
 
 async fn common_end(
@@ -161,7 +175,14 @@ async fn common_end(
         })
     };
     let end = refresher.cluster().await?.once(Route::Broker(leader), &mut compare).await;
-    end.map_err(|error| problem.unwrap_or_else(|| error.into()))
+    let end = end.map_err(|error| problem.unwrap_or_else(|| error.into()))?;
+    let is_promoted = log.epoch_at(end) >= Some(first_own_epoch(comparison.led.leader_epoch));
+    if end >= log.offsets().end || !is_promoted {
+        return Ok(end);
+    }
+    // The source may commit what the promotion has aborted, so readers must go back to it.
+    let first_aborted = log.first_aborted_from(end)?;
+    Ok(first_aborted.map_or(end, |first| first.max(comparison.source.start).min(end)))
 }
 
 pub(super) fn removed(log: &LocalLog, kept: Offset) -> String {
