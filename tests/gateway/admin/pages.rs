@@ -44,7 +44,9 @@ fn the_partitions_of_a_group_or_queue_are_paged_only_on_request() {
     let reset = json!({ "to": "earliest", "topics": topics, "dry_run": false });
     for (list, id) in [("groups", "g"), ("queues", "q")] {
         let path = format!("/api/v1/{list}/{id}");
-        api.post(&format!("{path}/reset-offsets"), reset.clone()).ok();
+        let done = api.post(&format!("{path}/reset-offsets?truncate=1"), reset.clone()).ok();
+        assert_eq!(column(&done["partitions"], "topic"), json!(["t"]));
+        assert_eq!(done["omitted_partitions"], 120);
         assert_eq!(api.get(&path).ok()["partitions"].as_array().unwrap().len(), 121);
         let page = api.get(&format!("{path}?sort=lag&order=desc&limit=2&truncate=1")).ok();
         assert_eq!(column(&page["partitions"], "partition"), json!([7, 0]));

@@ -260,6 +260,7 @@ fn operators_see_and_abort_the_transactions_of_all_producers() {
     assert_eq!(client.get("/api/v1/transactions/native").ok(), all[1]);
     assert_eq!(list("state=Ongoing&limit=1"), json!({ "transactions": [all[0]], "total": 2 }));
     assert_eq!(list("prefix=n")["total"], 1);
+    assert_eq!(list("truncate=0")["transactions"][0]["omitted_partitions"], 1);
     assert_eq!(begin(&client, "native", &[]).error(), (409, 40901));
     assert_eq!(end(&client, "native", "commit").error(), (404, 40410));
 

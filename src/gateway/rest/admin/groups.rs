@@ -129,8 +129,11 @@ enum ResetKind {
 
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct GroupResetResponse {
-    pub(crate) dry_run: bool,
-    pub(crate) partitions: Vec<OffsetReset>,
+    dry_run: bool,
+    partitions: Vec<OffsetReset>,
+    /// The number of further partitions, which `truncate` has left out of the response.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    omitted_partitions: Option<usize>,
 }
 
 /// List consumer groups with their total lag
@@ -239,20 +242,31 @@ pub(super) async fn delete_group_offsets(
 }
 
 /// Reset the offsets of a consumer group that has no members
-#[utoipa::path(post, path = "/api/v1/groups/{group}/reset-offsets", params(GroupId),
+#[utoipa::path(post, path = "/api/v1/groups/{group}/reset-offsets", params(GroupId, Truncation),
     request_body = GroupResetRequest,
     responses((status = 200, description = "The new offsets", body = GroupResetResponse)))]
 pub(super) async fn reset_group_offsets(
     Extension(session): Extension<Session>,
     Path(id): Path<String>,
     Query(exact): Query<GroupId>,
+    Query(truncation): Query<Truncation>,
     Json(request): Json<GroupResetRequest>,
 ) -> Result<Response, ApiError> {
     let id = exact.id.unwrap_or(id);
-    let dry_run = request.dry_run;
     let (scopes, target, mode) = request.into_parts()?;
     let partitions = reset_offsets(&session, &id, scopes, target, mode).await?;
-    measured::json(&session, GroupResetResponse { dry_run, partitions }).await
+    measured::json(&session, GroupResetResponse::new(mode, partitions, truncation)).await
+}
+
+impl GroupResetResponse {
+    pub(crate) fn new(
+        mode: Mode,
+        mut partitions: Vec<OffsetReset>,
+        truncation: Truncation,
+    ) -> Self {
+        let omitted_partitions = truncation.apply(&mut partitions);
+        Self { dry_run: mode != Mode::Apply, partitions, omitted_partitions }
+    }
 }
 
 impl PartitionsQuery {

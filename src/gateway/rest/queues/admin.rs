@@ -227,19 +227,20 @@ pub(super) async fn alter_queue_configs(
 }
 
 /// Set the start offsets of a queue that has no members, or create a queue
-#[utoipa::path(post, path = "/api/v1/queues/{group}/reset-offsets",
+#[utoipa::path(post, path = "/api/v1/queues/{group}/reset-offsets", params(Truncation),
     request_body = GroupResetRequest,
     responses((status = 200, description = "The new offsets", body = GroupResetResponse)))]
 pub(super) async fn reset_queue_offsets(
     Extension(session): Extension<Session>,
     State(services): State<Services>,
     Path(group): Path<String>,
+    Query(truncation): Query<Truncation>,
     Json(request): Json<GroupResetRequest>,
 ) -> Result<Response, ApiError> {
     let (scopes, target, mode) = request.into_parts()?;
     let receivers = &services.context.receivers;
     let partitions = change::reset(&session, receivers, &group, scopes, target, mode).await?;
-    measured::json(&session, GroupResetResponse { dry_run: mode != Mode::Apply, partitions }).await
+    measured::json(&session, GroupResetResponse::new(mode, partitions, truncation)).await
 }
 
 fn applies_to_queues(config: &str) -> bool {

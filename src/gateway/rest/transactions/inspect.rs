@@ -7,6 +7,7 @@ use axum::extract::State;
 use axum::response::Response;
 use highwater_broker::session::Session;
 use highwater_coordinator::transactions::TransactionState;
+use highwater_gateway_service::admin::page::Truncation;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Path, Query};
 use highwater_gateway_service::http::reply;
@@ -46,6 +47,9 @@ struct TransactionSummary {
     /// Milliseconds since the Unix epoch; null before the first transaction.
     start_timestamp: Option<i64>,
     partitions: Vec<TransactionPartition>,
+    /// The number of further partitions, which `truncate` has left out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    omitted_partitions: Option<usize>,
     /// The principal, if this is an open half message.
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<String>,
@@ -62,7 +66,7 @@ struct TransactionPartition {
     get,
     path = "/api/v1/transactions",
     tag = "transactions",
-    params(TransactionsQuery),
+    params(TransactionsQuery, Truncation),
     responses(
         (status = 200, description = "Those that the caller may describe", body = TransactionList),
         (status = "default", description = "They cannot be listed", body = ApiError),
@@ -72,6 +76,7 @@ pub(super) async fn list_transactions(
     Extension(session): Extension<Session>,
     State(transactions): State<Arc<Transactions>>,
     Query(query): Query<TransactionsQuery>,
+    Query(truncation): Query<Truncation>,
 ) -> Result<Response, ApiError> {
     let states = query.state.iter().flat_map(|names| names.split(',')).map(parse_state);
     let query = ListQuery {
@@ -81,8 +86,13 @@ pub(super) async fn list_transactions(
     };
     let listing = transactions.list(&session, query).await?;
     let bytes = listing.transactions.iter().map(json_bytes).sum();
+    let summarize = move |described| {
+        let mut summary = TransactionSummary::from(described);
+        summary.omitted_partitions = truncation.apply(&mut summary.partitions);
+        summary
+    };
     reply::large_json(&session, reply::JSON, bytes, move || TransactionList {
-        transactions: listing.transactions.into_iter().map(Into::into).collect(),
+        transactions: listing.transactions.into_iter().map(summarize).collect(),
         total: listing.total,
     })
     .await
@@ -157,6 +167,7 @@ impl From<Described> for TransactionSummary {
             start_timestamp: (description.start != Timestamp::NONE)
                 .then_some(description.start.get()),
             partitions: partitions.collect(),
+            omitted_partitions: None,
             owner,
         }
     }

@@ -42,7 +42,8 @@ pub struct Matcher {
 #[derive(Clone, Copy, Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct Truncation {
-    /// Lists at most this many topics of a group, and partitions of a member.
+    /// Lists at most this many topics of a group, and partitions of a member, a reset or a
+    /// transaction.
     truncate: Option<usize>,
 }
 

@@ -5,7 +5,7 @@ import { queryString } from "../lib/location.js";
 import { path, request } from "./http.js";
 
 /** A group can consume thousands of topics. A list names this many, and its own page more. */
-export const TRUNCATE = { list: 3, details: 50 };
+export const TRUNCATE = { list: 3, details: 50, reset: 1000 };
 
 /**
  * @typedef {object} GroupSummary
@@ -64,7 +64,10 @@ export const TRUNCATE = { list: 3, details: 50 };
  *   end_offset: Int64, warning: string | null }} PartitionReset
  */
 
-/** @typedef {(reset: Reset) => Promise<{ partitions: PartitionReset[] }>} ResetOffsets */
+/**
+ * @typedef {(reset: Reset) =>
+ *   Promise<{ partitions: PartitionReset[], omitted_partitions?: number }>} ResetOffsets
+ */
 
 /**
  * @param {Page & { topic?: string }} query
@@ -104,7 +107,8 @@ export async function deleteOffsets(id, topic) {
  * @returns {ResetOffsets}
  */
 export function groupReset(id) {
-  return (body) => request("POST", `/api/v1/groups/-/reset-offsets${idQuery(id)}`, { body });
+  const query = `${idQuery(id)}&truncate=${TRUNCATE.reset}`;
+  return (body) => request("POST", `/api/v1/groups/-/reset-offsets${query}`, { body });
 }
 
 /**

@@ -78,7 +78,8 @@ export async function deleteQueue(group) {
  * @returns {ResetOffsets}
  */
 export function queueReset(group) {
-  return (body) => request("POST", path`/api/v1/queues/${group}/reset-offsets`, { body });
+  const query = { truncate: TRUNCATE.reset };
+  return (body) => request("POST", path`/api/v1/queues/${group}/reset-offsets`, { query, body });
 }
 
 /**

@@ -67,11 +67,12 @@ export function getVersion(subject, version, signal) {
 /**
  * @param {string} id
  * @param {string | null} subject finds the context of the id
+ * @param {number} limit
  * @param {AbortSignal} signal
  * @returns {Promise<{ subject: string, version: number }[]>}
  */
-export function versionsWithId(id, subject, signal) {
-  return request("GET", path`/schemas/ids/${id}/versions`, { query: { subject }, signal });
+export function versionsWithId(id, subject, limit, signal) {
+  return request("GET", path`/schemas/ids/${id}/versions`, { query: { subject, limit }, signal });
 }
 
 /**

@@ -10,6 +10,7 @@ import { path, request } from "./http.js";
  * @property {number} timeout_ms
  * @property {number | null} start_timestamp
  * @property {TopicPartition[]} partitions
+ * @property {number} [omitted_partitions]
  * @property {string} [owner] the principal of an open half message
  */
 
@@ -19,7 +20,7 @@ import { path, request } from "./http.js";
  * @returns {Promise<{ transactions: Transaction[], total: number }>}
  */
 export function listTransactions(signal) {
-  return request("GET", "/api/v1/transactions", { query: { limit: 1000 }, signal });
+  return request("GET", "/api/v1/transactions", { query: { limit: 1000, truncate: 8 }, signal });
 }
 
 /** @param {string} id */

@@ -7,7 +7,7 @@ import { h } from "../lib/dom.js";
 import { duration, integer, words } from "../lib/format.js";
 import { confirm, openForm } from "../ui/dialog.js";
 import { Live } from "../ui/live.js";
-import { badge, button, code, empty, header, notice } from "../ui/parts.js";
+import { badge, button, code, empty, header, muted, notice } from "../ui/parts.js";
 import { actionColumn, numberColumn, Table, textColumn } from "../ui/table.js";
 import { partitionList } from "./groups/parts.js";
 import { broker } from "./overview/status.js";
@@ -35,7 +35,14 @@ const COLUMNS = [
   textColumn("State", (it) => it.state, {
     format: (state) => badge(...(STATES[state] ?? [words(state), "warning"])),
   }),
-  { title: "Partitions", cell: (it) => partitionList(it.partitions), class: "optional" },
+  {
+    title: "Partitions",
+    cell: ({ partitions, omitted_partitions: omitted }) => [
+      partitionList(partitions),
+      omitted !== undefined && muted(`and ${integer(omitted)} more`),
+    ],
+    class: "optional",
+  },
   {
     title: "Producer",
     cell: (it) => `${it.producer_id}, epoch ${it.producer_epoch}`,

@@ -7,7 +7,7 @@ import { h } from "../../lib/dom.js";
 import { count, integer } from "../../lib/format.js";
 import { openForm } from "../../ui/dialog.js";
 import { field, input, integerInput, row, select, shownFor, timeInput } from "../../ui/form.js";
-import { muted } from "../../ui/parts.js";
+import { muted, notice } from "../../ui/parts.js";
 import { preview } from "../../ui/preview.js";
 import { numberColumn, Table } from "../../ui/table.js";
 import { partitionKey, topicChoice } from "./parts.js";
@@ -70,13 +70,18 @@ export function openReset(reset, group, done) {
     submit: "Reset",
     danger: true,
     wide: true,
-    action: () => send(false).then((it) => `Reset ${count(it.partitions.length, "partition")}`),
+    async action() {
+      const { partitions, omitted_partitions: omitted = 0 } = await send(false);
+      return `Reset ${count(partitions.length + omitted, "partition")}`;
+    },
     done,
   });
   preview(dialog, async () => {
     const options = { label: "Preview", columns: COLUMNS, key: partitionKey, pageRows: 8 };
     const table = new Table({ ...options, empty: h("p", { class: "empty" }, "Nothing to reset.") });
-    return table.setRows((await send(true)).partitions).element;
+    const { partitions, omitted_partitions: omitted } = await send(true);
+    const more = `The reset also covers ${count(omitted ?? 0, "partition")} after these.`;
+    return [table.setRows(partitions).element, Boolean(omitted) && notice("info", more)];
   });
 }
 

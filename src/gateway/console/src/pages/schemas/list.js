@@ -6,10 +6,13 @@ import { deleteSubject, getSettings, listSubjects, versionsWithId } from "../../
 import { href } from "../../lib/location.js";
 import { confirm } from "../../ui/dialog.js";
 import { Live, SLOW_INTERVAL_MS } from "../../ui/live.js";
-import { badge, button, code, empty, header, link, section } from "../../ui/parts.js";
+import { badge, button, code, empty, header, link, notice, section } from "../../ui/parts.js";
 import { actionColumn, numberColumn, pagedTable, textColumn } from "../../ui/table.js";
 import { formatOf, openRegister, openSettings } from "./dialogs.js";
 import { subjectLink } from "./names.js";
+
+/** The most versions that the page of an id offers. All of them have the same schema. */
+const CHOICES_MAX = 100;
 
 /** @type {Column<SubjectSummary>[]} */
 const COLUMNS = [
@@ -100,9 +103,13 @@ function deletedSubjects(signal) {
  * @param {AbortSignal} signal
  */
 function schemaById(id, hint, signal) {
-  const live = new Live(signal, (signal) => versionsWithId(id, hint, signal));
+  const live = new Live(signal, (signal) => versionsWithId(id, hint, CHOICES_MAX + 1, signal));
   const content = live.whenLoaded((versions) => {
-    const choices = versions.map(({ subject, version }) => subjectLink(subject, version));
+    const choices = versions.map(({ subject, version }, index) =>
+      index < CHOICES_MAX
+        ? subjectLink(subject, version)
+        : notice("info", `Only the first ${CHOICES_MAX} versions with this id are listed.`),
+    );
     const [only] = versions;
     if (versions.length === 1 && only) {
       location.replace(href(["schemas", only.subject], { version: only.version }));
