@@ -15,6 +15,9 @@ use crate::record::Header;
 /// The cache is emptied when it has this many ids.
 const CACHED_MAX: usize = 1024;
 
+/// Our registry says this, with the code for an unknown subject, if it has lost records.
+const IN_DOUBT: &str = " is in doubt";
+
 pub(super) struct Schemas {
     /// An invalid address is an error only when a schema is needed.
     client: Result<RegistryClient, CommandError>,
@@ -68,7 +71,10 @@ impl Schemas {
     /// Fails if consumers would take the id for another schema, which another context has.
     pub(super) async fn latest(&self, subject: &str) -> Result<Option<SchemaId>, CommandError> {
         let found = self.fetch(&format!("/subjects/{}/versions/latest", escape(subject))).await?;
-        let latest = found.unwrap_or_default();
+        let latest = match found {
+            Err(cause) if cause.contains(IN_DOUBT) => return Err(CommandError::Failed(cause)),
+            found => found.unwrap_or_default(),
+        };
         let Some(id) = latest["id"].as_i64().and_then(|id| id.try_into().ok()) else {
             return Ok(None);
         };
@@ -130,11 +136,13 @@ impl Schemas {
                 references.push(Reference { name, text: text.into() });
                 continue;
             };
-            let subject = escape(&subject_in_context_of(&schema, next));
+            let subject = escape(&self.subject_in_context_of(&schema, next));
             let next_name = name_of(next);
             let version = next["version"].as_i64().unwrap_or(-1);
             match self
-                .fetch(&format!("/subjects/{subject}/versions/{version}?deleted=true"))
+                .fetch(&format!(
+                    "/subjects/{subject}/versions/{version}?deleted=true&ignoreAlias=true"
+                ))
                 .await?
             {
                 Ok(found) => path.extend([(name, schema), (next_name, found)]),
@@ -171,9 +179,21 @@ impl Schemas {
         self.fetch_id(first, &format!("subject={}", escape(&format!(":{context}:")))).await
     }
 
+    fn subject_in_context_of(&self, schema: &Value, reference: &Value) -> String {
+        let subject = reference["subject"].as_str().unwrap_or_default();
+        match context_of(schema).or(self.has_context().then_some(".")) {
+            Some(context) if !subject.starts_with(":.") => format!(":{context}:{subject}"),
+            _ => subject.to_owned(),
+        }
+    }
+
+    fn has_context(&self) -> bool {
+        self.client.as_ref().is_ok_and(|client| client.has_context)
+    }
+
     /// With the URL of a context, a subject could only keep the id from being found.
     fn query_of(&self, wanted: &Wanted) -> String {
-        if self.client.as_ref().is_ok_and(|client| client.has_context) {
+        if self.has_context() {
             return String::new();
         }
         let mut parameters = vec![format!("subject={}", escape(&wanted.subject))];
@@ -215,14 +235,6 @@ fn context_of(schema: &Value) -> Option<&str> {
 fn means_the_same(one: &Value, other: &Value) -> bool {
     let has_references = one["references"].as_array().is_some_and(|all| !all.is_empty());
     one["guid"] == other["guid"] && (context_of(one) == context_of(other) || !has_references)
-}
-
-fn subject_in_context_of(schema: &Value, reference: &Value) -> String {
-    let subject = reference["subject"].as_str().unwrap_or_default();
-    match context_of(schema) {
-        Some(context) if !subject.starts_with(":.") => format!(":{context}:{subject}"),
-        _ => subject.to_owned(),
-    }
 }
 
 fn parse(schema_type: &str, text: &str, references: &[Reference]) -> Result<Schema, String> {

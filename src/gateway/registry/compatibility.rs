@@ -10,7 +10,7 @@ use super::errors;
 use super::store::contract::Contract;
 use super::store::model::SchemaVersion;
 use super::store::settings::{CompatibilityLevel, Config};
-use super::store::{ParseError, Registry};
+use super::store::{ParseError, Registry, TextError};
 
 /// The most of an earlier schema that a message quotes, as in Confluent's registry.
 const QUOTED_BYTES_MAX: usize = 10 * 1024;
@@ -114,6 +114,7 @@ fn incompatibilities(new: &Schema, old: &Schema, level: CompatibilityLevel) -> V
 fn incomparable(old: &SchemaVersion, cause: ParseError) -> ApiError {
     let message = format!("cannot compare with version {}: {cause}", old.version);
     match cause {
+        ParseError::Text(TextError::Unusable(_)) => errors::invalid_schema(message),
         ParseError::Text(_) => ApiError::new(503, message),
         _ => errors::invalid_schema(message),
     }

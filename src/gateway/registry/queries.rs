@@ -220,13 +220,11 @@ impl<'a> View<'a> {
         self.state.versions_with_id(context, id).filter(move |version| self.may_read(version))
     }
 
-    /// The ids of the live schemas that refer to `target`.
-    pub(super) fn referrers(self, target: &SchemaVersion) -> Vec<i32> {
-        let live = self
-            .state
-            .referrers(target)
-            .filter(|version| !version.is_deleted && self.may_read(version));
-        let mut ids: Vec<_> = live.map(|version| version.id).collect();
+    /// The ids of the schemas that refer to `target`.
+    pub(super) fn referrers(self, target: &SchemaVersion, deleted: Deleted) -> Vec<i32> {
+        let referrers = self.state.referrers(target);
+        let listed = referrers.filter(|version| deleted.admits(version) && self.may_read(version));
+        let mut ids: Vec<_> = listed.map(|version| version.id).collect();
         ids.dedup();
         ids
     }

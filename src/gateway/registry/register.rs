@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use highwater_broker::session::Session;
 use highwater_gateway_service::error::ApiError;
+use highwater_log::Guid;
 use highwater_observe::warn;
 use highwater_types::Offset;
 
@@ -26,6 +27,8 @@ const CONTEXTS_MAX: usize = 1_000;
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Wanted {
     pub(super) id: Option<i32>,
+    /// That which an imported schema has had. Records may name it.
+    pub(super) guid: Option<Guid>,
     pub(super) version: WantedVersion,
     /// A new version must have an id that no other context has, so that it hides none of theirs.
     pub(super) has_distinct_id: bool,
@@ -168,7 +171,15 @@ impl Registry {
         self.state().check_undamaged()?;
         let version = assign_version(&self.state(), subject, wanted)?;
         let contract = new_contract(&self.state(), candidate, wanted, version)?;
-        let new = candidate.definition.respelled(parsed, candidate.spelling, to_stored(&contract)?);
+        let mut new =
+            candidate.definition.respelled(parsed, candidate.spelling, to_stored(&contract)?);
+        // Another registry may print the text differently, and keep empty parts of the contract.
+        if let Some(guid) = wanted.guid.filter(|guid| *guid != new.guid)
+            && guid == candidate.definition.guid_with(&candidate.contract)
+        {
+            new.guid = guid;
+            new.has_stored_guid = true;
+        }
         self.check_cost_of_new(&candidate.definition)?;
         self.check_capacity(new.resident_bytes())?;
         let id = match wanted.id {

@@ -62,7 +62,8 @@ impl<'a> View<'a> {
             let target = self.session.schedule_target(topic, route.target.as_deref())?;
             Some(format!("{target}-{part}"))
         });
-        in_target.map_or(Ok(()), |subject| self.check_lookup(&subject, None, version))
+        // Confluent's deserializers send no origin.
+        self.check_lookup(in_target.as_deref().unwrap_or(subject), None, version)
     }
 
     fn check_lookup(

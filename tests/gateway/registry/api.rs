@@ -354,3 +354,20 @@ fn concurrent_registrations_agree_on_the_ids() {
     assert_eq!(ids, BTreeSet::from([(1..=10).collect()]));
     assert_eq!(column(&client.get("/schemas").ok(), "version"), json!(vec![1; 10]));
 }
+
+#[test]
+fn soft_deleted_versions_and_referrers_are_listed_on_request() {
+    let (_broker, client) = start(&[]);
+    id_of(&client, "inner", &avro(json!({ "type": "record", "name": "Inner", "fields": [] })));
+    let references = json!([{ "name": "Inner", "subject": "inner", "version": 1 }]);
+    let outer = json!({ "schema": r#"["null","Inner"]"#, "references": references });
+    let id = id_of(&client, "outer", &outer);
+    remove(&client, "/subjects/outer").ok();
+    assert_eq!(client.get("/subjects/inner/versions/1/referencedby").ok(), json!([]));
+    assert_eq!(
+        client.get("/subjects/inner/versions/1/referencedby?deleted=true").ok(),
+        json!([id])
+    );
+    id_of(&client, "outer", &fixed(2));
+    assert_eq!(client.get("/subjects/outer/versions?deletedAsNegative=true").ok(), json!([-1, 2]));
+}

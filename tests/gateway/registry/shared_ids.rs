@@ -79,10 +79,20 @@ fn the_topic_that_a_record_was_serialized_for_selects_its_context() {
         create_topic(&broker, &format!("{topic} {options}"));
         let header =
             |(key, value)| json!({ "key": key, "value": { "encoding": "text", "data": value } });
-        let value = json!({ "encoding": "readable", "schema_id": 1, "data": { "right": 1 } });
-        let record =
-            json!({ "value": value, "headers": Value::from_iter(headers.into_iter().map(header)) });
-        client.post(&format!("/api/v1/topics/{topic}/records"), "application/json", &record).ok();
+        let headers = Value::from_iter(headers.into_iter().map(header));
+        let produce = |value: Value| {
+            let record = json!({ "value": value, "headers": headers });
+            client.post(&format!("/api/v1/topics/{topic}/records"), "application/json", &record)
+        };
+        let produced =
+            produce(json!({ "encoding": "readable", "schema_id": 1, "data": { "right": 1 } }));
+        if topic == "letters" {
+            // Only its header selects the context, and Confluent's deserializers ignore that.
+            assert_eq!(produced.error(), (422, 42205));
+            produce(json!({ "encoding": "base64", "data": base64(b"\0\0\0\0\x01\x02") })).ok();
+        } else {
+            produced.ok();
+        }
         assert_eq!(read(&broker, &client, topic)[0]["data"], json!({ "right": 1 }), "{topic}");
         let found = client
             .get(&format!("/api/v1/topics/{topic}/search?format=readable&where=right%3D1"))
@@ -188,6 +198,43 @@ fn equal_texts_with_references_are_other_schemas_in_two_contexts() {
     let words = words(&broker, "produce hidden --readable");
     let words = Vec::from_iter(words.iter().map(String::as_str));
     assert!(run_failing_on(&words, &format!("{data}\n")).contains("another context"));
+}
+
+#[test]
+fn the_commands_resolve_references_as_the_registry_does() {
+    let (broker, client) = start(&[]);
+    let referring = |name, inner, subject| {
+        let fields = json!([{ "name": "r", "type": inner }]);
+        let schema = avro(json!({ "type": "record", "name": name, "fields": fields }));
+        with(schema, "references", json!([{ "name": inner, "subject": subject, "version": 1 }]))
+    };
+    for (subject, field) in [("r", "right"), (":.lab:r", "wrong"), ("renamed", "wrong")] {
+        id_of(&client, subject, &record_with(field));
+    }
+    id_of(&client, "middle", &referring("Middle", "R", "r"));
+    id_of(&client, ":.lab:t-value", &referring("Outer", "Middle", ":.:middle"));
+    put(&client, "/config/r", json!({ "alias": "renamed" })).ok();
+    let middle = client.get("/contexts/.lab/subjects/:.:middle/versions/1").ok();
+    assert_eq!(middle["references"][0]["subject"], ":.:r");
+    let line = "{\"r\":{\"r\":{\"right\":1}}}\n";
+    for context in ["", "/contexts/.lab"] {
+        let url = format!("--registry=http://{}{context}", broker.gateway_address().unwrap());
+        run_command(&["produce", "t", "--readable", "-b", broker.bootstrap_servers(), &url], line);
+    }
+    let values = Value::from(read(&broker, &client, "t"));
+    let data: Value = line.parse().unwrap();
+    assert_eq!(column(&values, "data"), json!([data, data]));
+}
+
+#[test]
+fn produce_does_not_take_a_subject_in_doubt_for_one_that_does_not_exist() {
+    let (broker, client) = start(&[]);
+    id_of(&client, "other-value", &record_with("victim"));
+    id_of(&client, ":.lab:t-value", &record_with("n"));
+    lose(&broker, &client, "victim");
+    let words = words(&broker, "produce t --readable");
+    let error = run_failing_on(&Vec::from_iter(words.iter().map(String::as_str)), "{\"n\":1}\n");
+    assert!(error.contains("records of _schemas are lost"), "{error}");
 }
 
 #[test]

@@ -233,7 +233,7 @@ fn unusable_records_are_skipped_and_their_ids_are_not_assigned() {
         schema("cycle", json!({ "id": 2, "schema": "\"n\"", "references": cycle })),
     ];
     append(&client, &lines.concat());
-    assert_eq!(client.get("/subjects").ok(), json!(["cycle", "first"]));
+    assert_eq!(client.get("/subjects").ok(), json!([":.staging:s", "cycle", "first", "xml"]));
     assert_eq!(register(&client, "cycle", &fixed(2)).error(), (422, 42201));
     // The record without an id may have replaced one with the highest id of any context.
     assert_eq!(id_of(&client, "next", &fixed(2)), 32);
@@ -345,4 +345,53 @@ fn parsed_schemas_leave_memory_for_requests() {
 fn messages(count: usize) -> Value {
     let text: String = (0..count).map(|n| format!("message M{n} {{}}")).collect();
     json!({ "schemaType": "PROTOBUF", "schema": format!("syntax = 'proto3'; {text}") })
+}
+
+#[test]
+fn a_schema_of_an_unknown_type_keeps_its_place_and_gives_errors() {
+    let (broker, client) = start_with_topic(&[]);
+    id_of(&client, "orders-value", &fixed(1));
+    let thrift = |subject, version, id| {
+        let key = json!({ "keytype": "SCHEMA", "subject": subject, "version": version });
+        format!("{key}\t{}\n", json!({ "id": id, "schemaType": "THRIFT", "schema": "struct S {}" }))
+    };
+    append(&client, &(thrift(":.lab:t-value", 1, 1) + &thrift("orders-value", 2, 2)));
+    for path in ["/schemas/ids/1?subject=t-value", "/subjects/orders-value/versions/latest"] {
+        assert_eq!(client.get(path).error(), (422, 42205), "{path}");
+    }
+    let next = with(fixed(1), "metadata", json!({ "properties": { "next": "1" } }));
+    assert_eq!(register(&client, "orders-value", &next).error().0, 422);
+    assert_eq!(client.get("/schemas").ok().as_array().unwrap().len(), 1);
+    put(&client, "/config/orders-value", json!({ "compatibility": "NONE" })).ok();
+    let added = register(&client, "orders-value", &next).ok();
+    assert_eq!((&added["version"], &added["id"]), (&json!(3), &json!(3)));
+    remove(&client, "/subjects/orders-value/versions/2").ok();
+    broker.restart().unwrap();
+    assert_eq!(client.get("/subjects/orders-value/versions").ok(), json!([1, 3]));
+}
+
+#[test]
+fn an_import_keeps_the_guid_that_another_spelling_has_had() {
+    let (_source, exporter) = start_with_topic(&[]);
+    let (broker, importer) = start(&[]);
+    put(&importer, "/mode", json!({ "mode": "IMPORT" })).ok();
+    let reserved = "syntax = \"proto3\";\n\nmessage A {\n  reserved 2, 3;\n}\n";
+    let values = [
+        json!({ "id": 1, "schemaType": "PROTOBUF", "schema": reserved }),
+        json!({ "id": 2, "schema": "\"int\"", "metadata": {} }),
+    ];
+    for (id, value) in (1..).zip(values) {
+        let key = json!({ "keytype": "SCHEMA", "subject": format!("s{id}"), "version": 1 });
+        append(&exporter, &format!("{key}\t{value}\n"));
+        let exported = exporter.get(&format!("/subjects/s{id}/versions/1")).ok();
+        register(&importer, &format!("s{id}"), &exported).ok();
+        let edited =
+            with(with(exported.clone(), "id", 10 + id), "metadata", json!({ "sensitive": ["x"] }));
+        assert_ne!(
+            register(&importer, &format!("edited{id}"), &edited).ok()["guid"],
+            exported["guid"]
+        );
+        broker.restart().unwrap();
+        assert_eq!(importer.get(&format!("/schemas/ids/{id}")).ok()["guid"], exported["guid"]);
+    }
 }

@@ -41,7 +41,8 @@ struct Chunk {
     _memory: Arc<Option<ResponsePermit>>,
 }
 
-/// A version that is deleted permanently before its turn may be left out.
+/// A version that is deleted permanently before its turn may be left out. One whose record was
+/// skipped always is.
 pub(super) async fn reply(
     registry: Arc<Registry>,
     session: &Session,
@@ -82,7 +83,7 @@ impl Listing {
             && let Some(version) = self.versions.next()
         {
             let text = match self.registry.listed_text(&version.definition).await {
-                Err(TextError::Deleted) => continue,
+                Err(TextError::Deleted | TextError::Unusable(_)) => continue,
                 text => text?,
             };
             bytes += item_bytes(&version, &self.aliases);

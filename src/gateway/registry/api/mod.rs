@@ -1,6 +1,7 @@
 //! The REST API of Confluent's schema registry, as of its release 8.3. Where the error codes of
 //! 7.9 differ, it has those.
 
+mod associations;
 mod compatibility;
 mod config;
 mod config_update;
@@ -20,7 +21,7 @@ use axum::extract::Request;
 use axum::http::{HeaderValue, header};
 use axum::middleware::{Next, from_fn};
 use axum::response::Response;
-use axum::routing::any;
+use axum::routing::{any, get};
 use highwater_broker::session::Session;
 use highwater_gateway_service::http::extract::{self, negotiate};
 use highwater_gateway_service::http::{Routes, reply};
@@ -67,6 +68,7 @@ fn routes_of_context() -> OpenApiRouter<Arc<Registry>> {
         .merge(config::routes())
         .merge(mode::routes())
         .route("/subjects/{subject}/versions/{version}/tags", refuse_tags)
+        .route("/associations/resources/{namespace}/{name}", get(associations::refuse_associations))
 }
 
 /// Gives every response, including errors, the type that the client accepts.

@@ -56,6 +56,11 @@ impl IdPath {
 }
 
 impl SubjectPath {
+    /// Returns `None` outside of `/contexts`.
+    pub(super) fn context(&self) -> Result<Option<String>, ApiError> {
+        self.context.as_deref().map(parse_context).transpose()
+    }
+
     /// The owner of a config or a mode: the subject, or without one the context.
     pub(super) fn scope(&self) -> Result<String, ApiError> {
         scope(self.context.as_deref(), self.subject.as_deref())

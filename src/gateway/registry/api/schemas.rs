@@ -40,6 +40,8 @@ pub(super) struct ListQuery {
     /// Also list the aliases of each subject.
     #[param(value_type = Option<bool>)]
     aliases: Option<Flag>,
+    #[param(ignore)]
+    resource_type: Option<String>,
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -102,6 +104,9 @@ pub(super) async fn list_schemas(
     Query(query): Query<ListQuery>,
     Query(page): Query<PageQuery>,
 ) -> Result<Response, ApiError> {
+    if query.resource_type.as_ref().is_some_and(|name| !name.is_empty()) {
+        return Err(errors::unsupported("associations"));
+    }
     let prefix = selection.prefix.prefix(&path)?;
     let deleted = selection.deleted.filter();
     let found = registry.scan(&session, move |view| {

@@ -9,6 +9,7 @@ use highwater_gateway_schema::{Format, SCHEMA_BYTES_MAX, Schema};
 use highwater_gateway_service::compute;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::{quoted, reply};
+use highwater_log::Guid;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
@@ -43,6 +44,8 @@ pub(super) struct SchemaRequest {
     /// Only in the mode `IMPORT`.
     #[serde(default, deserialize_with = "quoted::optional_integer")]
     id: Option<i32>,
+    /// With `id`: the schema keeps this GUID if it follows from the request as it is written.
+    guid: Option<String>,
     /// Outside of the mode `IMPORT`, it must be the next version, or -1 for the latest. It is then
     /// stored as the property `confluent:version`.
     #[serde(default, deserialize_with = "quoted::optional_integer")]
@@ -189,10 +192,9 @@ impl SchemaRequest {
             Some(-1) => WantedVersion::Latest,
             _ => WantedVersion::Any,
         };
-        Ok((
-            submission,
-            Wanted { id: self.id.filter(|id| *id >= 0), version, has_distinct_id: false },
-        ))
+        let id = self.id.filter(|id| *id >= 0);
+        let guid = self.guid.as_deref().filter(|_| id.is_some()).and_then(Guid::parse);
+        Ok((submission, Wanted { id, guid, version, has_distinct_id: false }))
     }
 }
 

@@ -33,6 +33,24 @@ pub(super) struct DeleteQuery {
     permanent: Option<Flag>,
 }
 
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct VersionsQuery {
+    /// Include the soft-deleted versions, as negative numbers.
+    #[param(value_type = Option<bool>)]
+    deleted_as_negative: Option<Flag>,
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct AliasQuery {
+    /// Use the subject itself even if it is an alias, as a reference does.
+    #[param(value_type = Option<bool>)]
+    ignore_alias: Option<Flag>,
+}
+
 /// The lookup's parameters that are not about the schema in the request.
 #[derive(Debug, Deserialize)]
 pub(super) struct LookupQuery {
@@ -194,7 +212,7 @@ pub(super) async fn delete_subject(
     get,
     path = "/subjects/{subject}/versions",
     tag = "registry",
-    params(("subject" = String, Path), DeletedQuery, PageQuery),
+    params(("subject" = String, Path), DeletedQuery, VersionsQuery, PageQuery),
     responses(
         (status = 200, description = "In ascending order", body = Vec<i32>, content_type = V1),
         (status = "default", description = "An error", body = ApiError, content_type = V1),
@@ -205,12 +223,21 @@ pub(super) async fn list_subject_versions(
     State(registry): State<Arc<Registry>>,
     Path(path): Path<SubjectPath>,
     Query(deleted): Query<DeletedQuery>,
+    Query(query): Query<VersionsQuery>,
     Query(page): Query<PageQuery>,
 ) -> Result<Response, ApiError> {
     let subject = path.subject(&registry, &session).await?;
-    let versions = registry.query(&session, |view| {
-        Ok(page.of(view.versions(&subject, deleted.filter())?.map(|version| version.version)))
-    });
+    let is_signed = is_set(query.deleted_as_negative);
+    let deleted = match deleted.filter() {
+        Deleted::Hidden if is_signed => Deleted::Included,
+        deleted => deleted,
+    };
+    let number = |stored: &SchemaVersion| match is_signed && stored.is_deleted {
+        true => -stored.version,
+        false => stored.version,
+    };
+    let versions =
+        registry.query(&session, |view| Ok(page.of(view.versions(&subject, deleted)?.map(number))));
     reply_with_numbers(&session, versions.await?).await
 }
 
@@ -251,6 +278,7 @@ pub(super) async fn register_schema(
         ("subject" = String, Path),
         ("version" = String, Path, description = "A number, or `latest` or -1"),
         DeletedQuery,
+        AliasQuery,
         FormatQuery,
     ),
     responses(
@@ -263,13 +291,22 @@ pub(super) async fn get_subject_version(
     State(registry): State<Arc<Registry>>,
     Path(path): Path<SubjectPath>,
     Query(deleted): Query<DeletedQuery>,
+    Query(alias): Query<AliasQuery>,
     Query(format): Query<FormatQuery>,
 ) -> Result<Response, ApiError> {
-    let found = find(&registry, &session, &path, deleted.filter()).await?;
     let scope = path.scope()?;
+    let found = if is_set(alias.ignore_alias) {
+        let version = path.version()?;
+        let find =
+            |view: View<'_>| view.version_in_namesakes(&scope, version, deleted.filter()).cloned();
+        registry.query(&session, find).await?
+    } else {
+        find(&registry, &session, &path, deleted.filter()).await?
+    };
     let definition = Arc::clone(&found.definition);
+    let named_context = path.context()?.unwrap_or_else(|| names::context_of(&scope).to_owned());
     let adjust = move |schema: &mut RegisteredSchema| {
-        schema.qualify_references(&definition.context, names::context_of(&scope));
+        schema.qualify_references(&definition.context, &named_context);
     };
     format.reply(&registry, &session, found, adjust).await
 }
@@ -310,6 +347,7 @@ pub(super) async fn get_subject_version_text(
     params(
         ("subject" = String, Path),
         ("version" = String, Path, description = "A number, or `latest` or -1"),
+        DeletedQuery,
         PageQuery,
     ),
     responses(
@@ -321,11 +359,12 @@ pub(super) async fn list_referrers(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
     Path(path): Path<SubjectPath>,
+    Query(deleted): Query<DeletedQuery>,
     Query(page): Query<PageQuery>,
 ) -> Result<Response, ApiError> {
     let found = find(&registry, &session, &path, Deleted::Included).await?;
-    let ids =
-        registry.scan(&session, move |view| page.of(view.referrers(&found).into_iter())).await?;
+    let list = move |view: View<'_>| page.of(view.referrers(&found, deleted.filter()).into_iter());
+    let ids = registry.scan(&session, list).await?;
     reply_with_numbers(&session, ids).await
 }
 

@@ -8,7 +8,7 @@ use highwater_log::Guid;
 use md5::{Digest as _, Md5};
 use serde::Serialize;
 
-use super::contract::{Metadata, Rule, RuleSet, StoredContract};
+use super::contract::{Contract, Metadata, Rule, RuleSet, StoredContract};
 use super::model::SchemaReference;
 
 /// Precedes a part of the contract, and marks a disabled rule.
@@ -19,27 +19,36 @@ pub(super) fn derive(
     references: &[SchemaReference],
     contract: &StoredContract,
 ) -> Guid {
-    let mut hash = Hash(Md5::new());
-    hash.text(text);
-    for SchemaReference { name, subject, version } in references {
-        hash.text(name);
-        hash.text(subject);
-        hash.0.update(version.to_be_bytes());
+    if let Ok(contract) = contract.parse() {
+        return derive_with(text, references, &contract);
     }
-    match contract.parse() {
-        Ok(contract) => {
-            contract.metadata.iter().for_each(|metadata| hash.metadata(metadata));
-            contract.rule_set.iter().for_each(|rules| hash.rule_set(rules));
-        }
-        // The GUID of another schema would be worse than one that no record has.
-        Err(_) => contract.texts().into_iter().for_each(|text| hash.text(text)),
-    }
+    // The GUID of another schema would be worse than one that no record has.
+    let mut hash = Hash::of_schema(text, references);
+    contract.texts().into_iter().for_each(|text| hash.text(text));
+    Guid(hash.0.finalize().into())
+}
+
+pub(super) fn derive_with(text: &str, references: &[SchemaReference], contract: &Contract) -> Guid {
+    let mut hash = Hash::of_schema(text, references);
+    contract.metadata.iter().for_each(|metadata| hash.metadata(metadata));
+    contract.rule_set.iter().for_each(|rules| hash.rule_set(rules));
     Guid(hash.0.finalize().into())
 }
 
 struct Hash(Md5);
 
 impl Hash {
+    fn of_schema(text: &str, references: &[SchemaReference]) -> Self {
+        let mut hash = Self(Md5::new());
+        hash.text(text);
+        for SchemaReference { name, subject, version } in references {
+            hash.text(name);
+            hash.text(subject);
+            hash.0.update(version.to_be_bytes());
+        }
+        hash
+    }
+
     fn metadata(&mut self, Metadata { tags, properties, sensitive }: &Metadata) {
         self.0.update(PRESENT);
         for path in in_java_order(tags.keys()) {

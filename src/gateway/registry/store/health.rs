@@ -194,6 +194,7 @@ impl Registry {
 
     pub(super) fn report_offline(&self, cause: &str) {
         self.session.health().set_offline(COMPONENT, cause);
+        self.session.health().note(COMPONENT, "it is full");
     }
 
     fn capacity_bytes(&self) -> usize {
@@ -215,7 +216,9 @@ impl Registry {
         let by_id = |version: &SchemaVersion| {
             ((version.definition.context.clone(), version.id), version.clone())
         };
-        let schemas: BTreeMap<_, _> = state.versions_in(ALL_CONTEXTS).map(by_id).collect();
+        let usable =
+            state.versions_in(ALL_CONTEXTS).filter(|version| !version.definition.is_unusable);
+        let schemas: BTreeMap<_, _> = usable.map(by_id).collect();
         drop(state);
         let unserved = schemas.values().filter_map(
             |SchemaVersion { subject, version, definition, .. }| {

@@ -40,6 +40,7 @@ pub(super) mod state;
 mod tests;
 mod text_cache;
 mod topic;
+mod unusable;
 mod writer;
 
 use std::sync::atomic::AtomicU64;
@@ -214,7 +215,8 @@ impl SchemaIds for ProducePath {
         let is_registered = match subject {
             Some(subject) => {
                 let target = state.settings.target_of(subject);
-                state.version_in_namesakes(target.as_deref().unwrap_or(subject), id).is_some()
+                let mut names = target.as_deref().into_iter().chain([subject]);
+                names.any(|name| state.version_in_namesakes(name, id).is_some())
             }
             None => state.versions_anywhere(id).next().is_some(),
         };

@@ -10,7 +10,7 @@ use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::contract::StoredContract;
+use super::contract::{Contract, StoredContract};
 use super::likeness::Spellings;
 use super::{guid, names};
 
@@ -28,8 +28,11 @@ pub(crate) struct Definition {
     /// Identifies all of the above except the context. It is stored, so its input must not change.
     pub(crate) digest: Digest,
     pub(crate) guid: Guid,
-    /// The record has the GUID, because that was derived before the metadata was encrypted.
+    /// The record has the GUID, because that was derived before the metadata was encrypted, or from
+    /// another spelling before an import.
     pub(crate) has_stored_guid: bool,
+    /// It stands in for a record that was skipped, and has no text.
+    pub(crate) is_unusable: bool,
     /// Set when the text is first compared.
     pub(super) spellings: OnceLock<Spellings>,
 }
@@ -83,6 +86,7 @@ impl Definition {
             digest: content_digest(format, text, &references, &contract),
             guid: guid::derive(text, &references, &contract),
             has_stored_guid: false,
+            is_unusable: false,
             references,
             contract,
             spellings: OnceLock::new(),
@@ -97,6 +101,11 @@ impl Definition {
     pub(crate) fn held_text(&self) -> &Arc<str> {
         let held = if let Text::Held(text) = &self.text { Some(text) } else { None };
         held.expect("the definitions of requests and records hold their text")
+    }
+
+    /// The GUID of the held text with `contract`, including the empty parts of that.
+    pub(crate) fn guid_with(&self, contract: &Contract) -> Guid {
+        guid::derive_with(self.held_text(), &self.references, contract)
     }
 
     /// Whether `text` is its text, which need not be read for that.

@@ -32,6 +32,11 @@ pub(crate) enum TextError {
     /// Its records were deleted, damaged, or replaced with ones that the registry cannot use.
     #[error("{TOPIC} no longer has a readable record of the schema with the id {0}")]
     Lost(i32),
+    #[error(
+        "{TOPIC} has the schema with the id {0} in a form that is not supported, such as that of \
+         another schema type; `highwater check` names the cause"
+    )]
+    Unusable(i32),
     #[error("cannot read a schema from {TOPIC}: {0}")]
     Read(ApiError),
 }
@@ -55,6 +60,7 @@ impl From<TextError> for ApiError {
     fn from(error: TextError) -> Self {
         match error {
             TextError::Deleted => errors::schema_not_found(),
+            TextError::Unusable(_) => errors::not_permitted(error),
             TextError::Lost(_) | TextError::Read(_) => ApiError::new(503, error),
         }
     }
@@ -118,6 +124,9 @@ impl Registry {
                 unapplied,
             }
         };
+        if definition.is_unusable {
+            return Err(TextError::Unusable(id));
+        }
         for offset in offsets {
             if let Some(text) = self.search(definition.digest, offset, Extent::Record).await? {
                 return Ok(text);

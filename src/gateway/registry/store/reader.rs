@@ -19,7 +19,7 @@ use tokio::sync::OwnedMutexGuard;
 
 use super::likeness::Spelling;
 use super::model::{Digest, SchemaVersion, digest_of};
-use super::record::{Record, UnreadableRecord, is_schema_key, salvage_id};
+use super::record::{Record, UnreadableRecord};
 use super::reload::{Checkpoint, RecordMark, Stale};
 use super::{Registry, TOPIC, TextError};
 
@@ -314,7 +314,8 @@ impl Registry {
     fn apply(&self, reader: &mut Reader, stored: &OwnedRecord) -> Result<(), NotApplied> {
         let key = stored.key.as_deref().unwrap_or_default();
         let value = stored.value.as_deref();
-        let mut record = Record::decode(key, value).inspect_err(|_| self.salvage(stored))?;
+        let mut record =
+            Record::decode(key, value).inspect_err(|_| self.state.write().salvage(stored))?;
         match &mut record {
             Record::Schema(version) => {
                 version.written_at = Some(stored.timestamp);
@@ -342,18 +343,6 @@ impl Registry {
         Ok(())
     }
 
-    /// Keeps the id of an unusable record from being assigned. One without an id is a loss, because
-    /// compaction removes the record that it replaces.
-    fn salvage(&self, stored: &OwnedRecord) {
-        let Some(value) = &stored.value else { return };
-        let key = stored.key.as_deref().unwrap_or_default();
-        if let Some((context, id)) = salvage_id(key, value) {
-            self.state.write().note_id(&context, id);
-        } else if is_schema_key(key) {
-            self.state.write().miss(stored.offset..stored.offset.plus(1));
-        }
-    }
-
     /// The first schema keeps an id. Releases of Confluent's registry spell one schema differently.
     fn check_id(&self, new: &SchemaVersion) -> Result<(), NotApplied> {
         let context = &new.definition.context;
@@ -363,8 +352,8 @@ impl Registry {
         };
         match self.blocking_text(&old) {
             Ok(text) => self.state.write().pin_text(context, new.id, text),
-            // Compaction has overtaken us. Whoever loads the topic now finds the id free.
-            Err(TextError::Deleted | TextError::Lost(_)) => {
+            // Compaction has overtaken us, or the record was skipped. So the id is free.
+            Err(TextError::Deleted | TextError::Lost(_) | TextError::Unusable(_)) => {
                 self.state.write().remove_id(context, new.id);
                 return Ok(());
             }

@@ -212,22 +212,6 @@ struct ConfirmationValue {
     imported: bool,
 }
 
-pub(super) fn is_schema_key(key: &[u8]) -> bool {
-    from_slice::<Key>(key).is_ok_and(|key| key.keytype == KeyType::Schema)
-}
-
-/// The context and the id in a record that cannot be used otherwise. The id must not be assigned
-/// again.
-pub(super) fn salvage_id(key: &[u8], value: &[u8]) -> Option<(String, i32)> {
-    #[derive(Deserialize)]
-    struct Id {
-        id: i32,
-    }
-    let subject = from_slice::<Key>(key).ok().and_then(|key| key.subject).unwrap_or_default();
-    let context = names::context_of(&names::normalize(&subject)).to_owned();
-    Some((context, from_slice::<Id>(value).ok()?.id))
-}
-
 impl SchemaVersion {
     /// The record that keeps its id from being assigned to another schema.
     pub(crate) fn reservation(&self) -> Record {

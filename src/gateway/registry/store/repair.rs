@@ -31,7 +31,7 @@ impl Registry {
             let is_own = |text: &&str| text.len() == stored.text_bytes() && stored.has_text(text);
             let Some(text) = texts.into_iter().find(is_own) else { continue };
             let is_text_lost = match self.blocking_text(&stored) {
-                Ok(_) | Err(TextError::Deleted) => false,
+                Ok(_) | Err(TextError::Deleted | TextError::Unusable(_)) => false,
                 Err(TextError::Lost(_)) => true,
                 Err(error @ TextError::Read(_)) => return Err(error),
             };

@@ -12,7 +12,7 @@ use highwater_types::Offset;
 use super::doubts::Confirmation;
 use super::ids::{ENTRY_BYTES, Ids};
 use super::losses::Losses;
-use super::model::{Definition, SchemaVersion};
+use super::model::{Definition, Digest, SchemaVersion};
 use super::names::{self, ALL_CONTEXTS, DEFAULT_CONTEXT};
 use super::record::Record;
 use super::settings::{Config, Settings};
@@ -48,6 +48,8 @@ pub(crate) struct State {
     cleared: BTreeSet<(Arc<str>, i32)>,
     /// Our spelling of a key, and another that is in the topic. Both need a tombstone.
     key_spellings: BTreeSet<(Vec<u8>, Vec<u8>)>,
+    /// The resource and the digest of the key of each association that was skipped.
+    associations: BTreeSet<(Box<str>, Digest)>,
     bytes: usize,
 }
 
@@ -246,6 +248,24 @@ impl State {
         } else if value.is_some() && self.key_spellings.insert(pair) {
             self.bytes += bytes;
         }
+    }
+
+    pub(super) fn note_association(
+        &mut self,
+        association: (Box<str>, Digest),
+        value: Option<&[u8]>,
+    ) {
+        let bytes = ENTRY_BYTES + association.0.len() + size_of::<Digest>();
+        if value.is_none() && self.associations.remove(&association) {
+            self.bytes -= bytes;
+        } else if value.is_some() && self.associations.insert(association) {
+            self.bytes += bytes;
+        }
+    }
+
+    pub(crate) fn has_association(&self, resource: &str) -> bool {
+        let mut following = self.associations.range((resource.into(), Digest::default())..);
+        following.next().is_some_and(|(name, _)| **name == *resource)
     }
 
     /// Notes lost offsets in the place of their records.

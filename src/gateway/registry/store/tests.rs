@@ -1,9 +1,18 @@
+use highwater_log::OwnedRecord;
+use highwater_types::{Offset, Timestamp};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use super::names::{ALL_CONTEXTS, DEFAULT_CONTEXT};
-use super::record::{Record, salvage_id};
+use super::record::Record;
 use super::state::State;
+
+fn apply(state: &mut State, stored: &OwnedRecord) {
+    match Record::decode(stored.key.as_deref().unwrap(), stored.value.as_deref()) {
+        Ok(record) => state.apply(record),
+        Err(_) => state.salvage(stored),
+    }
+}
 
 fn fixture(file: &str) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
     let text = match file {
@@ -76,7 +85,7 @@ proptest! {
     ) {
         let fixture = [fixture("confluent"), fixture("confluent-8")].concat();
         let mut state = State::default();
-        let mut applied = Vec::new();
+        let mut tombstones = Vec::new();
         for (index, changes) in steps {
             let (mut key, mut value) = fixture[index].clone();
             for (at, byte) in changes {
@@ -84,11 +93,16 @@ proptest! {
                 let at = at % bytes.len();
                 bytes[at] = byte.as_bytes()[0];
             }
-            let _ = value.as_deref().map(|value| salvage_id(&key, value));
-            if let Ok(record) = Record::decode(&key, value.as_deref()) {
-                state.apply(record);
-                applied.push(key);
-            }
+            let mut stored = OwnedRecord {
+                offset: Offset::ZERO,
+                timestamp: Timestamp::NONE,
+                key: Some(key),
+                value,
+                headers: Vec::new(),
+            };
+            apply(&mut state, &stored);
+            stored.value = None;
+            tombstones.push(stored);
         }
         for version in state.versions_in(ALL_CONTEXTS) {
             let ids = state.ids(&version.definition.context);
@@ -96,7 +110,7 @@ proptest! {
             prop_assert!(ids.of(&version.definition).any(|id| id == version.id));
             prop_assert!(version.id <= ids.max_id());
         }
-        applied.iter().for_each(|key| state.apply(Record::decode(key, None).unwrap()));
+        tombstones.iter().for_each(|tombstone| apply(&mut state, tombstone));
         for record in state.missing_reservations().collect::<Vec<_>>() {
             state.apply(Record::decode(&record.key(), None).unwrap());
         }
