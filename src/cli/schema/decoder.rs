@@ -99,6 +99,10 @@ impl RecordDecoder {
                 Some(Ok((rendered, _))) if format.serializer().is_some() => {
                     *stored = rendered.json.trim_matches('"').into();
                 }
+                // `produce` reads one record from each line.
+                Some(Ok((rendered, _))) if format == PayloadFormat::Readable => {
+                    *stored = rendered.json.replace(['\n', '\r'], " ").into();
+                }
                 Some(Ok((rendered, _))) => *stored = rendered.json.into(),
                 Some(Err(cause)) => self.note_failure(part, record, &cause),
                 None if format == PayloadFormat::Base64 => {

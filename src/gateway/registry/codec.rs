@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use highwater_broker::session::Session;
 use highwater_gateway_schema::payload::{Registered, Rendered};
-use highwater_gateway_schema::{Format, InvalidRecord, Notation};
+use highwater_gateway_schema::{Format, InvalidRecord, Style};
 use highwater_gateway_service::compute;
 use highwater_gateway_service::error::ApiError;
 use highwater_log::{Framed, Guid, OwnedHeader, RecordPart, Route, SchemaId};
@@ -264,7 +264,7 @@ impl Decoder {
         topic: &str,
         part: RecordPart,
         framed: Framed<'_>,
-        notation: Notation,
+        style: Style,
     ) -> Result<(Rendered, KnownSchema), DecodeError> {
         let SchemaVersion { id: schema_id, definition, .. } =
             self.find(framed, &part.subject_of(topic)).inspect_err(|_| {
@@ -281,7 +281,7 @@ impl Decoder {
             }
             other => invalid(other.to_string()),
         })?;
-        let rendered = self.registry.decode(|bytes_max| schema.render(framed, notation, bytes_max));
+        let rendered = self.registry.decode(|bytes_max| schema.render(framed, style, bytes_max));
         let mut rendered = rendered.map_err(|error| invalid(error.to_string()))?;
         rendered.schema_id = Some(schema_id);
         let context = Some(&*definition.context).filter(|context| *context != DEFAULT_CONTEXT);

@@ -2,6 +2,7 @@
 
 use highwater_gateway_registry::{DecodeError, Decoder, KnownSchema};
 use highwater_gateway_schema::payload::{Encoding, PayloadFormat, Rendered};
+use highwater_gateway_schema::{Labels, Style};
 use highwater_layouts::InternalTopic;
 use highwater_log::{Framed, RecordPart};
 use serde::Deserialize;
@@ -33,6 +34,7 @@ pub(super) struct Formats {
 #[derive(Clone)]
 pub(super) struct Renderer {
     pub(super) formats: Formats,
+    pub(super) labels: Labels,
     pub(super) decoder: Option<Decoder>,
 }
 
@@ -133,7 +135,8 @@ impl Renderer {
                 rendered.map(unregistered).map_err(|error| Failure::Other(error.to_string())),
             );
         };
-        match self.decoder.as_ref()?.decode(part.topic, part.part, framed, notation) {
+        let style = Style { notation, labels: self.labels };
+        match self.decoder.as_ref()?.decode(part.topic, part.part, framed, style) {
             Ok((rendered, schema)) => Some(Ok(Rendering { rendered, schema: Some(schema) })),
             Err(DecodeError::UnknownSchema(_) | DecodeError::MaybeLost(_))
                 if framed.may_be_accidental() =>

@@ -6,6 +6,7 @@ use std::time::Duration;
 use highwater_broker::session::Session;
 use highwater_env::{BytePermit, Pool};
 use highwater_gateway_registry::Registry;
+use highwater_gateway_schema::Labels;
 use highwater_gateway_schema::payload::{Payload, PayloadFormat};
 use highwater_gateway_service::read::Skipped;
 use highwater_log::{OwnedHeader, OwnedRecord, RecordPart};
@@ -80,7 +81,7 @@ impl View {
             if formats.use_schemas() { registry.decoder(session).await.ok() } else { None };
         Self {
             session: session.clone(),
-            renderer: Renderer { formats, decoder },
+            renderer: Renderer { formats, labels: Labels::Plain, decoder },
             bytes_max: query.bytes_max(),
             topic: topic.into(),
         }

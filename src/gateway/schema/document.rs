@@ -2,7 +2,7 @@
 //! both, and `serde_json::Value` keeps neither. serde_json still checks the syntax.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fmt::{self, Write};
 
 use serde::de::IgnoredAny;
@@ -60,6 +60,12 @@ pub(super) fn check(text: &str, size: &mut TreeSize) -> Result<(), InvalidJson> 
         }
     }
     Ok(())
+}
+
+/// Fails if an object repeats a name, because its meaning is then ambiguous.
+pub(super) fn check_unique_names(text: &str) -> Result<(), InvalidRecord> {
+    check(text, &mut TreeSize::default())?;
+    Tokens(text).skip_unique().map(drop)
 }
 
 /// Returns valid JSON in a form that has one notation for each number, and is no JSON itself.
@@ -218,6 +224,30 @@ impl<'a> Tokens<'a> {
             }
             Some(quoted) => Json::String(quoted[1..quoted.len() - 1].into()),
         }))
+    }
+
+    /// Skips the next value. Returns false at the end of the enclosing one.
+    fn skip_unique(&mut self) -> Result<bool, InvalidRecord> {
+        match self.next() {
+            None | Some("]" | "}") => return Ok(false),
+            Some("[") => {
+                let mut index = 0;
+                while self.skip_unique().map_err(|error| error.within(index))? {
+                    index += 1;
+                }
+            }
+            Some("{") => {
+                let mut names = HashSet::new();
+                while let Some(Json::String(name)) = self.value().map_err(InvalidJson::from)? {
+                    self.skip_unique().map_err(|error| error.within(&name))?;
+                    if let Some(name) = names.replace(name) {
+                        return Err(InvalidRecord::new("the field is repeated").within(name));
+                    }
+                }
+            }
+            Some(_) => {}
+        }
+        Ok(true)
     }
 
     /// A repeated key keeps its first position and its last value, as in Java's parsers.

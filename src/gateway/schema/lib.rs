@@ -39,7 +39,7 @@ pub use error::InvalidRecord;
 pub use error::InvalidSchema;
 pub use limits::{REFERENCES_MAX, SCHEMA_BYTES_MAX, TOTAL_BYTES_MAX};
 pub use logical::parse_instant;
-pub use notation::Notation;
+pub use notation::{LABEL_MARK, Labels, Notation, Style};
 pub use records::NotRendered;
 pub use source::Reference;
 use source::Texts;

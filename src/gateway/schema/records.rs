@@ -6,7 +6,7 @@ use super::error::InvalidRecord;
 use super::example::Example;
 use super::limits::TreeSize;
 use super::payload::{Encoding, Rendered};
-use super::{Model, Notation, Schema, avro, contain_panic, json, protobuf};
+use super::{Model, Notation, Schema, Style, avro, contain_panic, json, protobuf};
 
 /// Why [`Schema::render`] failed.
 #[derive(Debug)]
@@ -38,7 +38,8 @@ impl Schema {
 
     /// Converts the payload that follows the schema id to standard JSON.
     pub fn decode(&self, payload: &[u8]) -> Result<String, InvalidRecord> {
-        let rendered = self.render_payload(payload, Notation::Standard, &mut TreeSize::default());
+        let rendered =
+            self.render_payload(payload, Notation::Standard.into(), &mut TreeSize::default());
         rendered.map(|rendered| rendered.json)
     }
 
@@ -46,7 +47,7 @@ impl Schema {
     pub fn render(
         &self,
         framed: Framed<'_>,
-        notation: Notation,
+        style: impl Into<Style>,
         tree_bytes_max: usize,
     ) -> Result<Rendered, NotRendered> {
         let payload = match self.model {
@@ -54,27 +55,27 @@ impl Schema {
             Model::Avro(_) | Model::Json(_) => framed.payload().into(),
         };
         let mut size = TreeSize::within(tree_bytes_max);
-        let rendered = self.render_payload(&payload, notation, &mut size);
+        let rendered = self.render_payload(&payload, style.into(), &mut size);
         rendered.map_err(|cause| NotRendered { cause, needs_memory: size.exceeds_memory() })
     }
 
     pub(crate) fn render_payload(
         &self,
         payload: &[u8],
-        notation: Notation,
+        style: Style,
         size: &mut TreeSize,
     ) -> Result<Rendered, InvalidRecord> {
-        let encoding = match notation {
+        let encoding = match style.notation {
             Notation::Standard => Encoding::Schema,
             Notation::Readable => Encoding::Readable,
         };
         contain_panic(InvalidRecord::new, || {
             let json = match &self.model {
-                Model::Protobuf(model) if notation == Notation::Readable => {
+                Model::Protobuf(model) if style.notation == Notation::Readable => {
                     protobuf::render(model, payload, size)?
                 }
                 Model::Protobuf(model) => protobuf::decode(model, payload, size)?,
-                Model::Avro(model) => avro::decode(model, payload, notation)?,
+                Model::Avro(model) => avro::decode(model, payload, style)?,
                 Model::Json(_) => json::decode(payload)?,
             };
             Ok(Rendered::new(encoding, json))
@@ -88,7 +89,8 @@ impl Schema {
             Model::Protobuf(model) => protobuf::example(model, Example::new(now_ms)),
             Model::Json(model) => model.example(now_ms).map(String::into_bytes),
         })?;
-        let rendered = self.render_payload(&payload, Notation::Readable, &mut TreeSize::default());
+        let rendered =
+            self.render_payload(&payload, Notation::Readable.into(), &mut TreeSize::default());
         rendered.map(|rendered| rendered.json)
     }
 }

@@ -208,3 +208,32 @@ fn a_payload_is_not_produced_with_the_schema_that_has_its_id_in_another_context(
     run(&broker, "produce readings --json", &lines);
     assert_eq!(stored(&client, "readings")[1], stored(&client, "readings")[0]);
 }
+
+#[test]
+fn a_condition_may_name_the_label_of_a_union_or_leave_it_out() {
+    let (_broker, client) = crate::start(&[]);
+    let record = |name, field| json!({ "type": "record", "name": name, "fields": [{ "name": field, "type": "int" }] });
+    let status = json!({ "type": "enum", "name": "shop.Status", "symbols": ["NEW"] });
+    let fields = json!([
+        { "name": "status", "type": [status, "string"] },
+        { "name": "event", "type": [record("Created", "id"), record("Cancelled", "id")] },
+        { "name": "size", "type": record("Size", "bytes") },
+    ]);
+    id_of(&client, "t-value", &avro(json!({ "type": "record", "name": "R", "fields": fields })));
+    client.produce("t", json!([{ "value": base64([0, 0, 0, 0, 1, 0, 0, 2, 2, 4]) }])).ok();
+    for (query, expected) in [
+        ("where=status = NEW and event.id = 1 and event.Cancelled.id = 1", 1),
+        ("where=status != NEW", 0),
+        ("where=event.Created.id = 1", 0),
+        ("where=size = 2", 0),
+        ("path=$.event.Cancelled.id&equals=1", 1),
+        ("path=$.event.id", 0),
+        ("path=$.status&equals=%7B\"shop.Status\":\"NEW\"%7D", 1),
+        ("text=\"Cancelled\":", 1),
+        ("text=u0000", 0),
+    ] {
+        for view in ["format=readable", "decode=true"] {
+            assert_eq!(count(&client, "t", &format!("{view}&{query}")), expected, "{view} {query}");
+        }
+    }
+}

@@ -254,3 +254,15 @@ fn searching_needs_the_right_to_read() {
     produce_values(&pat, ["v"]);
     assert_eq!(offsets(&pat, ""), json!([0]));
 }
+
+#[test]
+fn readable_text_is_found_although_json_has_escaped_it() {
+    let (_broker, client) = start(&[]);
+    let values = [r#"{"name": "M\u00fcller"}"#, r#"["a\\", "say \"hi\""]"#, r#""M\u00f"#];
+    client
+        .produce("t", values.iter().map(|value| json!({ "value": base64(value) })).collect())
+        .ok();
+    for (text, expected) in [("M%C3%BCller", [0]), ("say+%22hi", [1])] {
+        assert_eq!(offsets(&client, &format!("format=readable&text={text}")), json!(expected));
+    }
+}

@@ -99,7 +99,8 @@ suite("values", { options, prepare }, (test) => {
   });
 
   test("are exported as JSON Lines that the command produces again", async (ui, broker) => {
-    await ui.visit(`topics/orders?start=oldest&${ADA}`);
+    // The page has the newest first.
+    await ui.visit(`topics/orders?${ADA}`);
     const lines = await exported(ui, "JSON Lines, which can be produced again");
     assert.match(lines, /"amount":1200\.50/);
     await broker.cliWith(lines, "produce", "copy", "--json");
@@ -168,6 +169,11 @@ it("marks the text in CSV that a spreadsheet would evaluate or convert", () => {
     "1e5",
     "TRUE",
     "MAR1",
+    "MARCH1",
+    "SEPT2",
+    "1 July",
+    "#N/A",
+    "1".repeat(41),
   ]) {
     assert.ok(csvLine([text]).startsWith(`"'`), text);
   }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use highwater_broker::session::Session;
 use highwater_gateway_registry::{DecodeError, Registry};
+use highwater_gateway_schema::Labels;
 use highwater_gateway_service::compute;
 use highwater_gateway_service::cursor::Selection;
 use highwater_gateway_service::error::ApiError;
@@ -88,7 +89,7 @@ impl Browser {
                 true => Some(self.registry.decoder(session).await?),
                 false => None,
             };
-            Some(to_json(Renderer { formats, decoder }, topic))
+            Some(to_json(Renderer { formats, labels: Labels::Marked, decoder }, topic))
         } else {
             None
         };

@@ -4,18 +4,18 @@ use std::collections::HashMap;
 
 use serde::Serialize;
 
-use super::super::Notation;
 use super::super::error::InvalidRecord;
 use super::super::limits::{Output, descend};
 use super::super::scalar::{show_base64, show_float};
 use super::super::varint::{read_bytes, read_int, read_size, read_slice, read_zigzag, write_bytes};
+use super::super::{LABEL_MARK, Labels, Notation, Style};
 use super::branch::Union;
 use super::model::{Field, Model, Table, Type, TypeId};
 
 pub(crate) fn decode(
     model: &Model,
     payload: &[u8],
-    notation: Notation,
+    Style { notation, labels }: Style,
 ) -> Result<String, InvalidRecord> {
     let output = Output::for_payload(payload);
     let mut input = payload;
@@ -25,7 +25,8 @@ pub(crate) fn decode(
         write_bytes(payload, &mut with_length);
         input = &with_length;
     }
-    let mut decoder = Decoder { model, notation, input, output, plain_records: HashMap::new() };
+    let mut decoder =
+        Decoder { model, notation, labels, input, output, plain_records: HashMap::new() };
     decoder.value(model.root, 0)?;
     match decoder.input.len() {
         0 => Ok(decoder.output.finish()),
@@ -36,6 +37,7 @@ pub(crate) fn decode(
 struct Decoder<'a> {
     model: &'a Model,
     notation: Notation,
+    labels: Labels,
     input: &'a [u8],
     output: Output,
     /// Whether a record needs no label, by the types of the union and of the record.
@@ -136,7 +138,8 @@ impl Decoder<'_> {
             return Ok(());
         }
         self.output.push("{")?;
-        self.member(label, *id, descend(depth)?)?;
+        let marked = (self.labels == Labels::Marked).then(|| format!("{LABEL_MARK}{label}"));
+        self.member(marked.as_deref().unwrap_or(label), *id, descend(depth)?)?;
         Ok(self.output.push("}")?)
     }
 

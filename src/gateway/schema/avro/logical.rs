@@ -35,11 +35,13 @@ impl Logical {
     pub(super) fn of(json: &Json<'_>, underlying: &Type, types: &[Type]) -> Option<Self> {
         let name = json.get("logicalType").or_else(|| json.get("connect.name"));
         match (name.and_then(Json::as_str).unwrap_or_default(), underlying) {
-            ("decimal", Type::Bytes) => decimal(json, None),
+            ("decimal" | logical::CONNECT_DECIMAL, Type::Bytes) => {
+                decimal(json, None).or_else(|| connect_decimal(json))
+            }
             ("decimal", Type::Fixed(_, size @ 1..=scaled::BYTES_MAX)) => decimal(json, Some(*size)),
             ("big-decimal", Type::Bytes) => Some(Self::BigDecimal),
-            ("uuid" | "io.debezium.data.Uuid", Type::String) => Some(Self::TextUuid),
-            ("io.debezium.time.ZonedTimestamp", Type::String) => Some(Self::ZonedTimestamp),
+            ("uuid" | logical::DEBEZIUM_UUID, Type::String) => Some(Self::TextUuid),
+            (logical::ZONED_TIMESTAMP, Type::String) => Some(Self::ZonedTimestamp),
             ("uuid", Type::Fixed(_, 16)) => Some(Self::BinaryUuid),
             (name, Type::Int | Type::Long) => temporal(name)
                 .filter(|temporal| temporal.is_narrow() == matches!(underlying, Type::Int))
@@ -107,9 +109,8 @@ impl Logical {
                 write_bytes(&decimal.unscaled, output);
             }
             Self::ZonedTimestamp => {
-                let text =
-                    json.as_str().ok_or_else(|| InvalidRecord::expected("string", json.kind()))?;
-                write_bytes(text.as_bytes(), output);
+                logical::check_zoned_timestamp(json)?;
+                write_bytes(json.as_str().unwrap_or_default().as_bytes(), output);
             }
             Self::TextUuid => {
                 logical::uuid(json)?;
@@ -126,6 +127,13 @@ fn decimal(json: &Json<'_>, size: Option<usize>) -> Option<Logical> {
     let precision = number("precision")?.filter(|precision| *precision > 0)?;
     let scale = number("scale").unwrap_or(Some(0)).filter(|scale| *scale <= precision)?;
     Some(Logical::Decimal { scale: scale.try_into().ok()?, precision, size })
+}
+
+/// Kafka Connect also has scales that Avro does not allow: negative, or above the precision.
+fn connect_decimal(json: &Json<'_>) -> Option<Logical> {
+    json.get("connect.name").filter(|name| name.as_str() == Some(logical::CONNECT_DECIMAL))?;
+    let Bounds { scale, precision } = Bounds::of_connect(json.get("connect.parameters")?)?;
+    Some(Logical::Decimal { scale: scale?, precision: precision.unwrap_or(usize::MAX), size: None })
 }
 
 fn temporal(name: &str) -> Option<Temporal> {

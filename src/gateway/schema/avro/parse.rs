@@ -10,7 +10,7 @@ use super::comments::blank_comments;
 use super::encode::simple_default;
 use super::logical::Logical;
 use super::model::{
-    Field, Model, Name, PRIMITIVES, Table, Type, TypeId, is_identifier, primitive, qualify, split,
+    Field, Model, Name, PRIMITIVES, Table, Type, TypeId, primitive, qualify, split,
 };
 use super::print::{Form, print, print_inlined};
 use super::strict::{self, FieldDefault};
@@ -198,8 +198,8 @@ impl<'a> Parser<'a> {
         let namespace = json.get("namespace").and_then(Json::as_str).unwrap_or(enclosing);
         let full = self.qualify(text(json, "name")?, namespace)?;
         let (namespace, simple) = split(&full);
-        check_identifier(simple)?;
-        if primitive(&full).is_some() || full.starts_with('.') {
+        check_name(simple)?;
+        if primitive(&full).is_some() || full.starts_with('.') || simple.is_empty() {
             return invalid(format_args!("a type cannot be named '{full}'"));
         }
         let aliases = aliases(json)?.into_iter().map(|alias| self.qualify(alias, namespace));
@@ -220,7 +220,7 @@ impl<'a> Parser<'a> {
         let mut fields = Table::new();
         for json in array(json, "fields")? {
             let field_name = text(json, "name")?;
-            check_identifier(field_name)?;
+            check_name(field_name)?;
             let field = self.field(json, split(&name.full).0);
             if !fields.insert(field_name, field.map_err(|e| e.within("field", field_name))?) {
                 return invalid(format_args!("the field '{field_name}' is defined twice"));
@@ -257,7 +257,7 @@ impl<'a> Parser<'a> {
 fn enumeration(name: Name, json: &Json<'_>) -> Result<Type, InvalidSchema> {
     let mut symbols = Table::new();
     for symbol in strings(json, "symbols")? {
-        check_identifier(symbol)?;
+        check_name(symbol)?;
         if !symbols.insert(symbol, ()) {
             return invalid(format_args!("the symbol '{symbol}' is defined twice"));
         }
@@ -277,14 +277,6 @@ fn fixed(name: Name, json: &Json<'_>) -> Result<Type, InvalidSchema> {
         return Ok(Type::Fixed(name, size));
     }
     invalid("'size' must be a non-negative 32-bit integer")
-}
-
-fn check_identifier(name: &str) -> Result<(), InvalidSchema> {
-    check_name(name)?;
-    if is_identifier(name) {
-        return Ok(());
-    }
-    invalid(format_args!("'{name}' is not a valid name"))
 }
 
 fn aliases<'j>(json: &'j Json<'j>) -> Result<Vec<&'j str>, InvalidSchema> {

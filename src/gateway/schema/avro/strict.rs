@@ -20,8 +20,7 @@ pub(super) fn check(
     first: TypeId,
     defaults: &[FieldDefault<'_>],
 ) -> Result<(), InvalidSchema> {
-    let is_valid = |name: &str| name.is_ascii() && name.split('.').all(is_identifier);
-    if let Some(name) = types[first..].iter().flat_map(names).find(|name| !is_valid(name)) {
+    if let Some(name) = types[first..].iter().find_map(invalid_name) {
         return Err(InvalidSchema::new(format_args!("'{name}' is not a valid name")));
     }
     let mut defaults_check = Defaults { types, steps: 0 };
@@ -38,7 +37,8 @@ pub(super) fn check(
     Err(InvalidSchema::new(cause).within("field", field.name))
 }
 
-fn names(of: &Type) -> Vec<&str> {
+fn invalid_name(of: &Type) -> Option<&str> {
+    let is_valid = |name: &str| name.is_ascii() && is_identifier(name);
     let members = match of {
         Type::Record(_, fields) => fields.entries.iter().map(|(name, _)| name.as_str()).collect(),
         Type::Enum { symbols, .. } => {
@@ -46,7 +46,9 @@ fn names(of: &Type) -> Vec<&str> {
         }
         _ => Vec::new(),
     };
-    of.name().map(|name| name.full.as_str()).into_iter().chain(members).collect()
+    let own = of.name().map(|name| name.full.as_str());
+    own.filter(|full| !full.split('.').all(is_valid))
+        .or_else(|| members.into_iter().find(|name| !is_valid(name)))
 }
 
 struct Defaults<'a> {

@@ -8,6 +8,9 @@ use super::error::InvalidRecord;
 pub use temporal::parse_instant;
 pub(super) use temporal::{Temporal, Unit, nanos_of};
 
+pub(super) const CONNECT_DECIMAL: &str = "org.apache.kafka.connect.data.Decimal";
+pub(super) const DEBEZIUM_UUID: &str = "io.debezium.data.Uuid";
+pub(super) const ZONED_TIMESTAMP: &str = "io.debezium.time.ZonedTimestamp";
 /// The name of Debezium's decimal whose scale is part of each value.
 pub(super) const VARIABLE_SCALE_DECIMAL: &str = "io.debezium.data.VariableScaleDecimal";
 pub(super) const EXAMPLE_UUID: &str = "123e4567-e89b-42d3-a456-426614174000";
@@ -25,4 +28,12 @@ pub(super) fn parse_uuid(text: &str) -> Option<[u8; 16]> {
 pub(super) fn uuid(json: &Json<'_>) -> Result<[u8; 16], InvalidRecord> {
     let expected = || InvalidRecord::expected(format_args!("a UUID such as {EXAMPLE_UUID}"), json);
     json.as_str().and_then(parse_uuid).ok_or_else(expected)
+}
+
+/// Debezium stores it as text, which may also be `infinity` or `-infinity`.
+pub(super) fn check_zoned_timestamp(json: &Json<'_>) -> Result<(), InvalidRecord> {
+    if matches!(json.as_str(), Some("infinity" | "-infinity")) {
+        return Ok(());
+    }
+    Temporal::Instant(Unit::Nano).parse_civil(json).map(drop)
 }

@@ -19,6 +19,17 @@ pub(crate) struct Bounds {
     pub(crate) precision: Option<usize>,
 }
 
+impl Bounds {
+    /// From the parameters of Kafka Connect's decimal.
+    pub(crate) fn of_connect(parameters: &Json<'_>) -> Option<Self> {
+        let parameter = |name| parameters.get(name)?.as_str();
+        Some(Self {
+            scale: Some(parameter("scale")?.parse().ok()?),
+            precision: parameter("connect.decimal.precision").and_then(|text| text.parse().ok()),
+        })
+    }
+}
+
 pub(crate) struct Scaled {
     /// In as few bytes as possible.
     pub(crate) unscaled: Vec<u8>,

@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use highwater_log::{Framed, Guid, RecordPart, SchemaId};
 
 use super::{Encoding, Payload, connect, serializers};
-use crate::document::{Json, is_same};
+use crate::document::{Json, check_unique_names, is_same};
 use crate::error::InvalidRecord;
 use crate::limits::TreeSize;
 use crate::scalar::base64;
@@ -97,6 +97,9 @@ impl Payload {
         let data = self.data.get();
         let json = || Json::parse(data, &mut TreeSize::default());
         let missing = |what| InvalidRecord::new(format_args!("the encoding needs {what}"));
+        if matches!(self.encoding, Encoding::Readable | Encoding::Connect) {
+            check_unique_names(data)?;
+        }
         match self.encoding {
             Encoding::Readable => self.encode_by(schema.ok_or_else(|| missing("a registry"))?),
             Encoding::Connect => {

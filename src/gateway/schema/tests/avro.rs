@@ -108,7 +108,7 @@ fn invalid_schemas_are_refused_with_their_cause() {
         (r#"[["int"]]"#, "cannot contain a union"),
         (r#"{"type":"enum","name":"E","symbols":["A","A"]}"#, "'A' is defined twice"),
         (r#"{"type":"enum","name":"E","symbols":["A"],"default":"B"}"#, "not one of the symbols"),
-        (r#"{"type":"fixed","name":"1F","size":1}"#, "'1F' is not a valid name"),
+        (r#"{"type":"fixed","name":"a.","size":1}"#, "cannot be named 'a.'"),
         (r#"{"type":"fixed","name":"int","size":1}"#, "cannot be named 'int'"),
         (r#"{"type":"fixed","name":"F","size":-1}"#, "'size' must be"),
         (
@@ -123,7 +123,7 @@ fn invalid_schemas_are_refused_with_their_cause() {
 }
 
 #[test]
-fn only_a_new_schema_needs_valid_defaults_and_namespaces() {
+fn only_a_new_schema_needs_valid_defaults_and_names() {
     let field = |of: &str, default: &str| {
         avro(&record(&format!(r#"{{"name":"a","type":{of},"default":{default}}}"#))).check_new()
     };
@@ -136,6 +136,14 @@ fn only_a_new_schema_needs_valid_defaults_and_namespaces() {
     assert_eq!(field(r#"["string","null"]"#, "null"), Ok(()));
     let hyphen = avro(r#"{"type":"fixed","name":"F","namespace":"my-db","size":1}"#);
     assert_fails(hyphen.check_new(), "'my-db.F' is not a valid name");
+    assert_fails(avro(r#"{"type":"fixed","name":"1F","size":1}"#).check_new(), "'1F' is not");
+    for name in ["user-id", "a.b", "say \"hi\""] {
+        let name_json = serde_json::to_string(name).unwrap();
+        let of = format!(r#"{{"type":"enum","name":"E","symbols":[{name_json}]}}"#);
+        let schema = avro(&record(&format!(r#"{{"name":{name_json},"type":{of}}}"#)));
+        assert_fails(schema.check_new(), &format!("'{name}' is not a valid name"));
+        assert_eq!(schema.decode(&[0]).unwrap(), format!("{{{name_json}:{name_json}}}"));
+    }
 }
 
 /// The examples of the specification's section "Binary Encoding", and the limits of each type.

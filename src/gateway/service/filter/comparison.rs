@@ -6,6 +6,8 @@ use highwater_gateway_schema::{Decimal, comparable_json, parse_instant};
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
+use super::labels::{without_label, without_marks};
+
 /// A longer object or array equals nothing, so that it is never parsed into a tree.
 const TREE_BYTES_MAX: usize = 64 * 1024;
 
@@ -50,18 +52,21 @@ impl Comparison {
         }
     }
 
-    /// Whether it orders by text that looks like a mistyped number or time.
+    /// Whether it orders by text that looks like a mistyped number or time. Times of day have the
+    /// order of their text.
     pub(super) fn is_doubtful(&self) -> bool {
         use Operator::{AtLeast, AtMost, Greater, Less};
         matches!(self.operator, Less | AtMost | Greater | AtLeast)
             && self.number.is_none()
             && self.instant.is_none()
+            && !matches!(self.text.as_bytes(), [_, _, b':', _, _, ..])
             && self.text.starts_with(|c: char| c.is_ascii_digit() || "+-".contains(c))
     }
 
     /// `json` is valid.
     pub(super) fn accepts(&self, json: &str) -> bool {
         let json = if self.operator == Operator::Identical { json } else { without_label(json) };
+        let json = &*without_marks(json);
         let text =
             json.starts_with('"').then(|| serde_json::from_str::<String>(json).ok()).flatten();
         let order = || self.order(json, text.as_deref());
@@ -74,7 +79,8 @@ impl Comparison {
             Operator::Greater => order().is_some_and(Ordering::is_gt),
             Operator::AtLeast => order().is_some_and(Ordering::is_ge),
             Operator::Contains => {
-                text.as_deref().unwrap_or(json).to_lowercase().contains(&self.text)
+                json != "null"
+                    && text.as_deref().unwrap_or(json).to_lowercase().contains(&self.text)
             }
         }
     }
@@ -118,15 +124,4 @@ impl Comparison {
             (None, None) => Some(text?.cmp(&self.text)),
         }
     }
-}
-
-/// The value inside the label of an Avro union, which it has only where it is ambiguous.
-fn without_label(json: &str) -> &str {
-    const LABELS: [&str; 6] = ["int", "long", "float", "double", "string", "bytes"];
-    let inner = || {
-        let (label, value) = json.strip_prefix("{\"")?.strip_suffix('}')?.split_once("\":")?;
-        let is_alone = || serde_json::from_str::<IgnoredAny>(value).is_ok();
-        (LABELS.contains(&label) && is_alone()).then(|| value.trim())
-    };
-    inner().unwrap_or(json)
 }

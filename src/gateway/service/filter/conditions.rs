@@ -100,7 +100,8 @@ mod tests {
 
     const ORDER: &str = r#"{"customer": "Ada Lovelace", "amount": 1200.50, "id": "9007199254740993",
         "on": "2026-12-28", "at": "2026-12-28T10:00:00.5Z", "note": null, "paid": true,
-        "items": [{"n": 1}, {"n": 5}], "a b": -0.1, "u": {"int":1}, "until": "9999-12-31"}"#;
+        "items": [{"n": 1}, {"n": 5}], "a b": -0.1, "u": {"\u0000int":1}, "until": "9999-12-31",
+        "size": {"bytes":1}, "cutoff": "17:00:00"}"#;
 
     fn holds(text: &str) -> bool {
         parse(text).unwrap().iter().all(|(_, condition)| condition.holds(ORDER.as_bytes()))
@@ -121,11 +122,14 @@ mod tests {
             ("at > 2026-12-28 and on >= 2026-12-28 and on < 2027-01-01", true),
             ("customer contains lovelace and customer < B", true),
             ("u > 0 and u = 1 and u.int = 1", true),
+            ("size = 1", false),
+            ("cutoff > 12:00:00 and cutoff < 17:30", true),
             ("until > 2027-01-01 and until = 9999-12-31", true),
             ("customer > 5", false),
             ("amount < x", false),
             ("note = null and paid = true and note exists and $.paid != false", true),
             ("note < 1", false),
+            ("note contains l", false),
             ("missing != 1", false),
             ("items[*].n > 4 and items[0].n < 2", true),
         ] {

@@ -1,8 +1,9 @@
 //! A subset of JSONPath (RFC 9535): names, indexes and wildcards. A document is matched while it is
-//! parsed, so it takes no memory, and recursion is no deeper than the path.
+//! parsed, so it takes no memory, and recursion is no deeper than the path and its labels.
 
 use std::fmt;
 
+use highwater_gateway_schema::LABEL_MARK;
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess};
 use serde_json::value::RawValue;
 
@@ -16,8 +17,8 @@ const STEPS_MAX: usize = 32;
 pub struct JsonCondition {
     steps: Vec<Step>,
     pub(super) comparison: Option<Comparison>,
-    /// Text that is no JSON counts as a string.
-    accepts_text: bool,
+    /// As in `where`: text that is no JSON counts as a string, and the path may leave out labels.
+    is_lenient: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,13 +34,13 @@ impl JsonCondition {
         let steps =
             parse(path).map_err(|error| ApiError::new(400, format!("invalid path: {error}")))?;
         let comparison = equals.map(|text| Comparison::new(Operator::Identical, text));
-        Ok(Self { steps, comparison, accepts_text: false })
+        Ok(Self { steps, comparison, is_lenient: false })
     }
 
     /// Returns the path at the start of `text`, and what follows it.
     pub(super) fn read_path(text: &str) -> Result<(Self, &str), String> {
         read_steps(text)
-            .map(|(steps, rest)| (Self { steps, comparison: None, accepts_text: true }, rest))
+            .map(|(steps, rest)| (Self { steps, comparison: None, is_lenient: true }, rest))
     }
 
     /// False if `document` is not JSON.
@@ -56,7 +57,7 @@ impl JsonCondition {
             matches!(bytes.trim_ascii_start().first(), Some(b'{' | b'['))
                 && serde_json::from_slice::<IgnoredAny>(bytes).is_ok()
         };
-        if self.accepts_text && self.steps.is_empty() && !is_tree() {
+        if self.is_lenient && self.steps.is_empty() && !is_tree() {
             let text = String::from_utf8_lossy(bytes);
             return self
                 .comparison
@@ -118,6 +119,15 @@ fn parse_step(text: &str) -> Option<(Step, &str)> {
     Some((Step::Index(index.parse().ok()?), rest))
 }
 
+/// What the name of a member means for a step.
+#[derive(Clone, Copy)]
+enum Member {
+    Selected,
+    /// That of a union, which the step does not name.
+    Label,
+    Other,
+}
+
 /// Whether the condition holds for the value that the first `depth` steps have selected.
 #[derive(Clone, Copy)]
 struct Seek<'a> {
@@ -161,11 +171,13 @@ impl<'de> serde::de::Visitor<'de> for Seek<'_> {
     fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<bool, A::Error> {
         let (step, inner) = self.step();
         let mut is_found = false;
-        while let Some(is_selected) = members.next_key_seed(step)? {
-            if is_selected && !is_found {
-                is_found = members.next_value_seed(inner)?;
-            } else {
-                members.next_value::<IgnoredAny>()?;
+        while let Some(member) = members.next_key_seed(step)? {
+            match member {
+                Member::Selected if !is_found => is_found = members.next_value_seed(inner)?,
+                Member::Label if self.condition.is_lenient => {
+                    is_found |= members.next_value_seed(self)?;
+                }
+                _ => _ = members.next_value::<IgnoredAny>()?,
             }
         }
         Ok(is_found)
@@ -190,27 +202,29 @@ impl<'de> serde::de::Visitor<'de> for Seek<'_> {
     scalars!(visit_f64(f64), visit_str(&str));
 }
 
-/// Reads the name of a member, and tells whether the step selects it.
+/// Reads the name of a member.
 impl<'de> DeserializeSeed<'de> for &Step {
-    type Value = bool;
+    type Value = Member;
 
-    fn deserialize<D: Deserializer<'de>>(self, parser: D) -> Result<bool, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(self, parser: D) -> Result<Member, D::Error> {
         parser.deserialize_str(self)
     }
 }
 
 impl serde::de::Visitor<'_> for &Step {
-    type Value = bool;
+    type Value = Member;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a name")
     }
 
-    fn visit_str<E>(self, name: &str) -> Result<bool, E> {
+    fn visit_str<E>(self, name: &str) -> Result<Member, E> {
+        let label = name.strip_prefix(LABEL_MARK);
         Ok(match self {
-            Step::Name(wanted) => wanted == name,
-            Step::Index(_) => false,
-            Step::Wildcard => true,
+            Step::Name(wanted) if wanted == label.unwrap_or(name) => Member::Selected,
+            Step::Wildcard => Member::Selected,
+            _ if label.is_some() => Member::Label,
+            _ => Member::Other,
         })
     }
 }

@@ -3,24 +3,26 @@
 mod comparison;
 mod conditions;
 mod json_path;
+mod labels;
 
-use std::borrow::Cow;
 use std::io;
 use std::sync::Arc;
 
 use highwater_log::{RecordPart, StoredRecord};
 use highwater_types::Timestamp;
 use regex::bytes::{Regex, RegexBuilder};
+use serde_json::Deserializer;
 
 pub use self::conditions::parse_conditions;
 pub use self::json_path::JsonCondition;
+use self::labels::without_marks;
 use super::error::ApiError;
 
 /// Bounds the time to compile a search for text.
 const TEXT_BYTES_MAX: usize = 1024;
 
-/// Turns a key or value of a record into JSON; `None` if it stands for itself. It fails with
-/// `ResourceBusy` if it cannot tell now.
+/// Turns a key or value of a record into JSON with marked labels; `None` if it stands for itself.
+/// It fails with `ResourceBusy` if it cannot tell now.
 pub type Decode =
     Arc<dyn Fn(&StoredRecord<'_>, RecordPart, &[u8]) -> io::Result<Option<String>> + Send + Sync>;
 
@@ -55,6 +57,12 @@ pub enum Case {
     Insensitive,
 }
 
+/// A key or value, as the conditions see it.
+enum Content<'a> {
+    Stored(&'a [u8]),
+    Decoded(String),
+}
+
 impl Text {
     pub fn new(text: &str, case: Case) -> Result<Self, ApiError> {
         if text.len() > TEXT_BYTES_MAX {
@@ -65,8 +73,25 @@ impl Text {
         built.map(Self).map_err(|error| ApiError::new(400, format!("invalid text: {error}")))
     }
 
-    fn is_in(&self, bytes: Option<&[u8]>) -> bool {
-        bytes.is_some_and(|bytes| self.0.is_match(bytes))
+    fn is_in(&self, bytes: &[u8]) -> bool {
+        self.0.is_match(bytes)
+    }
+
+    /// Also finds text that JSON has written with escapes, such as `ü` as `\u00fc`.
+    fn is_in_json(&self, bytes: &[u8]) -> bool {
+        self.is_in(bytes) || (bytes.contains(&b'\\') && self.is_in_strings(bytes))
+    }
+
+    fn is_in_strings(&self, mut rest: &[u8]) -> bool {
+        while let Some(start) = rest.iter().position(|byte| *byte == b'"') {
+            let mut strings = Deserializer::from_slice(&rest[start..]).into_iter::<String>();
+            let Some(Ok(string)) = strings.next() else { break };
+            if self.is_in(string.as_bytes()) {
+                return true;
+            }
+            rest = &rest[start + strings.byte_offset()..];
+        }
+        false
     }
 }
 
@@ -81,13 +106,13 @@ impl RecordFilter {
     }
 
     fn has_key(&self, record: &StoredRecord<'_>, wanted: &str) -> io::Result<bool> {
-        Ok(match self.decoded(record, RecordPart::Key)? {
+        Ok(match self.content(record, RecordPart::Key)? {
             None => false,
-            Some(key) if *key == *wanted.as_bytes() => true,
-            Some(Cow::Borrowed(_)) => false,
+            Some(Content::Stored(key)) => key == wanted.as_bytes(),
             // A decoded string is in quotes.
-            Some(Cow::Owned(json)) => {
-                serde_json::from_slice::<String>(&json).is_ok_and(|key| key == wanted)
+            Some(Content::Decoded(json)) => {
+                without_marks(&json) == wanted
+                    || serde_json::from_str::<String>(&json).is_ok_and(|key| key == wanted)
             }
         })
     }
@@ -95,37 +120,43 @@ impl RecordFilter {
     fn has_content(&self, record: &StoredRecord<'_>) -> io::Result<bool> {
         let decode_if_needed = |part| {
             let is_needed = self.text.is_some() || self.json.iter().any(|(of, _)| *of == part);
-            if is_needed { self.decoded(record, part) } else { Ok(None) }
+            if is_needed { self.content(record, part) } else { Ok(None) }
         };
         let key = decode_if_needed(RecordPart::Key)?;
         let value = decode_if_needed(RecordPart::Value)?;
         let has_text = |text: &Text| {
-            text.is_in(value.as_deref())
-                || text.is_in(key.as_deref())
-                || record.headers().any(|(name, value)| text.is_in(Some(name)) || text.is_in(value))
+            value.iter().chain(&key).any(|content| self.shows(content, text))
+                || record.headers().any(|(name, value)| {
+                    text.is_in(name) || value.is_some_and(|value| text.is_in(value))
+                })
         };
-        let holds =
-            |(part, condition): &(RecordPart, JsonCondition)| match if *part == RecordPart::Key {
-                &key
-            } else {
-                &value
-            } {
-                Some(Cow::Owned(json)) => condition.holds(json),
-                Some(Cow::Borrowed(bytes)) => condition.holds_for_plain(bytes),
-                None => false,
-            };
+        let holds = |(part, condition): &(RecordPart, JsonCondition)| {
+            let content = if *part == RecordPart::Key { &key } else { &value };
+            content.as_ref().is_some_and(|content| match content {
+                Content::Decoded(json) => condition.holds(json.as_bytes()),
+                Content::Stored(bytes) => condition.holds_for_plain(bytes),
+            })
+        };
         Ok(self.text.as_ref().is_none_or(has_text) && self.json.iter().all(holds))
     }
 
-    fn decoded<'a>(
+    fn shows(&self, content: &Content<'_>, text: &Text) -> bool {
+        match content {
+            Content::Stored(bytes) if self.decode.is_none() => text.is_in(bytes),
+            Content::Stored(bytes) => text.is_in_json(bytes),
+            Content::Decoded(json) => text.is_in_json(without_marks(json).as_bytes()),
+        }
+    }
+
+    fn content<'a>(
         &self,
         record: &StoredRecord<'a>,
         part: RecordPart,
-    ) -> io::Result<Option<Cow<'a, [u8]>>> {
+    ) -> io::Result<Option<Content<'a>>> {
         let bytes = if part == RecordPart::Key { record.key } else { record.value };
         let Some(bytes) = bytes else { return Ok(None) };
         let json = self.decode.as_ref().map_or(Ok(None), |decode| decode(record, part, bytes))?;
-        Ok(Some(json.map_or(Cow::Borrowed(bytes), |json| Cow::Owned(json.into_bytes()))))
+        Ok(Some(json.map_or(Content::Stored(bytes), Content::Decoded)))
     }
 }
 

@@ -11,9 +11,20 @@ export const BYTE_ORDER_MARK = "\ufeff";
  */
 const FORMULA = /(^|[;\t\r\n])(?=[\s"]{0,20}[=+\-@＝＋－＠])|^(?=\s)/g;
 
+/** In full, and in their abbreviations. */
+const MONTHS = (
+  "january february march april may june july august september october november december " +
+  "jan feb mar apr jun jul aug sep sept oct nov dec"
+).split(" ");
+
 /** Text that would become a number, a date or a truth value: `007`, `1-2`, `50%`, `MAR1`. */
-const CONVERTED =
-  /^(?:true|false|(?:[^\p{L}]|e|[ap]m|jan|feb|ma[ry]|apr|ju[nl]|aug|sep|oct|nov|dec){1,40})$/iu;
+const CONVERTED = new RegExp(
+  `^(?:true|false|(?:[^\\p{L}]|e|[ap]m|${MONTHS.join("|")}){1,1000})$`,
+  "iu",
+);
+
+/** Text that would become an error value, such as `#N/A`. */
+const ERROR = /^#(?:N\/A|[A-Z/0]+[!?])$/i;
 
 /** Dates and times of a schema are meant to be converted. */
 const ISO_8601 = /^(?:\d{4}-\d\d-\d\d|\d\d:\d\d:\d\d(?:\.\d+)?)$/;
@@ -35,6 +46,6 @@ function cell(value) {
 function quote(text) {
   const guarded = text.replace(FORMULA, "$1'");
   const isConverted = CONVERTED.test(text) && /\d|true|false/i.test(text) && !ISO_8601.test(text);
-  const mark = isConverted && !guarded.startsWith("'") ? "'" : "";
+  const mark = (isConverted || ERROR.test(text)) && !guarded.startsWith("'") ? "'" : "";
   return `"${mark}${guarded.replaceAll('"', '""')}"`;
 }

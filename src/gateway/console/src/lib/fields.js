@@ -1,8 +1,5 @@
 // The fields of a record's JSON, by the paths that a search takes.
 
-/** The labels that a value of an Avro union has where it is ambiguous. A search ignores them. */
-const LABELS = ["int", "long", "float", "double", "string", "bytes"];
-
 /**
  * Returns each value that has no fields, with its path. An array counts as one value.
  * @param {unknown} json from `parseKeepingNumbers`
@@ -13,10 +10,19 @@ export function leaves(json, path) {
   const isObject = typeof json === "object" && json !== null;
   const members =
     isObject && !Array.isArray(json) && !JSON.isRawJSON(json) ? Object.entries(json) : [];
-  const [first] = members;
-  if (!first) return [[path, json]];
-  if (members.length === 1 && LABELS.includes(first[0])) return leaves(first[1], path);
+  if (members.length === 0) return [[path, json]];
   return members.flatMap(([name, value]) => leaves(value, path + step(name, path)));
+}
+
+/**
+ * Returns the value at `path`, or else the only one inside it, such as that of a labelled union.
+ * @param {Map<string, unknown>} fields
+ * @param {string} path
+ */
+export function valueAt(fields, path) {
+  if (fields.has(path)) return fields.get(path);
+  const inner = [...fields].filter(([name]) => [".", "["].some((it) => name.startsWith(path + it)));
+  return inner.length === 1 ? inner[0]?.[1] : undefined;
 }
 
 /**

@@ -177,7 +177,7 @@ impl Codec {
                     .unframe_owned(headers, &bytes)
                     .ok_or("the data does not start with a schema id")?;
                 let (decoded, _) = decoder
-                    .decode(topic, part, framed, Notation::Standard)
+                    .decode(topic, part, framed, Notation::Standard.into())
                     .map_err(|error| error.to_string())?;
                 Payload::Json(json(decoded.json)?)
             }

@@ -9,6 +9,7 @@ use super::shape::{Kind, Shape};
 use crate::document::{Json, Member};
 use crate::error::InvalidRecord;
 use crate::logical::scaled::{self, Bounds};
+use crate::logical::{check_zoned_timestamp, uuid};
 use crate::scalar::{base64, float, integer};
 
 /// A decimal of a few characters can become a thousand. All of them may take this many bytes more
@@ -54,12 +55,12 @@ impl Converter {
                     self.convert(of, item).map_err(|error| error.within(index))?;
                 }
             }
-            (Kind::Map(of), Json::Object(entries)) if matches!(of[0].kind, Kind::String) => {
+            (Kind::Map(of), Json::Object(entries)) if of[0].kind.is_string() => {
                 for (key, value) in entries {
                     self.convert(&of[1], value).map_err(|error| error.within(key))?;
                 }
             }
-            (Kind::Map(of), Json::Array(pairs)) if !matches!(of[0].kind, Kind::String) => {
+            (Kind::Map(of), Json::Array(pairs)) if !of[0].kind.is_string() => {
                 for (index, pair) in pairs.iter_mut().enumerate() {
                     self.pair(of, pair).map_err(|error| error.within(index))?;
                 }
@@ -90,7 +91,13 @@ impl Converter {
             Kind::Float => _ = float::<f64>(json, "a number")?,
             Kind::Bytes => _ = base64(json)?,
             Kind::Boolean if matches!(json, Json::Bool(_)) => {}
-            Kind::String if matches!(json, Json::String(_)) => {}
+            Kind::Uuid if self.direction == Direction::Store => _ = uuid(json)?,
+            Kind::ZonedTimestamp if self.direction == Direction::Store => {
+                check_zoned_timestamp(json)?;
+            }
+            Kind::String | Kind::Uuid | Kind::ZonedTimestamp => {
+                json.as_str().ok_or_else(|| InvalidRecord::expected("a string", json.kind()))?;
+            }
             Kind::Temporal(temporal) if self.direction == Direction::Show => {
                 *json = Json::String(temporal.show(integer(digits, "an integer")?).into());
             }
@@ -98,7 +105,6 @@ impl Converter {
             Kind::Decimal(bounds) => *json = self.decimal(*bounds, json)?,
             Kind::VariableScaleDecimal => *json = self.decimal(Bounds::default(), json)?,
             Kind::Boolean => return Err(InvalidRecord::expected("a boolean", json.kind())),
-            Kind::String => return Err(InvalidRecord::expected("a string", json.kind())),
             Kind::Struct { .. } => return Err(InvalidRecord::expected("an object", json.kind())),
             Kind::Array(_) => return Err(InvalidRecord::expected("an array", json.kind())),
             Kind::Map(_) => return Err(InvalidRecord::expected("a map", json.kind())),

@@ -4,9 +4,9 @@ use std::collections::HashMap;
 
 use crate::document::Json;
 use crate::logical::scaled::Bounds;
-use crate::logical::{Temporal, VARIABLE_SCALE_DECIMAL};
-
-const DECIMAL: &str = "org.apache.kafka.connect.data.Decimal";
+use crate::logical::{
+    CONNECT_DECIMAL, DEBEZIUM_UUID, Temporal, VARIABLE_SCALE_DECIMAL, ZONED_TIMESTAMP,
+};
 
 pub(super) struct Shape<'a> {
     pub(super) kind: Kind<'a>,
@@ -28,6 +28,8 @@ pub(super) enum Kind<'a> {
     Float,
     Boolean,
     String,
+    Uuid,
+    ZonedTimestamp,
     Bytes,
     Temporal(Temporal),
     Decimal(Bounds),
@@ -43,13 +45,17 @@ impl<'a> Shape<'a> {
     }
 }
 
+impl Kind<'_> {
+    pub(super) fn is_string(&self) -> bool {
+        matches!(self, Self::String | Self::Uuid | Self::ZonedTimestamp)
+    }
+}
+
 fn logical<'a>(schema: &Json<'_>) -> Option<Kind<'a>> {
-    let parameter = |name| schema.get("parameters")?.get(name)?.as_str();
     match schema.get("name")?.as_str()? {
-        DECIMAL => Some(Kind::Decimal(Bounds {
-            scale: Some(parameter("scale")?.parse().ok()?),
-            precision: parameter("connect.decimal.precision").and_then(|text| text.parse().ok()),
-        })),
+        CONNECT_DECIMAL => Bounds::of_connect(schema.get("parameters")?).map(Kind::Decimal),
+        DEBEZIUM_UUID => Some(Kind::Uuid),
+        ZONED_TIMESTAMP => Some(Kind::ZonedTimestamp),
         VARIABLE_SCALE_DECIMAL => Some(Kind::VariableScaleDecimal),
         name => Temporal::of_connect(name).map(Kind::Temporal),
     }

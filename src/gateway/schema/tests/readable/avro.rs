@@ -30,8 +30,16 @@ fn logical_types_are_shown_and_written_as_such() {
     let fixed =
         r#"{"type":"fixed","name":"F","size":4,"logicalType":"decimal","precision":9,"scale":2}"#;
     let uuid = r#"{"type":"fixed","name":"U","size":16,"logicalType":"uuid"}"#;
+    let connect = |scale: i32| {
+        let name = r#""connect.name":"org.apache.kafka.connect.data.Decimal""#;
+        let parameters = format!(r#""connect.parameters":{{"scale":"{scale}"}}"#);
+        let avro = format!(r#""logicalType":"decimal","precision":4,"scale":{scale}"#);
+        format!(r#"{{"type":"bytes",{name},{parameters},{avro}}}"#)
+    };
     for (of, bytes, json) in [
         (DECIMAL, "0407cf", "19.99"),
+        (&connect(-2), "0407cf", "1999e2"),
+        (&connect(6), "0407cf", "0.001999"),
         (DECIMAL, "0280", "-1.28"),
         (DECIMAL, "040080", "1.28"),
         (DECIMAL, "0200", "0.00"),
@@ -78,6 +86,7 @@ fn other_spellings_of_a_value_give_the_same_bytes() {
 fn input_that_is_ambiguous_or_would_lose_digits_is_refused_with_its_field() {
     let timestamp = logical("long", "timestamp-millis");
     let local = logical("long", "local-timestamp-millis");
+    let zoned = r#"{"type":"string","connect.name":"io.debezium.time.ZonedTimestamp"}"#;
     for (of, json, expected) in [
         (DECIMAL, "19.999", "at most 2 digits after the point"),
         (DECIMAL, "10000000", "at most 9 digits"),
@@ -93,6 +102,7 @@ fn input_that_is_ambiguous_or_would_lose_digits_is_refused_with_its_field() {
         (&logical("int", "date"), r#""2147483648 days""#, "range"),
         (&logical("int", "time-millis"), r#""14:30:00+01:00""#, "a time of day"),
         (&logical("string", "uuid"), r#""x""#, "a UUID"),
+        (zoned, r#""03/04/2026""#, "a timestamp with an offset"),
         (r#"["int","long"]"#, "5", r#"ambiguous; write {"int": ...} or {"long": ...}"#),
         (r#"["null","int"]"#, r#""5""#, "expected int"),
     ] {

@@ -17,7 +17,8 @@ fn hex(digits: &str) -> Vec<u8> {
 }
 
 pub(super) fn show(schema: &Schema, payload: &[u8]) -> Result<String, InvalidRecord> {
-    let rendered = schema.render_payload(payload, Notation::Readable, &mut TreeSize::default());
+    let rendered =
+        schema.render_payload(payload, Notation::Readable.into(), &mut TreeSize::default());
     rendered.map(|rendered| rendered.json)
 }
 

@@ -156,6 +156,19 @@ fn an_envelope_takes_only_data_of_its_schema() {
         (r#""type":"int64""#, "2", "null", "expected int64, found null"),
         (r#""type":"double""#, r#""NaN""#, r#""abc""#, "expected a number"),
         (r#""type":"bytes""#, r#""AA==""#, r#""no!""#, "base64"),
+        (r#""type":"int8""#, "1", r#"1,"\u0066":2"#, "the field is repeated at /f"),
+        (
+            r#""type":"string","name":"io.debezium.data.Uuid""#,
+            r#""00010203-0405-0607-0809-0a0b0c0d0e0f""#,
+            r#""x""#,
+            "a UUID",
+        ),
+        (
+            r#""type":"string","name":"io.debezium.time.ZonedTimestamp""#,
+            r#""infinity""#,
+            r#""2026-12-28T09:16:30""#,
+            "with an offset",
+        ),
     ] {
         let valid = format!(r#"{{"f":{valid}}}"#);
         let payload = shown(envelope(of, &valid).as_bytes(), PayloadFormat::Readable);

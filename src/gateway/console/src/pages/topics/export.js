@@ -37,13 +37,19 @@ export function openExport(topic, query) {
       const report = (/** @type {number} */ found) =>
         fill(progress, `${count(found, "message")} so far`);
       const { records, skipped } = await collect(topic, query, closed, report);
+      // A compacted topic gets the same values only from the same order.
+      if (format.value === "jsonl" && query.order === "newest") records.reverse();
       const lines =
         format.value === "csv" ? csv(records) : records.map((it) => jsonLine(topic, it));
       save(`${topic}.${format.value}`, lines);
       const failed = records.filter(({ key, value }) => key?.error || value?.error).length;
+      const isStandard = records.some(({ key, value }) =>
+        [key, value].some((it) => it?.encoding === "schema"),
+      );
       return [
         `Exported ${count(records.length, "message")}`,
         failed > 0 && `${integer(failed)} not decoded`,
+        format.value === "jsonl" && isStandard && "Standard JSON cannot be produced again",
         skipped > 0 && `${count(skipped, "unreadable range")} skipped`,
       ]
         .filter(Boolean)

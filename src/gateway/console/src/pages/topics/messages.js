@@ -9,6 +9,7 @@
 import { messageOf } from "../../api/http.js";
 import { search, tail } from "../../api/records.js";
 import { fill, h } from "../../lib/dom.js";
+import { valueAt } from "../../lib/fields.js";
 import { count, dateTime, visible } from "../../lib/format.js";
 import { stringify } from "../../lib/json.js";
 import { href } from "../../lib/location.js";
@@ -127,7 +128,7 @@ function heldBack({ partitions }) {
 function fieldColumn(path) {
   /** @param {StoredRecord} record */
   const cell = (record) => {
-    const value = fieldsOf(record).get(path.replace(/^\$\./, ""));
+    const value = valueAt(fieldsOf(record), path.replace(/^\$\./, ""));
     if (value === undefined && record.value?.truncated) return "…";
     const text = typeof value === "string" ? value : (stringify(value) ?? "");
     const more = text.length > FIELD_CHARACTERS_MAX ? "…" : "";

@@ -8,6 +8,7 @@ import { h } from "../../lib/dom.js";
 import { indent, isJson } from "../../lib/json.js";
 import { openForm } from "../../ui/dialog.js";
 import { field, integerInput, pairs, row, select, textarea } from "../../ui/form.js";
+import { notice } from "../../ui/parts.js";
 
 const FORMATS = { text: "Text", json: "JSON", base64: "Base64", null: "Null", ...SERIALIZERS };
 const ROWS_MAX = 16;
@@ -26,7 +27,7 @@ export async function openProduce(topic, done, original) {
     if (original && partition.value === partition.defaultValue) partition.value = "";
   });
   const headers = headerEditor(original?.headers ?? []);
-  const { submitter } = openForm({
+  const { body, submitter } = openForm({
     title: `Produce to ${topic}`,
     content: [
       field("Key", key.text),
@@ -55,7 +56,10 @@ export async function openProduce(topic, done, original) {
   // Until the schemas are known, the record could be written as text by mistake.
   submitter.disabled = true;
   // Without access to the registry, the other formats still work.
-  const examples = await getExample(topic).catch(() => undefined);
+  const examples = await getExample(topic).catch((/** @type {unknown} */ error) => {
+    const text = `The topic's schemas are unknown, so text is not encoded: ${messageOf(error)}`;
+    body.append(notice("warning", text));
+  });
   submitter.disabled = false;
   if (examples?.key) key.offer(examples.key);
   if (examples?.value) value.offer(examples.value);
