@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use highwater::log::scan::StoredBatch;
 
 use super::side::poll;
 use super::writes::DELAY_MS_MAX;
@@ -11,7 +12,7 @@ use crate::client::data::{self, EARLIEST, Isolation, LATEST};
 use crate::client::{Reply, TopicPartition, coordinators, messages};
 use crate::node::Node;
 use crate::records;
-use crate::support::scheduling::Message;
+use crate::support::scheduling::{Message, decode};
 
 /// A partition as a consumer sees it.
 #[derive(Debug, PartialEq, Eq)]
@@ -40,6 +41,26 @@ impl Log {
                 log.batches.insert(log.end, batch);
             }
         }
+    }
+
+    /// The offset of the last committed record of each key.
+    fn committed_offsets(&self) -> BTreeMap<Option<Vec<u8>>, i64> {
+        let mut is_committed = BTreeMap::new();
+        let mut offsets = BTreeMap::new();
+        for batch in self.batches.values().rev() {
+            let header = StoredBatch::first(batch).unwrap().header().unwrap();
+            if header.is_control() {
+                let marker = records::decode(batch).unwrap();
+                is_committed.insert(header.producer_id, !marker.is_abort_marker);
+            } else if !header.is_transactional()
+                || is_committed.get(&header.producer_id) == Some(&true)
+            {
+                for record in decode(batch).0.into_iter().rev() {
+                    offsets.entry(record.key).or_insert(record.offset);
+                }
+            }
+        }
+        offsets
     }
 }
 
@@ -92,6 +113,7 @@ impl Pair {
         for record in read_records(&mut self.primary.node, COMPACTED)
             .iter()
             .filter(|record| record.offset < end)
+            .filter(|record| self.acknowledged[&COMPACTED].contains_key(&record.offset))
         {
             let is_covered =
                 copied.get(&record.key).is_some_and(|copy| copy.offset >= record.offset);
@@ -159,8 +181,9 @@ impl Pair {
         for name in PARTITIONS {
             let mut logs = [Log::read(primary, name)?, Log::read(standby, name)?];
             if name == COMPACTED {
-                if table(read_records(primary, name)) != table(read_records(standby, name)) {
-                    return Ok(Some(format!("the values of {name:?} differ")));
+                let tables = logs.each_ref().map(Log::committed_offsets);
+                if tables[0] != tables[1] {
+                    return Ok(Some(format!("the keys of {name:?} are at the offsets {tables:?}")));
                 }
                 logs.iter_mut().for_each(|log| log.batches.clear());
             }

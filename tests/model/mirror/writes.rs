@@ -16,6 +16,7 @@ use crate::support::simulated_disk::below;
 use crate::trace;
 
 const TRANSACTIONAL_ID: TransactionalId = TransactionalId { name: "id", uses_version_2: false };
+const TRANSACTIONAL: [TopicPartition; 2] = [SECOND, COMPACTED];
 pub(super) const DELAY_MS_MAX: i64 = 50_000;
 
 #[derive(Clone, Copy, Debug)]
@@ -40,8 +41,8 @@ pub(super) struct Written {
 #[derive(Default)]
 pub(super) struct Writer {
     last_value: usize,
-    /// The open transaction in [`SECOND`], and its next sequence number.
-    transaction: Option<(Session, i32)>,
+    /// The open transaction, and its next sequence numbers in [`TRANSACTIONAL`].
+    transaction: Option<(Session, [i32; 2])>,
 }
 
 impl Writer {
@@ -117,18 +118,20 @@ impl Pair {
 
     fn produce_in_transaction(&mut self) -> Reply<()> {
         let id = TRANSACTIONAL_ID;
-        let (session, base_sequence) = match self.writer.transaction.take() {
+        let (session, mut sequences) = match self.writer.transaction.take() {
             Some(open) => open,
             None => {
                 let producer = self.retry(|node| coordinators::init_producer(node, Some(id)))?;
-                (Session { id, producer }, 0)
+                (Session { id, producer }, [0; 2])
             }
         };
-        self.retry(|node| coordinators::add_partition(node, session, SECOND))?;
-        let template =
-            BatchTemplate { transactional: true, base_sequence, ..template(session.producer) };
-        let count = self.produce(SECOND, template, None)?;
-        self.writer.transaction = Some((session, base_sequence + count));
+        for (to, sequence) in TRANSACTIONAL.into_iter().zip(&mut sequences) {
+            self.retry(|node| coordinators::add_partition(node, session, to))?;
+            let plain = template(session.producer);
+            let template = BatchTemplate { transactional: true, base_sequence: *sequence, ..plain };
+            *sequence += self.produce(to, template, None)?;
+        }
+        self.writer.transaction = Some((session, sequences));
         Ok(())
     }
 
@@ -157,6 +160,10 @@ impl Pair {
         let id = template.transactional.then_some(TRANSACTIONAL_ID);
         let base = self.retry(|node| data::produce(node, to, batch.clone(), Acks::All, id))?;
         trace::detail(format_args!("{to:?}: {count} records at offset {base}"));
+        // The cleaner removes these if they are aborted, so only the two nodes are compared.
+        if template.transactional && to == COMPACTED {
+            return Ok(count as i32);
+        }
         for (offset, Message { key, value, .. }) in (base..).zip(messages) {
             let written = Written { key: key.unwrap(), value: value.unwrap() };
             let earlier = self.acknowledged.get_mut(&to).unwrap().insert(offset, written);
