@@ -3,6 +3,7 @@
 //! Immutable: a change creates a new list, which the view shares with readers.
 
 use std::cmp::Reverse;
+use std::ops::Range;
 use std::sync::Arc;
 
 use highwater_records::format::leader_epochs::EpochStart;
@@ -88,11 +89,11 @@ impl LeaderEpochCache {
         last.map(|mark| mark.offset)
     }
 
-    /// True if the latest epoch has lost its records from `offset` on.
-    pub(super) fn has_diverged_at(&self, offset: Offset) -> bool {
-        let is_marked =
-            |latest| self.diverged.iter().any(|at| at.covers(latest) && at.offset == offset);
-        self.latest().is_some_and(is_marked)
+    /// The first of `offsets` from which the latest epoch has lost its records.
+    pub(super) fn divergence_in(&self, offsets: Range<Offset>) -> Option<Offset> {
+        let latest = self.latest()?;
+        let marks = self.diverged.iter().filter(|mark| mark.covers(latest));
+        marks.map(|mark| mark.offset).filter(|offset| offsets.contains(offset)).min()
     }
 
     /// A mark does not count once the log has records of one of its epochs.

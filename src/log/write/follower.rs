@@ -188,8 +188,8 @@ impl Log {
         let mut epochs = self.leader_epoch_cache.truncated(Offset::ZERO, self.log_end_offset);
         if let Some(batch) = next {
             // The offsets that the source has compacted after a divergence are of its next epoch.
-            let has_diverged = epochs.has_diverged_at(self.log_end_offset);
-            let start = if has_diverged { self.log_end_offset } else { batch.offset_field() };
+            let gap = self.log_end_offset..batch.offset_field();
+            let start = epochs.divergence_in(gap).unwrap_or(batch.offset_field());
             epochs.observe(batch.leader_epoch(), start, None);
         }
         if epochs == *self.leader_epoch_cache && self.has_metadata && !self.directory_is_new {

@@ -413,7 +413,7 @@ fn a_log_that_was_compacted_by_a_removed_marker_gets_its_records_back() {
         };
         follower.compact("t").unwrap();
         let follower = follower.restart_as_mirror_of(Some(&source));
-        follower.run("mirror start --truncate");
+        assert!(follower.run("mirror start --truncate").contains("consumers should start over"));
         follower.await_end("t", 4);
         assert!(follower.values("t").iter().any(|value| value == expected), "drill: {is_drill}");
     }
@@ -434,22 +434,43 @@ fn a_partition_that_both_sides_add_after_a_failover_has_two_histories() {
 
 #[test]
 fn a_removed_epoch_ends_at_the_divergence_although_the_source_has_compacted_what_follows() {
-    let primary = Node::start(&[]);
-    primary.run("topic create t --set cleanup.policy=compact");
-    primary.produce("t", &["a=1"]);
-    let standby = primary.mirror();
-    standby.run("mirror stop");
-    primary.produce("t", &["lost=1"]);
-    for value in ["b=1", "b=2", "b=3"] {
-        standby.produce("t", &[value]);
+    // The log is truncated there, or is copied anew and has a gap across that offset.
+    for is_copied_anew in [false, true] {
+        let primary = Node::start(&[]);
+        primary.run("topic create t --set cleanup.policy=compact");
+        primary.produce("t", &["a=1"]);
+        primary.produce("t", &["b=0"]);
+        let standby = primary.mirror();
+        standby.run("mirror stop");
+        primary.produce("t", &["lost=1"]);
+        if is_copied_anew {
+            primary.compact("t").unwrap();
+        }
+        for value in ["b=1", "b=2", "b=3"] {
+            standby.produce("t", &[value]);
+        }
+        standby.compact("t").unwrap();
+        let primary = primary.restart_as_mirror_of(Some(&standby));
+        primary.run("mirror start --truncate");
+        for _ in 0..2 {
+            primary.await_end("t", 5);
+            assert_eq!(epoch_end(&mut primary.connect(), "t", 0, 0), (0, 2), "{is_copied_anew}");
+            primary.crash_and_restart();
+        }
     }
-    standby.compact("t").unwrap();
-    let primary = primary.restart_as_mirror_of(Some(&standby));
-    primary.run("mirror start --truncate");
-    for _ in 0..2 {
-        primary.await_end("t", 4);
-        assert_eq!(primary.values("t"), ["a=1", "b=3"]);
-        assert_eq!(epoch_end(&mut primary.connect(), "t", 0, 0), (0, 1));
-        primary.crash_and_restart();
+}
+
+#[test]
+fn an_empty_log_that_ends_inside_the_first_batch_of_the_source_is_copied_anew() {
+    for source_start in [1, 2] {
+        let source = Node::with_topic();
+        let mirror = source.mirror();
+        mirror.run("mirror stop");
+        mirror.produce("t", &["own"]);
+        mirror.run("topic trim t --before end --execute");
+        source.produce("t", &["a", "b", "c"]);
+        source.run(&format!("topic trim t --before {source_start} --execute"));
+        mirror.run("mirror start");
+        mirror.await_copy_of(&source);
     }
 }

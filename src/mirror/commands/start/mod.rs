@@ -192,7 +192,7 @@ async fn remove_records(
     let destination = &context.destination;
     let Plan { topic, is_replaced, truncations, .. } = plan;
     let mut epochs = Vec::new();
-    for Truncation { index, kept, common } in truncations {
+    for Truncation { index, kept, common, cause } in truncations {
         // A truncation blocks, and `describe` and the other topics share the thread.
         tokio::task::yield_now().await;
         let log = destination.log(topic.id, *index)?;
@@ -206,8 +206,8 @@ async fn remove_records(
         destination.truncate(log, *kept, epoch)?;
         epochs.push((topic.id, *index, epoch_covering(epoch)));
         if let Some(records) = records {
-            warn!(partition = %name, records, "removed the records that the source does not have; they are saved in highwater-cut.* files");
-            notes.push(format!("{name}: removed {records}; they are saved as highwater-cut.{name}.* in the log directory"));
+            warn!(partition = %name, records, "removed records to follow the source again; they are saved in highwater-cut.* files");
+            notes.push(format!("{name}: removed {records}{cause}; they are saved as highwater-cut.{name}.* in the log directory"));
         } else if *common < offsets.end && !is_replaced {
             notes.push(format!("{name}: {}", rewound(*common)));
         }

@@ -1,5 +1,6 @@
 //! Which records `mirror start` must remove. Changes nothing.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use highwater_broker::mirror::{Destination, DestinationError, LocalLog};
@@ -39,6 +40,8 @@ pub(super) struct Truncation {
     /// The source has the same records up to this offset. It exceeds `kept` if the log is copied
     /// anew.
     pub(super) common: Offset,
+    /// A clause that says why the log is copied anew, or nothing.
+    pub(super) cause: String,
 }
 
 /// Adds to `refusal` what stands in the way.
@@ -82,15 +85,17 @@ pub(super) async fn plan(
                     .map_err(|problem| problem.during(&name))?,
             };
             has_diverged |= common < local.end;
-            let source_start = starts.get(&name).cloned().and_then(Result::ok).unwrap_or_default();
+            let listed =
+                |all: &Listed| all.get(&name).cloned().and_then(Result::ok).unwrap_or_default();
+            let source = listed(&starts)..listed(&ends);
             let new_copy = match keeps_nothing {
                 true => Some("the topic must be copied anew"),
-                false => why_copied_anew(&context.destination, &log, source_start, common)?,
+                false => why_copied_anew(&context.destination, &log, source, common)?,
             };
             let kept = if new_copy.is_some() { Offset::ZERO } else { common };
             let cause = new_copy.map(|cause| format!(", since {cause}")).unwrap_or_default();
             if kept < local.end {
-                truncations.push(Truncation { index, kept, common });
+                truncations.push(Truncation { index, kept, common, cause: cause.clone() });
                 if let Err(error) = context.destination.check_truncation(&log, kept) {
                     let need = format!("it must be truncated at offset {kept}{cause}");
                     refusal.add(&name, format_args!("{need}, but {error}; {REPLACE}"));
@@ -114,18 +119,23 @@ pub(super) async fn plan(
 fn why_copied_anew(
     destination: &Destination,
     log: &LocalLog,
-    source_start: Offset,
+    source: Range<Offset>,
     common: Offset,
 ) -> Result<Option<&'static str>, DestinationError> {
     let local = log.offsets();
-    Ok(if source_start < local.start {
+    Ok(if source.start < local.start {
         // A log cannot grow at its start.
         Some("the source's log starts earlier")
-    } else if common <= source_start && !local.is_empty() {
+    } else if common <= source.start && !local.is_empty() {
         // Following the source's log start would delete them without a copy.
-        Some("the source has none of them")
+        Some("the source has none of them, or may still commit the first")
+    } else if local.is_empty() && !source.is_empty() {
+        Some("the source's first batch may begin below its end")
     } else if common < local.end && is_compacted_for(destination, log, common)? {
-        Some("records were compacted here for the sake of some that the source lacks")
+        Some(
+            "records may have been compacted here for the sake of some that the source lacks, \
+             so its consumers should start over",
+        )
     } else {
         None
     })
