@@ -1,7 +1,9 @@
 //! Fetches schemas with their references, and keeps them parsed.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::ops::RangeInclusive;
 
+use highwater_gateway_registry::states_doubt;
 use highwater_gateway_schema::payload::Registered;
 use highwater_gateway_schema::{Format, REFERENCES_MAX, Reference, Schema};
 use highwater_records::schema_id::{Guid, RecordPart, SchemaId};
@@ -15,8 +17,8 @@ use crate::record::Header;
 /// The cache is emptied when it has this many ids.
 const CACHED_MAX: usize = 1024;
 
-/// Our registry says this, with the code for an unknown subject, if it has lost records.
-const IN_DOUBT: &str = " is in doubt";
+const NOT_FOUND: RangeInclusive<u64> = 40401..=40403;
+const NOT_PERMITTED: u64 = 42205;
 
 pub(super) struct Schemas {
     /// An invalid address is an error only when a schema is needed.
@@ -70,10 +72,12 @@ impl Schemas {
 
     /// Fails if consumers would take the id for another schema, which another context has.
     pub(super) async fn latest(&self, subject: &str) -> Result<Option<SchemaId>, CommandError> {
-        let found = self.fetch(&format!("/subjects/{}/versions/latest", escape(subject))).await?;
-        let latest = match found {
-            Err(cause) if cause.contains(IN_DOUBT) => return Err(CommandError::Failed(cause)),
-            found => found.unwrap_or_default(),
+        let path = format!("/subjects/{}/versions/latest", escape(subject));
+        let latest = match self.client()?.try_call("GET", &path, None).await? {
+            Err(absent) if NOT_FOUND.contains(&absent.code) && !states_doubt(&absent.message) => {
+                return Ok(None);
+            }
+            found => found?,
         };
         let Some(id) = latest["id"].as_i64().and_then(|id| id.try_into().ok()) else {
             return Ok(None);
@@ -136,7 +140,7 @@ impl Schemas {
                 references.push(Reference { name, text: text.into() });
                 continue;
             };
-            let subject = escape(&self.subject_in_context_of(&schema, next));
+            let subject = escape(&subject_in_context_of(&schema, next));
             let next_name = name_of(next);
             let version = next["version"].as_i64().unwrap_or(-1);
             match self
@@ -179,21 +183,9 @@ impl Schemas {
         self.fetch_id(first, &format!("subject={}", escape(&format!(":{context}:")))).await
     }
 
-    fn subject_in_context_of(&self, schema: &Value, reference: &Value) -> String {
-        let subject = reference["subject"].as_str().unwrap_or_default();
-        match context_of(schema).or(self.has_context().then_some(".")) {
-            Some(context) if !subject.starts_with(":.") => format!(":{context}:{subject}"),
-            _ => subject.to_owned(),
-        }
-    }
-
-    fn has_context(&self) -> bool {
-        self.client.as_ref().is_ok_and(|client| client.has_context)
-    }
-
     /// With the URL of a context, a subject could only keep the id from being found.
     fn query_of(&self, wanted: &Wanted) -> String {
-        if self.has_context() {
+        if self.client.as_ref().is_ok_and(|client| client.has_context) {
             return String::new();
         }
         let mut parameters = vec![format!("subject={}", escape(&wanted.subject))];
@@ -213,15 +205,19 @@ impl Schemas {
         Ok(self.fetch(&format!("/schemas/ids/{id}?{query}")).await?.map(|schema| (id, schema)))
     }
 
-    /// The inner error is for a schema that the registry does not have.
+    /// The inner error is for a schema that the registry does not have, or refuses to return.
     async fn fetch(&self, path: &str) -> Result<Result<Value, String>, CommandError> {
-        let client =
-            self.client.as_ref().map_err(|error| CommandError::Usage(error.to_string()))?;
-        match client.try_call("GET", path, None).await? {
+        match self.client()?.try_call("GET", path, None).await? {
             Ok(schema) => Ok(Ok(schema)),
-            Err(refusal) if (40401..=40403).contains(&refusal.code) => Ok(Err(refusal.message)),
+            Err(refusal) if NOT_FOUND.contains(&refusal.code) || refusal.code == NOT_PERMITTED => {
+                Ok(Err(refusal.message))
+            }
             Err(refusal) => Err(refusal.into()),
         }
+    }
+
+    fn client(&self) -> Result<&RegistryClient, CommandError> {
+        self.client.as_ref().map_err(|error| CommandError::Usage(error.to_string()))
     }
 }
 
@@ -235,6 +231,14 @@ fn context_of(schema: &Value) -> Option<&str> {
 fn means_the_same(one: &Value, other: &Value) -> bool {
     let has_references = one["references"].as_array().is_some_and(|all| !all.is_empty());
     one["guid"] == other["guid"] && (context_of(one) == context_of(other) || !has_references)
+}
+
+fn subject_in_context_of(schema: &Value, reference: &Value) -> String {
+    let subject = reference["subject"].as_str().unwrap_or_default();
+    match context_of(schema) {
+        Some(context) if !subject.starts_with(":.") => format!(":{context}:{subject}"),
+        _ => subject.to_owned(),
+    }
 }
 
 fn parse(schema_type: &str, text: &str, references: &[Reference]) -> Result<Schema, String> {

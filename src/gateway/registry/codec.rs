@@ -18,7 +18,7 @@ use super::rights::may_read;
 use super::store::contract::StoredContract;
 use super::store::model::{Definition, SchemaVersion};
 use super::store::names::{self, DEFAULT_CONTEXT};
-use super::store::{ParseError, ParsedSchema, Registry};
+use super::store::{ParseError, ParsedSchema, Registry, TextError};
 
 /// The check of one route may visit every context. It takes about as long as parsing this much.
 const ROUTE_COST_BYTES: usize = 4096;
@@ -272,6 +272,7 @@ impl Decoder {
             })?;
         let invalid = |cause: String| DecodeError::Invalid { schema_id, cause };
         let schema = self.registry.parse(&definition).map_err(|error| match error {
+            ParseError::Text(TextError::Unusable(_)) => invalid(error.to_string()),
             ParseError::Text(_) | ParseError::InDoubt(_) => {
                 DecodeError::Unavailable { schema_id, cause: error.to_string() }
             }

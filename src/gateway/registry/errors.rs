@@ -28,6 +28,12 @@ pub(super) fn id_hidden(id: i32, subject: &str) -> ApiError {
     ))
 }
 
+/// Whether an error with the code for something unknown means that it may exist.
+#[doc(hidden)]
+pub fn states_doubt(message: &str) -> bool {
+    message.contains(" is in doubt")
+}
+
 const CONTEXT_IN_DOUBT: &str = "records of _schemas are lost, so its context is in doubt; name the \
                                 context, make the subject an alias of the one in its context, or \
                                 register or import the schema under the subject";
@@ -49,6 +55,15 @@ pub(super) fn alias_in_doubt(id: i32, subject: &str) -> ApiError {
     let message = format_args!(
         "Schema {id} of subject '{subject}' is in doubt: several contexts have that id, and lost \
          records of _schemas may have changed the subject's alias; set the alias again"
+    );
+    ApiError::new(40403, message)
+}
+
+/// Confluent's code for an unknown id, with the cause.
+pub(super) fn association_in_doubt(id: i32, subject: &str) -> ApiError {
+    let message = format_args!(
+        "Schema {id} of subject '{subject}' is in doubt: its topic has an association, which is not \
+         supported; make this subject an alias of the associated one"
     );
     ApiError::new(40403, message)
 }

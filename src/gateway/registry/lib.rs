@@ -26,3 +26,4 @@ mod store;
 pub use self::api::routes;
 pub use self::codec::{DecodeError, Decoder, Encoder, KnownSchema, RecordsFor, SchemaSelector};
 pub use self::store::{Inspection, Registry};
+pub use errors::states_doubt;

@@ -38,7 +38,10 @@ impl<'a> View<'a> {
         self.check_losses(id, selected.as_ref().map_or(scope, |(subject, _)| subject))?;
         let found = match (selected, id) {
             (Some((_, version)), _) => Some(version),
-            (None, SchemaId::Number(number)) => self.in_context_of(number, scope),
+            (None, SchemaId::Number(number)) => {
+                self.check_association(number, scope)?;
+                self.in_context_of(number, scope)
+            }
             (None, SchemaId::Guid(_)) => {
                 return Ok(self.state.versions_anywhere(id).find(|other| self.may_read(other)));
             }
@@ -100,6 +103,16 @@ impl<'a> View<'a> {
             true => ApiError::new(40403, doubt),
             false => unknown(),
         })
+    }
+
+    /// Fails if a skipped association of the topic may select another context for `id`.
+    fn check_association(self, id: i32, subject: &str) -> Result<(), ApiError> {
+        let is_associated = names::topic_and_part(subject)
+            .is_some_and(|(topic, _)| self.state.has_association(topic));
+        if is_associated && self.state.is_id_in_other_context(DEFAULT_CONTEXT, id) {
+            return Err(errors::association_in_doubt(id, subject));
+        }
+        Ok(())
     }
 
     /// Searches the subjects of the record's topic, of its origin, and of the default target of a

@@ -227,7 +227,7 @@ fn the_commands_resolve_references_as_the_registry_does() {
 }
 
 #[test]
-fn produce_does_not_take_a_subject_in_doubt_for_one_that_does_not_exist() {
+fn a_subject_in_doubt_is_not_taken_for_one_that_does_not_exist() {
     let (broker, client) = start(&[]);
     id_of(&client, "other-value", &record_with("victim"));
     id_of(&client, ":.lab:t-value", &record_with("n"));
@@ -235,6 +235,7 @@ fn produce_does_not_take_a_subject_in_doubt_for_one_that_does_not_exist() {
     let words = words(&broker, "produce t --readable");
     let error = run_failing_on(&Vec::from_iter(words.iter().map(String::as_str)), "{\"n\":1}\n");
     assert!(error.contains("records of _schemas are lost"), "{error}");
+    assert_eq!(client.get("/api/v1/topics/t/example").error(), (404, 40401));
 }
 
 #[test]

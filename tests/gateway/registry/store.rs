@@ -351,12 +351,26 @@ fn messages(count: usize) -> Value {
 fn a_schema_of_an_unknown_type_keeps_its_place_and_gives_errors() {
     let (broker, client) = start_with_topic(&[]);
     id_of(&client, "orders-value", &fixed(1));
+    let metadata = json!({ "properties": { "a": "b" } });
     let thrift = |subject, version, id| {
         let key = json!({ "keytype": "SCHEMA", "subject": subject, "version": version });
-        format!("{key}\t{}\n", json!({ "id": id, "schemaType": "THRIFT", "schema": "struct S {}" }))
+        format!(
+            "{key}\t{}\n",
+            json!({ "id": id, "schemaType": "THRIFT", "metadata": metadata, "schema": "struct S {}" })
+        )
     };
     append(&client, &(thrift(":.lab:t-value", 1, 1) + &thrift("orders-value", 2, 2)));
-    for path in ["/schemas/ids/1?subject=t-value", "/subjects/orders-value/versions/latest"] {
+    client
+        .produce("t", json!([{ "value": base64([0, 0, 0, 0, 1, 7]) }, { "value": base64("x") }]))
+        .ok();
+    let found = client.get("/api/v1/topics/t/search?format=readable&text=x").ok();
+    assert_eq!(found["records"][0]["offset"], 1);
+    assert!(super::commands::run(&broker, "consume t --readable").ends_with("\nx\n"));
+    for path in [
+        "/schemas/ids/1?subject=t-value",
+        "/subjects/orders-value/versions/latest",
+        "/subjects/orders-value/metadata?key=a&value=b",
+    ] {
         assert_eq!(client.get(path).error(), (422, 42205), "{path}");
     }
     let next = with(fixed(1), "metadata", json!({ "properties": { "next": "1" } }));

@@ -155,6 +155,9 @@ fn check_lists_what_would_not_be_served() {
     append(&client, &lines.join("\n"));
     assert_eq!(client.get("/schemas/ids/21").ok()["guid"], "07070707-0707-0707-0707-070707070707");
     assert_eq!(register(&client, "s", &record("R")).error(), (422, 42205));
+    assert_eq!(id_of(&client, ":.associated:R", &record("R")), 1);
+    assert_eq!(client.get("/schemas/ids/1?subject=kept-value").error(), (404, 40403));
+    client.get("/schemas/ids/1?subject=removed-value").ok();
     for (topic, status) in [("kept", 422), ("removed", 404), ("kep", 404)] {
         assert_eq!(client.get(&format!("/associations/resources/-/{topic}")).status, status);
     }

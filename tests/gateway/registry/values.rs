@@ -224,6 +224,8 @@ fn a_condition_may_name_the_label_of_a_union_or_leave_it_out() {
     for (query, expected) in [
         ("where=status = NEW and event.id = 1 and event.Cancelled.id = 1", 1),
         ("where=status != NEW", 0),
+        ("where=event.* = 1", 1),
+        ("path=$.event.*.id", 1),
         ("where=event.Created.id = 1", 0),
         ("where=size = 2", 0),
         ("path=$.event.Cancelled.id&equals=1", 1),

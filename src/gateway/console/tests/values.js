@@ -178,6 +178,7 @@ it("marks the text in CSV that a spreadsheet would evaluate or convert", () => {
     assert.ok(csvLine([text]).startsWith(`"'`), text);
   }
   assert.equal(csvLine(["a;=1+1", "a\n@b"]), `"a;'=1+1","a\n'@b"\r\n`);
+  assert.ok(csvLine([`${"1 june ".repeat(10_000)}x`]).startsWith('"1 june'));
   const plain = csvLine(["Ada", "2026-12-28", "12 Main St", -1, true, null, {}]);
   assert.equal(plain, `"Ada","2026-12-28","12 Main St",-1,true,,"{}"\r\n`);
 });

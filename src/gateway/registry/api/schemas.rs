@@ -42,6 +42,10 @@ pub(super) struct ListQuery {
     aliases: Option<Flag>,
     #[param(ignore)]
     resource_type: Option<String>,
+    #[param(ignore)]
+    association_type: Option<String>,
+    #[param(ignore)]
+    lifecycle: Option<String>,
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -104,7 +108,8 @@ pub(super) async fn list_schemas(
     Query(query): Query<ListQuery>,
     Query(page): Query<PageQuery>,
 ) -> Result<Response, ApiError> {
-    if query.resource_type.as_ref().is_some_and(|name| !name.is_empty()) {
+    let of_associations = [&query.resource_type, &query.association_type, &query.lifecycle];
+    if of_associations.into_iter().flatten().any(|filter| !filter.is_empty()) {
         return Err(errors::unsupported("associations"));
     }
     let prefix = selection.prefix.prefix(&path)?;

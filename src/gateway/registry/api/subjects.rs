@@ -228,10 +228,7 @@ pub(super) async fn list_subject_versions(
 ) -> Result<Response, ApiError> {
     let subject = path.subject(&registry, &session).await?;
     let is_signed = is_set(query.deleted_as_negative);
-    let deleted = match deleted.filter() {
-        Deleted::Hidden if is_signed => Deleted::Included,
-        deleted => deleted,
-    };
+    let deleted = if is_signed { Deleted::Included } else { deleted.filter() };
     let number = |stored: &SchemaVersion| match is_signed && stored.is_deleted {
         true => -stored.version,
         false => stored.version,

@@ -7,6 +7,7 @@ use highwater_gateway_schema::Format;
 use highwater_log::{Guid, OwnedRecord};
 use serde::Deserialize;
 use serde_json::from_slice;
+use serde_json::value::RawValue;
 
 use super::contract::StoredContract;
 use super::model::{Definition, SchemaVersion, digest_of};
@@ -23,8 +24,11 @@ struct Key {
 }
 
 #[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
 struct Value {
     id: i32,
+    metadata: Option<Box<RawValue>>,
+    rule_set: Option<Box<RawValue>>,
     #[serde(default)]
     deleted: bool,
 }
@@ -40,7 +44,7 @@ impl State {
             return self.note_association(association, stored.value.as_deref());
         }
         let Some(value) = &stored.value else { return };
-        let Ok(Value { id, deleted }) = from_slice(value) else {
+        let Ok(Value { id, metadata, rule_set, deleted }) = from_slice(value) else {
             if key.keytype == "SCHEMA" {
                 self.miss(stored.offset..stored.offset.plus(1));
             }
@@ -54,7 +58,11 @@ impl State {
         if is_free && let Ok(Record::RemoveSchema { version, .. }) = Record::decode(key_bytes, None)
         {
             self.apply(Record::Schema(SchemaVersion {
-                definition: Arc::new(placeholder(context, id)),
+                definition: Arc::new(placeholder(
+                    context,
+                    id,
+                    StoredContract { metadata, rule_set },
+                )),
                 subject: subject.into(),
                 version,
                 id,
@@ -66,9 +74,9 @@ impl State {
     }
 }
 
-/// It has the digest and the GUID of no schema.
-fn placeholder(context: &str, id: i32) -> Definition {
-    let empty = Definition::new(context, Format::Avro, "", Vec::new(), StoredContract::default());
+/// It has the digest and the GUID of no schema. Its metadata can select it.
+fn placeholder(context: &str, id: i32, contract: StoredContract) -> Definition {
+    let empty = Definition::new(context, Format::Avro, "", Vec::new(), contract);
     let digest = digest_of([id.to_be_bytes().as_slice()]);
     let guid = Guid(*digest.first_chunk().expect("a digest is longer than a GUID"));
     Definition { digest, guid, is_unusable: true, ..empty }

@@ -8,7 +8,7 @@ use axum::response::Response;
 use highwater_broker::session::{Session, TopicRef};
 use highwater_broker::{Acks, off_thread};
 use highwater_env::Pool;
-use highwater_gateway_registry::{KnownSchema, RecordsFor, SchemaSelector};
+use highwater_gateway_registry::{KnownSchema, RecordsFor, SchemaSelector, states_doubt};
 use highwater_gateway_schema::payload::{Encoding, Payload, embed};
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Json, Path};
@@ -179,7 +179,11 @@ impl Browser {
         let latest = SchemaSelector::Version { subject: part.subject_of(topic), version: None };
         let no_records = RecordsFor { topic, part, routes: &[] };
         let encoder = match self.registry.encoder(session, no_records, latest).await {
-            Err(error) if error.error_code == SUBJECT_NOT_FOUND => return Ok(None),
+            Err(error)
+                if error.error_code == SUBJECT_NOT_FOUND && !states_doubt(&error.message) =>
+            {
+                return Ok(None);
+            }
             found => found?,
         };
         let subject = encoder.subject.clone();

@@ -30,10 +30,18 @@ pub(super) fn uuid(json: &Json<'_>) -> Result<[u8; 16], InvalidRecord> {
     json.as_str().and_then(parse_uuid).ok_or_else(expected)
 }
 
-/// Debezium stores it as text, which may also be `infinity` or `-infinity`.
+/// Debezium stores it as text, which may also be `infinity` or `-infinity`, or have a year at the
+/// edge of our calendar or beyond it.
 pub(super) fn check_zoned_timestamp(json: &Json<'_>) -> Result<(), InvalidRecord> {
     if matches!(json.as_str(), Some("infinity" | "-infinity")) {
         return Ok(());
     }
-    Temporal::Instant(Unit::Nano).parse_civil(json).map(drop)
+    let text = json.as_str().unwrap_or_default();
+    let signed =
+        text.strip_prefix(['+', '-']).map(|rest| rest.trim_start_matches(char::is_numeric));
+    let in_leap_year =
+        signed.or(text.strip_prefix("9999")).map(|rest| Json::String(format!("2000{rest}").into()));
+    let parse = |json| Temporal::Instant(Unit::Nano).parse_civil(json).map(drop);
+    parse(json)
+        .or_else(|error| in_leap_year.as_ref().and_then(|json| parse(json).ok()).ok_or(error))
 }

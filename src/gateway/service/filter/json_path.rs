@@ -177,6 +177,9 @@ impl<'de> serde::de::Visitor<'de> for Seek<'_> {
                 Member::Label if self.condition.is_lenient => {
                     is_found |= members.next_value_seed(self)?;
                 }
+                Member::Label if *step == Step::Wildcard => {
+                    is_found |= members.next_value_seed(inner)?;
+                }
                 _ => _ = members.next_value::<IgnoredAny>()?,
             }
         }
@@ -222,8 +225,8 @@ impl serde::de::Visitor<'_> for &Step {
         let label = name.strip_prefix(LABEL_MARK);
         Ok(match self {
             Step::Name(wanted) if wanted == label.unwrap_or(name) => Member::Selected,
-            Step::Wildcard => Member::Selected,
             _ if label.is_some() => Member::Label,
+            Step::Wildcard => Member::Selected,
             _ => Member::Other,
         })
     }

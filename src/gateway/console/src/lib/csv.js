@@ -11,19 +11,15 @@ export const BYTE_ORDER_MARK = "\ufeff";
  */
 const FORMULA = /(^|[;\t\r\n])(?=[\s"]{0,20}[=+\-@＝＋－＠])|^(?=\s)/g;
 
-/** In full, and in their abbreviations. */
-const MONTHS = (
-  "january february march april may june july august september october november december " +
-  "jan feb mar apr jun jul aug sep sept oct nov dec"
-).split(" ");
-
-/** Text that would become a number, a date or a truth value: `007`, `1-2`, `50%`, `MAR1`. */
-const CONVERTED = new RegExp(
-  `^(?:true|false|(?:[^\\p{L}]|e|[ap]m|${MONTHS.join("|")}){1,1000})$`,
-  "iu",
+/** The words that numbers, dates and times can have. */
+const CONVERTED_WORDS = new Set(
+  (
+    "january february march april may june july august september october november december " +
+    "jan feb mar apr jun jul aug sep sept oct nov dec am pm e"
+  ).split(" "),
 );
 
-/** Text that would become an error value, such as `#N/A`. */
+/** An error value, such as `#N/A`. */
 const ERROR = /^#(?:N\/A|[A-Z/0]+[!?])$/i;
 
 /** Dates and times of a schema are meant to be converted. */
@@ -45,7 +41,16 @@ function cell(value) {
 /** @param {string} text */
 function quote(text) {
   const guarded = text.replace(FORMULA, "$1'");
-  const isConverted = CONVERTED.test(text) && /\d|true|false/i.test(text) && !ISO_8601.test(text);
-  const mark = (isConverted || ERROR.test(text)) && !guarded.startsWith("'") ? "'" : "";
+  const mark = isConverted(text) && !guarded.startsWith("'") ? "'" : "";
   return `"${mark}${guarded.replaceAll('"', '""')}"`;
+}
+
+/**
+ * Whether text would become a number, a date, a truth value or an error: `007`, `50%`, `MAR1`.
+ * @param {string} text
+ */
+function isConverted(text) {
+  if (/^(?:true|false)$/i.test(text) || ERROR.test(text)) return true;
+  if (!/\d/.test(text) || ISO_8601.test(text)) return false;
+  return (text.toLowerCase().match(/\p{L}+/gu) ?? []).every((word) => CONVERTED_WORDS.has(word));
 }

@@ -165,7 +165,7 @@ fn an_envelope_takes_only_data_of_its_schema() {
         ),
         (
             r#""type":"string","name":"io.debezium.time.ZonedTimestamp""#,
-            r#""infinity""#,
+            r#""+10000-01-01T00:00:00Z""#,
             r#""2026-12-28T09:16:30""#,
             "with an offset",
         ),
