@@ -150,8 +150,9 @@ fn is_compacted_for(
 ) -> Result<bool, DestinationError> {
     let Some(compacted_to) = destination.compacted_to(log)? else { return Ok(false) };
     let has_gaps = compacted_to > log.offsets().start;
-    Ok(compacted_to > offset
-        || (has_gaps && log.may_have_transaction_across(compacted_to..offset)?))
+    // A log that cannot be read must not keep the command from replacing it.
+    let is_spanned = || log.may_have_transaction_across(compacted_to..offset).unwrap_or(true);
+    Ok(compacted_to > offset || (has_gaps && is_spanned()))
 }
 
 async fn common_end(
