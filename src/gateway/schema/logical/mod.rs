@@ -37,11 +37,12 @@ pub(super) fn check_zoned_timestamp(json: &Json<'_>) -> Result<(), InvalidRecord
         return Ok(());
     }
     let text = json.as_str().unwrap_or_default();
-    let signed =
-        text.strip_prefix(['+', '-']).map(|rest| rest.trim_start_matches(char::is_numeric));
-    let in_leap_year =
-        signed.or(text.strip_prefix("9999")).map(|rest| Json::String(format!("2000{rest}").into()));
+    let year_end = text.match_indices('-').map(|(at, _)| at).find(|at| *at > 0);
+    let (year, rest) = text.split_at(year_end.unwrap_or(0));
+    // The calendar repeats every 400 years.
+    let equivalent = year.parse::<i32>().ok().filter(|year| !(0..9999).contains(year));
+    let equivalent = equivalent
+        .map(|year| Json::String(format!("{}{rest}", 2000 + year.rem_euclid(400)).into()));
     let parse = |json| Temporal::Instant(Unit::Nano).parse_civil(json).map(drop);
-    parse(json)
-        .or_else(|error| in_leap_year.as_ref().and_then(|json| parse(json).ok()).ok_or(error))
+    parse(json).or_else(|error| equivalent.as_ref().and_then(|json| parse(json).ok()).ok_or(error))
 }

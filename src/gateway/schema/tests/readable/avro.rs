@@ -103,6 +103,7 @@ fn input_that_is_ambiguous_or_would_lose_digits_is_refused_with_its_field() {
         (&logical("int", "time-millis"), r#""14:30:00+01:00""#, "a time of day"),
         (&logical("string", "uuid"), r#""x""#, "a UUID"),
         (zoned, r#""03/04/2026""#, "a timestamp with an offset"),
+        (zoned, r#""+10001-02-29T00:00:00Z""#, "a timestamp with an offset"),
         (r#"["int","long"]"#, "5", r#"ambiguous; write {"int": ...} or {"long": ...}"#),
         (r#"["null","int"]"#, r#""5""#, "expected int"),
     ] {
