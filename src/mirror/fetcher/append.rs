@@ -104,8 +104,14 @@ impl Fetcher<'_> {
                 epoch_covering(epoch),
             )])?;
         }
-        let missed = destination.append((topic_id, name.partition), batches, source.start)?;
-        if !missed.is_empty() && local.end > Offset::ZERO {
+        // A log that is copied anew has reached further before.
+        let reached = match local.end {
+            Offset::ZERO => destination.log(topic_id, name.partition)?.known_end(),
+            end => end,
+        };
+        let skipped = destination.append((topic_id, name.partition), batches, source.start)?;
+        let missed = reached..skipped.end;
+        if !missed.is_empty() && reached > Offset::ZERO {
             warn!(partition = %name, from = %missed.start, to = %missed.end, "the source has deleted records before they were copied; restarting the log after them");
             let count = missed.end.get() - missed.start.get();
             self.context.shared.metrics.missed_offsets.add(count.unsigned_abs());

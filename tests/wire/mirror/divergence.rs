@@ -407,6 +407,8 @@ fn a_log_that_was_compacted_by_a_removed_marker_gets_its_records_back() {
         standby.await_copy_of(&primary);
         standby.run("mirror stop --force");
         producer.commit(&primary);
+        // The marker follows the response.
+        wait_for(|| primary.values("t"), |values| values.iter().any(|value| value == "b=1"));
         let (source, follower, expected) = match is_drill {
             true => (primary, standby, "a=new"),
             false => (standby, primary, "a=old"),
@@ -472,5 +474,6 @@ fn an_empty_log_that_ends_inside_the_first_batch_of_the_source_is_copied_anew() 
         source.run(&format!("topic trim t --before {source_start} --execute"));
         mirror.run("mirror start");
         mirror.await_copy_of(&source);
+        mirror.await_metric("highwater_mirror_missed_offsets_total", f64::from(source_start - 1));
     }
 }

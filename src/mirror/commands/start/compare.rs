@@ -70,11 +70,38 @@ impl Comparison<'_> {
     /// Compares the local batch at or after `offset`.
     async fn differs(&self, client: &mut Client, offset: Offset) -> Result<bool, Problem> {
         let Some(local) = self.log.with_batch(offset, BatchIdentity::of)? else { return Ok(false) };
-        let Led { partition, leader_epoch } = &self.led;
         let offset = local.origin.last_offset;
-        if offset >= self.source.end {
-            return Ok(true);
+        Ok(offset >= self.source.end
+            || local.differs_from(&self.source_batch(client, offset).await?))
+    }
+
+    /// True if the local log is empty, and cannot take the source's first batch.
+    pub(super) async fn ends_inside_batch(&self, client: &mut Client) -> Result<bool, Problem> {
+        let local = self.log.offsets();
+        if !local.is_empty() || self.source.is_empty() || self.source.start < local.start {
+            return Ok(false);
         }
+        // A source may have no batch to return, as after compaction. The mirror then goes on.
+        let first = self.fetch_batch(client, self.source.start).await?;
+        Ok(first.is_some_and(|first| first.origin.base_offset < local.end))
+    }
+
+    async fn source_batch(
+        &self,
+        client: &mut Client,
+        offset: Offset,
+    ) -> Result<BatchIdentity, Problem> {
+        let invalid =
+            || Problem::other(format!("the source returned no valid batch at offset {offset}"));
+        self.fetch_batch(client, offset).await?.ok_or_else(invalid)
+    }
+
+    async fn fetch_batch(
+        &self,
+        client: &mut Client,
+        offset: Offset,
+    ) -> Result<Option<BatchIdentity>, Problem> {
+        let Led { partition, leader_epoch } = &self.led;
         let mut session = FetchSession::without_session();
         let last_epoch = LeaderEpoch::NONE;
         session.set(
@@ -93,13 +120,10 @@ impl Comparison<'_> {
         }
         let records = fetched.map(|fetched| fetched.records).unwrap_or_default();
         match VerifiedBatches::verify(&records).0.first() {
-            Some(source) => Ok(local.differs_from(&BatchIdentity::of(&source))),
             None if !session.throttle_time.is_zero() => {
                 Err(Problem::other("a quota at the source keeps the logs from being compared"))
             }
-            None => Err(Problem::other(format!(
-                "the source returned no valid batch at offset {offset}"
-            ))),
+            first => Ok(first.map(|first| BatchIdentity::of(&first))),
         }
     }
 }

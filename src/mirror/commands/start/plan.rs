@@ -1,6 +1,5 @@
 //! Which records `mirror start` must remove. Changes nothing.
 
-use std::ops::Range;
 use std::sync::Arc;
 
 use highwater_broker::mirror::{Destination, DestinationError, LocalLog};
@@ -44,6 +43,13 @@ pub(super) struct Truncation {
     pub(super) cause: String,
 }
 
+#[derive(Default)]
+struct Compared {
+    /// See [`Truncation::common`].
+    common: Offset,
+    ends_inside_batch: bool,
+}
+
 /// Adds to `refusal` what stands in the way.
 pub(super) async fn plan(
     refresher: &mut Refresher<'_>,
@@ -78,19 +84,18 @@ pub(super) async fn plan(
             if local.end == Offset::ZERO {
                 continue;
             }
-            let common = match is_replaced {
-                true => Offset::ZERO,
-                false => common_end(refresher, &name, &log, [&starts, &ends])
+            let Compared { common, ends_inside_batch } = match is_replaced {
+                true => Compared::default(),
+                false => compare(refresher, &name, &log, [&starts, &ends])
                     .await
                     .map_err(|problem| problem.during(&name))?,
             };
             has_diverged |= common < local.end;
-            let listed =
-                |all: &Listed| all.get(&name).cloned().and_then(Result::ok).unwrap_or_default();
-            let source = listed(&starts)..listed(&ends);
+            let source_start = starts.get(&name).cloned().and_then(Result::ok).unwrap_or_default();
             let new_copy = match keeps_nothing {
                 true => Some("the topic must be copied anew"),
-                false => why_copied_anew(&context.destination, &log, source, common)?,
+                false if ends_inside_batch => Some("it ends inside the source's first batch"),
+                false => why_copied_anew(&context.destination, &log, source_start, common)?,
             };
             let kept = if new_copy.is_some() { Offset::ZERO } else { common };
             let cause = new_copy.map(|cause| format!(", since {cause}")).unwrap_or_default();
@@ -119,18 +124,16 @@ pub(super) async fn plan(
 fn why_copied_anew(
     destination: &Destination,
     log: &LocalLog,
-    source: Range<Offset>,
+    source_start: Offset,
     common: Offset,
 ) -> Result<Option<&'static str>, DestinationError> {
     let local = log.offsets();
-    Ok(if source.start < local.start {
+    Ok(if source_start < local.start {
         // A log cannot grow at its start.
         Some("the source's log starts earlier")
-    } else if common <= source.start && !local.is_empty() {
+    } else if common <= source_start && !local.is_empty() {
         // Following the source's log start would delete them without a copy.
         Some("the source has none of them, or may still commit the first")
-    } else if local.is_empty() && !source.is_empty() {
-        Some("the source's first batch may begin below its end")
     } else if common < local.end && is_compacted_for(destination, log, common)? {
         Some(
             "records may have been compacted here for the sake of some that the source lacks, \
@@ -155,12 +158,12 @@ fn is_compacted_for(
     Ok(compacted_to > offset || (has_gaps && is_spanned()))
 }
 
-async fn common_end(
+async fn compare(
     refresher: &mut Refresher<'_>,
     name: &TopicPartition,
     log: &LocalLog,
     [starts, ends]: [&Listed; 2],
-) -> Result<Offset, Problem> {
+) -> Result<Compared, Problem> {
     let context = refresher.context;
     let overrides =
         context.destination.image().overrides(&ConfigResource::Topic(name.topic.clone()));
@@ -179,21 +182,28 @@ async fn common_end(
     };
     // After a failure, the connection may be in the middle of a response.
     let mut problem = None;
-    let mut compare = async |client: &mut Client| {
-        comparison.common_end(client).await.map_err(|failure| {
+    let mut request = async |client: &mut Client| {
+        let compared = async {
+            let common = comparison.common_end(client).await?;
+            Ok(Compared { common, ends_inside_batch: comparison.ends_inside_batch(client).await? })
+        };
+        compared.await.map_err(|failure: Problem| {
             problem = Some(failure);
             highwater_kafka_client::ClientError::Closed { address: String::new() }
         })
     };
-    let end = refresher.cluster().await?.once(Route::Broker(leader), &mut compare).await;
-    let end = end.map_err(|error| problem.unwrap_or_else(|| error.into()))?;
+    let compared = refresher.cluster().await?.once(Route::Broker(leader), &mut request).await;
+    let mut compared = compared.map_err(|error| problem.unwrap_or_else(|| error.into()))?;
+    let end = compared.common;
     let is_promoted = log.epoch_at(end) >= Some(first_own_epoch(comparison.led.leader_epoch));
-    if end >= log.offsets().end || !is_promoted {
-        return Ok(end);
-    }
     // The source may commit what the promotion has aborted, so readers must go back to it.
-    let first_aborted = log.first_aborted_from(end)?;
-    Ok(first_aborted.map_or(end, |first| first.max(comparison.source.start).min(end)))
+    if end < log.offsets().end
+        && is_promoted
+        && let Some(first) = log.first_aborted_from(end)?
+    {
+        compared.common = first.max(comparison.source.start).min(end);
+    }
+    Ok(compared)
 }
 
 pub(super) fn removed(log: &LocalLog, kept: Offset) -> String {
