@@ -5,7 +5,7 @@
 #
 # docs/start/containers.md describes the images and the build arguments.
 
-ARG BUILD_IMAGE=docker.io/library/rust:1.95-bookworm
+ARG BUILD_IMAGE=docker.io/library/rust:1.100-bookworm
 ARG BASE_IMAGE=docker.io/library/debian:bookworm-slim
 # `compiled` builds the source; `prebuilt` takes the file ./highwater from the build context.
 ARG BINARY=compiled

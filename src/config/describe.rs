@@ -174,7 +174,8 @@ fn describe_unlisted<'k>(
         let dynamic_layers =
             [(layers.broker, Source::DynamicBroker), (layers.cluster, Source::DynamicDefault)];
         let set = dynamic_layers.into_iter().filter_map(|(overrides, source)| {
-            let value = Some(overrides.get(key)?).filter(|_| !sensitive).cloned();
+            let value = overrides.get(key)?;
+            let value = (!sensitive).then(|| value.clone());
             Some(Synonym { name: key.to_owned().into(), value, source })
         });
         let given = layers.statics.get(key).map(|given| Synonym {

@@ -131,7 +131,7 @@ impl Slots {
 
     fn try_take(&'static self) -> Option<Slot> {
         let take = |free: usize| free.checked_sub(1);
-        self.free.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).ok().map(|_| Slot(self))
+        self.free.try_update(Ordering::Relaxed, Ordering::Relaxed, take).ok().map(|_| Slot(self))
     }
 }
 

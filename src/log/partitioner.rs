@@ -5,13 +5,12 @@ fn murmur2(bytes: &[u8]) -> i32 {
     const SEED: u32 = 0x9747_b28c;
     const MIX: u32 = 0x5bd1_e995;
     let mut hash = SEED ^ bytes.len() as u32;
-    let mut words = bytes.chunks_exact(4);
-    for word in words.by_ref() {
-        let mut mixed = u32::from_le_bytes([word[0], word[1], word[2], word[3]]).wrapping_mul(MIX);
+    let (words, rest) = bytes.as_chunks();
+    for word in words {
+        let mut mixed = u32::from_le_bytes(*word).wrapping_mul(MIX);
         mixed ^= mixed >> 24;
         hash = hash.wrapping_mul(MIX) ^ mixed.wrapping_mul(MIX);
     }
-    let rest = words.remainder();
     if !rest.is_empty() {
         let tail = rest.iter().rev().fold(0_u32, |sum, byte| sum << 8 | u32::from(*byte));
         hash = (hash ^ tail).wrapping_mul(MIX);

@@ -19,7 +19,7 @@ impl<const SECONDS: u64> LogInterval<SECONDS> {
     pub fn is_due(&self, now_seconds: u64) -> bool {
         let now = now_seconds.saturating_add(1);
         let due = |last: u64| (last == 0 || last.abs_diff(now) >= SECONDS).then_some(now);
-        self.last.fetch_update(Ordering::Relaxed, Ordering::Relaxed, due).is_ok()
+        self.last.try_update(Ordering::Relaxed, Ordering::Relaxed, due).is_ok()
     }
 }
 

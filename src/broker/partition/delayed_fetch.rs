@@ -29,7 +29,7 @@ impl DelayedFetch {
     /// Records that `bytes` more are readable.
     pub fn add(&self, bytes: usize) {
         let subtract = |missing: usize| (missing > 0).then(|| missing.saturating_sub(bytes));
-        let before = self.missing.fetch_update(Ordering::AcqRel, Ordering::Acquire, subtract);
+        let before = self.missing.try_update(Ordering::AcqRel, Ordering::Acquire, subtract);
         if before.is_ok_and(|missing| missing <= bytes)
             && let Some(waker) = self.waker.lock().take()
         {

@@ -67,6 +67,6 @@ impl AtomicState {
     /// Returns false if the event changes nothing.
     pub(super) fn apply(&self, event: Event) -> bool {
         let next = |number| State::of(number).after(event).map(|state| state as u8);
-        self.0.fetch_update(Ordering::AcqRel, Ordering::Acquire, next).is_ok()
+        self.0.try_update(Ordering::AcqRel, Ordering::Acquire, next).is_ok()
     }
 }

@@ -123,10 +123,12 @@ impl Partition {
 
     /// As [`Partition::take_sync`], for a checkpoint of the journal in `directory`.
     pub(crate) fn take_for_checkpoint(self: &Arc<Self>, directory: &LogDir) -> Option<TakenSync> {
+        let appender = self.appender.lock();
         // A move has synced everything.
-        let appender =
-            Some(self.appender.lock()).filter(|_| self.directory().id() == directory.id());
-        let mut appender = self.reopen_for_sync(appender?)?;
+        if self.directory().id() != directory.id() {
+            return None;
+        }
+        let mut appender = self.reopen_for_sync(appender)?;
         if appender.log.has_unsynced_besides_appends() {
             // Later appends depend on this work, so the sync thread must wait for it.
             appender.journal.require_log_sync();

@@ -49,7 +49,7 @@ impl Partition {
     pub(crate) fn mark_tiering_scheduled(&self, at_ms: i64, now_ms: i64) -> bool {
         let next_pass_ms = &self.tiering.get_or_init(Box::default).next_pass_ms;
         let earlier = |known: i64| (known <= now_ms || at_ms < known).then_some(at_ms);
-        next_pass_ms.fetch_update(Ordering::AcqRel, Ordering::Acquire, earlier).is_ok()
+        next_pass_ms.try_update(Ordering::AcqRel, Ordering::Acquire, earlier).is_ok()
     }
 
     /// Seals the active segment of a log whose disk is a cache, so that it can be uploaded once the

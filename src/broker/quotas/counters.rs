@@ -192,6 +192,6 @@ impl Periodic {
 
     fn is_due(&self, now: Duration) -> bool {
         let advance = |next| (next <= now.as_secs()).then(|| now.as_secs() + self.interval_seconds);
-        self.next_second.fetch_update(Relaxed, Relaxed, advance).is_ok()
+        self.next_second.try_update(Relaxed, Relaxed, advance).is_ok()
     }
 }

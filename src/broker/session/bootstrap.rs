@@ -71,7 +71,7 @@ impl Session {
     pub fn record_leader_lookup(&self, client_id: &str, allows_auto_creation: bool) {
         let ClientHints { ignored_lookups, is_producer, .. } = &self.inner.hints;
         if (allows_auto_creation || is_producer.load(Relaxed))
-            && ignored_lookups.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_err()
+            && ignored_lookups.try_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_err()
         {
             self.record_bootstrap(client_id);
         }

@@ -253,7 +253,7 @@ impl SessionSlots {
 
     fn take(self: &Arc<Self>, max: usize) -> Option<Slot> {
         let add = |used: usize| (used < max).then_some(used + 1);
-        self.used.fetch_update(Ordering::AcqRel, Ordering::Acquire, add).ok()?;
+        self.used.try_update(Ordering::AcqRel, Ordering::Acquire, add).ok()?;
         Some(Slot(Arc::clone(self)))
     }
 }

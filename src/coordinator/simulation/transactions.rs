@@ -163,8 +163,8 @@ impl Simulation {
     /// Ends all open transactions and asserts that none hangs.
     fn end_open_transactions(&mut self) {
         self.schedule.retain(|event| !matches!(event, Event::Bystander));
-        for index in 0..PRODUCERS {
-            self.producers[index].phase = Phase::Init;
+        for producer in &mut self.producers {
+            producer.phase = Phase::Init;
         }
         self.is_over = true;
         self.run_until(FAULTS_MS + 2 * SETTLING_MS);

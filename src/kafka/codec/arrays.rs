@@ -28,5 +28,5 @@ pub(super) fn nullable_array<'a, T>(
     // Do not preallocate: an element of one byte on the wire may take a hundred in memory.
     let count = reader.elements(1)?;
     let elements: Result<Vec<T>, Malformed> = (0..count).map(|_| element(reader)).collect();
-    Ok(Some(elements?).filter(|_| !is_null))
+    Ok((!is_null).then_some(elements?))
 }

@@ -63,8 +63,7 @@ impl Superseded {
         let Some((last, _)) = self.locate(batch.last_offset()) else { return 0 };
         let relative = |offset: Offset| offset.get().abs_diff(self.from.get()) % WORD_BITS;
         let mut marked = 0;
-        for at in first..(last + 1).min(self.words.len()) {
-            let mut word = self.words[at];
+        for (at, mut word) in self.words.iter().copied().enumerate().take(last + 1).skip(first) {
             if at == first {
                 word &= u64::MAX << relative(batch.base_offset);
             }

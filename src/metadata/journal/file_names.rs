@@ -73,7 +73,7 @@ fn snapshot(stem: &str) -> Option<SnapshotId> {
     let (end, epoch) = stem.split_once('-')?;
     let value: i32 = epoch.parse().ok()?;
     let whole = epoch.len() == 10 && value >= 0;
-    Some(SnapshotId { end: offset(end)?, epoch: LeaderEpoch::new(value) }).filter(|_| whole)
+    whole.then_some(SnapshotId { end: offset(end)?, epoch: LeaderEpoch::new(value) })
 }
 
 #[cfg(test)]

@@ -141,7 +141,7 @@ fn parameter(query: &str, name: &str) -> Option<String> {
 }
 
 fn name_of(tag: &BytesStart<'_>) -> String {
-    String::from_utf8_lossy(tag.local_name().as_ref()).into_owned()
+    tag.local_name().as_ref().to_owned()
 }
 
 #[cfg(test)]

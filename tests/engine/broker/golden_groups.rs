@@ -65,7 +65,7 @@ async fn describe_group(run: &BrokerRun, group: &ListedGroup) -> Value {
                 "leaderEpoch": at.committed_leader_epoch,
                 "metadata": at.metadata.as_deref(),
             });
-            offsets.insert(format!("{}-{}", &*topic.name, at.partition_index), offset);
+            offsets.insert(format!("{}-{}", topic.name.as_str(), at.partition_index), offset);
         }
     }
     let capital = |name: &str| name[..1].to_uppercase() + &name[1..];

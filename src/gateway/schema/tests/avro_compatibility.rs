@@ -237,7 +237,7 @@ fn a_reader_renames_types_and_fields_with_aliases() {
     assert_eq!(compare(&reader, &both), "NAME_MISMATCH /fields/0/aliases");
 
     // A reason why apache-avro's checker is not used.
-    let theirs = |of: &Value| apache_avro::Schema::parse(of).unwrap();
+    let theirs = |of: &Value| apache_avro::Schema::parse(of.clone()).unwrap();
     let verdict = apache_avro::schema_compatibility::SchemaCompatibility::can_read(
         &theirs(&schema("record n.Old a:int")),
         &theirs(&reader),

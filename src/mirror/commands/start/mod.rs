@@ -198,7 +198,7 @@ async fn remove_records(
         let log = destination.log(topic.id, *index)?;
         let name = TopicPartition { topic: topic.name.clone(), partition: *index };
         let offsets = log.offsets();
-        let records = Some(removed(&log, *kept)).filter(|_| !offsets.is_empty());
+        let records = (!offsets.is_empty()).then(|| removed(&log, *kept));
         let source = context.status.borrow().partition(&name).map(|source| source.leader_epoch);
         destination.mark_divergence(&log, *common, first_own_epoch(source.unwrap_or_default()))?;
         let epoch = topic.partition(*index).map_or(LeaderEpoch::NONE, |state| state.leader_epoch);

@@ -94,7 +94,7 @@ pub(super) fn read_summary<'a>(
     let mut may_name_wal_store = false;
     let start = read_object(store, name.clone(), &mut |found| {
         if let Ok(Section::WalStore { id }) = found {
-            wal_store = Some(id).filter(|_| !Mistake::ReplayOnlyTheBucket.is_planted());
+            wal_store = (!Mistake::ReplayOnlyTheBucket.is_planted()).then_some(id);
         }
         if let Err(Damage { unverified: Some(Section::WalStore { id }), .. }) = found {
             unverified_id = Some(id);

@@ -180,7 +180,7 @@ fn random_records_of_random_schemas_are_produced_again_with_the_same_bytes() {
     for _ in 0..setting("FUZZ_ROUNDS", 150) * 20 {
         generator.names = 0;
         let (of, value) = generator.record(0);
-        let theirs = apache_avro::Schema::parse(&of).unwrap();
+        let theirs = apache_avro::Schema::parse(of.clone()).unwrap();
         let writer = GenericDatumWriter::builder(&theirs).validate(false).build().unwrap();
         let payload = writer.write_value_to_vec(value).unwrap();
         let schema = avro(&of.to_string());
@@ -261,7 +261,7 @@ impl Generator {
                 let scale = self.random.below(20);
                 let of = json!({ "type": "bytes", "logicalType": "decimal", "precision": 19, "scale": scale });
                 let unscaled = num_bigint::BigInt::from(number).to_signed_bytes_be();
-                ("bytes", (of, Value::Decimal(Decimal::from(unscaled))))
+                ("bytes", (of, Value::Decimal(Decimal::new(unscaled).unwrap())))
             }
             14 => {
                 let of = json!({ "type": "enum", "name": self.name(), "symbols": [word] });
