@@ -17,7 +17,7 @@ jobs:
     runs-on: ubuntu-24.04
     # The checks need root on Debian.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --init
     timeout-minutes: 100
     steps:
@@ -27,13 +27,22 @@ jobs:
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: rustup component add clippy rustfmt
-      - run: apt-get update && apt-get install --yes maven openjdk-17-jdk-headless python3-venv
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.15"
+      - uses: actions/setup-java@v4
+        with:
+          distribution: temurin
+          java-version: 25
+      - uses: stCarolas/setup-maven@v5
+        with:
+          maven-version: 3.10.3
       - uses: actions/setup-go@v5
         with:
-          go-version: "1.26"
+          go-version: "1.27"
       - uses: actions/setup-node@v4
         with:
-          node-version: 20
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v2
       - run: bash .ci/run
 
@@ -42,6 +51,9 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
-      - run: rustup default 1.95
+      - run: rustup default 1.100
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.15"
       - run: packaging/build-release --profile dev --without crates
       - run: compat/run packages target/packages --only archives wheels

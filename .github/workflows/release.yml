@@ -28,7 +28,10 @@ jobs:
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v4
-      - run: rustup default 1.95
+      - run: rustup default 1.100
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.15"
       - name: The tag names the version
         run: cargo tree --locked --package highwater --depth 0 | grep -F "highwater $GITHUB_REF_NAME "
       - run: packaging/build-release --target ${{ matrix.target }} ${{ matrix.options }}

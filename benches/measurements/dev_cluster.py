@@ -50,7 +50,7 @@ def running(command: Sequence[str | Path], stop: Signals) -> Iterator[tuple[str,
             process.send_signal(stop)
 
 
-def read_addresses(process: "subprocess.Popen[str]") -> tuple[str, str]:
+def read_addresses(process: subprocess.Popen[str]) -> tuple[str, str]:
     for line in process.stdout or []:
         if found := ADDRESSES.search(line):
             return line, found[0].split(",")[0]

@@ -37,7 +37,7 @@ VALUE = {"id": 123456, "status": "shipped", "note": TEXT[:58]}
 VALUE_BYTES = json.dumps(VALUE, separators=(",", ":")).encode()
 SCHEMA = {"type": "record", "name": "Order", "fields": [{"name": "id", "type": "long"}]}
 CLIENT = Path(__file__).with_name("gateway_client.py")
-CLIENT_PACKAGES = ("confluent-kafka==2.16.1", "grpcio==1.86.1")
+CLIENT_PACKAGES = ("confluent-kafka==2.16.2", "grpcio==1.86.1")
 
 
 @dataclass(frozen=True)

@@ -4,7 +4,6 @@ import base64
 import secrets
 import time
 from collections.abc import Callable, Iterable
-from typing import TypeVar
 
 from .acls import acl_filter
 from .differential.batches import Batch
@@ -15,8 +14,6 @@ UNKNOWN_TOPIC, TOPIC_DENIED, LOGIN_FAILED = 3, 29, 58
 SCRAM_CODES = {"SCRAM-SHA-256": 1, "SCRAM-SHA-512": 2}
 ITERATIONS = 4096
 SETTLE_SECONDS = 30
-
-Value = TypeVar("Value")
 
 
 def count_acls(admin: Session, **fields: object) -> int:
@@ -101,7 +98,7 @@ def produce_fields(topic: str, size: int, count: int = 1) -> Fields:
     }
 
 
-def settle(observe: Callable[[], Value], expected: Value) -> None:
+def settle[Value](observe: Callable[[], Value], expected: Value) -> None:
     """Waits for `expected`, because Kafka acknowledges a metadata change before it applies it."""
     what = f"the result is {expected}"
     wait_until(what, lambda: observe() == expected, seconds=SETTLE_SECONDS, describe=observe)

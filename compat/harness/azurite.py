@@ -13,7 +13,7 @@ from .servers import launch, wait_until_listening
 from .stores import Store, unused_port
 from .tools import BUILT, run
 
-VERSION = "3.37.0"
+VERSION = "3.38.0"
 ACCOUNT = "account"
 CONTAINER = "container"
 SECRET = b"only-for-this-emulator"

@@ -75,7 +75,7 @@ class Etcd:
         self.processes = [self.launch(member) for member in range(members)]
         wait_until("etcd has a leader", self.is_ready)
 
-    def launch(self, member: int) -> "subprocess.Popen[bytes]":
+    def launch(self, member: int) -> subprocess.Popen[bytes]:
         log = self.work / f"m{member}.log"
         return launch(self.stack, self.commands[member], self.work, log)
 
@@ -107,7 +107,7 @@ class Etcd:
         for process in self.processes[: len(self.processes) // 2 + 1]:
             process.send_signal(number)
 
-    def leader(self) -> "subprocess.Popen[bytes]":
+    def leader(self) -> subprocess.Popen[bytes]:
         def leaders() -> list[int]:
             members = range(len(self.urls))
             return [it for it in members if self.metric("etcd_server_is_leader", it)]

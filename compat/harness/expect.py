@@ -4,15 +4,12 @@ import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
-from typing import TypeVar
 
 from .feed import Failed as Failed
 
 TIMEOUT_SECONDS = 120
 POLL_SECONDS = 0.05
 TASKS_MAX = 64
-
-Value = TypeVar("Value")
 
 
 def expect(condition: object, otherwise: str) -> None:
@@ -24,7 +21,7 @@ def passed(text: str) -> None:
     print(f"ok: {text}", flush=True)
 
 
-def wait_until(
+def wait_until[Value](
     what: str,
     condition: Callable[[], Value | None],
     progress: Callable[[], object] = lambda: None,

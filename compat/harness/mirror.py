@@ -25,7 +25,7 @@ class Mirror(Highwater):
         file.write_text("".join(f"{key}={value}\n" for key, value in self.source.items()))
         return [*super().command(), f"--mirror-config={file}"]
 
-    def call(self, *words: str) -> "subprocess.CompletedProcess[str]":
+    def call(self, *words: str) -> subprocess.CompletedProcess[str]:
         command = [str(self.binary), "mirror", *words, f"--broker={self.address}"]
         return subprocess.run(command, capture_output=True, text=True, timeout=STEP_SECONDS)
 

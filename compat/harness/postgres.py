@@ -21,7 +21,7 @@ class Postgres:
         directory: Path,
         settings: Sequence[str] = (),
         port: int = 5432,
-        primary: "Postgres | None" = None,
+        primary: Postgres | None = None,
     ) -> None:
         self.directory, self.port = directory, port
         self.settings = ["listen_addresses=", f"port={port}", *settings]
@@ -38,7 +38,7 @@ class Postgres:
             self.run("initdb", "-D", "data", "-U", "postgres", "-A", "trust", "--no-sync")
             self.start()
 
-    def follow(self, primary: "Postgres") -> None:
+    def follow(self, primary: Postgres) -> None:
         """Starts as a standby, on a new copy of the primary."""
         shutil.rmtree(self.directory / "data", ignore_errors=True)
         self.run("pg_basebackup", "-D", "data", "-d", primary.address, "-RNc", "fast")

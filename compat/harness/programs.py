@@ -8,7 +8,7 @@ from pathlib import Path
 from .tools import BUILT, CLIENTS as SOURCES, ROOT, TARGET, apt_install, kafka_libraries, run
 
 
-def python_environment(name="python", needs=("-r", SOURCES / "python" / "requirements.txt"), **options):
+def python_environment(name="python", needs=("-r", SOURCES / "python" / "requirements.txt"), base=sys.executable, **options):
     """A Python with packages of its own; confluent-kafka, unless something else is said."""
     environment = BUILT / name
     python = environment / "bin" / "python"
@@ -16,10 +16,10 @@ def python_environment(name="python", needs=("-r", SOURCES / "python" / "require
     ready, wanted = environment / "ready", "\n".join(need.read_text() if isinstance(need, Path) else need for need in needs)
     if not ready.exists() or ready.read_text() != wanted:
         try:
-            run([sys.executable, "-m", "venv", environment])
+            run([base, "-m", "venv", environment])
         except subprocess.CalledProcessError:
             apt_install("python3-venv")
-            run([sys.executable, "-m", "venv", "--clear", environment])
+            run([base, "-m", "venv", "--clear", environment])
         run([python, "-m", "pip", "install", "-q", *needs], timeout=900, **options)
         ready.write_text(wanted)
     return python

@@ -15,7 +15,7 @@ def launch(
     directory: Path,
     log: Path,
     variables: Mapping[str, str] | None = None,
-) -> "subprocess.Popen[bytes]":
+) -> subprocess.Popen[bytes]:
     """Returns a process that is killed when `stack` closes."""
     with open(log, "ab") as file:
         process = subprocess.Popen(command, cwd=directory, env=variables, stdout=file, stderr=file)
@@ -24,7 +24,7 @@ def launch(
     return process
 
 
-def wait_until_listening(process: "subprocess.Popen[bytes]", port: int, log: Path) -> None:
+def wait_until_listening(process: subprocess.Popen[bytes], port: int, log: Path) -> None:
     def is_listening() -> bool:
         expect(process.poll() is None, f"the server has exited; see {log}")
         with suppress(OSError), socket.create_connection(("127.0.0.1", port), timeout=1):

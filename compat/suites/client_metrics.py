@@ -97,7 +97,7 @@ def check(broker: Highwater) -> None:
     command = [python_environment(), "-c", LIBRDKAFKA, broker.address]
     with subprocess.Popen(command, stdin=subprocess.PIPE):
         expect(broker, "kafka_client_producer_connection_creation_total", "rdkafka", r"\d+")
-    python = python_environment("prometheus-client", ("prometheus-client==0.22.1",))
+    python = python_environment("prometheus-client", ("prometheus-client==0.27.0",))
     page = scrape(broker)
     subprocess.run([python, "-c", PARSE], input=page, text=True, check=True)
     print(*re.findall(r"^highwater_telemetry_\w+ .*", page, re.MULTILINE), sep="\n")

@@ -6,6 +6,7 @@ import subprocess
 from harness.clients import CODECS, Client
 from harness.programs import Java, Python, python_environment
 from harness.results import Row
+from harness.stores import install_from_conda
 from harness.suite import Suite
 from harness.tools import BUILT, CLIENTS as SOURCES, maven_libraries, run
 from .clients import rows
@@ -19,12 +20,20 @@ def java(version):
     return Java("Compat", "-Xmx256m", classes=f"java-{version}", libraries=libraries)
 
 
-class OldLibrdkafka(Python):
+class OldPython(Python):
+    """A client on Python 3.11, the last version that all of these clients run on."""
+
+    def prepare(self, **options):
+        base = install_from_conda("python", "3.11", "python")
+        self.python = python_environment(self.environment, self.needs, base, **options)
+
+
+class OldLibrdkafka(OldPython):
     """confluent-kafka 1.9.2, built against librdkafka 1.9.2 out of the crate that carries its source: there are no wheels of it for a
     Python of today."""
 
     def __init__(self):
-        super().__init__("confluent.py", environment="librdkafka-1.9")
+        super().__init__("confluent.py", "--no-binary", "confluent-kafka", "confluent-kafka==1.9.2", environment="librdkafka-1.9")
 
     def prepare(self):
         prefix = BUILT / "librdkafka-1.9-installed"
@@ -35,8 +44,7 @@ class OldLibrdkafka(Python):
             run(["make", "-j2", "libs"], cwd=source, timeout=1200)
             run(["make", "-C", "src", "install"], cwd=source)
         flags = {"C_INCLUDE_PATH": f"{prefix}/include", "LIBRARY_PATH": f"{prefix}/lib", "LDFLAGS": f"-Wl,-rpath,{prefix}/lib"}
-        self.python = python_environment(self.environment, ["--no-binary", "confluent-kafka", "confluent-kafka==1.9.2"],
-                                         env={**os.environ, **flags})
+        super().prepare(env={**os.environ, **flags})
 
 
 PROGRAMS = {
@@ -46,9 +54,9 @@ PROGRAMS = {
     "java 3.9": java("3.9.1"),
     "java 4.0": java("4.0.1"),
     "librdkafka 1.9": OldLibrdkafka(),
-    "librdkafka 2.0": Python("confluent.py", "confluent-kafka==2.0.2", environment="librdkafka-2.0"),
-    "librdkafka 2.6": Python("confluent.py", "confluent-kafka==2.6.1", environment="librdkafka-2.6"),
-    "kafka-python 2.0": Python("kafka_python.py", "kafka-python==2.0.2", *CODECS, environment="kafka-python-2.0"),
+    "librdkafka 2.0": OldPython("confluent.py", "confluent-kafka==2.0.2", environment="librdkafka-2.0"),
+    "librdkafka 2.6": OldPython("confluent.py", "confluent-kafka==2.6.1", environment="librdkafka-2.6"),
+    "kafka-python 2.0": OldPython("kafka_python.py", "kafka-python==2.0.2", *CODECS, environment="kafka-python-2.0"),
 }
 
 

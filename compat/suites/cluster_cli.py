@@ -105,7 +105,7 @@ class Cluster:
     def json(self, words: str) -> Any:
         return json.loads(self.run(f"{words} -o json"))
 
-    def start(self, command: list[str], name: str) -> "subprocess.Popen[bytes]":
+    def start(self, command: list[str], name: str) -> subprocess.Popen[bytes]:
         """Starts a process that is killed at the end."""
         with open(self.work / f"{name}.out", "w") as out, open(self.work / f"{name}.err", "w") as e:
             process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=out, stderr=e)
@@ -200,7 +200,7 @@ def group_with_java(cluster: Cluster) -> None:
 
         wait_for(f"assignments of {shares}", lambda: current() == shares)
 
-    def exchange(ours: "subprocess.Popen[bytes]", name: str, first: int) -> None:
+    def exchange(ours: subprocess.Popen[bytes], name: str, first: int) -> None:
         await_shares([2, 2])
         cluster.run("produce m", numbers(first, first + 40))
         wait_for("our half", lambda: len(cluster.lines(name)) == 20)

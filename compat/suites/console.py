@@ -5,7 +5,7 @@
     compat/run console --from-disk         serve the sources to the browser, without a new build
     compat/run console --screenshots DIR   only capture each page: empty, light, dark, narrow
 
-Uses HIGHWATER_BIN, or else builds the release binary. Needs Node 20 or later. Installs the npm
+Uses HIGHWATER_BIN, or else builds the release binary. Needs Node 26 or later. Installs the npm
 packages of the console, and Debian's chromium unless it is on the PATH or CHROMIUM names a browser.
 """
 

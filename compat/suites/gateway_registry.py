@@ -45,7 +45,7 @@ SCHEMAS = CLIENTS / "schemas"
 PYTHON = Python(
     "confluent_registry.py",
     "confluent-kafka[avro,json,protobuf,schemaregistry]==2.16.2",
-    "grpcio-tools==1.86.0",
+    "grpcio-tools==1.86.1",
     environment="registry",
 )
 JAVASCRIPT = Node("confluent-javascript-registry", "client.mjs")
@@ -139,7 +139,7 @@ def check_cluster(stack: ExitStack, work: Path) -> None:
     cluster = Cluster(stack, work, [])
     addresses = [f"127.0.0.1:{unused_port()}" for _ in range(BROKERS)]
     cluster.start_afresh(per_broker=[[f"highwater.gateway.listen={it}"] for it in addresses])
-    gateways = list(map(Gateway, cluster.members, addresses))
+    gateways = list(map(Gateway, cluster.members, addresses, strict=True))
     schemas = write_first_orders(gateways)
     leader = gateways[schemas_leader(gateways[0])]
     survivors = [gateway for gateway in gateways if gateway != leader]

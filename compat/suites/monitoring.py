@@ -168,7 +168,7 @@ def succeeds(*command: str) -> bool:
     return subprocess.run(command, capture_output=True).returncode == 0
 
 
-def start(stack: ExitStack, work: Path, *command: str) -> "subprocess.Popen[bytes]":
+def start(stack: ExitStack, work: Path, *command: str) -> subprocess.Popen[bytes]:
     """Starts a server in `work` that logs to a file there, and is killed when `stack` closes."""
     with open(work / f"{Path(command[0]).name}.log", "wb") as log:
         process = subprocess.Popen(command, cwd=work, stdout=log, stderr=log)
@@ -179,7 +179,7 @@ def start(stack: ExitStack, work: Path, *command: str) -> "subprocess.Popen[byte
 
 def start_broker(
     stack: ExitStack, work: Path, gateway: str
-) -> tuple["subprocess.Popen[bytes]", str, str]:
+) -> tuple[subprocess.Popen[bytes], str, str]:
     """Returns the process, its Kafka address and its HTTP address."""
     binary = highwater_binary()
     (work / "backups").mkdir()
@@ -293,7 +293,7 @@ def having_labels(query: str, labels: list[str]) -> str:
     return query
 
 
-def check_alerts(prometheus: Prometheus, broker: "subprocess.Popen[bytes]") -> None:
+def check_alerts(prometheus: Prometheus, broker: subprocess.Popen[bytes]) -> None:
     """Pending alerts count; the tests of the rules cover how long each stays pending."""
 
     def wait_for(alert: str) -> None:

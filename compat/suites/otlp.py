@@ -32,7 +32,7 @@ SIGNALS = {
     "/v1/metrics": ("metrics.v1.metrics_service_pb2", "ExportMetricsServiceRequest", "metrics"),
     "/v1/traces": ("trace.v1.trace_service_pb2", "ExportTraceServiceRequest", "spans"),
 }
-RECEIVED: dict[str, "queue.Queue[Any]"] = {"metrics": queue.Queue(), "spans": queue.Queue()}
+RECEIVED: dict[str, queue.Queue[Any]] = {"metrics": queue.Queue(), "spans": queue.Queue()}
 # OTLP asks for a retry after the first status, and forbids one after the second.
 FAILURES = (503, 500)
 FAILED: list[bytes] = []

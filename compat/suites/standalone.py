@@ -6,8 +6,8 @@ from harness.commands import Command
 from harness.programs import python_environment
 from harness.tools import CLIENTS
 
-DEPLOYMENTS_PACKAGES = ("-r", CLIENTS / "python/requirements.txt", "pyyaml==6.0.3")
-OTLP_PACKAGES = ("opentelemetry-proto==1.36.0",)
+DEPLOYMENTS_PACKAGES = ("-r", CLIENTS / "python/requirements.txt", "pyyaml==6.0.5")
+OTLP_PACKAGES = ("opentelemetry-proto==1.46.2",)
 
 COMMANDS = {
     "client-metrics": Command(

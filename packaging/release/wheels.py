@@ -13,7 +13,7 @@ from pathlib import Path
 from . import licenses
 from .tools import ROOT, WORK, BuildError, run
 
-TOOLS = ["maturin>=1.9,<2", "wheel", "ziglang==0.15.2"]
+TOOLS = ["maturin>=1.17,<2", "wheel", "ziglang==0.15.2"]
 LINUX_OPTIONS = ["--zig", "--compatibility", "manylinux_2_28"]
 
 

@@ -35,12 +35,12 @@ class Latency(NamedTuple):
     mean: float
 
     @staticmethod
-    def of(samples_ms: Sequence[float]) -> "Latency":
+    def of(samples_ms: Sequence[float]) -> Latency:
         cuts = statistics.quantiles(samples_ms, n=100, method="inclusive")
         return Latency(cuts[49], cuts[98], statistics.fmean(samples_ms))
 
     @staticmethod
-    def parse(output: str) -> "Latency":
+    def parse(output: str) -> Latency:
         """Reads the last summary of a perf test."""
         mean, p50, p99 = SUMMARY.findall(output)[-1]
         return Latency(int(p50), int(p99), float(mean))

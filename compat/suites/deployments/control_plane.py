@@ -55,7 +55,7 @@ class ControlPlane:
         }
         self.kubeconfig.write_text(json.dumps(config))
 
-    def start(self, name: str, *flags: str) -> "subprocess.Popen[bytes]":
+    def start(self, name: str, *flags: str) -> subprocess.Popen[bytes]:
         command = [str(install_from_conda("kubernetes-server", "1.34.3", name)), *flags]
         with open(self.work / f"{name}.log", "wb") as log:
             process = subprocess.Popen(command, cwd=self.work, stdout=log, stderr=log)
@@ -63,7 +63,7 @@ class ControlPlane:
         self.stack.callback(process.kill)
         return process
 
-    def is_ready(self, server: "subprocess.Popen[bytes]") -> bool:
+    def is_ready(self, server: subprocess.Popen[bytes]) -> bool:
         expect(server.poll() is None, f"the API server has exited; see {self.work}")
         with suppress(OSError):
             return bool(self.call("/api/v1/namespaces/default"))

@@ -41,7 +41,7 @@ def install() -> Path:
     return install_from_conda("kubernetes-helm", "4.2.0", "helm")
 
 
-def attempt(values: Mapping[str, object], *arguments: str) -> "subprocess.CompletedProcess[str]":
+def attempt(values: Mapping[str, object], *arguments: str) -> subprocess.CompletedProcess[str]:
     program = install()
     command = [str(program), *arguments, str(CHART), "--values=-"]
     return subprocess.run(

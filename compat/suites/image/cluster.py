@@ -64,7 +64,7 @@ def check() -> None:
             raise Failed(f"{error}\n{compose('logs', '--tail=40')}") from error
 
 
-def create_cluster() -> "Records":
+def create_cluster() -> Records:
     """Runs the two commands of the manual, and passes records through every broker."""
     start("--build")
     records = Records()
@@ -78,7 +78,7 @@ def create_cluster() -> "Records":
     return records
 
 
-def replace_controller(records: "Records") -> None:
+def replace_controller(records: Records) -> None:
     """The controller loses its container and its cache, and then rejoins."""
     node = wire.metadata(BROKERS[1]).controller
     survivors = {other: address for other, address in BROKERS.items() if other != node}
@@ -103,7 +103,7 @@ def replace_controller(records: "Records") -> None:
     passed("records survive the loss of the controller's container, and a new one rejoins")
 
 
-def restart_cluster(records: "Records") -> None:
+def restart_cluster(records: Records) -> None:
     """Only the named volumes carry over: new containers get new anonymous ones."""
     stop()
     start()

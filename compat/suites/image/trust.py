@@ -46,7 +46,7 @@ def https_store() -> None:
             expect(done.returncode == 1 and "is not trusted" in done.stderr, str(done))
 
 
-def store_check(image: str, nginx: Nginx, options: list[str]) -> "subprocess.CompletedProcess[str]":
+def store_check(image: str, nginx: Nginx, options: list[str]) -> subprocess.CompletedProcess[str]:
     variables = [
         f"--env={name}={value}"
         for name, value in nginx.store.variables.items()

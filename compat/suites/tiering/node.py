@@ -62,7 +62,7 @@ class Node(Highwater):
     def settle(self) -> None:
         """Skips the request counts, whose collection would delay a kill."""
 
-    def check_alive(self) -> "subprocess.Popen[bytes]":
+    def check_alive(self) -> subprocess.Popen[bytes]:
         process: subprocess.Popen[bytes] | None = self.process
         assert process, "the broker was not started"
         expect(process.poll() is None, f"the broker exited with {process.returncode}")
@@ -111,7 +111,7 @@ def disk_bytes(root: Path) -> int:
 
 def run_program(
     command: Sequence[str], variables: Mapping[str, str], seconds: float = TIMEOUT_SECONDS
-) -> "subprocess.CompletedProcess[str]":
+) -> subprocess.CompletedProcess[str]:
     """The result's `stdout` includes the error output."""
     return subprocess.run(
         command,

@@ -18,7 +18,7 @@ class Reader:
         self.node, self.topic, self.tasks, self.check_crcs = node, topic, tasks, check_crcs
         self.received = 0
 
-    def messages(self, partition: int, offset: int = 0) -> Generator[Any, None, None]:
+    def messages(self, partition: int, offset: int = 0) -> Generator[Any]:
         """Yields the records up to the end of the partition."""
         config = CLIENT | {
             "bootstrap.servers": self.node.address,

@@ -79,7 +79,7 @@ class TestBroker:
         self.command_config: Path | None = Path(path) if path else None
         """A `--command-config` file with the latter, if the broker has TLS or users."""
 
-    def __enter__(self) -> "TestBroker":
+    def __enter__(self) -> TestBroker:
         return self
 
     def __exit__(

@@ -52,7 +52,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 # The newer `wrapper=True` would break every run of pytest 7 in which this package is installed.
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any]:
     """Adds to a failure the log of each broker that a fixture returned, also a user's own."""
     report = (yield).get_result()
     if report.failed:

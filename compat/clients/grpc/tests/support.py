@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import grpc
 import pytest
@@ -31,8 +31,6 @@ ROOT = Path(__file__).resolve().parents[4]
 TIMEOUT = 30
 CALLED: set[str] = set()
 """The methods that have been called, such as /highwater.v1.Admin/ListTopics."""
-
-T = TypeVar("T")
 
 
 class Recorder(grpc.UnaryUnaryClientInterceptor, grpc.StreamStreamClientInterceptor):
@@ -125,7 +123,7 @@ class Stream:
         self.requests: queue.SimpleQueue[Any] = queue.SimpleQueue()
         self.call = method(iter(self.requests.get, None))
 
-    def send(self, **fields: Any) -> "Stream":
+    def send(self, **fields: Any) -> Stream:
         self.requests.put(self.request_type(**fields))
         return self
 
@@ -153,7 +151,7 @@ def fails(code: str, text: str = "") -> Iterator[None]:
     assert text in raised.value.details()
 
 
-def eventually(attempt: Callable[[], T | None]) -> T:
+def eventually[T](attempt: Callable[[], T | None]) -> T:
     """Polls for a state that has no notification, until `attempt` returns something true."""
     deadline = time.monotonic() + TIMEOUT
     while not (result := attempt()):

@@ -18,7 +18,7 @@ from support import ROOT, TIMEOUT, Broker, eventually, fails
 TLS = ROOT / "tests/golden/tls"
 
 
-def grpcurl(*arguments: str) -> "subprocess.CompletedProcess[str]":
+def grpcurl(*arguments: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(["grpcurl", *arguments], capture_output=True, text=True, timeout=TIMEOUT)
 
 
@@ -100,7 +100,7 @@ def test_grpcurl_logs_in_over_tls(start: Callable[..., Broker]) -> None:
         "--set=highwater.scram.initial.users=SCRAM-SHA-256=[name=sam,password=secret]",
     )
 
-    def call(login: bytes, method: str, *requests: object) -> "subprocess.CompletedProcess[str]":
+    def call(login: bytes, method: str, *requests: object) -> subprocess.CompletedProcess[str]:
         header = f"authorization: Basic {base64.b64encode(login).decode()}"
         data = "\n".join(map(json.dumps, requests))
         return grpcurl(f"-cacert={TLS}/ca.pem", "-H", header, "-d", data, broker.address, method)

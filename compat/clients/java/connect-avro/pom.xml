@@ -8,7 +8,7 @@
   <dependencies>
     <dependency><groupId>org.apache.kafka</groupId><artifactId>connect-json</artifactId><version>4.4.0</version></dependency>
     <dependency>
-      <groupId>org.apache.avro</groupId><artifactId>avro</artifactId><version>1.12.0</version>
+      <groupId>org.apache.avro</groupId><artifactId>avro</artifactId><version>1.12.2</version>
       <!-- Kafka needs a newer Jackson. -->
       <exclusions><exclusion><groupId>com.fasterxml.jackson.core</groupId><artifactId>*</artifactId></exclusion></exclusions>
     </dependency>
