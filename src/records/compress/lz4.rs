@@ -35,6 +35,8 @@ pub(super) fn compress(records: &[u8]) -> io::Result<Vec<u8>> {
     let info = FrameInfo::new().block_size(BlockSize::Max64KB).block_mode(BlockMode::Independent);
     let mut encoder = FrameEncoder::with_frame_info(info, Vec::with_capacity(records.len() / 2));
     encoder.write_all(records)?;
+    // Without this, a frame of one block would state its content size, which Kafka never writes.
+    encoder.flush()?;
     encoder.finish().map_err(io::Error::other)
 }
 
