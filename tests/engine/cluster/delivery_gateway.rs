@@ -90,9 +90,10 @@ fn a_broker_that_is_not_the_controller_validates_guids_contexts_and_aliases() {
     assert_eq!(produce_values(&cluster, [number.clone(), other.clone()]), INVALID_RECORD);
     assert_eq!(produce_values(&cluster, [own.clone(), number]), 0);
     http(&cluster, "PUT", "/config/t-value", r#"{"alias":"other"}"#);
-    assert_eq!(produce_values(&cluster, [own]), INVALID_RECORD);
-    assert_eq!(produce_values(&cluster, [other]), 0);
-    assert_eq!(cluster.read_all("t", 0).len(), 3);
+    assert_eq!(produce_values(&cluster, [own, other.clone()]), 0);
+    http(&cluster, "DELETE", "/config/t-value", "");
+    assert_eq!(produce_values(&cluster, [other]), INVALID_RECORD);
+    assert_eq!(cluster.read_all("t", 0).len(), 4);
 }
 
 #[test]
