@@ -16,7 +16,7 @@ export function diff(before, after) {
   const common = commonLengths(old, fresh);
   /** @type {Line[]} */
   const lines = [];
-  for (let i = 0, j = 0; i < old.length || j < fresh.length; ) {
+  for (let i = 0, j = 0; i < old.length || j < fresh.length;) {
     const [removed, added] = [old[i], fresh[j]];
     if (removed !== undefined && removed === added) {
       lines.push({ text: removed, change: "kept" });

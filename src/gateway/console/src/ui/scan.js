@@ -66,7 +66,7 @@ export class Scan {
     const signal = AbortSignal.any([this.#signal, running.signal]);
     [this.#running, this.#error] = [running, undefined];
     try {
-      for (let limit = BATCH_ROWS; limit > 0 && this.#cursor !== null; ) {
+      for (let limit = BATCH_ROWS; limit > 0 && this.#cursor !== null;) {
         this.#draw();
         const step = await this.#options.step({ cursor: this.#cursor, limit }, signal);
         signal.throwIfAborted();
