@@ -48,4 +48,7 @@ class Connection:
 
 @functools.cache
 def tls_context() -> ssl.SSLContext:
-    return ssl.create_default_context(cafile=AUTHORITY)
+    context = ssl.create_default_context(cafile=AUTHORITY)
+    # The recorded authority has no key usage extension, which only the strict mode requires.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    return context
