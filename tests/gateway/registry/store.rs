@@ -373,6 +373,8 @@ fn a_schema_of_an_unknown_type_keeps_its_place_and_gives_errors() {
     ] {
         assert_eq!(client.get(path).error(), (422, 42205), "{path}");
     }
+    let listed = client.get("/api/v1/subjects?topic=orders").ok()["subjects"][0].take();
+    assert_eq!((&listed["version"], &listed["format"]), (&json!(2), &Value::Null));
     let next = with(fixed(1), "metadata", json!({ "properties": { "next": "1" } }));
     assert_eq!(register(&client, "orders-value", &next).error().0, 422);
     assert_eq!(client.get("/schemas").ok().as_array().unwrap().len(), 1);

@@ -53,8 +53,8 @@ struct SubjectSummary {
     subject: String,
     /// The topic that its name refers to, if that exists and the caller may describe it.
     topic: Option<String>,
-    /// `AVRO`, `PROTOBUF` or `JSON`.
-    format: &'static str,
+    /// `AVRO`, `PROTOBUF` or `JSON`, or null if the registry cannot use the stored schema.
+    format: Option<&'static str>,
     version: i32,
     id: i32,
 }
@@ -96,13 +96,17 @@ fn list(view: View<'_>, query: &SummariesQuery, page: &Page) -> SubjectPage {
     let total = latest.len();
     let shown = match query.sort.unwrap_or(SubjectOrder::Name) {
         SubjectOrder::Name => page.by_name(latest, |latest| &latest.subject),
-        SubjectOrder::Format => page.by_key(latest, |latest| Some(latest.definition.format.name())),
+        SubjectOrder::Format => page.by_key(latest, |latest| format_of(latest)),
         SubjectOrder::Version => page.by_key(latest, |latest| Some(latest.version)),
         SubjectOrder::Id => page.by_key(latest, |latest| Some(latest.id)),
     };
     let metadata = view.session.metadata();
     let subjects = shown.into_iter().map(|latest| SubjectSummary::of(latest, &metadata));
     SubjectPage { total, subjects: subjects.collect() }
+}
+
+fn format_of(SchemaVersion { definition, .. }: &SchemaVersion) -> Option<&'static str> {
+    (!definition.is_unusable).then(|| definition.format.name())
 }
 
 /// Serializers name a subject `TOPIC-key`, `TOPIC-value`, or `TOPIC-` and a record's full name.
@@ -117,7 +121,7 @@ impl SubjectSummary {
         Self {
             subject: latest.subject.to_string(),
             topic: topic_of(&latest.subject).filter(exists).map(str::to_owned),
-            format: latest.definition.format.name(),
+            format: format_of(latest),
             version: latest.version,
             id: latest.id,
         }

@@ -31,8 +31,12 @@ import { ApiError, path, request } from "./http.js";
  */
 
 /**
- * @typedef {{ subject: string, topic: string | null, format: string, version: number, id: number }}
- *   SubjectSummary
+ * @typedef {object} SubjectSummary
+ * @property {string} subject
+ * @property {string | null} topic
+ * @property {string | null} format null if the registry cannot use the stored schema
+ * @property {number} version
+ * @property {number} id
  */
 
 /**

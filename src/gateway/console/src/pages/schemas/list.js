@@ -18,7 +18,11 @@ const CHOICES_MAX = 100;
 const COLUMNS = [
   { title: "Subject", cell: (it) => subjectLink(it.subject) },
   { title: "Topic", cell: (it) => it.topic && link("topics", it.topic), class: "optional" },
-  { title: "Format", cell: (it) => badge(formatOf({ schemaType: it.format })) },
+  {
+    title: "Format",
+    cell: ({ format }) =>
+      format ? badge(formatOf({ schemaType: format })) : badge("Unusable", "warning"),
+  },
   numberColumn("Latest version", (it) => it.version),
   numberColumn("Schema id", (it) => it.id, { format: String, optional: true }),
 ];
