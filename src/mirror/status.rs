@@ -77,6 +77,9 @@ pub(crate) struct SourcePartition {
     pub(crate) is_current: bool,
     /// The end of the local log has been compared with the source since the last failure.
     pub(crate) is_verified: bool,
+    /// Its topic has been created here since the broker started, and no fetch has shown yet where
+    /// the copy begins.
+    pub(crate) is_new: bool,
     pub(crate) problem: Option<Problem>,
     pub(crate) catch_up: CatchUp,
     /// The offsets that `mirror copy` takes.

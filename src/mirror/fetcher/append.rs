@@ -76,6 +76,11 @@ impl Fetcher<'_> {
         let topic_id = self.cursors[name].following.local_id;
         let log = destination.log(topic_id, name.partition)?;
         let local = log.offsets();
+        // A copy begins at the source's log start, and has not missed the offsets before that.
+        let is_new = self.with_status(name, |partition| {
+            partition.is_new &= local.end == Offset::ZERO && source.start > Offset::ZERO;
+            partition.is_new
+        });
         if local.end == source.end {
             // The source may have lost records since `start` has compared the logs.
             destination.end_refill(&log)?;
@@ -105,13 +110,10 @@ impl Fetcher<'_> {
             )])?;
         }
         // A log that is copied anew has reached further before.
-        let reached = match local.end {
-            Offset::ZERO => destination.log(topic_id, name.partition)?.known_end(),
-            end => end,
-        };
+        let reached = if local.end == Offset::ZERO { log.known_end() } else { local.end };
         let skipped = destination.append((topic_id, name.partition), batches, source.start)?;
         let missed = reached..skipped.end;
-        if !missed.is_empty() && reached > Offset::ZERO {
+        if !missed.is_empty() && is_new == Some(false) {
             warn!(partition = %name, from = %missed.start, to = %missed.end, "the source has deleted records before they were copied; restarting the log after them");
             let count = missed.end.get() - missed.start.get();
             self.context.shared.metrics.missed_offsets.add(count.unsigned_abs());

@@ -226,6 +226,9 @@ impl Refresher<'_> {
         let created = context.destination.create_topics(topics.collect(), &state)?;
         for ((name, _), created) in described.into_iter().zip(created) {
             let created = created.map(|_| info!(topic = %name, "mirroring a new topic"));
+            if let Some(source) = status.topics.get_mut(&name).filter(|_| created.is_ok()) {
+                source.partitions.iter_mut().for_each(|partition| partition.is_new = true);
+            }
             let created =
                 created.map_err(|error| Problem::from(error).during("cannot create the topic"));
             status.settle(Part::Configs(name), created);

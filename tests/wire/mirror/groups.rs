@@ -313,6 +313,26 @@ fn local_groups_go_back_in_an_empty_log_only_on_request() {
 }
 
 #[test]
+fn local_groups_of_a_trimmed_primary_go_back_only_to_the_promotion_of_its_standby() {
+    for (lost, command) in [(&[][..], "mirror start"), (&["x", "y"], "mirror start --truncate")] {
+        let primary = source_with_records();
+        let standby = primary.mirror();
+        standby.run("mirror stop");
+        standby.produce("t", &["d", "e", "f"]);
+        for value in lost {
+            primary.produce("t", &[value]);
+        }
+        primary.commit("local", "t", (3 + lost.len() as i64, -1, ""));
+        primary.run("topic trim t --before end --execute");
+        let primary = primary.restart_as_mirror_of(Some(&standby));
+        primary.run(command);
+        primary.await_end("t", 6);
+        assert_eq!(primary.values("t"), standby.values("t"));
+        assert_eq!(primary.committed("local", "t").unwrap().offset, 3, "{lost:?}");
+    }
+}
+
+#[test]
 fn start_refuses_while_consumers_run_that_would_skip_records() {
     let source = source_with_records();
     let mirror = source.mirror();

@@ -86,6 +86,23 @@ fn records_that_were_deleted_before_they_were_copied_are_counted() {
 }
 
 #[test]
+fn missed_offsets_count_from_the_creation_of_the_local_topic() {
+    let source = Node::with_topic();
+    source.run("topic create trimmed");
+    source.produce("trimmed", &["a", "b"]);
+    source.run("topic trim trimmed --before 1 --execute");
+    let mirror = source.mirror();
+    mirror.await_copy_of(&source);
+    mirror.await_metric("highwater_mirror_missed_offsets_total", 0.0);
+    mirror.stop().unwrap();
+    source.produce("t", &["a", "b", "c"]);
+    source.run("topic trim t --before 2 --execute");
+    mirror.restart().unwrap();
+    mirror.await_copy_of(&source);
+    mirror.await_metric("highwater_mirror_missed_offsets_total", 2.0);
+}
+
+#[test]
 fn the_file_selects_topics_and_configs() {
     let source = Node::start(&[]);
     for topic in ["orders", "orders-test", "other"] {

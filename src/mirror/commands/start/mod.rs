@@ -13,7 +13,7 @@ use highwater_metadata::Topic;
 use highwater_observe::{info, warn};
 use highwater_types::{LeaderEpoch, Timestamp, TopicName, TopicPartition};
 
-use self::plan::{Plan, Truncation, plan, removed, rewound};
+use self::plan::{Plan, Terms, Truncation, plan, removed, rewound};
 use self::selection::select;
 use super::promote::{first_own_epoch, log_ends, logs_of, raise_epoch_min};
 use super::{REASONS_MAX, Refusal, abridged, describe, unless_cancelled};
@@ -40,16 +40,18 @@ pub(super) async fn run(
         refresher.refresh_leaders().await?;
         refresher.check_access().await?;
         let topics = select(context, patterns)?;
-        let acls = refresher.compare_acls(&names_of(&topics)).await?;
-        check(refresher, &topics, &acls, may_truncate).await?;
-        Ok((topics, acls))
+        let is_former_standby = refresher.is_former_standby(&names_of(&topics)).await?;
+        let acls = refresher.compare_acls(is_former_standby).await?;
+        let terms = Terms { may_truncate, is_former_standby };
+        check(refresher, &topics, &acls, terms).await?;
+        Ok((topics, acls, terms))
     };
-    let (topics, acls) = unless_cancelled(cancelled, checks).await?;
+    let (topics, acls, terms) = unless_cancelled(cancelled, checks).await?;
     let names = names_of(&topics);
     let source_id = context.status.borrow().source_cluster_id.clone().unwrap_or_default();
     let previous = make_read_only(context, &names, &source_id)?;
     // Producers may have appended since the first comparison.
-    let plans = match check(refresher, &topics, &acls, may_truncate).await {
+    let plans = match check(refresher, &topics, &acls, terms).await {
         Ok(plans) => plans,
         Err(refusal) => {
             context.change_states(names, |name, _| previous[name].clone())?;
@@ -93,13 +95,13 @@ async fn check(
     refresher: &mut Refresher<'_>,
     topics: &[Arc<Topic>],
     acls: &AclChanges,
-    may_truncate: bool,
+    terms: Terms,
 ) -> Result<Vec<Plan>, Refusal> {
     let context = refresher.context;
     let mut refusal = Refusal::default();
-    let plans = plan(refresher, topics, may_truncate, &mut refusal).await?;
+    let plans = plan(refresher, topics, terms, &mut refusal).await?;
     refuse_consumers(context, &plans, &mut refusal).await?;
-    if !may_truncate {
+    if !terms.may_truncate {
         refuse_side_effects(context, topics, acls, &mut refusal).await?;
     }
     refusal.into_result().map(|()| plans)
