@@ -40,6 +40,26 @@ fn foreign_pages_are_refused_and_the_own_page_is_not() {
 }
 
 #[test]
+fn a_link_on_another_site_opens_the_console_and_nothing_else() {
+    let (_broker, client) = start(&[]);
+    for (name, value) in [("sec-fetch-site", "cross-site"), ("referer", APP)] {
+        let link = client.with("accept", "text/html,*/*;q=0.8").with(name, value);
+        let page = link.get("/");
+        assert_eq!((page.status, page.header("cross-origin-opener-policy")), (200, "same-origin"));
+        assert_eq!(link.with("sec-fetch-dest", "document").get("/").status, 200);
+        for refused in [
+            link.with("sec-fetch-dest", "iframe").get("/"),
+            link.with("origin", APP).get("/"),
+            link.with("host", "rebound.example.com").get("/"),
+            link.get("/topics"),
+            link.get("/consumers/group/instances/name/records"),
+        ] {
+            assert_eq!(refused.status, 403, "{name}");
+        }
+    }
+}
+
+#[test]
 fn configured_origins_and_hosts_are_allowed() {
     let (_broker, client) = start(&[
         ("highwater.gateway.allowed.origins", APP),

@@ -23,12 +23,14 @@ const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; st
     form-action 'none'; frame-ancestors 'none'";
 
 /// The headers of every response, unless its handler has set them.
-const PROTECTIONS: [(HeaderName, &str); 5] = [
+const PROTECTIONS: [(HeaderName, &str); 6] = [
     (header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY),
     (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
     (header::REFERRER_POLICY, "same-origin"),
     (header::CACHE_CONTROL, "no-store"),
     (HeaderName::from_static("cross-origin-resource-policy"), "same-origin"),
+    // A page that has opened the console keeps no handle with which to navigate it.
+    (HeaderName::from_static("cross-origin-opener-policy"), "same-origin"),
 ];
 
 /// The headers of a response to an allowed origin.
@@ -59,6 +61,16 @@ fn is_poll_by_browser(request: &Request) -> bool {
         && headers
             .get(header::USER_AGENT)
             .is_some_and(|agent| agent.as_bytes().starts_with(b"Mozilla/"))
+}
+
+/// The console's page is static, changes nothing until its user acts, and cannot be framed. So a
+/// link on any site may lead to it.
+fn is_link_to_console(request: &Request) -> bool {
+    let headers = request.headers();
+    request.method() == Method::GET
+        && request.uri().path() == "/"
+        && headers.get(header::ACCEPT).is_some_and(|list| list.as_bytes().starts_with(b"text/html"))
+        && headers.get("sec-fetch-dest").is_none_or(|destination| destination == "document")
 }
 
 /// Refuses requests of foreign pages, responds to CORS preflights, and adds the protective headers.
@@ -120,6 +132,7 @@ impl Policy {
         let is_allowed = match (headers.get(header::ORIGIN), headers.get("sec-fetch-site")) {
             (Some(origin), _) if self.allows_origin(origin) => true,
             (Some(origin), _) if !is_own(origin) => false,
+            (None, _) if is_link_to_console(request) => true,
             (_, Some(site)) => site == "same-origin" || site == "none",
             (Some(_), None) => headers.get(header::REFERER).is_none_or(is_own),
             (None, None) => {
