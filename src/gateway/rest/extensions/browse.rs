@@ -1,7 +1,7 @@
 //! The query parameters that a search and a tail have in common.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use highwater_broker::session::Session;
 use highwater_gateway_registry::{DecodeError, Registry};
@@ -72,6 +72,8 @@ pub(super) struct Browse {
     pub(super) isolation: Isolation,
     pub(super) filter: RecordFilter,
     pub(super) view: View,
+    /// Why the first key or value that the filter has seen as stored could not be decoded.
+    pub(super) decode_error: Arc<OnceLock<String>>,
 }
 
 impl Browser {
@@ -84,19 +86,21 @@ impl Browser {
         let selection = Selection::new(session, topic, query.partitions()?)?;
         let isolation = query.isolation.unwrap_or_default();
         let formats = view.formats().for_filter();
+        let decode_error = Arc::default();
         let decode = if query.decode.unwrap_or(formats.any_reversible() && query.has_content()) {
             let decoder = match formats.use_schemas() {
                 true => Some(self.registry.decoder(session).await?),
                 false => None,
             };
-            Some(to_json(Renderer { formats, labels: Labels::Marked, decoder }, topic))
+            let renderer = Renderer { formats, labels: Labels::Marked, decoder };
+            Some(to_json(renderer, topic, Arc::clone(&decode_error)))
         } else {
             None
         };
         let view = View::new(&self.registry, session, topic, view).await;
         let cost = COMPILE_COST * query.text.as_ref().map_or(0, String::len);
         let filter = compute(cost, || query.into_filter(decode)).await?;
-        Ok(Browse { selection, isolation: isolation.into(), filter, view })
+        Ok(Browse { selection, isolation: isolation.into(), filter, view, decode_error })
     }
 }
 
@@ -136,7 +140,7 @@ impl BrowseQuery {
     }
 }
 
-fn to_json(renderer: Renderer, topic: &str) -> Decode {
+fn to_json(renderer: Renderer, topic: &str, first_error: Arc<OnceLock<String>>) -> Decode {
     let topic = topic.to_owned();
     Arc::new(move |record, part, bytes| {
         let framed = part.unframe(record.headers(), bytes);
@@ -147,7 +151,11 @@ fn to_json(renderer: Renderer, topic: &str) -> Decode {
             Some(Err(Failure::Schema(
                 error @ (DecodeError::Unavailable { .. } | DecodeError::MaybeLost(_)),
             ))) => Err(io::Error::new(io::ErrorKind::ResourceBusy, error)),
-            Some(Err(_)) | None => Ok(None),
+            Some(Err(error)) => {
+                first_error.get_or_init(|| ApiError::new(422, error).message);
+                Ok(None)
+            }
+            None => Ok(None),
         }
     })
 }

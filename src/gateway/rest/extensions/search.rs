@@ -65,6 +65,9 @@ struct SearchPage {
     /// The number of offsets that the cursor has left to search.
     remaining_offsets: i64,
     skipped: Vec<SkippedOffsets>,
+    /// Present if the filters have seen a key or value as stored, because it cannot be decoded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    decode_error: Option<String>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -98,10 +101,12 @@ pub(super) async fn search_topic(
     let browse = browser.resolve(&session, &topic, common).await?;
     let _permit = browser.searches.open()?;
     let view = browse.view.clone();
+    let decode_error = Arc::clone(&browse.decode_error);
     let found = search(&session, query.into_search(browse)?, &browser.context.stopping).await?;
     let bytes = found.records.iter().map(|(_, record)| Presenter::estimate(record)).sum();
     let text = reply::build_charged(&session, bytes, move || {
-        serde_json::to_vec(&SearchPage::new(found, view)).expect("it has only string keys")
+        let page = SearchPage::new(found, view, decode_error.get().cloned());
+        serde_json::to_vec(&page).expect("it has only string keys")
     });
     Ok(reply::with_type(reply::JSON, text.await?))
 }
@@ -131,7 +136,7 @@ impl SearchQuery {
 }
 
 impl SearchPage {
-    fn new(found: Found, view: View) -> Self {
+    fn new(found: Found, view: View, decode_error: Option<String>) -> Self {
         let Found { records, memory: _memory, skipped, cursor, stop, scanned } = found;
         let mut presenter = Presenter::new(view);
         let remaining = cursor.offsets.values().map(|([start, end], _)| end.get() - start.get());
@@ -149,6 +154,7 @@ impl SearchPage {
             scanned_bytes: scanned.bytes,
             remaining_offsets: remaining.fold(0, i64::saturating_add),
             skipped: skipped.into_iter().map(Into::into).collect(),
+            decode_error,
         }
     }
 }

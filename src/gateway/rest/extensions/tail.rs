@@ -86,7 +86,7 @@ pub(super) async fn tail_topic(
     Query(query): Query<TailQuery>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    let Browse { selection, isolation, filter, view } =
+    let Browse { selection, isolation, filter, view, .. } =
         browser.resolve(&session, &topic, common).await?;
     let permit = browser.context.streams.open()?;
     let last_id = headers.get("last-event-id").map(|id| String::from_utf8_lossy(id.as_bytes()));

@@ -54,6 +54,7 @@ const RECONNECT_MS = 1000;
  * @property {string | null} cursor
  * @property {number} scanned_records
  * @property {Skipped[]} skipped
+ * @property {string} [decode_error]
  */
 
 /** @typedef {{ isConnected: boolean, records: StoredRecord[], skipped: Skipped[] }} TailBatch */

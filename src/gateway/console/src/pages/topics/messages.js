@@ -140,6 +140,7 @@ function fieldColumn(path) {
 /** The results of one search or tail. */
 class MessageView {
   #problems = h("div", { class: "contents" });
+  #undecoded = h("div", { class: "contents" });
   #skipped = 0;
   #topic;
   #filter;
@@ -191,6 +192,10 @@ class MessageView {
       const query = { ...start, ...this.#filter, ...position, timeout: SEARCH_STEP_MS };
       const page = await search(this.#topic, query, signal);
       this.#report(page.skipped);
+      if (page.decode_error) {
+        const text = "Some messages cannot be decoded, and were searched as stored";
+        fill(this.#undecoded, notice("warning", `${text}: ${page.decode_error}`));
+      }
       this.#conditions.suggest(page.records);
       return {
         rows: page.records,
@@ -199,7 +204,7 @@ class MessageView {
       };
     };
     const scan = new Scan({ ...this.#tableOptions, noun: "message", empty: nothing, step }, signal);
-    return [this.#problems, scan.element];
+    return [this.#problems, this.#undecoded, scan.element];
   }
 
   /**
