@@ -67,7 +67,9 @@ pub(super) async fn list(
             .await?;
         query = format!("subjectPrefix={subject}");
     }
-    let found = client.call("GET", &format!("/schemas?{query}&deleted={deleted}"), None).await?;
+    let found = client
+        .call("GET", &format!("/schemas?{query}&deleted={deleted}&unusable=true"), None)
+        .await?;
     let is_listed = |version: &&Value| {
         arguments.subject.as_ref().is_none_or(|name| version["subject"] == **name)
     };
@@ -145,7 +147,8 @@ pub(super) async fn delete(
     Ok(shared.output.write(out, || json!({ "subject": subject, "versions": versions }), text)?)
 }
 
-/// The registry omits the type of an Avro schema.
+/// The registry omits the type of an Avro schema, and also the text of one that it cannot use.
 pub(super) fn type_of(schema: &Value) -> &str {
-    schema["schemaType"].as_str().unwrap_or("AVRO")
+    let default = if schema["schema"].is_null() { "UNUSABLE" } else { "AVRO" };
+    schema["schemaType"].as_str().unwrap_or(default)
 }

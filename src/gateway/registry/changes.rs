@@ -45,8 +45,13 @@ pub(super) fn delete_version(state: &State, old: &SchemaVersion, deletion: Delet
     check_writable(state, subject)?;
     state.check_undamaged()?;
     check_unreferenced(state, &[old], deletion)?;
-    // A soft deletion writes the record again, which would hide a doubt.
-    let doubt = state.check_movable(old).err();
+    // A soft deletion writes the record again, which needs its text and would hide a doubt.
+    let doubt = match old.definition.is_unusable {
+        true => Some(format!(
+            "version {version} is stored in a form that is not supported; delete the subject"
+        )),
+        false => state.check_movable(old).err().map(|doubt| doubt.to_string()),
+    };
     if deletion == Deletion::Permanent && !old.is_deleted && doubt.is_none() {
         return Err(errors::not_soft_deleted(subject, Some(*version)));
     }

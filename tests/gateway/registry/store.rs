@@ -365,6 +365,7 @@ fn a_schema_of_an_unknown_type_keeps_its_place_and_gives_errors() {
         .ok();
     let found = client.get("/api/v1/topics/t/search?format=readable&text=x").ok();
     assert_eq!(found["records"][0]["offset"], 1);
+    assert!(found["decode_error"].as_str().unwrap().contains("not supported"), "{found}");
     assert!(super::commands::run(&broker, "consume t --readable").ends_with("\nx\n"));
     for path in [
         "/schemas/ids/1?subject=t-value",
@@ -378,12 +379,36 @@ fn a_schema_of_an_unknown_type_keeps_its_place_and_gives_errors() {
     let next = with(fixed(1), "metadata", json!({ "properties": { "next": "1" } }));
     assert_eq!(register(&client, "orders-value", &next).error().0, 422);
     assert_eq!(client.get("/schemas").ok().as_array().unwrap().len(), 1);
+    for (command, unusable) in [("schema list", 2), ("schema list orders-value", 1)] {
+        assert_eq!(super::commands::run(&broker, command).matches("UNUSABLE").count(), unusable);
+    }
     put(&client, "/config/orders-value", json!({ "compatibility": "NONE" })).ok();
     let added = register(&client, "orders-value", &next).ok();
     assert_eq!((&added["version"], &added["id"]), (&json!(3), &json!(3)));
-    remove(&client, "/subjects/orders-value/versions/2").ok();
+    assert_eq!(remove(&client, "/subjects/orders-value/versions/2").error(), (422, 42205));
+    remove(&client, "/subjects/orders-value/versions/2?permanent=true").ok();
+    remove(&client, "/subjects/:.lab:t-value").ok();
     broker.restart().unwrap();
     assert_eq!(client.get("/subjects/orders-value/versions").ok(), json!([1, 3]));
+    assert_eq!(client.get("/schemas/ids/1?subject=t-value").error(), (422, 42205));
+}
+
+#[test]
+fn a_schema_of_an_unknown_type_has_its_guid_and_its_references() {
+    let key = json!({ "keytype": "SCHEMA", "subject": "s", "version": 1 });
+    let references = json!([{ "name": "n", "subject": "used", "version": 1 }]);
+    let value = json!({ "id": 7, "schema": "\"int\"", "references": references });
+    let [(_usable, as_avro), (_broker, client)] = ["AVRO", "THRIFT"].map(|schema_type| {
+        let (broker, client) = start_with_topic(&[]);
+        id_of(&client, "used", &fixed(1));
+        append(&client, &format!("{key}\t{}\n", with(value.clone(), "schemaType", schema_type)));
+        (broker, client)
+    });
+    let guid = as_avro.get("/schemas/ids/7").ok()["guid"].take();
+    let by_guid = format!("/schemas/guids/{}", guid.as_str().unwrap());
+    assert_eq!(client.get(&by_guid).error(), (422, 42205));
+    assert_eq!(client.get("/subjects/used/versions/1/referencedby").ok(), json!([7]));
+    assert_eq!(remove(&client, "/subjects/used/versions/1").error(), (422, 42206));
 }
 
 #[test]

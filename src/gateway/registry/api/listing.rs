@@ -13,6 +13,7 @@ use highwater_broker::session::Session;
 use highwater_gateway_service::compute;
 use highwater_gateway_service::error::ApiError;
 use highwater_observe::warn;
+use serde_json::{Value, json};
 
 use super::shapes::{ITEM_BYTES, RegisteredSchema, response_memory};
 use crate::store::model::SchemaVersion;
@@ -41,8 +42,7 @@ struct Chunk {
     _memory: Arc<Option<ResponsePermit>>,
 }
 
-/// A version that is deleted permanently before its turn may be left out. One whose record was
-/// skipped always is.
+/// A version that is deleted permanently before its turn may be left out.
 pub(super) async fn reply(
     registry: Arc<Registry>,
     session: &Session,
@@ -83,8 +83,9 @@ impl Listing {
             && let Some(version) = self.versions.next()
         {
             let text = match self.registry.listed_text(&version.definition).await {
-                Err(TextError::Deleted | TextError::Unusable(_)) => continue,
-                text => text?,
+                Err(TextError::Deleted) => continue,
+                Err(TextError::Unusable(_)) => None,
+                text => Some(text?),
             };
             bytes += item_bytes(&version, &self.aliases);
             items.push((version, text));
@@ -98,6 +99,10 @@ impl Listing {
             json.extend(is_first.then_some(b'['));
             for (index, (version, text)) in items.iter().enumerate() {
                 json.extend((index > 0 || !is_first).then_some(b','));
+                let Some(text) = text else {
+                    serde_json::to_writer(&mut json, &without_text(version))?;
+                    continue;
+                };
                 let mut schema = RegisteredSchema::of(version, text);
                 schema.aliases = aliases.get(&*version.subject).cloned().unwrap_or_default();
                 serde_json::to_writer(&mut json, &schema)?;
@@ -114,6 +119,10 @@ impl AsRef<[u8]> for Chunk {
     fn as_ref(&self) -> &[u8] {
         &self.json
     }
+}
+
+fn without_text(SchemaVersion { subject, version, id, is_deleted, .. }: &SchemaVersion) -> Value {
+    json!({ "subject": **subject, "version": version, "id": id, "deleted": is_deleted })
 }
 
 /// All memory is taken at the start, or lists could wait for each other.

@@ -40,6 +40,10 @@ pub(super) struct ListQuery {
     /// Also list the aliases of each subject.
     #[param(value_type = Option<bool>)]
     aliases: Option<Flag>,
+    /// Also list the versions that are stored in an unsupported form, with only `subject`,
+    /// `version`, `id` and `deleted`.
+    #[param(value_type = Option<bool>)]
+    unusable: Option<Flag>,
     #[param(ignore)]
     resource_type: Option<String>,
     #[param(ignore)]
@@ -122,7 +126,11 @@ pub(super) async fn list_schemas(
             versions.take(if is_set(query.latest_only) { 0 } else { usize::MAX }).chain(latest)
         });
         let aliases = if is_set(query.aliases) { aliases_by_target(view) } else { Aliases::new() };
-        (page.of(versions.filter(|version| query.has_wanted_rule(version)).cloned()), aliases)
+        let is_listed = |version: &&SchemaVersion| {
+            query.has_wanted_rule(version)
+                && (is_set(query.unusable) || !version.definition.is_unusable)
+        };
+        (page.of(versions.filter(is_listed).cloned()), aliases)
     });
     let (found, aliases) = found.await?;
     listing::reply(registry, &session, found, aliases).await

@@ -1,6 +1,7 @@
 //! What is kept of a record that the registry cannot use, so that a request for its contents gets
 //! an error instead of another answer. Pure.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use highwater_gateway_schema::Format;
@@ -57,12 +58,13 @@ impl State {
         // Only a version that its tombstone would remove.
         if is_free && let Ok(Record::RemoveSchema { version, .. }) = Record::decode(key_bytes, None)
         {
+            let mut definition = placeholder(context, id, StoredContract { metadata, rule_set });
+            if let Some(untyped) = without_type(key_bytes, value) {
+                definition.guid = untyped.guid;
+                definition.references.clone_from(&untyped.references);
+            }
             self.apply(Record::Schema(SchemaVersion {
-                definition: Arc::new(placeholder(
-                    context,
-                    id,
-                    StoredContract { metadata, rule_set },
-                )),
+                definition: Arc::new(definition),
                 subject: subject.into(),
                 version,
                 id,
@@ -71,6 +73,16 @@ impl State {
                 is_deleted: deleted,
             }));
         }
+    }
+}
+
+/// Neither the GUID nor the references of a schema depend on its type.
+fn without_type(key: &[u8], value: &[u8]) -> Option<Arc<Definition>> {
+    let mut fields: BTreeMap<String, &RawValue> = from_slice(value).ok()?;
+    fields.remove("schemaType");
+    match Record::decode(key, Some(&serde_json::to_vec(&fields).ok()?)) {
+        Ok(Record::Schema(version)) => Some(version.definition),
+        _ => None,
     }
 }
 

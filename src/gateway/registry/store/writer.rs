@@ -136,7 +136,7 @@ impl Registry {
                     version.definition = Arc::new(version.definition.with(Text::Held(text)));
                     records.push(Record::Schema(version));
                 }
-                Err(TextError::Lost(_) | TextError::Unusable(_)) if version.is_deleted => {
+                Err(TextError::Lost(_)) if version.is_deleted => {
                     records.extend([version.reservation(), version.tombstone()]);
                 }
                 Err(error) => return Err(error),
