@@ -7,6 +7,7 @@ use highwater_config::mirror::MirrorState;
 use highwater_kafka_client::Route;
 use highwater_observe::MirrorErrorCause as Cause;
 use highwater_security::acl::{ANY, Acl, AclFields, PatternType, ResourceType};
+use highwater_types::TopicName;
 use highwater_types::error_code::ErrorCode;
 
 use super::Refresher;
@@ -129,9 +130,10 @@ impl Refresher<'_> {
     /// Compares the ACLs before `start` resumes their copying.
     pub(crate) async fn compare_acls(
         &mut self,
-        is_former_standby: bool,
+        topics: &[TopicName],
     ) -> Result<AclChanges, Problem> {
         let copies_acls = self.context.config().is_some_and(|config| config.copies_acls);
+        let is_former_standby = self.is_former_standby(topics).await?;
         if !(copies_acls && self.context.destination.has_authorizer()) {
             return Ok(AclChanges::default());
         }

@@ -312,24 +312,22 @@ fn local_groups_go_back_in_an_empty_log_only_on_request() {
     assert!(mirror.run("mirror start --truncate").contains(rewind));
 }
 
+/// The standby's epoch 0 ends at offset 5. The trimmed log no longer shows that its own ended at 3.
 #[test]
-fn local_groups_of_a_trimmed_primary_go_back_only_to_the_promotion_of_its_standby() {
-    for (lost, command) in [(&[][..], "mirror start"), (&["x", "y"], "mirror start --truncate")] {
-        let primary = source_with_records();
-        let standby = primary.mirror();
-        standby.run("mirror stop");
-        standby.produce("t", &["d", "e", "f"]);
-        for value in lost {
-            primary.produce("t", &[value]);
-        }
-        primary.commit("local", "t", (3 + lost.len() as i64, -1, ""));
-        primary.run("topic trim t --before end --execute");
-        let primary = primary.restart_as_mirror_of(Some(&standby));
-        primary.run(command);
-        primary.await_end("t", 6);
-        assert_eq!(primary.values("t"), standby.values("t"));
-        assert_eq!(primary.committed("local", "t").unwrap().offset, 3, "{lost:?}");
-    }
+fn local_groups_of_a_restored_and_trimmed_primary_skip_no_record_of_its_standby() {
+    let primary = source_with_records();
+    let archive = primary.back_up();
+    primary.produce("t", &["d", "e"]);
+    let standby = primary.mirror();
+    standby.run("mirror stop");
+    primary.replace_directory(Some(&archive));
+    primary.produce("t", &["x", "y"]);
+    primary.commit("local", "t", (5, -1, ""));
+    primary.run("topic trim t --before end --execute");
+    let primary = primary.restart_as_mirror_of(Some(&standby));
+    primary.assert_refuses("mirror start", &["local groups go back", "--truncate"]);
+    primary.run("mirror start --truncate");
+    assert!(primary.committed("local", "t").unwrap().offset <= 3);
 }
 
 #[test]

@@ -20,8 +20,6 @@ pub(super) struct Comparison<'a> {
     /// From the source's log start offset to its high watermark.
     pub(super) source: Range<Offset>,
     pub(super) log: &'a LocalLog,
-    /// The local leader epoch, if the source has copied this log and was promoted beyond it.
-    pub(super) copied_epoch: Option<LeaderEpoch>,
     pub(super) is_delayed: bool,
 }
 
@@ -33,7 +31,7 @@ impl Comparison<'_> {
         let end = self.common_epochs_end(client, local.end.min(self.source.end)).await?;
         let first = self.source.start.max(local.start);
         if end <= first {
-            return Ok(end.min(self.copied_end(client).await?));
+            return Ok(end.min(self.source.start));
         }
         if !self.differs(client, end.plus(-1)).await? {
             return Ok(end);
@@ -48,17 +46,6 @@ impl Comparison<'_> {
             }
         }
         Ok(if offsets.end == first { self.source.start } else { offsets.end })
-    }
-
-    /// The offset below which the source is known to have no other records, without a comparison.
-    async fn copied_end(&self, client: &mut Client) -> Result<Offset, Problem> {
-        let starts_earlier = self.source.start < self.log.offsets().start;
-        let Some(epoch) = self.copied_epoch.filter(|_| starts_earlier) else {
-            return Ok(self.source.start);
-        };
-        let mut ends = client.epoch_ends(&[(self.led.clone(), epoch)]).await?;
-        let promoted_at = ends.pop().transpose()?.flatten().map(|(_, end)| end);
-        Ok(promoted_at.map_or(self.source.start, |end| end.max(self.source.start)))
     }
 
     /// Lowers `end` to where the leader epochs of the two logs agree (KIP-101).

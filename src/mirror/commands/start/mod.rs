@@ -13,7 +13,7 @@ use highwater_metadata::Topic;
 use highwater_observe::{info, warn};
 use highwater_types::{LeaderEpoch, Timestamp, TopicName, TopicPartition};
 
-use self::plan::{Plan, Terms, Truncation, plan, removed, rewound};
+use self::plan::{Plan, Truncation, plan, removed, rewound};
 use self::selection::select;
 use super::promote::{first_own_epoch, log_ends, logs_of, raise_epoch_min};
 use super::{REASONS_MAX, Refusal, abridged, describe, unless_cancelled};
@@ -40,18 +40,16 @@ pub(super) async fn run(
         refresher.refresh_leaders().await?;
         refresher.check_access().await?;
         let topics = select(context, patterns)?;
-        let is_former_standby = refresher.is_former_standby(&names_of(&topics)).await?;
-        let acls = refresher.compare_acls(is_former_standby).await?;
-        let terms = Terms { may_truncate, is_former_standby };
-        check(refresher, &topics, &acls, terms).await?;
-        Ok((topics, acls, terms))
+        let acls = refresher.compare_acls(&names_of(&topics)).await?;
+        check(refresher, &topics, &acls, may_truncate).await?;
+        Ok((topics, acls))
     };
-    let (topics, acls, terms) = unless_cancelled(cancelled, checks).await?;
+    let (topics, acls) = unless_cancelled(cancelled, checks).await?;
     let names = names_of(&topics);
     let source_id = context.status.borrow().source_cluster_id.clone().unwrap_or_default();
     let previous = make_read_only(context, &names, &source_id)?;
     // Producers may have appended since the first comparison.
-    let plans = match check(refresher, &topics, &acls, terms).await {
+    let plans = match check(refresher, &topics, &acls, may_truncate).await {
         Ok(plans) => plans,
         Err(refusal) => {
             context.change_states(names, |name, _| previous[name].clone())?;
@@ -95,13 +93,13 @@ async fn check(
     refresher: &mut Refresher<'_>,
     topics: &[Arc<Topic>],
     acls: &AclChanges,
-    terms: Terms,
+    may_truncate: bool,
 ) -> Result<Vec<Plan>, Refusal> {
     let context = refresher.context;
     let mut refusal = Refusal::default();
-    let plans = plan(refresher, topics, terms, &mut refusal).await?;
+    let plans = plan(refresher, topics, may_truncate, &mut refusal).await?;
     refuse_consumers(context, &plans, &mut refusal).await?;
-    if !terms.may_truncate {
+    if !may_truncate {
         refuse_side_effects(context, topics, acls, &mut refusal).await?;
     }
     refusal.into_result().map(|()| plans)

@@ -7,7 +7,7 @@ use highwater_config::Delivery;
 use highwater_kafka_client::mirroring::Led;
 use highwater_kafka_client::{Client, OffsetAt, Route};
 use highwater_metadata::{ConfigResource, Topic};
-use highwater_types::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicPartition};
+use highwater_types::{Offset, PartitionIndex, Timestamp, TopicPartition};
 
 use super::compare::Comparison;
 use super::names_of;
@@ -20,14 +20,6 @@ use crate::status::indexes;
 const REPLACE: &str = "to give up its records, delete the topic here and run the command again";
 const REPLACED: &str = "the source has another topic of this name, or fewer partitions; --truncate \
                         replaces the local one";
-
-/// What holds for all topics of one command.
-#[derive(Clone, Copy)]
-pub(super) struct Terms {
-    pub(super) may_truncate: bool,
-    /// The source has mirrored this broker until it was promoted.
-    pub(super) is_former_standby: bool,
-}
 
 /// What starting one topic takes.
 pub(super) struct Plan {
@@ -62,7 +54,7 @@ struct Compared {
 pub(super) async fn plan(
     refresher: &mut Refresher<'_>,
     topics: &[Arc<Topic>],
-    Terms { may_truncate, is_former_standby }: Terms,
+    may_truncate: bool,
     refusal: &mut Refusal,
 ) -> Result<Vec<Plan>, Problem> {
     let context = refresher.context;
@@ -82,7 +74,7 @@ pub(super) async fn plan(
             is_replaced || state.is_some_and(|state| state.caught_up_at == Timestamp::NONE);
         let mut truncations = Vec::new();
         let mut has_diverged = is_replaced;
-        for (index, partition) in indexes(topic.partitions.len()).zip(&topic.partitions) {
+        for index in indexes(topic.partitions.len()) {
             let name = TopicPartition { topic: topic.name.clone(), partition: index };
             let log = context
                 .destination
@@ -92,10 +84,9 @@ pub(super) async fn plan(
             if local.end == Offset::ZERO {
                 continue;
             }
-            let copied_epoch = is_former_standby.then_some(partition.leader_epoch);
             let Compared { common, ends_inside_batch } = match is_replaced {
                 true => Compared::default(),
-                false => compare(refresher, &name, &log, copied_epoch, [&starts, &ends])
+                false => compare(refresher, &name, &log, [&starts, &ends])
                     .await
                     .map_err(|problem| problem.during(&name))?,
             };
@@ -171,7 +162,6 @@ async fn compare(
     refresher: &mut Refresher<'_>,
     name: &TopicPartition,
     log: &LocalLog,
-    copied_epoch: Option<LeaderEpoch>,
     [starts, ends]: [&Listed; 2],
 ) -> Result<Compared, Problem> {
     let context = refresher.context;
@@ -186,8 +176,6 @@ async fn compare(
             source_id: status.topics[&name.topic].id,
             source: starts[name].clone()?..ends[name].clone()?,
             log,
-            copied_epoch: copied_epoch
-                .filter(|epoch| first_own_epoch(*epoch) <= partition.leader_epoch),
             is_delayed: Delivery::of(&overrides).delay_ms() > 0,
         };
         (partition.leader, comparison)
