@@ -38,7 +38,7 @@ SETTINGS = (
 
 class Frameworks(Suite):
     name = "frameworks"
-    about = "Flink 2.3.0, Spark 4.3.0, Debezium 3.7.1 and Spring Kafka 4.2.0 under kill -9"
+    about = "Flink 2.3.0, Spark 4.3.0, Debezium 3.8.0 and Spring Kafka 4.2.1 under kill -9"
     settings: Any = SETTINGS
     protocols: Any = ("SASL_SSL",)
 

@@ -34,7 +34,7 @@ def prepare() -> None:
 
 
 def jars() -> Path:
-    return libraries("debezium", "debezium-connector-postgres-3.7.1.Final.jar")
+    return libraries("debezium", "debezium-connector-postgres-3.8.0.Final.jar")
 
 
 class Table:

@@ -16,7 +16,7 @@ JOB = Java(
     "SpringListener",
     *JVM,
     classes="java-spring",
-    libraries=lambda: [libraries("spring", "spring-kafka-4.2.0.jar")],
+    libraries=lambda: [libraries("spring", "spring-kafka-4.2.1.jar")],
 )
 
 
