@@ -315,19 +315,21 @@ fn local_groups_go_back_in_an_empty_log_only_on_request() {
 /// The standby's epoch 0 ends at offset 5. The trimmed log no longer shows that its own ended at 3.
 #[test]
 fn local_groups_of_a_restored_and_trimmed_primary_skip_no_record_of_its_standby() {
-    let primary = source_with_records();
-    let archive = primary.back_up();
-    primary.produce("t", &["d", "e"]);
-    let standby = primary.mirror();
-    standby.run("mirror stop");
-    primary.replace_directory(Some(&archive));
-    primary.produce("t", &["x", "y"]);
-    primary.commit("local", "t", (5, -1, ""));
-    primary.run("topic trim t --before end --execute");
-    let primary = primary.restart_as_mirror_of(Some(&standby));
-    primary.assert_refuses("mirror start", &["local groups go back", "--truncate"]);
-    primary.run("mirror start --truncate");
-    assert!(primary.committed("local", "t").unwrap().offset <= 3);
+    for start in [4, 5] {
+        let primary = source_with_records();
+        let archive = primary.back_up();
+        primary.produce("t", &["d", "e"]);
+        let standby = primary.mirror();
+        standby.run("mirror stop");
+        primary.replace_directory(Some(&archive));
+        primary.produce("t", &["x", "y"]);
+        primary.commit("local", "t", (5, -1, ""));
+        primary.run(&format!("topic trim t --before {start} --execute"));
+        let primary = primary.restart_as_mirror_of(Some(&standby));
+        primary.assert_refuses("mirror start", &["local groups go back", "--truncate"]);
+        assert!(primary.run("mirror start --truncate").contains("local groups go back"));
+        assert!(primary.committed("local", "t").unwrap().offset <= 3);
+    }
 }
 
 #[test]

@@ -208,7 +208,8 @@ async fn remove_records(
         if let Some(records) = records {
             warn!(partition = %name, records, "removed records to follow the source again; they are saved in highwater-cut.* files");
             notes.push(format!("{name}: removed {records}{cause}; they are saved as highwater-cut.{name}.* in the log directory"));
-        } else if *common < offsets.end && !is_replaced {
+        }
+        if *common < offsets.start && !is_replaced {
             notes.push(format!("{name}: {}", rewound(*common)));
         }
     }

@@ -100,16 +100,14 @@ pub(super) async fn plan(
             let kept = if new_copy.is_some() { Offset::ZERO } else { common };
             let cause = new_copy.map(|cause| format!(", since {cause}")).unwrap_or_default();
             if kept < local.end {
-                truncations.push(Truncation { index, kept, common, cause: cause.clone() });
+                let truncation = Truncation { index, kept, common, cause };
                 if let Err(error) = context.destination.check_truncation(&log, kept) {
-                    let need = format!("it must be truncated at offset {kept}{cause}");
+                    let need = format!("it must be truncated at offset {kept}{}", truncation.cause);
                     refusal.add(&name, format_args!("{need}, but {error}; {REPLACE}"));
-                } else if !may_truncate && !local.is_empty() {
-                    let loss = format!("{} would be removed{cause}", removed(&log, kept));
+                } else if !may_truncate && let Some(loss) = truncation.loss(&log, is_replaced) {
                     refusal.add(&name, format_args!("{loss}; add --truncate"));
-                } else if !may_truncate && common < local.end {
-                    refusal.add(&name, format_args!("{}; add --truncate", rewound(common)));
                 }
+                truncations.push(truncation);
             }
         }
         if is_replaced && !may_truncate {
@@ -118,6 +116,17 @@ pub(super) async fn plan(
         plans.push(Plan { topic: Arc::clone(topic), is_replaced, has_diverged, truncations });
     }
     Ok(plans)
+}
+
+impl Truncation {
+    /// Describes what needs `--truncate`, if anything does.
+    fn loss(&self, log: &LocalLog, is_replaced: bool) -> Option<String> {
+        let local = log.offsets();
+        let records = (!local.is_empty())
+            .then(|| format!("{} would be removed{}", removed(log, self.kept), self.cause));
+        let groups = (self.common < local.start && !is_replaced).then(|| rewound(self.common));
+        records.into_iter().chain(groups).reduce(|records, groups| format!("{records}; {groups}"))
+    }
 }
 
 /// Returns `None` if the log can stay up to `common`.
@@ -214,7 +223,7 @@ pub(super) fn removed(log: &LocalLog, kept: Offset) -> String {
     format!("{count} {noun} at the offsets {from} to {}", offsets.end.plus(-1))
 }
 
-/// For a log without records.
+/// For a log that starts above `common`.
 pub(super) fn rewound(common: Offset) -> String {
     format!(
         "no record shows that the source has the same, so local groups go back to offset {common}"
