@@ -6,7 +6,7 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use serde_json::{Value, json};
 
-use super::client::escape;
+use super::client::{RegistryClient, escape};
 use super::{SharedArguments, version};
 use crate::CommandError;
 use crate::output::table::{Table, printable};
@@ -59,21 +59,14 @@ pub(super) async fn list(
 ) -> Result<(), CommandError> {
     let client = arguments.shared.client()?;
     let deleted = arguments.deleted;
-    let mut query = "latestOnly=true".to_owned();
-    if let Some(subject) = arguments.subject.as_deref().map(escape) {
-        // The list of schemas would be empty instead of reporting an unknown subject.
-        client
-            .call("GET", &format!("/subjects/{subject}/versions?deleted={deleted}"), None)
-            .await?;
-        query = format!("subjectPrefix={subject}");
-    }
-    let found = client
-        .call("GET", &format!("/schemas?{query}&deleted={deleted}&unusable=true"), None)
-        .await?;
-    let is_listed = |version: &&Value| {
-        arguments.subject.as_ref().is_none_or(|name| version["subject"] == **name)
+    let found = match &arguments.subject {
+        Some(subject) => versions_of(&client, subject, deleted).await?,
+        None => {
+            let path = format!("/schemas?latestOnly=true&deleted={deleted}&unusable=true");
+            client.call("GET", &path, None).await?
+        }
     };
-    let found = || found.as_array().into_iter().flatten().filter(is_listed);
+    let found = || found.as_array().into_iter().flatten();
     let json = |version: &Value| json!({ "subject": version["subject"], "version": version["version"], "id": version["id"], "type": type_of(version) });
     let text = |out: &mut dyn Write| {
         let mut table = Table::new(["subject", "version", "id", "type"]);
@@ -82,13 +75,34 @@ pub(super) async fn list(
             table.push([
                 subject,
                 version["version"].to_string(),
-                version["id"].to_string(),
+                version["id"].as_i64().map_or("-".into(), |id| id.to_string()),
                 type_of(version).into(),
             ]);
         }
         table.write(out)
     };
     Ok(arguments.shared.output.write(out, || found().map(json).collect(), text)?)
+}
+
+/// Asks for each version, because only the registry knows which subject a name stands for.
+async fn versions_of(
+    client: &RegistryClient,
+    subject: &str,
+    deleted: bool,
+) -> Result<Value, CommandError> {
+    let path = format!("/subjects/{}/versions", escape(subject));
+    let numbers = client.call("GET", &format!("{path}?deleted={deleted}"), None).await?;
+    let mut versions = Vec::new();
+    for number in numbers.as_array().into_iter().flatten().filter_map(Value::as_i64) {
+        let path = format!("{path}/{number}?deleted={deleted}");
+        versions.push(match client.try_call("GET", &path, None).await? {
+            Err(refusal) if matches!(refusal.status, 404 | 422) => {
+                json!({ "subject": subject, "version": number })
+            }
+            found => found?,
+        });
+    }
+    Ok(versions.into())
 }
 
 pub(super) async fn get(arguments: &GetArguments, out: &mut dyn Write) -> Result<(), CommandError> {

@@ -34,7 +34,10 @@ fn schemas_are_registered_listed_checked_and_deleted() {
     assert_eq!(run("schema register a/b @/money.proto"), "registered schema 1 under a/b\n");
     run("schema register t-value @/order.proto --reference money.proto=a/b:latest");
     let listed = json!([{ "subject": "t-value", "version": 1, "id": 2, "type": "PROTOBUF" }]);
+    put(&client, "/config/other", json!({ "alias": "t-value" })).ok();
     assert_eq!(json("schema list t-value -o json"), listed);
+    assert_eq!(json("schema list :.:t-value -o json"), listed);
+    assert_eq!(json("schema list other -o json"), listed);
     assert_eq!(run("schema list").lines().count(), 3);
     assert_eq!(run("schema get a/b"), client.get("/schemas/ids/1/schema").text());
     assert_eq!(json("schema get --id 2 -o json")["references"][0]["version"], 1);
