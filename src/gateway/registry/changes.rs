@@ -37,6 +37,8 @@ pub(super) enum Alias {
     Kept,
 }
 
+const UNUSABLE: &str = "this version is stored in a form that is not supported; delete the subject";
+
 pub(super) fn delete_version(state: &State, old: &SchemaVersion, deletion: Deletion) -> Plan<i32> {
     let SchemaVersion { subject, version, .. } = old;
     if deletion == Deletion::Soft && old.is_deleted {
@@ -47,9 +49,7 @@ pub(super) fn delete_version(state: &State, old: &SchemaVersion, deletion: Delet
     check_unreferenced(state, &[old], deletion)?;
     // A soft deletion writes the record again, which needs its text and would hide a doubt.
     let doubt = match old.definition.is_unusable {
-        true => Some(format!(
-            "version {version} is stored in a form that is not supported; delete the subject"
-        )),
+        true => Some(UNUSABLE.to_owned()),
         false => state.check_movable(old).err().map(|doubt| doubt.to_string()),
     };
     if deletion == Deletion::Permanent && !old.is_deleted && doubt.is_none() {
@@ -57,7 +57,7 @@ pub(super) fn delete_version(state: &State, old: &SchemaVersion, deletion: Delet
     }
     if deletion == Deletion::Soft {
         if let Some(doubt) = doubt {
-            let remedy = "or delete this version with permanent=true";
+            let remedy = "or delete this version with permanent=true if no record has its id";
             return Err(errors::not_permitted(format_args!("{doubt}, {remedy}")));
         }
         let deleted = SchemaVersion { is_deleted: true, ..old.clone() };
