@@ -42,7 +42,7 @@ pub(crate) struct RegistryClient {
 /// A response with an error status.
 #[derive(Debug)]
 pub(super) struct Refusal {
-    pub(super) status: u16,
+    status: u16,
     /// Confluent's `error_code`; 0 if the body has none.
     pub(super) code: u64,
     pub(super) message: String,

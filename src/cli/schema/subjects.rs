@@ -75,7 +75,7 @@ pub(super) async fn list(
             table.push([
                 subject,
                 version["version"].to_string(),
-                version["id"].as_i64().map_or("-".into(), |id| id.to_string()),
+                version["id"].to_string(),
                 type_of(version).into(),
             ]);
         }
@@ -94,13 +94,8 @@ async fn versions_of(
     let numbers = client.call("GET", &format!("{path}?deleted={deleted}"), None).await?;
     let mut versions = Vec::new();
     for number in numbers.as_array().into_iter().flatten().filter_map(Value::as_i64) {
-        let path = format!("{path}/{number}?deleted={deleted}");
-        versions.push(match client.try_call("GET", &path, None).await? {
-            Err(refusal) if matches!(refusal.status, 404 | 422) => {
-                json!({ "subject": subject, "version": number })
-            }
-            found => found?,
-        });
+        let path = format!("{path}/{number}?deleted={deleted}&unusable=true");
+        versions.push(client.call("GET", &path, None).await?);
     }
     Ok(versions.into())
 }

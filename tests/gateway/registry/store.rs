@@ -382,6 +382,13 @@ fn a_schema_of_an_unknown_type_keeps_its_place_and_gives_errors() {
     for (command, unusable) in [("schema list", 2), ("schema list orders-value", 1)] {
         assert_eq!(super::commands::run(&broker, command).matches("UNUSABLE").count(), unusable);
     }
+    put(&client, "/config/alias", json!({ "alias": ":.lab:t-value" })).ok();
+    assert_eq!(
+        serde_json::from_str::<Value>(&super::commands::run(&broker, "schema list alias -o json"))
+            .unwrap(),
+        json!([{ "subject": ":.lab:t-value", "version": 1, "id": 1, "type": "UNUSABLE" }])
+    );
+    remove(&client, "/config/alias").ok();
     put(&client, "/config/orders-value", json!({ "compatibility": "NONE" })).ok();
     let added = register(&client, "orders-value", &next).ok();
     assert_eq!((&added["version"], &added["id"]), (&json!(3), &json!(3)));

@@ -13,9 +13,8 @@ use highwater_broker::session::Session;
 use highwater_gateway_service::compute;
 use highwater_gateway_service::error::ApiError;
 use highwater_observe::warn;
-use serde_json::{Value, json};
 
-use super::shapes::{ITEM_BYTES, RegisteredSchema, response_memory};
+use super::shapes::{ITEM_BYTES, RegisteredSchema, response_memory, without_text};
 use crate::store::model::SchemaVersion;
 use crate::store::{Registry, TextError};
 
@@ -119,10 +118,6 @@ impl AsRef<[u8]> for Chunk {
     fn as_ref(&self) -> &[u8] {
         &self.json
     }
-}
-
-fn without_text(SchemaVersion { subject, version, id, is_deleted, .. }: &SchemaVersion) -> Value {
-    json!({ "subject": **subject, "version": version, "id": id, "deleted": is_deleted })
 }
 
 /// All memory is taken at the start, or lists could wait for each other.

@@ -18,8 +18,8 @@ use utoipa::{IntoParams, ToSchema};
 use super::listing::{self, Aliases};
 use super::paths::{ContextPath, GuidPath, IdPath};
 use super::shapes::{
-    DeletedQuery, Flag, FormatQuery, ITEM_BYTES, PageQuery, PrefixQuery, RegisteredSchema, V1,
-    is_set, reply_with_names,
+    DeletedQuery, Flag, FormatQuery, ITEM_BYTES, PageQuery, PrefixQuery, RegisteredSchema,
+    UnusableQuery, V1, is_set, reply_with_names,
 };
 use crate::queries::{Deleted, View};
 use crate::resolve::IdLookup;
@@ -40,10 +40,6 @@ pub(super) struct ListQuery {
     /// Also list the aliases of each subject.
     #[param(value_type = Option<bool>)]
     aliases: Option<Flag>,
-    /// Also list the versions that are stored in an unsupported form, with only `subject`,
-    /// `version`, `id` and `deleted`.
-    #[param(value_type = Option<bool>)]
-    unusable: Option<Flag>,
     #[param(ignore)]
     resource_type: Option<String>,
     #[param(ignore)]
@@ -78,6 +74,8 @@ pub(super) struct SelectionQuery {
     prefix: PrefixQuery,
     #[serde(flatten)]
     deleted: DeletedQuery,
+    #[serde(flatten)]
+    unusable: UnusableQuery,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -97,7 +95,7 @@ struct ContextId {
     get,
     path = "/schemas",
     tag = "registry",
-    params(PrefixQuery, ListQuery, DeletedQuery, PageQuery),
+    params(PrefixQuery, ListQuery, DeletedQuery, UnusableQuery, PageQuery),
     responses(
         (status = 200, description = "By subject and version",
             body = Vec<RegisteredSchema>, content_type = V1),
@@ -128,7 +126,7 @@ pub(super) async fn list_schemas(
         let aliases = if is_set(query.aliases) { aliases_by_target(view) } else { Aliases::new() };
         let is_listed = |version: &&SchemaVersion| {
             query.has_wanted_rule(version)
-                && (is_set(query.unusable) || !version.definition.is_unusable)
+                && (selection.unusable.is_wanted() || !version.definition.is_unusable)
         };
         (page.of(versions.filter(is_listed).cloned()), aliases)
     });

@@ -116,6 +116,21 @@ pub(super) struct DeletedQuery {
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
+pub(super) struct UnusableQuery {
+    /// Also return a version that is stored in an unsupported form, with only `subject`,
+    /// `version`, `id` and `deleted`.
+    #[param(value_type = Option<bool>)]
+    unusable: Option<Flag>,
+}
+
+impl UnusableQuery {
+    pub(super) fn is_wanted(&self) -> bool {
+        is_set(self.unusable)
+    }
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
 pub(super) struct PageQuery {
     /// The number of items to skip.
     offset: Option<u32>,
@@ -196,6 +211,12 @@ impl SchemaRequest {
         let guid = self.guid.as_deref().filter(|_| id.is_some()).and_then(Guid::parse);
         Ok((submission, Wanted { id, guid, version, has_distinct_id: false }))
     }
+}
+
+/// What [`UnusableQuery`] asks for.
+pub(super) fn without_text(found: &SchemaVersion) -> serde_json::Value {
+    let SchemaVersion { subject, version, id, is_deleted, .. } = found;
+    serde_json::json!({ "subject": **subject, "version": version, "id": id, "deleted": is_deleted })
 }
 
 impl RegisteredSchema {

@@ -16,7 +16,7 @@ use utoipa::IntoParams;
 use super::paths::{ContextPath, SubjectPath};
 use super::shapes::{
     DeletedQuery, Flag, FormatQuery, NormalizeQuery, PageQuery, PrefixQuery, RegisteredSchema,
-    SchemaRequest, V1, is_set, reply_with_names, reply_with_numbers,
+    SchemaRequest, UnusableQuery, V1, is_set, reply_with_names, reply_with_numbers, without_text,
 };
 use crate::candidate::Purpose;
 use crate::changes::{self, Deletion};
@@ -49,6 +49,15 @@ pub(super) struct AliasQuery {
     /// Use the subject itself even if it is an alias, as a reference does.
     #[param(value_type = Option<bool>)]
     ignore_alias: Option<Flag>,
+}
+
+/// How a version is returned.
+#[derive(Debug, Deserialize)]
+pub(super) struct ReplyQuery {
+    #[serde(flatten)]
+    format: FormatQuery,
+    #[serde(flatten)]
+    unusable: UnusableQuery,
 }
 
 /// The lookup's parameters that are not about the schema in the request.
@@ -277,6 +286,7 @@ pub(super) async fn register_schema(
         DeletedQuery,
         AliasQuery,
         FormatQuery,
+        UnusableQuery,
     ),
     responses(
         (status = 200, description = "The version", body = RegisteredSchema, content_type = V1),
@@ -289,7 +299,7 @@ pub(super) async fn get_subject_version(
     Path(path): Path<SubjectPath>,
     Query(deleted): Query<DeletedQuery>,
     Query(alias): Query<AliasQuery>,
-    Query(format): Query<FormatQuery>,
+    Query(ReplyQuery { format, unusable }): Query<ReplyQuery>,
 ) -> Result<Response, ApiError> {
     let scope = path.scope()?;
     let found = if is_set(alias.ignore_alias) {
@@ -300,6 +310,9 @@ pub(super) async fn get_subject_version(
     } else {
         find(&registry, &session, &path, deleted.filter()).await?
     };
+    if found.definition.is_unusable && unusable.is_wanted() {
+        return Ok(reply::json(V1, &without_text(&found)));
+    }
     let definition = Arc::clone(&found.definition);
     let named_context = path.context()?.unwrap_or_else(|| names::context_of(&scope).to_owned());
     let adjust = move |schema: &mut RegisteredSchema| {
