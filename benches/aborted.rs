@@ -17,9 +17,9 @@ mod support;
 
 use std::time::Duration;
 
-use highwater::config::TopicSettings;
-use highwater::log::{Log, LogView, OpenLog};
-use highwater::types::{LeaderEpoch, Offset};
+use highwater_config::TopicSettings;
+use highwater_log::{Log, LogView, OpenLog};
+use highwater_types::{LeaderEpoch, Offset};
 
 use self::support::batches::{Sender, batch, checked, marker};
 use self::support::logs::{NOW, bytes_of, env, limit, next_offset, open, open_args};

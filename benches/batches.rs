@@ -8,16 +8,16 @@ use std::time::Duration;
 
 use criterion::measurement::WallTime;
 use criterion::{BenchmarkGroup, Criterion, Throughput, criterion_group, criterion_main};
-use highwater::config::{Codec, TopicSettings, Validation};
-use highwater::log::batch::{BatchHeader, HEADER_LEN, crc32c};
-use highwater::log::builder::{BatchBuilder, BatchTemplate};
-use highwater::log::compress::Compression;
-use highwater::log::format::offset_index::{OffsetEntry, OffsetIndex};
-use highwater::log::reader::RecordReader;
-use highwater::log::record::Records;
-use highwater::log::scan::scan;
-use highwater::log::{BatchRules, validate_batch};
-use highwater::types::{LeaderEpoch, Offset, Timestamp};
+use highwater_config::{Codec, TopicSettings, Validation};
+use highwater_log::{BatchRules, validate_batch};
+use highwater_records::batch::{BatchHeader, HEADER_LEN, crc32c};
+use highwater_records::builder::{BatchBuilder, BatchTemplate};
+use highwater_records::compress::Compression;
+use highwater_records::format::offset_index::{OffsetEntry, OffsetIndex};
+use highwater_records::reader::RecordReader;
+use highwater_records::record::Records;
+use highwater_records::scan::scan;
+use highwater_types::{LeaderEpoch, Offset, Timestamp};
 
 const NOW: Timestamp = Timestamp::new(1_700_000_000_000);
 const DECOMPRESSED_MAX: usize = 16 << 20;

@@ -27,18 +27,18 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use highwater::config::{CleanupPolicy, Codec, TopicSettings};
-use highwater::env::{ByteBudget, Env, Random, SeededRandom};
-use highwater::log::batch::BatchHeader;
-use highwater::log::builder::{BatchBuilder, BatchTemplate};
-use highwater::log::compaction::{
+use highwater_config::{CleanupPolicy, Codec, TopicSettings};
+use highwater_env::{ByteBudget, Env, Random, SeededRandom};
+use highwater_log::compaction::{
     Cancelled, CleanerState, CleanerStats, CleaningLimits, KeyMapLimits, Round, Throttler, assess,
 };
-use highwater::log::compress::Compression;
-use highwater::log::{
+use highwater_log::{
     Admission, Log, LogStartCheckpoint, OpenLog, Origin, StartMode, TailPool, ValidatedBatch,
 };
-use highwater::types::{LeaderEpoch, Offset, Timestamp, Uuid};
+use highwater_records::batch::BatchHeader;
+use highwater_records::builder::{BatchBuilder, BatchTemplate};
+use highwater_records::compress::Compression;
+use highwater_types::{LeaderEpoch, Offset, Timestamp, Uuid};
 
 const RECORD_BYTES: usize = 100;
 const KEY_BYTES: usize = 16;

@@ -33,9 +33,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use clap::Parser;
-use highwater::env::{Random, SeededRandom};
-use highwater::log::builder::{BatchBuilder, BatchTemplate};
-use highwater::types::Timestamp;
+use highwater_env::{Random, SeededRandom};
+use highwater_records::builder::{BatchBuilder, BatchTemplate};
+use highwater_types::Timestamp;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,

@@ -16,8 +16,8 @@ use std::hint::black_box;
 use std::time::Duration;
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use highwater::broker::{Acks, Fetch, FetchPartition, Reader, Step};
-use highwater::log::Isolation;
+use highwater_broker::{Acks, Fetch, FetchPartition, Reader, Step};
+use highwater_log::Isolation;
 use support::broker::{BrokerRun, Node, now};
 use tokio::runtime::Runtime;
 
@@ -61,7 +61,7 @@ fn fetch(criterion: &mut Criterion) {
             let partitions: Vec<_> = (0..count).map(|p| life.fetch_of(&topic, p, offset)).collect();
             group.throughput(Throughput::Elements(count as u64));
             group.bench_function(format!("{count} partitions"), |bencher| {
-                bencher.iter(|| match life.broker.fetch(request(partitions.clone())) {
+                bencher.iter(|| match life.broker.data_plane.fetch(request(partitions.clone())) {
                     Step::Now(responses) => black_box(responses),
                     _ => panic!("nothing here has to wait"),
                 });

@@ -7,14 +7,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
-use highwater::config::TopicSettings;
-use highwater::env::{ByteBudget, Env};
-use highwater::log::batch::{BatchHeader, compute_crc};
-use highwater::log::{
+use highwater_config::TopicSettings;
+use highwater_env::{ByteBudget, Env};
+use highwater_log::{
     Admission, Log, LogStartCheckpoint, LogView, OpenLog, Origin, ReadLimit, StartMode, TailPool,
     ValidatedBatch,
 };
-use highwater::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp, Uuid};
+use highwater_records::batch::{BatchHeader, compute_crc};
+use highwater_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp, Uuid};
 use tempfile::TempDir;
 
 const EPOCH: LeaderEpoch = LeaderEpoch::new(0);
@@ -115,8 +115,7 @@ fn pwrite(criterion: &mut Criterion) {
         let directory = TempDir::new().expect("a temporary directory");
         let files = Env::system().files;
         let path = directory.path().join("file");
-        let file =
-            files.open(&path, highwater::env::OpenMode::CreateNew).expect("a temporary file");
+        let file = files.open(&path, highwater_env::OpenMode::CreateNew).expect("a temporary file");
         let bytes = vec![7; len];
         let mut position = 0;
         group.throughput(Throughput::Bytes(len as u64));

@@ -29,8 +29,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use highwater::env::{Random, SeededRandom};
-use highwater::log::builder::BatchTemplate;
+use highwater_env::{Random, SeededRandom};
+use highwater_records::builder::BatchTemplate;
 
 use self::support::process::{BINARY, command_of};
 use self::support::raw::Connection;

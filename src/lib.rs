@@ -3,8 +3,8 @@
 //! | To run | Use |
 //! |---|---|
 //! | a throwaway broker in a test | [`testing::TestBroker`] |
+//! | a throwaway cluster in a test | [`testing::TestCluster`] |
 //! | a durable broker inside your program | [`app::EmbeddedBroker`] |
-//! | a broker on your own Tokio runtime | [`app::start`], with [`config`] and [`env::Env`] |
 //!
 //! ```
 //! use highwater::testing::TestBroker;
@@ -15,48 +15,58 @@
 //! ```
 //!
 //! With `default-features = false` the library is built without the command line.
-//!
-//! Only what these docs show is offered. The hidden modules and methods are internals: those that
-//! were released keep compiling, and the others may change. `ARCHITECTURE.md` describes the crates
-//! behind this one.
+//! `ARCHITECTURE.md` describes the crates behind this one, which are internal.
 
 #![warn(missing_docs)]
 
-#[path = "facade/app.rs"]
-pub mod app;
-#[doc(hidden)]
-#[path = "facade/broker.rs"]
-pub mod broker;
-#[cfg(feature = "cli")]
-#[doc(hidden)]
-#[path = "facade/cli.rs"]
-pub mod cli;
-#[path = "facade/config.rs"]
-pub mod config;
-#[doc(hidden)]
-#[path = "facade/coordinator.rs"]
-pub mod coordinator;
-#[path = "facade/env.rs"]
-pub mod env;
-#[doc(hidden)]
-#[path = "facade/gateway.rs"]
-pub mod gateway;
-#[doc(hidden)]
-#[path = "facade/kafka.rs"]
-pub mod kafka;
-#[doc(hidden)]
-#[path = "facade/log.rs"]
-pub mod log;
-#[doc(hidden)]
-#[path = "facade/metadata.rs"]
-pub mod metadata;
-#[doc(hidden)]
-#[path = "facade/observe.rs"]
-pub mod observe;
-#[doc(hidden)]
-#[path = "facade/storage.rs"]
-pub mod storage;
-#[path = "facade/testing.rs"]
-pub mod testing;
-#[path = "facade/types.rs"]
-pub mod types;
+pub mod app {
+    //! A durable broker inside another program. It brings its own runtime, and its calls block.
+
+    #[doc(inline)]
+    pub use highwater_app::{
+        BrokerError, EmbeddedBroker, EmbeddedBrokerBuilder, StartError, Topic,
+    };
+}
+
+pub mod env {
+    //! The limits of the process that runs brokers.
+
+    #[doc(inline)]
+    pub use highwater_env::raise_descriptor_limit;
+}
+
+pub mod testing {
+    //! Throwaway brokers and clusters for tests.
+    //!
+    //! [`TestBroker::start`] returns a real broker on a free loopback port, in a few milliseconds. Its
+    //! data is in a temporary directory, is never synced, and is removed when the broker is dropped.
+    //!
+    //! ```
+    //! use highwater::testing::TestBroker;
+    //!
+    //! let broker = TestBroker::builder().set("num.partitions", 3).topic("orders", 6).start()?;
+    //! println!("bootstrap.servers={}", broker.bootstrap_servers());
+    //! # Ok::<(), highwater::testing::BrokerError>(())
+    //! ```
+    //!
+    //! A test can also [crash](TestBroker::crash) and [restart](TestBroker::restart) the broker,
+    //! [advance its clock](TestBroker::advance_clock) and [make requests fail](TestBroker::inject).
+    //! A [`TestCluster`] has several brokers, which can also be isolated or given other partitions.
+    //!
+    //! All calls block, and work inside or outside any Tokio runtime, because each broker runs on its
+    //! own threads. A broker does not read environment variables other than `TMPDIR`, handle signals
+    //! or install a logger. The first one raises the process's soft limit on open files to the hard
+    //! limit.
+
+    #[doc(inline)]
+    pub use highwater_testing::{
+        Action, BrokerError, BrokerState, ClientSettings, ClusterBroker, ControlError, ErrorCode,
+        Fault, FaultId, FaultStatus, InvalidFault, TestBroker, TestBrokerBuilder, TestCluster,
+        Timing, Topic,
+    };
+}
+
+/// Runs the Rust examples of the manual as doc tests.
+#[cfg(doctest)]
+#[doc = include_str!("../docs/start/testing.md")]
+struct Manual;

@@ -1,5 +1,5 @@
 //! The `highwater` binary.
 
 fn main() -> std::process::ExitCode {
-    highwater::cli::main()
+    highwater_cli::main()
 }

@@ -40,8 +40,9 @@ const DUPLICATES: &[(&str, &str)] = &[
     ("itertools", "object_store uses 0.15; prost's macros and criterion use 0.13"),
     ("lock_api", "each version of parking_lot has its own"),
     ("num-bigint", "apache-avro, which only tests use, has 0.4"),
-    ("parking_lot", "object_store uses 0.13; released signatures and tokio-postgres need 0.12"),
+    ("parking_lot", "tokio-postgres uses 0.12"),
     ("parking_lot_core", "each version of parking_lot has its own"),
+    ("smallvec", "hyper, idna, parking_lot and tracing-subscriber use 1"),
     ("syn", "some derive macros still take 2; nothing of it is in the binary"),
 ];
 

@@ -113,11 +113,6 @@ COMMANDS = {
         "records the Debezium topic of tests/golden/debezium",
         has_help=False,
     ),
-    "released": Command(
-        "compat/suites/released.sh",
-        "the data, commands and APIs of earlier releases",
-        has_help=False,
-    ),
     "report": Command(
         "compat/harness/report.py",
         "generates the result pages from the recorded results",

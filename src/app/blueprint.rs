@@ -36,7 +36,6 @@ impl Topic {
 
 /// Unvalidated settings and topics.
 #[derive(Clone, Debug, Default)]
-#[doc(hidden)]
 pub struct Blueprint {
     /// The last value of a key wins.
     pub settings: Vec<(String, String)>,
@@ -44,7 +43,6 @@ pub struct Blueprint {
 }
 
 impl Blueprint {
-    #[doc(hidden)]
     pub fn set(&mut self, key: &str, value: impl ToString) {
         self.settings.push((key.to_owned(), value.to_string()));
     }
@@ -84,18 +82,17 @@ pub fn log_notes(loaded: &Loaded) {
 }
 
 /// Creates those of `topics` that do not exist. Blocks.
-#[doc(hidden)]
 pub fn create_topics(broker: &Broker, topics: Vec<Topic>) -> Result<(), BrokerError> {
     if topics.is_empty() {
         return Ok(());
     }
     let topics = topics.into_iter().map(|topic| topic.0).collect();
-    for outcome in broker.add_topics(CreateTopics { topics, mode: Mode::Apply }) {
+    for outcome in broker.admin().create_topics(CreateTopics { topics, mode: Mode::Apply }) {
         match outcome.result {
             Ok(_) | Err(ChangeError::Failed(CreateTopicError::Exists(_))) => {}
             Err(error) => {
                 let reason = match error {
-                    ChangeError::Failed(error) => error.message(broker.broker_count()),
+                    ChangeError::Failed(error) => error.message(broker.admin().broker_count()),
                     other => other.to_string(),
                 };
                 return Err(BrokerError::Topic { name: outcome.name, reason });

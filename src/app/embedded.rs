@@ -1,5 +1,7 @@
 //! A durable broker inside another program.
 
+#![warn(missing_docs)]
+
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 

@@ -57,14 +57,14 @@ pub enum BrokerError {
 }
 
 impl BrokerError {
-    #[doc(hidden)]
+    /// The error for a setting whose value is refused.
     pub fn setting(key: &str, reason: String) -> Self {
         let problem =
             Problem { origin: None, key: key.to_owned(), reason, accepted: String::new() };
         Self::Settings(LoadError { problems: vec![problem] })
     }
 
-    #[doc(hidden)]
+    /// Converts the error of an operation of the operating system.
     pub fn system(operation: &'static str) -> impl FnOnce(io::Error) -> Self {
         move |source| Self::System { operation, source }
     }
@@ -84,7 +84,6 @@ pub fn runtime_builder(settings: &BrokerSettings) -> runtime::Builder {
 
 /// What [`Hosted::start`] needs besides [`StartArgs`].
 #[derive(Debug, Default)]
-#[doc(hidden)]
 pub struct HostOptions {
     /// The number of async threads; `None` for one per CPU.
     pub worker_threads: Option<usize>,
@@ -101,7 +100,6 @@ pub struct Hosted {
 }
 
 impl Hosted {
-    #[doc(hidden)]
     pub fn start(args: StartArgs, options: HostOptions) -> Result<Self, BrokerError> {
         let mut builder = runtime_builder(&args.settings);
         if let Some(threads) = options.worker_threads {
@@ -123,7 +121,6 @@ impl Hosted {
         })?
     }
 
-    #[doc(hidden)]
     pub fn running(&self) -> &Running {
         &self.running
     }

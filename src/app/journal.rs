@@ -11,7 +11,6 @@ use highwater_storage::moved_logs::MovedLogs;
 use highwater_types::{BrokerId, DirectoryId, TopicId, TopicPartition};
 
 /// A log directory as the metadata describes it, before this run has registered.
-#[doc(hidden)]
 pub struct RegisteredDirectory<'a> {
     pub image: &'a Image,
     pub node: BrokerId,
@@ -21,7 +20,6 @@ pub struct RegisteredDirectory<'a> {
 }
 
 /// Finds the partitions that are not in the directories to which `image` assigns them. Blocks.
-#[doc(hidden)]
 pub fn find_moved_logs(
     files: &dyn FileSystem,
     directories: &[(&Path, Option<DirectoryId>)],

@@ -3,12 +3,10 @@
 //! The documentation for embedders, with its examples, is that of the module `highwater::app`.
 
 #![deny(unsafe_code)]
-#![warn(missing_docs)]
 
 mod blueprint;
 mod cache_directory;
 pub mod cluster;
-mod compat;
 mod directories;
 mod embedded;
 mod gateway;
@@ -28,6 +26,7 @@ use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_broker::session::SessionFactory;
 use highwater_broker::{Broker, CloseError, OpenBroker};
 use highwater_config::BrokerSettings;
 use highwater_env::{self as env, ByteBudget, Env, Shutdown};
@@ -46,7 +45,6 @@ use self::cluster::{Join, Network};
 pub use self::embedded::{EmbeddedBroker, EmbeddedBrokerBuilder};
 pub use self::hosted::BrokerError;
 pub use self::hosted::{HostOptions, Hosted};
-#[doc(hidden)]
 pub use self::preflight::{ClaimedStorage, Preflight};
 use self::store::CheckedStore;
 pub use self::{blueprint::create_topics, blueprint::log_notes, hosted::runtime_builder};
@@ -79,7 +77,7 @@ pub struct StartArgs {
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// A log directory is locked by another process, belongs to another node, or is corrupt or
-    /// unreadable; or the object store cannot be used.
+    /// unreadable.
     #[error(transparent)]
     Directory(#[from] OpenDirectoryError),
     /// A Kafka listener cannot be bound, or its TLS or SASL settings are invalid.
@@ -96,18 +94,30 @@ pub enum StartError {
     /// The metadata log is unreadable, corrupt or not supported.
     #[error(transparent)]
     Metadata(#[from] OpenMetadataError),
-}
-
-/// The object store, etcd or the mirror does not let this broker start. `compat` converts it for
-/// [`start`].
-#[derive(Debug)]
-enum ServiceRefusal {
-    /// The store of a single node.
-    Store { url: highwater_config::StoreUrl, source: io::Error },
-    /// The store or the etcd of a cluster, as `subject` names it.
-    Cluster { subject: String, reason: String },
-    /// The file of the mirror.
-    Mirror { path: std::path::PathBuf, reason: String },
+    /// The object store of a single node cannot be used.
+    #[error("{url} cannot be read or written: {source}")]
+    Store {
+        /// The address of the store.
+        url: highwater_config::StoreUrl,
+        /// The underlying error.
+        source: io::Error,
+    },
+    /// The store or the etcd of a cluster does not admit this broker.
+    #[error("{subject}: {reason}")]
+    Cluster {
+        /// The address of the store or of etcd.
+        subject: String,
+        /// The cause and the remedy.
+        reason: String,
+    },
+    /// The mirror cannot run on this node.
+    #[error("{}: {reason}", path.display())]
+    Mirror {
+        /// The properties file of the mirror.
+        path: std::path::PathBuf,
+        /// The cause and the remedy.
+        reason: String,
+    },
 }
 
 /// A running broker.
@@ -202,7 +212,7 @@ async fn start_node(
         probes.stop().await;
         http = bind_http(broker.settings.http_listen.clone()).await?;
     }
-    let http = http.map(|bound| bound.serve(Arc::clone(&broker)));
+    let http = http.map(|bound| bound.serve(SessionFactory::new(Arc::clone(&broker))));
     let key_refresh = sasl::KeyRefresh::start(&broker).await;
     let server = network::serve(bound, Arc::clone(&broker));
     let gateway = gateway::Serving::start(gateway, &broker);
@@ -265,7 +275,6 @@ impl Running {
     }
 
     /// Returns the broker's internals, which are not part of the documented API.
-    #[doc(hidden)]
     pub fn broker(&self) -> &Arc<Broker> {
         &self.broker
     }
@@ -322,7 +331,6 @@ async fn blocking<T: Send + 'static>(
 }
 
 /// Claims the validated directories and opens a broker on them, without any listener.
-#[doc(hidden)]
 pub async fn open_checked(env: Env, preflight: Preflight) -> Result<Arc<Broker>, StartError> {
     open_without_listeners(env, preflight, None, Broker::open_with_store).await
 }

@@ -7,7 +7,7 @@ use highwater_config::BrokerSettings;
 use highwater_env::Disk;
 use highwater_mirror::{Mirror, MirrorConfig};
 
-use crate::{ServiceRefusal, StartError};
+use crate::StartError;
 
 /// Like the key stores that it names, the file is outside the broker's file system.
 pub(super) fn read_config(settings: &BrokerSettings) -> Result<Option<MirrorConfig>, StartError> {
@@ -25,5 +25,5 @@ pub(super) fn start(
 }
 
 fn refusal(settings: &BrokerSettings, reason: String) -> StartError {
-    ServiceRefusal::Mirror { path: settings.mirror_config().unwrap_or_default(), reason }.into()
+    StartError::Mirror { path: settings.mirror_config().unwrap_or_default(), reason }
 }

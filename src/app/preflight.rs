@@ -153,7 +153,6 @@ impl Preflight {
     }
 
     /// Restores what is left of a journal whose replay has found damage. Blocks.
-    #[doc(hidden)]
     pub fn salvage_journal(
         &self,
         files: &Arc<dyn FileSystem>,

@@ -59,7 +59,6 @@ pub fn initial_users(env: &Env, settings: &BrokerSettings) -> Result<Vec<ScramUs
 }
 
 /// Parses both settings that create users. Takes milliseconds for each user.
-#[doc(hidden)]
 pub fn check_users(env: &Env, settings: &BrokerSettings) -> Result<(), String> {
     [INITIAL_USERS, USERS].iter().try_for_each(|key| users_of(key, env, settings).map(drop))
 }

@@ -11,7 +11,7 @@ use highwater_observe::warn;
 use highwater_storage::remote::{Admitted, NodeFacts, RemoteStorage, bound_url};
 use highwater_storage::{FoundDirectory, OpenDirectoryError};
 
-use super::{Preflight, ServiceRefusal, StartError};
+use super::{Preflight, StartError};
 
 /// A store that has passed the checks of startup.
 #[derive(Debug)]
@@ -66,7 +66,6 @@ impl CheckedStore {
     }
 
     /// Fails if the directory is an outdated copy of the store's owner. Blocks.
-    #[doc(hidden)]
     pub fn check_claim(&self) -> Result<(), StartError> {
         let checked = self.admitted.check_claim();
         checked.map_err(|reason| refusal(&self.url, io::Error::other(reason)))
@@ -84,5 +83,5 @@ impl CheckedStore {
 }
 
 fn refusal(url: &StoreUrl, source: io::Error) -> StartError {
-    ServiceRefusal::Store { url: url.clone(), source }.into()
+    StartError::Store { url: url.clone(), source }
 }

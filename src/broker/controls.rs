@@ -15,13 +15,11 @@ const READ_BYTES: usize = 1 << 20;
 
 /// A log whose active segment was sealed at `end`, so that it can be compacted.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct SealedLog {
     partition: Arc<Partition>,
     end: Offset,
 }
 
-#[doc(hidden)]
 impl Broker {
     /// Returns `None` until `__consumer_offsets` exists.
     pub fn group_coordinator(&self, group: &str) -> Option<BrokerId> {

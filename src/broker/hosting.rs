@@ -6,12 +6,10 @@ use std::time::Duration;
 
 use highwater_coordinator::transactions::{OutcomeQuery, RecordedOutcome};
 
-use crate::topics::{CreateTopicOutcome, CreateTopics};
 use crate::{BoxFuture, Broker, OpenTransactions};
 
 impl Broker {
     /// Waits until the tiering threads have done the work that is queued. Blocks.
-    #[doc(hidden)]
     pub fn wait_for_tiering(&self) {
         self.background.wait_for_tiering();
     }
@@ -37,13 +35,6 @@ impl Broker {
         self.admin().reload_tls_stores();
     }
 
-    /// Creates topics in one append to the metadata log. Returns one outcome per name, in order of
-    /// first appearance in the request. Blocks.
-    #[doc(hidden)]
-    pub fn add_topics(&self, request: CreateTopics) -> Vec<CreateTopicOutcome> {
-        self.admin().create_topics(request)
-    }
-
     /// Stops the group coordinator. Pending and future requests fail with NOT_COORDINATOR.
     /// Everything that was acknowledged is in the log. A share session that ends after this uses up
     /// no delivery attempt.
@@ -59,7 +50,6 @@ impl Broker {
 
     /// Looks up transactions in `__transaction_state`. A result is `None` if a partition that may
     /// have it cannot be read. Blocks.
-    #[doc(hidden)]
     pub fn read_transaction_outcomes(
         &self,
         queries: &[OutcomeQuery],

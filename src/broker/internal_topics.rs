@@ -12,7 +12,6 @@ pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 pub const TRANSACTION_STATE: &str = "__transaction_state";
 
 /// The topic that stores the state of share groups.
-#[doc(hidden)]
 pub const SHARE_GROUP_STATE: &str = "__share_group_state";
 
 /// The metadata log. Clients never see it as a topic, and cannot create a topic of this name.
@@ -26,7 +25,6 @@ pub fn is_internal(name: &str) -> bool {
 
 /// Resolves the configs of a topic. `_schemas` is always synced, because the id in a record that
 /// recovery truncates would be issued again.
-#[doc(hidden)]
 pub fn topic_settings(
     name: &TopicName,
     layers: Layers<'_>,

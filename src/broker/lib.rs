@@ -34,13 +34,11 @@
 
 #![deny(unsafe_code)]
 
-#[doc(hidden)]
 pub mod activity;
 mod admin;
 mod background;
 mod bootstrap_loops;
 mod clustering;
-pub mod compat;
 mod context;
 mod controls;
 mod coordinators;
@@ -121,7 +119,6 @@ use self::dead_letters::DeadLetters;
 pub use self::dynamic_config::DynamicConfig;
 pub use self::internal_topics::GATEWAY_TRANSACTIONS;
 pub use self::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
-#[doc(hidden)]
 pub use self::lifecycle::displaced_logs;
 pub use self::lifecycle::{CloseError, OpenBroker};
 pub use self::log_dir::{FailedDirectory, LogStartCorrection};
@@ -131,6 +128,7 @@ pub use self::recall::Recall;
 pub use self::registry::{ClosedPartition, Lookup, OpenPartitionError, PartitionRegistry};
 pub use self::registry::{MissingLog, StoredLog};
 pub use self::response_memory::{ResponseMemory, ResponsePermit};
+pub use self::router::Reach;
 use self::share::ShareDelivery;
 pub use self::step::{BoxFuture, Step, off_thread};
 use self::sync::SyncThreads;
@@ -184,11 +182,11 @@ pub struct Broker {
     /// `None` if delegation tokens are disabled.
     tokens: Option<Arc<TokenStore>>,
     bootstrap_loops: Mutex<bootstrap_loops::BootstrapLoops>,
-    data_plane: Arc<DataPlane>,
-    coordinators: Arc<Coordinators>,
+    pub data_plane: Arc<DataPlane>,
+    pub coordinators: Arc<Coordinators>,
     dead_letters: Arc<DeadLetters>,
     share_delivery: Arc<ShareDelivery>,
-    background: Arc<Background>,
+    pub background: Arc<Background>,
     sync_threads: Arc<SyncThreads>,
     persistence: Arc<dyn persistence::Persistence>,
     /// Ends the incarnation of a broker that is dropped without being closed.

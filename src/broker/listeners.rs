@@ -10,7 +10,6 @@ use super::log_dir::{DirectoryEvent, DirectoryListener, LogDir};
 use super::partition::{Partition, PartitionEvent, PartitionListener};
 use super::persistence::Persistence;
 use super::scheduler::{Job, Scheduler};
-use super::sync::SyncQueues;
 
 /// A log without appends for one to two intervals releases its file descriptors and tail cache.
 const IDLE_CHECK_INTERVAL_MS: i64 = 10_000;
@@ -101,8 +100,6 @@ pub(super) struct DirectoryEventHandler {
     pub(super) scheduler: Arc<Scheduler>,
     /// Delay between the first change of an offset and the checkpoint that stores it.
     pub(super) checkpoint_interval_ms: i64,
-    /// Only the released method `LogDir::sync_queues` reads this.
-    pub(super) sync_queues: Arc<SyncQueues>,
 }
 
 impl DirectoryListener for DirectoryEventHandler {

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use clap::{Arg, ArgMatches, Args};
+use clap::Args;
 use highwater_config::mirror::MIRROR_CONFIG;
 use highwater_config::{
     FILE_BYTES_MAX, LoadError, Loaded, PropertiesFile, Sources, gateway, load_with_host_name,
@@ -28,6 +28,12 @@ pub struct BrokerArguments {
     /// HTTP address for /metrics, /healthz and /readyz; disabled by default
     #[arg(long, value_name = "ADDRESS")]
     pub http: Option<String>,
+    /// Address of the gateway (REST, gRPC, schema registry, console); disabled by default
+    #[arg(long, value_name = "ADDRESS", hide = !cfg!(feature = "gateway"))]
+    pub gateway: Option<String>,
+    /// Mirror the cluster that this properties file describes
+    #[arg(long, value_name = "FILE")]
+    pub mirror_config: Option<String>,
 }
 
 /// Why the configuration could not be loaded.
@@ -50,26 +56,6 @@ impl BrokerArguments {
     /// Loads the settings from these options, the environment and the properties file.
     pub fn load(&self, files: &dyn FileSystem) -> Result<Loaded, SourcesError> {
         Self::load_sources(&self.sources(files)?)
-    }
-
-    /// The options for which this released type has no field.
-    pub(super) fn later_options() -> [Arg; 2] {
-        let gateway = Arg::new("gateway").long("gateway").value_name("ADDRESS").help(
-            "Address of the gateway (REST, gRPC, schema registry, console); disabled by default",
-        );
-        let mirror = Arg::new("mirror-config").long("mirror-config").value_name("FILE");
-        let mirror = mirror.help("Mirror the cluster that this properties file describes");
-        [gateway.hide(!cfg!(feature = "gateway")), mirror]
-    }
-
-    /// Adds the values of [`Self::later_options`], which `--set` overrides.
-    pub(super) fn with_later_options(mut self, matches: &ArgMatches) -> Self {
-        for (option, key) in [("gateway", gateway::LISTEN), ("mirror-config", MIRROR_CONFIG)] {
-            if let Some(value) = matches.get_one::<String>(option) {
-                self.set.insert(0, (key.to_owned(), value.clone()));
-            }
-        }
-        self
     }
 
     /// Reads the properties file, which may be a pipe, and the environment.
@@ -95,6 +81,8 @@ impl BrokerArguments {
             ("listeners", self.listen.as_deref().map(listener)),
             ("log.dirs", self.data_dir.clone()),
             ("highwater.http.listen", self.http.clone()),
+            (gateway::LISTEN, self.gateway.clone()),
+            (MIRROR_CONFIG, self.mirror_config.clone()),
         ];
         let own = own.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?)));
         own.chain(self.set.iter().cloned()).collect()

@@ -31,7 +31,7 @@ use super::{
     produce, tips, topic, txn,
 };
 
-pub(super) const EXAMPLES: &str = "\
+const EXAMPLES: &str = "\
 Examples:
   # run a broker on 127.0.0.1:9092
   highwater
@@ -66,7 +66,6 @@ Examples:
 
 /// The parsed command line.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct CommandLine {
     /// The subcommand; `None` to run a broker.
     pub command: Option<AnyCommand>,
@@ -201,17 +200,14 @@ impl CommandLine {
     /// a quarter of that broker's startup time.
     fn parse_broker_options(words: &[OsString]) -> Option<BrokerArguments> {
         let parser = BrokerArguments::augment_args(clap::Command::new("highwater"));
-        let parser = parser.args(BrokerArguments::later_options()).disable_help_flag(true);
+        let parser = parser.disable_help_flag(true);
         let matches = parser.try_get_matches_from(words).ok()?;
-        Some(BrokerArguments::from_arg_matches(&matches).ok()?.with_later_options(&matches))
+        BrokerArguments::from_arg_matches(&matches).ok()
     }
 
     fn from_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let Root { action, broker } = Root::from_arg_matches(matches)?;
-        Ok(Self {
-            command: action.map(AnyCommand::new),
-            broker: broker.with_later_options(matches),
-        })
+        Ok(Self { command: action.map(AnyCommand::new), broker })
     }
 }
 
@@ -232,7 +228,6 @@ impl AnyCommand {
     }
 
     /// Like [`AnyCommand::run`], but `cluster` reaches its services through a simulated `network`.
-    #[doc(hidden)]
     pub fn run_in_network(
         self,
         network: &Network,
@@ -287,5 +282,5 @@ impl AnyCommand {
 
 /// The definition of all commands and flags.
 pub(super) fn parser() -> clap::Command {
-    help::with_grouped_commands(Root::command().args(BrokerArguments::later_options()))
+    help::with_grouped_commands(Root::command())
 }

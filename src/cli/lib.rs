@@ -13,7 +13,6 @@ mod broker_arguments;
 mod check;
 mod cluster;
 mod command_line;
-mod compat;
 mod completion;
 mod config;
 mod connect;
@@ -56,10 +55,7 @@ mod user;
 use std::io;
 
 pub use self::broker_arguments::{BrokerArguments, SourcesError};
-pub use self::compat::{Arguments, Command, run};
-#[doc(hidden)]
 pub use command_line::{AnyCommand, CommandLine};
-#[doc(hidden)]
 pub use entry::main;
 
 /// Why a command failed. The message is written to standard error.

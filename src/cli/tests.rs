@@ -1,20 +1,19 @@
 //! Tests of argument parsing, help texts and the `config` command.
 
-use clap::{CommandFactory, Parser};
-
+use super::command_line::parser;
 use super::*;
 
 fn run_line(words: &[&str]) -> Result<String, CommandError> {
-    let arguments = Arguments::try_parse_from([&["highwater"], words].concat())
+    let arguments = CommandLine::try_parse_from(&[&["highwater"], words].concat())
         .map_err(|e| CommandError::Usage(e.to_string()))?;
     let mut out = Vec::new();
-    run(arguments.command.expect("the test names a command"), &mut out)?;
+    arguments.command.expect("the test names a command").run(&mut out)?;
     Ok(String::from_utf8(out).unwrap())
 }
 
 #[test]
 fn the_arguments_are_well_formed() {
-    Arguments::command().debug_assert();
+    parser().debug_assert();
 }
 
 #[test]
@@ -22,7 +21,7 @@ fn bootstrap_server_is_an_alias_of_broker() {
     let named = ["topic", "list", "--bootstrap-server", "127.0.0.1:1"];
     let refused = run_line(&named).expect_err("nothing listens on that port").to_string();
     assert!(refused.contains("127.0.0.1:1"), "{refused}");
-    let mut commands = vec![Arguments::command()];
+    let mut commands = vec![parser()];
     let mut client_commands = 0;
     while let Some(command) = commands.pop() {
         commands.extend(command.get_subcommands().cloned());
@@ -38,7 +37,7 @@ fn bootstrap_server_is_an_alias_of_broker() {
 
 #[test]
 fn no_example_is_wrapped_on_a_terminal_of_80_columns() {
-    let mut commands = vec![Arguments::command()];
+    let mut commands = vec![parser()];
     while let Some(command) = commands.pop() {
         commands.extend(command.get_subcommands().cloned());
         let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
@@ -52,11 +51,11 @@ fn no_example_is_wrapped_on_a_terminal_of_80_columns() {
 fn broker_options_parse_without_a_subcommand() {
     let line =
         ["highwater", "--listen", ":9092", "--data-dir", "d", "--set", "a.b=c=d", "--http", ":1"];
-    let arguments = Arguments::try_parse_from(line).unwrap();
+    let arguments = CommandLine::try_parse_from(&line).unwrap();
     assert!(arguments.command.is_none());
     assert_eq!(arguments.broker.listen.as_deref(), Some(":9092"));
     assert_eq!(arguments.broker.set, [("a.b".to_owned(), "c=d".to_owned())]);
-    assert!(Arguments::try_parse_from(["highwater", "--set", "novalue"]).is_err());
+    assert!(CommandLine::try_parse_from(&["highwater", "--set", "novalue"]).is_err());
 }
 
 #[test]

@@ -9,9 +9,7 @@
 //! config provider's file and resolving host names.
 
 #![deny(unsafe_code)]
-#![warn(missing_docs)]
 
-mod compat;
 mod describe;
 mod effective;
 mod findings;
@@ -22,7 +20,6 @@ mod overrides;
 mod page;
 mod properties;
 mod setting;
-#[doc(hidden)]
 pub mod table;
 #[cfg(test)]
 mod tests;
@@ -38,7 +35,6 @@ pub use effective::delivery::{
     reject_delivery_change,
 };
 pub use effective::listeners::{Listener, SecurityProtocol};
-#[doc(hidden)]
 pub use effective::mirror;
 pub use effective::quota_windows::QuotaWindows;
 pub use effective::schema_validation::{SchemaRequirement, SchemaValidation};
@@ -59,17 +55,12 @@ pub use load::client_properties::{jaas_file_of, resolve_client_placeholders};
 pub use load::sources::{FILE_BYTES_MAX, PropertiesFile, Sources};
 pub use load::{LoadError, Loaded, load, load_with_host_name};
 pub use overrides::broker::{validate_effective_settings, validate_tls_changes};
-#[doc(hidden)]
 pub use properties::encoding::{EncodingError, decode_text, read_text_file};
-#[doc(hidden)]
 pub use properties::wide_encoding::{WIDE_ENCODINGS, WideEncoding};
-#[doc(hidden)]
 pub use setting::trim_value;
 pub use setting::units::{parse_bytes, parse_millis, without_unit};
 pub use setting::value::Value;
 
-// Internals, which are public because they were released.
-#[doc(hidden)]
 pub use self::{
     describe::{
         DescribedConfig, Synonym, describe_broker, describe_cluster_default, describe_group,

@@ -8,7 +8,6 @@ const MECHANISMS: [&str; 5] = ["gssapi", "oauthbearer", "plain", "scram-sha-256"
 
 /// A key with a listener prefix.
 #[derive(Clone, Copy, Debug)]
-#[doc(hidden)]
 pub struct ListenerKey<'a> {
     /// The listener's name, followed by a dot and the mechanism if there is one.
     pub scope: &'a str,

@@ -25,7 +25,6 @@
 #![deny(unsafe_code)]
 
 mod classic;
-mod compat;
 mod consumer;
 mod footprint;
 pub mod forwarding;
@@ -33,7 +32,6 @@ pub mod group_shard;
 mod group_state;
 pub mod groups;
 mod ids;
-#[doc(hidden)]
 pub mod java;
 pub mod machine;
 mod migration;
@@ -58,10 +56,8 @@ mod timers;
 mod topic_counts;
 pub mod transactions;
 
-pub use compat::NewCoordinator;
 pub use footprint::Footprint;
 pub use ids::{GroupId, InstanceId, MemberId, TransactionalId};
 
 /// Begins the ids of the groups in which redrives of dead letters commit their positions.
-#[doc(hidden)]
 pub const REDRIVE_GROUP_PREFIX: &str = "__redrive.";

@@ -47,7 +47,6 @@ pub trait Machine: Debug + Send + Sized + 'static {
     }
 
     /// Called where a replayed log has lost entries, which may have superseded any earlier one.
-    #[doc(hidden)]
     fn apply_loss(hard: &mut Self::Hard) {
         let _ = hard;
     }

@@ -50,7 +50,6 @@ impl ByteBudget {
     }
 
     /// True if memory that could not be refused has exceeded the limit.
-    #[doc(hidden)]
     pub fn is_overdrawn(&self) -> bool {
         self.used_bytes() > self.limit_bytes()
     }
@@ -77,13 +76,11 @@ impl ByteBudget {
 
     /// Completes once any pool has a waiter, or memory is refused because the whole budget is full.
     /// Cancel safe.
-    #[doc(hidden)]
     pub async fn wait_for_shortage(&self) {
         self.ledger.wait_for_shortage().await;
     }
 
     /// The bytes of the whole budget that are neither long-lived nor reserved for requests.
-    #[doc(hidden)]
     pub fn room_for_state(&self) -> usize {
         self.ledger.room_for_state()
     }

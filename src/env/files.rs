@@ -66,7 +66,6 @@ pub struct DiskSpace {
 }
 
 /// The name of the lock file that stands for its whole directory.
-#[doc(hidden)]
 pub const DIRECTORY_LOCK_FILE: &str = ".lock";
 
 /// Why a lock file could not be locked.
@@ -141,7 +140,6 @@ pub trait FileSystem: Send + Sync + Debug {
     }
 
     /// The device and the inode of `path`, which tell it from a copy; `None` where unknown.
-    #[doc(hidden)]
     fn file_id(&self, path: &Path) -> Option<(u64, u64)> {
         let _ = path;
         None
@@ -157,7 +155,6 @@ pub trait FileSystem: Send + Sync + Debug {
     }
 
     /// As [`FileSystem::read`], for a file that may be a pipe. More than `bytes_max` is an error.
-    #[doc(hidden)]
     fn read_stream(&self, path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
         match self.stat(path)? {
             Some(stat) if stat.len_bytes > bytes_max => Err(io::ErrorKind::FileTooLarge.into()),
@@ -204,11 +201,9 @@ pub trait File: Send + Sync + Debug {
     }
     /// Makes reads and writes through this handle bypass the page cache (`O_DIRECT`), or use it
     /// again. Best effort. Without the cache, unaligned calls may fail with `InvalidInput`.
-    #[doc(hidden)]
     fn set_direct_io(&self, _is_direct: bool) {}
     /// Maps the file's current contents into memory, read-only, if it has at least `len_min` bytes.
     /// An implementation may decline for any reason, and the caller then uses [`File::read_at`].
-    #[doc(hidden)]
     fn map(&self, len_min: u64) -> Option<MappedFile> {
         let _ = len_min;
         None

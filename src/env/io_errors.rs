@@ -10,7 +10,6 @@ pub fn is_resource_exhausted(error: &io::Error) -> bool {
 }
 
 /// True if the volume or the user's quota has no space left.
-#[doc(hidden)]
 pub fn is_disk_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }

@@ -12,7 +12,6 @@ use tokio::task::JoinSet;
 pub struct IoRuntime(Option<Runtime>);
 
 impl IoRuntime {
-    #[doc(hidden)]
     pub fn start(name: &str, threads: usize) -> io::Result<Self> {
         let mut builder = Builder::new_multi_thread();
         Ok(Self(Some(builder.worker_threads(threads).thread_name(name).enable_all().build()?)))

@@ -6,13 +6,11 @@
 //! simulated [`FileSystem`].
 
 #![deny(unsafe_code)]
-#![warn(missing_docs)]
 
 mod aligned_buffer;
 mod budget;
 mod cached;
 mod clock;
-mod compat;
 mod disk;
 mod files;
 mod inputs;
@@ -40,12 +38,9 @@ mod unsynced;
 use std::sync::Arc;
 
 pub use self::io_errors::{is_disk_full, is_out_of_descriptors};
-#[doc(hidden)]
 pub use self::io_errors::{is_path_error, is_resource_exhausted};
-#[doc(hidden)]
 pub use aligned_buffer::AlignedBuffer;
 pub use budget::Pool;
-#[doc(hidden)]
 pub use budget::{ByteBudget, BytePermit, GrowError, GrowingPermit};
 pub use cached::Cached;
 pub use clock::{Backoff, Clock, ClockReading, Elapsed, ManualClock, Sleep, SystemClock, Timeout};
@@ -57,33 +52,24 @@ pub use files::{
 pub use inputs::{canonical_host_name, read_regular_file, read_to_end, real_path, resolve_host};
 pub use interrupt::raise_default_interrupt;
 pub use io_runtime::IoRuntime;
-#[doc(hidden)]
 pub use io_runtime::shut_down_in_background;
 pub use listening_socket::ListeningSocket;
-#[doc(hidden)]
 pub use mapped::MappedFile;
 pub use memory::memory_limit;
-#[doc(hidden)]
 pub use memory::{trim_heap, tune_allocator};
-#[doc(hidden)]
 pub use memory_file::MemoryFile;
-#[doc(hidden)]
 pub use mistakes::Mistake;
-#[doc(hidden)]
 pub use overlay::{Change, Overlay};
 pub use pinned::{PinBudget, PinnedFile};
 pub use private_file::create_private;
-#[doc(hidden)]
 pub use process::{
     ProcessUsage, descriptor_limit, is_hangup_ignored, process_usage, voluntary_switches,
 };
 pub use process::{host_name, raise_descriptor_limit, variable, variables};
 pub use random::{Random, SeededRandom, SystemRandom};
-#[doc(hidden)]
 pub use shutdown::Shutdown;
 pub use standard_output::is_standard_output_redirected_to_file;
 pub use tasks::map_parallel;
-#[doc(hidden)]
 pub use tasks::{
     block_on, lower_thread_priority, spawn, spawn_blocking, spawn_blocking_boxed, spawn_thread,
     yield_now,

@@ -18,14 +18,12 @@ pub fn variables() -> Vec<(String, String)> {
 }
 
 /// Returns an environment variable, unless it is unset or empty.
-#[doc(hidden)]
 pub fn variable(name: &str) -> Option<String> {
     let (_, value) = variables().into_iter().find(|(key, _)| key == name)?;
     (!value.is_empty()).then_some(value)
 }
 
 /// Whether SIGHUP is ignored, as it is under `nohup`. Call it before installing a handler.
-#[doc(hidden)]
 pub fn is_hangup_ignored() -> bool {
     // SAFETY: sigaction is a plain C struct for which all zeros is a valid value.
     let mut current: libc::sigaction = unsafe { std::mem::zeroed() };

@@ -21,7 +21,6 @@
 /// highwater_env::thread_safe!(Counter { name });
 /// ```
 #[macro_export]
-#[doc(hidden)]
 macro_rules! thread_safe {
     ($type:ident { $($field:ident),+ $(,)? }) => {
         #[allow(unsafe_code, reason = "the fields are checked")]

@@ -22,7 +22,6 @@ pub struct ThreadTime {
 }
 
 impl ThreadTime {
-    #[doc(hidden)]
     pub fn new(clock: Arc<dyn Clock>) -> Arc<Self> {
         Arc::new(Self { clock, nanos: AtomicU64::new(0) })
     }
@@ -32,7 +31,6 @@ impl ThreadTime {
         CURRENT.try_with(|current| current.borrow().clone()).ok().flatten()
     }
 
-    #[doc(hidden)]
     pub fn measure<T>(self: &Arc<Self>, work: impl FnOnce() -> T) -> T {
         let _restore = Restore(CURRENT.replace(Some(Arc::clone(self))));
         let start = self.clock.monotonic();

@@ -17,7 +17,6 @@ mod admission;
 pub mod api_table;
 mod apis;
 pub mod codec;
-mod compat;
 pub mod faults;
 pub mod guard;
 mod handler;
@@ -26,9 +25,5 @@ mod removed_versions;
 mod request;
 mod responses;
 
-#[doc(hidden)]
-pub use self::compat::handlers;
-pub use self::handler::{
-    Disconnect, Effect, Outcome, Peer, Pending, Request, Response, ResponsePart,
-};
+pub use self::handler::{Disconnect, Effect, Outcome, Peer, Pending, Response, ResponsePart};
 pub use highwater_types::error_code::ErrorCode;

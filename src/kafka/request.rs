@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_broker::session::{ApiRights, Session};
-use kafka_protocol::protocol::{Decodable, Message};
+use kafka_protocol::protocol::Decodable;
 
-use super::codec::{self, newer_versions};
-use super::guard::Field;
+use super::codec;
 use super::handler::{Disconnect, Outcome};
 
 /// Handles the requests of one API.
@@ -33,15 +32,6 @@ impl RequestContext {
     /// Decodes the body with the generated codec. Strings and bytes are slices of the body.
     pub(crate) fn decode<M: Decodable>(&self) -> Result<M, Disconnect> {
         codec::decode_body(self.body.clone(), self.version)
-    }
-
-    /// Like [`Self::decode`], for an API with versions that are newer than the generated codec.
-    /// `layout` locates the newer fields, which are skipped.
-    pub(crate) fn decode_newer<M: Decodable + Message>(
-        &self,
-        layout: &[Field],
-    ) -> Result<M, Disconnect> {
-        newer_versions::body(self.body.clone(), self.version, layout).map(|(message, _)| message)
     }
 
     /// Tells the session which API it serves.

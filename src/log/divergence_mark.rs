@@ -26,7 +26,6 @@ impl DivergenceMark {
     }
 }
 
-#[doc(hidden)]
 pub fn is_divergence_mark(name: &str) -> bool {
     name.starts_with(PREFIX)
 }

@@ -132,7 +132,6 @@ impl LeaderEpochCache {
 }
 
 /// The leader epochs of a log at one moment.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct LeaderEpochs(pub(crate) Arc<LeaderEpochCache>);
 

@@ -22,7 +22,6 @@
 #![deny(unsafe_code)]
 
 pub mod compaction;
-pub mod compat;
 mod divergence_mark;
 mod error;
 mod leader_epochs;
@@ -46,7 +45,6 @@ mod write;
 pub use divergence_mark::is_divergence_mark;
 pub use error::{AppendError, OpenError};
 pub use highwater_records::marker::build_marker;
-#[doc(hidden)]
 pub use highwater_records::schema_id::{Framed, Guid, RecordPart, Route, SchemaId};
 pub use highwater_records::{
     aborted::AbortedFilter,

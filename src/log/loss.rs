@@ -8,12 +8,10 @@ use highwater_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp}
 
 /// The offsets that are left out after the end of a log that may have been longer. A group whose
 /// position is among the lost offsets would skip new records that got them again.
-#[doc(hidden)]
 pub const SKIPPED_OFFSETS: i64 = 100_000_000;
 
 /// True for an `empty_batch`. One that compaction has emptied is kept for its producer, or has
 /// its timestamp.
-#[doc(hidden)]
 pub fn covers_loss(header: &BatchHeader) -> bool {
     header.records_count == 0
         && !header.has_producer_id()

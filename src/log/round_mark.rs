@@ -12,7 +12,6 @@ use highwater_types::Offset;
 const PREFIX: &str = "highwater-cleaning.v1.";
 
 /// The highest end of an unfinished round of the log in `directory`. Blocks.
-#[doc(hidden)]
 pub fn unfinished_round_end(
     files: &dyn FileSystem,
     directory: &Path,
@@ -26,7 +25,6 @@ pub(crate) fn highest_end<'a>(names: impl IntoIterator<Item = &'a String>) -> Op
 }
 
 /// Records that compaction may have reached `end`. Blocks.
-#[doc(hidden)]
 pub fn mark_round(files: &dyn FileSystem, directory: &Path, end: Offset) -> io::Result<()> {
     files.open(&directory.join(format!("{PREFIX}{end}")), OpenMode::CreateOrTruncate)?;
     files.sync_dir(directory)

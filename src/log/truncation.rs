@@ -31,7 +31,6 @@ pub struct Truncation {
     end: Offset,
 }
 
-#[doc(hidden)]
 impl Log {
     /// Plans the removal of the batches that reach `end` or beyond. Below the log start offset,
     /// that leaves an empty log at offset 0. Blocks.

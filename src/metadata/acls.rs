@@ -20,7 +20,6 @@ impl Image {
         self.acl_records().filter(|(_, value)| acls::decode(value).is_none()).map(|(id, _)| id)
     }
 
-    #[doc(hidden)]
     pub fn acl(&self, id: Uuid) -> Option<Acl> {
         acls::decode(self.opaque.get(&OpaqueKey::Acl(id))?)
     }

@@ -11,7 +11,6 @@ mod apply;
 mod change;
 pub mod cluster_version;
 mod collisions;
-mod compat;
 mod compatibility;
 pub mod etcd;
 pub mod features;

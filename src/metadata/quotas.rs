@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use highwater_security::quota::{Entity, InvalidEntity, InvalidQuota, Quota, QuotaKey};
 
-use super::change::{ChangeError, MetadataError, SizeLimitExceeded};
+use super::change::{ChangeError, SizeLimitExceeded};
 use super::image::Image;
 use super::records::{MetadataRecord, OpaqueKey, quotas};
 
@@ -23,14 +23,12 @@ pub struct QuotaChange<'a> {
 }
 
 /// One quota before and after a change; `None` where it does not exist.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct QuotaUpdate {
     pub before: Option<Quota>,
     pub after: Option<Quota>,
 }
 
-#[doc(hidden)]
 pub type QuotaListener = Box<dyn Fn(&[QuotaUpdate]) + Send + Sync>;
 
 /// Why the quotas of an entity were not changed.
@@ -49,14 +47,14 @@ pub enum QuotaChangeError {
     #[error(transparent)]
     OverLimit(SizeLimitExceeded),
     #[error(transparent)]
-    Storage(Arc<MetadataError>),
+    Storage(Arc<ChangeError>),
 }
 
 impl From<ChangeError> for QuotaChangeError {
     fn from(error: ChangeError) -> Self {
         match error {
             ChangeError::OverLimit(limit) => Self::OverLimit(limit),
-            other => Self::Storage(Arc::new(other.into())),
+            other => Self::Storage(Arc::new(other)),
         }
     }
 }

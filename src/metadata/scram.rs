@@ -10,7 +10,7 @@ use highwater_security::sasl::scram::{
     Credentials, InvalidCredential, ScramCredential, ScramMechanism, ScramUser,
 };
 
-use super::change::{ChangeError, MetadataError, SizeLimitExceeded};
+use super::change::{ChangeError, SizeLimitExceeded};
 use super::image::Image;
 use super::records::{MetadataRecord, OpaqueKey, scram, scram_supported};
 use super::tokens::TokenStore;
@@ -35,14 +35,14 @@ pub enum ScramChangeError {
     #[error(transparent)]
     OverLimit(SizeLimitExceeded),
     #[error(transparent)]
-    Storage(Arc<MetadataError>),
+    Storage(Arc<ChangeError>),
 }
 
 impl From<ChangeError> for ScramChangeError {
     fn from(error: ChangeError) -> Self {
         match error {
             ChangeError::OverLimit(limit) => Self::OverLimit(limit),
-            other => Self::Storage(Arc::new(other.into())),
+            other => Self::Storage(Arc::new(other)),
         }
     }
 }

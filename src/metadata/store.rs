@@ -204,7 +204,6 @@ impl MetadataStore {
     }
 
     /// As [`Self::subscribe`], with only the quotas that a change has touched.
-    #[doc(hidden)]
     pub fn subscribe_to_quotas(&self, listener: QuotaListener) {
         self.quota_listeners.write().push(listener);
     }
@@ -292,7 +291,6 @@ impl MetadataStore {
     }
 
     /// The epoch of the registration that this one has replaced. `None` in a cluster.
-    #[doc(hidden)]
     pub fn previous_broker_epoch(&self) -> Option<i64> {
         self.previous_broker_epoch
     }

@@ -10,7 +10,6 @@
 
 mod client_metrics;
 mod clock;
-mod compat;
 pub mod connections;
 mod control;
 mod dead_letters;

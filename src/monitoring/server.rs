@@ -98,7 +98,7 @@ impl BoundGateway {
     }
 
     /// Starts accepting connections. Each request gets a session from `sessions`.
-    pub(crate) fn serve_sessions(self, sessions: SessionFactory) -> Gateway {
+    pub fn serve(self, sessions: SessionFactory) -> Gateway {
         let clock = Arc::clone(sessions.clock());
         self.serve_routes(routes::router(sessions), LIMITS, clock)
     }

@@ -1,5 +1,4 @@
-//! The metrics of delayed and scheduled delivery. They are not rows of [`super::Metrics`], which is
-//! released and cannot gain fields.
+//! The metrics of delayed and scheduled delivery.
 
 use super::metric::{Counter, DurationHistogram, Gauge, write_family};
 use super::sink::{MetricKind, MetricSink};

@@ -7,9 +7,7 @@
 #![deny(unsafe_code)]
 
 mod api_names;
-mod compat;
 mod delivery_metrics;
-#[doc(hidden)]
 pub mod events;
 mod gateway_metrics;
 mod health;
@@ -37,12 +35,9 @@ pub use logging::start_logging_to;
 pub use logging::{InvalidLogFilter, Logging, check_log_filter, log_panics, start_logging};
 pub use metric::{Counter, DurationHistogram, Gauge, Label, PerApi, PerLabel, PerVersion};
 pub use metrics::{AbortCause, CleaningFailure, CloseCause, CoordinatorOf, Metrics, ReadFrom};
-#[doc(hidden)]
 pub use mirror_metrics::{MirrorErrorCause, MirrorMetrics, MirroredAs};
-#[doc(hidden)]
 pub use rack_metrics::RackBytes;
 pub use sink::{HistogramSample, MetricKind, MetricSink, SampleLabel, SampleValue};
 pub use store_metrics::{StoreMetrics, StoreOperation};
 pub use text_encoder::{TextEncoder, write_header};
-#[doc(hidden)]
 pub use tracing;

@@ -27,7 +27,6 @@ macro_rules! metrics {
             }
 
             /// Writes all metrics to a sink.
-            #[doc(hidden)]
             pub fn write_to(&self, out: &mut dyn MetricSink) {
                 $(write_family(out, $name, $help, &self.$field);)*
             }

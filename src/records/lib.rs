@@ -16,7 +16,6 @@
 pub mod aborted;
 pub mod batch;
 pub mod builder;
-mod compat;
 pub mod compress;
 pub mod cursor;
 pub mod format;

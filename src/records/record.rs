@@ -47,7 +47,6 @@ pub struct Headers<'a> {
 
 /// A copy of [`Headers`], which takes no more memory than their encoding.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct OwnedHeaders {
     count: usize,
     bytes: Vec<u8>,

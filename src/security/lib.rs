@@ -8,7 +8,6 @@
 #![deny(unsafe_code)]
 
 pub mod acl;
-#[doc(hidden)]
 pub mod audit;
 mod client;
 mod client_properties;

@@ -17,7 +17,6 @@ impl Principal {
     pub const ANONYMOUS: Self = Self { principal_type: USER, name: Cow::Borrowed("ANONYMOUS") };
 
     /// In the audit log, the broker itself.
-    #[doc(hidden)]
     pub fn of_broker() -> Self {
         Self::new("Broker", "internal")
     }

@@ -73,7 +73,6 @@ pub fn deleted_name(partition: &TopicPartition, id: Uuid) -> String {
 }
 
 /// Returns the name of a `-delete` directory without its unique suffix.
-#[doc(hidden)]
 pub fn deleted_stem(name: &str) -> &str {
     name.rsplit_once('.').map_or(name, |(stem, _)| stem)
 }

@@ -99,7 +99,6 @@ impl FoundDirectory {
     }
 
     /// Sets the id that [`Self::claim`] writes if `meta.properties` has none.
-    #[doc(hidden)]
     pub fn assume_id(&mut self, id: DirectoryId) {
         self.assumed_id = Some(id);
     }

@@ -11,31 +11,26 @@ pub mod boot_mark;
 pub mod checkpoint_file;
 pub mod checksum;
 mod clean_shutdown;
-mod compat;
 mod directory_name;
 mod error;
 mod inspect;
 pub mod journal;
 pub mod letter_case;
 mod log_directory;
-#[doc(hidden)]
 pub mod log_start_mark;
 pub mod log_starts;
 pub mod manifest;
 mod meta_properties;
 pub mod mirrored_file;
-#[doc(hidden)]
 pub mod moved_logs;
 pub mod new_logs;
 pub mod quarantine;
 pub mod remote;
-#[doc(hidden)]
 pub mod space_reserve;
 
 pub use self::inspect::FoundDirectory;
 pub use checkpoint_file::{CheckpointError, OffsetCheckpoint};
 pub use clean_shutdown::CleanShutdown;
-#[doc(hidden)]
 pub use directory_name::deleted_stem;
 pub use directory_name::{
     DirectoryName, METADATA_DIRECTORY, NAME_LENGTH_MAX, deleted_name, future_name, stray_name,

@@ -22,7 +22,6 @@ use super::meta_properties::MetaProperties;
 pub const LOCK_FILE: &str = highwater_env::DIRECTORY_LOCK_FILE;
 
 /// An empty file that exists while `highwater mirror copy` fills a directory.
-#[doc(hidden)]
 pub const UNFINISHED_COPY_FILE: &str = "highwater-copying.v1";
 
 /// The offset checkpoint files, each of which covers all partitions of a directory.
@@ -49,14 +48,12 @@ impl Checkpoint {
     }
 
     /// Reads this checkpoint of a log directory. As at startup, a corrupt one counts as empty.
-    #[doc(hidden)]
     pub fn read_in(self, files: &dyn FileSystem, directory: &Path) -> io::Result<OffsetCheckpoint> {
         let bytes = files.read(&directory.join(self.file_name()))?.unwrap_or_default();
         Ok(checkpoint_file::decode_offsets(&bytes).unwrap_or_default())
     }
 
     /// Replaces this checkpoint of a log directory durably.
-    #[doc(hidden)]
     pub fn write_in(
         self,
         files: &dyn FileSystem,

@@ -134,7 +134,6 @@ impl Manifest {
     }
 
     /// As [`Manifest::record`], unless the partition has an entry, which may be a later topic's.
-    #[doc(hidden)]
     pub fn record_first(&self, topic: TopicId, partition: TopicPartition) -> io::Result<()> {
         let mut state = self.state.lock();
         if state.entries.contains_key(&partition) {
@@ -207,7 +206,6 @@ impl Manifest {
     }
 
     /// Removes every line with one of these ids from the file. Blocks.
-    #[doc(hidden)]
     pub fn forget(&self, topics: &[TopicId]) -> io::Result<()> {
         let mut state = self.state.lock();
         state.entries.retain(|_, topic| !topics.contains(topic));

@@ -38,7 +38,6 @@ impl TestBroker {
 
     /// Starts a broker with exactly these settings and this environment, in directories that the
     /// caller owns. For Highwater's own tests.
-    #[doc(hidden)]
     pub fn start_with(args: StartArgs) -> Result<Self, BrokerError> {
         Launch { args, brokers: None, topics: Vec::new(), directory: None }.start().map(Self)
     }
@@ -207,7 +206,6 @@ impl TestBroker {
 
     /// Returns the internals of the running broker, which are not part of the documented API.
     /// They must be dropped before [`crash`](Self::crash).
-    #[doc(hidden)]
     pub fn internals(&self) -> Option<Arc<Broker>> {
         self.node().with_run(|run| Arc::clone(run.broker()))
     }

@@ -105,7 +105,6 @@ impl ClusterBroker {
     }
 
     /// Returns its settings, and the bound address of each of their listeners.
-    #[doc(hidden)]
     pub fn listeners(&self) -> (&BrokerSettings, &[SocketAddr]) {
         (&self.settings, &self.addresses)
     }

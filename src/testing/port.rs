@@ -12,7 +12,6 @@ const CAN_SHARE: bool = cfg!(target_os = "linux");
 /// Sockets that are bound but not listening. The kernel refuses connections to their ports, and
 /// does not hand the ports to anyone who asks for a free one.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct ReservedPorts {
     sockets: Vec<Socket>,
 }

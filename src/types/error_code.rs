@@ -9,7 +9,6 @@ macro_rules! error_codes {
         /// An error code of the Kafka protocol.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         #[repr(i16)]
-        #[expect(missing_docs, reason = "`text` documents each variant")]
         pub enum ErrorCode {
             $($(#[$doc])* $name = $code,)*
         }
@@ -197,6 +196,9 @@ error_codes! {
     StreamsInvalidTopologyEpoch = 131, "STREAMS_INVALID_TOPOLOGY_EPOCH", "The supplied topology epoch is invalid.";
     StreamsTopologyFenced = 132, "STREAMS_TOPOLOGY_FENCED", "The supplied topology epoch is outdated.";
     ShareSessionLimitReached = 133, "SHARE_SESSION_LIMIT_REACHED", "The limit of share sessions has been reached.";
+    GroupDeletionFailed = 134, "GROUP_DELETION_FAILED", "DeleteGroups could not complete; see the error message on the per-group result for details.";
+    StreamsTopologyDescriptionUpdateFailed = 135, "STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED", "The broker could not process the topology description update; see the error message for details.";
+    ControllerIdNotRegistered = 136, "CONTROLLER_ID_NOT_REGISTERED", "The given controller ID was not registered.";
 }
 
 #[cfg(test)]

@@ -4,16 +4,13 @@
 //! passed where an epoch is expected. This crate does no I/O and reads no clock.
 
 #![deny(unsafe_code)]
-#![warn(missing_docs)]
 
 pub mod error_code;
 mod ids;
-#[doc(hidden)]
 pub mod lag;
 mod names;
 mod numbers;
 mod transactions;
-#[doc(hidden)]
 pub mod wire;
 
 pub use ids::{DirectoryId, InvalidUuid, TopicId, Uuid};
@@ -21,7 +18,6 @@ pub use names::{InvalidTopicName, TopicName, TopicPartition};
 pub use numbers::{
     BrokerId, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp,
 };
-#[doc(hidden)]
 pub use transactions::{
     ProducerIdAndEpoch, TransactionMarker, TransactionResult, TransactionVersion,
 };

@@ -102,7 +102,6 @@ impl Timestamp {
 
     /// True for a time before March 1973 that is likely Unix seconds, or a date such as 20270115.
     /// Smaller numbers are the usual way to say "long ago". A test clock may be that early itself.
-    #[doc(hidden)]
     pub fn is_implausible_at(self, now: Self) -> bool {
         let implausible = 10_000_000..100_000_000_000;
         implausible.contains(&self.get()) && now.get() >= implausible.end

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater::coordinator::groups::{GroupCommand, GroupReply, GroupSettings, Groups};
-use highwater::coordinator::machine::{Effects, Machine, Now, Timers, Token, Turn, TurnParts};
-use highwater::coordinator::transactions::{
+use highwater_coordinator::groups::{GroupCommand, GroupReply, GroupSettings, Groups};
+use highwater_coordinator::machine::{Effects, Machine, Now, Timers, Token, Turn, TurnParts};
+use highwater_coordinator::transactions::{
     InitProducer, ProducerIdSource, TransactionCommand, TransactionSettings, Transactions,
 };
-use highwater::metadata::Image;
-use highwater::types::{ProducerId, Timestamp, Uuid};
+use highwater_metadata::Image;
+use highwater_types::{ProducerId, Timestamp, Uuid};
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{
     ConsumerGroupHeartbeatRequest, LeaveGroupRequest, SyncGroupRequest,

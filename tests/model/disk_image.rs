@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use highwater::cli::CommandLine;
-use highwater::env::{EntryKind, FileSystem, OpenMode};
 use highwater_app::cluster::Network;
+use highwater_cli::CommandLine;
+use highwater_env::{EntryKind, FileSystem, OpenMode};
 use tempfile::TempDir;
 
 use crate::node::LOG_DIRS;

@@ -5,7 +5,7 @@
 //! reaches states that a uniform mix would keep disturbing. Odd seeds also aim faults at single
 //! operations, so that they strike in the middle of every kind.
 
-use highwater::env::{Random, SeededRandom};
+use highwater_env::{Random, SeededRandom};
 
 use crate::client::quotas::QUOTAS;
 use crate::ledger::{CleanupPolicy, Outcome, TopicConfig};

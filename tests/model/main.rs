@@ -56,7 +56,7 @@ mod world;
 
 use std::time::{Duration, Instant};
 
-use highwater::env::{Random, SystemRandom};
+use highwater_env::{Random, SystemRandom};
 
 use self::cluster::races::Race;
 use self::runner::Case;

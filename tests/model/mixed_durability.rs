@@ -2,7 +2,7 @@
 //! take from a log without `fsync` whatever it has received since the last clean shutdown. Nothing
 //! else may go wrong, so all other checks apply as before.
 
-use highwater::env::SeededRandom;
+use highwater_env::SeededRandom;
 
 use crate::client::{admin, coordinators};
 use crate::generator::TOPICS;

@@ -9,11 +9,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater::app::{Running, StartArgs};
-use highwater::env::{Clock, Env, ManualClock, Random, SeededRandom};
-use highwater::types::Timestamp;
+use highwater_app::{Running, StartArgs};
 use highwater_broker::DeadLetterCounts;
 use highwater_broker::session::{Caller, ListenerId, Session};
+use highwater_env::{Clock, Env, ManualClock, Random, SeededRandom};
+use highwater_types::Timestamp;
 use kafka_protocol::protocol::Request;
 use serde_json::Value;
 use tempfile::TempDir;
@@ -169,7 +169,7 @@ impl Node {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let runtime = builder.worker_threads(1).enable_all().build().unwrap();
         let args = StartArgs { env, settings: settings::parse(self.flags.clone()) };
-        let running = runtime.block_on(highwater::app::start(args)).map_err(|e| e.to_string())?;
+        let running = runtime.block_on(highwater_app::start(args)).map_err(|e| e.to_string())?;
         self.process = Some(Process { broker: Some((runtime, running)) });
         Ok(())
     }
@@ -296,7 +296,7 @@ impl Node {
         }
         let (runtime, running) = self.process.as_ref().unwrap().broker.as_ref().unwrap();
         let _context = runtime.enter();
-        running.broker().run_due_jobs();
+        running.broker().background.run_due_jobs();
     }
 
     pub fn await_moves(&self) {

@@ -1,8 +1,8 @@
 //! The broker's settings, which a seed draws. Those that the ledger or the oracles depend on are in
 //! the [`Profile`].
 
-use highwater::config::{BrokerSettings, Sources, load};
-use highwater::env::SeededRandom;
+use highwater_config::{BrokerSettings, Sources, load};
+use highwater_env::SeededRandom;
 use tempfile::TempDir;
 
 use crate::mixed_durability::Modes;

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater::env::SeededRandom;
+use highwater_env::SeededRandom;
 use serde_json::{Value, json};
 
 use crate::client::{Reply, check};

@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-use highwater::env::SeededRandom;
+use highwater_env::SeededRandom;
 use tempfile::TempDir;
 
 use crate::disk_image::DiskImage;

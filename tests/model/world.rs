@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 use std::time::{Duration, Instant};
 
-use highwater::env::SeededRandom;
+use highwater_env::SeededRandom;
 
 use crate::client::{Failure, Reply};
 use crate::ledger::{Ledger, TWO_PHASE_CLIENT};

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::thread;
 
-use highwater::env::Disk;
+use highwater_env::Disk;
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::{CommitMode, Consumer};
@@ -347,7 +347,7 @@ fn check_files(directory: &Path) -> i32 {
     for entry in std::fs::read_dir(directory).expect("readable") {
         let path = entry.expect("readable").path();
         if path.is_dir() && !path.ends_with("__cluster_metadata-0") {
-            strict_check::check(&Disk, &path, Closed::Yes, highwater::types::Offset::ZERO);
+            strict_check::check(&Disk, &path, Closed::Yes, highwater_types::Offset::ZERO);
             checked += 1;
         }
     }

@@ -1,6 +1,7 @@
 //! The choice between the native and the portable system calls (`.ci/portable`).
 
-use highwater::env::{self, Disk, FileSystem};
+use highwater_env as env;
+use highwater_env::{Disk, FileSystem};
 
 use crate::support::data_directories::DataDirectories;
 use crate::support::process::Process;

@@ -13,7 +13,6 @@ mod log_targets;
 #[path = "../support/process.rs"]
 #[allow(dead_code, reason = "shared with other tests")]
 mod process;
-mod public_api;
 #[cfg(all(feature = "gateway", feature = "store"))]
 #[path = "../support/raw/mod.rs"]
 #[allow(dead_code, reason = "shared with other tests")]

@@ -5,8 +5,8 @@ use std::io::{BufRead, BufReader};
 use std::os::unix::process::CommandExt;
 use std::process::Stdio;
 
-use highwater::config::table;
-use highwater::kafka::api_table::APIS;
+use highwater_config::table;
+use highwater_kafka::api_table::APIS;
 use serde_json::Value;
 
 use crate::http::Http;

@@ -2,9 +2,9 @@
 
 use std::borrow::Cow;
 
-use highwater::log::batch::{BatchHeader, HEADER_LEN, compute_crc};
-use highwater::log::{Admission, Origin, ValidatedBatch};
-use highwater::types::{
+use highwater_log::{Admission, Origin, ValidatedBatch};
+use highwater_records::batch::{BatchHeader, HEADER_LEN, compute_crc};
+use highwater_types::{
     LeaderEpoch, Offset, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp,
 };
 

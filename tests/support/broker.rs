@@ -5,24 +5,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater::app::{Preflight, StartError};
-use highwater::broker::configs::{
+use highwater_app::{Preflight, StartError};
+use highwater_broker::configs::{
     AlterConfigs, ConfigOperation, KeyChange, ResourceChange, ResourceName, ResourceType,
 };
-use highwater::broker::topics::Mode;
-use highwater::broker::{
+use highwater_broker::topics::Mode;
+use highwater_broker::{
     Acks, Broker, Fetch, FetchError, FetchPartition, Fetched, ListOffsetsPartition, ListedOffset,
     Lookup, OffsetQuery, OpenBroker, Produce, ProduceBatch, ProduceError, Produced, Reader, Step,
 };
-use highwater::config::BrokerSettings;
-use highwater::env::{ByteBudget, Clock, Env, ManualClock, Shutdown, SystemClock};
-use highwater::log::batch::HEADER_LEN;
-use highwater::log::record::Records;
-use highwater::log::{Appended, Isolation, scan};
-use highwater::metadata::{ConfigChange, ConfigResource, NewTopic, TopicRef};
-use highwater::observe::{Health, Metrics};
-use highwater::storage::OpenDirectoryError;
-use highwater::types::{BrokerId, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicName};
+use highwater_config::BrokerSettings;
+use highwater_env::{ByteBudget, Clock, Env, ManualClock, Shutdown, SystemClock};
+use highwater_log::{Appended, Isolation};
+use highwater_metadata::{ConfigChange, ConfigResource, NewTopic, TopicRef};
+use highwater_observe::{Health, Metrics};
+use highwater_records::batch::HEADER_LEN;
+use highwater_records::record::Records;
+use highwater_records::scan;
+use highwater_storage::OpenDirectoryError;
+use highwater_types::{BrokerId, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicName};
 
 use super::batches;
 use super::data_directories::DataDirectories;
@@ -72,7 +73,7 @@ impl Node {
 
     /// Replaces the settings with the defaults and these.
     pub fn set(&mut self, settings: &[(&str, &str)]) {
-        use highwater::config::{Sources, load};
+        use highwater_config::{Sources, load};
         let flags = settings.iter().map(|(key, value)| (key.to_string(), value.to_string()));
         let sources = Sources { flags: flags.collect(), ..Sources::default() };
         self.settings = load(sources).expect("valid").settings;
@@ -84,7 +85,7 @@ impl Node {
 
     /// A node on a directory written by Kafka, which may contain ACLs.
     pub fn on_kafka_directory(directory: tempfile::TempDir) -> Self {
-        use highwater::config::{Sources, load};
+        use highwater_config::{Sources, load};
         let flags = vec![("highwater.allow.unenforced.acls".to_owned(), "true".to_owned())];
         let settings = load(Sources { flags, ..Sources::default() }).expect("valid").settings;
         Self { directories: directory.into(), settings, ..Self::new() }
@@ -223,7 +224,7 @@ impl BrokerRun {
             partitions: vec![vec![NODE]; partitions],
             configs: configs.iter().map(|(k, v)| (k.to_string(), v.to_string())).collect(),
         };
-        for created in self.broker.metadata.create_topics(vec![topic]) {
+        for created in self.broker.metadata.add_topics(vec![topic]) {
             created.expect("created");
         }
     }
@@ -236,8 +237,8 @@ impl BrokerRun {
             value: Some((*value).to_owned()),
         };
         let changes = configs.iter().map(change).collect();
-        self.broker.metadata.change_configs(changes).expect("changed");
-        self.broker.apply_image();
+        self.broker.metadata.alter_configs(changes).expect("changed");
+        self.broker.background.apply_image();
     }
 
     pub fn set_for_all_brokers(&self, key: &str, value: &str) {
@@ -247,7 +248,7 @@ impl BrokerRun {
             change: KeyChange::Incremental(vec![(key.to_owned(), set)]),
         };
         let request = AlterConfigs { resources: vec![change], mode: Mode::Apply };
-        for outcome in self.broker.alter_configs(request) {
+        for outcome in self.broker.admin().alter_configs(request) {
             outcome.result.expect("changed");
         }
     }
@@ -287,7 +288,7 @@ impl BrokerRun {
     }
 
     pub fn find(&self, topic: &str, partition: i32) -> Lookup {
-        self.broker.find_by_name(topic, PartitionIndex::new(partition))
+        self.broker.partitions.find_by_name(topic, PartitionIndex::new(partition))
     }
 
     /// Starts to produce one batch.
@@ -311,7 +312,7 @@ impl BrokerRun {
     ) -> Step<Produced> {
         let records = Bytes::copy_from_slice(records);
         let batches = vec![ProduceBatch::new(self.find(topic, partition), records)];
-        self.broker.produce(Produce {
+        self.broker.data_plane.produce(Produce {
             acks,
             timeout,
             zstd_allowed: true,
@@ -368,7 +369,7 @@ impl BrokerRun {
         partitions: Vec<FetchPartition>,
         bytes_min: Option<usize>,
     ) -> Step<FetchResults> {
-        self.broker.fetch(Fetch {
+        self.broker.data_plane.fetch(Fetch {
             wait: if bytes_min.is_some() { LONG_TIMEOUT } else { Duration::ZERO },
             bytes_min: bytes_min.unwrap_or(0),
             bytes_max: 50 << 20,
@@ -424,7 +425,7 @@ impl BrokerRun {
             current_leader_epoch: LeaderEpoch::NONE,
             query,
         };
-        self.broker.list_offsets(vec![query_request], isolation)
+        self.broker.data_plane.list_offsets(vec![query_request], isolation)
     }
 }
 
@@ -460,5 +461,5 @@ fn delete(broker: &Broker, name: &str) {
     for deleted in broker.metadata.delete_topics(vec![topic]) {
         deleted.expect("deleted");
     }
-    broker.apply_image();
+    broker.background.apply_image();
 }

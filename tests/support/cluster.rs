@@ -6,14 +6,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use highwater::app::{Running, StartArgs};
-use highwater::config::{Sources, load};
-use highwater::env::Env;
-use highwater::log::builder::BatchTemplate;
-use highwater::metadata::{Image, PartitionState};
 use highwater_app::cluster::{Join, JoinState, Network, join};
-use highwater_metadata::cluster_version;
+use highwater_app::{Running, StartArgs};
+use highwater_config::{Sources, load};
+use highwater_env::Env;
 use highwater_metadata::leaders::is_led_by_controller;
+use highwater_metadata::{Image, PartitionState, cluster_version};
+use highwater_records::builder::BatchTemplate;
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };

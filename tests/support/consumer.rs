@@ -5,13 +5,13 @@ use std::collections::HashSet;
 use std::iter::Peekable;
 use std::vec::IntoIter;
 
-use highwater::config::TimestampType;
-use highwater::log::batch::{BatchHeader, HEADER_LEN};
-use highwater::log::legacy::LegacyMessages;
-use highwater::log::reader::RecordReader;
-use highwater::log::scan::{StoredBatch, scan};
-use highwater::log::{AbortedTransaction, Isolation, LogView};
-use highwater::types::{Offset, ProducerId};
+use highwater_config::TimestampType;
+use highwater_log::{AbortedTransaction, Isolation, LogView};
+use highwater_records::batch::{BatchHeader, HEADER_LEN};
+use highwater_records::legacy::LegacyMessages;
+use highwater_records::reader::RecordReader;
+use highwater_records::scan::{StoredBatch, scan};
+use highwater_types::{Offset, ProducerId};
 use sha2::{Digest, Sha256};
 
 use super::logs::read_all;

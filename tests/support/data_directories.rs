@@ -9,11 +9,10 @@
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use clap::Parser;
-use highwater::cli::{self, Arguments};
-use highwater::env::{EntryKind, Env, FileSystem, LockError};
-use highwater::storage::DirectoryName;
-use highwater::types::Offset;
+use highwater_cli::CommandLine;
+use highwater_env::{EntryKind, Env, FileSystem, LockError};
+use highwater_storage::DirectoryName;
+use highwater_types::Offset;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -151,9 +150,9 @@ fn check_startup(paths: &[PathBuf], closed: Closed) {
     let words =
         ["highwater", "check", "--json", "--set=highwater.allow.unenforced.acls=true"].into_iter();
     let words = words.chain(paths.iter().map(|path| path.to_str().expect("plain text")));
-    let arguments = Arguments::try_parse_from(words).expect("valid arguments");
+    let arguments = CommandLine::try_parse_from(&Vec::from_iter(words)).expect("valid arguments");
     let mut out = Vec::new();
-    let ran = cli::run(arguments.command.expect("a command"), &mut out);
+    let ran = arguments.command.expect("a command").run(&mut out);
     let found: Value = serde_json::from_slice(&out).unwrap_or_default();
     assert!(ran.is_ok(), "{found:#}");
     let none = Value::Array(Vec::new());

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use highwater::env::{
+use highwater_env::{
     DirEntry, Disk, DiskSpace, File, FileLock, FileStat, FileSystem, LockError, ManualClock,
     OpenMode,
 };
-use highwater::types::Timestamp;
+use highwater_types::Timestamp;
 
 /// A hook that runs inside a disk operation.
 struct Hook(Box<dyn FnOnce() + Send>);

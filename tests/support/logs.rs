@@ -3,14 +3,14 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use highwater::config::TopicSettings;
-use highwater::env::{ByteBudget, Env, ManualClock};
-use highwater::log::batch::BatchHeader;
-use highwater::log::{
+use highwater_config::TopicSettings;
+use highwater_env::{ByteBudget, Env, ManualClock};
+use highwater_log::{
     AppendError, Appended, Log, LogStartCheckpoint, LogView, OpenLog, Origin, Part, ReadLimit,
     Slice, StartMode, TailPool, ValidatedBatch, build_marker,
 };
-use highwater::types::{LeaderEpoch, Offset, Timestamp, TransactionMarker, Uuid};
+use highwater_records::batch::BatchHeader;
+use highwater_types::{LeaderEpoch, Offset, Timestamp, TransactionMarker, Uuid};
 
 /// The fixed time of the log tests.
 pub const NOW: Timestamp = Timestamp::new(1_700_000_000_000);
@@ -96,6 +96,6 @@ pub fn read_all(view: &LogView, from: Offset) -> Vec<u8> {
 
 /// Returns the offset after the last complete batch in `bytes`.
 pub fn next_offset(bytes: &[u8]) -> Offset {
-    let last = highwater::log::scan::scan(bytes).last().expect("a whole batch");
+    let last = highwater_records::scan::scan(bytes).last().expect("a whole batch");
     last.1.last_offset().plus(1)
 }

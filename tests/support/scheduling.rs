@@ -4,11 +4,11 @@
 use std::io;
 use std::time::Duration;
 
-use highwater::log::batch::HEADER_LEN;
-use highwater::log::builder::{BatchBuilder, BatchTemplate};
-use highwater::log::reader::RecordReader;
-use highwater::log::scan::scan;
-use highwater::types::Timestamp;
+use highwater_records::batch::HEADER_LEN;
+use highwater_records::builder::{BatchBuilder, BatchTemplate};
+use highwater_records::reader::RecordReader;
+use highwater_records::scan::scan;
+use highwater_types::Timestamp;
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use highwater::app::{Running, StartArgs, start};
-use highwater::broker::Lookup;
-use highwater::config::{BrokerSettings, Sources, load};
-use highwater::env::Env;
-use highwater::types::PartitionIndex;
+use highwater_app::{Running, StartArgs, start};
+use highwater_broker::Lookup;
+use highwater_config::{BrokerSettings, Sources, load};
+use highwater_env::Env;
+use highwater_types::PartitionIndex;
 
 /// The settings that the golden brokers ran with. Without them the old data would expire.
 const SETTINGS: [(&str, &str); 6] = [
@@ -45,7 +45,7 @@ pub fn open_all(running: &Running) -> Vec<String> {
                 continue;
             }
             if let Lookup::Closed(closed) = broker.partitions.find(topic, index)
-                && let Err(error) = closed.open()
+                && let Err(error) = closed.ensure_open()
             {
                 failed.push(format!("{}-{index}: {error}", topic.name));
             }

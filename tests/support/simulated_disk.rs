@@ -23,11 +23,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use highwater::env::{
+use highwater_env::{
     DirEntry, DiskSpace, EntryKind, Env, File, FileLock, FileStat, FileSystem, LockError,
     ManualClock, OpenMode, Random, SeededRandom,
 };
-use highwater::types::Timestamp;
+use highwater_types::Timestamp;
 
 use super::logs::NOW;
 

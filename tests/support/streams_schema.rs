@@ -5,7 +5,7 @@
 use std::sync::LazyLock;
 
 use bytes::BufMut;
-use highwater::kafka::wire::{Malformed, Reader, Writer};
+use highwater_types::wire::{Malformed, Reader, Writer};
 use serde_json::{Map, Value, json};
 
 static SCHEMAS: LazyLock<Value> = LazyLock::new(|| {

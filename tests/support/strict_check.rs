@@ -4,13 +4,14 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use highwater::env::FileSystem;
-use highwater::log::format::{
-    aborted_index, leader_epochs, offset_index::OffsetIndex, partition_metadata, producer_snapshot,
-    time_index::TimeIndex,
+use highwater_env::FileSystem;
+use highwater_records::format::offset_index::OffsetIndex;
+use highwater_records::format::time_index::TimeIndex;
+use highwater_records::format::{
+    aborted_index, leader_epochs, partition_metadata, producer_snapshot,
 };
-use highwater::log::scan::{ScanEnd, scan};
-use highwater::types::{LeaderEpoch, Offset, Timestamp};
+use highwater_records::scan::{ScanEnd, scan};
+use highwater_types::{LeaderEpoch, Offset, Timestamp};
 
 /// Whether the log was closed, in which case its last segment must be complete too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

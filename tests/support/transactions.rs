@@ -1,18 +1,18 @@
 //! A transactional producer that calls the broker and its coordinator directly.
 
 use bytes::Bytes;
-use highwater::broker::{
+use highwater_broker::{
     Acks, Produce, ProduceBatch, ProduceError, ProduceTransaction, Produced, Step,
 };
-use highwater::coordinator::TransactionalId;
-use highwater::coordinator::transactions::{
+use highwater_coordinator::TransactionalId;
+use highwater_coordinator::transactions::{
     End, InitProducer, Partitions, TransactionCommand, TransactionDescription, TransactionError,
     TransactionReply,
 };
-use highwater::env::{Clock, ManualClock};
-use highwater::log::Appended;
-use highwater::log::builder::{BatchBuilder, BatchTemplate};
-use highwater::types::{
+use highwater_env::{Clock, ManualClock};
+use highwater_log::Appended;
+use highwater_records::builder::{BatchBuilder, BatchTemplate};
+use highwater_types::{
     PartitionIndex, ProducerIdAndEpoch, Timestamp, TopicName, TopicPartition, TransactionResult,
     TransactionVersion,
 };
@@ -51,7 +51,7 @@ impl Producer {
         version: TransactionVersion,
         timeout_ms: i32,
     ) -> Self {
-        life.broker.ensure_producer_ids().finish().await.unwrap();
+        life.broker.coordinators.ensure_producer_ids().finish().await.unwrap();
         let id = TransactionalId::new(id);
         let request = InitProducer { id: id.clone(), timeout_ms, current: None, version: 5 };
         let reply = call_coordinator(life, &id, TransactionCommand::InitProducer(request)).await;
@@ -95,7 +95,7 @@ impl Producer {
         let batches = to
             .iter()
             .map(|(topic, index)| ProduceBatch::new(life.find(topic, *index), records.clone()));
-        life.broker.produce(Produce {
+        life.broker.data_plane.produce(Produce {
             acks: Acks::All,
             timeout: LONG_TIMEOUT,
             zstd_allowed: true,
@@ -214,7 +214,7 @@ async fn call_coordinator(
     id: &TransactionalId,
     command: TransactionCommand,
 ) -> TransactionReply {
-    life.broker.transaction_call(id.as_str(), command).await.unwrap()
+    life.broker.coordinators.transaction_call(id.as_str(), command).await.unwrap()
 }
 
 pub fn partition(topic: &str, index: i32) -> TopicPartition {

@@ -208,7 +208,7 @@ fn a_row_needs_a_member() {
 fn a_file_belongs_to_the_innermost_crate() {
     assert_eq!(containing("kafka/client/lib.rs"), "kafka/client");
     assert_eq!(containing("kafka/client_quotas.rs"), "kafka");
-    assert_eq!(containing("facade/log.rs"), ROOT);
+    assert_eq!(containing("main.rs"), ROOT);
 }
 
 /// The compatibility suites build other projects' crates there.

@@ -2,7 +2,7 @@
 //!
 //! The rule holds among the children of every module. The parent module itself is not a node: it
 //! composes its children. Re-exports are followed to the module that defines the item, so they
-//! cannot hide an edge. `compat` modules only forward released names and are left out.
+//! cannot hide an edge.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +26,7 @@ pub(crate) fn check(sources: &[Source]) -> Vec<String> {
 fn check_crate(sources: &[&Source]) -> Vec<String> {
     let names = Names::of(sources);
     let mut edges: BTreeMap<(Path, Path), String> = BTreeMap::new();
-    for source in sources.iter().filter(|source| !is_compat(&source.module)) {
+    for source in sources {
         for (target, line) in names.imports(source) {
             if let Some(edge) = names.siblings(&source.module, &names.definition(target)) {
                 edges.entry(edge).or_insert_with(|| format!("{}:{line}", source.path));
@@ -45,10 +45,6 @@ fn check_crate(sources: &[&Source]) -> Vec<String> {
         format!("{at}: `{}` imports `{}`, which closes a cycle", from.join("::"), to.join("::"))
     };
     in_cycle.map(violation).collect()
-}
-
-fn is_compat(module: &[String]) -> bool {
-    module.first().is_some_and(|name| name == "compat")
 }
 
 fn reachable<'a>(graph: &BTreeMap<&'a Path, Vec<&'a Path>>, from: &'a Path) -> BTreeSet<&'a Path> {

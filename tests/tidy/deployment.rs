@@ -11,7 +11,6 @@ const CHECKED: &[&str] = &["src/broker/", "src/kafka/", "src/monitoring/", "src/
 /// The seams, what wires them together, and what exists only in a cluster.
 const CLUSTER_CODE: &[&str] = &[
     "src/broker/clustering/",
-    "src/broker/compat/",
     "src/broker/deployment.rs",
     "src/broker/lifecycle/startup.rs",
     "src/broker/peers/",

@@ -18,13 +18,11 @@ const BEHIND_SESSION: &[[&str; 2]] = &[
     ["highwater_metadata", "MetadataStore"],
 ];
 
-/// Front-end files that open sessions, because a released signature gives them the broker.
+/// Front-end files that open sessions, and so are given the broker.
 const SESSION_OPENERS: &[&str] = &[
-    "src/kafka/handler/compat.rs",
     "src/kafka/network/connection.rs",
     "src/kafka/network/dispatch.rs",
     "src/kafka/network/server.rs",
-    "src/monitoring/compat.rs",
 ];
 
 /// Reports the forbidden imports of one file.

@@ -7,8 +7,8 @@ use crate::crates;
 pub(crate) const FOLDERS: &[&str] =
     &["benches", "compat", "docker", "docs", "examples", "packaging", "src", "tests"];
 
-/// The root package has only the library's facade and the binary.
-const ROOT_PACKAGE: &[&str] = &["lib.rs", "main.rs", "facade/"];
+/// The root package has only the library's list of items and the binary.
+const ROOT_PACKAGE: &[&str] = &["lib.rs", "main.rs"];
 
 /// Reports other folders, and Rust files in `src` that belong to no layer.
 pub(crate) fn check(paths: &[String]) -> Vec<String> {
@@ -34,7 +34,7 @@ fn a_new_folder_or_root_module_is_reported() {
     for path in ["proto/a.proto", "src/util/mod.rs", "src/util.rs"] {
         assert_eq!(violations(path), 1, "{path}");
     }
-    for path in ["README.md", "docs/a.md", "src/main.rs", "src/facade/log.rs", "src/log/a.rs"] {
+    for path in ["README.md", "docs/a.md", "src/main.rs", "src/log/a.rs"] {
         assert_eq!(violations(path), 0, "{path}");
     }
 }

@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use highwater::config::{BrokerSettings, PropertiesFile, Sources, load};
+use highwater_config::{BrokerSettings, PropertiesFile, Sources, load};
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
 

@@ -3,8 +3,8 @@
 
 use std::collections::HashMap;
 
-use highwater::env::{Random, SeededRandom, SystemRandom};
-use highwater::kafka::api_table::{APIS, Api};
+use highwater_env::{Random, SeededRandom, SystemRandom};
+use highwater_kafka::api_table::{APIS, Api};
 use tokio::io::AsyncWriteExt;
 
 use crate::allocations::{largest_bytes, live_bytes};

@@ -5,11 +5,11 @@ use std::ops::Deref;
 use std::path::Path;
 use std::sync::Arc;
 
-use highwater::app::StartArgs;
-use highwater::broker::Broker;
-use highwater::config::{BrokerSettings, Listener, Sources, load};
-use highwater::env::{Env, ManualClock};
 use highwater::testing;
+use highwater_app::StartArgs;
+use highwater_broker::Broker;
+use highwater_config::{BrokerSettings, Listener, Sources, load};
+use highwater_env::{Env, ManualClock};
 
 use crate::support::data_directories::DataDirectories;
 

@@ -1,7 +1,7 @@
 //! Typed requests to a broker, and helpers shared by the tests of the data APIs.
 
 use bytes::Bytes;
-use highwater::config::BrokerSettings;
+use highwater_config::BrokerSettings;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
@@ -11,7 +11,6 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
 use crate::broker::TestBroker;
-use crate::messages::generated_version;
 use crate::peer::{Peer, api, encoded};
 use crate::pipelining::topic_name;
 
@@ -98,10 +97,9 @@ pub(crate) async fn call<A: Decodable>(
     request: &impl Encodable,
 ) -> A {
     let what = || format!("{} v{version}", api(key).name);
-    let layout = generated_version(key, version);
-    let response = peer.round_trip(api(key), version, &encoded(request, layout)).await;
+    let response = peer.round_trip(api(key), version, &encoded(request, version)).await;
     let mut body = response.unwrap_or_else(|| panic!("{}: closed", what()));
-    let decoded = A::decode(&mut body, layout).unwrap_or_else(|e| panic!("{}: {e}", what()));
+    let decoded = A::decode(&mut body, version).unwrap_or_else(|e| panic!("{}: {e}", what()));
     assert!(body.is_empty(), "{}: trailing bytes", what());
     decoded
 }

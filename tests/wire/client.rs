@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use highwater::kafka::ErrorCode;
-use highwater::kafka::client::{
+use highwater_kafka::ErrorCode;
+use highwater_kafka_client::{
     Acks, Client, ClientError, Connect, FetchFrom, NewTopic, OffsetAt, ProduceTo, Topics,
 };
-use highwater::log::Isolation;
-use highwater::types::{Offset, PartitionIndex, Timestamp};
+use highwater_log::Isolation;
+use highwater_types::{Offset, PartitionIndex, Timestamp};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
 

@@ -2,17 +2,13 @@
 //! captured from Kafka.
 
 use bytes::{Bytes, BytesMut};
-use highwater::env::{Random, SeededRandom};
-use highwater::kafka::codec::fetch::{
-    FetchHead, FetchPartition, FetchResponse, GENERATED_VERSION_MAX, LeaderEndpoint,
-};
-use highwater::kafka::codec::produce::{PartitionResponse, ProduceRequest, ProduceResponse};
-use highwater::kafka::codec::{LeaderIdAndEpoch, TopicKey, id_from_wire, id_to_wire};
-use highwater::kafka::{ErrorCode, Response, ResponsePart};
-use highwater::log::{AbortedTransaction, Part, Slice};
-use highwater::types::{
-    BrokerId, LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp, Uuid,
-};
+use highwater_env::{Random, SeededRandom};
+use highwater_kafka::codec::fetch::{FetchHead, FetchPartition, FetchResponse, LeaderEndpoint};
+use highwater_kafka::codec::produce::{PartitionResponse, ProduceRequest, ProduceResponse};
+use highwater_kafka::codec::{LeaderIdAndEpoch, TopicKey, id_from_wire, id_to_wire};
+use highwater_kafka::{ErrorCode, Response, ResponsePart};
+use highwater_log::{AbortedTransaction, Part, Slice};
+use highwater_types::{BrokerId, LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp, Uuid};
 use kafka_protocol::messages::{self, fetch_response, produce_request, produce_response};
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
@@ -48,7 +44,7 @@ struct Dice(SeededRandom);
 impl Dice {
     fn new(test: &str) -> Self {
         let seed = std::env::var("HIGHWATER_TEST_SEED").ok().and_then(|seed| seed.parse().ok());
-        let seed = seed.unwrap_or_else(|| highwater::env::SystemRandom.next_u64());
+        let seed = seed.unwrap_or_else(|| highwater_env::SystemRandom.next_u64());
         println!("{test}: HIGHWATER_TEST_SEED={seed}");
         Self(SeededRandom::new(seed))
     }
@@ -94,7 +90,7 @@ fn message_name(name: &str) -> messages::TopicName {
 /// Asserts that the specialized parser and the generated decoder agree on `body`.
 fn assert_same_produce_request(body: &Bytes, version: i16) {
     let theirs = messages::ProduceRequest::decode(&mut body.clone(), version).expect("decodes");
-    let ours = ProduceRequest::parse_body(body.clone(), version).expect("parses");
+    let ours = ProduceRequest::parse(body.clone(), version).expect("parses");
     assert_eq!(ours.acks, theirs.acks);
     assert_eq!(ours.timeout_ms, theirs.timeout_ms);
     let transactional_id = theirs.transactional_id.as_ref().map(|id| id.as_str());
@@ -434,7 +430,7 @@ fn fetch_responses_of_every_version_match_the_generated_encoder() {
 fn captured_fetch_responses_re_encode_to_kafkas_bytes() {
     let mut compared = 0;
     for capture in captures::of(1) {
-        let version = capture.version.min(GENERATED_VERSION_MAX);
+        let version = capture.version;
         let Some(body) = body_of(&capture, 12) else { continue };
         let theirs = messages::FetchResponse::decode(&mut body.clone(), version).expect("decodes");
         let head = FetchHead {

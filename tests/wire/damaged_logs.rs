@@ -5,10 +5,10 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::PathBuf;
 
-use highwater::config::Codec;
-use highwater::log::builder::{BatchBuilder, BatchTemplate};
-use highwater::log::compress::Compression;
-use highwater::types::Timestamp;
+use highwater_config::Codec;
+use highwater_records::builder::{BatchBuilder, BatchTemplate};
+use highwater_records::compress::Compression;
+use highwater_types::Timestamp;
 use kafka_protocol::messages::FetchResponse;
 
 use crate::broker::{TestBroker, parse_settings};

@@ -1,9 +1,9 @@
 //! Unusual requests that no client sends. The expected responses are those of Apache Kafka 4.4.0,
 //! including its surprising fields.
 
-use highwater::config::BrokerSettings;
-use highwater::kafka::codec::id_to_wire;
-use highwater::types::{Timestamp, Uuid};
+use highwater_config::BrokerSettings;
+use highwater_kafka::codec::id_to_wire;
+use highwater_types::{Timestamp, Uuid};
 use kafka_protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };

@@ -13,8 +13,8 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use crate::calls::{DELETE_RECORDS, Session};
-use crate::lifted::WRITE_TXN_MARKERS;
 use crate::pipelining::topic_name;
+use crate::txn_markers::WRITE_TXN_MARKERS;
 
 const TXN_OFFSET_COMMIT: i16 = 28;
 const UNKNOWN_SERVER_ERROR: i16 = -1;

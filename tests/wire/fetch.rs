@@ -1,8 +1,8 @@
 //! Fetch (1): every version, limits, errors, long polls, sessions.
 
 use bytes::Bytes;
-use highwater::kafka::codec;
-use highwater::types::Uuid;
+use highwater_kafka::codec;
+use highwater_types::Uuid;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{FetchRequest, FetchResponse};

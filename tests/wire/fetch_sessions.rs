@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use highwater::config::BrokerSettings;
-use highwater::env::{Env, ManualClock};
+use highwater_config::BrokerSettings;
+use highwater_env::{Env, ManualClock};
 use kafka_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
@@ -141,7 +141,7 @@ async fn a_commit_wakes_a_session_that_is_idle_at_the_last_stable_offset() {
     let producer = Producer::init(&mut session, "id", 60_000).await;
     let _: AddPartitionsToTxnResponse =
         session.call(ADD_PARTITIONS_TO_TXN, 3, &producer.add("t", 1)).await;
-    let produce = producer.produce(("t", 1), 0, &[highwater::types::Timestamp::new(1)]);
+    let produce = producer.produce(("t", 1), 0, &[highwater_types::Timestamp::new(1)]);
     let _: ProduceResponse = session.call(PRODUCE, 11, &produce).await;
     let mut reader = Reader::open(&session, 2, 1).await;
     assert!(reader.fetch(&[]).await.is_empty());

@@ -1,13 +1,13 @@
 //! The `highwater group` command and the consumer group metrics.
 
 use bytes::Bytes;
-use highwater::cli::CommandError;
-use highwater::env::{Clock, SystemClock};
-use highwater::kafka::client::{
+use highwater_cli::CommandError;
+use highwater_env::{Clock, SystemClock};
+use highwater_kafka_client::{
     Acks, Client, CommittedOffset, Connect, Coordinated, NewTopic, ProduceTo, REQUEST_TIMEOUT,
 };
-use highwater::log::builder::{BatchBuilder, BatchTemplate};
-use highwater::types::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
+use highwater_records::builder::{BatchBuilder, BatchTemplate};
+use highwater_types::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
 
 use crate::broker::TestBroker;
 use crate::consumer::Consumer;

@@ -1,7 +1,7 @@
 //! OffsetCommit (8), OffsetFetch (9), OffsetDelete (47): every version.
 
-use highwater::kafka::codec::{id_to_wire, offsets::TOPIC_IDS_FROM};
-use highwater::types::Uuid;
+use highwater_kafka::codec::id_to_wire;
+use highwater_types::Uuid;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -22,8 +22,8 @@ use crate::calls::Session;
 use crate::member::{Member, text};
 use crate::peer::api;
 use crate::pipelining::topic_name;
-use crate::topic_ids;
 
+const TOPIC_IDS_FROM: i16 = 10;
 const OFFSET_COMMIT: i16 = 8;
 const OFFSET_FETCH: i16 = 9;
 const OFFSET_DELETE: i16 = 47;
@@ -90,12 +90,10 @@ async fn send_commit(
     mut request: OffsetCommitRequest,
 ) -> Vec<(i32, i16)> {
     let by_id = version >= TOPIC_IDS_FROM;
-    let body = if by_id {
-        topic_ids::commit(&request).to_vec()
-    } else {
+    if !by_id {
         request.topics.iter_mut().for_each(|topic| topic.topic_id = uuid::Uuid::nil());
-        crate::peer::encoded(&request, version)
-    };
+    }
+    let body = crate::peer::encoded(&request, version);
     let response = session.peer.round_trip(api(OFFSET_COMMIT), version, &body).await;
     let response: OffsetCommitResponse = decode(response.expect("a response"), version);
     for (request, returned) in request.topics.iter().zip(&response.topics) {
@@ -127,11 +125,7 @@ async fn fetch_offsets(
     topics: Option<&[(Topic, &[i32])]>,
 ) -> FetchedOffsets {
     let request = fetch_request(version, group, topics);
-    let body = if version >= TOPIC_IDS_FROM {
-        topic_ids::fetch(&request).to_vec()
-    } else {
-        crate::peer::encoded(&request, version)
-    };
+    let body = crate::peer::encoded(&request, version);
     let response = session.peer.round_trip(api(OFFSET_FETCH), version, &body).await;
     let response: OffsetFetchResponse = decode(response.expect("a response"), version);
     if version >= 8 {
@@ -353,11 +347,7 @@ async fn offset_fetch_returns_groups_in_request_order() {
     for version in 8..=10 {
         let group = |name: &String| fetch_request(version, name, None).groups.remove(0);
         let request = OffsetFetchRequest::default().with_groups(names.iter().map(group).collect());
-        let body = if version >= TOPIC_IDS_FROM {
-            topic_ids::fetch(&request).to_vec()
-        } else {
-            crate::peer::encoded(&request, version)
-        };
+        let body = crate::peer::encoded(&request, version);
         let response = session.peer.round_trip(api(OFFSET_FETCH), version, &body).await;
         let response: OffsetFetchResponse = decode(response.expect("a response"), version);
         let named: Vec<_> =

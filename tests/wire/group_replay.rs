@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use highwater::kafka::api_table::Api;
+use highwater_kafka::api_table::Api;
 use kafka_protocol::messages::{JoinGroupResponse, MetadataResponse, OffsetFetchResponse};
 use kafka_protocol::protocol::Decodable;
 

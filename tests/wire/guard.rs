@@ -2,11 +2,13 @@
 //! generated decoder allocate memory for elements that are not in the request.
 
 use bytes::Bytes;
-use highwater::kafka::api_table::{Api, Body};
-use highwater::kafka::codec::offsets;
-use highwater::kafka::codec::produce::ProduceRequest;
-use highwater::kafka::guard::{self, ELEMENTS_MAX};
-use highwater::kafka::wire::Malformed;
+use highwater_kafka::api_table::{Api, Body};
+use highwater_kafka::codec::decode_body;
+use highwater_kafka::codec::produce::ProduceRequest;
+use highwater_kafka::guard;
+use highwater_kafka::guard::ELEMENTS_MAX;
+use highwater_types::wire::Malformed;
+use kafka_protocol::messages::{OffsetCommitRequest, OffsetFetchRequest};
 
 use crate::synthetic::{self, versions};
 use crate::{captures, messages};
@@ -18,7 +20,7 @@ fn admit(api: &Api, version: i16, body: Bytes) -> Result<(), Malformed> {
         Body::Guarded(fields) => {
             guard::check(fields, version, api.is_flexible(version), &body).map(|_| ())
         }
-        Body::OwnReader => ProduceRequest::parse_body(body, version).map(|_| ()),
+        Body::OwnReader => ProduceRequest::parse(body, version).map(|_| ()),
     }
 }
 
@@ -134,10 +136,10 @@ fn tags_count_as_elements() {
 fn non_nullable_arrays_of_topic_id_requests_reject_null() {
     let all_topics = [2, 2, b'g', 0, 0xff, 0xff, 0xff, 0xff, 0, 0, 1, 0];
     let body = Bytes::copy_from_slice(&all_topics);
-    let request = offsets::fetch_request(body, 10).expect("null topics are all topics");
+    let request = decode_body::<OffsetFetchRequest>(body, 10).expect("null topics are all topics");
     assert_eq!((request.groups[0].topics.is_none(), request.require_stable), (true, true));
     let no_groups = Bytes::from_static(&[0, 1, 0]);
-    assert!(offsets::fetch_request(no_groups, 10).is_err());
+    assert!(decode_body::<OffsetFetchRequest>(no_groups, 10).is_err());
     let commit_without_list = Bytes::from_static(&[2, b'g', 0, 0, 0, 1, 1, 0, 0, 0]);
-    assert!(offsets::commit_request(commit_without_list, 10).is_err());
+    assert!(decode_body::<OffsetCommitRequest>(commit_without_list, 10).is_err());
 }

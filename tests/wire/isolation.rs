@@ -1,7 +1,7 @@
 //! What consumers at each isolation level see of aborted and open transactions.
 
-use highwater::log::scan::scan;
-use highwater::types::Timestamp;
+use highwater_records::scan::scan;
+use highwater_types::Timestamp;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};

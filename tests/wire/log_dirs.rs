@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use highwater::types::{PartitionIndex, TopicName, TopicPartition};
+use highwater_types::{PartitionIndex, TopicName, TopicPartition};
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };

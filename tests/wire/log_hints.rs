@@ -3,8 +3,8 @@
 use std::io::{Read, Seek};
 use std::sync::Arc;
 
-use highwater::app::{StartArgs, start};
-use highwater::env::{Env, ManualClock};
+use highwater_app::{StartArgs, start};
+use highwater_env::{Env, ManualClock};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{ApiVersionsRequest, ListOffsetsRequest, MetadataRequest};
 use tempfile::NamedTempFile;

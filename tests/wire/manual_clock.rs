@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use highwater::env::{Clock, ManualClock};
+use highwater_env::{Clock, ManualClock};
 use kafka_protocol::messages::{
     AddPartitionsToTxnResponse, DescribeGroupsRequest, DescribeGroupsResponse, EndTxnResponse,
     FetchResponse, ProduceResponse,

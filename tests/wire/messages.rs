@@ -1,24 +1,8 @@
-//! Decodes any message by API key, using the generated codec or, for versions that it lacks, the
-//! broker's own.
+//! Decodes any message by API key, using the generated codec.
 
 use bytes::{Buf, Bytes, BytesMut};
-use highwater::kafka::codec::fetch::GENERATED_VERSION_MAX;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Decodable, Encodable};
-
-use crate::support::streams_schema::Schema;
-use crate::{lifted, share_delivery, topic_ids, txn_markers, txn_offsets};
-
-// The generated codec lacks UnregisterController, which has the layout of UnregisterBroker.
-type UnregisterControllerRequest = UnregisterBrokerRequest;
-type UnregisterControllerResponse = UnregisterBrokerResponse;
-
-type StreamsGroupHeartbeatRequest = BySchema<88, true>;
-type StreamsGroupHeartbeatResponse = BySchema<88, false>;
-type StreamsGroupDescribeRequest = BySchema<89, true>;
-type StreamsGroupDescribeResponse = BySchema<89, false>;
-type StreamsGroupTopologyDescriptionUpdateRequest = BySchema<93, true>;
-type StreamsGroupTopologyDescriptionUpdateResponse = BySchema<93, false>;
 
 /// A decoded message.
 pub(crate) struct Decoded {
@@ -30,78 +14,30 @@ pub(crate) struct Decoded {
     pub(crate) text: String,
 }
 
-trait Message {
-    fn re_encode(body: Bytes, version: i16) -> Result<Decoded, String>;
-}
-
-/// A message that is decoded by Kafka's schema for it.
-struct BySchema<const KEY: i16, const IS_REQUEST: bool>;
-
-impl<const KEY: i16, const IS_REQUEST: bool> Message for BySchema<KEY, IS_REQUEST> {
-    fn re_encode(body: Bytes, version: i16) -> Result<Decoded, String> {
-        let schema = if IS_REQUEST { Schema::request } else { Schema::response }(KEY, version);
-        let (message, rest) = schema.decode(&body).map_err(|error| error.to_string())?;
-        // Error codes are found by the name that the generated messages give them.
-        let text = message.to_string().replace("\"ErrorCode\":", "error_code: ").replace('}', " }");
-        Ok(Decoded { rest, encoded: schema.encode(&message).into(), text })
-    }
-}
-
-impl<M: Decodable + Encodable + std::fmt::Debug> Message for M {
-    fn re_encode(mut body: Bytes, version: i16) -> Result<Decoded, String> {
-        let message = M::decode(&mut body, version).map_err(|error| format!("{error:#}"))?;
-        let mut encoded = BytesMut::new();
-        message.encode(&mut encoded, version).map_err(|error| format!("{error:#}"))?;
-        Ok(Decoded {
-            rest: body.remaining(),
-            encoded: encoded.freeze(),
-            text: format!("{message:?}"),
-        })
-    }
-}
-
-/// Returns the generated codec's version with the same layout as `version`, apart from fields that
-/// these tests decode separately.
-pub(crate) fn generated_version(key: i16, version: i16) -> i16 {
-    const FETCH: i16 = 1;
-    match key {
-        FETCH => version.min(GENERATED_VERSION_MAX),
-        lifted::LIST_OFFSETS => version.min(10),
-        lifted::API_VERSIONS => version.min(4),
-        lifted::WRITE_TXN_MARKERS => version.min(1),
-        lifted::DESCRIBE_LOG_DIRS => version.min(4),
-        lifted::DELETE_GROUPS => version.min(2),
-        lifted::ADD_RAFT_VOTER | lifted::DESCRIBE_SHARE_GROUP_OFFSETS => 0,
-        share_delivery::SHARE_FETCH | share_delivery::SHARE_ACKNOWLEDGE => 1,
-        _ => version,
-    }
+fn re_encode<M: Decodable + Encodable + std::fmt::Debug>(
+    mut body: Bytes,
+    version: i16,
+) -> Result<Decoded, String> {
+    let message = M::decode(&mut body, version).map_err(|error| format!("{error:#}"))?;
+    let mut encoded = BytesMut::new();
+    message.encode(&mut encoded, version).map_err(|error| format!("{error:#}"))?;
+    Ok(Decoded { rest: body.remaining(), encoded: encoded.freeze(), text: format!("{message:?}") })
 }
 
 macro_rules! by_key {
     ($($key:literal => $request:ident, $response:ident;)*) => {
         /// Decodes the body of a request.
         pub(crate) fn request(key: i16, version: i16, body: Bytes) -> Result<Decoded, String> {
-            let own =
-                [topic_ids::request, txn_markers::request, txn_offsets::request, lifted::request];
-            if let Some(decoded) = own.iter().find_map(|read| read(key, version, &body)) {
-                return decoded;
-            }
-            let version = generated_version(key, version);
             match key {
-                $($key => <$request>::re_encode(body, version),)*
+                $($key => re_encode::<$request>(body, version),)*
                 _ => Err(format!("API {key} has no row here")),
             }
         }
 
         /// Decodes the body of a response.
         pub(crate) fn response(key: i16, version: i16, body: Bytes) -> Result<Decoded, String> {
-            let own = [txn_offsets::response, lifted::response];
-            if let Some(decoded) = own.iter().find_map(|read| read(key, version, &body)) {
-                return decoded;
-            }
-            let version = generated_version(key, version);
             match key {
-                $($key => <$response>::re_encode(body, version),)*
+                $($key => re_encode::<$response>(body, version),)*
                 _ => Err(format!("API {key} has no row here")),
             }
         }

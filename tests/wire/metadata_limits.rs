@@ -1,8 +1,8 @@
 //! A change over a size limit of the metadata gets POLICY_VIOLATION, which clients do not retry,
 //! and `validate_only` predicts it. `sasl` has the tests for SCRAM users and delegation tokens.
 
-use highwater::metadata::ConfigResource;
-use highwater::types::TopicName;
+use highwater_metadata::ConfigResource;
+use highwater_types::TopicName;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;

@@ -1,16 +1,16 @@
 //! Replays requests recorded against Apache Kafka 4.4.0 (`tests/golden/versions/Capture.java`) in
-//! versions that the generated codec lacks or that few clients use. The responses must match.
+//! versions that are new or that few clients use. The responses must match.
 
 use bytes::Bytes;
 use kafka_protocol::messages::{
-    CreateTopicsResponse, DescribeClusterResponse, FindCoordinatorResponse,
+    CreateTopicsResponse, DeleteGroupsResponse, DescribeClusterResponse, DescribeLogDirsResponse,
+    FindCoordinatorResponse,
 };
 use kafka_protocol::protocol::StrBytes;
 
 use crate::broker::TestBroker;
 use crate::deduplication::deduplicate;
 use crate::id_mapping::IdMapping;
-use crate::lifted::{API_VERSIONS, DELETE_GROUPS, DESCRIBE_LOG_DIRS, DeletedGroups, LogDirs};
 use crate::messages;
 use crate::peer::{Peer, api};
 use crate::recording::{self, Step, assert_no_step_differs, decoded, difference};
@@ -18,7 +18,10 @@ use crate::recording::{self, Step, assert_no_step_differs, decoded, difference};
 const STEPS: &[u8] = include_bytes!("../golden/versions/steps.jsonl.gz");
 
 const FIND_COORDINATOR: i16 = 10;
+const API_VERSIONS: i16 = 18;
 const CREATE_TOPICS: i16 = 19;
+const DESCRIBE_LOG_DIRS: i16 = 35;
+const DELETE_GROUPS: i16 = 42;
 const DESCRIBE_CLUSTER: i16 = 60;
 const CONSUMER_GROUP_HEARTBEAT: i16 = 68;
 
@@ -75,14 +78,14 @@ fn comparable(step: &Step, body: Bytes) -> Option<String> {
         API_VERSIONS if body.starts_with(&[0, 0]) => Some("versions".to_owned()),
         FIND_COORDINATOR => Some(format!("{:#?}", coordinators(step.version, &body))),
         DELETE_GROUPS => {
-            let mut deleted = DeletedGroups::decode(&body).expect(&step.name);
-            deleted.results.sort();
+            let mut deleted: DeleteGroupsResponse = decoded(step.version, &body);
+            deleted.results.sort_by_key(|result| result.group_id.clone());
             Some(format!("{deleted:#?}"))
         }
         DESCRIBE_LOG_DIRS => {
-            let mut described = LogDirs::decode(&body).expect(&step.name);
-            for dir in &mut described.dirs {
-                dir.path.clear();
+            let mut described: DescribeLogDirsResponse = decoded(step.version, &body);
+            for dir in &mut described.results {
+                dir.log_dir = StrBytes::default();
                 // These depend on the disk.
                 assert!(dir.total_bytes >= dir.usable_bytes && dir.usable_bytes > 0);
                 dir.total_bytes = 0;

@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
-use highwater::cli::{CommandError, CommandLine};
+use highwater_cli::{CommandError, CommandLine};
 
 use crate::broker::TestBroker;
 
@@ -58,7 +58,7 @@ pub(crate) async fn run_added(broker: &TestBroker, words: &str) -> Result<String
     let line = format!("highwater {words} --broker {}", broker.address);
     let run = move || {
         let words: Vec<&str> = line.split_whitespace().collect();
-        let parsed = highwater::cli::CommandLine::try_parse_from(&words)
+        let parsed = highwater_cli::CommandLine::try_parse_from(&words)
             .map_err(|error| error.to_string())?;
         let mut out = Vec::new();
         parsed.command.unwrap().run(&mut out).map_err(|error| error.to_string())?;

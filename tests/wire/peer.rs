@@ -1,6 +1,6 @@
 //! The raw client, with APIs named by their rows in the broker's table.
 
-use highwater::kafka::api_table::Api;
+use highwater_kafka::api_table::Api;
 
 pub(crate) use crate::support::raw::framing::{encoded, framed};
 use crate::support::raw::peer::HasApiKey;

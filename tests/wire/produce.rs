@@ -1,11 +1,11 @@
 //! Produce (0): every version and every error.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use highwater::config::{Codec, Validation};
-use highwater::kafka::codec;
-use highwater::log::builder::{BatchBuilder, BatchTemplate};
-use highwater::log::compress::Compression;
-use highwater::types::{Timestamp, Uuid};
+use highwater_config::{Codec, Validation};
+use highwater_kafka::codec;
+use highwater_records::builder::{BatchBuilder, BatchTemplate};
+use highwater_records::compress::Compression;
+use highwater_types::{Timestamp, Uuid};
 use kafka_protocol::messages::ProduceResponse;
 use kafka_protocol::messages::produce_request::TopicProduceData;
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;

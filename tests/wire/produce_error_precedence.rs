@@ -2,7 +2,7 @@
 //! Apache Kafka 4.4.0 performs its checks.
 
 use bytes::{Bytes, BytesMut};
-use highwater::types::Timestamp;
+use highwater_types::Timestamp;
 use kafka_protocol::messages::{EndTxnResponse, ProduceRequest, ProduceResponse, TransactionalId};
 
 use crate::calls::{PRODUCE, Session, produce_request};

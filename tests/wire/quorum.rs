@@ -2,8 +2,8 @@
 //! (`tests/golden/quorum/capture.py`).
 
 use bytes::Bytes;
-use highwater::app::{StartArgs, start};
-use highwater::env::Env;
+use highwater_app::{StartArgs, start};
+use highwater_env::Env;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
@@ -65,7 +65,7 @@ async fn responses_match_kafka() {
 fn voter_directory(body: &Bytes) -> String {
     let response: DescribeQuorumResponse = decoded(2, body);
     let id = response.topics[0].partitions[0].current_voters[0].replica_directory_id;
-    highwater::kafka::codec::id_from_wire(id).to_string()
+    highwater_kafka::codec::id_from_wire(id).to_string()
 }
 
 /// Formats a response without offsets, times, ids, ports and the wording of logger errors.

@@ -4,8 +4,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use highwater::env::{Random, SeededRandom};
-use highwater::kafka::api_table::{APIS, Api};
+use highwater_env::{Random, SeededRandom};
+use highwater_kafka::api_table::{APIS, Api};
 use kafka_protocol::messages::{ApiVersionsResponse, DescribeLogDirsResponse};
 
 use crate::broker::TestBroker;

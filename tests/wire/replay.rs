@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use highwater::kafka::api_table::{APIS, Api};
+use highwater_kafka::api_table::{APIS, Api};
 use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::protocol::Decodable;
 

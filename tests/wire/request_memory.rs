@@ -2,9 +2,8 @@
 //! contains.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use highwater::kafka::api_table::{APIS, Api};
-use highwater::kafka::guard::{Field, Kind};
-use highwater_kafka::guard::TAGGED_FIELDS;
+use highwater_kafka::api_table::{APIS, Api};
+use highwater_kafka::guard::{Field, Kind};
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -100,7 +99,7 @@ impl Generator {
     fn value(&mut self, kind: &Kind, element: Option<usize>) {
         let number = element.filter(|_| self.amplification != Amplification::Repeats);
         match kind {
-            Kind::Fixed(TAGGED_FIELDS) => self.out.put_u8(0),
+            Kind::Tags => self.out.put_u8(0),
             // Use 1 for 16-bit fields, so that Produce has acks=1 and gets a response.
             Kind::Fixed(2) => self.out.put_i16(1),
             Kind::Fixed(4) => self.out.put_i32(number.unwrap_or(0) as i32),

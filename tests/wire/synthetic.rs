@@ -2,9 +2,9 @@
 //! every version.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use highwater::kafka::api_table::{APIS, Api, Body};
-use highwater::kafka::guard::{self, Field, Kind};
-use highwater_kafka::guard::TAGGED_FIELDS;
+use highwater_kafka::api_table::{APIS, Api, Body};
+use highwater_kafka::guard;
+use highwater_kafka::guard::{Field, Kind};
 
 /// One tagged field, 99, of two bytes.
 const UNKNOWN_TAG: &[u8] = &[1, 99, 2, 7, 7];
@@ -79,7 +79,7 @@ impl Builder {
 
     fn value(&mut self, kind: &Kind) {
         match kind {
-            Kind::Fixed(TAGGED_FIELDS) => self.out.put_slice(UNKNOWN_TAG),
+            Kind::Tags => self.out.put_slice(UNKNOWN_TAG),
             Kind::Fixed(len) => self.out.put_bytes(0, *len),
             Kind::Text if self.flexible => self.out.put_slice(&[3, b'a', b'b']),
             Kind::Text => self.out.put_slice(&[0, 2, b'a', b'b']),

@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use highwater::config::Codec;
-use highwater::env::ManualClock;
-use highwater::log::compress::Compression;
+use highwater_config::Codec;
+use highwater_env::ManualClock;
+use highwater_records::compress::Compression;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,

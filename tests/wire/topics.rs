@@ -5,9 +5,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use highwater::config::Listener;
-use highwater::kafka::codec;
-use highwater::types::Uuid;
+use highwater_config::Listener;
+use highwater_kafka::codec;
+use highwater_types::Uuid;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;

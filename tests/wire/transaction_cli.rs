@@ -1,8 +1,8 @@
 //! The `highwater txn` command and the transaction metrics.
 
-use highwater::cli::CommandError;
-use highwater::env::{Clock, SystemClock};
-use highwater::types::Timestamp;
+use highwater_cli::CommandError;
+use highwater_env::{Clock, SystemClock};
+use highwater_types::Timestamp;
 use kafka_protocol::messages::{AddPartitionsToTxnResponse, EndTxnResponse, ProduceResponse};
 
 use crate::broker::{TestBroker, parse_settings};

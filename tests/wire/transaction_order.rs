@@ -1,7 +1,7 @@
 //! Whole transactions pipelined on one connection: each request takes effect before the next one.
 
 use bytes::Bytes;
-use highwater::types::Timestamp;
+use highwater_types::Timestamp;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Decodable, Encodable};

@@ -1,8 +1,8 @@
 //! Builds the individual requests of a transactional producer.
 
 use bytes::Bytes;
-use highwater::log::builder::{BatchBuilder, BatchTemplate};
-use highwater::types::{ProducerEpoch, ProducerId, Timestamp};
+use highwater_records::builder::{BatchBuilder, BatchTemplate};
+use highwater_types::{ProducerEpoch, ProducerId, Timestamp};
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
@@ -14,9 +14,9 @@ use kafka_protocol::messages::{
 };
 
 use crate::calls::{INIT_PRODUCER_ID, Session, produce_request};
-use crate::lifted::WRITE_TXN_MARKERS;
 use crate::member::text;
 use crate::pipelining::topic_name;
+use crate::txn_markers::WRITE_TXN_MARKERS;
 
 const FIND_COORDINATOR: i16 = 10;
 pub(crate) const ADD_PARTITIONS_TO_TXN: i16 = 24;

@@ -16,7 +16,6 @@ use crate::broker::TestBroker;
 use crate::id_mapping::IdMapping;
 use crate::peer::{Peer, api};
 use crate::recording::{self, Step, assert_no_step_differs, decoded};
-use crate::txn_offsets;
 
 const STEPS: &[u8] = include_bytes!("../golden/transactions/steps.jsonl.gz");
 
@@ -212,14 +211,8 @@ fn written(mut response: WriteTxnMarkersResponse) -> WriteTxnMarkersResponse {
 }
 
 fn committed(version: i16, body: &Bytes) -> String {
-    if version >= 6 {
-        let mut topics = txn_offsets::codes(body).expect("decodes");
-        topics.iter_mut().for_each(|(_, partitions)| partitions.sort_unstable());
-        topics.sort_unstable();
-        return format!("{topics:?}");
-    }
     let mut response: TxnOffsetCommitResponse = decoded(version, body);
-    response.topics.sort_by_key(|topic| topic.name.clone());
+    response.topics.sort_by_key(|topic| (topic.name.clone(), topic.topic_id));
     for topic in &mut response.topics {
         topic.partitions.sort_by_key(|partition| partition.partition_index);
     }

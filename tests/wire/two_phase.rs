@@ -1,7 +1,7 @@
 //! Two-phase commit (KIP-939). What Apache Kafka 4.4 implements was checked against it;
 //! `KeepPreparedTxn`, which it rejects, follows the KIP.
 
-use highwater::env::Clock;
+use highwater_env::Clock;
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::*;
 

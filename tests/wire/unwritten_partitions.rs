@@ -1,8 +1,8 @@
 //! Partitions that were never written to read as empty logs, and reading them creates no directory.
 
-use highwater::config::BrokerSettings;
-use highwater::metadata::NewTopic;
-use highwater::types::{BrokerId, TopicName};
+use highwater_config::BrokerSettings;
+use highwater_metadata::NewTopic;
+use highwater_types::{BrokerId, TopicName};
 use kafka_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
@@ -208,7 +208,7 @@ async fn a_partition_without_a_leader_is_not_served_as_empty() {
     let mut session = Session::start().await;
     let name = TopicName::new("t").unwrap();
     let topic = NewTopic { name, partitions: vec![vec![BrokerId::new(77)]], configs: [].into() };
-    session.broker.running.broker().metadata.create_topics(vec![topic]).remove(0).unwrap();
+    session.broker.running.broker().metadata.add_topics(vec![topic]).remove(0).unwrap();
     let read = fetched(session.call(FETCH, 12, &fetch("t", FetchPartition::default())).await);
     let partitions = vec![DeleteRecordsPartition::default()];
     let topic =

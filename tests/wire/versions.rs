@@ -34,7 +34,7 @@ async fn every_version_of_every_api_gets_a_well_formed_response() {
 #[tokio::test(flavor = "multi_thread")]
 async fn unsupported_versions_close_the_connection() {
     let broker = TestBroker::start().await;
-    for supported in highwater::kafka::api_table::APIS {
+    for supported in highwater_kafka::api_table::APIS {
         for version in [supported.versions.start() - 1, supported.versions.end() + 1, i16::MAX, -2]
         {
             if supported.key == API_VERSIONS || supported.versions.contains(&version) {
@@ -100,7 +100,7 @@ async fn advertised_versions_match_the_supported_ones_with_produce_from_0() {
             "librdkafka before 2.11.1 needs Produce v0: {listed:?}"
         );
         // The telemetry APIs are advertised only while a subscription exists.
-        let apis = highwater::kafka::api_table::APIS.iter();
+        let apis = highwater_kafka::api_table::APIS.iter();
         let supported = apis.filter(|api| !matches!(api.key, 71 | 72)).map(|api| {
             let first = if api.key == 0 { 0 } else { *api.versions.start() };
             (api.key, first, *api.versions.end())

@@ -31,23 +31,19 @@ GUARDED_RESPONSES = [
 
 
 def table() -> list[str]:
-    facade = (ROOT / "src/facade/kafka.rs").read_text()
-    released = facade.partition("highwater_kafka::guard::{")[2].partition("}")[0]
-    released_names = released.replace(",", " ").split()
     lines = [
         "//! The layout of each request body, field by field in wire order.",
         "",
         "pub(super) mod responses;",
         "",
-        "use super::schema::Kind::{Blob, Fixed, List, Optional, Structs, Text};",
-        "use super::schema::{Field, TAGGED_FIELDS, always, between, since, until};",
+        "use super::schema::Kind::{Blob, Fixed, List, Optional, Structs, Tags, Text};",
+        "use super::schema::{Field, always, between, since, until};",
     ]
     for api in supported_apis():
         name = constant_name(api.name)
-        visibility = "pub" if name in released_names else "pub(crate)"
         fields = struct(api.request.root, api.oldest_accepted)
         lines += ["", f"/// The body of a request to {api.name}."]
-        lines += block(f"{visibility} static {name}: &[Field] = &[", fields, "];")
+        lines += block(f"pub static {name}: &[Field] = &[", fields, "];")
     return lines
 
 
@@ -91,7 +87,7 @@ def entries(field: Field, oldest: int) -> list[str]:
     if field.fields and not field.is_array and first not in field.nullable:
         # `Kind` has no variant for a struct that cannot be null. It is listed as its fields and its
         # tags, which is right as long as the struct is in every version and all are flexible.
-        tags = f"always(Fixed(TAGGED_FIELDS)),\tof {snake_case(field.name)}"
+        tags = f"always(Tags),\tof {snake_case(field.name)}"
         return [*struct(field, oldest), tags]
     if has_last(field.versions):
         last = field.versions.last

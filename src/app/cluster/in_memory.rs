@@ -11,7 +11,6 @@ const STORE_MEMORY_BYTES: usize = 32 << 20;
 
 /// Its clones share the keys and the objects.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct InMemoryServices {
     pub(super) etcd: MemoryEtcd,
     pub(super) store: MemoryStore,
@@ -19,7 +18,6 @@ pub struct InMemoryServices {
 
 /// The connection of one run of a broker to its [`InMemoryServices`].
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct InMemoryLink {
     pub(super) services: InMemoryServices,
     pub(super) cut: Shutdown,

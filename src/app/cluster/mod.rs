@@ -31,7 +31,7 @@ pub use self::in_memory::{InMemoryLink, InMemoryServices};
 pub(crate) use self::services::JoinError;
 pub use self::services::{Network, Services};
 use super::cache_directory::CacheDirectory;
-use super::{Running, ServiceRefusal, StartArgs, StartError};
+use super::{Running, StartArgs, StartError};
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 /// The multiple of `highwater.wal.replay.bytes` that the logs take while uploads lag.
@@ -43,7 +43,6 @@ const PEER_SETTING: &str = "highwater.cluster.listen";
 
 /// Whether the settings have worked in this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Join {
     First,
     /// After leaving the cluster, a broker waits out a refusal by etcd or the store like an outage.
@@ -52,7 +51,6 @@ pub enum Join {
 
 /// What a process keeps outside its calls of [`join`].
 #[derive(Clone, Debug, Default)]
-#[doc(hidden)]
 pub struct JoinState {
     /// Holds the node id until the call returns.
     attempt: Arc<Mutex<Option<Arc<Incarnation>>>>,
@@ -79,7 +77,6 @@ impl JoinState {
 /// # Errors
 ///
 /// Fails if a port, the directory or the metadata cannot be used.
-#[doc(hidden)]
 pub async fn join(
     args: StartArgs,
     network: Network,
@@ -150,7 +147,7 @@ impl From<JoinError> for Failure {
             JoinError::Unavailable(text) => Self::Transient(text),
             JoinError::Overtaken => Self::Overtaken,
             JoinError::Refused { subject, reason } => {
-                Self::Refused(ServiceRefusal::Cluster { subject, reason }.into())
+                Self::Refused(StartError::Cluster { subject, reason })
             }
         }
     }

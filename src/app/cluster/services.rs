@@ -40,7 +40,6 @@ pub enum JoinError {
 
 /// How a broker reaches etcd, the store and the other brokers. Only tests change it.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct Network {
     /// For leases, and for the timeouts and retries of requests.
     pub clock: Arc<dyn Clock>,
@@ -67,7 +66,6 @@ impl Default for Network {
 
 /// The connections of one incarnation.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct Services {
     pub etcd: Arc<Etcd>,
     pub store: Arc<Store>,
@@ -159,7 +157,6 @@ impl Services {
         Err(self.refusal(format!("{reason}. Nothing was changed")))
     }
 
-    #[doc(hidden)]
     pub fn read_view(&self) -> Result<View, JoinError> {
         self.etcd.read_view().map_err(|error| self.etcd_error(error))
     }
@@ -174,7 +171,6 @@ impl Services {
         replaced.map_err(|error| self.etcd_error(error))?.ok_or(JoinError::Overtaken)
     }
 
-    #[doc(hidden)]
     pub fn marker(&self) -> Result<Option<Marker>, JoinError> {
         Marker::read(&self.store).map_err(|error| self.store_error(error))
     }
@@ -237,7 +233,6 @@ impl Services {
         })
     }
 
-    #[doc(hidden)]
     pub fn refusal(&self, reason: String) -> JoinError {
         JoinError::Refused { subject: self.store.url().to_string(), reason }
     }
@@ -255,7 +250,6 @@ impl Services {
         }
     }
 
-    #[doc(hidden)]
     pub fn etcd_error(&self, error: EtcdError) -> JoinError {
         let subject = format!("etcd at {}", self.etcd.location());
         match error {

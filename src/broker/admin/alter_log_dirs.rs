@@ -51,7 +51,7 @@ impl Admin<'_> {
 
     /// Starts moving a partition to the log directory with this absolute path, cancelling any other
     /// move of it. Does nothing if it is already there. Returns once the move has started. Blocks.
-    pub(crate) fn move_partition(
+    pub fn move_partition(
         &self,
         name: &TopicPartition,
         directory: &str,

@@ -72,7 +72,7 @@ impl<'a> Admin<'a> {
 
     /// Returns the leadership of a partition. A single node leads it only if its log directory is
     /// online.
-    pub(crate) fn leadership(&self, partition: &PartitionState) -> PartitionLeadership {
+    pub fn leadership(&self, partition: &PartitionState) -> PartitionLeadership {
         if self.partitions.deployment.leaders_can_move() {
             return leadership_in_cluster(&self.metadata.image(), partition);
         }
@@ -86,7 +86,7 @@ impl<'a> Admin<'a> {
     }
 
     /// Returns the number of registered brokers; 1 on a single node.
-    pub(crate) fn broker_count(&self) -> usize {
+    pub fn broker_count(&self) -> usize {
         let image = self.metadata.image();
         self.partitions.deployment.members(&image).map_or(1, |image| image.brokers.len())
     }

@@ -41,7 +41,7 @@ pub struct PartitionUsage {
 
 impl Admin<'_> {
     /// Returns the disk usage of every log directory. Blocks.
-    pub(crate) fn directory_usage(&self) -> Vec<DirectoryUsage> {
+    pub fn directory_usage(&self) -> Vec<DirectoryUsage> {
         self.partitions.directories().iter().map(|directory| self.usage_of(directory)).collect()
     }
 

@@ -30,7 +30,7 @@ use super::registry::PartitionRegistry;
 /// Runs admin operations. It borrows from the broker, because its only state is the public
 /// [`Broker::changes`] lock and all of its operations are synchronous.
 #[derive(Debug)]
-pub(super) struct Admin<'a> {
+pub struct Admin<'a> {
     env: &'a Env,
     settings: &'a Arc<BrokerSettings>,
     metadata: &'a MetadataStore,
@@ -58,7 +58,7 @@ impl<'a> Admin<'a> {
 }
 
 impl Broker {
-    pub(crate) fn admin(&self) -> Admin<'_> {
+    pub fn admin(&self) -> Admin<'_> {
         let Self { env, settings, metadata, partitions, background, moves, changes, tls, .. } =
             self;
         let mirror = self.mirror.get().map(|link| link.rules.as_ref());

@@ -60,7 +60,7 @@ impl Background {
 
     /// Runs the scheduled jobs that are due. Once shutdown has been requested, the remaining jobs
     /// are left to the shutdown and the next startup. Blocks.
-    pub(crate) fn run_due_jobs(&self) {
+    pub fn run_due_jobs(&self) {
         let _running = self.running_jobs.lock();
         for job in self.until_shutdown(self.scheduler.take_due()) {
             self.run_job(job);

@@ -42,7 +42,7 @@ use super::sync::SyncThreads;
 
 /// Owns the housekeeping task, the cleaner and the moves between log directories.
 #[derive(Debug)]
-pub(super) struct Background {
+pub struct Background {
     env: Env,
     settings: Arc<BrokerSettings>,
     dynamic_config: Arc<DynamicConfig>,
@@ -193,7 +193,7 @@ impl Background {
 
     /// Applies the current metadata image to the dynamic config, the partitions and the background
     /// work. Blocks.
-    pub(super) fn apply_image(&self) {
+    pub fn apply_image(&self) {
         let expiry_interval_ms = self.expiry_interval_ms();
         self.dynamic_config.apply(&self.metadata.image());
         if self.expiry_interval_ms() < expiry_interval_ms {

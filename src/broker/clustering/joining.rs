@@ -62,7 +62,6 @@ impl Broker {
     }
 
     /// True if this broker serves the partitions that it should by its image, and no others.
-    #[doc(hidden)]
     pub fn is_settled(&self) -> bool {
         self.outgoing.get().is_none_or(|outgoing| outgoing.is_empty())
             && Worker::has_nothing_to_do(
@@ -73,7 +72,6 @@ impl Broker {
     }
 
     /// Ends every wait for etcd and the store, and tells neither. Does nothing on a single node.
-    #[doc(hidden)]
     pub fn abandon_cluster(&self) {
         if let Some(StopOnDrop(wal)) = self.wal.get() {
             wal.abandon();

@@ -21,7 +21,6 @@ impl Broker {
     /// In a cluster, lets the other brokers take the partitions, and then replaces the write-ahead
     /// log with a summary. Those who adopt the rest then have less to replay, and need no object
     /// that has been damaged while this broker had the only good copy of its records.
-    #[doc(hidden)]
     pub async fn prepare_handover(&self) {
         let Some(StopOnDrop(wal)) = self.wal.get() else { return };
         let image = self.metadata.image();

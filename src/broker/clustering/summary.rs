@@ -17,7 +17,6 @@ pub(super) type Write<'a> = &'a mut dyn FnMut(&Section<'_>) -> io::Result<()>;
 impl Broker {
     /// Makes the compactions so far survive a crash. In a cluster, only a summary lists their
     /// segments. Blocks.
-    #[doc(hidden)]
     pub fn persist_compactions(&self, limit: Duration) -> io::Result<()> {
         match self.wal.get().is_none_or(|StopOnDrop(wal)| wal.queue.summarize_now(limit)) {
             true => Ok(()),

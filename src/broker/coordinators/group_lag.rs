@@ -58,7 +58,7 @@ pub struct PartitionLag {
 
 impl Coordinators {
     /// Computes the lag of every group.
-    pub(crate) fn group_lags(self: &Arc<Self>) -> BoxFuture<GroupLags> {
+    pub fn group_lags(self: &Arc<Self>) -> BoxFuture<GroupLags> {
         let results = self.group_call_each(|| GroupCommand::Overview);
         let coordinators = Arc::clone(self);
         Box::pin(async move {

@@ -87,12 +87,12 @@ pub(super) fn start(
 
 impl Coordinators {
     /// Creates `__consumer_offsets` if it does not exist.
-    pub(crate) fn ensure_group_topic(self: &Arc<Self>) -> Step<Result<(), CoordinatorError>> {
+    pub fn ensure_group_topic(self: &Arc<Self>) -> Step<Result<(), CoordinatorError>> {
         self.ensure_topic_of::<GroupShard>()
     }
 
     /// Sends a command to the shard of `group`; see [`Self::call_with`].
-    pub(crate) fn group_call(
+    pub fn group_call(
         self: &Arc<Self>,
         reach: Reach,
         group: &str,
@@ -150,7 +150,7 @@ impl Coordinators {
     }
 
     /// Sends a command to every group shard that has a log. Returns the responses in shard order.
-    pub(crate) fn group_call_each(
+    pub fn group_call_each(
         &self,
         command: impl Fn() -> GroupCommand,
     ) -> BoxFuture<Vec<Result<GroupReply, CoordinatorError>>> {
@@ -229,7 +229,7 @@ impl Coordinators {
 
     /// Returns the partition of `__consumer_offsets` that stores a group, or `None` if the topic
     /// does not exist yet.
-    pub(crate) fn group_shard(&self, group: &str) -> Option<PartitionIndex> {
+    pub fn group_shard(&self, group: &str) -> Option<PartitionIndex> {
         self.shard_of::<GroupShard>(group)
     }
 }

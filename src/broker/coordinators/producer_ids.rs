@@ -110,7 +110,7 @@ impl Coordinators {
 
     /// Ensures that a producer id is available for the transaction coordinator, which cannot wait
     /// for an allocation.
-    pub(crate) fn ensure_producer_ids(self: &Arc<Self>) -> Step<Result<(), MetadataError>> {
+    pub fn ensure_producer_ids(self: &Arc<Self>) -> Step<Result<(), MetadataError>> {
         if self.has_producer_id() {
             return Step::Now(Ok(()));
         }
@@ -119,7 +119,7 @@ impl Coordinators {
     }
 
     /// Returns a producer id that has never been issued.
-    pub(crate) fn next_producer_id(self: &Arc<Self>) -> Step<Result<ProducerId, MetadataError>> {
+    pub fn next_producer_id(self: &Arc<Self>) -> Step<Result<ProducerId, MetadataError>> {
         if let Some(id) = self.producer_ids.take() {
             return Step::Now(Ok(id));
         }

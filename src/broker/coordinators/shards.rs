@@ -135,7 +135,7 @@ impl Coordinators {
 
     /// Folds `visit` over the served shards that have a log, one at a time, on the blocking pool.
     /// Returns the result and, for each shard, whether it was visited.
-    pub(crate) async fn fold_shards<M: Coordinated, A: Default + Send + 'static>(
+    pub async fn fold_shards<M: Coordinated, A: Default + Send + 'static>(
         &self,
         initial: A,
         visit: impl Fn(&mut A, &ShardView<'_, M>) + Send + Sync + 'static,

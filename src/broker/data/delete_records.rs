@@ -66,7 +66,7 @@ pub type DeletedRecords = Vec<Result<Offset, DeleteRecordsError>>;
 
 impl DataPlane {
     /// Advances the log start offsets of partitions.
-    pub(crate) fn delete_records(
+    pub fn delete_records(
         self: &Arc<Self>,
         requested: Vec<DeleteRecords>,
         timeout: Duration,

@@ -41,21 +41,19 @@ pub enum OffsetQuery {
     MaxTimestamp,
     /// The first record at or after a timestamp.
     At(Timestamp),
+    /// The first offset on the local disk (-4).
+    EarliestLocal,
     /// The last offset in the object store (-5).
     Tiered,
+    /// The first offset of a tiered topic that is not in the object store (-6).
+    EarliestPendingUpload,
     /// The end offset of the largest known epoch at or below this one (OffsetForLeaderEpoch).
     EndOfEpoch(LeaderEpoch),
 }
 
-// The released enum cannot gain variants, so these keep the special timestamps of the protocol.
 impl OffsetQuery {
-    /// The first offset on the local disk.
-    pub const EARLIEST_LOCAL: Self = Self::At(Timestamp::new(-4));
-    /// The first offset of a tiered topic that is not in the object store.
-    pub const EARLIEST_PENDING_UPLOAD: Self = Self::At(Timestamp::new(-6));
-
     fn concerns_tiers(self) -> bool {
-        matches!(self, Self::EARLIEST_LOCAL | Self::Tiered | Self::EARLIEST_PENDING_UPLOAD)
+        matches!(self, Self::EarliestLocal | Self::Tiered | Self::EarliestPendingUpload)
     }
 }
 
@@ -83,7 +81,7 @@ pub type ListedOffsets = Vec<Result<ListedOffset, FetchError>>;
 
 impl DataPlane {
     /// Looks up offsets by position, timestamp or leader epoch.
-    pub(crate) fn list_offsets(
+    pub fn list_offsets(
         self: &Arc<Self>,
         lookups: Vec<ListOffsetsPartition>,
         isolation: Isolation,
@@ -144,8 +142,7 @@ impl DataPlane {
 
 /// Returns true if the lookup needs neither to open a log nor to search files.
 fn can_resolve_inline(lookup: &ListOffsetsPartition) -> bool {
-    let searches = matches!(lookup.query, OffsetQuery::MaxTimestamp | OffsetQuery::At(_))
-        && !lookup.query.concerns_tiers();
+    let searches = matches!(lookup.query, OffsetQuery::MaxTimestamp | OffsetQuery::At(_));
     match &lookup.partition {
         Lookup::Open(_) => !searches,
         Lookup::Closed(closed) => {
@@ -244,12 +241,12 @@ fn resolve_open(
     Ok(Some(match lookup.query {
         OffsetQuery::Earliest => with_epoch(view.log_start),
         OffsetQuery::Latest => untimed(offsets.upper_bound(isolation), partition.leader_epoch()),
-        OffsetQuery::EARLIEST_LOCAL => with_epoch(view.local_start()),
+        OffsetQuery::EarliestLocal => with_epoch(view.local_start()),
         OffsetQuery::Tiered if tiered_end > Offset::ZERO => with_epoch(tiered_end.plus(-1)),
-        OffsetQuery::EARLIEST_PENDING_UPLOAD if is_tiered => {
+        OffsetQuery::EarliestPendingUpload if is_tiered => {
             with_epoch(tiered_end.max(view.log_start))
         }
-        OffsetQuery::Tiered | OffsetQuery::EARLIEST_PENDING_UPLOAD => ListedOffset::NONE,
+        OffsetQuery::Tiered | OffsetQuery::EarliestPendingUpload => ListedOffset::NONE,
         OffsetQuery::MaxTimestamp => return search_by_time(partition, TimeQuery::Max, isolation),
         OffsetQuery::At(time) => return search_by_time(partition, TimeQuery::At(time), isolation),
         OffsetQuery::EndOfEpoch(_) if partition.is_refilling(view) => {
@@ -272,13 +269,16 @@ fn resolve_without_log(
         |leader_epoch| ListedOffset { offset: Offset::ZERO, leader_epoch, ..ListedOffset::NONE };
     let end_of = |epoch| end_of_epoch_without_log(epoch, leader_epoch);
     Ok(match lookup.query {
-        OffsetQuery::Earliest | OffsetQuery::EARLIEST_LOCAL | OffsetQuery::Latest => {
+        OffsetQuery::Earliest | OffsetQuery::EarliestLocal | OffsetQuery::Latest => {
             zero_in(leader_epoch)
         }
         OffsetQuery::EndOfEpoch(epoch) => {
             end_of(epoch).map_or(ListedOffset::NONE, |known| zero_in(known.epoch))
         }
-        OffsetQuery::MaxTimestamp | OffsetQuery::At(_) | OffsetQuery::Tiered => ListedOffset::NONE,
+        OffsetQuery::MaxTimestamp
+        | OffsetQuery::At(_)
+        | OffsetQuery::Tiered
+        | OffsetQuery::EarliestPendingUpload => ListedOffset::NONE,
     })
 }
 

@@ -34,7 +34,7 @@ use super::scheduler::Scheduler;
 
 /// Serves the requests that write, read and delete records.
 #[derive(Debug)]
-pub(super) struct DataPlane {
+pub struct DataPlane {
     env: Env,
     settings: Arc<BrokerSettings>,
     dynamic_config: Arc<DynamicConfig>,

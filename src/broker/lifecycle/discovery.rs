@@ -149,7 +149,6 @@ fn start_directory(
     let listener = Arc::new(DirectoryEventHandler {
         scheduler: Arc::clone(scheduler),
         checkpoint_interval_ms: args.settings.log_flush_offset_checkpoint_interval_ms,
-        sync_queues: Arc::clone(&queues),
     });
     let directory = LogDir::start(&args.env, directory, journal, listener, Arc::clone(failures))?;
     Ok((directory, queues))

@@ -43,7 +43,6 @@ impl Broker {
 
     /// False while a shutdown would not be clean, because the transactions that logs had open at
     /// startup are not reconciled with their coordinator yet.
-    #[doc(hidden)]
     pub fn has_reconciled_transactions(&self) -> bool {
         self.coordinators.has_reconciled_transactions()
     }

@@ -1,6 +1,5 @@
 //! The events that a log directory reports, so that it does not depend on the scheduler.
 
-use std::any::Any;
 use std::fmt::Debug;
 use std::sync::Arc;
 
@@ -19,7 +18,7 @@ pub(crate) enum DirectoryEvent {
 }
 
 /// Receives the events of a log directory.
-pub(crate) trait DirectoryListener: Any + Debug + Send + Sync {
+pub(crate) trait DirectoryListener: Debug + Send + Sync {
     /// May be called on an async thread with a partition's lock held, so it must not block.
     fn on_event(&self, directory: &Arc<LogDir>, event: DirectoryEvent);
 }

@@ -73,7 +73,6 @@ impl StoredLogStarts {
 }
 
 /// An entry of `log-start-offset-checkpoint` that startup has corrected.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct LogStartCorrection {
     pub partition: TopicPartition,
@@ -112,7 +111,6 @@ impl LogStartCorrection {
 }
 
 impl LogDir {
-    #[doc(hidden)]
     pub fn log_start_corrections(&self) -> &[LogStartCorrection] {
         &self.log_start_corrections
     }

@@ -230,10 +230,6 @@ impl LogDir {
         }
     }
 
-    pub(crate) fn listener(&self) -> &dyn DirectoryListener {
-        self.listener.as_ref()
-    }
-
     pub(crate) fn stale_entries(&self) -> &StaleEntries {
         &self.stale
     }

@@ -72,7 +72,7 @@ pub(super) use self::holds::{Hold, HoldReason, ScheduleProgress};
 use self::journal::JournalState;
 pub(super) use self::journal::{JournaledAppends, WRITE_BACK_BYTES};
 pub use self::offsets::OffsetSnapshot;
-pub(super) use self::purgatory::{Competitors, FetchPurgatory, VisibilityChange};
+pub(super) use self::purgatory::{Competitors, FetchPurgatory};
 use self::state::{AtomicState, State};
 pub(super) use self::sync::{SyncLane, TakenSync};
 pub(super) use self::sync_waiter::SyncWaiter;

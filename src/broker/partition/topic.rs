@@ -100,9 +100,6 @@ pub struct SlotState {
     pub removed: bool,
     /// A failure to open the log has been logged.
     pub failure_logged: bool,
-    /// The earlier released name of `failure_logged`. A field cannot forward, so both are kept.
-    #[doc(hidden)]
-    pub told_of_failure: bool,
     /// The log is being created in `directory`, and the last attempt failed.
     pub(crate) is_being_created: bool,
     /// The damaged file and the reason. The log is not scanned again until a restart.
@@ -114,9 +111,8 @@ pub struct SlotState {
 impl SlotState {
     /// Records whether a failure to open the log has been logged, and returns the previous value.
     pub(crate) fn replace_failure_logged(&mut self, is_logged: bool) -> bool {
-        let was_logged = self.failure_logged || self.told_of_failure;
+        let was_logged = self.failure_logged;
         self.failure_logged = is_logged;
-        self.told_of_failure = is_logged;
         was_logged
     }
 }

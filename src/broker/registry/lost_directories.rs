@@ -32,7 +32,6 @@ pub(crate) fn is_lost(settings: &BrokerSettings, usable: &[Arc<LogDir>], id: Dir
 
 impl PartitionRegistry {
     /// True if the metadata still assigns the partition to a lost directory.
-    #[doc(hidden)]
     pub fn is_of_lost_directory(&self, name: &TopicPartition) -> bool {
         let image = self.metadata.image();
         let topic = image.topic(name.topic.as_str());

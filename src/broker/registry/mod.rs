@@ -283,7 +283,7 @@ impl PartitionRegistry {
     }
 
     /// Looks up a partition by topic name in the current metadata image.
-    pub(super) fn find_by_name(self: &Arc<Self>, topic: &str, index: PartitionIndex) -> Lookup {
+    pub fn find_by_name(self: &Arc<Self>, topic: &str, index: PartitionIndex) -> Lookup {
         self.metadata.image().topic(topic).map_or(Lookup::Unknown, |topic| self.find(topic, index))
     }
 

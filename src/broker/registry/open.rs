@@ -75,7 +75,6 @@ impl OpenPartitionError {
 impl ClosedPartition {
     /// Opens the log, recovering it after an unclean shutdown. Concurrent callers wait for the
     /// first. Blocks.
-    #[doc(hidden)]
     pub fn ensure_open(&self) -> Result<Arc<Partition>, OpenPartitionError> {
         let _in_use = self.registry.enter().ok_or(OpenPartitionError::Stopped)?;
         if let Some(rejection) = self.rejection {

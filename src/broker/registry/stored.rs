@@ -47,7 +47,6 @@ impl PartitionRegistry {
     }
 
     /// Returns the offsets of the oldest segments of `log`, if they are lost. Blocks.
-    #[doc(hidden)]
     pub fn lost_start(&self, log: &StoredLog) -> Option<Range<Offset>> {
         let mut directories = self.placement.directories().iter();
         let directory =

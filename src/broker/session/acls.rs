@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use highwater_metadata::records::cidr_acls_supported;
-use highwater_metadata::{ChangeError, MetadataError, SizeLimitExceeded};
+use highwater_metadata::{ChangeError, SizeLimitExceeded};
 use highwater_security::acl::{
     Acl, AclFilter, AclIndex, Authorizer, InvalidAcl, Operation, Resource, StoredAcl,
 };
@@ -92,7 +92,7 @@ impl AclEditor {
             valid.filter(|acl| !existing.contains(acl) && seen.insert(*acl)).collect();
         let written = broker.metadata.create_acls(&new).map_err(|error| match error {
             ChangeError::OverLimit(limit) => AclError::OverLimit(limit),
-            error => storage(error.into()),
+            error => storage(error),
         });
         if written.is_ok() {
             new.iter().for_each(|acl| self.session.audit("created an ACL", acl));
@@ -146,6 +146,6 @@ impl AclEditor {
     }
 }
 
-fn storage(error: MetadataError) -> AclError {
+fn storage(error: impl std::fmt::Display) -> AclError {
     AclError::Storage(error.to_string().into())
 }

@@ -106,7 +106,6 @@ fn report<T: Send + 'static>(
 
 impl SessionFactory {
     /// Takes a sample at the end of each interval. Never completes.
-    #[doc(hidden)]
     pub async fn record_history(&self) {
         loop {
             self.clock().sleep(until_next_sample(self.clock().wall())).await;
@@ -117,7 +116,6 @@ impl SessionFactory {
 
 impl Session {
     /// Lists the caller's connection until the result is dropped; `None` without a gateway.
-    #[doc(hidden)]
     pub fn track_connection(&self, protocol: Protocol) -> Option<TrackedConnection> {
         let connections = &self.broker().activity.as_ref()?.connections;
         let tracked = connections.track(self.caller().address, protocol, self.clock().wall());
@@ -126,7 +124,6 @@ impl Session {
     }
 
     /// The connection that this session, or one that it has replaced, is tracking.
-    #[doc(hidden)]
     pub fn connection(&self) -> Option<&Arc<ClientConnection>> {
         self.inner.connection.get()
     }
@@ -137,7 +134,6 @@ impl Session {
     }
 
     /// Needs the same right as the metrics that clients push.
-    #[doc(hidden)]
     pub async fn connections(&self) -> Result<Reported<Vec<ConnectionStats>>, Denied> {
         self.authorize(Operation::DescribeConfigs, Resource::CLUSTER)?;
         let add = |all: &mut Vec<_>, list: ConnectionList| all.extend(list.connections);
@@ -145,7 +141,6 @@ impl Session {
     }
 
     /// The samples of the intervals that end in `period`: those of `broker`, or the sums over all.
-    #[doc(hidden)]
     pub async fn history(
         &self,
         broker: Option<BrokerId>,
@@ -169,7 +164,6 @@ impl Session {
 
     /// Leaves out the topics that the caller may not describe, and the clients if it may not list
     /// the connections.
-    #[doc(hidden)]
     pub async fn busiest(
         &self,
         broker: Option<BrokerId>,

@@ -52,7 +52,6 @@ impl Session {
     }
 
     /// A front end calls this for a change that it implements itself.
-    #[doc(hidden)]
     pub fn audit_with(&self, action: &'static str, resource: impl Display, details: impl Display) {
         let caller = self.caller();
         let broker = (caller.listener == ListenerId::Internal).then(Principal::of_broker);
@@ -135,7 +134,9 @@ pub(super) fn group_change(command: &GroupCommand) -> Option<GroupChange> {
             });
             (SET_OFFSETS, topics.collect())
         }
-        GroupCommand::CommitInTransaction(call) if call.request.generation_id < 0 => {
+        GroupCommand::CommitInTransaction(call)
+            if call.request.generation_id_or_member_epoch < 0 =>
+        {
             let topics = call.request.topics.iter().map(|topic| {
                 let partitions = topic.partitions.iter();
                 let offsets = partitions.map(|p| (p.partition_index, Some(p.committed_offset)));

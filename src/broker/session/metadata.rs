@@ -34,7 +34,6 @@ impl Session {
     }
 
     /// Completes when one of the topics has more than the given number of partitions. Cancel safe.
-    #[doc(hidden)]
     pub async fn partitions_added(&self, topics: &[(TopicId, usize)]) {
         let broker = self.broker();
         let has_grown = |(): &()| {

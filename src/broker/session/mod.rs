@@ -43,7 +43,6 @@ use highwater_security::Principal;
 pub use highwater_metadata::leaders::SCHEMAS_TOPIC;
 
 pub use self::acls::{AclError, AclReader};
-#[doc(hidden)]
 pub use self::activity::Reported;
 pub use self::admin::topics::{GrowthError, TopicChanges, TopicGrowth};
 pub use self::cluster::{NoLeader, Node, PartitionView, Topology};
@@ -130,13 +129,11 @@ impl Session {
     }
 
     /// Notes that the caller has logged in with a credential that expires after `lifetime`.
-    #[doc(hidden)]
     pub fn with_credential_lifetime(self, lifetime: Option<Duration>) -> Self {
         let now = self.clock().monotonic();
         Self { credential_expires_at: lifetime.and_then(|time| now.checked_add(time)), ..self }
     }
 
-    #[doc(hidden)]
     pub fn credential_expires_at(&self) -> Option<Duration> {
         self.credential_expires_at
     }

@@ -60,7 +60,6 @@ pub enum SharePartitionError {
 
 impl SharePartitionError {
     /// True for the errors that a change of a leader or of a coordinator causes.
-    #[doc(hidden)]
     pub fn is_transient(self) -> bool {
         use SharePartitionError::{
             Fenced, LeaderUnavailable, NotLeader, NotLoaded, StateUnavailable,

@@ -233,7 +233,7 @@ async fn add_schema_registry(broker: &Arc<Broker>, report: &mut Report) {
 }
 
 async fn add_coordinator_state(broker: &Arc<Broker>, report: &mut Report) {
-    let lags = broker.group_lags().await;
+    let lags = broker.coordinators.group_lags().await;
     report.groups = lags
         .groups
         .iter()
@@ -259,7 +259,8 @@ async fn add_coordinator_state(broker: &Arc<Broker>, report: &mut Report) {
     let add_two_phase = |ids: &mut Vec<String>, shard: &ShardView<'_, TransactionShard>| {
         ids.extend(shard.hard.two_phase_ids().map(ToString::to_string));
     };
-    report.two_phase_transactions = broker.fold_shards(Vec::new(), add_two_phase).await.0;
+    report.two_phase_transactions =
+        broker.coordinators.fold_shards(Vec::new(), add_two_phase).await.0;
     report.two_phase_transactions.sort_unstable();
     let failed = [("groups", lags.shards_failed), ("transactions", open.shards_failed)];
     for (what, shards) in failed.into_iter().filter(|(_, shards)| *shards > 0) {
@@ -281,7 +282,8 @@ async fn add_share_groups(broker: &Arc<Broker>, report: &mut Report) {
         }));
         found.1 |= share.has_records();
     };
-    let ((groups, has_records), _) = broker.fold_shards(Default::default(), add_shard).await;
+    let ((groups, has_records), _) =
+        broker.coordinators.fold_shards(Default::default(), add_shard).await;
     report.groups.extend(groups);
     report.groups.sort_by(|a, b| a.name.cmp(&b.name));
     report.has_share_records = has_records;

@@ -8,7 +8,6 @@ use crate::table;
 /// The setting by which an operator accepts that every client may do everything.
 pub const ALLOW_UNENFORCED_ACLS: &str = "highwater.allow.unenforced.acls";
 
-#[doc(hidden)]
 pub const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
 /// With the authorizers of Kafka with ZooKeeper, which have the same rules.
@@ -29,18 +28,15 @@ const REJECTED_CLASSES: [&str; 4] = [
 ];
 
 impl BrokerSettings {
-    #[doc(hidden)]
     pub fn enforces_acls(&self) -> bool {
         self.with_statics(is_enforced)
     }
 
     /// The unparsed value of `super.users`.
-    #[doc(hidden)]
     pub fn super_users(&self) -> String {
         self.with_statics(|layers| layers.text("super.users").unwrap_or_default())
     }
 
-    #[doc(hidden)]
     pub fn allows_everyone_if_no_acl(&self) -> bool {
         self.with_statics(|layers| layers.flag("allow.everyone.if.no.acl.found"))
     }

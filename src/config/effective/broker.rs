@@ -33,7 +33,6 @@ pub enum Validation {
 /// Fields are named after their Kafka keys, which `docs/reference/configs.md` describes. Sizes are
 /// in bytes and times in milliseconds.
 #[derive(Clone, Debug)]
-#[expect(missing_docs, reason = "each field is the Kafka key of the same name")]
 pub struct BrokerSettings {
     pub node_id: BrokerId,
     /// False if `node.id` was not configured. The id in an existing log directory then takes
@@ -158,49 +157,41 @@ impl BrokerSettings {
     }
 
     /// Returns the config layers: the given dynamic overrides over the static configuration.
-    #[doc(hidden)]
     pub fn layers<'a>(&'a self, broker: &'a Overrides, cluster: &'a Overrides) -> Layers<'a> {
         Layers { broker, cluster, statics: &self.statics }
     }
 
     /// Whether the operator accepts that ACLs are not enforced.
-    #[doc(hidden)]
     pub fn allows_unenforced_acls(&self) -> bool {
         Layers::from_statics(&self.statics).flag(authorizer::ALLOW_UNENFORCED_ACLS)
     }
 
     /// Whether the API versions that Kafka 4 removed (KIP-896) are served.
-    #[doc(hidden)]
     pub fn serves_removed_versions(&self) -> bool {
         Layers::from_statics(&self.statics).flag("highwater.legacy.api.versions")
     }
 
     /// The release of Kafka whose API versions are advertised, if they are restricted.
-    #[doc(hidden)]
     pub fn advertised_release(&self) -> Option<String> {
         Layers::from_statics(&self.statics).text("highwater.advertised.release")
     }
 
     /// Whether a replication factor above the number of brokers is lowered instead of refused.
-    #[doc(hidden)]
     pub fn caps_replication_factor(&self) -> bool {
         Layers::from_statics(&self.statics).flag(table::REPLICATION_FACTOR_CAP)
     }
 
     /// Whether InitProducerId version 6 is served.
-    #[doc(hidden)]
     pub fn serves_unstable_versions(&self) -> bool {
         Layers::from_statics(&self.statics).flag(table::UNSTABLE_VERSIONS)
     }
 
     /// Whether producers may take part in a two-phase commit (KIP-939).
-    #[doc(hidden)]
     pub fn allows_two_phase_commit(&self) -> bool {
         Layers::from_statics(&self.statics).flag(table::TWO_PHASE_COMMIT)
     }
 
     /// The longest that a transaction can stay open while its coordinator runs.
-    #[doc(hidden)]
     pub fn transaction_ms_max(&self) -> i64 {
         match self.allows_two_phase_commit() {
             true => i64::MAX,
@@ -209,19 +200,16 @@ impl BrokerSettings {
     }
 
     /// The size of the largest payload that a client may push.
-    #[doc(hidden)]
     pub fn telemetry_bytes_max(&self) -> usize {
         Layers::from_statics(&self.statics).size("telemetry.max.bytes")
     }
 
     /// The number of series that all clients together may have.
-    #[doc(hidden)]
     pub fn client_series_max(&self) -> usize {
         Layers::from_statics(&self.statics).size("highwater.metrics.client.series.max")
     }
 
     /// The size of the write-ahead journal of each log directory; 0 for none.
-    #[doc(hidden)]
     pub fn journal_bytes(&self) -> u64 {
         if self.etcd().is_some() {
             return 0;
@@ -230,39 +218,33 @@ impl BrokerSettings {
     }
 
     /// The directory of periodic backups, if the broker watches one.
-    #[doc(hidden)]
     pub fn backup_dir(&self) -> Option<PathBuf> {
         Layers::from_statics(&self.statics).text("highwater.backup.dir").map(PathBuf::from)
     }
 
     /// The ids of the log directories that the operator has given up.
-    #[doc(hidden)]
     pub fn lost_directory_ids(&self) -> Vec<String> {
         Layers::from_statics(&self.statics).list("highwater.lost.directory.ids")
     }
 
     /// The size of the largest batch that is journaled.
-    #[doc(hidden)]
     pub fn journal_batch_bytes_max(&self) -> usize {
         Layers::from_statics(&self.statics).size("highwater.journal.batch.max.bytes")
     }
 
     /// Returns the security protocol of `listener`. One that was not loaded from a configuration
     /// may be missing from the protocol map, and is plaintext.
-    #[doc(hidden)]
     pub fn security_protocol(&self, listener: &Listener) -> SecurityProtocol {
         SecurityProtocol::of_listener(Layers::from_statics(&self.statics), &listener.name)
             .unwrap_or(SecurityProtocol::Plaintext)
     }
 
     /// How long a client of a secured listener may take to authenticate.
-    #[doc(hidden)]
     pub fn authentication_timeout(&self) -> Duration {
         millis(Layers::from_statics(&self.statics), "highwater.authentication.timeout.ms")
     }
 
     /// How often the key and trust stores are checked for changes; `None` for never.
-    #[doc(hidden)]
     pub fn tls_reload_interval(&self) -> Option<Duration> {
         let layers = Layers::from_statics(&self.statics);
         Some(millis(layers, "highwater.ssl.reload.interval.ms"))
@@ -270,7 +252,6 @@ impl BrokerSettings {
     }
 
     /// Returns the maximum number of blocking-pool threads for request handling.
-    #[doc(hidden)]
     pub fn request_threads_max(&self) -> usize {
         let by_budget = self.memory_bytes / BUDGET_BYTES_PER_THREAD;
         by_budget.clamp(BLOCKING_THREADS_MIN, BLOCKING_THREADS_MAX)
@@ -278,7 +259,6 @@ impl BrokerSettings {
 
     /// Returns a copy with the ports that were actually bound. `bound` is in the order of
     /// `listeners`.
-    #[doc(hidden)]
     pub fn with_bound_ports(&self, bound: &[SocketAddr]) -> Self {
         let mut settings = self.clone();
         for (listener, address) in settings.listeners.iter_mut().zip(bound) {
@@ -292,7 +272,6 @@ impl BrokerSettings {
 
     /// Returns a copy with the per-broker and cluster-wide dynamic overrides applied. Read-only
     /// settings are unchanged.
-    #[doc(hidden)]
     pub fn with_dynamic(&self, broker: &Overrides, cluster: &Overrides) -> Self {
         let layers = self.layers(broker, cluster);
         Self {

@@ -12,7 +12,6 @@ use super::tiering::{STORE, is_tiering_config};
 use crate::findings::Conflict;
 use crate::layers::Layers;
 
-#[doc(hidden)]
 pub const ETCD: &str = "highwater.etcd";
 const LISTEN: &str = "highwater.cluster.listen";
 const ADVERTISED_HOST: &str = "highwater.cluster.advertised.host";
@@ -21,7 +20,6 @@ const PASSWORD: &str = "highwater.etcd.password";
 
 /// The connection to etcd.
 #[derive(Clone)]
-#[doc(hidden)]
 pub struct EtcdSettings {
     /// URLs without a trailing slash.
     pub endpoints: Vec<String>,
@@ -52,7 +50,6 @@ pub struct WalSettings {
 
 impl BrokerSettings {
     /// `None` unless the broker belongs to a cluster.
-    #[doc(hidden)]
     pub fn etcd(&self) -> Option<EtcdSettings> {
         let layers = Layers::from_statics(&self.statics);
         let trimmed = |text: &String| text.trim().trim_end_matches('/').to_owned();
@@ -82,7 +79,6 @@ impl BrokerSettings {
     }
 
     /// Where this broker listens for the other brokers. The advertised port is the bound one.
-    #[doc(hidden)]
     pub fn peer_endpoint(&self) -> Listener {
         let layers = Layers::from_statics(&self.statics);
         let name = layers.text("inter.broker.listener.name").unwrap_or_default();
@@ -97,20 +93,17 @@ impl BrokerSettings {
         Listener { name: listener.name.clone(), host, port, advertised_host, advertised_port: 0 }
     }
 
-    #[doc(hidden)]
     pub fn has_controlled_shutdown(&self) -> bool {
         Layers::from_statics(&self.statics).flag("controlled.shutdown.enable")
     }
 
     /// `None` if leaders are not balanced by load.
-    #[doc(hidden)]
     pub fn rebalance_interval(&self) -> Option<Duration> {
         let layers = Layers::from_statics(&self.statics);
         Some(millis(layers, "highwater.cluster.rebalance.interval.ms"))
             .filter(|time| !time.is_zero())
     }
 
-    #[doc(hidden)]
     pub fn wal(&self) -> WalSettings {
         let layers = Layers::from_statics(&self.statics);
         WalSettings {

@@ -9,22 +9,18 @@ use crate::table;
 
 /// The prefix of all these configs. They have no broker defaults.
 pub(crate) const DELIVERY_PREFIX: &str = "highwater.delivery.";
-#[doc(hidden)]
 pub const DELIVERY_MODE: &str = "highwater.delivery.mode";
-#[doc(hidden)]
 pub const DELIVERY_TARGET: &str = "highwater.delivery.target.topic";
 const DELAY: &str = "highwater.delivery.delay.ms";
 const LOWERED_AT: &str = "highwater.delivery.delay.lowered.at";
 const LOWERED_FROM: &str = "highwater.delivery.delay.lowered.from.ms";
 const WAS_SCHEDULE: &str = "highwater.delivery.was.schedule";
 /// The broker sets these, so replacing all configs of a topic keeps them.
-#[doc(hidden)]
 pub const DELIVERY_STATE: [&str; 3] = [LOWERED_AT, LOWERED_FROM, WAS_SCHEDULE];
 const DELAY_MAX: &str = "highwater.delivery.max.delay.ms";
 
 /// How a topic delivers its records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Delivery {
     /// As in Kafka.
     #[default]
@@ -69,7 +65,6 @@ impl Delivery {
         }
     }
 
-    #[doc(hidden)]
     pub fn schedule(&self) -> Option<&ScheduleSettings> {
         match self {
             Self::Scheduled(settings) => Some(settings),
@@ -108,7 +103,6 @@ fn ages(settings: &mut TopicSettings) -> impl Iterator<Item = &mut i64> {
 /// Lengthens the ages in `settings` while records that a lower delay has released are younger than
 /// those, counted from the change. Returns when the result changes. Must precede
 /// [`Delivery::adjust`].
-#[doc(hidden)]
 pub fn adjust_for_lowered_delay(
     overrides: &Overrides,
     settings: &mut TopicSettings,
@@ -128,7 +122,6 @@ pub fn adjust_for_lowered_delay(
 }
 
 /// Adds the overrides that record a lowering of the delay at `now`, if `after` has one.
-#[doc(hidden)]
 pub fn record_lowered_delay(before: &Overrides, after: &mut Overrides, now: Timestamp) {
     let delay_ms = Delivery::of(before).delay_ms();
     if Delivery::of(after).delay_ms() < delay_ms {
@@ -139,13 +132,11 @@ pub fn record_lowered_delay(before: &Overrides, after: &mut Overrides, now: Time
 }
 
 /// True if the topic is a schedule topic, or may become one again with the records that it has.
-#[doc(hidden)]
 pub fn may_have_schedules(overrides: &Overrides) -> bool {
     is_schedule(overrides) || is_true(overrides, WAS_SCHEDULE)
 }
 
 /// Marks a topic while its schedule mode is turned off.
-#[doc(hidden)]
 pub fn record_former_schedule(before: &Overrides, after: &mut Overrides) {
     if is_schedule(after) {
         after.remove(WAS_SCHEDULE);
@@ -159,7 +150,6 @@ fn is_schedule(overrides: &Overrides) -> bool {
 }
 
 /// Rejects a new delivery config on an internal topic, where it would have no effect.
-#[doc(hidden)]
 pub fn reject_delivery_change(before: &Overrides, after: &Overrides) -> Result<(), InvalidValue> {
     let is_new = |(name, value): &(&String, &String)| {
         name.starts_with(DELIVERY_PREFIX) && before.get(*name) != Some(value)

@@ -9,27 +9,20 @@ use crate::findings::Conflict;
 use crate::layers::Layers;
 use crate::setting::value::Value;
 
-#[doc(hidden)]
 pub const LISTEN: &str = "highwater.gateway.listen";
-#[doc(hidden)]
 pub const ADVERTISED_URL: &str = "highwater.gateway.advertised.url";
-#[doc(hidden)]
 pub const ALLOWED_HOSTS: &str = "highwater.gateway.allowed.hosts";
-#[doc(hidden)]
 pub const ALLOWED_ORIGINS: &str = "highwater.gateway.allowed.origins";
 pub(crate) const CHECK_URLS: &str = "highwater.gateway.transactions.check.allowed.urls";
-#[doc(hidden)]
 pub const SECURITY_LISTENER: &str = "highwater.gateway.security.listener";
 
 impl BrokerSettings {
     /// The address of the gateway; `None` if it is disabled.
-    #[doc(hidden)]
     pub fn gateway_listen(&self) -> Option<String> {
         Layers::from_statics(&self.statics).text(LISTEN)
     }
 
     /// Replaces the configured address with the bound one, so that a restart keeps the port.
-    #[doc(hidden)]
     pub fn set_gateway_address(&mut self, bound: Option<SocketAddr>) {
         if let (Some(bound), Some(given)) = (bound, self.statics.get(LISTEN)) {
             let address = Value::Text(bound.to_string());

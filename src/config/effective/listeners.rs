@@ -30,7 +30,6 @@ struct Endpoint {
 
 /// How a listener protects its connections. The numbers are those of Kafka's `SecurityProtocol`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum SecurityProtocol {
     Plaintext = 0,
     Ssl = 1,
@@ -47,12 +46,10 @@ impl SecurityProtocol {
     }
 
     /// Returns the protocol with this name, which is in upper case.
-    #[doc(hidden)]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|known| known.name() == name)
     }
 
-    #[doc(hidden)]
     pub fn with(uses_tls: bool, uses_sasl: bool) -> Self {
         match (uses_tls, uses_sasl) {
             (false, false) => Self::Plaintext,
@@ -62,12 +59,10 @@ impl SecurityProtocol {
         }
     }
 
-    #[doc(hidden)]
     pub fn uses_tls(self) -> bool {
         matches!(self, Self::Ssl | Self::SaslSsl)
     }
 
-    #[doc(hidden)]
     pub fn uses_sasl(self) -> bool {
         matches!(self, Self::SaslPlaintext | Self::SaslSsl)
     }

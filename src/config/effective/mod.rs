@@ -9,7 +9,6 @@ pub(crate) mod delivery;
 pub mod gateway;
 pub(crate) mod group_bounds;
 pub(crate) mod listeners;
-#[doc(hidden)]
 pub mod mirror;
 pub(crate) mod paths;
 pub(crate) mod quota_windows;

@@ -18,7 +18,6 @@ pub struct QuotaWindows {
 }
 
 impl BrokerSettings {
-    #[doc(hidden)]
     pub fn quota_windows(&self) -> QuotaWindows {
         let layers = Layers::from_statics(&self.statics);
         let number = |name| layers.number(name).unsigned_abs();

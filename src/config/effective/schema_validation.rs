@@ -13,14 +13,12 @@ const VALUE: &str = "highwater.schema.validation.value";
 
 /// What a topic requires of the keys and values that are not null.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct SchemaValidation {
     pub key: Option<SchemaRequirement>,
     pub value: Option<SchemaRequirement>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum SchemaRequirement {
     /// The id of any registered schema.
     Id,

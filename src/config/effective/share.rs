@@ -10,14 +10,12 @@ use crate::setting::value::{InvalidValue, Value};
 use crate::table;
 
 /// The topic config that makes a topic accept dead letters.
-#[doc(hidden)]
 pub const ACCEPTS_DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
 const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 const DEAD_LETTER_PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
 
 /// A share group's overrides applied over the broker's settings.
 #[derive(Clone, Debug, PartialEq)]
-#[doc(hidden)]
 pub struct ShareSettings {
     pub session_timeout_ms: i32,
     pub heartbeat_interval_ms: i32,
@@ -37,7 +35,6 @@ pub struct ShareSettings {
 
 /// Where a share-partition without a start offset begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum ShareOffsetReset {
     Latest,
     Earliest,
@@ -47,7 +44,6 @@ pub enum ShareOffsetReset {
 
 /// The wait before a released record is delivered again.
 #[derive(Clone, Copy, Debug, PartialEq)]
-#[doc(hidden)]
 pub struct RedeliveryBackoff {
     pub initial_ms: i64,
     pub multiplier: f64,
@@ -59,7 +55,6 @@ pub struct RedeliveryBackoff {
 
 /// Where the records that a group gives up on are written (KIP-1191).
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct DeadLetterSettings {
     pub topic: String,
     /// Whether a dead letter has the record's key and value, or only points to the record.
@@ -67,7 +62,6 @@ pub struct DeadLetterSettings {
 }
 
 impl ShareSettings {
-    #[doc(hidden)]
     pub fn resolve(layers: Layers<'_>, overrides: &Overrides) -> Self {
         let group = Group { layers, overrides };
         Self {
@@ -104,7 +98,6 @@ pub fn check_dead_letter_name(layers: Layers<'_>, topic: &str) -> Result<(), Str
 }
 
 /// True if a topic with these overrides accepts dead letters.
-#[doc(hidden)]
 pub fn accepts_dead_letters(overrides: &Overrides) -> bool {
     is_true(overrides, ACCEPTS_DEAD_LETTERS)
 }

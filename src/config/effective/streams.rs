@@ -6,7 +6,6 @@ use crate::table;
 
 /// A streams group's overrides applied over the broker's settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct StreamsSettings {
     pub session_timeout_ms: i32,
     pub heartbeat_interval_ms: i32,

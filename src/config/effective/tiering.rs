@@ -10,7 +10,6 @@ use crate::findings::Conflict;
 use crate::layers::{Layers, Overrides, is_true};
 use crate::setting::value::InvalidValue;
 
-#[doc(hidden)]
 pub const STORE: &str = "highwater.store";
 const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
 const COPY_DISABLE: &str = "remote.log.copy.disable";
@@ -23,7 +22,6 @@ const AS_LOCAL_RETENTION: i64 = -1;
 
 /// The root of an object store (`highwater.store`).
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum StoreUrl {
     /// A prefix, which may be empty, in a bucket or container.
     Bucket { provider: Provider, bucket: String, prefix: String },
@@ -34,7 +32,6 @@ pub enum StoreUrl {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Provider {
     S3,
     Google,
@@ -98,13 +95,11 @@ impl fmt::Display for StoreUrl {
 
 impl BrokerSettings {
     /// The object store; `None` if there is none.
-    #[doc(hidden)]
     pub fn store_url(&self) -> Option<StoreUrl> {
         Layers::from_statics(&self.statics).text(STORE)?.parse().ok()
     }
 
     /// The most disk space for downloaded blocks of remote segments.
-    #[doc(hidden)]
     pub fn store_cache_bytes(&self) -> u64 {
         Layers::from_statics(&self.statics).number("highwater.store.cache.bytes").unsigned_abs()
     }
@@ -120,12 +115,10 @@ pub(crate) fn check_store(layers: Layers<'_>) -> Result<(), Conflict> {
     Err(Conflict { key: STORE, reason: reason.to_owned() })
 }
 
-#[doc(hidden)]
 pub const NO_CLIENT: &str = "this build has no object store client; build with --features store";
 
 /// What happens to the segments of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Tiering {
     /// Nothing is uploaded. Segments that are remote already stay readable until they expire.
     Off,
@@ -138,7 +131,6 @@ pub enum Tiering {
 
 /// The effective limits of a tiered topic; a negative one does not apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct TieringLimits {
     pub local_retention_ms: i64,
     pub local_retention_bytes: i64,
@@ -156,7 +148,6 @@ impl Tiering {
         copy_lag_bytes: 0,
     });
 
-    #[doc(hidden)]
     pub fn resolve(layers: Layers<'_>, overrides: &Overrides) -> Self {
         if !is_tiered(overrides) {
             return if is_true(overrides, DELETE_ON_DISABLE) {

@@ -17,7 +17,6 @@ pub struct CleanupPolicy {
 
 impl CleanupPolicy {
     /// An empty policy removes nothing by itself, but permits DeleteRecords.
-    #[doc(hidden)]
     pub fn permits_delete_records(self) -> bool {
         self.delete || !self.compact
     }
@@ -77,7 +76,6 @@ pub enum TimestampType {
 /// Fields are named after their Kafka keys, which `docs/reference/configs.md` describes. Sizes are
 /// in bytes and times in milliseconds.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "each field is the Kafka key of the same name")]
 pub struct TopicSettings {
     pub cleanup_policy: CleanupPolicy,
     pub compression_type: TargetCodec,
@@ -118,7 +116,6 @@ impl Default for TopicSettings {
 impl TopicSettings {
     /// Resolves the settings of a topic with these overrides. An override that does not parse, such
     /// as one written by a newer version, is ignored.
-    #[doc(hidden)]
     pub fn resolve(layers: Layers<'_>, overrides: &Overrides) -> Self {
         let lookup = Lookup { layers, overrides };
         Self {

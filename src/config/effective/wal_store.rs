@@ -11,14 +11,12 @@ use super::tiering::{STORE, StoreUrl};
 use crate::findings::Conflict;
 use crate::layers::Layers;
 
-#[doc(hidden)]
 pub const WAL_STORE: &str = "highwater.wal.store";
 const PASSWORD: &str = "highwater.wal.store.password";
 const CA_FILE: &str = "highwater.wal.store.ca.file";
 const POSTGRES_PORT: u16 = 5432;
 
 #[derive(Clone)]
-#[doc(hidden)]
 pub struct WalStoreSettings {
     pub url: WalStoreUrl,
     pub password: Option<String>,
@@ -26,14 +24,12 @@ pub struct WalStoreSettings {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum WalStoreUrl {
     Postgres(PostgresUrl),
     Objects(StoreUrl),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct PostgresUrl {
     pub user: String,
     /// Hosts and ports, of which any may be the primary.
@@ -43,7 +39,6 @@ pub struct PostgresUrl {
 }
 
 impl BrokerSettings {
-    #[doc(hidden)]
     pub fn wal_store(&self) -> Option<WalStoreSettings> {
         let layers = Layers::from_statics(&self.statics);
         Some(WalStoreSettings {

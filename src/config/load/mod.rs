@@ -28,13 +28,11 @@ pub struct Loaded {
 
 impl Loaded {
     /// Warnings about single settings, to be logged once in addition to [`Loaded::notes`].
-    #[doc(hidden)]
     pub fn warnings(&self) -> &[String] {
         &self.settings.statics.warnings
     }
 
     /// Returns the notes that are warnings, followed by [`Loaded::warnings`].
-    #[doc(hidden)]
     pub fn all_warnings(&self) -> Vec<String> {
         let notes = self.notes.iter().filter(|note| note.is_warning()).map(ToString::to_string);
         notes.chain(self.warnings().iter().cloned()).collect()

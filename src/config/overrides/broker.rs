@@ -117,7 +117,6 @@ pub fn validate_changes(
 
 /// Validates the effective settings after the overrides of `scope` are replaced. A conflict that
 /// `current` already has does not prevent other changes.
-#[doc(hidden)]
 pub fn validate_effective_settings(
     current: Layers<'_>,
     scope: BrokerScope,

@@ -161,7 +161,6 @@ pub fn validate_group_overrides(
 
 /// For the message of an [`InvalidGroupOverride::Range`], names the broker settings that define the
 /// range. The message itself is Kafka's, which does not.
-#[doc(hidden)]
 pub fn advice_for_group_range(message: &str) -> Option<String> {
     let is_named = |key: &str| message.contains(&format!("{key} must be in the range "));
     let range = RANGES.iter().find(|(key, ..)| is_named(key));

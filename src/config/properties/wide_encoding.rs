@@ -2,7 +2,6 @@
 
 /// One encoding in one byte order.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct WideEncoding {
     pub name: &'static str,
     /// The byte order mark, which is as long as one code unit.

@@ -30,7 +30,6 @@ pub fn parse_millis(text: &str) -> Result<i64, String> {
 
 /// Converts a value with a unit into the plain number that a setting of Kafka's takes. Any other
 /// value is returned unchanged, for the broker to judge.
-#[doc(hidden)]
 pub fn without_unit(key: &str, value: &str) -> String {
     let has_word = |word: &str| key.split('.').any(|part| part == word);
     let number = if key.starts_with("highwater.") {

@@ -51,7 +51,6 @@ pub(super) const AUTHORIZER_SETTINGS: [&str; 2] = ["allow.everyone.if.no.acl.fou
 
 /// An internal setting of Kafka; DescribeConfigs lists it only where it is set.
 pub(super) const UNSTABLE_VERSIONS: &str = "unstable.api.versions.enable";
-#[doc(hidden)]
 pub const REPLICATION_FACTOR_CAP: &str = "highwater.replication.factor.cap";
 pub(super) const TWO_PHASE_COMMIT: &str = "transaction.two.phase.commit.enable";
 

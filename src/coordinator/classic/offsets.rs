@@ -77,11 +77,11 @@ pub(crate) fn check_commit_in_transaction(
     let group = group.ok_or(ErrorCode::IllegalGeneration)?;
     let instance = request.group_instance_id.as_deref();
     let is_anonymous = request.member_id.is_empty() && instance.is_none();
-    if request.generation_id < 0 && (group.state == State::Empty || is_anonymous) {
+    if request.generation_id_or_member_epoch < 0 && (group.state == State::Empty || is_anonymous) {
         return Ok(());
     }
     group.validate_member(&request.member_id, instance)?;
-    if request.generation_id == group.generation {
+    if request.generation_id_or_member_epoch == group.generation {
         Ok(())
     } else {
         Err(ErrorCode::IllegalGeneration)

@@ -55,7 +55,7 @@ pub(crate) fn check_commit_in_transaction(
     turn: &GroupTurn<'_>,
     request: &TxnOffsetCommitRequest,
 ) -> Result<(), ErrorCode> {
-    let epoch = request.generation_id;
+    let epoch = request.generation_id_or_member_epoch;
     let group =
         consumer_group(turn.hard(), &request.group_id).ok_or(ErrorCode::IllegalGeneration)?;
     let is_anonymous = request.member_id.is_empty() && request.group_instance_id.is_none();

@@ -103,7 +103,6 @@ pub enum GroupCommand {
 
 impl GroupCommand {
     /// Whether the command can resolve regular expressions, whose matches depend on the caller.
-    #[doc(hidden)]
     pub fn needs_caller(&self) -> bool {
         matches!(self, Self::Join(_) | Self::ConsumerHeartbeat(_))
     }

@@ -161,8 +161,10 @@ fn check(
         Some(GroupKind::Streams) => streams::check_commit_in_transaction(turn.hard(), request),
         Some(GroupKind::Classic) => classic::check_commit_in_transaction(shard, request),
         // The group has no members.
-        Some(GroupKind::Simple) if request.generation_id >= 0 => Err(ErrorCode::UnknownMemberId),
-        None if request.generation_id >= 0 => Err(ErrorCode::GroupIdNotFound),
+        Some(GroupKind::Simple) if request.generation_id_or_member_epoch >= 0 => {
+            Err(ErrorCode::UnknownMemberId)
+        }
+        None if request.generation_id_or_member_epoch >= 0 => Err(ErrorCode::GroupIdNotFound),
         Some(GroupKind::Simple) | None => Ok(()),
     };
     checked.map_err(|code| match code {

@@ -22,26 +22,22 @@ pub trait ShardLog: Debug + Send + Sync + 'static {
     }
 
     /// The only leader epoch in which this value can be used, or none if the leader never changes.
-    #[doc(hidden)]
     fn leader_epoch(&self) -> LeaderEpoch {
         LeaderEpoch::NONE
     }
 
     /// False unless the log is local, and also while it is being adopted or handed over. Never
     /// blocks.
-    #[doc(hidden)]
     fn is_served(&self) -> bool {
         true
     }
 
     /// Completes when the log is served or not local, or has been neither for too long.
-    #[doc(hidden)]
     fn until_settled(&self) -> LogFuture<()> {
         Box::pin(std::future::ready(()))
     }
 
     /// Withdraws what has been reported about a log that is no longer local.
-    #[doc(hidden)]
     fn forget_reports(&self) {}
 
     /// False if the log has never been written, so there is nothing to replay. Never blocks.
@@ -51,7 +47,6 @@ pub trait ShardLog: Debug + Send + Sync + 'static {
     fn read(&self, each: &mut dyn FnMut(LoggedEntry<'_>)) -> Result<(), ShardLogError>;
 
     /// As [`ShardLog::read`], with the losses between the entries.
-    #[doc(hidden)]
     fn replay(&self, each: &mut dyn FnMut(Replayed<'_>)) -> Result<(), ShardLogError> {
         self.read(&mut |entry| each(Replayed::Entry(entry)))
     }
@@ -65,7 +60,6 @@ pub trait ShardLog: Debug + Send + Sync + 'static {
 
     /// Starts to sync the entries that a load has read and that are not durable, if there are any.
     /// An append or a sync that failed may have left them. Never blocks.
-    #[doc(hidden)]
     fn sync_replayed(&self) -> Option<Written> {
         None
     }

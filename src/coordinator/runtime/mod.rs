@@ -146,7 +146,6 @@ type CallResult<M> = Result<(<M as Machine>::Reply, Option<Written>), CallError>
 impl<M: Machine> Coordinator<M> {
     /// Creates a coordinator whose shards are loaded on first use. Must be called inside the async
     /// runtime.
-    #[doc(hidden)]
     pub fn start(parts: Host<M>) -> Arc<Self> {
         let scheduler = Arc::new(Scheduler::new(Arc::clone(&parts.env.clock)));
         let shared = Arc::new(Shared { parts, scheduler: Arc::clone(&scheduler) });
@@ -207,7 +206,6 @@ impl<M: Machine> Coordinator<M> {
     }
 
     /// As [`Self::call`], but fails in any other leader epoch.
-    #[doc(hidden)]
     pub fn call_in(
         &self,
         wanted: ShardRef,
@@ -245,7 +243,6 @@ impl<M: Machine> Coordinator<M> {
     }
 
     /// Closes the shards that have left, and loads those of `local` that have arrived with a log.
-    #[doc(hidden)]
     pub fn follow_leadership(&self, local: &[PartitionIndex]) {
         let departed = self.open_shards().into_iter().filter(|shard| !shard.log().is_local());
         departed.for_each(|shard| shard.depart());
@@ -254,13 +251,11 @@ impl<M: Machine> Coordinator<M> {
     }
 
     /// Completes when commands to the shard no longer wait for its partition.
-    #[doc(hidden)]
     pub fn until_settled(&self, shard: PartitionIndex) -> Option<LogFuture<()>> {
         Some(self.local_shard(shard)?.log().until_settled())
     }
 
     /// True if the shard is local, or ever was.
-    #[doc(hidden)]
     pub fn has_hosted(&self, shard: PartitionIndex) -> bool {
         self.latest(shard).is_some()
     }

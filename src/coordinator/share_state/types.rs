@@ -99,7 +99,6 @@ pub struct ShareState {
 
 impl ShareState {
     /// The offset below which the group has been given records, if it has a start offset.
-    #[doc(hidden)]
     pub fn end_offset(&self) -> Option<Offset> {
         self.batches.last().map(|batch| batch.last.plus(1)).max(self.start_offset)
     }

@@ -434,6 +434,6 @@ fn request(
         .with_group_id(GroupId(text(group)))
         .with_producer_id(producer.id.get().into())
         .with_producer_epoch(producer.epoch.get())
-        .with_generation_id(-1)
+        .with_generation_id_or_member_epoch(-1)
         .with_topics(vec![topic])
 }

@@ -36,7 +36,7 @@ pub(crate) fn check_commit_in_transaction(
     request: &TxnOffsetCommitRequest,
 ) -> Result<(), ErrorCode> {
     let group = hard.streams.get(&request.group_id).ok_or(ErrorCode::IllegalGeneration)?;
-    let epoch = request.generation_id;
+    let epoch = request.generation_id_or_member_epoch;
     let is_anonymous = request.member_id.is_empty() && request.group_instance_id.is_none();
     if epoch < 0 && group.members.is_empty() || epoch == -1 && is_anonymous {
         return Ok(());

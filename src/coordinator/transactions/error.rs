@@ -47,14 +47,12 @@ const CODES: [(TransactionError, ErrorCode); 8] = [
 ];
 
 impl TransactionError {
-    #[doc(hidden)]
     pub fn to_error_code(self) -> ErrorCode {
         let entry = CODES.iter().find(|(error, _)| *error == self);
         entry.map_or(ErrorCode::CoordinatorNotAvailable, |(_, code)| *code)
     }
 
     /// The inverse of [`Self::to_error_code`].
-    #[doc(hidden)]
     pub fn check_error_code(code: ErrorCode) -> Result<(), Self> {
         if !code.is_error() {
             return Ok(());

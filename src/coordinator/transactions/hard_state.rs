@@ -55,7 +55,6 @@ impl TransactionsHard {
     }
 
     /// Ids whose ongoing transaction an external system decides, in arbitrary order.
-    #[doc(hidden)]
     pub fn two_phase_ids(&self) -> impl Iterator<Item = &TransactionalId> {
         let is_two_phase = |transaction: &Transaction| {
             transaction.state == super::TransactionState::Ongoing
@@ -65,13 +64,11 @@ impl TransactionsHard {
     }
 
     /// Ids whose transaction is ongoing or prepared, in arbitrary order.
-    #[doc(hidden)]
     pub fn active(&self) -> impl Iterator<Item = (&TransactionalId, &Transaction)> {
         self.active.iter()
     }
 
     /// Ids without an open transaction, in arbitrary order.
-    #[doc(hidden)]
     pub fn idle(&self) -> impl Iterator<Item = (&str, Transaction)> {
         self.idle.iter().map(|(id, packed)| (id, unpack(packed)))
     }

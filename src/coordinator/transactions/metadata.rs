@@ -101,7 +101,6 @@ impl Transaction {
     }
 
     /// When the ongoing transaction times out; `None` if it has no timeout (KIP-939).
-    #[doc(hidden)]
     pub fn deadline(&self) -> Option<Timestamp> {
         (self.timeout_ms != NO_TIMEOUT_MS)
             .then(|| Timestamp::new(self.start.get().saturating_add(self.timeout_ms.into())))

@@ -59,7 +59,6 @@ pub use describe::for_each_listed;
 pub use error::TransactionError;
 pub use hard_state::TransactionsHard;
 pub use metadata::Transaction;
-#[doc(hidden)]
 pub use outcome::{OutcomeQuery, OutcomeSearch, RecordedOutcome};
 pub use record::{TRANSACTION_VERSION, TransactionRecord, ValueFormat, decode, encode};
 pub use settings::TransactionSettings;

@@ -1,5 +1,5 @@
 //! The state machine that the broker runs: [`Transactions`], with commands that can also carry the
-//! options of two-phase commit. The released [`TransactionCommand`] cannot gain fields.
+//! options of two-phase commit.
 
 use super::delayed::PendingCommand;
 use super::{

@@ -44,13 +44,11 @@ pub trait Clock: Send + Sync + Debug {
     }
 
     /// For how much real time a thread may block that must wake up when `remaining` has passed.
-    #[doc(hidden)]
     fn blocking_step(&self, remaining: Duration) -> Duration {
         remaining
     }
 
     /// Whether a test has made this clock skip time that has not passed for the clients.
-    #[doc(hidden)]
     fn is_ahead_of_clients(&self) -> bool {
         false
     }
@@ -67,7 +65,6 @@ impl dyn Clock + '_ {
 
     /// The same for a thread. Calls `wait`, which blocks for at most the given real time, until it
     /// returns a value or `duration` has passed. It is called at least once.
-    #[doc(hidden)]
     pub fn block_for<T>(
         &self,
         duration: Duration,

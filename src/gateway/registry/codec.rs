@@ -110,7 +110,6 @@ impl Registry {
     }
 
     /// The record name of a schema that need not be registered.
-    #[doc(hidden)]
     pub async fn record_name(
         self: &Arc<Self>,
         format: Format,

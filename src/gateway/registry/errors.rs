@@ -29,7 +29,6 @@ pub(super) fn id_hidden(id: i32, subject: &str) -> ApiError {
 }
 
 /// Whether an error with the code for something unknown means that it may exist.
-#[doc(hidden)]
 pub fn states_doubt(message: &str) -> bool {
     message.contains(" is in doubt")
 }

@@ -33,7 +33,6 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 pub(crate) use compatibility::Incompatibility;
 pub use decimal::Decimal;
-#[doc(hidden)]
 pub use document::comparable_json;
 pub use error::InvalidRecord;
 pub use error::InvalidSchema;
@@ -116,7 +115,6 @@ impl Schema {
     }
 
     /// Estimates the peak memory that [`Self::parse`] takes for a schema or for a reference.
-    #[doc(hidden)]
     pub fn parsing_bytes(format: Format, text: &str) -> usize {
         // Measured with the densest schemas of each format, under the longest namespace.
         let weight = |byte| match (format, byte) {

@@ -28,7 +28,6 @@ pub(crate) async fn measured<T>(session: &Session, request: impl Future<Output =
 
 /// Runs the task of a stream, and charges its thread time after each poll. The stream must call
 /// [`pause`] between its messages.
-#[doc(hidden)]
 pub async fn measured_stream<T>(session: Session, stream: impl Future<Output = T>) -> T {
     let mut stream = pin!(stream);
     let mut timed = None;

@@ -5,7 +5,7 @@
 use highwater_broker::mirror::{MirrorRequest, MirrorResponse};
 use highwater_broker::session::ApiRights;
 
-use super::{Access, Api, Body, Confirms, Route, SentTo, Throttle, rights};
+use super::{Access, Api, Body, Confirms, SentTo, Throttle, rights};
 use crate::codec::declared;
 use crate::guard::{Field, Kind};
 use crate::request::{HandlerResult, RequestContext};
@@ -13,7 +13,7 @@ use crate::{ErrorCode, Outcome};
 
 const NAME: &str = "Mirror";
 
-static API: Api = Api {
+pub(super) static API: Api = Api {
     key: MirrorRequest::API_KEY,
     name: NAME,
     versions: 0..=0,
@@ -27,17 +27,10 @@ static API: Api = Api {
         field(Kind::Fixed(4)),
         field(Kind::Fixed(1)),
     ]),
-    handle: |request| RequestContext::from(request).handle_with(handle),
+    sent_to: SentTo::AnyAddress,
+    confirms: Confirms::Leadership,
+    handler: handle,
 };
-
-pub(super) fn route() -> Route {
-    Route {
-        api: &API,
-        handler: handle,
-        sent_to: SentTo::AnyAddress,
-        confirms: Confirms::Leadership,
-    }
-}
 
 fn handle(request: RequestContext) -> HandlerResult {
     static RIGHTS: ApiRights = rights::MIRROR.of(NAME);

@@ -15,7 +15,7 @@ use kafka_protocol::messages::api_versions_response::ApiVersion;
 pub use self::rows::APIS;
 use super::apis;
 use super::guard::Field;
-use super::handler::{Outcome, Request};
+use super::handler::Outcome;
 use super::request::Handler;
 
 /// A supported API of the Kafka protocol.
@@ -39,9 +39,9 @@ pub struct Api {
     pub throttle: Throttle,
     /// How the request body is validated before it is decoded.
     pub body: Body,
-    /// Handles one request in a new anonymous session. Connections call the handler directly, with
-    /// their own session.
-    pub handle: fn(Request) -> Outcome,
+    pub(crate) sent_to: SentTo,
+    pub(crate) confirms: Confirms,
+    pub(crate) handler: Handler,
 }
 
 /// The authentication state that a request requires.
@@ -103,22 +103,16 @@ pub(crate) enum Confirms {
     Coordinator,
 }
 
-/// An API together with its handler, and the columns that only dispatch needs.
+/// An API with the handler of one request, which for a removed version is not the API's own.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Route {
     pub(crate) api: &'static Api,
     pub(crate) handler: Handler,
-    pub(crate) sent_to: SentTo,
-    pub(crate) confirms: Confirms,
 }
 
-impl Route {
-    /// The route of the API with this key, if the API is supported.
-    pub(crate) fn find(key: i16) -> Option<Self> {
-        match BY_KEY.get(usize::try_from(key).ok()?) {
-            Some(index) => rows::route(usize::from(*index)),
-            None => Some(mirror::route()).filter(|route| route.api.key == key),
-        }
+impl From<&'static Api> for Route {
+    fn from(api: &'static Api) -> Self {
+        Self { api, handler: api.handler }
     }
 }
 
@@ -158,7 +152,10 @@ fn advertised_versions(session: &Session) -> Vec<ApiVersion> {
 impl Api {
     /// The API with this key, if it is supported.
     pub fn find(key: i16) -> Option<&'static Self> {
-        Route::find(key).map(|route| route.api)
+        match BY_KEY.get(usize::try_from(key).ok()?) {
+            Some(index) => APIS.get(usize::from(*index)),
+            None => (key == mirror::API.key).then_some(&mirror::API),
+        }
     }
 
     /// The version above [`Self::versions`] that `unstable.api.versions.enable` adds, if any.
@@ -239,8 +236,7 @@ mod tests {
     #[test]
     fn header_versions_match_kafkas_message_definitions() {
         use kafka_protocol::messages::ApiKey;
-        // The generated codec lacks the streams group APIs and UnregisterController.
-        for api in APIS.iter().filter(|api| !matches!(api.key, 88 | 89 | 93 | 94)) {
+        for api in APIS {
             let key = ApiKey::try_from(api.key).expect("a Kafka key");
             assert_eq!(format!("{key:?}"), api.name);
             for version in api.versions.clone() {

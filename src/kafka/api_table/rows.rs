@@ -3,21 +3,9 @@
 use highwater_broker::session::ApiRights;
 
 use super::rights::{self, Rights};
-use super::{Access, Api, Body, Confirms, Route, SentTo, Throttle, advertised_versions};
+use super::{Access, Api, Body, Confirms, SentTo, Throttle, advertised_versions};
 use crate::request::{Handler, RequestContext};
 use crate::{apis, guard};
-
-struct Columns {
-    handler: Handler,
-    sent_to: SentTo,
-    confirms: Confirms,
-}
-
-/// The route of the entry of [`APIS`] at `index`.
-pub(super) fn route(index: usize) -> Option<Route> {
-    let Columns { handler, sent_to, confirms } = *COLUMNS.get(index)?;
-    Some(Route { api: &APIS[index], handler, sent_to, confirms })
-}
 
 /// The first of its arguments.
 macro_rules! first {
@@ -35,8 +23,7 @@ macro_rules! handler {
     }};
 }
 
-/// Splits the rows into [`APIS`] and the columns that the released [`Api`] cannot gain. Its
-/// `handle` becomes an adapter that opens a session and calls the row's handler.
+/// Declares [`APIS`].
 ///
 /// By default an API is advertised from its first version, needs authentication, counts against
 /// the request quota, may be sent to any address, and confirms the broker's leadership. Its rights
@@ -66,16 +53,9 @@ macro_rules! api_table {
             access: first!($($access,)? Access::Authenticated),
             throttle: first!($($throttle,)? Throttle::Request),
             body: $body,
-            handle: |request| {
-                RequestContext::from(request).handle_with(handler!($name, $rights, $handler))
-            },
-        },)*];
-
-        /// The further columns of each entry of [`APIS`].
-        static COLUMNS: &[Columns] = &[$(Columns {
-            handler: handler!($name, $rights, $handler),
             sent_to: first!($($sent_to,)? SentTo::AnyAddress),
             confirms: first!($($confirms,)? Confirms::Leadership),
+            handler: handler!($name, $rights, $handler),
         },)*];
 
         /// The rights of each entry of [`APIS`].

@@ -14,9 +14,9 @@ use kafka_protocol::messages::api_versions_response::{
 use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::codec::{self, newer_versions};
+use crate::codec;
 use crate::request::{HandlerResult, RequestContext};
-use crate::{Disconnect, ErrorCode, Outcome, guard};
+use crate::{ErrorCode, Outcome};
 
 /// The first version whose clients accept a minimum level of 0 (KIP-1022).
 const MIN_0_FROM: i16 = 4;
@@ -28,56 +28,38 @@ type ListApis = fn(&Session) -> Vec<ApiVersion>;
 
 pub(crate) fn handle(request: RequestContext, apis: ListApis) -> HandlerResult {
     let version = request.version;
-    let (body, target) = read(&request)?;
+    let body: ApiVersionsRequest = request.decode()?;
     let has_client_names = version >= CLIENT_NAMES_FROM;
     if has_client_names
         && !(is_valid_client_name(&body.client_software_name)
             && is_valid_client_name(&body.client_software_version))
     {
-        return Ok(newer_versions::respond(&failed(ErrorCode::InvalidRequest), version));
+        return Ok(codec::respond(&failed(ErrorCode::InvalidRequest), version));
     }
     let session = &request.session;
     session.record_client_software(&body.client_software_name, &body.client_software_version);
-    let misrouted = target.mismatch(session.metadata().cluster_id(), session.node_id());
+    let misrouted = misrouting(&body, session.metadata().cluster_id(), session.node_id());
     if let Some(code) = misrouted {
-        return Ok(newer_versions::respond(&failed(code), version));
+        return Ok(codec::respond(&failed(code), version));
     }
     let response = ApiVersionsResponse::default().with_api_keys(apis(session));
-    Ok(newer_versions::respond(&with_features(response, &request), version))
+    Ok(codec::respond(&with_features(response, &request), version))
 }
 
-/// The cluster and broker that the client intends to reach (version 5). An address may have been
-/// reassigned to another broker.
-#[derive(Debug)]
-struct Target {
-    /// `None` if the client does not know it.
-    cluster_id: Option<String>,
-    /// -1 if the client does not know it.
-    node_id: i32,
-}
-
-impl Target {
+/// The error for a client that has reached another broker than it intended, because an address was
+/// reassigned (version 5). It must send both ids or neither.
+fn misrouting(
+    request: &ApiVersionsRequest,
+    cluster_id: &str,
+    node_id: BrokerId,
+) -> Option<ErrorCode> {
     const ANY_NODE: i32 = -1;
-
-    /// The error for a client that has reached the wrong broker. It must send both ids or neither.
-    fn mismatch(&self, cluster_id: &str, node_id: BrokerId) -> Option<ErrorCode> {
-        match (self.cluster_id.as_deref(), self.node_id) {
-            (None, Self::ANY_NODE) => None,
-            (None, _) | (Some(_), Self::ANY_NODE) => Some(ErrorCode::InvalidRequest),
-            (Some(cluster), node) if cluster == cluster_id && node == node_id.get() => None,
-            (Some(_), _) => Some(ErrorCode::RebootstrapRequired),
-        }
+    match (request.cluster_id.as_deref(), request.node_id) {
+        (None, ANY_NODE) => None,
+        (None, _) | (Some(_), ANY_NODE) => Some(ErrorCode::InvalidRequest),
+        (Some(cluster), node) if cluster == cluster_id && node == node_id.get() => None,
+        (Some(_), _) => Some(ErrorCode::RebootstrapRequired),
     }
-}
-
-fn read(request: &RequestContext) -> Result<(ApiVersionsRequest, Target), Disconnect> {
-    let (body, mut new_fields) =
-        newer_versions::body(request.body.clone(), request.version, guard::API_VERSIONS)?;
-    let cluster_id = new_fields.next(|reader| Ok(reader.nullable_text()?.map(str::to_owned)))?;
-    let node_id = new_fields.next(|reader| reader.int32())?;
-    let target =
-        Target { cluster_id: cluster_id.flatten(), node_id: node_id.unwrap_or(Target::ANY_NODE) };
-    Ok((body, target))
 }
 
 /// The response to an unsupported version. It is encoded as version 0, which every client can

@@ -5,21 +5,16 @@
 use std::collections::HashSet;
 
 use highwater_coordinator::groups::GroupCommand;
-use highwater_types::wire::Writer;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
-use kafka_protocol::messages::{DeleteGroupsRequest, GroupId};
+use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse, GroupId};
 
 use super::shared::groups;
-use crate::codec::newer_versions::Extended;
 use crate::request::{HandlerResult, RequestContext};
 use crate::responses::coordinators::PendingResult;
-use crate::{Disconnect, ErrorCode, Outcome, Response, codec, guard};
-
-/// The first version with compact lengths and tagged fields.
-const FLEXIBLE_FROM: i16 = 2;
+use crate::{ErrorCode, Outcome, codec};
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
-    let body: DeleteGroupsRequest = request.decode_newer(guard::DELETE_GROUPS)?;
+    let body: DeleteGroupsRequest = request.decode()?;
     let group_ids = unique(body.groups_names);
     let mut pending: Vec<PendingResult<DeletableGroupResult>> = Vec::with_capacity(group_ids.len());
     for group in &group_ids {
@@ -31,16 +26,8 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
         for (group, pending) in group_ids.into_iter().zip(pending) {
             results.push(pending.await.unwrap_or_else(failed).with_group_id(group));
         }
-        respond(results, request.version)
+        codec::encode(&DeleteGroupsResponse::default().with_results(results), request.version)
     })))
-}
-
-fn respond(results: Vec<DeletableGroupResult>, version: i16) -> Result<Response, Disconnect> {
-    let mut results = results.into_iter();
-    codec::encode_list(version, FLEXIBLE_FROM, results.len(), |_, _| {
-        let message = results.next().expect("`encode_list` requests one element per result");
-        Extended { message, new_fields: |writer: &mut Writer| writer.text(None) }
-    })
 }
 
 /// A group that is listed twice is deleted and returned once.

@@ -13,36 +13,28 @@ use highwater_broker::DirectoryUsage;
 use highwater_broker::session::{Denied, Session};
 use highwater_security::acl::Operation;
 use highwater_types::TopicPartition;
-use highwater_types::wire::Writer;
 use kafka_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
 use super::shared::denials;
-use crate::codec::newer_versions::{self, Extended};
-use crate::codec::{self, LongList};
+use crate::codec;
 use crate::request::{HandlerResult, RequestContext};
 use crate::responses::{blocking, oversized};
-use crate::{Disconnect, ErrorCode, Response, guard};
+use crate::{Disconnect, ErrorCode, Response};
 
 /// The memory per partition while the response is built, as a struct and encoded.
 const PARTITION_BYTES: usize = 320;
 
-/// The first version with compact lengths and tagged fields.
-const FLEXIBLE_FROM: i16 = 2;
-
 /// The first version with a top-level error code.
 const TOP_LEVEL_ERROR_FROM: i16 = 3;
-
-/// `IsCordoned`.
-const NOT_CORDONED: u8 = 0;
 
 /// Kafka's `INVALID_OFFSET_LAG`.
 const UNKNOWN_LAG: i64 = -1;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
-    let body: DescribeLogDirsRequest = request.decode_newer(guard::DESCRIBE_LOG_DIRS)?;
+    let body: DescribeLogDirsRequest = request.decode()?;
     let version = request.version;
     let session = request.session.clone();
     let bytes = match session.cluster_metadata(Operation::Describe) {
@@ -51,8 +43,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     };
     if body.topics.is_none() && oversized::too_large(&session, "DescribeLogDirs", bytes) {
         let error_response = |code| DescribeLogDirsResponse::default().with_error_code(code);
-        let known = newer_versions::generated_version::<DescribeLogDirsResponse>(version);
-        return Ok(oversized::reject(version >= TOP_LEVEL_ERROR_FROM, known, error_response));
+        return Ok(oversized::reject(version >= TOP_LEVEL_ERROR_FROM, version, error_response));
     }
     Ok(blocking::later(session, bytes, move |session| respond(session, &body, version)))
 }
@@ -69,24 +60,14 @@ fn respond(
     };
     let usable = directories.iter().map(|usage| result(usage, version));
     let failed = session.failed_log_dirs().map(offline);
-    let results: Vec<DescribeLogDirsResult> = usable.chain(failed).collect();
-    encode(results, version)
+    let response = DescribeLogDirsResponse::default().with_results(usable.chain(failed).collect());
+    codec::encode(&response, version)
 }
 
 /// As in Kafka, versions without a top-level error code just get no directories.
 fn denied_response(denied: Denied, version: i16) -> Result<Response, Disconnect> {
     let code = if version >= TOP_LEVEL_ERROR_FROM { denials::code(denied) } else { 0 };
-    newer_versions::encode(&DescribeLogDirsResponse::default().with_error_code(code), version)
-}
-
-fn encode(results: Vec<DescribeLogDirsResult>, version: i16) -> Result<Response, Disconnect> {
-    let trailing_bytes = usize::from(version >= FLEXIBLE_FROM);
-    let list = LongList { version, flexible_from: FLEXIBLE_FROM, behind: trailing_bytes };
-    let results = results.into_iter().map(|message| Extended {
-        message,
-        new_fields: |writer: &mut Writer| writer.raw(&[NOT_CORDONED]),
-    });
-    codec::encode_around(&DescribeLogDirsResponse::default(), list, 0, results)
+    codec::encode(&DescribeLogDirsResponse::default().with_error_code(code), version)
 }
 
 /// The partitions that a request selects.

@@ -8,26 +8,29 @@ use highwater_broker::session::{
     DescribablePartitions, DescribableShareGroup, Session, ShareGroupRequestError, ShareOffset,
 };
 use highwater_broker::{BoxFuture, FetchError};
-use highwater_types::{Offset, PartitionIndex, TopicId};
+use highwater_types::{Offset, PartitionIndex};
 use kafka_protocol::messages::DescribeShareGroupOffsetsRequest;
 use kafka_protocol::messages::describe_share_group_offsets_request::{
     DescribeShareGroupOffsetsRequestGroup as RequestedGroup,
     DescribeShareGroupOffsetsRequestTopic as RequestedTopic,
 };
+use kafka_protocol::messages::describe_share_group_offsets_response::{
+    DescribeShareGroupOffsetsResponseGroup as GroupOffsets,
+    DescribeShareGroupOffsetsResponsePartition as PartitionOffset,
+    DescribeShareGroupOffsetsResponseTopic as TopicOffsets,
+};
 
 use super::shared::{duplicates, read_errors, share_groups};
-use crate::codec::share_offsets::{GroupOffsets, PartitionOffset, TopicOffsets};
 use crate::request::{HandlerResult, RequestContext};
 use crate::responses::describe_list::{self, Entries, EntrySize};
 use crate::responses::oversized;
-use crate::{ErrorCode, guard};
+use crate::{ErrorCode, codec};
 
 /// The least memory that a group's shard uses for one of its partitions.
 const STATE_BYTES_PER_PARTITION: usize = 40;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
-    let mut body: DescribeShareGroupOffsetsRequest =
-        request.decode_newer(guard::DESCRIBE_SHARE_GROUP_OFFSETS)?;
+    let mut body: DescribeShareGroupOffsetsRequest = request.decode()?;
     duplicates::remove(&mut body.groups, |group| group.group_id.clone());
     for topics in body.groups.iter_mut().filter_map(|group| group.topics.as_mut()) {
         duplicates::merge_topics(
@@ -62,8 +65,7 @@ impl Entries for Groups {
         let group = session.share_group_for_describe(&requested.group_id);
         let requested = Arc::clone(requested);
         Box::pin(async move {
-            let mut entry =
-                GroupOffsets { group_id: requested.group_id.to_string(), ..Default::default() };
+            let mut entry = GroupOffsets::default().with_group_id(requested.group_id.clone());
             match async { describe(&group?, requested.topics.as_deref()).await }.await {
                 Ok(topics) => entry.topics = topics,
                 Err(error) => entry.error_code = share_groups::code(&error).number(),
@@ -73,12 +75,10 @@ impl Entries for Groups {
     }
 
     fn oversized_entry(&self, group: Self::Key) -> GroupOffsets {
-        GroupOffsets {
-            group_id: group.group_id.to_string(),
-            topics: Vec::new(),
-            error_code: oversized::CODE.number(),
-            error_message: Some(oversized::MESSAGE.to_owned()),
-        }
+        GroupOffsets::default()
+            .with_group_id(group.group_id.clone())
+            .with_error_code(oversized::CODE.number())
+            .with_error_message(Some(oversized::MESSAGE.into()))
     }
 }
 
@@ -96,7 +96,10 @@ async fn describe(
         let (name, id) = selected.topic();
         let partitions = selected.partitions().iter().zip(offsets.by_ref());
         let partitions = partitions.map(|(index, offset)| partition(index.get(), offset));
-        TopicOffsets { name: name.to_string(), id, partitions: partitions.collect() }
+        TopicOffsets::default()
+            .with_topic_name(codec::topic_name(name.as_str()))
+            .with_topic_id(codec::id_to_wire(id))
+            .with_partitions(partitions.collect())
     });
     Ok(known.chain(others).collect())
 }
@@ -121,28 +124,31 @@ fn select(
             Err(denied) => denied.into(),
         };
         let partitions = indexes.map(|index| without_offset(index, error)).collect();
-        others.push(TopicOffsets {
-            name: topic.topic_name.to_string(),
-            id: TopicId::ZERO,
-            partitions,
-        });
+        others.push(
+            TopicOffsets::default()
+                .with_topic_name(topic.topic_name.clone())
+                .with_partitions(partitions),
+        );
     }
     (known, others)
 }
 
 fn partition(index: i32, offset: Result<ShareOffset, FetchError>) -> PartitionOffset {
     match offset {
-        Ok(ShareOffset { start_offset, leader_epoch, lag }) => PartitionOffset {
-            index,
-            start_offset: start_offset.unwrap_or(Offset::NONE).get(),
-            leader_epoch: leader_epoch.get(),
-            lag: lag.unwrap_or(-1),
-            error: ErrorCode::None,
-        },
+        Ok(ShareOffset { start_offset, leader_epoch, lag }) => PartitionOffset::default()
+            .with_partition_index(index)
+            .with_start_offset(start_offset.unwrap_or(Offset::NONE).get())
+            .with_leader_epoch(leader_epoch.get())
+            .with_lag(lag.unwrap_or(-1)),
         Err(error) => without_offset(index, read_errors::code(error)),
     }
 }
 
 fn without_offset(index: i32, error: ErrorCode) -> PartitionOffset {
-    PartitionOffset { index, start_offset: -1, leader_epoch: 0, lag: -1, error }
+    PartitionOffset::default()
+        .with_partition_index(index)
+        .with_start_offset(-1)
+        .with_lag(-1)
+        .with_error_code(error.number())
+        .with_error_message(error.is_error().then(|| error.text().into()))
 }

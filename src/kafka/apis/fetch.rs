@@ -20,9 +20,7 @@ use kafka_protocol::messages::fetch_request::FetchPartition as RequestedPartitio
 
 use super::shared::leader_hints::LeaderHints;
 use super::shared::{duplicates, read_errors};
-use crate::codec::fetch::{
-    FetchHead, FetchPartition as PartitionData, FetchResponse, GENERATED_VERSION_MAX,
-};
+use crate::codec::fetch::{FetchHead, FetchPartition as PartitionData, FetchResponse};
 use crate::codec::{self, LeaderIdAndEpoch, TopicKey};
 use crate::request::{HandlerResult, RequestContext};
 use crate::responses::offload;
@@ -47,7 +45,7 @@ const UNCOUNTED_BYTES_MAX: usize = 16 * 1024;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let RequestContext { version, body, session, .. } = request;
-    let body: FetchRequest = codec::decode_body(body, version.min(GENERATED_VERSION_MAX))?;
+    let body: FetchRequest = codec::decode_body(body, version)?;
     let reader = reader(&body);
     let isolation = codec::isolation(body.isolation_level);
     let fetch = match session.begin_fetch(session_request(&body, version), reader, isolation) {

@@ -8,18 +8,19 @@
 
 use highwater_broker::session::{InitializedProducer, TransactionRequestResult};
 use highwater_coordinator::transactions::{InitProducer, TwoPhase};
+use highwater_types::wire::{Malformed, Reader};
 use highwater_types::{ProducerEpoch, ProducerId, ProducerIdAndEpoch};
 use kafka_protocol::messages::{
     InitProducerIdRequest, InitProducerIdResponse, ProducerId as WireProducerId,
 };
 
 use super::shared::transactions::{self, SupportedCodes};
-use crate::codec::newer_versions;
 use crate::request::{HandlerResult, RequestContext};
-use crate::{Disconnect, ErrorCode, Outcome, codec, guard};
+use crate::{Disconnect, ErrorCode, Outcome, codec};
 
 const FENCED_FROM: i16 = 4;
 const ABORTABLE_FROM: i16 = 5;
+const TWO_PHASE_FROM: i16 = 6;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     request.session.record_producer(&request.client_id);
@@ -49,11 +50,22 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
 }
 
 fn read(request: &RequestContext) -> Result<(InitProducerIdRequest, TwoPhase), Disconnect> {
-    let (body, mut new_fields) =
-        newer_versions::body(request.body.clone(), request.version, guard::INIT_PRODUCER_ID)?;
-    let mut flag =
-        || new_fields.next(|reader| reader.byte()).map(|field| field.is_some_and(|byte| byte != 0));
-    Ok((body, TwoPhase { is_enabled: flag()?, keeps_prepared: flag()? }))
+    if request.version < TWO_PHASE_FROM {
+        return Ok((request.decode()?, TwoPhase::default()));
+    }
+    read_two_phase(&mut Reader::new(&request.body, true)).map_err(codec::malformed)
+}
+
+/// The generated decoder lacks unstable versions.
+fn read_two_phase(reader: &mut Reader<'_>) -> Result<(InitProducerIdRequest, TwoPhase), Malformed> {
+    let body = InitProducerIdRequest::default()
+        .with_transactional_id(reader.nullable_text()?.map(|id| codec::text(id).into()))
+        .with_transaction_timeout_ms(reader.int32()?)
+        .with_producer_id(WireProducerId(reader.int64()?))
+        .with_producer_epoch(reader.int16()?);
+    let two_phase =
+        TwoPhase { is_enabled: reader.byte()? != 0, keeps_prepared: reader.byte()? != 0 };
+    Ok((body, two_phase))
 }
 
 /// The producer's current id and epoch. A request must have both or neither.

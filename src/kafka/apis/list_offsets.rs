@@ -16,9 +16,9 @@ use kafka_protocol::messages::list_offsets_response::{
 use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, TopicName};
 
 use super::shared::read_errors;
-use crate::codec::{self, newer_versions};
+use crate::codec;
 use crate::request::{HandlerResult, RequestContext};
-use crate::{ErrorCode, Outcome, guard};
+use crate::{ErrorCode, Outcome};
 
 /// The replica id of a consumer.
 const CONSUMER: i32 = -1;
@@ -27,7 +27,7 @@ const CONSUMER: i32 = -1;
 const LEADER_EPOCH_FROM: i16 = 4;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
-    let body: ListOffsetsRequest = request.decode_newer(guard::LIST_OFFSETS)?;
+    let body: ListOffsetsRequest = request.decode()?;
     let RequestContext { version, session, .. } = request;
     let isolation = isolation(&body);
     let mut topics = body.topics;
@@ -45,7 +45,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let isolation = isolation.unwrap_or(Isolation::ReadUncommitted);
     let run_lookups = move || session.list_offsets(lookups, isolation);
     Ok(Outcome::after_earlier_responses(run_lookups, move |offsets| {
-        newer_versions::encode(&Results { version, offsets, errors }.response(topics), version)
+        codec::encode(&Results { version, offsets, errors }.response(topics), version)
     }))
 }
 
@@ -120,9 +120,9 @@ fn query(timestamp: i64, version: i16) -> Option<OffsetQuery> {
         -1 => Some(OffsetQuery::Latest),
         -2 => Some(OffsetQuery::Earliest),
         -3 if version >= 7 => Some(OffsetQuery::MaxTimestamp),
-        -4 if version >= 8 => Some(OffsetQuery::EARLIEST_LOCAL),
+        -4 if version >= 8 => Some(OffsetQuery::EarliestLocal),
         -5 if version >= 9 => Some(OffsetQuery::Tiered),
-        -6 if version >= 11 => Some(OffsetQuery::EARLIEST_PENDING_UPLOAD),
+        -6 if version >= 11 => Some(OffsetQuery::EarliestPendingUpload),
         _ => None,
     }
 }

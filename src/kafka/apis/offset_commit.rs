@@ -13,14 +13,16 @@ use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use super::shared::groups;
 use super::shared::requested_topics::RequestedTopic;
 use crate::ErrorCode;
-use crate::codec::offsets::{self, TOPIC_IDS_FROM};
 use crate::codec::{self, TopicKey};
 use crate::request::{HandlerResult, RequestContext};
 use crate::responses::coordinators;
 
+/// The first version that names topics by id (KIP-848).
+const TOPIC_IDS_FROM: i16 = 10;
+
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let version = request.version;
-    let mut body = offsets::commit_request(request.body.clone(), version)?;
+    let mut body: OffsetCommitRequest = request.decode()?;
     let metadata = request.session.metadata_for_commit(&body.group_id, None);
     let requested = remove_unknown(&mut body, metadata.as_ref().map_err(|denied| *denied), version);
     if body.topics.is_empty() {

@@ -25,12 +25,14 @@ use kafka_protocol::messages::{GroupId, OffsetFetchRequest, OffsetFetchResponse}
 
 use super::shared::{denials, duplicates, groups};
 use crate::codec;
-use crate::codec::offsets::{self, TOPIC_IDS_FROM};
 use crate::request::{HandlerResult, RequestContext};
 use crate::responses::coordinators::{self, PendingResult};
 use crate::responses::describe_list::{self, Entries, EntrySize, ROW_BYTES};
 use crate::responses::oversized;
 use crate::{Disconnect, ErrorCode, Outcome};
+
+/// The first version that names topics by id (KIP-848).
+const TOPIC_IDS_FROM: i16 = 10;
 
 /// The first version with a group-level error code, and with null meaning all topics.
 const GROUP_ERROR_FROM: i16 = 2;
@@ -67,7 +69,7 @@ fn close_if_moved(has_moved: Arc<AtomicBool>, outcome: Outcome) -> Outcome {
 
 fn fetch(request: RequestContext, has_moved: Arc<AtomicBool>) -> HandlerResult {
     let version = request.version;
-    let body = offsets::fetch_request(request.body.clone(), version)?;
+    let body: OffsetFetchRequest = request.decode()?;
     let require_stable = body.require_stable;
     let mut groups = requested_groups(body, version)?;
     remove_duplicates(&mut groups);

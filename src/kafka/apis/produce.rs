@@ -36,7 +36,7 @@ const ABORTABLE_FROM: i16 = 11;
 const TRANSACTION_V2_FROM: i16 = 12;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
-    let body = ProduceRequest::parse_body(request.body.clone(), request.version)
+    let body = ProduceRequest::parse(request.body.clone(), request.version)
         .map_err(|malformed| Disconnect(format!("malformed body: {malformed}")))?;
     let partitions = body.topics().flat_map(|topic| {
         let key = topic_ref(topic.topic);
@@ -179,11 +179,11 @@ fn reject(request: &RequestContext, body: &ProduceRequest, error: &ProduceReques
 }
 
 /// The topics and partitions of a request, without its records.
-struct RequestedPartitions(SmallVec<[RequestedTopic; 1]>);
+struct RequestedPartitions(SmallVec<RequestedTopic, 1>);
 
 struct RequestedTopic {
     key: OwnedKey,
-    partitions: SmallVec<[PartitionIndex; 4]>,
+    partitions: SmallVec<PartitionIndex, 4>,
 }
 
 enum OwnedKey {

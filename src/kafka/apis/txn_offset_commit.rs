@@ -5,49 +5,56 @@
 
 use highwater_broker::session::{Denied, MetadataView};
 use highwater_coordinator::groups::GroupCommand;
-use kafka_protocol::messages::TxnOffsetCommitResponse;
+use kafka_protocol::messages::txn_offset_commit_response::{
+    TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
+};
+use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
 use super::shared::groups;
 use super::shared::requested_topics::RequestedTopic;
-use crate::codec::TopicKey;
-use crate::codec::txn_offsets::{self, Committed, CommittedTopic, TxnOffsetCommit};
+use crate::codec::{self, TopicKey};
 use crate::request::{HandlerResult, RequestContext};
 use crate::{ErrorCode, Outcome};
 
+/// The first version that names topics by id.
+const TOPIC_IDS_FROM: i16 = 6;
+
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let version = request.version;
-    let mut commit = txn_offsets::request(request.body.clone(), version)?;
-    let group = commit.request.group_id.clone();
-    let id = commit.request.transactional_id.as_str();
+    let mut commit: TxnOffsetCommitRequest = request.decode()?;
+    let group = commit.group_id.clone();
+    let id = commit.transactional_id.as_str();
     let metadata = request.session.metadata_for_commit(&group, Some(id));
-    let requested = remove_unknown(&mut commit, metadata.as_ref().map_err(|denied| *denied));
-    if commit.request.topics.is_empty() {
+    let requested =
+        remove_unknown(&mut commit, version, metadata.as_ref().map_err(|denied| *denied));
+    if commit.topics.is_empty() {
         // With nothing to commit, neither the group nor the producer is validated.
-        return Ok(txn_offsets::encode(&response(&requested, || 0), version).into());
+        return Ok(codec::encode(&response(&requested, || 0), version).into());
     }
-    let command = GroupCommand::CommitInTransaction(groups::call(&request, commit.request));
+    let command = GroupCommand::CommitInTransaction(groups::call(&request, commit));
     let committed = groups::send(&request.session, &group, command);
     Ok(Outcome::Later(Box::pin(async move {
         let message = match committed.await {
             Ok(committed) => merged(&requested, &committed),
             Err(code) => response(&requested, || code.number()),
         };
-        txn_offsets::encode(&message, version)
+        codec::encode(&message, version)
     })))
 }
 
 /// Removes unknown partitions from the request and sets the names of the remaining topics. Returns
 /// all requested topics.
 fn remove_unknown(
-    commit: &mut TxnOffsetCommit,
+    commit: &mut TxnOffsetCommitRequest,
+    version: i16,
     metadata: Result<&MetadataView, Denied>,
 ) -> Vec<RequestedTopic> {
-    let mut all = Vec::with_capacity(commit.request.topics.len());
-    let mut ids = commit.topic_ids.iter();
-    commit.request.topics.retain_mut(|topic| {
-        let key = match ids.next() {
-            Some(id) => TopicKey::Id(*id),
-            None => TopicKey::Name(&topic.name),
+    let mut all = Vec::with_capacity(commit.topics.len());
+    commit.topics.retain_mut(|topic| {
+        let key = if version >= TOPIC_IDS_FROM {
+            TopicKey::Id(codec::id_from_wire(topic.topic_id))
+        } else {
+            TopicKey::Name(&topic.name)
         };
         let indices = topic.partitions.iter().map(|partition| partition.partition_index);
         let requested = RequestedTopic::resolve(metadata, key, indices);
@@ -62,17 +69,29 @@ fn remove_unknown(
 }
 
 /// Merges the coordinator's results, which are in command order, with the rejected partitions.
-fn merged(requested: &[RequestedTopic], committed: &TxnOffsetCommitResponse) -> Committed {
+fn merged(
+    requested: &[RequestedTopic],
+    committed: &TxnOffsetCommitResponse,
+) -> TxnOffsetCommitResponse {
     let mut codes = committed.topics.iter().flat_map(|topic| &topic.partitions);
     let mut next = || codes.next().map(|partition| partition.error_code);
     response(requested, || next().unwrap_or(ErrorCode::UnknownServerError.number()))
 }
 
-fn response(requested: &[RequestedTopic], mut code: impl FnMut() -> i16) -> Committed {
-    let topics = requested.iter().map(|topic| CommittedTopic {
-        name: topic.name.clone(),
-        id: topic.id,
-        partitions: topic.codes(&mut code).collect(),
+fn response(
+    requested: &[RequestedTopic],
+    mut code: impl FnMut() -> i16,
+) -> TxnOffsetCommitResponse {
+    let topics = requested.iter().map(|topic| {
+        let partitions = topic.codes(&mut code).map(|(index, code)| {
+            TxnOffsetCommitResponsePartition::default()
+                .with_partition_index(index)
+                .with_error_code(code)
+        });
+        TxnOffsetCommitResponseTopic::default()
+            .with_name(topic.name.clone())
+            .with_topic_id(topic.id)
+            .with_partitions(partitions.collect())
     });
-    Committed { topics: topics.collect() }
+    TxnOffsetCommitResponse::default().with_topics(topics.collect())
 }

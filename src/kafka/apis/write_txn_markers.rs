@@ -9,44 +9,41 @@ use highwater_coordinator::groups::MarkerError;
 use highwater_types::{
     self as types, PartitionIndex, TopicName, TopicPartition, TransactionMarker, TransactionVersion,
 };
-use kafka_protocol::messages::WriteTxnMarkersResponse;
 use kafka_protocol::messages::write_txn_markers_request::WritableTxnMarker;
 use kafka_protocol::messages::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
 };
+use kafka_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
 use super::shared::{append_errors, duplicates, transactions};
-use crate::codec::newer_versions;
-use crate::codec::txn_markers::{self, WritableMarker};
 use crate::request::{HandlerResult, RequestContext};
-use crate::{ErrorCode, Outcome};
+use crate::{ErrorCode, Outcome, codec};
 
 /// Kafka's `TransactionVersion.TV_UNKNOWN`. Its log rejects such a marker with an internal error.
 const UNKNOWN_VERSION: i8 = -1;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let version = request.version;
-    let mut markers = txn_markers::request(request.body.clone(), version)?;
-    for WritableMarker { marker, .. } in &mut markers {
+    let mut markers = request.decode::<WriteTxnMarkersRequest>()?.markers;
+    for marker in &mut markers {
         let topics = &mut marker.topics;
         duplicates::merge_topics(topics, |t| t.name.clone(), |t| &mut t.partition_indexes, |i| *i);
     }
     // Kafka omits markers without partitions from the response.
-    markers.retain(|marker| marker.marker.topics.iter().any(|t| !t.partition_indexes.is_empty()));
+    markers.retain(|marker| marker.topics.iter().any(|t| !t.partition_indexes.is_empty()));
     let written = request.session.write_txn_markers(markers.iter().map(to_write_marker).collect());
     Ok(Outcome::Serial(Box::pin(async move {
         let written = match written {
             Ok(written) => Ok(written.await),
             Err(denied) => Err(denied),
         };
-        newer_versions::respond(&response(markers, written, &request.session.metadata()), version)
+        codec::respond(&response(markers, written, &request.session.metadata()), version)
     })))
 }
 
-fn to_write_marker(marker: &WritableMarker) -> WriteMarker {
-    let WritableMarker { marker, transaction_version } = marker;
+fn to_write_marker(marker: &WritableTxnMarker) -> WriteMarker {
     let is_commit = marker.transaction_result;
-    let transaction_version = transaction_version.cast_signed();
+    let transaction_version = marker.transaction_version;
     let is_version_2 = transaction_version >= 2;
     WriteMarker {
         marker: TransactionMarker {
@@ -81,7 +78,7 @@ fn partitions(marker: &WritableTxnMarker) -> Vec<TopicPartition> {
 }
 
 fn response(
-    markers: Vec<WritableMarker>,
+    markers: Vec<WritableTxnMarker>,
     written: Result<Vec<Vec<Result<(), WriteMarkerError>>>, Denied>,
     metadata: &MetadataView,
 ) -> WriteTxnMarkersResponse {
@@ -89,9 +86,9 @@ fn response(
     let mut written = written.unwrap_or_default().into_iter();
     let results = markers.into_iter().map(|marker| {
         let mut written = written.next().unwrap_or_default().into_iter();
-        let producer = marker.marker.producer_id;
-        let has_version = marker.transaction_version.cast_signed() != UNKNOWN_VERSION;
-        let topics = marker.marker.topics.into_iter().map(|topic| {
+        let producer = marker.producer_id;
+        let has_version = marker.transaction_version != UNKNOWN_VERSION;
+        let topics = marker.topics.into_iter().map(|topic| {
             let is_valid = TopicName::new(&topic.name).is_ok();
             let mut next_result = || if is_valid { written.next() } else { None };
             let partitions = topic.partition_indexes.iter();

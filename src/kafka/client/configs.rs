@@ -162,7 +162,6 @@ impl Client {
     }
 
     /// Returns a result for each resource, with its configs sorted by name.
-    #[doc(hidden)]
     pub async fn describe_resources(
         &mut self,
         resources: &[ConfigResource<'_>],

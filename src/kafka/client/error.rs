@@ -73,7 +73,6 @@ impl ClientError {
     }
 
     /// True if a response exceeds the memory that the client has for it.
-    #[doc(hidden)]
     pub fn is_oversized(&self) -> bool {
         matches!(self, Self::Io { source, .. } if source.kind() == std::io::ErrorKind::FileTooLarge)
     }

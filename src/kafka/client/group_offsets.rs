@@ -58,7 +58,6 @@ impl Client {
     }
 
     /// Like [`Client::committed`], with the metadata of each offset.
-    #[doc(hidden)]
     pub async fn committed_with_metadata(
         &mut self,
         group: &str,

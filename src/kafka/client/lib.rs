@@ -11,7 +11,6 @@ mod acls;
 mod admin;
 mod assignment;
 mod cluster;
-mod compat;
 mod configs;
 mod connection;
 mod coordinator;

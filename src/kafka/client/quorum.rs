@@ -13,7 +13,6 @@ const VERSION: i16 = 2;
 
 /// The replicas of the metadata log.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct Quorum {
     pub leader: i32,
     pub leader_epoch: i32,
@@ -24,7 +23,6 @@ pub struct Quorum {
 
 /// What is unknown is -1, or the zero id.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct QuorumReplica {
     pub id: i32,
     pub directory_id: Uuid,
@@ -36,7 +34,6 @@ pub struct QuorumReplica {
 }
 
 impl Client {
-    #[doc(hidden)]
     pub async fn describe_quorum(&mut self) -> Result<Quorum, ClientError> {
         let version = self.connection.negotiate_version::<DescribeQuorumRequest>(VERSION)?;
         let topic = TopicData::default().with_topic_name(codec::topic_name("__cluster_metadata"));

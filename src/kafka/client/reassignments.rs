@@ -58,7 +58,6 @@ impl Client {
     }
 
     /// The broker's PUT, GET, LIST and DELETE requests to its cluster's store, if it tells them.
-    #[doc(hidden)]
     pub async fn store_requests_per_hour(&mut self) -> Result<Option<[u64; 4]>, ClientError> {
         let request = DescribeClusterRequest::default()
             .with_unknown_tagged_field(store_requests::TAG, Bytes::new());

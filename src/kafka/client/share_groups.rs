@@ -1,6 +1,5 @@
 //! Admin requests for share groups (KIP-932).
 
-use highwater_kafka::codec::share_offsets;
 use highwater_types::{Offset, PartitionIndex};
 use kafka_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
@@ -86,9 +85,8 @@ impl Client {
             .with_group_id(group_id(group))
             .with_topics(None);
         let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![requested]);
-        let read = share_offsets::read_response;
-        let groups = self.connection.call_newer(&request, DESCRIBE_OFFSETS_VERSION, read).await?;
-        let Some(result) = groups.first() else {
+        let response = self.connection.call(&request, DESCRIBE_OFFSETS_VERSION).await?;
+        let Some(result) = response.groups.first() else {
             return Err(self.connection.malformed("the response contains no group"));
         };
         let message = result.error_message.as_deref();
@@ -96,10 +94,13 @@ impl Client {
         let mut offsets = Vec::new();
         for topic in &result.topics {
             for found in &topic.partitions {
-                let what = || format!("{}-{}", topic.name, found.index);
-                ClientError::check(found.error.number(), None, what)?;
+                let what = || format!("{}-{}", topic.topic_name.as_str(), found.partition_index);
+                ClientError::check(found.error_code, None, what)?;
                 offsets.push(ShareOffset {
-                    partition: (topic.name.clone(), PartitionIndex::new(found.index)),
+                    partition: (
+                        topic.topic_name.to_string(),
+                        PartitionIndex::new(found.partition_index),
+                    ),
                     start_offset: (found.start_offset >= 0)
                         .then(|| Offset::new(found.start_offset)),
                     lag: (found.lag >= 0).then_some(found.lag),

@@ -12,7 +12,6 @@ use kafka_protocol::messages::share_fetch_request::{
     AcknowledgementBatch, FetchPartition, FetchTopic, ForgottenTopic,
 };
 use kafka_protocol::messages::{ShareFetchRequest, ShareFetchResponse, ShareGroupHeartbeatRequest};
-use kafka_protocol::protocol::Encodable;
 
 use super::admin::topic_name;
 use super::groups::{group_id, group_label};
@@ -24,8 +23,9 @@ const FETCH_BYTES: i32 = 8 << 20;
 /// The member epoch or session epoch that ends the membership or session.
 const FINAL_EPOCH: i32 = -1;
 
-/// The fields that ShareFetch version 2 adds: the record-limit mode, and no renewal.
-const RECORD_LIMIT_MODE: [u8; 2] = [1, 0];
+/// The first version of ShareFetch with a mode, and the mode in which the record limit is exact.
+const ACQUIRE_MODE_FROM: i16 = 2;
+const RECORD_LIMIT_MODE: i8 = 1;
 
 /// What a member says about a record, with Kafka's ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -274,11 +274,12 @@ impl Client {
         request: &ShareFetchRequest,
         wait: Duration,
     ) -> Result<ShareFetchResponse, ClientError> {
-        // Without its lists, the request ends with their two lengths and the count of tags.
-        let head = request.clone().with_topics(Vec::new()).with_forgotten_topics_data(Vec::new());
-        let size =
-            head.compute_size(1).map_err(|error| self.connection.malformed(error.to_string()))?;
-        self.connection.call_with_added_fields(request, size - 3, &RECORD_LIMIT_MODE, wait).await
+        let version = self.connection.negotiate_version::<ShareFetchRequest>(ACQUIRE_MODE_FROM)?;
+        let mut request = request.clone();
+        if version >= ACQUIRE_MODE_FROM {
+            request.share_acquire_mode = RECORD_LIMIT_MODE;
+        }
+        self.connection.call_with_wait(&request, version, wait).await
     }
 }
 

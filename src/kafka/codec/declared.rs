@@ -3,7 +3,7 @@
 use bytes::BytesMut;
 use highwater_types::wire::{self, StructReader, Wire};
 
-use super::newer_versions::Element;
+use super::Element;
 use crate::handler::{Disconnect, Response};
 
 /// Decodes a body that has passed the guard. The message owns its strings.

@@ -3,11 +3,10 @@
 use highwater_log::{AbortedTransaction, Slice};
 use highwater_types::wire::Writer;
 use highwater_types::{BrokerId, LeaderEpoch, Offset, PartitionIndex};
-use kafka_protocol::messages::FetchRequest;
 
-use super::{LeaderIdAndEpoch, ResponseCursor, TopicKey, decode_body};
+use super::{LeaderIdAndEpoch, ResponseCursor, TopicKey};
 use crate::ErrorCode;
-use crate::handler::{Disconnect, Request, Response, ResponsePart};
+use crate::handler::{Response, ResponsePart};
 
 /// First version with compact lengths and tags.
 const FLEXIBLE_FROM: i16 = 12;
@@ -17,14 +16,6 @@ const LEADER_ENDPOINTS_FROM: i16 = 16;
 
 /// The initial buffer size for a leader endpoint.
 const LEADER_ENDPOINT_BYTES: usize = 64;
-
-/// The latest version that the generated codec supports. Version 18 only adds a tagged field that
-/// followers send (KIP-1166), so it is decoded as version 17.
-pub const GENERATED_VERSION_MAX: i16 = 17;
-
-pub fn request(request: &Request) -> Result<FetchRequest, Disconnect> {
-    decode_body(request.body.clone(), request.version.min(GENERATED_VERSION_MAX))
-}
 
 /// The top-level fields of a Fetch response.
 #[derive(Clone, Copy, Debug)]

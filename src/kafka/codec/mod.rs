@@ -1,39 +1,25 @@
 //! Decodes requests and encodes responses, with the generated codec after the guard and
 //! hand-written codecs on the hot paths.
 
-mod arrays;
 mod convert;
 pub mod declared;
 pub mod fetch;
-pub mod newer_versions;
-pub mod offsets;
 pub mod produce;
-pub mod share_offsets;
 pub(super) mod share_requests;
-#[doc(hidden)]
 pub mod store_requests;
-pub mod txn_markers;
-pub mod txn_offsets;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use highwater_log::Isolation;
 use highwater_types::wire::{Malformed, TEXT_BYTES_MAX, Writer};
 use highwater_types::{BrokerId, LeaderEpoch, TopicId, Uuid};
-use kafka_protocol::protocol::{Decodable, Encodable, Message, StrBytes};
+use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
-use self::newer_versions::Element;
-use super::handler::{Disconnect, Outcome, Request, Response};
+use super::handler::{Disconnect, Outcome, Response};
 pub(super) use convert::truncate_topic_name;
 pub use convert::{broker, brokers, names, optional_text, topic_name};
 
-/// Decodes the body of `request` with the generated decoder. The guard has already validated it.
-/// The message's strings and bytes are slices that keep the whole frame alive, so copy whatever is
-/// retained.
-pub fn decode<M: Decodable>(request: &Request) -> Result<M, Disconnect> {
-    decode_body(request.body.clone(), request.version)
-}
-
-/// Like [`decode`], for a bare body.
+/// Decodes a body that the guard has validated. The message's strings and bytes are slices that
+/// keep the whole frame alive, so copy whatever is retained.
 pub fn decode_body<M: Decodable>(mut body: Bytes, version: i16) -> Result<M, Disconnect> {
     M::decode(&mut body, version).map_err(|error| Disconnect(format!("malformed body: {error:#}")))
 }
@@ -45,6 +31,28 @@ pub fn encode<M: Encodable>(message: &M, version: i16) -> Result<Response, Disco
     let mut buffer = BytesMut::with_capacity(message.compute_size(version).map_err(unencodable)?);
     message.encode(&mut buffer, version).map_err(unencodable)?;
     Ok(Response::from(buffer))
+}
+
+/// An element of a list in a response.
+pub trait Element {
+    /// Appends the element, encoded in `version`.
+    fn put(&self, buffer: &mut BytesMut, version: i16) -> Result<(), Disconnect>;
+
+    /// The size of the encoded element, or an upper bound on it; 0 if it cannot be encoded.
+    fn encoded_len(&self, version: i16) -> usize {
+        let mut buffer = BytesMut::new();
+        self.put(&mut buffer, version).map_or(0, |()| buffer.len())
+    }
+}
+
+impl<M: Encodable> Element for M {
+    fn put(&self, buffer: &mut BytesMut, version: i16) -> Result<(), Disconnect> {
+        self.encode(buffer, version).map_err(|error| unencodable::<M>(version, &error))
+    }
+
+    fn encoded_len(&self, version: i16) -> usize {
+        self.compute_size(version).unwrap_or(0)
+    }
 }
 
 /// Encodes a response that consists of a zero throttle time and one list. Elements are encoded one
@@ -82,9 +90,8 @@ pub struct LongList {
 }
 
 /// Encodes a message with a long list, one element at a time. `around` is the message with an empty
-/// list, and must have no fields newer than the generated codec. `capacity` is the initial buffer
-/// size.
-pub fn encode_around<M: Encodable + Message, E: Element>(
+/// list. `capacity` is the initial buffer size.
+pub fn encode_around<M: Encodable, E: Element>(
     around: &M,
     list: LongList,
     capacity: usize,
@@ -93,7 +100,7 @@ pub fn encode_around<M: Encodable + Message, E: Element>(
     let LongList { version, flexible_from, behind } = list;
     let flexible = version >= flexible_from;
     let mut frame = BytesMut::new();
-    around.put(&mut frame, newer_versions::generated_version::<M>(version))?;
+    around.put(&mut frame, version)?;
     let end = frame.split_off(frame.len() - behind);
     // Remove the length of the empty list.
     frame.truncate(frame.len() - if flexible { 1 } else { 4 });
@@ -218,7 +225,7 @@ impl ResponseCursor {
     }
 }
 
-fn malformed(malformed: Malformed) -> Disconnect {
+pub(crate) fn malformed(malformed: Malformed) -> Disconnect {
     Disconnect(format!("malformed body: {malformed}"))
 }
 

@@ -11,7 +11,7 @@ use highwater_types::{Offset, PartitionIndex, Timestamp};
 use super::fetch::{LeaderEndpoint, write_endpoints};
 use super::{LeaderIdAndEpoch, ResponseCursor, TopicKey};
 use crate::ErrorCode;
-use crate::handler::{Disconnect, Request, Response};
+use crate::handler::Response;
 
 /// First version with compact lengths and tags.
 const FLEXIBLE_FROM: i16 = 9;
@@ -53,14 +53,8 @@ pub struct PartitionData<'a> {
 }
 
 impl ProduceRequest {
-    /// Parses the body of `request`.
-    pub fn parse(request: &Request) -> Result<Self, Disconnect> {
-        Self::parse_body(request.body.clone(), request.version)
-            .map_err(|malformed| Disconnect(format!("malformed body: {malformed}")))
-    }
-
-    /// Like [`ProduceRequest::parse`], for a bare body.
-    pub fn parse_body(body: Bytes, version: i16) -> Result<Self, Malformed> {
+    /// Parses the body of a request.
+    pub fn parse(body: Bytes, version: i16) -> Result<Self, Malformed> {
         let mut reader = Reader::new(&body, version >= FLEXIBLE_FROM);
         let transactional_id_at = reader.position();
         reader.nullable_text()?;

@@ -1,5 +1,5 @@
 //! Readers for the requests of ShareFetch (78) and ShareAcknowledge (79), versions 1 and 2. The
-//! generated codec lacks version 2, and would keep one acknowledgement type for each offset.
+//! generated codec would keep one acknowledgement type for each offset.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

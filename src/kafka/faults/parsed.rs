@@ -10,7 +10,7 @@ use highwater_types::wire::{Malformed, Reader, Writer};
 
 use crate::admission;
 use crate::api_table::Api;
-use crate::guard::{self, Field, Kind, TAGGED_FIELDS};
+use crate::guard::{self, Field, Kind};
 
 /// The type of a field, as far as its encoding shows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -121,7 +121,7 @@ impl Parser<'_> {
         let (kind, elements) = match layout {
             Kind::Structs(fields) => (Type::Array, self.array(|parser| parser.fields(fields))?),
             Kind::List(kind) => (Type::Array, self.array(|parser| parser.plain_element(kind))?),
-            Kind::Fixed(TAGGED_FIELDS) => {
+            Kind::Tags => {
                 self.reader.skip_tags()?;
                 (Type::Other, Vec::new())
             }

@@ -15,7 +15,7 @@ const FAULTS_MAX: usize = 1024;
 
 /// Identifies an injected [`Fault`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct FaultId(#[doc(hidden)] pub u64);
+pub struct FaultId(pub u64);
 
 impl fmt::Display for FaultId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -94,7 +94,6 @@ impl Faults {
     }
 
     /// This broker responds to no further request, until it is stopped.
-    #[doc(hidden)]
     pub fn silence(&self) {
         self.is_silenced.store(true, Ordering::Release);
     }

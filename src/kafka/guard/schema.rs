@@ -17,12 +17,10 @@ pub enum Kind {
     List(&'static Kind),
     /// A nullable struct, preceded by a byte that is negative for null.
     Optional(&'static [Field]),
+    /// The tagged fields that end a struct which cannot be null. Such a struct is listed field by
+    /// field.
+    Tags,
 }
-
-/// As the length of a [`Kind::Fixed`]: the tagged fields that end a struct which cannot be null.
-/// Such a struct is listed field by field, because the released `Kind` cannot gain a variant.
-#[doc(hidden)]
-pub const TAGGED_FIELDS: usize = 0;
 
 /// A field of a struct, and the versions that have it. Tagged fields are not listed: they are
 /// skipped by size, and none in a supported request contains an array.

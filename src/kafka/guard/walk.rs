@@ -1,13 +1,11 @@
 //! Walks a request body along its layout.
 
-use std::ops::Range;
-
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use highwater_types::wire::{Malformed, Reader, TEXT_BYTES_MAX, Writer};
 
 use super::footprint::{Footprint, Weights};
 use super::generated::responses::RESPONSES;
-use super::schema::{Field, Kind, TAGGED_FIELDS};
+use super::schema::{Field, Kind};
 
 /// The maximum number of array elements and tagged fields that [`check`] accepts. The broker limits
 /// requests by memory instead, which allows about as many at the default budget.
@@ -72,30 +70,6 @@ pub(crate) fn with_valid_text(
     Ok(copy.into_inner().freeze())
 }
 
-/// A request body converted to an older version, and the fields that were removed.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct Stripped {
-    /// The body in the older version, including tagged fields.
-    pub body: BytesMut,
-    /// The encoded values of the removed fields, in wire order.
-    pub cut: Vec<Bytes>,
-}
-
-/// Converts `body` from the flexible `version` to the older flexible version `to` by removing the
-/// fields added since. This does not work if `version` has dropped a field that `to` has.
-pub fn strip_new_fields(
-    fields: &[Field],
-    version: i16,
-    to: i16,
-    body: &Bytes,
-) -> Result<Stripped, Malformed> {
-    let stripper = Stripper { to, whole: body, kept_from: 0, stripped: Stripped::default() };
-    let mut walk = Walk { stripper: Some(stripper), ..Walk::new(body, version, true) };
-    walk.fields(fields)?;
-    let end = walk.reader.position();
-    Ok(walk.stripper.map(|stripper| stripper.finish(end)).unwrap_or_default())
-}
-
 struct Walk<'a> {
     reader: Reader<'a>,
     body: &'a [u8],
@@ -103,7 +77,6 @@ struct Walk<'a> {
     weights: Weights,
     bytes_max: usize,
     footprint: Footprint,
-    stripper: Option<Stripper<'a>>,
     repair: Option<Utf8Repair>,
 }
 
@@ -112,31 +85,6 @@ struct Utf8Repair {
     copy: Writer,
     /// The body has been copied up to this position.
     copied_to: usize,
-}
-
-/// The state of stripping new fields from a body.
-struct Stripper<'a> {
-    to: i16,
-    whole: &'a Bytes,
-    /// The start of the retained bytes that have not been copied yet.
-    kept_from: usize,
-    stripped: Stripped,
-}
-
-impl Stripper<'_> {
-    /// Removes the field at `range` if the older version lacks it.
-    fn visit(&mut self, field: &Field, range: Range<usize>) {
-        if !field.is_in(self.to) {
-            self.stripped.body.extend_from_slice(&self.whole[self.kept_from..range.start]);
-            self.kept_from = range.end;
-            self.stripped.cut.push(self.whole.slice(range));
-        }
-    }
-
-    fn finish(mut self, end: usize) -> Stripped {
-        self.stripped.body.extend_from_slice(&self.whole[self.kept_from..end]);
-        self.stripped
-    }
 }
 
 impl<'a> Walk<'a> {
@@ -148,7 +96,6 @@ impl<'a> Walk<'a> {
             weights: Weights::COUNT,
             bytes_max: usize::MAX,
             footprint: Footprint::EMPTY,
-            stripper: None,
             repair: None,
         }
     }
@@ -156,15 +103,10 @@ impl<'a> Walk<'a> {
     fn fields(&mut self, fields: &[Field]) -> Result<(), Malformed> {
         let version = self.version;
         for field in fields.iter().filter(|field| field.is_in(version)) {
-            let start = self.reader.position();
             match field.kind {
                 // Most fields are numbers. `value` is recursive, so it is never inlined.
-                Kind::Fixed(len) if len != TAGGED_FIELDS => self.skip(len)?,
+                Kind::Fixed(len) => self.skip(len)?,
                 _ => self.value(&field.kind)?,
-            }
-            let end = self.reader.position();
-            if let Some(stripper) = &mut self.stripper {
-                stripper.visit(field, start..end);
             }
         }
         self.tags()
@@ -172,7 +114,7 @@ impl<'a> Walk<'a> {
 
     fn value(&mut self, kind: &Kind) -> Result<(), Malformed> {
         match kind {
-            Kind::Fixed(TAGGED_FIELDS) => self.tags(),
+            Kind::Tags => self.tags(),
             Kind::Fixed(len) => self.skip(*len),
             Kind::Text => self.text(),
             Kind::Blob => self.reader.nullable_bytes().map(|_| ()),
@@ -255,7 +197,7 @@ impl<'a> Walk<'a> {
     /// Returns the minimum encoded size of a value.
     fn min_size(&self, kind: &Kind) -> usize {
         match kind {
-            Kind::Fixed(TAGGED_FIELDS) | Kind::Optional(_) => 1,
+            Kind::Tags | Kind::Optional(_) => 1,
             Kind::Fixed(len) => *len,
             Kind::Text | Kind::Blob | Kind::Structs(_) | Kind::List(_)
                 if self.reader.is_flexible() =>

@@ -3,8 +3,6 @@
 //! A request has two phases: its effect on the broker, and its response. Effects happen in request
 //! order. A response may be completed later, while the connection processes further requests.
 
-mod compat;
-
 use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -14,8 +12,6 @@ use highwater_broker::session::{Caller, ListenerId};
 use highwater_broker::{ResponsePermit, Step};
 use highwater_log::Slice;
 use smallvec::SmallVec;
-
-pub use self::compat::Request;
 
 /// The client's end of a connection.
 #[derive(Debug)]
@@ -38,14 +34,14 @@ impl From<&Peer> for Caller {
 #[derive(Debug, Default)]
 pub struct Response {
     /// The parts in wire order. Almost every response has a single inline part.
-    pub parts: SmallVec<[ResponsePart; 1]>,
+    pub parts: SmallVec<ResponsePart, 1>,
     /// For a large response, the permit for its inline bytes. It is held until they are sent.
     pub memory: Option<ResponsePermit>,
 }
 
 impl From<BytesMut> for Response {
     fn from(body: BytesMut) -> Self {
-        Self { parts: SmallVec::from_buf([ResponsePart::Inline(body)]), memory: None }
+        Self { parts: SmallVec::from([ResponsePart::Inline(body)]), memory: None }
     }
 }
 

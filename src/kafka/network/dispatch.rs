@@ -24,7 +24,7 @@ use crate::removed_versions;
 use crate::request::RequestContext;
 
 /// Looks up an API key. Tests substitute their own table.
-pub type FindApi = fn(i16) -> Option<Route>;
+pub type FindApi = fn(i16) -> Option<&'static Api>;
 
 /// A request whose handler has returned.
 #[derive(Debug)]
@@ -122,10 +122,10 @@ impl Dispatch {
             Ok(head) => head,
             Err(malformed) => return rejected(read_at, format!("malformed header: {malformed}")),
         };
-        let Some(route) = (self.find)(head.key) else {
+        let Some(api) = (self.find)(head.key) else {
             return rejected(read_at, format!("unsupported API key {}", head.key));
         };
-        let api = route.api;
+        let route = Route::from(api);
         let response_head = ResponseHead {
             correlation_id: head.correlation_id,
             tagged: api.has_tagged_response_header(head.version),
@@ -137,10 +137,7 @@ impl Dispatch {
             head: response_head,
             read_at,
             outcome,
-            is_for_coordinator: matches!(
-                route.confirms,
-                Confirms::Coordinator | Confirms::Heartbeat
-            ),
+            is_for_coordinator: matches!(api.confirms, Confirms::Coordinator | Confirms::Heartbeat),
             uncounted_bytes,
             then_close,
         };
@@ -150,7 +147,7 @@ impl Dispatch {
         {
             return started(reply.outcome, 0, reply.failure.map(Box::new));
         }
-        if !self.is_past_bootstrap && route.sent_to == SentTo::AdvertisedAddress {
+        if !self.is_past_bootstrap && api.sent_to == SentTo::AdvertisedAddress {
             self.is_past_bootstrap = true;
             self.session.record_connected();
         }
@@ -206,7 +203,7 @@ impl Dispatch {
     }
 
     fn admit(&self, route: Route, request: RequestContext) -> Admitted {
-        let confirmed = match route.confirms {
+        let confirmed = match route.api.confirms {
             Confirms::Nothing | Confirms::Heartbeat => self.session.catch_up_if_outdated(),
             Confirms::Leadership | Confirms::Coordinator => self.session.confirm_leadership(),
         };
@@ -221,7 +218,7 @@ impl Dispatch {
         };
         let wait =
             async move { confirmed.await.map_err(|deposed| Disconnect(deposed.to_string())) };
-        let effect: Effect = match route.confirms {
+        let effect: Effect = match route.api.confirms {
             Confirms::Coordinator => Box::pin(self.arrival_order.clone().start_after(wait, start)),
             Confirms::Nothing | Confirms::Heartbeat | Confirms::Leadership => {
                 Box::pin(async move { start(wait.await) })

@@ -31,7 +31,7 @@ use super::metrics;
 use super::rate_limited_log::{Cause, RateLimitedLog};
 use super::sasl::LoginError;
 use super::transport::Transport;
-use crate::api_table::Route;
+use crate::api_table::Api;
 use crate::faults::Faults;
 use crate::handler::Peer;
 
@@ -226,8 +226,7 @@ impl Connections {
         let broker = Arc::clone(&self.broker);
         let shutdown = Arc::clone(&control);
         let order = self.arrival_order.clone();
-        let mut dispatch =
-            Dispatch::new(Arc::clone(&broker), Caller::from(peer), Route::find, order);
+        let mut dispatch = Dispatch::new(Arc::clone(&broker), Caller::from(peer), Api::find, order);
         dispatch.faults = self.faults.clone();
         let Some(pending) = pending else {
             let connection = Connection::new(Transport::Plain(stream), dispatch, broker, shutdown);

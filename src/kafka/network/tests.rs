@@ -27,7 +27,7 @@ use super::close_reason::CloseReason;
 use super::connection::Connection;
 use super::control::{ShutdownMode, ShutdownSignal};
 use super::frame::READ_BYTES;
-use crate::api_table::{Access, Api, Body, Confirms, Route, SentTo, Throttle};
+use crate::api_table::{Access, Api, Body, Confirms, SentTo, Throttle};
 use crate::handler::{Disconnect, Outcome, Peer, Response, ResponsePart};
 use crate::request::Handler;
 
@@ -46,8 +46,8 @@ const RETAINED: i16 = 110;
 const THREADS: i16 = 111;
 const WITH_PERMIT: i16 = 112;
 
-const fn row(key: i16, handler: Handler) -> (Api, Handler) {
-    let api = Api {
+const fn row(key: i16, handler: Handler) -> Api {
+    Api {
         key,
         name: "Test",
         versions: 0..=0,
@@ -56,12 +56,13 @@ const fn row(key: i16, handler: Handler) -> (Api, Handler) {
         access: Access::Anyone,
         throttle: Throttle::Request,
         body: Body::Guarded(&[]),
-        handle: |_| unreachable!("connections call the handler of the route"),
-    };
-    (api, handler)
+        sent_to: SentTo::AnyAddress,
+        confirms: if key == SERIAL { Confirms::Coordinator } else { Confirms::Nothing },
+        handler,
+    }
 }
 
-static ROWS: [(Api, Handler); 13] = [
+static ROWS: [Api; 13] = [
     row(READY, |request| Ok(Outcome::Ready(echo(&request.body)))),
     row(LATER, |request| {
         let signal = started(&request.body);
@@ -112,13 +113,8 @@ fn thread_name() -> String {
     format!("{:?}", std::thread::current().id())
 }
 
-fn find(key: i16) -> Option<Route> {
-    ROWS.iter().find(|(api, _)| api.key == key).map(|(api, handler)| Route {
-        api,
-        handler: *handler,
-        sent_to: SentTo::AnyAddress,
-        confirms: if key == SERIAL { Confirms::Coordinator } else { Confirms::Nothing },
-    })
+fn find(key: i16) -> Option<&'static Api> {
+    ROWS.iter().find(|api| api.key == key)
 }
 
 fn echo(body: &[u8]) -> Response {

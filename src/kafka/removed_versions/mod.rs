@@ -18,7 +18,7 @@ use highwater_broker::off_thread;
 use highwater_types::wire::Reader;
 
 use self::rewrite::{Rule, Translation, rewrite};
-use super::api_table::Route;
+use super::api_table::{Api, Route};
 use super::handler::{Disconnect, Outcome, Response, ResponsePart};
 use super::request::{Handler, HandlerResult, RequestContext};
 
@@ -56,7 +56,7 @@ fn handler(key: i16) -> Option<Handler> {
 }
 
 fn translate(key: i16, translations: &[Translation], mut request: RequestContext) -> HandlerResult {
-    let Route { api, handler, .. } = Route::find(key).expect("only supported APIs are translated");
+    let api = Api::find(key).expect("only supported APIs are translated");
     let translation = translations.iter().find(|row| row.version == request.version);
     let translation = translation.expect("every removed version has a row");
     request.version = *api.versions.start();
@@ -65,7 +65,7 @@ fn translate(key: i16, translations: &[Translation], mut request: RequestContext
     if let Some(rules) = translation.request {
         request.body = rewrite(rules, Reader::new(&request.body, false), is_flexible)?.freeze();
     }
-    let outcome = handler(request)?;
+    let outcome = (api.handler)(request)?;
     Ok(match translation.response {
         Some(rules) => ResponseRewrite { rules, is_flexible }.attach(outcome),
         None => outcome,

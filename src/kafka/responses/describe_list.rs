@@ -13,7 +13,7 @@ use highwater_broker::{BoxFuture, ResponsePermit};
 use highwater_types::wire::Writer;
 
 use super::{coordinators, oversized};
-use crate::codec::newer_versions::Element;
+use crate::codec::Element;
 use crate::handler::{Disconnect, Outcome, Response, ResponsePart};
 
 /// The size of one row (a partition) of an entry: in the coordinator's result, and encoded.

@@ -115,13 +115,11 @@ impl Round {
     }
 
     /// Records the end of the round on disk, before any group is swapped in. Blocks.
-    #[doc(hidden)]
     pub fn mark(&self) -> io::Result<()> {
         round_mark::mark_round(self.source.env.files.as_ref(), &self.source.directory, self.end())
     }
 
     /// Undoes [`Self::mark`], once the cleaner checkpoint has the end. Blocks.
-    #[doc(hidden)]
     pub fn unmark(&self) -> io::Result<()> {
         round_mark::remove_up_to(self.source.env.files.as_ref(), &self.source.directory, self.end())
     }

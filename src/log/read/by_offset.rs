@@ -6,7 +6,7 @@ use std::sync::Arc;
 use highwater_env::{Cached, File};
 use highwater_storage::remote::BLOCK_BYTES;
 use highwater_types::Offset;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use super::view::{LogView, ReadError, ReadLimit};
 use crate::loss::covers_loss;
@@ -56,7 +56,6 @@ impl LogView {
 
     /// If a read from `from` begins with a batch that covers lost offsets, returns the offset after
     /// it. Blocks.
-    #[doc(hidden)]
     pub fn end_of_loss(&self, from: Offset) -> io::Result<Option<Offset>> {
         let header = self.first_batch(from, Access::Blocking)?.and_then(|(_, first)| first.header);
         Ok(header.filter(covers_loss).map(|header| header.last_offset().plus(1)))
@@ -186,7 +185,7 @@ impl LogView {
             }
         }
         let len = (self.valid_end(number, start, end, access)? - start) as usize;
-        Ok(Slice { parts: smallvec![Part::File { file, position: start, len }], len })
+        Ok(Slice { parts: SmallVec::from([Part::File { file, position: start, len }]), len })
     }
 
     /// Returns `end`, or the position of the first corrupt batch after the valid one at `start`.

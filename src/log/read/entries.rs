@@ -54,7 +54,6 @@ impl LogView {
     }
 
     /// As [`Self::read_entries`], with the losses between them.
-    #[doc(hidden)]
     pub fn scan_entries(&self, each: &mut dyn FnMut(Scanned<'_>)) -> io::Result<()> {
         let mut number = self.segments.number_of(self.log_start);
         while let Some(segment) = self.segments.get(number) {

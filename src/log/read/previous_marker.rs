@@ -50,7 +50,6 @@ impl LogView {
     /// Returns the time of the producer's last marker before the batch at `offset`:
     /// [`Timestamp::NONE`] if it has none, and `None` if that is unknown. Reads the batch headers
     /// of up to two segments. Blocks.
-    #[doc(hidden)]
     pub fn previous_marker_time(
         &self,
         producer: ProducerId,
@@ -63,7 +62,6 @@ impl LogView {
 
     /// As [`Self::previous_marker_time`], but goes back further while the result is unknown, also
     /// into remote segments. Blocks.
-    #[doc(hidden)]
     pub fn search_previous_marker(
         &self,
         producer: ProducerId,

@@ -115,18 +115,15 @@ impl LogView {
 
     /// The log end offset, or the higher offset up to which a mirror has found the records equal to
     /// its source's when it last truncated the log.
-    #[doc(hidden)]
     pub fn known_end(&self) -> Offset {
         self.leader_epoch_cache.last_divergence().map_or(self.log_end, |end| end.max(self.log_end))
     }
 
-    #[doc(hidden)]
     pub fn leader_epochs(&self) -> LeaderEpochs {
         LeaderEpochs(Arc::clone(&self.leader_epoch_cache))
     }
 
     /// True if a truncation has removed records of `epoch`, and the log has not grown since.
-    #[doc(hidden)]
     pub fn has_lost_records_of(&self, epoch: LeaderEpoch) -> bool {
         let mut marks = self.leader_epoch_cache.marks().iter();
         marks.any(|mark| mark.covers(epoch) && mark.offset >= self.log_end)

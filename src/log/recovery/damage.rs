@@ -43,7 +43,6 @@ impl Evidence {
     }
 
     /// True if the checkpointed log start offset reflects every deletion of segments.
-    #[doc(hidden)]
     pub fn has_all_deletions(&self, start: StartMode, checkpoint: LogStartCheckpoint) -> bool {
         match start {
             StartMode::Clean => checkpoint == LogStartCheckpoint::Read,
@@ -112,7 +111,6 @@ impl DamageRules {
     }
 
     /// Returns rules by which the log must also reach `offset`.
-    #[doc(hidden)]
     pub fn reaching(self, offset: Offset) -> Self {
         Self { synced_offset: self.synced_offset.max(offset), ..self }
     }

@@ -19,12 +19,10 @@ const PREFIX: &str = "highwater-lost-offsets.v1.";
 const OFFSET_MAX: i64 = i64::MAX - 1;
 
 /// What an operator must do to end the reports of a loss.
-#[doc(hidden)]
 pub const ACCEPT_LOST_START: &str = "delete the file highwater-lost-offsets.* in the partition's \
     directory, or run `highwater repair --drop-damaged --execute`, to accept the loss";
 
 /// Whether the file `name` in a partition directory records lost offsets.
-#[doc(hidden)]
 pub fn is_loss_mark(name: &str) -> bool {
     parse(name).is_some()
 }

@@ -95,7 +95,6 @@ impl DamageRules {
 
 /// Removes the evidence that the log in `directory` has lost the offsets below `start`, as recovery
 /// and an operator would together. Blocks.
-#[doc(hidden)]
 pub fn accept_lost_start(
     files: &dyn FileSystem,
     directory: &Path,

@@ -86,7 +86,6 @@ pub struct OpenLog {
 
 impl OpenLog {
     /// For a log without a leader epoch, whose producers do not expire while it is opened.
-    #[doc(hidden)]
     pub fn of_new_log(
         env: Env,
         directory: PathBuf,
@@ -179,7 +178,6 @@ impl Log {
 
     /// Creates an empty log in a directory that does not exist yet, and syncs nothing. The log's
     /// own syncs do not make it durable; [`sync_new_log`](crate::sync_new_log) does. Blocks.
-    #[doc(hidden)]
     pub fn create_unsynced(args: OpenLog) -> Result<Self, OpenError> {
         let found = PartitionDirectory::create(&args, SyncTime::Later)?;
         let mut log = Self::open_found(args, found, Evidence::NONE, None, &NoProgress)?;

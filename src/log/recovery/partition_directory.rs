@@ -167,7 +167,6 @@ fn populate(
 
 /// Syncs what [`Log::create_unsynced`] has written to `directory`; the caller syncs its parent. A
 /// lack of file descriptors or disk space may be retried. Blocks.
-#[doc(hidden)]
 pub fn sync_new_log(files: &dyn FileSystem, directory: &Path) -> io::Result<()> {
     let mut written = Vec::new();
     for name in [PARTITION_METADATA, LEADER_EPOCH_CHECKPOINT] {

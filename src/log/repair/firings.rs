@@ -24,7 +24,6 @@ use crate::schedule::headers::{Instruction, Provenance};
 use crate::schedule::reading::for_each_record;
 
 /// The search for records that have fired although the repaired log would not say so.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct LostFirings {
     source: TopicPartition,

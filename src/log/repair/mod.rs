@@ -38,7 +38,6 @@ pub(crate) const MISSING_OFFSETS_MAX: i64 = 1024 * SEGMENT_OFFSETS_MAX;
 pub(crate) const MARKER_BYTES: u64 = 78;
 
 /// Extends the intact log in `directory` to `end` with empty batches. Blocks.
-#[doc(hidden)]
 pub fn cover_up_to(files: &dyn FileSystem, directory: &Path, end: Offset) -> io::Result<()> {
     let plan = survey(files, directory, &DamageRules::SEALED.reaching(end))?;
     plan.apply(files, Timestamp::NONE).map(drop)
@@ -95,7 +94,6 @@ struct OpenTransaction {
 }
 
 /// A transaction that was open before lost offsets, which may have had its marker.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct TransactionInDoubt {
     pub producer: ProducerIdAndEpoch,
@@ -251,14 +249,12 @@ impl Survey {
     }
 
     /// The transactions whose marker may be lost, and whose outcome the log itself does not show.
-    #[doc(hidden)]
     pub fn undecided(&self) -> Vec<TransactionInDoubt> {
         self.findings.iter().flat_map(Finding::undecided).collect()
     }
 
     /// Makes the plan end each undecided transaction with the outcome that `outcome_of` returns.
     /// Returns those that get the opposite one, because other markers have all lost offsets.
-    #[doc(hidden)]
     pub fn decide(
         &mut self,
         mut outcome_of: impl FnMut(&TransactionInDoubt) -> Option<TransactionResult>,
@@ -327,7 +323,6 @@ impl Survey {
     }
 
     /// True if the log may have ended above `end`, unless it was closed there.
-    #[doc(hidden)]
     pub fn has_lost_end(&self) -> bool {
         self.has_lost_end
     }

@@ -30,7 +30,6 @@ const OUTCOME: i16 = 1;
 const EXPIRED: i16 = 2;
 
 /// The most records that one round fires, and that one intent or outcome names.
-#[doc(hidden)]
 pub const ROUND_RECORDS_MAX: usize = 4096;
 
 /// A partition that records are fired into.

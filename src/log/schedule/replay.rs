@@ -26,7 +26,6 @@ type Lead<'a> = &'a dyn Fn(&BatchHeader) -> i64;
 
 impl ScheduleIndex {
     /// Makes replay pass missing offsets below `cleaned_to`, which compaction may have reached.
-    #[doc(hidden)]
     pub fn expect_gaps_below(&mut self, cleaned_to: Offset) {
         self.gaps_below = cleaned_to;
     }

@@ -170,7 +170,6 @@ impl Log {
 
     /// Covers the offsets that a longer version of this log may have assigned with a repair's empty
     /// batch. Does not sync.
-    #[doc(hidden)]
     pub fn skip_lost_offsets(
         &mut self,
         epoch: LeaderEpoch,

@@ -97,7 +97,6 @@ fn check(batch: &StoredBatch<'_>, next: Offset) -> Result<(), InvalidBatch> {
     is_possible.then_some(()).ok_or(InvalidBatch::Misplaced(offset))
 }
 
-#[doc(hidden)]
 impl Log {
     /// Records durably that offsets below `end` may be missing, so that neither recovery nor a
     /// reader takes that for damage, whatever the cleanup policy becomes. Blocks.

@@ -153,7 +153,6 @@ impl Log {
 
     /// The offsets that were missing before the first segment when the log was opened, although
     /// they had not been deleted.
-    #[doc(hidden)]
     pub fn lost_start(&self) -> Option<Range<Offset>> {
         self.lost_start.clone()
     }
@@ -327,13 +326,11 @@ impl Log {
     }
 
     /// False if a batch of this producer is accepted with any sequence number.
-    #[doc(hidden)]
     pub fn has_producer(&self, id: ProducerId) -> bool {
         self.producer_state.get(id).is_some()
     }
 
     /// The state of a producer that has an open transaction.
-    #[doc(hidden)]
     pub fn producer_in_transaction(&self, id: ProducerId) -> Option<ActiveProducer> {
         let producer = ActiveProducer::of(id, &self.producer_state.get_or_unknown(id));
         producer.transaction_start.map(|_| producer)

@@ -67,7 +67,6 @@ impl ClusterState {
     }
 
     /// The marker of the cluster's store.
-    #[doc(hidden)]
     pub fn marker(&self) -> Marker {
         let Self { cluster_id, store_id, .. } = self.clone();
         Marker { cluster_id, store_id, is_of_cluster: true }

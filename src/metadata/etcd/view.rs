@@ -29,21 +29,18 @@ impl View {
 
     /// Returns the marker that a store with `entries` should have, if it is the cluster's own. The
     /// name of an entry is random, so no other store has the head.
-    #[doc(hidden)]
     pub fn marker_proven_by(&self, entries: &[EntryId]) -> Option<Marker> {
         let state = &self.state.as_ref()?.value;
         entries.contains(&state.head()?).then(|| state.marker())
     }
 
     /// True unless a write-ahead log has been added, closed, summarized or deleted.
-    #[doc(hidden)]
     pub fn has_same_wals_as(&self, other: &Self) -> bool {
         self.wals.keys().eq(other.wals.keys())
             && self.wals.keys().all(|id| self.wal(*id).is_read_like(other.wal(*id)))
     }
 
     /// The open logs whose brokers have lost their leases.
-    #[doc(hidden)]
     pub fn abandoned_wals(&self) -> impl Iterator<Item = WalId> {
         let is_live = |id: &WalId| self.members.values().any(|member| member.wal == *id);
         self.wals.keys().copied().filter(move |id| self.wal(*id).is_open && !is_live(id))

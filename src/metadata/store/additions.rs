@@ -28,7 +28,6 @@ impl DryRun<'_> {
     }
 }
 
-#[doc(hidden)]
 impl MetadataStore {
     /// From now on, rejects changes that would grow the image beyond its share of a memory budget
     /// of `budget_bytes`. Topics for which `is_exempt` holds can always be created.

@@ -15,7 +15,6 @@ use crate::{Addition, ChangeError, ConfigResource, Image, MetadataError};
 /// The most records in one change.
 const RECORDS_MAX: usize = 1_000;
 
-#[doc(hidden)]
 impl MetadataStore {
     /// Blocks.
     pub fn raise_leader_epochs(
@@ -81,7 +80,6 @@ impl MetadataStore {
     }
 }
 
-#[doc(hidden)]
 impl Image {
     /// Returns `None` for a topic that has never been mirrored.
     pub fn mirror_state(&self, topic: &TopicName) -> Option<MirroredTopic> {

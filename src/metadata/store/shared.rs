@@ -132,7 +132,6 @@ impl MetadataStore {
     }
 
     /// Deletes the entries of the shared log that are no longer needed. Blocks.
-    #[doc(hidden)]
     pub fn delete_old_entries(&self) -> io::Result<()> {
         Ok(self.shared.as_ref().map_or(Ok(()), |shared| shared.log.delete_old_entries())?)
     }

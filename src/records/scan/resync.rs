@@ -62,7 +62,6 @@ impl BadRange {
     /// The number of offsets of a [framed](Self::framed) batch that was never compacted. Two fields
     /// state it. If the checksum does not show which is damaged, the higher one counts, because
     /// offsets are better skipped than assigned twice. Blocks.
-    #[doc(hidden)]
     pub fn offset_count(&self, file: &dyn File) -> io::Result<i64> {
         let Some(header) = self.framed() else { return Ok(0) };
         let counts = [header.last_offset_delta.saturating_add(1), header.records_count];

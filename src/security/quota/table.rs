@@ -55,7 +55,6 @@ impl QuotaTable {
     }
 
     /// Sets a quota, unless [`QuotaKey::validate`] rejects it.
-    #[doc(hidden)]
     pub fn insert(&mut self, quota: &Quota) {
         if let Ok(key) = QuotaKey::validate(&quota.entity, &quota.key, quota.value) {
             self.set(&quota.entity, key, Some(quota.value));
@@ -63,7 +62,6 @@ impl QuotaTable {
     }
 
     /// Undoes [`Self::insert`].
-    #[doc(hidden)]
     pub fn remove(&mut self, quota: &Quota) {
         if let Ok(key) = QuotaKey::validate(&quota.entity, &quota.key, quota.value) {
             self.set(&quota.entity, key, None);

@@ -102,7 +102,6 @@ impl ClientTls {
 
     /// For HTTPS, with the `ssl.*` options in `settings`. Returns `None` if neither they nor the
     /// system have CA certificates. Blocks.
-    #[doc(hidden)]
     pub fn for_http(settings: &impl Lookup) -> Result<Option<Self>, InvalidSetting> {
         let StoreSources { keys, trust } = StoreSources::read(settings)?;
         let Some(trust) = load_trust(trust.as_ref())? else { return Ok(None) };
@@ -110,7 +109,6 @@ impl ClientTls {
     }
 
     /// Reads the files that `settings` name. Blocks.
-    #[doc(hidden)]
     pub fn for_etcd(settings: &EtcdSettings) -> Result<Self, InvalidSetting> {
         let files = EtcdFiles(settings);
         let StoreSources { keys, trust } = StoreSources::read(&files)?;

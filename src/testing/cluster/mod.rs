@@ -60,7 +60,7 @@ pub struct TestCluster {
 type Progress<T> = Result<Result<T, String>, ControlError>;
 
 impl TestCluster {
-    #[doc(hidden)]
+    /// How far the clock can be advanced in all.
     pub const CLOCK_OFFSET_MAX: Duration = AdvancingClock::OFFSET_MAX;
 
     /// Returns the value for a client's `bootstrap.servers`, which lists every broker.
@@ -151,13 +151,12 @@ impl TestCluster {
         self.faults.remove(|_| true)
     }
 
-    #[doc(hidden)]
+    /// True for one broker without etcd and an object store.
     pub fn is_single_node(&self) -> bool {
         self.services.is_none()
     }
 
     /// Ends all brokers, and so the waits of other threads.
-    #[doc(hidden)]
     pub fn discard_brokers(&self) {
         // A broker that is starting or stopping would wait forever for an isolated one.
         self.brokers.iter().for_each(ClusterBroker::freeze);

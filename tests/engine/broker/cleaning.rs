@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-use highwater::broker::{Acks, Lookup};
-use highwater::config::{BrokerSettings, Sources};
-use highwater::log::builder::{BatchBuilder, BatchTemplate};
-use highwater::log::scan::scan;
-use highwater::types::Timestamp;
+use highwater_broker::{Acks, Lookup};
+use highwater_config::{BrokerSettings, Sources};
+use highwater_records::builder::{BatchBuilder, BatchTemplate};
+use highwater_records::scan::scan;
+use highwater_types::Timestamp;
 
 use crate::support::broker::{BrokerRun, Node, now};
 use crate::support::logs::bytes_of;
@@ -25,7 +25,7 @@ const COMPACT: &[(&str, &str)] = &[
 fn settings(given: &[(&str, &str)]) -> BrokerSettings {
     let mut flags = vec![("log.cleaner.backoff.ms".to_owned(), "0".to_owned())];
     flags.extend(given.iter().map(|(key, value)| (key.to_string(), value.to_string())));
-    highwater::config::load(Sources { flags, ..Sources::default() }).expect("valid").settings
+    highwater_config::load(Sources { flags, ..Sources::default() }).expect("valid").settings
 }
 
 fn node(given: &[(&str, &str)]) -> Node {

@@ -2,12 +2,10 @@
 
 use std::sync::atomic::Ordering;
 
-use highwater::broker::{
-    Acks, CONSUMER_OFFSETS, CoordinatorError, GroupLags, Lookup, PartitionLag,
-};
-use highwater::coordinator::groups::{GroupCommand, GroupReply};
-use highwater::coordinator::runtime::CallError;
-use highwater::types::Timestamp;
+use highwater_broker::{Acks, CONSUMER_OFFSETS, CoordinatorError, GroupLags, Lookup, PartitionLag};
+use highwater_coordinator::groups::{GroupCommand, GroupReply};
+use highwater_coordinator::runtime::CallError;
+use highwater_types::Timestamp;
 
 use crate::support::batches::batch;
 use crate::support::broker::{BrokerRun, Node};
@@ -43,11 +41,11 @@ async fn try_commit(
     offset: i64,
 ) -> Result<GroupReply, CoordinatorError> {
     let request = commit_request(group, topic, vec![offset_of(0, offset)]);
-    run.broker.group_call(group, GroupCommand::CommitOffsets(call(8, request))).await
+    run.group_call(group, GroupCommand::CommitOffsets(call(8, request))).await
 }
 
 async fn lags(run: &BrokerRun) -> GroupLags {
-    let lags = run.broker.group_lags().await;
+    let lags = run.broker.coordinators.group_lags().await;
     assert_eq!(lags.shards_failed, 0);
     lags
 }
@@ -162,7 +160,7 @@ async fn new_groups_are_rejected_and_existing_ones_served_when_the_pool_is_full(
     for number in 0..groups {
         let group = format!("group-{number}");
         let delete = GroupCommand::DeleteGroup(group.as_str().into());
-        run.broker.group_call(&group, delete).await.unwrap();
+        run.group_call(&group, delete).await.unwrap();
     }
     assert_eq!(run.broker.coordinator_memory.bytes(), 0);
     commit(&run, "new", "t", 1).await;

@@ -3,16 +3,17 @@
 
 use std::sync::Arc;
 
-use highwater::broker::{CONSUMER_OFFSETS, CoordinatorError};
-use highwater::config::{BrokerSettings, Sources, load};
-use highwater::coordinator::groups::{GroupCommand, GroupReply};
-use highwater::coordinator::runtime::CallError;
-use highwater::coordinator::transactions::{
+use highwater_broker::session::SessionFactory;
+use highwater_broker::{CONSUMER_OFFSETS, CoordinatorError};
+use highwater_config::{BrokerSettings, Sources, load};
+use highwater_coordinator::groups::{GroupCommand, GroupReply};
+use highwater_coordinator::runtime::CallError;
+use highwater_coordinator::transactions::{
     InitProducer, TransactionCommand, TransactionError, TransactionReply,
 };
-use highwater::gateway::BoundGateway;
-use highwater::observe::Phase;
-use highwater::types::{TransactionResult, TransactionVersion};
+use highwater_monitoring::BoundGateway;
+use highwater_observe::Phase;
+use highwater_types::{TransactionResult, TransactionVersion};
 use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 use kafka_protocol::protocol::StrBytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -30,13 +31,16 @@ fn settings(flags: &[(&str, &str)]) -> BrokerSettings {
 async fn commit(run: &BrokerRun, group: &str, partitions: i32) -> Result<i16, CoordinatorError> {
     let request =
         commit_request(group, "t", offsets_with(partitions, "")).with_retention_time_ms(-1);
-    let reply = run.broker.group_call(group, GroupCommand::CommitOffsets(call(8, request))).await?;
+    let reply = run.group_call(group, GroupCommand::CommitOffsets(call(8, request))).await?;
     let GroupReply::CommitOffsets(response) = reply else { panic!("{reply:?}") };
     Ok(response.topics[0].partitions[0].error_code)
 }
 
 async fn get(run: &BrokerRun, path: &str) -> String {
-    let gateway = BoundGateway::bind("127.0.0.1:0").await.unwrap().serve(Arc::clone(&run.broker));
+    let gateway = BoundGateway::bind("127.0.0.1:0")
+        .await
+        .unwrap()
+        .serve(SessionFactory::new(Arc::clone(&run.broker)));
     let mut stream = tokio::net::TcpStream::connect(gateway.address()).await.unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nhost: test\r\nconnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
@@ -52,12 +56,14 @@ async fn idle_transactional_ids_are_evicted_for_new_ones_after_a_grace_period() 
     let settings = settings(&[("transaction.state.log.num.partitions", "1")]);
     let node = Node { budget_bytes: 100_000, settings, ..node };
     let run = node.start();
-    run.broker.ensure_producer_ids().finish().await.unwrap();
+    run.broker.coordinators.ensure_producer_ids().finish().await.unwrap();
     let name = |number: usize| format!("{number:01000}");
     let init = |number| {
         let id = name(number).as_str().into();
         let request = InitProducer { id, timeout_ms: 60_000, current: None, version: 4 };
-        run.broker.transaction_call(&name(number), TransactionCommand::InitProducer(request))
+        run.broker
+            .coordinators
+            .transaction_call(&name(number), TransactionCommand::InitProducer(request))
     };
     let mut count = 0;
     let refused = loop {
@@ -73,7 +79,8 @@ async fn idle_transactional_ids_are_evicted_for_new_ones_after_a_grace_period() 
     clock.advance_ms(30_000);
     let is_known = async |number| {
         let describe = TransactionCommand::Describe(name(number).as_str().into());
-        let reply = run.broker.transaction_call(&name(number), describe).await.unwrap();
+        let reply =
+            run.broker.coordinators.transaction_call(&name(number), describe).await.unwrap();
         matches!(reply, TransactionReply::Describe(Ok(_)))
     };
     while is_known(0).await {}
@@ -99,7 +106,7 @@ async fn assignments_stop_growing_while_the_pool_is_full() {
             .with_rebalance_timeout_ms(60_000)
             .with_subscribed_topic_names(Some(topics))
             .with_topic_partitions(Some(Vec::new()));
-        let reply = run.broker.group_call(&id, GroupCommand::ConsumerHeartbeat(call(1, request)));
+        let reply = run.group_call(&id, GroupCommand::ConsumerHeartbeat(call(1, request)));
         let Ok(GroupReply::ConsumerHeartbeat(response)) = reply.await else { panic!("refused") };
         assert_eq!(response.error_code, 0);
         response
@@ -130,8 +137,8 @@ async fn the_size_of_a_commit_follows_max_message_bytes_and_its_batches_are_boun
     assert_eq!(commit(&run, &group, 200).await.unwrap(), 28, "INVALID_COMMIT_OFFSET_SIZE");
     run.configure(CONSUMER_OFFSETS, &[("max.message.bytes", "10000000")]);
     assert_eq!(commit(&run, &group, 200).await.unwrap(), 0);
-    run.broker.group_call(&group, GroupCommand::DeleteGroup(group.as_str().into())).await.unwrap();
-    let shard = run.broker.group_shard(&group).unwrap();
+    run.group_call(&group, GroupCommand::DeleteGroup(group.as_str().into())).await.unwrap();
+    let shard = run.broker.coordinators.group_shard(&group).unwrap();
     run.stop().await;
 
     let segment = node.path().join(format!("{CONSUMER_OFFSETS}-{shard}/{:020}.log", 0));
@@ -163,7 +170,7 @@ async fn a_recreated_topic_inherits_neither_offsets_nor_the_marker_of_an_open_tr
     run.crash().await;
 
     let run = node.start();
-    assert_eq!(run.broker.group_lags().await.groups.len(), 0);
+    assert_eq!(run.broker.coordinators.group_lags().await.groups.len(), 0);
     run.stop().await;
 }
 
@@ -178,7 +185,7 @@ async fn metrics_have_series_for_a_bounded_number_of_groups_and_totals_for_all()
     }
     let join =
         join_request("live", 1).with_session_timeout_ms(60_000).with_rebalance_timeout_ms(60_000);
-    run.broker.group_call("live", GroupCommand::Join(call(3, join))).await.unwrap();
+    run.group_call("live", GroupCommand::Join(call(3, join))).await.unwrap();
     let metrics = get(&run, "/metrics").await;
     // Two series for the group with a member, eight for each of two others.
     assert_eq!(metrics.matches("{consumergroup=").count(), 18, "{metrics}");
@@ -201,7 +208,7 @@ async fn a_shard_that_cannot_be_loaded_is_named_by_the_readiness_probe() {
     for _ in 0..3 {
         commit(&run, "g", 1).await.unwrap();
     }
-    let shard = run.broker.group_shard("g").unwrap();
+    let shard = run.broker.coordinators.group_shard("g").unwrap();
     run.stop().await;
     let segment = node.path().join(format!("{CONSUMER_OFFSETS}-{shard}/{:020}.log", 0));
     let mut bytes = std::fs::read(&segment).unwrap();
@@ -229,12 +236,12 @@ async fn concurrent_new_producers_beyond_one_id_block_are_all_admitted() {
         ..Node::new()
     };
     let run = node.start();
-    run.broker.ensure_transaction_topic().finish().await.unwrap();
+    run.broker.coordinators.ensure_transaction_topic().finish().await.unwrap();
     let init = |number: usize| {
         let id = number.to_string();
         let request =
             InitProducer { id: id.as_str().into(), timeout_ms: 60_000, current: None, version: 4 };
-        run.broker.transaction_call(&id, TransactionCommand::InitProducer(request))
+        run.broker.coordinators.transaction_call(&id, TransactionCommand::InitProducer(request))
     };
     for reply in (0..1_100).map(init).collect::<Vec<_>>() {
         let reply = reply.await;
@@ -248,10 +255,11 @@ async fn an_init_that_waits_for_producer_ids_never_fences_a_later_one() {
     let settings = settings(&[("transaction.state.log.num.partitions", "1")]);
     let node = Node { settings, ..Node::with_manual_clock().0 };
     let run = node.start();
-    run.broker.ensure_transaction_topic().finish().await.unwrap();
+    run.broker.coordinators.ensure_transaction_topic().finish().await.unwrap();
     let init = |id: &str| {
         let request = InitProducer { id: id.into(), timeout_ms: 60_000, current: None, version: 4 };
-        let reply = run.broker.transaction_call(id, TransactionCommand::InitProducer(request));
+        let reply =
+            run.broker.coordinators.transaction_call(id, TransactionCommand::InitProducer(request));
         async move {
             let TransactionReply::InitProducer(result) = reply.await.unwrap() else { panic!() };
             result

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
-use highwater::broker::{Acks, FetchError, ProduceError};
-use highwater::env::ManualClock;
-use highwater::observe::Phase;
-use highwater::types::{Offset, Timestamp, TransactionResult, TransactionVersion};
+use highwater_broker::{Acks, FetchError, ProduceError};
+use highwater_env::ManualClock;
+use highwater_observe::Phase;
+use highwater_types::{Offset, Timestamp, TransactionResult, TransactionVersion};
 
 use crate::support::batches::batch;
 use crate::support::broker::{Node, now};
@@ -50,7 +50,7 @@ async fn a_log_that_fails_to_open_is_reported_and_retried() {
     assert!(run.broker.health.why_not_ready().unwrap().starts_with("t-0 is offline"));
     node.faults.no_descriptors.store(false, SeqCst);
     clock.advance_ms(5_000);
-    run.broker.run_due_jobs();
+    run.broker.background.run_due_jobs();
     assert_eq!(run.broker.health.why_not_ready(), None);
     run.stop().await;
 }
@@ -66,7 +66,7 @@ async fn the_directory_of_a_deleted_topic_is_removed_once_descriptors_are_back()
     for (is_exhausted, left) in [(true, 1), (false, 0)] {
         node.faults.no_descriptors.store(is_exhausted, SeqCst);
         clock.advance_ms(60_000);
-        run.broker.run_due_jobs();
+        run.broker.background.run_due_jobs();
         assert_eq!(node.names("t-0").len(), left);
     }
     assert!(!run.is_offline());

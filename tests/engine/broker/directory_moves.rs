@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use highwater::broker::{Acks, Lookup, MoveRequestError, Partition};
-use highwater::env::{Random, SeededRandom};
-use highwater::types::{PartitionIndex, TopicName, TopicPartition};
+use highwater_broker::{Acks, Lookup, MoveRequestError, Partition};
+use highwater_env::{Random, SeededRandom};
+use highwater_types::{PartitionIndex, TopicName, TopicPartition};
 
 use crate::support::batches::{Sender, batch};
 use crate::support::broker::{BrokerRun, NODE, Node, now};
@@ -25,7 +25,7 @@ fn name(topic: &str) -> TopicPartition {
 fn open(run: &BrokerRun, topic: &str) -> Arc<Partition> {
     match run.find(topic, 0) {
         Lookup::Open(partition) => partition,
-        Lookup::Closed(closed) => closed.open().unwrap(),
+        Lookup::Closed(closed) => closed.ensure_open().unwrap(),
         Lookup::Unknown => panic!("{topic} does not exist"),
     }
 }
@@ -35,7 +35,7 @@ fn current_directory(run: &BrokerRun, topic: &str) -> PathBuf {
 }
 
 fn begin_move(run: &BrokerRun, topic: &str, to: &std::path::Path) -> Result<(), MoveRequestError> {
-    run.broker.move_partition(&name(topic), &to.to_string_lossy())
+    run.broker.admin().move_partition(&name(topic), &to.to_string_lossy())
 }
 
 /// Waits until a move has completed, failed or been cancelled.
@@ -96,7 +96,7 @@ async fn a_moved_partition_keeps_its_records_and_producer_state_across_a_restart
     assert!(run.send("t", 0, Acks::All, &sequenced("39", 39)).await.unwrap().duplicate);
     run.send("t", 0, Acks::All, &sequenced("40", 40)).await.unwrap();
     assert_eq!(directories(&node, "t").0, std::slice::from_ref(&to));
-    run.broker.run_due_jobs();
+    run.broker.background.run_due_jobs();
     while !directories(&node, "t").1.is_empty() {
         // The housekeeping thread took the job and is still running it.
         tokio::task::yield_now().await;
@@ -122,10 +122,11 @@ async fn a_kill_after_a_move_loses_nothing_and_deleted_records_stay_deleted() {
     for sequence in 0..40 {
         run.send("t", 0, Acks::All, &sequenced(&format!("{sequence}"), sequence)).await.unwrap();
     }
-    let before = highwater::types::Offset::new(17);
-    let request = highwater::broker::DeleteRecords { partition: run.find("t", 0), before };
+    let before = highwater_types::Offset::new(17);
+    let request = highwater_broker::DeleteRecords { partition: run.find("t", 0), before };
     let deleted = run
         .broker
+        .data_plane
         .delete_records(vec![request], crate::support::broker::LONG_TIMEOUT)
         .finish()
         .await;
@@ -195,7 +196,7 @@ async fn repeated_moves_are_transparent_to_producers_and_consumers() {
             wait_for_move(&run, "t").await;
             assert_eq!(current_directory(&run, "t"), to);
         }
-        run.broker.run_due_jobs();
+        run.broker.background.run_due_jobs();
     }
     wait_for_move(&run, "t").await;
     done.store(true, Ordering::Release);
@@ -265,13 +266,14 @@ async fn moving_back_cancels_a_move_and_removes_the_future_log() {
     // Block the move at the sync of the future log.
     node.faults.hold_syncs();
     begin_move(&run, "t", &to).unwrap();
-    let described = run.broker.directory_usage();
+    let described = run.broker.admin().directory_usage();
     let futures = described.iter().flat_map(|usage| &usage.partitions).filter(|p| p.is_future);
     assert_eq!(futures.count(), 1);
     let broker = Arc::clone(&run.broker);
     let name = name("t");
     let back = from.to_string_lossy().into_owned();
-    let cancellation = tokio::task::spawn_blocking(move || broker.move_partition(&name, &back));
+    let cancellation =
+        tokio::task::spawn_blocking(move || broker.admin().move_partition(&name, &back));
     node.faults.release_syncs();
     cancellation.await.unwrap().unwrap();
     wait_for_move(&run, "t").await;
@@ -299,11 +301,11 @@ async fn deleting_the_topic_ends_its_move() {
     node.faults.release_syncs();
     deleting.await.unwrap();
     wait_for_move(&run, "t").await;
-    run.broker.run_due_jobs();
+    run.broker.background.run_due_jobs();
     run.broker.moves.close();
     // The housekeeping thread may be removing the directory concurrently.
     while !directories(&node, "t").1.is_empty() {
-        run.broker.run_due_jobs();
+        run.broker.background.run_due_jobs();
         tokio::task::yield_now().await;
     }
     assert_eq!(directories(&node, "t").0, Vec::<PathBuf>::new());

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater::broker::{Acks, DeleteRecords};
-use highwater::env::ManualClock;
-use highwater::types::{Offset, Timestamp};
+use highwater_broker::{Acks, DeleteRecords};
+use highwater_env::ManualClock;
+use highwater_types::{Offset, Timestamp};
 
 use crate::support::batches::{Sender, batch};
 use crate::support::broker::{LONG_TIMEOUT, Node, now, only};
@@ -28,14 +28,14 @@ async fn deleting_all_records_frees_the_only_segment_and_then_succeeds() {
     disk.set_capacity(full);
     let delete = || async {
         let request = DeleteRecords { partition: run.find("t", 0), before: Offset::new(5) };
-        only(run.broker.delete_records(vec![request], LONG_TIMEOUT).finish().await)
+        only(run.broker.data_plane.delete_records(vec![request], LONG_TIMEOUT).finish().await)
     };
     delete().await.expect_err("the checkpoint cannot be written");
     // The clock is stopped, so no retention check runs. One step happens on the sync thread, so
     // poll.
     let freed = async {
         while disk.used_bytes() + 20_000 > full {
-            run.broker.run_due_jobs();
+            run.broker.background.run_due_jobs();
             tokio::task::yield_now().await;
         }
     };

@@ -3,9 +3,9 @@
 
 use std::time::Instant;
 
-use highwater::broker::{Acks, OffsetQuery};
-use highwater::env::ManualClock;
-use highwater::types::Offset;
+use highwater_broker::{Acks, OffsetQuery};
+use highwater_env::ManualClock;
+use highwater_types::Offset;
 
 use crate::support::batches::batch;
 use crate::support::broker::{BrokerRun, LONG_TIMEOUT, Node, now, only};
@@ -40,7 +40,7 @@ async fn with_a_record_in_each(node: &Node, durability: &str) -> BrokerRun {
 /// Triggers the idle check, which runs either here or on the housekeeping thread.
 fn run_idle_check(run: &BrokerRun, clock: &ManualClock) {
     clock.advance_ms(IDLE_CHECK_MS);
-    run.broker.run_due_jobs();
+    run.broker.background.run_due_jobs();
 }
 
 /// Waits for the open file count, because another thread may still be closing files.

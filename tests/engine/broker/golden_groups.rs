@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use highwater::coordinator::groups::{GroupCommand, GroupReply};
-use highwater::types::{
+use highwater_coordinator::groups::{GroupCommand, GroupReply};
+use highwater_types::{
     ProducerEpoch, ProducerId, ProducerIdAndEpoch, TransactionResult, TransactionVersion,
 };
 use kafka_protocol::messages::list_groups_response::ListedGroup;
@@ -36,7 +36,7 @@ fn kafka_node(fixture: &str) -> (Node, Value) {
 async fn listed(run: &BrokerRun) -> BTreeMap<String, ListedGroup> {
     let command = || GroupCommand::List { states: Vec::new(), types: Vec::new() };
     let mut all = BTreeMap::new();
-    for reply in run.broker.group_call_each(command).await {
+    for reply in run.broker.coordinators.group_call_each(command).await {
         let Ok(GroupReply::List(groups)) = reply else { panic!("{reply:?}") };
         all.extend(groups.into_iter().map(|group| (group.group_id.to_string(), group)));
     }
@@ -49,7 +49,7 @@ async fn fetched(run: &BrokerRun, group: &str, require_stable: bool) -> OffsetFe
         .with_member_epoch(-1)
         .with_topics(None);
     let command = GroupCommand::FetchOffsets { version: 9, group: request, require_stable };
-    let reply = run.broker.group_call(group, command).await;
+    let reply = run.group_call(group, command).await;
     let Ok(GroupReply::FetchOffsets(response)) = reply else { panic!("{reply:?}") };
     assert_eq!(response.error_code, 0);
     response

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater::broker::OffsetQuery;
-use highwater::coordinator::transactions::{ListFilter, TransactionCommand, TransactionReply};
-use highwater::env::ManualClock;
-use highwater::log::Isolation;
-use highwater::types::{
+use highwater_broker::OffsetQuery;
+use highwater_coordinator::transactions::{ListFilter, TransactionCommand, TransactionReply};
+use highwater_env::ManualClock;
+use highwater_log::Isolation;
+use highwater_types::{
     ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TransactionResult, TransactionVersion,
 };
 use serde_json::{Value, json};
@@ -48,7 +48,7 @@ fn kafka_node(fixture: &str) -> (Node, BTreeMap<String, Value>) {
 async fn describe_all(run: &BrokerRun) -> BTreeMap<String, Value> {
     let list = || TransactionCommand::List(ListFilter::default());
     let mut ids = Vec::new();
-    for reply in run.broker.transaction_call_each(list).await {
+    for reply in run.broker.coordinators.transaction_call_each(list).await {
         let Ok(TransactionReply::List(listed)) = reply else { panic!("{reply:?}") };
         ids.extend(listed.into_iter().map(|one| one.id.to_string()));
     }
@@ -148,7 +148,7 @@ async fn a_rebuilt_transaction_index_is_saved_by_housekeeping() {
     let fetch = run.fetch_as(Isolation::ReadCommitted, run.fetch_of("txn", 0, 0), None);
     assert!(!only(fetch.finish().await).unwrap().aborted.expect("a list").is_empty());
     clock.advance_ms(RETENTION_CHECK_MS);
-    run.broker.run_due_jobs();
+    run.broker.background.run_due_jobs();
     assert_eq!(std::fs::read(&index).unwrap(), original);
     run.stop().await;
 }

@@ -1,11 +1,11 @@
 //! Transactional offset commits across restarts, producer fencing and log cleaning.
 
-use highwater::broker::CONSUMER_OFFSETS;
-use highwater::config::Sources;
-use highwater::coordinator::groups::{GroupCommand, GroupReply};
-use highwater::log::scan;
-use highwater::observe::CoordinatorOf;
-use highwater::types::{TransactionResult, TransactionVersion};
+use highwater_broker::CONSUMER_OFFSETS;
+use highwater_config::Sources;
+use highwater_coordinator::groups::{GroupCommand, GroupReply};
+use highwater_observe::CoordinatorOf;
+use highwater_records::scan;
+use highwater_types::{TransactionResult, TransactionVersion};
 use kafka_protocol::messages::TxnOffsetCommitRequest;
 use kafka_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
@@ -38,8 +38,8 @@ impl Committer {
         if self.0.version == V2 {
             return;
         }
-        run.broker.ensure_group_topic().finish().await.expect("a topic");
-        let shard = run.broker.group_shard(GROUP).expect("a shard");
+        run.broker.coordinators.ensure_group_topic().finish().await.expect("a topic");
+        let shard = run.broker.coordinators.group_shard(GROUP).expect("a shard");
         self.0.add(run, &[(CONSUMER_OFFSETS, shard.get())]).await;
     }
 
@@ -57,11 +57,11 @@ impl Committer {
             .with_group_id(text(GROUP).into())
             .with_producer_id(me.id.get().into())
             .with_producer_epoch(me.epoch.get())
-            .with_generation_id(-1)
+            .with_generation_id_or_member_epoch(-1)
             .with_topics(vec![topic]);
         let version = if *version == V1 { 3 } else { 5 };
         let command = GroupCommand::CommitInTransaction(call(version, request));
-        let reply = run.broker.group_call(GROUP, command).await;
+        let reply = run.group_call(GROUP, command).await;
         let Ok(GroupReply::CommitInTransaction(response)) = reply else { panic!("{reply:?}") };
         response.topics[0].partitions[0].error_code
     }
@@ -152,7 +152,7 @@ async fn a_fenced_producer_is_rejected_without_unloading_the_shard() {
 
 /// Counts the data records in the group's `__consumer_offsets` partition.
 async fn records_left(run: &BrokerRun) -> usize {
-    let shard = run.broker.group_shard(GROUP).expect("a shard").get();
+    let shard = run.broker.coordinators.group_shard(GROUP).expect("a shard").get();
     let mut count = 0;
     let mut from = 0;
     loop {
@@ -173,11 +173,11 @@ async fn records_left(run: &BrokerRun) -> usize {
 async fn cleaning_preserves_committed_and_pending_offsets() {
     let backoff = ("log.cleaner.backoff.ms".to_owned(), "0".to_owned());
     let sources = Sources { flags: vec![backoff], ..Sources::default() };
-    let settings = highwater::config::load(sources).expect("valid").settings;
+    let settings = highwater_config::load(sources).expect("valid").settings;
     let node = Node { settings, ..Node::new() };
     let run = node.start();
     run.create("t", 2, &[]);
-    run.broker.ensure_group_topic().finish().await.expect("a topic");
+    run.broker.coordinators.ensure_group_topic().finish().await.expect("a topic");
     let small = [
         ("internal.segment.bytes", "1000"),
         ("min.cleanable.dirty.ratio", "0.01"),

@@ -4,10 +4,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use highwater::broker::topics::{CreateTopicError, CreateTopics, Mode, TopicSpec};
-use highwater::env::{
+use highwater_broker::topics::{CreateTopicError, CreateTopics, Mode, TopicSpec};
+use highwater_env::{
     DirEntry, Disk, DiskSpace, File, FileLock, FileStat, FileSystem, LockError, OpenMode,
 };
+use highwater_metadata::ChangeError;
 
 use crate::support::broker::{BrokerRun, Node};
 use crate::support::faulty_files::Faults;
@@ -74,10 +75,12 @@ fn ignoring_case(node: Node) -> Node {
 /// Creates the topics in one request, and returns for each the topic that it collides with.
 fn collisions(run: &BrokerRun, names: &[&str]) -> Vec<Option<String>> {
     let topics = names.iter().map(|name| TopicSpec::with_defaults(name)).collect();
-    let outcomes = run.broker.create_topics(CreateTopics { topics, mode: Mode::Apply });
-    let collision = |error: CreateTopicError| {
+    let outcomes = run.broker.admin().create_topics(CreateTopics { topics, mode: Mode::Apply });
+    let collision = |error: ChangeError<CreateTopicError>| {
         assert!(error.to_string().contains("ignores case"), "{error}");
-        let CreateTopicError::Collides { existing, .. } = error else { panic!("{error}") };
+        let ChangeError::Failed(CreateTopicError::Collides { existing, .. }) = error else {
+            panic!("{error}")
+        };
         existing.to_string()
     };
     outcomes.into_iter().map(|outcome| outcome.result.err().map(collision)).collect()

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use highwater::broker::cluster::LeaderState;
-use highwater::broker::{Acks, FetchError, OpenPartitionError, ProduceError};
-use highwater::storage::OpenDirectoryError;
-use highwater::types::{BrokerId, DirectoryId};
+use highwater_broker::cluster::LeaderState;
+use highwater_broker::{Acks, FetchError, OpenPartitionError, ProduceError};
+use highwater_storage::OpenDirectoryError;
+use highwater_types::{BrokerId, DirectoryId};
 
 use crate::support::batches::batch;
 use crate::support::broker::{BrokerRun, NODE, Node, now};
@@ -45,7 +45,8 @@ fn assigned_directories(run: &BrokerRun, topic: &str) -> Vec<DirectoryId> {
 
 fn leader(run: &BrokerRun, topic: &str, partition: usize) -> (LeaderState, Vec<BrokerId>) {
     let image = run.broker.metadata.image();
-    let leadership = run.broker.leadership(&image.topic(topic).unwrap().partitions[partition]);
+    let leadership =
+        run.broker.admin().leadership(&image.topic(topic).unwrap().partitions[partition]);
     (leadership.state, leadership.offline_replicas)
 }
 

@@ -6,10 +6,10 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
-use highwater::broker::{Acks, FetchError, OffsetQuery};
-use highwater::coordinator::groups::{GroupCommand, GroupReply};
-use highwater::observe::Phase;
-use highwater::types::{Offset, PartitionIndex, TopicName, TopicPartition};
+use highwater_broker::{Acks, FetchError, OffsetQuery};
+use highwater_coordinator::groups::{GroupCommand, GroupReply};
+use highwater_observe::Phase;
+use highwater_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use tempfile::TempDir;
 
@@ -99,7 +99,7 @@ async fn a_removed_or_emptied_partition_is_offline_at_every_start_until_its_topi
         run.create("t", 1, &[]);
         assert_eq!(run.send_value("t", "value").await, Offset::ZERO);
         clock.advance_ms(60_000);
-        run.broker.run_due_jobs();
+        run.broker.background.run_due_jobs();
         assert_eq!(node.names("t-0"), ["t-0"]);
         run.stop().await;
     }
@@ -115,7 +115,7 @@ async fn without_a_manifest_the_checkpoints_reveal_the_loss_and_the_directory_ma
     assert_offline(&run, "is missing").await;
     fs::rename(elsewhere.path(), node.path().join("t-0")).unwrap();
     clock.advance_ms(5_000);
-    run.broker.run_due_jobs();
+    run.broker.background.run_due_jobs();
     // The directory could be an incomplete copy, so it is not opened automatically.
     assert_offline(&run, "restart the broker").await;
     run.stop().await;
@@ -178,7 +178,7 @@ async fn a_linked_partition_is_served_recovered_and_deleted() {
         assert_eq!(not_ready(&run), None);
         run.delete("t");
         clock.advance_ms(60_000);
-        run.broker.run_due_jobs();
+        run.broker.background.run_due_jobs();
         assert_eq!(node.names("t-0"), [""; 0]);
         assert!(!target.path().join(SEGMENT).exists() && target.path().join("notes.txt").exists());
         run.stop().await;
@@ -195,7 +195,7 @@ async fn deleting_a_symlink_spares_a_recreated_partition_at_the_same_target() {
     symlink(detour, node.path().join("t-0")).unwrap();
     let run = node.start();
     clock.advance_ms(60_000);
-    run.broker.run_due_jobs();
+    run.broker.background.run_due_jobs();
     assert_eq!(node.names("t-0"), ["t-0"]);
     assert_eq!(run.values("t", 0, 0).await.len(), 3);
     run.stop().await;
@@ -227,7 +227,7 @@ async fn a_moved_symlinked_partition_is_tracked_in_its_new_directory() {
     let run = node.start();
     let topic = TopicName::new("t").unwrap();
     let name = TopicPartition { topic, partition: PartitionIndex::new(0) };
-    run.broker.move_partition(&name, node.paths()[1].to_str().unwrap()).unwrap();
+    run.broker.admin().move_partition(&name, node.paths()[1].to_str().unwrap()).unwrap();
     run.broker.moves.wait_for(&name);
     assert_eq!(run.values("t", 0, 0).await.len(), 3);
     run.crash().await;
@@ -246,7 +246,7 @@ async fn fetch_offsets(run: &BrokerRun, group: &str) -> Option<usize> {
         .with_member_epoch(-1)
         .with_topics(None);
     let command = GroupCommand::FetchOffsets { version: 9, group: request, require_stable: false };
-    match run.broker.group_call(group, command).await {
+    match run.group_call(group, command).await {
         Ok(GroupReply::FetchOffsets(reply)) if reply.error_code == 0 => Some(reply.topics.len()),
         _ => None,
     }
@@ -261,7 +261,7 @@ async fn committed_offsets_whose_log_is_missing_or_unavailable_are_not_reported_
     // The hash codes of these names are consecutive, so their shards alternate between directories.
     for group in ["a", "b"] {
         let request = commit_request(group, "t", vec![offset_of(0, 2)]);
-        run.broker.group_call(group, GroupCommand::CommitOffsets(call(8, request))).await.unwrap();
+        run.group_call(group, GroupCommand::CommitOffsets(call(8, request))).await.unwrap();
         assert_eq!(fetch_offsets(&run, group).await, Some(1));
     }
     run.stop().await;

@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater::broker::DeleteRecords;
-use highwater::cli::CommandLine;
-use highwater::config::{Sources, load};
-use highwater::env::{Disk, FileSystem, ManualClock};
-use highwater::types::{Offset, Timestamp, TransactionResult, TransactionVersion};
+use highwater_broker::DeleteRecords;
+use highwater_cli::CommandLine;
+use highwater_config::{Sources, load};
+use highwater_env::{Disk, FileSystem, ManualClock};
+use highwater_types::{Offset, Timestamp, TransactionResult, TransactionVersion};
 use tempfile::TempDir;
 
 use super::reconciliation::{committed, wait_until};
@@ -31,7 +31,7 @@ async fn moved(is_clean: bool, has_checkpoint: bool) -> Node {
         run.send_value("t", value).await;
     }
     let request = DeleteRecords { partition: run.find("t", 0), before: Offset::new(2) };
-    let deleted = run.broker.delete_records(vec![request], Duration::from_secs(60));
+    let deleted = run.broker.data_plane.delete_records(vec![request], Duration::from_secs(60));
     only(deleted.finish().await).unwrap();
     if is_clean {
         run.stop().await
@@ -438,7 +438,7 @@ async fn a_moved_log_inherits_nothing_from_a_deleted_topic_of_its_name() {
             run.send_value("t", value).await;
         }
         let request = DeleteRecords { partition: run.find("t", 0), before: Offset::new(2) };
-        let deleted = run.broker.delete_records(vec![request], Duration::from_secs(60));
+        let deleted = run.broker.data_plane.delete_records(vec![request], Duration::from_secs(60));
         only(deleted.finish().await).unwrap();
         run.stop().await;
 

@@ -5,13 +5,13 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
-use highwater::broker::{
+use highwater_broker::{
     Acks, DeleteRecords, FetchError, Lookup, OffsetQuery, Partition, PartitionAppendError, Produce,
     ProduceBatch, ProduceError, Step,
 };
-use highwater::env::ManualClock;
-use highwater::log::AppendError;
-use highwater::types::{LeaderEpoch, Offset};
+use highwater_env::ManualClock;
+use highwater_log::AppendError;
+use highwater_types::{LeaderEpoch, Offset};
 
 use crate::support::batches::{Sender, batch};
 use crate::support::broker::{BrokerRun, LONG_TIMEOUT, Node, now, only};
@@ -130,7 +130,7 @@ async fn durability_interval_bounds_the_time_without_a_sync() {
     ];
     let (_node, clock, run) = start_with_manual_clock(&configs).await;
     let synced = async |run: &BrokerRun| {
-        run.broker.run_due_jobs();
+        run.broker.background.run_due_jobs();
         run.wait_for_syncs().await;
         run.synced_offset("t", 0)
     };
@@ -280,7 +280,7 @@ async fn a_dynamic_producer_id_expiration_takes_effect_promptly() {
     let (_node, clock, run) = start_with_manual_clock(&[]).await;
     run.send("t", 0, Acks::All, &sequenced("a", 0)).await.expect("the first batch");
     clock.advance_ms(EXPIRY_PASS_MS);
-    run.broker.run_due_jobs();
+    run.broker.background.run_due_jobs();
     assert!(run.send("t", 0, Acks::All, &sequenced("b", 7)).await.is_err(), "a day has not passed");
     // Under the old setting, the next expiry check is minutes away.
     run.set_for_all_brokers("producer.id.expiration.ms", "1000");
@@ -288,7 +288,7 @@ async fn a_dynamic_producer_id_expiration_takes_effect_promptly() {
     // The check runs either here or on the housekeeping thread.
     let expired = async {
         while run.send("t", 0, Acks::All, &sequenced("b", 7)).await.is_err() {
-            run.broker.run_due_jobs();
+            run.broker.background.run_due_jobs();
         }
     };
     tokio::time::timeout(LONG_TIMEOUT, expired).await.expect("the producer expires");
@@ -307,7 +307,7 @@ async fn an_idle_producer_expires_within_150_percent_of_its_expiration_time() {
     run.send("t", 0, Acks::All, &last).await.expect("the first batch");
     for _ in 0..6 {
         clock.advance_ms(2_500);
-        run.broker.run_due_jobs();
+        run.broker.background.run_due_jobs();
     }
     // The housekeeping thread may have taken the check that was due.
     let expired = async {
@@ -362,7 +362,7 @@ async fn a_read_error_fails_only_that_fetch() {
     // Wait until the log is idle and has released its tail cache.
     while run.broker.partitions.tail_bytes() > 0 {
         clock.advance_ms(10_000);
-        run.broker.run_due_jobs();
+        run.broker.background.run_due_jobs();
     }
     node.faults.fail_next_read(|| ());
     let mut results = Vec::new();
@@ -402,15 +402,15 @@ async fn a_delayed_fetch_completes_when_appends_reach_min_bytes() {
     let node = Node::new();
     let run = start_with_topic(&node, 2, OS).await;
     let one_size = run.read("t", 0, 0).await.unwrap().records.len;
-    let fetch = highwater::broker::Fetch {
+    let fetch = highwater_broker::Fetch {
         wait: LONG_TIMEOUT,
         bytes_min: 2 * one_size,
         bytes_max: 1 << 20,
-        reader: highwater::broker::Reader::Consumer,
-        isolation: highwater::log::Isolation::ReadUncommitted,
+        reader: highwater_broker::Reader::Consumer,
+        isolation: highwater_log::Isolation::ReadUncommitted,
         partitions: vec![run.fetch_of("t", 0, 1), run.fetch_of("t", 1, 1)],
     };
-    let delayed = run.broker.fetch(fetch);
+    let delayed = run.broker.data_plane.fetch(fetch);
     assert!(is_pending(&delayed));
     let delayed = tokio::spawn(delayed.finish());
     run.send("t", 0, Acks::All, &value("third")).await.unwrap();
@@ -426,15 +426,15 @@ async fn a_delayed_fetch_completes_when_appends_reach_min_bytes() {
 async fn a_delayed_fetch_expires_at_its_deadline() {
     let node = Node::new();
     let run = start_with_topic(&node, 1, OS).await;
-    let fetch = highwater::broker::Fetch {
+    let fetch = highwater_broker::Fetch {
         wait: Duration::from_millis(20),
         bytes_min: 1,
         bytes_max: 1 << 20,
-        reader: highwater::broker::Reader::Consumer,
-        isolation: highwater::log::Isolation::ReadUncommitted,
+        reader: highwater_broker::Reader::Consumer,
+        isolation: highwater_log::Isolation::ReadUncommitted,
         partitions: vec![run.fetch_of("t", 0, 1)],
     };
-    let fetched = only(run.broker.fetch(fetch).finish().await).unwrap();
+    let fetched = only(run.broker.data_plane.fetch(fetch).finish().await).unwrap();
     assert_eq!((fetched.records.len, fetched.high_watermark), (0, Offset::new(1)));
     run.stop().await;
 }
@@ -451,7 +451,7 @@ async fn a_file_read_below_min_bytes_waits_without_polling() {
     while run.broker.metrics.fetches_waiting.get() == 0 {
         tokio::task::yield_now().await;
     }
-    let reads = run.broker.metrics.reads.of(highwater::observe::ReadFrom::Files).get();
+    let reads = run.broker.metrics.reads.of(highwater_observe::ReadFrom::Files).get();
     assert_eq!(reads, 1, "one read before waiting");
     run.send("t", 0, Acks::All, &value(&"x".repeat(100))).await.unwrap();
     let fetched = only(delayed.await.unwrap()).unwrap();
@@ -563,7 +563,7 @@ async fn deleted_records_stay_deleted_after_a_crash() {
     }
     let delete = |run: &BrokerRun, before| {
         let request = DeleteRecords { partition: run.find("t", 0), before: Offset::new(before) };
-        run.broker.delete_records(vec![request], LONG_TIMEOUT)
+        run.broker.data_plane.delete_records(vec![request], LONG_TIMEOUT)
     };
     assert_eq!(only(delete(&run, 2).finish().await), Ok(Offset::new(2)));
     assert_eq!(run.read("t", 0, 1).await.unwrap_err(), FetchError::OutOfRange);
@@ -584,7 +584,10 @@ async fn checkpoints_that_are_damaged_count_as_lost() {
     let run = start_with_topic(&node, 1, &[]).await;
     run.send_value("t", "a").await;
     let delete = DeleteRecords { partition: run.find("t", 0), before: Offset::new(1) };
-    assert!(only(run.broker.delete_records(vec![delete], LONG_TIMEOUT).finish().await).is_ok());
+    assert!(
+        only(run.broker.data_plane.delete_records(vec![delete], LONG_TIMEOUT).finish().await)
+            .is_ok()
+    );
     run.stop().await;
     for is_clean in [true, false] {
         for name in node.names("").iter().filter(|name| name.ends_with("-checkpoint")) {
@@ -606,7 +609,10 @@ async fn lost_log_start_offsets_are_recovered_for_unopened_logs_too() {
     for partition in 0..3 {
         run.send("t", partition, Acks::All, &value("kept")).await.expect("acknowledged");
         let delete = DeleteRecords { partition: run.find("t", partition), before: Offset::new(1) };
-        assert!(only(run.broker.delete_records(vec![delete], LONG_TIMEOUT).finish().await).is_ok());
+        assert!(
+            only(run.broker.data_plane.delete_records(vec![delete], LONG_TIMEOUT).finish().await)
+                .is_ok()
+        );
     }
     run.stop().await;
     std::fs::remove_file(node.path().join("log-start-offset-checkpoint")).unwrap();
@@ -633,8 +639,8 @@ async fn a_recreated_topic_has_none_of_the_old_data() {
     run.create("t", 1, &[]);
     let Lookup::Open(old) = old else { panic!("the log is not open") };
     let checked = value("too late");
-    let late = highwater::broker::ProduceBatch::new(Lookup::Open(old), checked.into());
-    let late = run.broker.produce(highwater::broker::Produce {
+    let late = highwater_broker::ProduceBatch::new(Lookup::Open(old), checked.into());
+    let late = run.broker.data_plane.produce(highwater_broker::Produce {
         acks: Acks::All,
         timeout: LONG_TIMEOUT,
         zstd_allowed: true,
@@ -696,7 +702,7 @@ async fn producer_ids_are_never_given_twice() {
     for _ in 0..3 {
         let run = node.start();
         for _ in 0..1500 {
-            let id = run.broker.next_producer_id().finish().await.unwrap();
+            let id = run.broker.coordinators.next_producer_id().finish().await.unwrap();
             assert!(seen.insert(id), "{id} twice");
         }
         run.crash().await;
@@ -730,7 +736,7 @@ async fn starting_opens_no_log() {
     run.stop().await;
     let run = node.start();
     assert!(run.broker.partitions.open_partitions().is_empty());
-    let usage = run.broker.directory_usage().remove(0);
+    let usage = run.broker.admin().directory_usage().remove(0);
     let sizes: Vec<u64> = usage
         .partitions
         .iter()
@@ -769,7 +775,7 @@ async fn produce_to_three(run: &BrokerRun) {
         transaction: None,
         batches: batches.collect(),
     };
-    let produced = run.broker.produce(request).finish().await;
+    let produced = run.broker.data_plane.produce(request).finish().await;
     assert!(produced.iter().all(Result::is_ok), "{produced:?}");
 }
 
@@ -848,7 +854,10 @@ async fn deleted_records_are_checkpointed_although_the_checkpoint_was_lost_and_o
     std::fs::remove_file(&checkpoint).unwrap();
     let run = node.start();
     let delete = DeleteRecords { partition: run.find("a", 0), before: Offset::new(1) };
-    assert!(only(run.broker.delete_records(vec![delete], LONG_TIMEOUT).finish().await).is_ok());
+    assert!(
+        only(run.broker.data_plane.delete_records(vec![delete], LONG_TIMEOUT).finish().await)
+            .is_ok()
+    );
     assert_eq!(std::fs::read_to_string(checkpoint).unwrap(), "0\n1\na 0 1\n");
     run.stop().await;
 }
@@ -861,7 +870,10 @@ async fn a_changed_digit_in_the_log_start_checkpoint_neither_deletes_nor_revives
         run.send_value("t", "value").await;
     }
     let delete = DeleteRecords { partition: run.find("t", 0), before: Offset::new(1) };
-    assert!(only(run.broker.delete_records(vec![delete], LONG_TIMEOUT).finish().await).is_ok());
+    assert!(
+        only(run.broker.data_plane.delete_records(vec![delete], LONG_TIMEOUT).finish().await)
+            .is_ok()
+    );
     run.crash().await;
     let checkpoint = node.path().join("log-start-offset-checkpoint");
     for entry in ["t 0 9", "t 0 0", "t 1 1"] {

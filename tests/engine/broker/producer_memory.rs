@@ -1,7 +1,7 @@
 //! Producer state in a memory budget that is too small for all producers.
 
-use highwater::broker::{Acks, Lookup, PartitionAppendError, ProduceError};
-use highwater::log::{AppendError, Appended};
+use highwater_broker::{Acks, Lookup, PartitionAppendError, ProduceError};
+use highwater_log::{AppendError, Appended};
 
 use crate::support::batches::{Sender, batch};
 use crate::support::broker::{BrokerRun, Node};
@@ -48,13 +48,13 @@ async fn idle_producers_of_any_partition_are_evicted_but_active_ones_are_not() {
     assert!(refused > 3_000, "{refused}");
     assert!(run.broker.budget.used_bytes() <= BUDGET_BYTES / 4);
     clock.advance_ms(30_000);
-    run.broker.run_due_jobs();
+    run.broker.background.run_due_jobs();
     assert!(send(&run, "other", refused, 0).await.is_err(), "all are recent");
     assert!(send(&run, "flooded", 0, 0).await.unwrap().duplicate);
     assert!(!send(&run, "flooded", 1, 1).await.unwrap().duplicate, "known producers continue");
 
     clock.advance_ms(31_000);
-    run.broker.run_due_jobs();
+    run.broker.background.run_due_jobs();
     assert!(!send(&run, "other", refused, 0).await.unwrap().duplicate);
     assert!(send(&run, "flooded", 1, 1).await.unwrap().duplicate, "it wrote 31 seconds ago");
     assert!(send(&run, "flooded", 2, 7).await.is_ok(), "as after Kafka's expiry: any sequence");
@@ -76,9 +76,9 @@ async fn a_batch_in_flight_does_not_overtake_the_refused_one_before_it() {
     clock.advance_ms(59_000);
     assert!(send(&run, "t", id, 0).await.is_err());
     // An eviction that is running during the next advance would schedule its retry after it.
-    run.broker.run_due_jobs();
+    run.broker.background.run_due_jobs();
     clock.advance_ms(2_000);
-    run.broker.run_due_jobs();
+    run.broker.background.run_due_jobs();
     assert!(send(&run, "t", id, 1).await.is_err());
     for sequence in 0..2 {
         assert!(!send(&run, "t", id, sequence).await.unwrap().duplicate);

@@ -5,12 +5,12 @@ use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater::broker::{Lookup, WriteMarker};
-use highwater::cli::CommandLine;
-use highwater::coordinator::transactions::TransactionError;
-use highwater::env::{Disk, ManualClock};
-use highwater::log::{Isolation, LogView};
-use highwater::types::{Timestamp, TransactionMarker, TransactionResult, TransactionVersion};
+use highwater_broker::{Lookup, WriteMarker};
+use highwater_cli::CommandLine;
+use highwater_coordinator::transactions::TransactionError;
+use highwater_env::{Disk, ManualClock};
+use highwater_log::{Isolation, LogView};
+use highwater_types::{Timestamp, TransactionMarker, TransactionResult, TransactionVersion};
 
 use TransactionResult::{Abort, Commit};
 use TransactionVersion::{V1, V2};
@@ -36,7 +36,7 @@ impl LogEnd {
     }
 
     pub(super) fn of_coordinator(node: &Node, run: &BrokerRun, id: &str) -> Self {
-        let shard = run.broker.transaction_shard(id).unwrap();
+        let shard = run.broker.coordinators.transaction_shard(id).unwrap();
         Self::of(node, &format!("__transaction_state-{shard}"))
     }
 
@@ -68,7 +68,7 @@ fn start(settings: &[(&str, &str)]) -> (Node, Arc<ManualClock>, BrokerRun) {
 fn view(run: &BrokerRun) -> Arc<LogView> {
     match run.find("t", 0) {
         Lookup::Open(partition) => partition.offsets().view,
-        Lookup::Closed(closed) => closed.open().unwrap().offsets().view,
+        Lookup::Closed(closed) => closed.ensure_open().unwrap().offsets().view,
         Lookup::Unknown => panic!("the topic is lost"),
     }
 }
@@ -252,7 +252,9 @@ async fn a_forgotten_transaction_that_another_system_may_decide_is_listed_until_
             version: V1,
         };
         let request = WriteMarker { marker, partitions: vec![partition("t", 0)] };
-        assert!(run.broker.write_transaction_markers(vec![request]).await[0][0].is_ok());
+        assert!(
+            run.broker.coordinators.write_transaction_markers(vec![request]).await[0][0].is_ok()
+        );
         advance_until(&clock, || !has_note(&run, note)).await;
         assert_eq!(committed(&run).await, [0]);
         run.stop().await;

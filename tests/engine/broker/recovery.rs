@@ -4,9 +4,9 @@
 use std::sync::mpsc;
 use std::time::Duration;
 
-use highwater::broker::Acks;
-use highwater::config::BrokerSettings;
-use highwater::log::Isolation;
+use highwater_broker::Acks;
+use highwater_config::BrokerSettings;
+use highwater_log::Isolation;
 use tokio::time::timeout;
 
 use crate::support::batches::{Sender, batch, one};

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use highwater::broker::{Acks, DeleteRecords, OffsetQuery};
-use highwater::metadata::TopicRef;
-use highwater::types::{
+use highwater_broker::{Acks, DeleteRecords, OffsetQuery};
+use highwater_metadata::TopicRef;
+use highwater_types::{
     Offset, PartitionIndex, TopicName, TopicPartition, TransactionResult, TransactionVersion,
 };
 
@@ -25,7 +25,7 @@ async fn with_predecessor(node: &Node) -> BrokerRun {
     run.create("t", 1, &[]);
     send(&run, 5).await;
     let request = DeleteRecords { partition: run.find("t", 0), before: Offset::new(5) };
-    only(run.broker.delete_records(vec![request], LONG_TIMEOUT).finish().await).unwrap();
+    only(run.broker.data_plane.delete_records(vec![request], LONG_TIMEOUT).finish().await).unwrap();
     run.stop().await;
     std::fs::write(node.path().join("cleaner-offset-checkpoint"), "0\n1\nt 0 5\n").unwrap();
     assert_eq!(entries(node.path()), ["t 0 5"; 4]);
@@ -114,7 +114,7 @@ async fn the_entries_leave_the_checkpoints_within_a_second_of_the_deletion() {
     let run = with_predecessor(&node).await;
     run.delete("t");
     clock.advance_ms(1_000);
-    run.broker.run_due_jobs();
+    run.broker.background.run_due_jobs();
     assert_eq!(entries(node.path()), [""; 0]);
     run.stop().await;
 }
@@ -127,12 +127,12 @@ async fn a_successor_in_another_log_directory_purges_the_first_and_may_move_ther
     run.delete("t");
     let topic = TopicName::new("t").unwrap();
     let name = TopicPartition { topic, partition: PartitionIndex::new(0) };
-    run.broker.move_partition(&name, paths[1].to_str().unwrap()).unwrap_err();
+    run.broker.admin().move_partition(&name, paths[1].to_str().unwrap()).unwrap_err();
     run.create("t", 1, &[]);
     send(&run, 3).await;
     assert!(paths[1].join("t-0").exists());
     assert_eq!(entries(&paths[0]), [""; 0]);
-    run.broker.move_partition(&name, paths[0].to_str().unwrap()).unwrap();
+    run.broker.admin().move_partition(&name, paths[0].to_str().unwrap()).unwrap();
     run.broker.moves.wait_for(&name);
     run.crash().await;
     let run = node.start();
@@ -194,7 +194,7 @@ async fn a_topic_with_the_longest_name_is_deleted_and_created_again() {
     }
     assert_eq!(node.names("x").len(), 2);
     clock.advance_ms(60_000);
-    run.broker.run_due_jobs();
+    run.broker.background.run_due_jobs();
     assert_eq!(node.names("x"), [""; 0]);
     run.stop().await;
 }

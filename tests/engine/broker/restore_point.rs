@@ -4,12 +4,12 @@ use std::fs;
 use std::path::Path;
 use std::sync::{Arc, mpsc};
 
-use highwater::broker::Acks;
-use highwater::cli::CommandLine;
-use highwater::env::{Clock, ManualClock};
-use highwater::log::builder::{BatchBuilder, BatchTemplate};
-use highwater::log::scan::scan;
-use highwater::types::{PartitionIndex, Timestamp, TransactionResult, TransactionVersion};
+use highwater_broker::Acks;
+use highwater_cli::CommandLine;
+use highwater_env::{Clock, ManualClock};
+use highwater_records::builder::{BatchBuilder, BatchTemplate};
+use highwater_records::scan::scan;
+use highwater_types::{PartitionIndex, Timestamp, TransactionResult, TransactionVersion};
 
 use crate::support::batches::batch;
 use crate::support::broker::{NODE, Node, now};
@@ -69,7 +69,7 @@ async fn added_partitions_are_told_apart_from_new_topics() {
     let at = clock.wall();
     clock.advance_ms(60_000);
     let id = run.broker.metadata.image().topic("old").unwrap().id;
-    run.broker.metadata.create_partitions(id, PartitionIndex::new(1), vec![vec![NODE]]).unwrap();
+    run.broker.metadata.add_partitions(id, PartitionIndex::new(1), vec![vec![NODE]]).unwrap();
     run.create("new", 1, &[]);
     run.create("empty", 1, &[]);
     for (topic, partition) in [("old", 1), ("new", 0)] {

@@ -4,12 +4,12 @@
 use std::fs::{File, FileTimes};
 use std::time::{Duration, UNIX_EPOCH};
 
-use highwater::broker::{
+use highwater_broker::{
     Acks, DeleteRecords, DeleteRecordsError, FetchError, Lookup, OffsetQuery, TRANSACTION_STATE,
 };
-use highwater::env::{Clock, ManualClock};
-use highwater::log::builder::{BatchBuilder, BatchTemplate};
-use highwater::types::{Offset, Timestamp, TransactionResult, TransactionVersion};
+use highwater_env::{Clock, ManualClock};
+use highwater_records::builder::{BatchBuilder, BatchTemplate};
+use highwater_types::{Offset, Timestamp, TransactionResult, TransactionVersion};
 
 use crate::support::batches::batch;
 use crate::support::broker::{BrokerRun, LONG_TIMEOUT, Node, RETENTION_CHECK_MS, only, values_in};
@@ -32,7 +32,7 @@ async fn run_retention_until(run: &BrokerRun, clock: &ManualClock, topic: &str, 
             return;
         }
         clock.advance_ms(RETENTION_CHECK_MS);
-        run.broker.run_due_jobs();
+        run.broker.background.run_due_jobs();
     }
     panic!("retention does not get to {start}");
 }
@@ -125,7 +125,7 @@ async fn segments_are_deleted_after_retention_ms_and_their_files_after_the_delay
     // The first two segments are older than ten minutes and the third is not. Retention runs every
     // five minutes.
     clock.advance_ms(603_000);
-    run.broker.run_due_jobs();
+    run.broker.background.run_due_jobs();
     while files(&node, 0, ".log").len() > 1 {
         // The housekeeping thread took the job and is still running it.
         tokio::task::yield_now().await;
@@ -135,11 +135,11 @@ async fn segments_are_deleted_after_retention_ms_and_their_files_after_the_delay
     assert_eq!(run.values("t", 0, 2).await.len(), 1);
     assert!(!files(&node, 0, ".deleted").is_empty());
     clock.advance_ms(59_999);
-    run.broker.run_due_jobs();
+    run.broker.background.run_due_jobs();
     assert!(!files(&node, 0, ".deleted").is_empty(), "the delay is not over");
     clock.advance_ms(1);
     while !files(&node, 0, ".deleted").is_empty() {
-        run.broker.run_due_jobs();
+        run.broker.background.run_due_jobs();
     }
     run.stop().await;
     let run = node.start();
@@ -161,12 +161,12 @@ async fn a_deleted_topics_directory_is_removed_after_the_delay_or_a_restart() {
     run.create("t", 1, &[]);
     send_at(&run, 0, clock.wall().get()).await;
     assert_eq!(run.values("t", 0, 0).await.len(), 1);
-    run.broker.run_due_jobs();
+    run.broker.background.run_due_jobs();
     assert_eq!(node.names("t-0."), waiting, "the delay is not over");
     run.crash().await;
 
     let run = node.start();
-    run.broker.run_due_jobs();
+    run.broker.background.run_due_jobs();
     while !node.names("t-0.").is_empty() {
         // The housekeeping thread took the job and is still running it.
         tokio::task::yield_now().await;
@@ -206,7 +206,7 @@ async fn a_changed_retention_acts_without_a_restart() {
     run.send_value("t", "old").await;
     run.send_value("kept", "old").await;
     clock.advance_ms(1_000 * RETENTION_CHECK_MS);
-    run.broker.run_due_jobs();
+    run.broker.background.run_due_jobs();
     assert_eq!(run.values("t", 0, 0).await.len(), 1, "unlimited retention deletes nothing");
     run.configure("t", &[("retention.ms", "5000")]);
     run_retention_until(&run, &clock, "t", 1).await;
@@ -229,7 +229,7 @@ async fn retention_keeps_the_records_of_an_open_transaction() {
     run.send_value("plain", "old").await;
     run_retention_until(&run, &clock, "plain", 1).await;
     clock.advance_ms(10 * RETENTION_CHECK_MS);
-    run.broker.run_due_jobs();
+    run.broker.background.run_due_jobs();
     assert_eq!(offset(&run, "t", OffsetQuery::Earliest).await, 0);
     producer.end(&run, TransactionResult::Commit).await;
     run_retention_until(&run, &clock, "t", 2).await;
@@ -286,10 +286,11 @@ async fn segments_without_timestamps_expire_by_modification_time() {
 async fn records_of_internal_topics_cannot_be_deleted() {
     let node = Node::new();
     let run = node.start();
-    run.broker.ensure_transaction_topic().finish().await.expect("a topic");
+    run.broker.coordinators.ensure_transaction_topic().finish().await.expect("a topic");
     run.configure(TRANSACTION_STATE, &[("cleanup.policy", "delete")]);
     let request = DeleteRecords { partition: run.find(TRANSACTION_STATE, 0), before: Offset::ZERO };
-    let result = only(run.broker.delete_records(vec![request], LONG_TIMEOUT).finish().await);
+    let result =
+        only(run.broker.data_plane.delete_records(vec![request], LONG_TIMEOUT).finish().await);
     assert_eq!(result, Err(DeleteRecordsError::InternalTopic));
     run.stop().await;
 }
@@ -310,7 +311,7 @@ async fn retention_moves_no_offset() {
             end += 1;
         }
         clock.advance_ms(RETENTION_CHECK_MS);
-        run.broker.run_due_jobs();
+        run.broker.background.run_due_jobs();
         let values = read_whole(&run).await;
         let first = values.first().expect("the newest records stay").0;
         assert!(first >= start, "round {round}: the start went from {start} to {first}");
@@ -338,7 +339,7 @@ async fn producers_do_not_wait_while_the_disk_frees_deleted_segments() {
     node.faults.before_removal(wait);
     clock.advance_ms(RETENTION_CHECK_MS);
     let broker = std::sync::Arc::clone(&run.broker);
-    tokio::task::spawn_blocking(move || broker.run_due_jobs());
+    tokio::task::spawn_blocking(move || broker.background.run_due_jobs());
     removal.reached().await;
     send_at(&run, 0, clock.wall().get()).await;
     removal.release();
@@ -356,7 +357,7 @@ async fn an_unopened_log_expires_by_its_record_timestamps_not_by_the_age_of_its_
     run.stop().await;
     let run = node.start();
     clock.advance_ms(RETENTION_CHECK_MS);
-    run.broker.run_due_jobs();
+    run.broker.background.run_due_jobs();
     assert!(matches!(run.find("t", 0), Lookup::Open(_)), "opened by retention");
     assert!(matches!(run.find("t", 1), Lookup::Closed(_)), "nothing in it has expired");
     run_retention_until(&run, &clock, "t", 1).await;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
-use highwater::broker::{CloseError, Lookup, OpenPartitionError};
+use highwater_broker::{CloseError, Lookup, OpenPartitionError};
 
 use crate::support::broker::{BrokerRun, Node, RETENTION_CHECK_MS};
 use crate::support::gate::Gate;
@@ -36,7 +36,7 @@ async fn shutdown_waits_for_housekeeping() {
     node.faults.before_removal(wait);
     clock.advance_ms(RETENTION_CHECK_MS);
     let broker = Arc::clone(&run.broker);
-    tokio::task::spawn_blocking(move || broker.run_due_jobs());
+    tokio::task::spawn_blocking(move || broker.background.run_due_jobs());
     assert_delays_shutdown(removal, &node, run).await;
 }
 
@@ -79,9 +79,9 @@ async fn jobs_and_opens_after_shutdown_change_nothing() {
 
     let left = node.names("");
     clock.advance_ms(RETENTION_CHECK_MS);
-    broker.run_due_jobs();
+    broker.background.run_due_jobs();
     assert_eq!(node.names(""), left);
-    assert!(matches!(closed.open(), Err(OpenPartitionError::Stopped)));
+    assert!(matches!(closed.ensure_open(), Err(OpenPartitionError::Stopped)));
 }
 
 #[tokio::test(flavor = "multi_thread")]

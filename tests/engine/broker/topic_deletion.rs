@@ -1,12 +1,12 @@
 //! Deleting a topic renames its directory under concurrent operations. Their errors must not be
 //! mistaken for disk failures.
 
-use highwater::broker::{
+use highwater_broker::{
     Acks, DeleteRecords, DeleteRecordsError, FetchError, OffsetQuery, Produce, ProduceBatch,
     ProduceError,
 };
-use highwater::metadata::TopicRef;
-use highwater::types::{Offset, Timestamp, TopicName};
+use highwater_metadata::TopicRef;
+use highwater_types::{Offset, Timestamp, TopicName};
 
 use crate::support::batches::batch;
 use crate::support::broker::{BrokerRun, LONG_TIMEOUT, Node, now, only};
@@ -88,7 +88,7 @@ async fn a_deletion_interrupted_by_a_crash_is_completed_at_startup() {
         if is_recreated {
             assert_eq!(run.send_value("t", "new").await.get(), 0);
         }
-        run.broker.run_due_jobs();
+        run.broker.background.run_due_jobs();
         assert_eq!(node.names("t-0"), ["t-0"][..usize::from(is_recreated)]);
         assert_healthy_and_stop(run).await;
     }
@@ -130,11 +130,11 @@ async fn deletion_between_lookup_and_opening_the_log_is_an_unknown_partition() {
     let timeout = LONG_TIMEOUT;
     let request =
         Produce { acks: Acks::All, timeout, zstd_allowed: true, transaction: None, batches };
-    let produced = only(run.broker.produce(request).finish().await);
+    let produced = only(run.broker.data_plane.produce(request).finish().await);
     assert!(matches!(produced, Err(ProduceError::UnknownPartition)), "{produced:?}");
 
     let request = vec![DeleteRecords { partition: closed, before: Offset::ZERO }];
-    let deleted = run.broker.delete_records(request, timeout).finish().await;
+    let deleted = run.broker.data_plane.delete_records(request, timeout).finish().await;
     assert!(matches!(deleted[..], [Err(DeleteRecordsError::UnknownPartition)]), "{deleted:?}");
     assert_healthy_and_stop(run).await;
 }

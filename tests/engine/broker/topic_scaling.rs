@@ -1,18 +1,20 @@
 //! The cost of changing one topic does not depend on the number of topics. It is measured in
 //! allocated bytes, which reveals any copy of a map or list of all topics.
 
-use highwater::app::{self, StartArgs};
-use highwater::broker::Broker;
-use highwater::broker::configs::{
+use highwater_app as app;
+use highwater_app::StartArgs;
+use highwater_broker::Broker;
+use highwater_broker::configs::{
     AlterConfigs, ConfigOperation, KeyChange, ResourceChange, ResourceName, ResourceType,
 };
-use highwater::broker::topics::{
+use highwater_broker::topics::{
     CreatePartitions, CreateTopicError, CreateTopics, CreatedTopic, Mode, NewPartitions, TopicSpec,
     TopicToDelete,
 };
-use highwater::config::{Sources, load};
-use highwater::env::Env;
-use highwater::types::TopicId;
+use highwater_config::{Sources, load};
+use highwater_env::Env;
+use highwater_metadata::ChangeError;
+use highwater_types::TopicId;
 
 use crate::support::allocator::allocated_bytes;
 use crate::support::data_directories::DataDirectories;
@@ -20,12 +22,12 @@ use crate::support::data_directories::DataDirectories;
 fn create(
     broker: &Broker,
     names: impl IntoIterator<Item = String>,
-) -> Result<Vec<CreatedTopic>, CreateTopicError> {
+) -> Result<Vec<CreatedTopic>, ChangeError<CreateTopicError>> {
     let configs = vec![("retention.ms".to_owned(), Some("1000".to_owned()))];
     let spec =
         |name: String| TopicSpec { configs: configs.clone(), ..TopicSpec::with_defaults(&name) };
     let request = CreateTopics { topics: names.into_iter().map(spec).collect(), mode: Mode::Apply };
-    broker.create_topics(request).into_iter().map(|outcome| outcome.result).collect()
+    broker.admin().create_topics(request).into_iter().map(|outcome| outcome.result).collect()
 }
 
 /// Creates, expands, reconfigures and deletes one topic, and returns the bytes allocated.
@@ -37,14 +39,15 @@ fn life_cycle(broker: &Broker) -> usize {
     let before = allocated_bytes();
     create(broker, [name.clone()]).unwrap();
     let collision = create(broker, ["tenant_new".to_owned()]);
-    assert!(matches!(collision, Err(CreateTopicError::Collides { .. })));
+    assert!(matches!(collision, Err(ChangeError::Failed(CreateTopicError::Collides { .. }))));
     let topics = vec![NewPartitions { name: name.clone(), count: 3, assignments: None }];
-    assert!(broker.create_partitions(CreatePartitions { topics, mode })[0].result.is_ok());
+    assert!(broker.admin().create_partitions(CreatePartitions { topics, mode })[0].result.is_ok());
     let set = ("retention.ms".to_owned(), ConfigOperation::Set(Some("5".to_owned())));
     let resource = ResourceName { kind: ResourceType::Topic, name: name.clone() };
     let resources = vec![ResourceChange { resource, change: KeyChange::Incremental(vec![set]) }];
-    assert!(broker.alter_configs(AlterConfigs { resources, mode })[0].result.is_ok());
-    let deleted = broker.delete_topics(vec![TopicToDelete { name: Some(name), id: TopicId::ZERO }]);
+    assert!(broker.admin().alter_configs(AlterConfigs { resources, mode })[0].result.is_ok());
+    let deleted =
+        broker.admin().delete_topics(vec![TopicToDelete { name: Some(name), id: TopicId::ZERO }]);
     assert!(deleted[0].result.is_ok());
     allocated_bytes() - before
 }

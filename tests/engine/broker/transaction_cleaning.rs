@@ -3,13 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater::broker::TRANSACTION_STATE;
-use highwater::config::{BrokerSettings, Sources};
-use highwater::coordinator::transactions::TransactionState;
-use highwater::log::batch::HEADER_LEN;
-use highwater::log::record::Records;
-use highwater::log::{AbortedTransaction, Isolation, scan};
-use highwater::types::{TransactionResult, TransactionVersion};
+use highwater_broker::TRANSACTION_STATE;
+use highwater_config::{BrokerSettings, Sources};
+use highwater_coordinator::transactions::TransactionState;
+use highwater_log::{AbortedTransaction, Isolation};
+use highwater_records::batch::HEADER_LEN;
+use highwater_records::record::Records;
+use highwater_records::scan;
+use highwater_types::{TransactionResult, TransactionVersion};
 
 use TransactionVersion::{V1, V2};
 
@@ -30,7 +31,7 @@ fn node() -> Node {
     let flags = [("log.cleaner.backoff.ms", "0"), ("transaction.state.log.num.partitions", "1")];
     let flags = flags.map(|(key, value)| (key.to_owned(), value.to_owned())).to_vec();
     let sources = Sources { flags, ..Sources::default() };
-    let settings: BrokerSettings = highwater::config::load(sources).expect("valid").settings;
+    let settings: BrokerSettings = highwater_config::load(sources).expect("valid").settings;
     Node { settings, ..Node::new() }
 }
 
@@ -212,7 +213,7 @@ async fn cleaning_preserves_the_transaction_coordinators_state() {
     let node = node();
     let run = node.start();
     run.create("t", 1, &[]);
-    run.broker.ensure_transaction_topic().finish().await.expect("a topic");
+    run.broker.coordinators.ensure_transaction_topic().finish().await.expect("a topic");
     run.configure(TRANSACTION_STATE, &SMALL);
 
     let ids = ["a", "b", "c", "d"];

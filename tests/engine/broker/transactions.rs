@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use highwater::broker::{
+use highwater_broker::{
     FetchError, Fetched, Lookup, OffsetQuery, PartitionAppendError, ProduceError, WriteMarker,
     WriteMarkerError,
 };
-use highwater::coordinator::transactions::TransactionError;
-use highwater::env::ManualClock;
-use highwater::log::{AppendError, Isolation};
-use highwater::types::{
+use highwater_coordinator::transactions::TransactionError;
+use highwater_env::ManualClock;
+use highwater_log::{AppendError, Isolation};
+use highwater_types::{
     Offset, Timestamp, TransactionMarker, TransactionResult, TransactionVersion,
 };
 
@@ -137,9 +137,9 @@ async fn the_records_of_a_transaction_are_not_shown_before_its_marker_is_durable
     node.faults.hold_syncs();
     let marker = marker(&producer, TransactionResult::Commit, 0);
     let request = vec![WriteMarker { marker, partitions: vec![partition("t", 0)] }];
-    let written = tokio::spawn(run.broker.write_transaction_markers(request));
+    let written = tokio::spawn(run.broker.coordinators.write_transaction_markers(request));
     let ends = loop {
-        let highwater::broker::Lookup::Open(open) = run.find("t", 0) else { panic!("open") };
+        let highwater_broker::Lookup::Open(open) = run.find("t", 0) else { panic!("open") };
         let ends = open.offsets();
         if ends.view.log_end == Offset::new(2) {
             break ends;
@@ -220,7 +220,7 @@ async fn an_admin_can_find_and_abort_a_hanging_transaction() {
     run.set_for_all_brokers("transaction.partition.verification.enable", "false");
     let mut producer = Producer::init(&run, "x", V1).await;
     producer.send(&run).await.expect("verification is disabled");
-    let known = |index| run.broker.describe_producers(run.find("t", index));
+    let known = |index| run.broker.coordinators.describe_producers(run.find("t", index));
     let open = known(0).unwrap()[0];
     assert_eq!((open.id, open.transaction_start), (producer.identity.id, Some(Offset::ZERO)));
     assert!(known(7).is_err());
@@ -230,7 +230,7 @@ async fn an_admin_can_find_and_abort_a_hanging_transaction() {
     };
     let partitions = vec![partition("t", 0), partition("gone", 0)];
     let end = |marker| vec![WriteMarker { marker, partitions: partitions.clone() }];
-    let results = run.broker.write_transaction_markers(end(zombie)).await;
+    let results = run.broker.coordinators.write_transaction_markers(end(zombie)).await;
     let [
         Err(WriteMarkerError::Append(PartitionAppendError::Log(refusal))),
         Err(WriteMarkerError::Gone),
@@ -240,7 +240,7 @@ async fn an_admin_can_find_and_abort_a_hanging_transaction() {
     };
     assert!(matches!(refusal, AppendError::CoordinatorFenced(_)), "{refusal}");
     let abort = marker(&producer, TransactionResult::Abort, 0);
-    assert!(run.broker.write_transaction_markers(end(abort)).await[0][0].is_ok());
+    assert!(run.broker.coordinators.write_transaction_markers(end(abort)).await[0][0].is_ok());
     assert_eq!(last_stable_offset(&run, "t").await, 2);
     run.set_for_all_brokers("transaction.partition.verification.enable", "true");
     let refused = producer.send(&run).await;
@@ -261,10 +261,10 @@ async fn a_late_transaction_is_counted_until_it_ends() {
         // The record has the real time, so on the broker's clock it is `age_minutes` old.
         producer.send(&run).await.unwrap();
         run.send_value("t", "held back").await;
-        assert_eq!(run.broker.partitions_with_late_transactions(), late);
+        assert_eq!(run.broker.coordinators.partitions_with_late_transactions(), late);
         producer.end(&run, TransactionResult::Commit).await;
         committed(&run, "t", 1).await;
-        assert_eq!(run.broker.partitions_with_late_transactions(), 0);
+        assert_eq!(run.broker.coordinators.partitions_with_late_transactions(), 0);
         run.stop().await;
     }
 }
@@ -280,9 +280,9 @@ async fn a_marker_whose_sync_fails_does_not_advance_the_last_stable_offset() {
         vec![WriteMarker { marker, partitions: vec![partition("t", 0)] }]
     };
     node.faults.sync_fails.store(true, Ordering::SeqCst);
-    let results = run.broker.write_transaction_markers(end()).await;
+    let results = run.broker.coordinators.write_transaction_markers(end()).await;
     assert!(matches!(results[0][..], [Err(WriteMarkerError::Offline)]), "{results:?}");
-    let results = run.broker.write_transaction_markers(end()).await;
+    let results = run.broker.coordinators.write_transaction_markers(end()).await;
     let [Err(WriteMarkerError::Append(PartitionAppendError::Offline))] = &results[0][..] else {
         panic!("{results:?}");
     };

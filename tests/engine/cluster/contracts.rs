@@ -9,8 +9,8 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 
-use highwater::env::{SeededRandom, Shutdown, SystemClock};
 use highwater_config::{EtcdSettings, StoreUrl};
+use highwater_env::{SeededRandom, Shutdown, SystemClock};
 use highwater_metadata::etcd::{Etcd, EtcdError, MemoryEtcd};
 use highwater_storage::remote::{MemoryStore, Store, check};
 use tempfile::TempDir;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::time::{Duration, Instant};
 
-use highwater::kafka::ErrorCode;
+use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{Client, Cluster, ClusterOptions};
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::{

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use highwater::log::builder::BatchTemplate;
+use highwater_records::builder::BatchTemplate;
 
 use super::failover::delete_records;
 use super::placement::command;

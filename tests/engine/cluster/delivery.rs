@@ -1,6 +1,6 @@
 //! Scheduled records, delays and dead letters whose partitions have different leaders.
 
-use highwater::log::builder::BatchTemplate;
+use highwater_records::builder::BatchTemplate;
 use kafka_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };

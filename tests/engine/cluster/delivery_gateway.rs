@@ -3,8 +3,8 @@
 use std::io::{ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream};
 
-use highwater::log::builder::{BatchBuilder, BatchTemplate};
-use highwater::types::Timestamp;
+use highwater_records::builder::{BatchBuilder, BatchTemplate};
+use highwater_types::Timestamp;
 use serde_json::{Value, json};
 
 use super::delivery::TIMERS;

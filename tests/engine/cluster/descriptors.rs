@@ -1,6 +1,6 @@
 //! The file descriptors of a leader, whose write-ahead log reads back what was appended.
 
-use highwater::log::builder::BatchTemplate;
+use highwater_records::builder::BatchTemplate;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{MetadataRequest, ProduceRequest};
 use tempfile::TempDir;

@@ -2,10 +2,10 @@
 
 use std::{fs, thread};
 
-use highwater::log::builder::BatchTemplate;
-use highwater::types::{ProducerEpoch, ProducerId};
+use highwater_records::builder::BatchTemplate;
 use highwater_storage::remote::Store;
 use highwater_storage::remote::wal::{Damage, Section, SummaryId, WalId, replay};
+use highwater_types::{ProducerEpoch, ProducerId};
 use kafka_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };

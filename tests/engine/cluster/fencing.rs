@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
-use highwater::log::builder::BatchTemplate;
-use highwater::types::{ProducerEpoch, ProducerId};
+use highwater_records::builder::BatchTemplate;
+use highwater_types::{ProducerEpoch, ProducerId};
 use kafka_protocol::messages::{ListOffsetsRequest, OffsetFetchRequest, ProduceRequest};
 
 use super::failover::delete_records;

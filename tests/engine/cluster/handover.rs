@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use highwater::log::builder::BatchTemplate;
-use highwater::types::{ProducerEpoch, ProducerId};
+use highwater_records::builder::BatchTemplate;
+use highwater_types::{ProducerEpoch, ProducerId};
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::{
     CreateTopicsRequest, DeleteTopicsRequest, InitProducerIdRequest, MetadataRequest,

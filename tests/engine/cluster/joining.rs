@@ -2,10 +2,10 @@
 
 use std::process::{Command, Stdio};
 
-use highwater::app::StartArgs;
-use highwater::config::{Sources, load};
-use highwater::env::Env;
+use highwater_app::StartArgs;
 use highwater_app::cluster::{self, Join, JoinState, Network};
+use highwater_config::{Sources, load};
+use highwater_env::Env;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::{Cluster, empty_node};

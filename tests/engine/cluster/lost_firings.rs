@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use highwater::log::builder::BatchTemplate;
+use highwater_records::builder::BatchTemplate;
 use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 

@@ -38,8 +38,8 @@ mod wal_store;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use highwater::env::Clock;
-use highwater::log::builder::BatchTemplate;
+use highwater_env::Clock;
+use highwater_records::builder::BatchTemplate;
 use kafka_protocol::messages::MetadataRequest;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use tempfile::TempDir;

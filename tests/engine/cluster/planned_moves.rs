@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 
-use highwater::log::builder::BatchTemplate;
-use highwater::metadata::Image;
+use highwater_metadata::Image;
+use highwater_records::builder::BatchTemplate;
 use kafka_protocol::messages::ProduceRequest;
 use parking_lot::Mutex;
 

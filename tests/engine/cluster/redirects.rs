@@ -1,7 +1,7 @@
 //! What a client gets from a broker that does not lead its partition (KIP-320, KIP-951).
 
 use bytes::Bytes;
-use highwater::kafka::ErrorCode;
+use highwater_kafka::ErrorCode;
 use kafka_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };

@@ -253,8 +253,8 @@ fn incomplete_settings_name_what_is_missing() {
     ];
     for (flags, remedy) in cases {
         let flags = flags.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
-        let sources = highwater::config::Sources { flags, ..Default::default() };
-        let error = highwater::config::load(sources).unwrap_err().to_string();
+        let sources = highwater_config::Sources { flags, ..Default::default() };
+        let error = highwater_config::load(sources).unwrap_err().to_string();
         assert!(error.contains(remedy), "{error}");
     }
 }

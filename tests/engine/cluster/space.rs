@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::PathBuf;
 
-use highwater::env::FileSystem;
-use highwater::log::builder::BatchTemplate;
+use highwater_env::FileSystem;
+use highwater_records::builder::BatchTemplate;
 use kafka_protocol::messages::DeleteTopicsRequest;
 use tempfile::TempDir;
 

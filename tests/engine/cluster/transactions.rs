@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
-use highwater::log::builder::BatchTemplate;
-use highwater::types::{ProducerEpoch, ProducerId};
+use highwater_records::builder::BatchTemplate;
+use highwater_types::{ProducerEpoch, ProducerId};
 use kafka_protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };

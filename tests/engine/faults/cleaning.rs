@@ -5,11 +5,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater::broker::Acks;
-use highwater::config::{BrokerSettings, Sources};
-use highwater::env::ManualClock;
-use highwater::log::builder::{BatchBuilder, BatchTemplate};
-use highwater::types::Timestamp;
+use highwater_broker::Acks;
+use highwater_config::{BrokerSettings, Sources};
+use highwater_env::ManualClock;
+use highwater_records::builder::{BatchBuilder, BatchTemplate};
+use highwater_types::Timestamp;
 
 use super::panics;
 use crate::support::broker::{BrokerRun, Node};
@@ -33,7 +33,7 @@ const COMPACT: [(&str, &str); 4] = [
 
 fn settings() -> BrokerSettings {
     let flags = vec![("log.cleaner.backoff.ms".to_owned(), "0".to_owned())];
-    highwater::config::load(Sources { flags, ..Sources::default() }).expect("valid").settings
+    highwater_config::load(Sources { flags, ..Sources::default() }).expect("valid").settings
 }
 
 /// Builds the record for the offset `number`.

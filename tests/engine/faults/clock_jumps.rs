@@ -4,10 +4,10 @@
 
 use std::sync::Arc;
 
-use highwater::broker::{Acks, OffsetQuery, ProduceError};
-use highwater::env::{Clock, ManualClock};
-use highwater::log::Isolation;
-use highwater::types::{TransactionResult, TransactionVersion};
+use highwater_broker::{Acks, OffsetQuery, ProduceError};
+use highwater_env::{Clock, ManualClock};
+use highwater_log::Isolation;
+use highwater_types::{TransactionResult, TransactionVersion};
 
 use crate::support::batches::{Sender, batch};
 use crate::support::broker::{BrokerRun, Node, RETENTION_CHECK_MS, only};
@@ -33,9 +33,9 @@ async fn offset(run: &BrokerRun, query: OffsetQuery) -> i64 {
 /// Runs a retention check. The probe record waits out any sync that retention depends on.
 async fn run_retention(run: &BrokerRun, clock: &ManualClock) {
     clock.advance_ms(RETENTION_CHECK_MS);
-    run.broker.run_due_jobs();
+    run.broker.background.run_due_jobs();
     run.send_value("probe", "synced").await;
-    run.broker.run_due_jobs();
+    run.broker.background.run_due_jobs();
 }
 
 fn sequenced(clock: &ManualClock, sequence: i32) -> Vec<u8> {
@@ -119,7 +119,7 @@ async fn producer_expiry_follows_the_wall_clock() {
         run.send("t", 0, Acks::All, &sequenced(&clock, 0)).await.unwrap();
         clock.step_wall_ms(step);
         clock.advance_ms(EXPIRY_PASS_MS);
-        run.broker.run_due_jobs();
+        run.broker.background.run_due_jobs();
         if is_known {
             let gap = run.send("t", 0, Acks::All, &sequenced(&clock, 7)).await;
             assert!(gap.is_err(), "{step}: {gap:?}");
@@ -127,7 +127,7 @@ async fn producer_expiry_follows_the_wall_clock() {
         } else {
             // The expiry check runs either here or on the housekeeping thread.
             while run.send("t", 0, Acks::All, &sequenced(&clock, 7)).await.is_err() {
-                run.broker.run_due_jobs();
+                run.broker.background.run_due_jobs();
             }
         }
         run.stop().await;
@@ -141,7 +141,7 @@ async fn a_clock_step_does_not_time_out_an_open_transaction() {
         let mut producer = Producer::init(&run, "p", TransactionVersion::V2).await;
         producer.send_at(&run, clock.wall().get()).await;
         clock.step_wall_ms(step);
-        run.broker.run_due_jobs();
+        run.broker.background.run_due_jobs();
         producer.end(&run, TransactionResult::Commit).await;
         let request = run.fetch_of("t", 0, 0);
         let fetched = only(run.fetch_as(Isolation::ReadCommitted, request, None).finish().await);
@@ -167,7 +167,7 @@ async fn deleted_files_are_still_removed_after_a_clock_step() {
         // After a step back, the removal is delayed by the size of the step.
         while deleted(&node) > 0 {
             clock.advance_ms(HOUR_MS);
-            run.broker.run_due_jobs();
+            run.broker.background.run_due_jobs();
         }
         run.stop().await;
     }

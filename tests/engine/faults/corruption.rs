@@ -11,12 +11,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater::broker::{Acks, DeleteRecords, FetchError, OffsetQuery};
-use highwater::coordinator::groups::{GroupCommand, GroupReply};
-use highwater::env::{FileSystem, ManualClock, OpenMode};
-use highwater::log::builder::BatchTemplate;
-use highwater::log::{Isolation, scan};
-use highwater::types::{Offset, TransactionResult, TransactionVersion};
+use highwater_broker::{Acks, DeleteRecords, FetchError, OffsetQuery};
+use highwater_coordinator::groups::{GroupCommand, GroupReply};
+use highwater_env::{FileSystem, ManualClock, OpenMode};
+use highwater_log::Isolation;
+use highwater_records::builder::BatchTemplate;
+use highwater_records::scan;
+use highwater_types::{Offset, TransactionResult, TransactionVersion};
 use kafka_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
@@ -166,7 +167,7 @@ pub async fn committed(run: &BrokerRun) -> Option<i64> {
         .with_member_epoch(-1)
         .with_topics(Some(vec![topic]));
     let command = GroupCommand::FetchOffsets { version: 9, group, require_stable: false };
-    let Ok(GroupReply::FetchOffsets(response)) = run.broker.group_call("g", command).await else {
+    let Ok(GroupReply::FetchOffsets(response)) = run.group_call("g", command).await else {
         return None;
     };
     let partition = &response.topics.first()?.partitions[0];
@@ -195,7 +196,7 @@ async fn populate(node: &mut Node, clock: &ManualClock) -> SimulatedDisk {
     }
     let request = commit_request("g", "other", vec![offset_of(0, 2)]);
     let command = GroupCommand::CommitOffsets(call(8, request));
-    run.broker.group_call("g", command).await.unwrap();
+    run.group_call("g", command).await.unwrap();
     add_timers(&run, clock).await;
     run.stop().await;
     // The cleaner never ran, so write its checkpoint by hand.
@@ -219,7 +220,7 @@ async fn add_timers(run: &BrokerRun, clock: &ManualClock) {
         tokio::task::spawn_blocking(move || broker.run_expiration()).await.unwrap();
     }
     let delete = DeleteRecords { partition: run.find("timers", 0), before: Offset::new(1) };
-    only(run.broker.delete_records(vec![delete], LONG_TIMEOUT).finish().await).unwrap();
+    only(run.broker.data_plane.delete_records(vec![delete], LONG_TIMEOUT).finish().await).unwrap();
 }
 
 /// Returns a disk on which only the journal has the records, and the same after a startup without

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use highwater::broker::{Acks, Lookup, Partition};
-use highwater::env::ManualClock;
-use highwater::types::{PartitionIndex, Timestamp, TopicName, TopicPartition};
+use highwater_broker::{Acks, Lookup, Partition};
+use highwater_env::ManualClock;
+use highwater_types::{PartitionIndex, Timestamp, TopicName, TopicPartition};
 
 use super::panics;
 use crate::support::batches::{Sender, batch};
@@ -41,7 +41,7 @@ fn name() -> TopicPartition {
 fn opened(run: &BrokerRun) -> Arc<Partition> {
     match run.find("t", 0) {
         Lookup::Open(partition) => partition,
-        Lookup::Closed(closed) => closed.open().unwrap(),
+        Lookup::Closed(closed) => closed.ensure_open().unwrap(),
         Lookup::Unknown => panic!("the topic is gone"),
     }
 }
@@ -84,7 +84,7 @@ async fn run_move(
     let here = opened(&run).directory().path().to_owned();
     let to = node.paths().into_iter().find(|path| *path != here).unwrap();
     disk.cut_power_at(cut_at);
-    run.broker.move_partition(&name(), &to.to_string_lossy()).unwrap();
+    run.broker.admin().move_partition(&name(), &to.to_string_lossy()).unwrap();
     send(&run, disk, BEFORE, &mut acknowledged).await;
     wait_for_move(&run).await;
     for sequence in BEFORE + 1..BEFORE + LATER {
@@ -186,7 +186,7 @@ async fn emfile_or_enospc_at_any_step_of_a_move_takes_nothing_offline() {
             let after = step;
             let when = format!("error {errno} at step {step}");
             disk.inject_fault(Some(Fault { op: what, after, persistent: lasting, errno }));
-            _ = run.broker.move_partition(&name(), &node.paths()[1].to_string_lossy());
+            _ = run.broker.admin().move_partition(&name(), &node.paths()[1].to_string_lossy());
             wait_for_move(&run).await;
             let was_hit = disk.count(what) > after;
             disk.inject_fault(None);

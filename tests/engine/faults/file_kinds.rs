@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use highwater::env::{FileSystem, OpenMode};
+use highwater_env::{FileSystem, OpenMode};
 
 use crate::support::simulated_disk::SimulatedDisk;
 

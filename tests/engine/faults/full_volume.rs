@@ -4,8 +4,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use highwater::broker::{Acks, PartitionAppendError, ProduceError};
-use highwater::log::AppendError;
+use highwater_broker::{Acks, PartitionAppendError, ProduceError};
+use highwater_log::AppendError;
 use tempfile::TempDir;
 
 use crate::support::batches::batch;
@@ -89,7 +89,7 @@ async fn run_on_volume(volume: PathBuf) {
     assert!(!broker_run.is_offline() && !broker_run.shutdown.is_requested());
     // Freeing space takes a metadata change, which must succeed on a full disk too.
     broker_run.delete("ballast");
-    broker_run.broker.run_due_jobs();
+    broker_run.broker.background.run_due_jobs();
     let next = send_when_space_is_free(&broker_run).await;
     assert_eq!(next, kept.plus(1), "rejected records consume no offset");
     broker_run.stop().await;
@@ -116,7 +116,7 @@ async fn start_on_full_volume(node: &Node, volume: &Path) {
     std::fs::remove_file(filler).unwrap();
     let broker_run = node.start();
     broker_run.delete("more");
-    broker_run.broker.run_due_jobs();
+    broker_run.broker.background.run_due_jobs();
     send_when_space_is_free(&broker_run).await;
     assert_eq!(broker_run.values("t", 0, 0).await.len(), 3);
     broker_run.stop().await;
@@ -145,13 +145,13 @@ async fn is_accepted(broker_run: &BrokerRun, topic: &str, records: &[u8]) -> boo
 }
 
 /// Retries a produce until the deleted topic's files have been removed in the background.
-async fn send_when_space_is_free(broker_run: &BrokerRun) -> highwater::types::Offset {
+async fn send_when_space_is_free(broker_run: &BrokerRun) -> highwater_types::Offset {
     let records = batch(&[(b"again", now())], None);
     loop {
         match broker_run.send("t", 0, Acks::All, &records).await {
             Ok(appended) => return appended.base_offset,
             Err(ProduceError::Append(PartitionAppendError::Log(AppendError::NoRoom(_)))) => {
-                broker_run.broker.run_due_jobs();
+                broker_run.broker.background.run_due_jobs();
             }
             Err(other) => panic!("{other:?}"),
         }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use highwater::coordinator::groups::GroupCommand;
+use highwater_coordinator::groups::GroupCommand;
 
 use super::corruption::committed;
 use super::panics;
@@ -105,7 +105,7 @@ async fn a_reloaded_coordinator_serves_nothing_that_a_failed_sync_has_left_in_it
     run.send_value("other", "value").await;
     let commit = |offset| {
         let request = commit_request("g", "other", vec![offset_of(0, offset)]);
-        run.broker.group_call("g", GroupCommand::CommitOffsets(call(8, request)))
+        run.group_call("g", GroupCommand::CommitOffsets(call(8, request)))
     };
     commit(0).await.unwrap();
     assert_eq!(committed(&run).await, Some(0));

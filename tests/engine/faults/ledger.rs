@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater::broker::{Acks, Lookup, OffsetQuery};
-use highwater::env::ManualClock;
+use highwater_broker::{Acks, Lookup, OffsetQuery};
+use highwater_env::ManualClock;
 
 use crate::support::batches::{Sender, batch};
 use crate::support::broker::{BrokerRun, Node, only};
@@ -63,7 +63,7 @@ impl Ledger {
         }
         check_new_topic(&run, when).await;
         clock.advance_ms(LATER_MS);
-        run.broker.run_due_jobs();
+        run.broker.background.run_due_jobs();
         while node.names("").iter().any(|name| name.ends_with("-delete")) {
             // The housekeeping thread took the job and is still running it.
             tokio::task::yield_now().await;

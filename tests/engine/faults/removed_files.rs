@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use highwater::broker::{Acks, FetchError, PartitionAppendError, ProduceError};
-use highwater::env::ManualClock;
-use highwater::observe::Phase;
+use highwater_broker::{Acks, FetchError, PartitionAppendError, ProduceError};
+use highwater_env::ManualClock;
+use highwater_observe::Phase;
 
 use super::panics;
 use crate::support::batches::batch;
@@ -39,7 +39,7 @@ async fn is_refused(run: &BrokerRun, topic: &str) -> bool {
 async fn check_until_refused(run: &BrokerRun, clock: &ManualClock, topic: &str) {
     while !is_refused(run, topic).await {
         clock.advance_ms(CHECK_INTERVAL_MS);
-        run.broker.run_due_jobs();
+        run.broker.background.run_due_jobs();
     }
 }
 
@@ -53,7 +53,7 @@ async fn removing_a_partition_directory_takes_only_that_partition_offline() {
     assert!(!is_refused(&run, "other").await);
     run.broker.health.enter(Phase::Ready);
     assert!(run.broker.health.why_not_ready().unwrap().starts_with("t-0 is offline"));
-    let latest = run.list("t", highwater::broker::OffsetQuery::Latest).finish().await;
+    let latest = run.list("t", highwater_broker::OffsetQuery::Latest).finish().await;
     assert_eq!(latest.len(), 1, "ListOffsets does not hang");
     run.stop().await;
     assert!(node.names(".kafka_cleanshutdown").is_empty(), "the shutdown is not marked clean");
@@ -74,7 +74,7 @@ async fn an_externally_truncated_log_rejects_appends() {
     // Run the check first: an append after the truncation would leave a hole and restore the
     // expected length.
     clock.advance_ms(CHECK_INTERVAL_MS);
-    run.broker.run_due_jobs();
+    run.broker.background.run_due_jobs();
     check_until_refused(&run, &clock, "t").await;
     assert!(!is_refused(&run, "other").await);
     run.stop().await;
@@ -86,7 +86,7 @@ async fn a_deleted_topic_or_idle_log_is_not_mistaken_for_removed_files() {
     run.delete("t");
     for _ in 0..3 {
         clock.advance_ms(CHECK_INTERVAL_MS);
-        run.broker.run_due_jobs();
+        run.broker.background.run_due_jobs();
         assert!(!is_refused(&run, "other").await);
     }
     assert!(!run.is_offline());
@@ -105,7 +105,7 @@ async fn a_broker_whose_only_log_directory_is_removed_stops() {
     std::fs::remove_dir(node.path()).unwrap();
     while !run.shutdown.is_requested() {
         clock.advance_ms(CHECKPOINT_MS);
-        run.broker.run_due_jobs();
+        run.broker.background.run_due_jobs();
     }
     assert!(is_refused(&run, "t").await && is_refused(&run, "other").await);
     run.stop().await;

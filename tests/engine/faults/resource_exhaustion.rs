@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use highwater::coordinator::groups::GroupCommand;
+use highwater_coordinator::groups::GroupCommand;
 
 use super::corruption::committed;
 use super::panics;
@@ -79,7 +79,7 @@ async fn a_group_is_not_served_until_there_is_room_to_lower_its_offsets() {
     run.send_value("other", "kept").await;
     // As if a power failure had taken nine records that the group has read.
     let request = commit_request("g", "other", vec![offset_of(0, 10)]);
-    run.broker.group_call("g", GroupCommand::CommitOffsets(call(8, request))).await.unwrap();
+    run.group_call("g", GroupCommand::CommitOffsets(call(8, request))).await.unwrap();
     let disk = machine.disk.restarted();
     run.crash().await;
 

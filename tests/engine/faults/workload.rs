@@ -1,10 +1,10 @@
 //! A workload with every operation that removes data: segment rolls, retention, DeleteRecords, and
 //! deleting and recreating a topic. Steps may fail; the ledger records what was acknowledged.
 
-use highwater::broker::{Acks, DeleteRecords};
-use highwater::env::ManualClock;
-use highwater::metadata::{NewTopic, TopicRef};
-use highwater::types::{Offset, Timestamp, TopicName};
+use highwater_broker::{Acks, DeleteRecords};
+use highwater_env::ManualClock;
+use highwater_metadata::{NewTopic, TopicRef};
+use highwater_types::{Offset, Timestamp, TopicName};
 
 use super::ledger::{Incarnation, Ledger, SharedClock, record, value};
 use crate::support::broker::{BrokerRun, LONG_TIMEOUT, NODE, Node, RETENTION_CHECK_MS, only};
@@ -71,7 +71,7 @@ impl Machine {
             partitions: vec![vec![NODE]],
             configs: configs.iter().map(|(k, v)| (k.to_string(), v.to_string())).collect(),
         };
-        let created = only(run.broker.metadata.create_topics(vec![topic])).is_ok();
+        let created = only(run.broker.metadata.add_topics(vec![topic])).is_ok();
         // A creation that failed because the previous topic still exists is not a new incarnation.
         if self.has_power() && !created && self.ledger.0.contains_key(name) {
             return;
@@ -85,7 +85,7 @@ impl Machine {
         self.incarnation(name).1.delete_attempted = true;
         let topic = TopicRef::Name(TopicName::new(name).unwrap());
         let deleted = only(run.broker.metadata.delete_topics(vec![topic])).is_ok();
-        run.broker.apply_image();
+        run.broker.background.apply_image();
         let told_deleted = deleted && self.has_power();
         self.incarnation(name).1.delete_acknowledged = told_deleted;
     }
@@ -113,7 +113,8 @@ impl Machine {
     async fn delete_records(&mut self, run: &BrokerRun, topic: &'static str, before: i64) {
         self.incarnation(topic).1.log_start_attempted = before;
         let request = DeleteRecords { partition: run.find(topic, 0), before: Offset::new(before) };
-        let deleted = only(run.broker.delete_records(vec![request], LONG_TIMEOUT).finish().await);
+        let deleted =
+            only(run.broker.data_plane.delete_records(vec![request], LONG_TIMEOUT).finish().await);
         if deleted.is_ok() && self.has_power() {
             self.incarnation(topic).1.log_start_acknowledged = before;
         }
@@ -126,6 +127,6 @@ impl Machine {
             one.log_start_attempted = one.records_sent as i64;
         }
         self.clock.advance_ms(RETENTION_CHECK_MS);
-        run.broker.run_due_jobs();
+        run.broker.background.run_due_jobs();
     }
 }

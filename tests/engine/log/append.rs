@@ -1,8 +1,8 @@
 //! Appending to a log, reading it back, and reopening it.
 
-use highwater::config::TopicSettings;
-use highwater::log::{AppendError, Log, LogView, OpenLog, ReadError, StartMode, TimeQuery};
-use highwater::types::{LeaderEpoch, Offset, Timestamp};
+use highwater_config::TopicSettings;
+use highwater_log::{AppendError, Log, LogView, OpenLog, ReadError, StartMode, TimeQuery};
+use highwater_types::{LeaderEpoch, Offset, Timestamp};
 use tempfile::TempDir;
 
 use crate::support::allocator::held_by;
@@ -34,7 +34,7 @@ fn appended_batches_are_readable_from_the_tail_cache_and_the_file() {
     let view = log.view();
     for from in 0..50 {
         let tail = read_tail(view, from);
-        let first = highwater::log::scan::scan(&tail).next().unwrap().1;
+        let first = highwater_records::scan::scan(&tail).next().unwrap().1;
         assert_eq!(first.header().unwrap().base_offset, Offset::new(from));
         assert_eq!(first.leader_epoch(), EPOCH);
         assert_eq!(tail, read_all(view, Offset::new(from)));
@@ -95,7 +95,7 @@ fn only_the_first_batch_may_exceed_the_byte_limit_and_only_on_request() {
     let view = log.view();
     for first_batch_whole in [true, false] {
         let limit =
-            highwater::log::ReadLimit { end: view.log_end, bytes_max: 500, first_batch_whole };
+            highwater_log::ReadLimit { end: view.log_end, bytes_max: 500, first_batch_whole };
         let expected = if first_batch_whole { large.len() } else { 0 };
         assert_eq!(view.read_tail(Offset::ZERO, limit).unwrap().unwrap().len, expected);
         assert_eq!(view.read_files(Offset::ZERO, limit).unwrap().len, expected);
@@ -377,7 +377,7 @@ fn the_largest_timestamp_is_found_at_its_first_record() {
 fn appends_and_reads_work_without_memory_for_a_tail_cache() {
     let directory = TempDir::new().unwrap();
     let mut args = open_args(&env(), &directory.path().join("t-0"), TopicSettings::default());
-    args.tail_pool = highwater::log::TailPool::new(highwater::env::ByteBudget::new(1));
+    args.tail_pool = highwater_log::TailPool::new(highwater_env::ByteBudget::new(1));
     let mut log = open(&args);
     for round in 0..10 {
         log.append(&checked(&one(100, NOW.get() + round)), EPOCH, NOW).unwrap();
@@ -395,7 +395,7 @@ fn a_segment_rolls_before_relative_offsets_overflow() {
     let far = |delta: i32| {
         let mut bytes = one(10, NOW.get());
         bytes[23..27].copy_from_slice(&delta.to_be_bytes());
-        let crc = highwater::log::batch::compute_crc(&bytes);
+        let crc = highwater_records::batch::compute_crc(&bytes);
         bytes[17..21].copy_from_slice(&crc.to_be_bytes());
         bytes
     };
@@ -427,7 +427,7 @@ fn index_entries_past_the_end_of_the_segment_hide_no_records() {
     for offset in 0..60 {
         let read = read_all(log.view(), Offset::new(offset));
         assert!(before.ends_with(&read) && !read.is_empty());
-        let first = highwater::log::scan::scan(&read).next().unwrap().1;
+        let first = highwater_records::scan::scan(&read).next().unwrap().1;
         assert_eq!(first.header().unwrap().base_offset, Offset::new(offset));
     }
 }

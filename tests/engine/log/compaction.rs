@@ -8,20 +8,20 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use highwater::config::{CleanupPolicy, Codec, TopicSettings};
-use highwater::env::{
+use highwater_config::{CleanupPolicy, Codec, TopicSettings};
+use highwater_env::{
     ByteBudget, Clock, Env, FileSystem, ManualClock, OpenMode, Random, SeededRandom,
 };
-use highwater::log::batch::HEADER_LEN;
-use highwater::log::builder::{BatchBuilder, BatchTemplate};
-use highwater::log::compaction::{
+use highwater_log::compaction::{
     Cancelled, CleanError, CleanerState, CleaningLimits, KeyMapLimits, Round, Throttler, assess,
 };
-use highwater::log::compress::Compression;
-use highwater::log::reader::RecordReader;
-use highwater::log::scan::scan;
-use highwater::log::{Isolation, Log, LogView, OpenLog, StartMode};
-use highwater::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
+use highwater_log::{Isolation, Log, LogView, OpenLog, StartMode};
+use highwater_records::batch::HEADER_LEN;
+use highwater_records::builder::{BatchBuilder, BatchTemplate};
+use highwater_records::compress::Compression;
+use highwater_records::reader::RecordReader;
+use highwater_records::scan::scan;
+use highwater_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 use crate::support::batches::{checked, marker};
 use crate::support::consumer::consume;

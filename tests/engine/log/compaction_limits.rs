@@ -4,15 +4,15 @@ use std::cell::Cell;
 use std::collections::HashMap;
 use std::path::Path;
 
-use highwater::config::{CleanupPolicy, TopicSettings};
-use highwater::env::{ByteBudget, FileSystem, OpenMode, Random, SeededRandom};
-use highwater::log::Isolation::{ReadCommitted, ReadUncommitted};
-use highwater::log::builder::{BatchBuilder, BatchTemplate};
-use highwater::log::compaction::{
+use highwater_config::{CleanupPolicy, TopicSettings};
+use highwater_env::{ByteBudget, FileSystem, OpenMode, Random, SeededRandom};
+use highwater_log::Isolation::{ReadCommitted, ReadUncommitted};
+use highwater_log::compaction::{
     Cancelled, CleaningLimits, DirtyRange, KeyMapLimits, Round, Throttler,
 };
-use highwater::log::{Log, OpenLog};
-use highwater::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use highwater_log::{Log, OpenLog};
+use highwater_records::builder::{BatchBuilder, BatchTemplate};
+use highwater_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
 use crate::support::batches::{checked, marker};
 use crate::support::consumer::consume;

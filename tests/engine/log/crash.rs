@@ -5,12 +5,12 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use highwater::config::{Durability, TopicSettings};
-use highwater::env::{FileSystem, Random, SeededRandom};
-use highwater::log::batch::BatchHeader;
-use highwater::log::scan::scan;
-use highwater::log::{AppendError, Log, OpenLog, StartMode};
-use highwater::types::{LeaderEpoch, Offset};
+use highwater_config::{Durability, TopicSettings};
+use highwater_env::{FileSystem, Random, SeededRandom};
+use highwater_log::{AppendError, Log, OpenLog, StartMode};
+use highwater_records::batch::BatchHeader;
+use highwater_records::scan::scan;
+use highwater_types::{LeaderEpoch, Offset};
 
 use crate::support::batches::{Sender, batch, checked, marker, one};
 use crate::support::logs::{NOW, bytes_of, limit, open_args, read_all};
@@ -454,7 +454,7 @@ fn without_the_second_of_three() -> (SimulatedDisk, Vec<u8>) {
     let whole = read_all(log.view(), Offset::ZERO);
     drop(log);
     let path = directory().join("00000000000000000000.log");
-    let file = disk.open(&path, highwater::env::OpenMode::Existing).expect("the file exists");
+    let file = disk.open(&path, highwater_env::OpenMode::Existing).expect("the file exists");
     let third = whole.len() / 3;
     file.write_all_at(&vec![0; third], third as u64).expect("the disk works");
     (disk, whole)

@@ -3,11 +3,11 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use highwater::config::TopicSettings;
-use highwater::env::{FileSystem, OpenMode};
-use highwater::log::scan::scan;
-use highwater::log::{Log, OpenError, OpenLog, StartMode};
-use highwater::types::{LeaderEpoch, Offset};
+use highwater_config::TopicSettings;
+use highwater_env::{FileSystem, OpenMode};
+use highwater_log::{Log, OpenError, OpenLog, StartMode};
+use highwater_records::scan::scan;
+use highwater_types::{LeaderEpoch, Offset};
 
 use super::failed_rolls::add_reserve;
 use crate::support::batches::{Sender, batch, checked, marker, one};

@@ -3,11 +3,11 @@
 
 use std::path::{Path, PathBuf};
 
-use highwater::config::TopicSettings;
-use highwater::env::{FileSystem, write_atomically};
-use highwater::log::{Log, OpenError, OpenLog, StartMode};
-use highwater::storage::DirectoryName;
-use highwater::types::{LeaderEpoch, Offset, Uuid};
+use highwater_config::TopicSettings;
+use highwater_env::{FileSystem, write_atomically};
+use highwater_log::{Log, OpenError, OpenLog, StartMode};
+use highwater_storage::DirectoryName;
+use highwater_types::{LeaderEpoch, Offset, Uuid};
 
 use crate::support::batches::{checked, one};
 use crate::support::logs::{NOW, open, open_args, topic_id};

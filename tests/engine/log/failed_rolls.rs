@@ -3,10 +3,10 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use highwater::config::TopicSettings;
-use highwater::env::{FileSystem, OpenMode};
-use highwater::log::{AppendError, Log, OpenLog, StartMode};
-use highwater::types::{LeaderEpoch, Offset};
+use highwater_config::TopicSettings;
+use highwater_env::{FileSystem, OpenMode};
+use highwater_log::{AppendError, Log, OpenLog, StartMode};
+use highwater_types::{LeaderEpoch, Offset};
 
 use crate::support::batches::{Sender, batch, checked, one};
 use crate::support::logs::{NOW, open, open_args, read_all};

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use highwater::config::TopicSettings;
-use highwater::env::{Env, FileSystem, ManualClock, OpenMode, SeededRandom};
-use highwater::log::compaction::{Cancelled, Throttler};
-use highwater::log::moving::{CopyError, FutureLog};
-use highwater::log::{Log, OpenLog, StartMode};
-use highwater::types::{LeaderEpoch, Offset};
+use highwater_config::TopicSettings;
+use highwater_env::{Env, FileSystem, ManualClock, OpenMode, SeededRandom};
+use highwater_log::compaction::{Cancelled, Throttler};
+use highwater_log::moving::{CopyError, FutureLog};
+use highwater_log::{Log, OpenLog, StartMode};
+use highwater_types::{LeaderEpoch, Offset};
 
 use crate::support::batches::{Sender, batch, checked, marker};
 use crate::support::logs::{NOW, open_args, read_all, topic_id};

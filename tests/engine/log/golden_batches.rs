@@ -7,17 +7,17 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 use flate2::read::GzDecoder;
-use highwater::config::{Codec, TimestampType, TopicSettings};
-use highwater::log::batch::{BatchHeader, HEADER_LEN};
-use highwater::log::format::{
+use highwater_config::{Codec, TimestampType, TopicSettings};
+use highwater_log::{BatchRejection, BatchRules, validate_batch};
+use highwater_records::batch::{BatchHeader, HEADER_LEN};
+use highwater_records::format::{
     aborted_index, leader_epochs, offset_index, partition_metadata, producer_snapshot, time_index,
 };
-use highwater::log::legacy::LegacyMessages;
-use highwater::log::reader::RecordReader;
-use highwater::log::record::Record;
-use highwater::log::scan::{ScanEnd, StoredBatch, scan};
-use highwater::log::{BatchRejection, BatchRules, validate_batch};
-use highwater::types::{Offset, Timestamp};
+use highwater_records::legacy::LegacyMessages;
+use highwater_records::reader::RecordReader;
+use highwater_records::record::Record;
+use highwater_records::scan::{ScanEnd, StoredBatch, scan};
+use highwater_types::{Offset, Timestamp};
 use serde_json::{Map, Value, json};
 
 /// The fixtures without deliberate damage.
@@ -155,7 +155,7 @@ fn records(batch: &StoredBatch<'_>, header: &BatchHeader) -> Vec<Value> {
 
 fn legacy_records(batch: &StoredBatch<'_>) -> Vec<Value> {
     let messages = LegacyMessages::read(batch, DECOMPRESSED_MAX).expect("messages");
-    let describe = |record: highwater::log::legacy::LegacyRecord<'_>| {
+    let describe = |record: highwater_records::legacy::LegacyRecord<'_>| {
         json!({
             "offset": record.offset.get(),
             "timestamp": record.timestamp.get(),
@@ -231,10 +231,10 @@ fn scans_stop_at_the_same_position_as_kafkas() {
 /// neither.
 fn as_sent(batch: &StoredBatch<'_>) -> Vec<u8> {
     let mut bytes = batch.bytes().to_vec();
-    highwater::log::batch::set_offset_and_epoch(
+    highwater_records::batch::set_offset_and_epoch(
         &mut bytes,
         Offset::ZERO,
-        highwater::types::LeaderEpoch::NONE,
+        highwater_types::LeaderEpoch::NONE,
     );
     bytes
 }

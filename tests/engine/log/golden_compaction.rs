@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use highwater::config::{CleanupPolicy, Codec, TopicSettings};
-use highwater::env::{ByteBudget, Env, ManualClock};
-use highwater::log::batch::{BatchHeader, HEADER_LEN};
-use highwater::log::compaction::{
+use highwater_config::{CleanupPolicy, Codec, TopicSettings};
+use highwater_env::{ByteBudget, Env, ManualClock};
+use highwater_log::compaction::{
     Cancelled, CleanerState, CleaningLimits, KeyMapLimits, Round, Throttler, assess,
 };
-use highwater::log::reader::RecordReader;
-use highwater::log::scan::{StoredBatch, scan};
-use highwater::log::{Log, OpenLog};
-use highwater::types::{Offset, Timestamp};
+use highwater_log::{Log, OpenLog};
+use highwater_records::batch::{BatchHeader, HEADER_LEN};
+use highwater_records::reader::RecordReader;
+use highwater_records::scan::{StoredBatch, scan};
+use highwater_types::{Offset, Timestamp};
 
 use crate::support::golden;
 use crate::support::logs::open_args;

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use highwater::config::{CleanupPolicy, TopicSettings};
-use highwater::log::format::leader_epochs;
-use highwater::log::scan::scan;
-use highwater::log::{Isolation, Log, LogStartCheckpoint, LogView, OpenLog, StartMode, TimeQuery};
-use highwater::types::{Offset, Timestamp};
+use highwater_config::{CleanupPolicy, TopicSettings};
+use highwater_log::{Isolation, Log, LogStartCheckpoint, LogView, OpenLog, StartMode, TimeQuery};
+use highwater_records::format::leader_epochs;
+use highwater_records::scan::scan;
+use highwater_types::{Offset, Timestamp};
 use serde_json::{Value, json};
 
 use crate::support::consumer::consume;

@@ -5,11 +5,11 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use highwater::config::TopicSettings;
-use highwater::env::{FileSystem, OpenMode};
-use highwater::log::scan::scan;
-use highwater::log::{Log, LogView, OpenLog, ReadError, StartMode, TimeQuery};
-use highwater::types::{LeaderEpoch, Offset, Timestamp};
+use highwater_config::TopicSettings;
+use highwater_env::{FileSystem, OpenMode};
+use highwater_log::{Log, LogView, OpenLog, ReadError, StartMode, TimeQuery};
+use highwater_records::scan::scan;
+use highwater_types::{LeaderEpoch, Offset, Timestamp};
 
 use crate::support::batches::{Sender, batch, checked, marker};
 use crate::support::consumer::AbortFilter;

@@ -4,10 +4,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use highwater::config::{CleanupPolicy, TopicSettings};
-use highwater::env::{FileSystem, write_atomically};
-use highwater::log::{Log, OpenLog, StartMode};
-use highwater::types::{LeaderEpoch, Offset};
+use highwater_config::{CleanupPolicy, TopicSettings};
+use highwater_env::{FileSystem, write_atomically};
+use highwater_log::{Log, OpenLog, StartMode};
+use highwater_types::{LeaderEpoch, Offset};
 
 use crate::support::batches::{batch, checked};
 use crate::support::logs::{NOW, open, open_args};

@@ -6,10 +6,10 @@
 
 use std::path::{Path, PathBuf};
 
-use highwater::config::TopicSettings;
-use highwater::env::{FileSystem, OpenMode};
-use highwater::log::{Isolation, Log, OpenLog, StartMode};
-use highwater::types::{LeaderEpoch, Offset};
+use highwater_config::TopicSettings;
+use highwater_env::{FileSystem, OpenMode};
+use highwater_log::{Isolation, Log, OpenLog, StartMode};
+use highwater_types::{LeaderEpoch, Offset};
 
 use crate::support::batches::{Sender, batch, checked, marker};
 use crate::support::consumer::consume;

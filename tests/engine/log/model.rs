@@ -4,11 +4,11 @@
 use std::collections::VecDeque;
 use std::path::PathBuf;
 
-use highwater::config::TopicSettings;
-use highwater::env::{FileSystem, OpenMode, Random, SeededRandom};
-use highwater::log::scan::scan;
-use highwater::log::{Log, OpenLog, ReadError, ReadLimit, StartMode, TimeQuery};
-use highwater::types::{LeaderEpoch, Offset, Timestamp};
+use highwater_config::TopicSettings;
+use highwater_env::{FileSystem, OpenMode, Random, SeededRandom};
+use highwater_log::{Log, OpenLog, ReadError, ReadLimit, StartMode, TimeQuery};
+use highwater_records::scan::scan;
+use highwater_types::{LeaderEpoch, Offset, Timestamp};
 
 use crate::support::batches::{Sender, batch, checked};
 use crate::support::logs::{NOW, bytes_of, open_args};

@@ -3,10 +3,10 @@
 
 use std::path::{Path, PathBuf};
 
-use highwater::config::TopicSettings;
-use highwater::env::{FileSystem, OpenMode};
-use highwater::log::{Log, OpenLog, StartMode};
-use highwater::types::{LeaderEpoch, Offset};
+use highwater_config::TopicSettings;
+use highwater_env::{FileSystem, OpenMode};
+use highwater_log::{Log, OpenLog, StartMode};
+use highwater_types::{LeaderEpoch, Offset};
 
 use crate::support::batches::{checked, one};
 use crate::support::logs::{NOW, open, open_args};

@@ -4,11 +4,11 @@
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
 
-use highwater::config::TopicSettings;
-use highwater::env::{FileSystem, OpenMode};
-use highwater::log::format::producer_snapshot;
-use highwater::log::{Appended, Log, OpenLog, RecoveryProgress, StartMode};
-use highwater::types::{LeaderEpoch, Offset};
+use highwater_config::TopicSettings;
+use highwater_env::{FileSystem, OpenMode};
+use highwater_log::{Appended, Log, OpenLog, RecoveryProgress, StartMode};
+use highwater_records::format::producer_snapshot;
+use highwater_types::{LeaderEpoch, Offset};
 
 use crate::support::batches::{Sender, batch, checked, marker};
 use crate::support::logs::{NOW, open, open_args};

@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use highwater::config::TopicSettings;
-use highwater::env::{FileSystem, SeededRandom};
-use highwater::log::batch::BatchHeader;
-use highwater::log::scan::scan;
-use highwater::log::{Admission, AppendError, Log, OpenLog, ReadLimit, StartMode};
-use highwater::types::{
+use highwater_config::TopicSettings;
+use highwater_env::{FileSystem, SeededRandom};
+use highwater_log::{Admission, AppendError, Log, OpenLog, ReadLimit, StartMode};
+use highwater_records::batch::BatchHeader;
+use highwater_records::scan::scan;
+use highwater_types::{
     LeaderEpoch, Offset, ProducerIdAndEpoch, TransactionMarker, TransactionResult,
     TransactionVersion,
 };

@@ -1,8 +1,8 @@
 //! Transaction verification on append, and the effect of transaction markers on a log.
 
-use highwater::config::TopicSettings;
-use highwater::log::{Admission, AppendError, Appended, Log, StaleEpoch, VerificationGuard};
-use highwater::types::{
+use highwater_config::TopicSettings;
+use highwater_log::{Admission, AppendError, Appended, Log, StaleEpoch, VerificationGuard};
+use highwater_types::{
     LeaderEpoch, Offset, ProducerIdAndEpoch, TransactionMarker, TransactionResult,
     TransactionVersion,
 };

@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use highwater::env::{FileSystem, OpenMode};
-use highwater::metadata::journal::rewind::{RewindError, rewind};
-use highwater::metadata::journal::{self, AppendError, Journal};
-use highwater::metadata::records::{MetadataRecord, Versioned};
-use highwater::metadata::{MetadataLocation, NodeIdentity, ValidatedLog};
-use highwater::types::{BrokerId, LeaderEpoch, Timestamp};
+use highwater_env::{FileSystem, OpenMode};
+use highwater_metadata::journal::rewind::{RewindError, rewind};
+use highwater_metadata::journal::{AppendError, Journal};
+use highwater_metadata::records::{MetadataRecord, Versioned};
+use highwater_metadata::{MetadataLocation, NodeIdentity, ValidatedLog, journal};
+use highwater_types::{BrokerId, LeaderEpoch, Timestamp};
 
 use crate::support::simulated_disk::{DiskOp, Fault, SimulatedDisk};
 

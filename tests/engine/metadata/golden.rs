@@ -4,17 +4,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use highwater::env::{Disk, Env};
-use highwater::log::batch::HEADER_LEN;
-use highwater::log::record::Records;
-use highwater::log::scan::{ScanEnd, scan};
-use highwater::metadata::journal::{self, ControlRecord, LoadedLog};
-use highwater::metadata::records::Versioned;
-use highwater::metadata::{
+use highwater_env::{Disk, Env};
+use highwater_metadata::journal::{ControlRecord, LoadedLog};
+use highwater_metadata::records::Versioned;
+use highwater_metadata::{
     ConfigChange, ConfigResource, Image, MetadataStore, NewTopic, OpaqueKey, OpenMetadata, Topic,
+    journal,
 };
-use highwater::storage::LogDirectory;
-use highwater::types::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, TopicName};
+use highwater_records::batch::HEADER_LEN;
+use highwater_records::record::Records;
+use highwater_records::scan::{ScanEnd, scan};
+use highwater_storage::LogDirectory;
+use highwater_types::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, TopicName};
 use serde_json::Value;
 
 use crate::support::metadata_logs::MetadataLog;
@@ -233,7 +234,7 @@ fn a_snapshot_preserves_all_state() {
     for fixture in FIXTURES {
         let golden = MetadataLog::copy(fixture);
         let store = open(&golden, 1);
-        store.change_configs(vec![config_change()]).unwrap();
+        store.alter_configs(vec![config_change()]).unwrap();
         let expected = store.image();
         drop(store);
         let segments = std::fs::read_dir(golden.directory()).unwrap();
@@ -287,7 +288,7 @@ fn acls_users_quotas_tokens_and_configs_are_preserved_byte_for_byte() {
             assert!(kafkas.contains(value.as_ref()), "{fixture}: {key:?} is not as Kafka wrote it");
         }
         let store = open(&golden, 1);
-        store.change_configs(vec![config_change()]).unwrap();
+        store.alter_configs(vec![config_change()]).unwrap();
         store.write_auxiliary_files().unwrap();
         store.close().unwrap();
         let after = load(&golden).image;
@@ -349,6 +350,6 @@ fn producer_id_allocation_and_topic_creation_resume_after_kafka() {
     assert_eq!(store.allocate_producer_ids().unwrap().first, next);
     let name = TopicName::new("ours").unwrap();
     let topic = NewTopic { name, partitions: vec![vec![NODE]], configs: Vec::new() };
-    store.create_topics(vec![topic]).remove(0).unwrap();
+    store.add_topics(vec![topic]).remove(0).unwrap();
     assert!(store.image().topic("ours").is_some());
 }

@@ -4,13 +4,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
-use highwater::env::{Disk, Env};
-use highwater::log::scan::scan;
-use highwater::metadata::journal::{self, BatchWriter, ControlRecord};
-use highwater::metadata::records::{FeatureLevel, MetadataRecord, TopicRecord, Versioned};
-use highwater::metadata::{MetadataStore, OpenMetadata, Voter};
-use highwater::storage::LogDirectory;
-use highwater::types::{BrokerId, DirectoryId, LeaderEpoch, Offset, Timestamp, Uuid};
+use highwater_env::{Disk, Env};
+use highwater_metadata::journal::{BatchWriter, ControlRecord};
+use highwater_metadata::records::{FeatureLevel, MetadataRecord, TopicRecord, Versioned};
+use highwater_metadata::{MetadataStore, OpenMetadata, Voter, journal};
+use highwater_records::scan::scan;
+use highwater_storage::LogDirectory;
+use highwater_types::{BrokerId, DirectoryId, LeaderEpoch, Offset, Timestamp, Uuid};
 use tempfile::TempDir;
 
 use crate::support::broker::Node;
@@ -197,7 +197,7 @@ fn a_directory_that_kafka_formatted_and_never_started_keeps_its_levels_and_voter
     assert_eq!((&reopened.features, &reopened.quorum), (&found.features, &found.quorum));
 }
 
-fn load(root: &Path) -> highwater::metadata::Image {
+fn load(root: &Path) -> highwater_metadata::Image {
     journal::load(&Disk, &root.join("__cluster_metadata-0"), "").unwrap().image
 }
 

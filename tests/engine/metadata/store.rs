@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Barrier, Mutex};
 
-use highwater::env::{Random, SeededRandom};
-use highwater::metadata::{
-    ConfigChange, ConfigResource, MetadataError, MetadataStore, NewTopic, OpenMetadata, TopicRef,
+use highwater_env::{Random, SeededRandom};
+use highwater_metadata::{
+    ChangeError, ConfigChange, ConfigResource, MetadataError, MetadataStore, NewTopic,
+    OpenMetadata, TopicRef,
 };
-use highwater::storage::LogDirectory;
-use highwater::types::{BrokerId, PartitionIndex, TopicId, TopicName};
+use highwater_storage::LogDirectory;
+use highwater_types::{BrokerId, PartitionIndex, TopicId, TopicName};
 
 use crate::support::simulated_disk::{SimulatedDisk, below};
 
@@ -72,16 +73,21 @@ impl Change {
 
     /// Applies the change to the store. Returns `false` if the store rejected it, as `model`
     /// predicts.
-    fn apply(&self, store: &MetadataStore, model: &Model) -> Result<bool, MetadataError> {
+    fn apply(&self, store: &MetadataStore, model: &Model) -> Result<bool, ChangeError> {
         match (self.submit(store, model), self.is_valid(model)) {
-            (Err(MetadataError::Journal(e)), _) => Err(MetadataError::Journal(e)),
+            (Err(error @ ChangeError::Failed(MetadataError::Journal(_))), _) => Err(error),
             (Ok(()), true) => Ok(true),
-            (Err(MetadataError::TopicExists(_) | MetadataError::UnknownTopic), false) => Ok(false),
+            (
+                Err(ChangeError::Failed(
+                    MetadataError::TopicExists(_) | MetadataError::UnknownTopic,
+                )),
+                false,
+            ) => Ok(false),
             (result, _) => panic!("{self:?} gave {result:?} in {model:?}"),
         }
     }
 
-    fn submit(&self, store: &MetadataStore, model: &Model) -> Result<(), MetadataError> {
+    fn submit(&self, store: &MetadataStore, model: &Model) -> Result<(), ChangeError> {
         let topic_name = |name: &String| TopicName::new(name).unwrap();
         match self {
             Self::Create { name, partitions } => {
@@ -90,7 +96,7 @@ impl Change {
                     partitions: vec![vec![NODE]; *partitions],
                     configs: vec![("retention.ms".to_owned(), "5".to_owned())],
                 };
-                store.create_topics(vec![topic]).remove(0).map(|_| ())
+                store.add_topics(vec![topic]).remove(0).map(|_| ())
             }
             Self::Delete { name } => {
                 let by_id = model.topics.get(name).map(|(id, ..)| *id);
@@ -98,18 +104,18 @@ impl Change {
                     Some(id) => TopicRef::Id(id),
                     None => TopicRef::Name(topic_name(name)),
                 };
-                store.delete_topics(vec![topic]).remove(0).map(|_| ())
+                store.delete_topics(vec![topic]).remove(0).map(|_| ()).map_err(Into::into)
             }
             Self::AddPartitions { name } => {
                 let (id, count) = model.topics.get(name).map_or((TopicId::ZERO, 0), |t| (t.0, t.1));
                 let present = PartitionIndex::new(count as i32);
-                store.create_partitions(id, present, vec![vec![NODE]; 2])
+                store.add_partitions(id, present, vec![vec![NODE]; 2])
             }
             Self::Configure { name, value } => {
                 let change =
                     |resource| ConfigChange { resource, key: KEY.to_owned(), value: value.clone() };
                 let topic = ConfigResource::Topic(topic_name(name));
-                store.change_configs(vec![change(ConfigResource::ClusterDefault), change(topic)])
+                store.alter_configs(vec![change(ConfigResource::ClusterDefault), change(topic)])
             }
             Self::ProducerIds => {
                 let block = store.allocate_producer_ids()?;
@@ -175,7 +181,7 @@ impl Model {
     }
 
     /// Applies a change and asserts that the store matches the model.
-    fn step(&mut self, store: &MetadataStore, change: &Change) -> Result<(), MetadataError> {
+    fn step(&mut self, store: &MetadataStore, change: &Change) -> Result<(), ChangeError> {
         if change.apply(store, self)? {
             *self = self.after(change, &Self::of(store));
         }
@@ -260,9 +266,9 @@ fn adding_partitions_with_a_stale_count_is_rejected() {
         partitions: vec![vec![NODE]; 3],
         configs: Vec::new(),
     };
-    let id = store.create_topics(vec![topic]).remove(0).unwrap();
-    let stale = store.create_partitions(id, PartitionIndex::new(2), vec![vec![NODE]]);
-    assert!(matches!(stale, Err(MetadataError::PartitionCountChanged(3))));
+    let id = store.add_topics(vec![topic]).remove(0).unwrap();
+    let stale = store.add_partitions(id, PartitionIndex::new(2), vec![vec![NODE]]);
+    assert!(matches!(stale, Err(ChangeError::Failed(MetadataError::PartitionCountChanged(3)))));
     assert_eq!(store.image().partition_count, 3);
 }
 
@@ -293,7 +299,7 @@ fn concurrent_changes_are_all_applied_and_reach_listeners_in_order() {
                         partitions: vec![vec![NODE]],
                         configs: vec![],
                     };
-                    let id = store.create_topics(vec![topic]).remove(0).unwrap();
+                    let id = store.add_topics(vec![topic]).remove(0).unwrap();
                     assert_eq!(store.image().topic(name.as_str()).map(|t| t.id), Some(id));
                 }
             })
@@ -314,7 +320,7 @@ fn creating_a_thousand_partitions_takes_one_append() {
     disk.fail_after(2);
     let name = TopicName::new("wide").unwrap();
     let topic = NewTopic { name, partitions: vec![vec![NODE]; 1000], configs: vec![] };
-    store.create_topics(vec![topic]).remove(0).unwrap();
+    store.add_topics(vec![topic]).remove(0).unwrap();
     assert_eq!(store.image().partition_count, 1000);
 }
 

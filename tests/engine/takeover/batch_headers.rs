@@ -1,9 +1,9 @@
 //! Damage to the fields of a batch that its checksum does not cover.
 
-use highwater::env::{FileSystem, OpenMode};
-use highwater::log::Isolation;
-use highwater::log::scan::scan;
-use highwater::types::LeaderEpoch;
+use highwater_env::{FileSystem, OpenMode};
+use highwater_log::Isolation;
+use highwater_records::scan::scan;
+use highwater_types::LeaderEpoch;
 
 use super::repair::{StoppedNode, all_but, view};
 use crate::support::consumer::consume;

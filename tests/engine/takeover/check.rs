@@ -4,12 +4,11 @@
 use std::fs;
 use std::path::Path;
 
-use clap::Parser;
-use highwater::broker::DeleteRecords;
-use highwater::cli::{self, Arguments};
-use highwater::log::builder::{BatchBuilder, BatchTemplate};
-use highwater::types::TransactionVersion::V2;
-use highwater::types::{Offset, Timestamp};
+use highwater_broker::DeleteRecords;
+use highwater_cli::CommandLine;
+use highwater_records::builder::{BatchBuilder, BatchTemplate};
+use highwater_types::TransactionVersion::V2;
+use highwater_types::{Offset, Timestamp};
 use serde_json::{Value, json};
 
 use crate::support::broker::{LONG_TIMEOUT, Node, only};
@@ -22,9 +21,10 @@ use crate::support::transactions::Producer;
 fn check(directories: &[&Path], more: &[&str]) -> (String, bool) {
     let words = ["highwater", "check", "--set=highwater.allow.unenforced.acls=true"].into_iter();
     let words = words.chain(directories.iter().map(|path| path.to_str().unwrap()));
-    let arguments = Arguments::try_parse_from(words.chain(more.iter().copied())).unwrap();
+    let arguments =
+        CommandLine::try_parse_from(&Vec::from_iter(words.chain(more.iter().copied()))).unwrap();
     let mut out = Vec::new();
-    let result = cli::run(arguments.command.unwrap(), &mut out);
+    let result = arguments.command.unwrap().run(&mut out);
     if let Err(error) = &result {
         assert_eq!(error.exit_code(), 1, "{error}");
     }
@@ -229,7 +229,8 @@ async fn a_log_start_offset_that_startup_would_correct_is_reported() {
             run.send_value("t", "value").await;
         }
         let delete = DeleteRecords { partition: run.find("t", 0), before: Offset::new(1) };
-        only(run.broker.delete_records(vec![delete], LONG_TIMEOUT).finish().await).unwrap();
+        only(run.broker.data_plane.delete_records(vec![delete], LONG_TIMEOUT).finish().await)
+            .unwrap();
         if is_clean {
             run.stop().await
         } else {

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use highwater::app::Running;
-use highwater::broker::Lookup;
-use highwater::types::PartitionIndex;
+use highwater_app::Running;
+use highwater_broker::Lookup;
+use highwater_types::PartitionIndex;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{FetchRequest, TopicName};

@@ -4,8 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-use clap::Parser;
-use highwater::cli::{self, Arguments};
+use highwater_cli::CommandLine;
 use serde_json::Value;
 
 use crate::support::golden::Golden;
@@ -30,7 +29,12 @@ fn repairs(root: &Path) -> Vec<String> {
     let open = "--set=highwater.allow.unenforced.acls=true";
     let words = ["highwater", "check", "--json", open, root.to_str().unwrap()];
     let mut out = Vec::new();
-    cli::run(Arguments::try_parse_from(words).unwrap().command.unwrap(), &mut out).unwrap();
+    CommandLine::try_parse_from(&Vec::from_iter(words))
+        .unwrap()
+        .command
+        .unwrap()
+        .run(&mut out)
+        .unwrap();
     let found: Value = serde_json::from_slice(&out).unwrap();
     let text = |repair: &Value| repair.as_str().unwrap().to_owned();
     found["repairs"].as_array().unwrap().iter().map(text).collect()
@@ -66,9 +70,9 @@ async fn missing_or_torn_partition_metadata_files_are_restored() {
     let topic = |name: &str| golden.expected["afterKafkaStart"]["loaded"][name].clone();
     for (name, _) in INCOMPLETE {
         let (topic_name, index) = name.rsplit_once('-').unwrap();
-        let index = highwater::types::PartitionIndex::new(index.parse().unwrap());
-        let highwater::broker::Lookup::Open(partition) =
-            running.broker().find_by_name(topic_name, index)
+        let index = highwater_types::PartitionIndex::new(index.parse().unwrap());
+        let highwater_broker::Lookup::Open(partition) =
+            running.broker().partitions.find_by_name(topic_name, index)
         else {
             panic!("{name} is not open");
         };

@@ -4,14 +4,14 @@
 use std::fs;
 use std::path::Path;
 
-use highwater::app::{Preflight, StartArgs, start};
-use highwater::config::{BrokerSettings, Sources, load};
-use highwater::env::{Disk, Env};
-use highwater::metadata::journal::{BatchWriter, ControlRecord, Voter};
-use highwater::metadata::records::{
+use highwater_app::{Preflight, StartArgs, start};
+use highwater_config::{BrokerSettings, Sources, load};
+use highwater_env::{Disk, Env};
+use highwater_metadata::journal::{BatchWriter, ControlRecord, Voter};
+use highwater_metadata::records::{
     ConfigRecord, FeatureLevel, MetadataRecord, PartitionRecord, RegisterBroker, TopicRecord,
 };
-use highwater::types::{
+use highwater_types::{
     BrokerId, DirectoryId, LeaderEpoch, Offset, PartitionIndex, Timestamp, Uuid,
 };
 use tempfile::TempDir;
@@ -264,7 +264,7 @@ fn partitions_without_a_metadata_log_are_rejected() {
 fn a_directory_locked_by_another_process_is_rejected() {
     let root = node(vec![feature("metadata.version", 33)]);
     let files = Disk;
-    let held = highwater::env::FileSystem::lock(&files, &root.path().join(".lock")).unwrap();
+    let held = highwater_env::FileSystem::lock(&files, &root.path().join(".lock")).unwrap();
     let text = startup_error(&[root.path()], &[]);
     assert_contains_all(&text, &["in use"]);
     drop(held);

@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use highwater::broker::Lookup;
-use highwater::cli::{CommandError, CommandLine};
-use highwater::env::{Disk, FileSystem, ManualClock, OpenMode};
-use highwater::log::scan::scan;
-use highwater::log::{Isolation, LogView};
-use highwater::types::{Timestamp, TransactionResult, TransactionVersion};
+use highwater_broker::Lookup;
+use highwater_cli::{CommandError, CommandLine};
+use highwater_env::{Disk, FileSystem, ManualClock, OpenMode};
+use highwater_log::{Isolation, LogView};
+use highwater_records::scan::scan;
+use highwater_types::{Timestamp, TransactionResult, TransactionVersion};
 
 use crate::support::broker::{BrokerRun, Node, now};
 use crate::support::consumer::consume;
@@ -109,7 +109,9 @@ impl StoppedNode {
 pub(super) fn view(broker_run: &BrokerRun) -> Option<Arc<LogView>> {
     match broker_run.find("t", 0) {
         Lookup::Open(partition) => Some(partition.offsets().view),
-        Lookup::Closed(closed) => closed.open().ok().map(|partition| partition.offsets().view),
+        Lookup::Closed(closed) => {
+            closed.ensure_open().ok().map(|partition| partition.offsets().view)
+        }
         Lookup::Unknown => panic!("the topic is lost"),
     }
 }
@@ -454,7 +456,7 @@ async fn a_missing_segment_below_the_log_start_offset_is_not_damage() {
         stopped.disk.remove_file(&root.join(name)).unwrap();
     }
     let starts = root.join("log-start-offset-checkpoint");
-    highwater::env::write_atomically(&stopped.disk, &starts, b"0\n1\nt 0 9\n").unwrap();
+    highwater_env::write_atomically(&stopped.disk, &starts, b"0\n1\nt 0 9\n").unwrap();
     stopped.disk.remove_file(&stopped.segment("t-0", 4)).unwrap();
     let broker_run = stopped.node.start();
     let offsets: Vec<i64> = broker_run.values("t", 0, 9).await.iter().map(|(at, _)| *at).collect();

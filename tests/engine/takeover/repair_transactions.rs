@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use highwater::coordinator::transactions::TransactionError;
-use highwater::env::{Clock, FileSystem, OpenMode};
-use highwater::log::Isolation;
-use highwater::log::scan::scan;
-use highwater::types::{Offset, TransactionResult, TransactionVersion};
+use highwater_coordinator::transactions::TransactionError;
+use highwater_env::{Clock, FileSystem, OpenMode};
+use highwater_log::Isolation;
+use highwater_records::scan::scan;
+use highwater_types::{Offset, TransactionResult, TransactionVersion};
 
 use TransactionResult::{Abort, Commit};
 use TransactionVersion::{V1, V2};
@@ -33,7 +33,7 @@ impl LostMarker {
         for outcome in outcomes {
             producer.transact(&broker_run, &stopped.clock, outcome).await;
         }
-        let shard = broker_run.broker.transaction_shard("x").unwrap();
+        let shard = broker_run.broker.coordinators.transaction_shard("x").unwrap();
         broker_run.stop().await;
         let path = stopped.segment("t-0", 0);
         let position = scan(&stopped.disk.read(&path).unwrap().unwrap()).nth(3).unwrap().0;
@@ -365,7 +365,7 @@ async fn a_transaction_is_not_committed_because_the_index_has_no_abort_for_it() 
     for outcome in [Abort, Abort, Commit] {
         producer.transact(&broker_run, &stopped.clock, outcome).await;
     }
-    let shard = broker_run.broker.transaction_shard("x").unwrap();
+    let shard = broker_run.broker.coordinators.transaction_shard("x").unwrap();
     broker_run.stop().await;
     let log = stopped.segment("t-0", 0);
     [30, 65].into_iter().for_each(|at| stopped.flip_bit(&log, 1, at));
@@ -384,7 +384,7 @@ async fn a_transaction_that_is_ongoing_before_a_loss_is_not_committed() {
     let mut producer = Producer::init(&broker_run, "x", V1).await;
     producer.transact(&broker_run, &stopped.clock, Commit).await;
     producer.begin(&broker_run, &stopped.clock).await;
-    let shard = broker_run.broker.transaction_shard("x").unwrap();
+    let shard = broker_run.broker.coordinators.transaction_shard("x").unwrap();
     broker_run.stop().await;
     let coordinator_log = stopped.segment(&format!("__transaction_state-{shard}"), 0);
     (2..5).for_each(|batch| stopped.flip_bit(&coordinator_log, batch, 70));
@@ -410,7 +410,7 @@ async fn a_transaction_after_a_repair_of_the_coordinators_log_is_not_taken_for_a
             let mut producer = Producer::init(&broker_run, "x", version).await;
             producer.transact(&broker_run, &stopped.clock, Commit).await;
         }
-        let shard = broker_run.broker.transaction_shard("x").unwrap();
+        let shard = broker_run.broker.coordinators.transaction_shard("x").unwrap();
         broker_run.stop().await;
         let coordinator_log = stopped.segment(&format!("__transaction_state-{shard}"), 0);
         (kept..BATCHES).for_each(|batch| stopped.flip_bit(&coordinator_log, batch, 70));

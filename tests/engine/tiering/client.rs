@@ -5,10 +5,10 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater::env::Clock;
-use highwater::log::builder::BatchTemplate;
-use highwater::log::scan::scan;
-use highwater::types::{ProducerEpoch, ProducerId};
+use highwater_env::Clock;
+use highwater_records::builder::BatchTemplate;
+use highwater_records::scan::scan;
+use highwater_types::{ProducerEpoch, ProducerId};
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::incremental_alter_configs_request::{

@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::Path;
 
-use highwater::cli::CommandLine;
-use highwater::metadata::ConfigResource;
-use highwater::types::TopicName;
+use highwater_cli::CommandLine;
+use highwater_metadata::ConfigResource;
+use highwater_types::TopicName;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

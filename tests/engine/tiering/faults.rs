@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::PathBuf;
 
-use highwater::env::{FileSystem, OpenMode};
-use highwater::metadata::{ConfigChange, ConfigResource};
-use highwater::types::TopicName;
+use highwater_env::{FileSystem, OpenMode};
+use highwater_metadata::{ConfigChange, ConfigResource};
+use highwater_types::TopicName;
 use kafka_protocol::ResponseError::KafkaStorageError;
 
 use super::client::{Configs, TIERED};
@@ -140,8 +140,8 @@ fn sweep_power_cuts(
         node.assert_whole_from(0);
         node.disk().fail_after_power_cut();
         node.disk().cut_power_at(at);
-        if node.broker().metadata.change_configs(configs.iter().map(change).collect()).is_ok() {
-            node.broker().apply_image();
+        if node.broker().metadata.alter_configs(configs.iter().map(change).collect()).is_ok() {
+            node.broker().background.apply_image();
             work(&node);
         }
         let is_last = node.disk().has_power();

@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use highwater::broker::Lookup;
-use highwater::types::PartitionIndex;
+use highwater_broker::Lookup;
+use highwater_types::PartitionIndex;
 use kafka_protocol::messages::MetadataRequest;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use tempfile::TempDir;
@@ -86,10 +86,11 @@ fn a_later_segment_without_a_valid_trailer_keeps_the_copy_offline_and_is_not_swe
         *bytes.iter_mut().nth_back(20).unwrap() ^= 1;
         fs::write(newest, bytes).unwrap();
     });
-    let Lookup::Closed(closed) = node.broker().find_by_name("t", PartitionIndex::new(0)) else {
+    let Lookup::Closed(closed) = node.broker().partitions.find_by_name("t", PartitionIndex::new(0))
+    else {
         panic!("the copy is served");
     };
-    let refusal = closed.open().map(drop).unwrap_err().to_string();
+    let refusal = closed.ensure_open().map(drop).unwrap_err().to_string();
     assert!(refusal.contains("do not fit this copy"), "{refusal}");
     assert_eq!(node.uploaded(), [0, 4, 8, 12]);
 }

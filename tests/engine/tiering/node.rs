@@ -5,11 +5,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use highwater::app::{self, Running, StartArgs};
-use highwater::broker::{Broker, Lookup, Partition};
-use highwater::config::{Sources, load};
-use highwater::env::{Disk, Env, FileSystem, ManualClock};
-use highwater::types::{Offset, PartitionIndex, Timestamp};
+use highwater_app as app;
+use highwater_app::{Running, StartArgs};
+use highwater_broker::{Broker, Lookup, Partition};
+use highwater_config::{Sources, load};
+use highwater_env::{Disk, Env, FileSystem, ManualClock};
+use highwater_types::{Offset, PartitionIndex, Timestamp};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
@@ -149,7 +150,7 @@ impl Node {
         self.run_blocking(move || {
             for step_ms in [0, STEP_MS, STEP_MS, STEP_MS, 0] {
                 clock.advance_ms(step_ms);
-                broker.run_due_jobs();
+                broker.background.run_due_jobs();
                 broker.wait_for_tiering();
             }
         });
@@ -202,7 +203,7 @@ impl Node {
 
     /// `t-0`, if it is open.
     pub fn partition(&self) -> Option<Arc<Partition>> {
-        match self.broker().find_by_name("t", PartitionIndex::new(0)) {
+        match self.broker().partitions.find_by_name("t", PartitionIndex::new(0)) {
             Lookup::Open(partition) => Some(partition),
             Lookup::Closed(_) | Lookup::Unknown => None,
         }

@@ -1,7 +1,7 @@
 //! Fetches and offset lookups in remote segments.
 
-use highwater::log::builder::BatchTemplate;
-use highwater::log::scan::scan;
+use highwater_records::builder::BatchTemplate;
+use highwater_records::scan::scan;
 
 use super::client::{INTERVAL_MS, MAX_TIMESTAMP, TIERED, records_of};
 use super::node::{BEGIN_MS, HOUR_MS, Node};

@@ -1,6 +1,6 @@
 //! When segments are uploaded and leave the local disk, and the compaction of a tiered topic.
 
-use highwater::log::builder::BatchTemplate;
+use highwater_records::builder::BatchTemplate;
 
 use super::node::{DELETE_DELAY_MS, HOUR_MS, Node};
 use crate::support::scheduling::Message;

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use highwater::cli::CommandLine;
+use highwater_cli::CommandLine;
 use serde_json::json;
 
 use super::{cli, start, start_queue, values};

@@ -20,10 +20,10 @@ mod values;
 use std::time::Duration;
 
 use axum::body::Body;
-use highwater::app::StartArgs;
-use highwater::config::{Sources, load};
-use highwater::env::Env;
 use highwater::testing::TestBroker;
+use highwater_app::StartArgs;
+use highwater_config::{Sources, load};
+use highwater_env::Env;
 use kafka_protocol::messages::IncrementalAlterConfigsRequest;
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,

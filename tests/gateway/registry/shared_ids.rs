@@ -1,7 +1,7 @@
 //! Records whose numeric id stands for another schema in each of two contexts.
 
-use highwater::env::{Random, SeededRandom};
 use highwater::testing::TestBroker;
+use highwater_env::{Random, SeededRandom};
 use serde_json::{Value, json};
 
 use super::commands::{run, words};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use highwater::env::{Random, SeededRandom};
+use highwater_env::{Random, SeededRandom};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use serde_json::{Value, json};
 

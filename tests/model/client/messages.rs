@@ -1,6 +1,6 @@
 //! Requests for the topics outside the main ledger, whose records have arbitrary headers.
 
-use highwater::log::builder::BatchTemplate;
+use highwater_records::builder::BatchTemplate;
 use kafka_protocol::ResponseError;
 
 use super::data::{self, Acks, EARLIEST, Isolation};

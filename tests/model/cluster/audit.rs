@@ -9,15 +9,15 @@ use std::ops::Range;
 use std::sync::{Arc, mpsc};
 use std::thread::{self, JoinHandle};
 
-use highwater::metadata::Image;
-use highwater::types::{Offset, PartitionIndex};
 use highwater_app::cluster::{Network, Services};
 use highwater_log::tiering::{Inspection, SegmentCheck, damaged_segments, salvage};
+use highwater_metadata::Image;
 use highwater_metadata::etcd::View;
 use highwater_storage::remote::Store;
 use highwater_storage::remote::wal::{
     EntryId, Extent, LogId, Section, SourceWal, SummaryId, WalId,
 };
+use highwater_types::{Offset, PartitionIndex};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::brokers::{STORE_URL, WAL_STORE_URL};

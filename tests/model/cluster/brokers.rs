@@ -6,14 +6,14 @@ use std::sync::atomic::Ordering;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use highwater::broker::{CONSUMER_OFFSETS, TRANSACTION_STATE};
-use highwater::config::BrokerSettings;
-use highwater::env::{Env, ManualClock, Random, SeededRandom};
-use highwater::metadata::Image;
-use highwater::types::{BrokerId, PartitionIndex};
+use highwater_broker::{CONSUMER_OFFSETS, TRANSACTION_STATE};
+use highwater_config::BrokerSettings;
 use highwater_coordinator::java;
+use highwater_env::{Env, ManualClock, Random, SeededRandom};
+use highwater_metadata::Image;
 use highwater_metadata::cluster_version::{NEWEST, OLDEST};
 use highwater_metadata::leaders::LiveBrokers;
+use highwater_types::{BrokerId, PartitionIndex};
 use kafka_protocol::messages::ListGroupsRequest;
 use parking_lot::Mutex;
 

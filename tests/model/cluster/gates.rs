@@ -9,8 +9,8 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater::env::{ManualClock, SeededRandom};
-use highwater::types::Timestamp;
+use highwater_env::{ManualClock, SeededRandom};
+use highwater_types::Timestamp;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::calls::{Call, Object};

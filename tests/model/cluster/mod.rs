@@ -23,8 +23,8 @@ mod writers;
 
 use std::time::Duration;
 
-use highwater::broker::{CONSUMER_OFFSETS, TRANSACTION_STATE};
-use highwater::env::SeededRandom;
+use highwater_broker::{CONSUMER_OFFSETS, TRANSACTION_STATE};
+use highwater_env::SeededRandom;
 
 pub use self::brokers::{Brokers, Recipient};
 use self::calls::Object;

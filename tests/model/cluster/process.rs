@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use highwater::app::{Running, StartArgs};
-use highwater::config::BrokerSettings;
-use highwater::env::Env;
 use highwater_app::cluster::{self, Join, JoinState, Network};
+use highwater_app::{Running, StartArgs};
 use highwater_broker::Broker;
+use highwater_config::BrokerSettings;
+use highwater_env::Env;
 use parking_lot::Mutex;
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::watch;

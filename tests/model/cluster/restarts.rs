@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use highwater::env::SeededRandom;
+use highwater_env::SeededRandom;
 
 use super::brokers::{Brokers, Recipient};
 use super::process::{Ending, Incarnation};
@@ -57,7 +57,7 @@ impl Cluster {
     pub fn run_due_jobs(&self) {
         for incarnation in self.brokers.directory.serving() {
             let _context = incarnation.runtime.enter();
-            incarnation.broker.run_due_jobs();
+            incarnation.broker.background.run_due_jobs();
         }
     }
 

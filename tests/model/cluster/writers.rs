@@ -11,9 +11,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use highwater::env::SeededRandom;
-use highwater::log::builder::BatchTemplate;
-use highwater::types::{ProducerEpoch, ProducerId};
+use highwater_env::SeededRandom;
+use highwater_records::builder::BatchTemplate;
+use highwater_types::{ProducerEpoch, ProducerId};
 use kafka_protocol::messages::ProduceRequest;
 
 use super::brokers::{Directory, Recipient};

@@ -4,7 +4,7 @@
 mod half_messages;
 mod schemas;
 
-use highwater::env::SeededRandom;
+use highwater_env::SeededRandom;
 
 use self::half_messages::HalfMessages;
 use self::schemas::Schemas;

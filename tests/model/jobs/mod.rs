@@ -9,10 +9,10 @@ mod worker;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use highwater::config::Codec;
-use highwater::env::SeededRandom;
-use highwater::log::builder::BatchTemplate;
-use highwater::log::compress::Compression;
+use highwater_config::Codec;
+use highwater_env::SeededRandom;
+use highwater_records::builder::BatchTemplate;
+use highwater_records::compress::Compression;
 use serde_json::Value;
 
 pub use self::worker::Verdict;

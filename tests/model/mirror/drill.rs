@@ -1,6 +1,6 @@
 //! A failover that is undone. No consumer of the standby's own records may skip the primary's.
 
-use highwater::log::builder::BatchTemplate;
+use highwater_records::builder::BatchTemplate;
 
 use super::side::poll;
 use super::writes::Write;

@@ -11,7 +11,7 @@ mod writes;
 
 use std::collections::BTreeMap;
 
-use highwater::env::SeededRandom;
+use highwater_env::SeededRandom;
 
 use self::side::Side;
 use crate::client::TopicPartition;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use highwater::log::scan::StoredBatch;
+use highwater_records::scan::StoredBatch;
 
 use super::side::poll;
 use super::writes::DELAY_MS_MAX;

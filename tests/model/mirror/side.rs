@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::time::{Duration, Instant};
 
-use highwater::cli::CommandLine;
+use highwater_cli::CommandLine;
 use tempfile::NamedTempFile;
 
 use super::PARTITIONS;

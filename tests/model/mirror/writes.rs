@@ -1,8 +1,8 @@
 //! What the clients of the primary do.
 
-use highwater::env::SeededRandom;
-use highwater::log::builder::BatchTemplate;
-use highwater::types::{ProducerEpoch, ProducerId};
+use highwater_env::SeededRandom;
+use highwater_records::builder::BatchTemplate;
+use highwater_types::{ProducerEpoch, ProducerId};
 
 use super::side::poll;
 use super::{COMPACTED, FIRED, GROUP, PLAIN, Pair, SECOND, TIMERS};

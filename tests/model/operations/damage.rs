@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use bytes::Buf;
-use highwater::env::FileSystem;
+use highwater_env::FileSystem;
 
 use super::{faults, repair, write_everywhere};
 use crate::client::TopicPartition;

@@ -1,6 +1,6 @@
 //! Plain and idempotent producers.
 
-use highwater::env::SeededRandom;
+use highwater_env::SeededRandom;
 
 use super::Payload;
 use crate::client::data::{self, Acks};

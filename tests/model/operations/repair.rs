@@ -5,8 +5,8 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use highwater::cli::CommandLine;
-use highwater::env::FileSystem;
+use highwater_cli::CommandLine;
+use highwater_env::FileSystem;
 
 use super::damage::Victim;
 use super::{faults, write_everywhere};

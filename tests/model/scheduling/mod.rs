@@ -8,9 +8,9 @@ mod delays;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use highwater::env::SeededRandom;
-use highwater::log::builder::BatchTemplate;
-use highwater::types::{ProducerEpoch, ProducerId};
+use highwater_env::SeededRandom;
+use highwater_records::builder::BatchTemplate;
+use highwater_types::{ProducerEpoch, ProducerId};
 use kafka_protocol::ResponseError;
 
 pub use self::delays::DELAYS_MS;

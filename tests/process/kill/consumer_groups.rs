@@ -15,7 +15,7 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::producer::{DefaultProducerContext, Producer, ThreadedProducer};
 use rdkafka::{Message, Offset, TopicPartitionList};
 
-use highwater::env::Random as _;
+use highwater_env::Random as _;
 
 use crate::harness::{
     BrokerProcess, TIMEOUT, config, create_topic, free_address, group_client, seeded, send,

@@ -14,7 +14,7 @@ use rdkafka::message::DeliveryResult;
 use rdkafka::producer::{Producer, ProducerContext, ThreadedProducer};
 use rdkafka::{ClientContext, Message, Offset, TopicPartitionList};
 
-use highwater::env::Random as _;
+use highwater_env::Random as _;
 
 use crate::harness::{BrokerProcess, TIMEOUT, config, create_topic, free_address, seeded, send};
 use crate::support::data_directories::DataDirectories;

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use highwater::env::Random;
-use highwater::log::builder::BatchTemplate;
+use highwater_env::Random;
+use highwater_records::builder::BatchTemplate;
 
 use crate::harness::{TIMEOUT, seeded};
 use crate::support::data_directories::DataDirectories;

@@ -7,7 +7,7 @@ use std::sync::Mutex;
 use std::sync::mpsc::{self, Sender};
 use std::time::Instant;
 
-use highwater::env::Random;
+use highwater_env::Random;
 use kafka_protocol::messages::{MetadataRequest, ShareFetchResponse};
 use uuid::Uuid;
 

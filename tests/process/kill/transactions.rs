@@ -13,7 +13,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use highwater::env::{Random as _, SeededRandom};
+use highwater_env::{Random as _, SeededRandom};
 
 use crate::harness::{
     BrokerProcess, committed_offset, create_topic, free_address, group_client, seeded,

@@ -2,10 +2,10 @@
 //! A mixed load hits these cases only occasionally.
 
 use bytes::Bytes;
-use highwater::config::Codec;
-use highwater::log::builder::{BatchBuilder, BatchTemplate};
-use highwater::log::compress::Compression;
-use highwater::types::Timestamp;
+use highwater_config::Codec;
+use highwater_records::builder::{BatchBuilder, BatchTemplate};
+use highwater_records::compress::Compression;
+use highwater_types::Timestamp;
 use kafka_protocol::messages::{FetchRequest, ProduceRequest};
 
 use super::limit::MemoryLimit;

@@ -8,7 +8,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use highwater::env::{Random, SeededRandom};
+use highwater_env::{Random, SeededRandom};
 use kafka_protocol::protocol::StrBytes;
 use rdkafka::ClientContext;
 use rdkafka::Message;

@@ -9,9 +9,10 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::time::Duration;
 
-use highwater::app::{self, StartArgs};
-use highwater::config::{BrokerSettings, Sources, load};
-use highwater::env::Env;
+use highwater_app as app;
+use highwater_app::StartArgs;
+use highwater_config::{BrokerSettings, Sources, load};
+use highwater_env::Env;
 
 use crate::support::data_directories::DataDirectories;
 use crate::support::process;

@@ -4,9 +4,10 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::sync::Arc;
 
-use highwater::app::{self, Running, StartArgs};
-use highwater::env::{Env, ManualClock};
-use highwater::types::Timestamp;
+use highwater_app as app;
+use highwater_app::{Running, StartArgs};
+use highwater_env::{Env, ManualClock};
+use highwater_types::Timestamp;
 
 use crate::support::process::run_command;
 use crate::support::serving::{serve_with, settings};

@@ -8,8 +8,8 @@ use std::collections::{HashMap, VecDeque};
 use std::io;
 use std::time::{Duration, Instant};
 
-use highwater::log::builder::{BatchBuilder, BatchTemplate};
-use highwater::types::{ProducerEpoch, ProducerId, Timestamp};
+use highwater_records::builder::{BatchBuilder, BatchTemplate};
+use highwater_types::{ProducerEpoch, ProducerId, Timestamp};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
@@ -135,7 +135,7 @@ impl Producer for V2 {
             .with_group_id(StrBytes::from_static_str(GROUP).into())
             .with_producer_id(self.producer.0.into())
             .with_producer_epoch(self.producer.1)
-            .with_generation_id(-1)
+            .with_generation_id_or_member_epoch(-1)
             .with_topics(vec![topic]);
         let response = self.call_with_retries(TXN_OFFSET_COMMIT, &request, |response| {
             response.topics[0].partitions[0].error_code

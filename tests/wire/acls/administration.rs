@@ -1,6 +1,6 @@
 //! DescribeAcls, CreateAcls and DeleteAcls, and ACLs in the metadata log.
 
-use highwater::metadata::OpaqueKey;
+use highwater_metadata::OpaqueKey;
 use kafka_protocol::messages::DescribeAclsResponse;
 
 use super::requests::Request;

@@ -3,7 +3,7 @@
 
 use std::ops::RangeInclusive;
 
-use highwater::kafka::api_table::APIS;
+use highwater_kafka::api_table::APIS;
 
 use super::requests::Request;
 use super::*;

@@ -8,8 +8,7 @@
 use std::str::SplitWhitespace;
 
 use bytes::{BufMut, Bytes};
-use highwater::kafka::guard::{Field, Kind};
-use highwater_kafka::guard::TAGGED_FIELDS;
+use highwater_kafka::guard::{Field, Kind};
 
 use super::NAME;
 use crate::peer::{Peer, api};
@@ -90,7 +89,7 @@ impl Encoder<'_> {
 
     fn value(&mut self, kind: &Kind) {
         match (kind, self.values.next().unwrap_or("_")) {
-            (Kind::Fixed(TAGGED_FIELDS), _) => self.out.put_u8(0),
+            (Kind::Tags, _) => self.out.put_u8(0),
             (Kind::Fixed(16), "_") => self.out.put_slice(&self.request.topic_id),
             (Kind::Fixed(len), "_" | "0") => self.out.put_bytes(0, *len),
             (Kind::Fixed(len), number) => self.out.put_int(number.parse().unwrap(), *len),

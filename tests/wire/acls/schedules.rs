@@ -1,6 +1,6 @@
 //! Schedule topics write to their targets only for those who may.
 
-use highwater::log::builder::BatchTemplate;
+use highwater_records::builder::BatchTemplate;
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };

@@ -8,8 +8,8 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use highwater::env::ByteBudget;
-use highwater::kafka::network::frame::{FrameError, FrameLimits, FrameReader, READ_BYTES};
+use highwater_env::ByteBudget;
+use highwater_kafka::network::frame::{FrameError, FrameLimits, FrameReader, READ_BYTES};
 use tokio::io::{AsyncRead, ReadBuf};
 
 use super::harness::Allowance;

@@ -4,13 +4,13 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use flate2::read::GzDecoder;
-use highwater::config::{Codec, TimestampType};
-use highwater::log::batch::{BatchHeader, HEADER_LEN, compute_crc, crc32c};
-use highwater::log::builder::{BatchBuilder, BatchTemplate};
-use highwater::log::compress::Compression;
-use highwater::log::record::Records;
-use highwater::log::scan::{MAGIC_END, scan};
-use highwater::types::{ProducerEpoch, ProducerId, Timestamp};
+use highwater_config::{Codec, TimestampType};
+use highwater_records::batch::{BatchHeader, HEADER_LEN, compute_crc, crc32c};
+use highwater_records::builder::{BatchBuilder, BatchTemplate};
+use highwater_records::compress::Compression;
+use highwater_records::record::Records;
+use highwater_records::scan::{MAGIC_END, scan};
+use highwater_types::{ProducerEpoch, ProducerId, Timestamp};
 
 use super::harness::Seed;
 use crate::peer::{api, request};

@@ -2,31 +2,30 @@
 //! allowance for the input.
 
 use bytes::Bytes;
-use highwater::config::{
+use highwater_config::{
     Codec, PropertiesFile, Sources, TargetCodec, TimestampType, TopicSettings, Validation, load,
     parse_properties,
 };
-use highwater::coordinator::records as group_records;
-use highwater::coordinator::transactions as transaction_records;
-use highwater::kafka::api_table::{Api, Body};
-use highwater::kafka::codec::produce::ProduceRequest;
-use highwater::kafka::guard;
-use highwater::log::batch::{HEADER_LEN, set_offset_and_epoch};
-use highwater::log::compress::{Decompressor, HeaderChecksum};
-use highwater::log::format::{
+use highwater_coordinator::{records as group_records, transactions as transaction_records};
+use highwater_kafka::api_table::{Api, Body};
+use highwater_kafka::codec::produce::ProduceRequest;
+use highwater_kafka::guard;
+use highwater_log::{BatchRules, validate_batch, validate_batch_inline};
+use highwater_metadata::journal::{ControlRecord, quorum_state as quorum, replay_snapshot};
+use highwater_metadata::records::Versioned;
+use highwater_metadata::{Image, Replay};
+use highwater_records::batch::{HEADER_LEN, set_offset_and_epoch};
+use highwater_records::compress::{Decompressor, HeaderChecksum};
+use highwater_records::format::{
     aborted_index, leader_epochs as epochs, offset_index as offsets,
     partition_metadata as metadata, producer_snapshot as snapshot, time_index as times,
 };
-use highwater::log::legacy::LegacyMessages;
-use highwater::log::reader::RecordReader;
-use highwater::log::record::Records;
-use highwater::log::scan::{StoredBatch, scan};
-use highwater::log::{BatchRules, validate_batch, validate_batch_inline};
-use highwater::metadata::journal::{ControlRecord, quorum_state as quorum, replay_snapshot};
-use highwater::metadata::records::Versioned;
-use highwater::metadata::{Image, Replay};
-use highwater::storage::{CleanShutdown, MetaProperties, checkpoint_file};
-use highwater::types::{LeaderEpoch, Offset, Timestamp};
+use highwater_records::legacy::LegacyMessages;
+use highwater_records::reader::RecordReader;
+use highwater_records::record::Records;
+use highwater_records::scan::{StoredBatch, scan};
+use highwater_storage::{CleanShutdown, MetaProperties, checkpoint_file};
+use highwater_types::{LeaderEpoch, Offset, Timestamp};
 
 use super::harness::Allowance;
 use super::seeds::header_of;
@@ -381,21 +380,21 @@ pub fn response_body(input: &[u8]) -> Allowance {
 /// What a mirror accepts is in order, and has valid checksums.
 pub fn fetched_batches(input: &[u8]) -> Allowance {
     let (batches, _) = highwater_log::VerifiedBatches::verify(input);
-    let mut next = highwater::types::Offset::ZERO;
+    let mut next = highwater_types::Offset::ZERO;
     for batch in batches.iter() {
         assert!(
             batch.verify().is_ok() && (next..=batch.last_offset()).contains(&batch.offset_field())
         );
         next = batch.last_offset().plus(1);
     }
-    assert!(batches.end_of_gaps(highwater::types::Offset::ZERO) <= Some(next));
+    assert!(batches.end_of_gaps(highwater_types::Offset::ZERO) <= Some(next));
     Allowance(OVERHEAD)
 }
 
 pub fn produce_body(input: &[u8]) -> Allowance {
     if let Some((api, version, body)) = supported_request(input)
         && api.key == 0
-        && let Ok(request) = ProduceRequest::parse_body(Bytes::copy_from_slice(body), version)
+        && let Ok(request) = ProduceRequest::parse(Bytes::copy_from_slice(body), version)
     {
         for topic in request.topics() {
             let _ = topic.partitions().count();

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use highwater::log::scan::scan;
+use highwater_records::scan::scan;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
@@ -115,7 +115,7 @@ impl Contents {
 /// Decides as a consumer does. `aborted` has the first offsets and the producers of the aborted
 /// transactions whose markers are still to come.
 fn is_aborted(
-    batch: &highwater::log::scan::StoredBatch<'_>,
+    batch: &highwater_records::scan::StoredBatch<'_>,
     aborted: &mut BTreeSet<(i64, i64)>,
 ) -> bool {
     let Some(header) = batch.header().filter(|header| header.is_transactional()) else {

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use highwater::cli::CommandError;
 use highwater::testing::{Fault, TestBroker};
+use highwater_cli::CommandError;
 use tempfile::TempDir;
 
 use super::contents::{Contents, commits, list_offset};
@@ -99,7 +99,7 @@ fn a_test_broker_starts_from_an_old_directory_of_kafka_with_its_records_and_offs
     let directory = golden::unpack("clean-4.4", "data.tar.gz");
     let broker = TestBroker::builder().from_dir(directory.path()).start().unwrap();
     broker.advance_clock(Duration::from_secs(365 * 86_400));
-    broker.internals().unwrap().run_due_jobs();
+    broker.internals().unwrap().background.run_due_jobs();
     assert_eq!(list_offset(&mut connect(&broker), "plain", 0, -2, 0), 0);
     let offsets = wait_for(|| commits(&mut connect(&broker), "g-simple"), Option::is_some);
     assert_eq!(offsets.unwrap()[&("offsets".to_owned(), 3)].metadata, "by admin");

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use highwater::broker::Broker;
+use highwater_broker::Broker;
 use kafka_protocol::ResponseError::{self, FencedLeaderEpoch, NotLeaderOrFollower, ProducerFenced};
 
 use super::contents::epoch_end;

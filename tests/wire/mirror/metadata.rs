@@ -26,7 +26,7 @@ fn a_default_of_the_source_that_keeps_records_still_keeps_them_after_the_cutover
     let mirror = source.mirror();
     mirror.run("mirror stop");
     mirror.advance_clock(MONTH);
-    mirror.internals().unwrap().run_due_jobs();
+    mirror.internals().unwrap().background.run_due_jobs();
     assert_eq!(configs(&mut mirror.connect(), "t")["retention.ms"], "-1");
     assert_eq!(mirror.values("t"), ["for ever"]);
 }
@@ -38,7 +38,7 @@ fn only_the_retention_of_the_source_removes_records() {
     let mirror = source.mirror();
     mirror.await_copy_of(&source);
     mirror.advance_clock(MONTH);
-    mirror.internals().unwrap().run_due_jobs();
+    mirror.internals().unwrap().background.run_due_jobs();
     assert_eq!(mirror.values("t"), ["a"]);
     source.advance_clock(MONTH);
     wait_for(|| list_offset(&mut mirror.connect(), "t", 0, -2, 0), |start| *start == 1);

@@ -5,10 +5,10 @@ use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use highwater::app::StartArgs;
-use highwater::cli::{CommandError, CommandLine};
-use highwater::env::Env;
 use highwater::testing::TestBroker;
+use highwater_app::StartArgs;
+use highwater_cli::{CommandError, CommandLine};
+use highwater_env::Env;
 use serde_json::Value;
 use tempfile::TempDir;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use highwater::env::{Clock, SystemClock};
 use highwater::testing::TestCluster;
+use highwater_env::{Clock, SystemClock};
 
 use super::contents::epoch_end;
 use super::node::{Node, run, wait_for};

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use highwater::env::{Clock, SystemClock};
-use highwater::log::builder::BatchTemplate;
-use highwater::types::{ProducerEpoch, ProducerId};
+use highwater_env::{Clock, SystemClock};
+use highwater_records::builder::BatchTemplate;
+use highwater_types::{ProducerEpoch, ProducerId};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::txn_offset_commit_request::{

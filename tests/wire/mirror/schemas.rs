@@ -1,6 +1,6 @@
 //! The schema registry on a mirrored `_schemas`.
 
-use highwater::cli::CommandError;
+use highwater_cli::CommandError;
 use serde_json::Value;
 
 use super::node::{Node, Settings, run, wait_for};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use highwater::env::SeededRandom;
+use highwater_env::SeededRandom;
 use kafka_protocol::messages::ApiKey;
 
 use super::node::{Node, wait_for};

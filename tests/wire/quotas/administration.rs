@@ -1,7 +1,7 @@
 //! DescribeClientQuotas and AlterClientQuotas, and the metadata records behind them.
 
-use highwater::env::Env;
-use highwater::metadata::OpaqueKey;
+use highwater_env::Env;
+use highwater_metadata::OpaqueKey;
 use kafka_protocol::messages::{
     CreatePartitionsResponse, CreateTopicsResponse, DeleteTopicsResponse,
     DescribeClientQuotasRequest, DescribeClientQuotasResponse,

@@ -1,7 +1,7 @@
 //! `producer_byte_rate` and `consumer_byte_rate`. Expected throttle times follow Kafka's formula,
 //! bytes / quota - 10 s.
 
-use highwater::env::Clock;
+use highwater_env::Clock;
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 
 use super::*;

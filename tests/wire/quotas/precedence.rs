@@ -1,6 +1,6 @@
 //! Which quota applies, and who shares it, by the rules of Kafka's documentation.
 
-use highwater::env::Env;
+use highwater_env::Env;
 use kafka_protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };

@@ -14,7 +14,7 @@ mod vulnerabilities;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use highwater::env::{Env, ManualClock};
+use highwater_env::{Env, ManualClock};
 
 use crate::broker::{TestBroker, parse_settings};
 use crate::operator;

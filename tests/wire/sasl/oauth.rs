@@ -150,7 +150,7 @@ async fn signature_times_issuer_and_audience_are_verified() {
 async fn a_session_ends_with_its_token() {
     let unsigned = [VERIFYING[0], ("highwater.oauthbearer.allow.unsigned", "true")];
     let (broker, clock) = start_on_manual_clock(&unsigned).await;
-    let expiry = (highwater::env::Clock::wall(&*clock).get() + 90_000) as f64 / 1000.0;
+    let expiry = (highwater_env::Clock::wall(&*clock).get() + 90_000) as f64 / 1000.0;
     let token = Issuer::new().token("none", "ec", json!({"exp": expiry}));
     let mut peer = Peer::connect(sasl_address(&broker)).await;
     assert_eq!(login(&mut peer, "OAUTHBEARER", &message(&token)).await.session_lifetime_ms, 90_000);

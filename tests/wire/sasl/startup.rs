@@ -1,8 +1,8 @@
 //! The settings and JAAS files with which a SASL listener starts, and those with which it does not.
 
-use highwater::app::{Running, StartArgs, StartError};
-use highwater::config::{Sources, load};
-use highwater::env::Env;
+use highwater_app::{Running, StartArgs, StartError};
+use highwater_config::{Sources, load};
+use highwater_env::Env;
 use tempfile::TempDir;
 
 use super::client::*;
@@ -24,7 +24,7 @@ async fn try_start(
     let options = format!("-Xmx1g -Djava.security.auth.login.config={} -Da=b", file.display());
     let variables = vec![("KAFKA_OPTS".to_owned(), options)];
     let settings = load(Sources { flags, variables, ..Sources::default() }).unwrap().settings;
-    (highwater::app::start(StartArgs { env: Env::system(), settings }).await, directory)
+    (highwater_app::start(StartArgs { env: Env::system(), settings }).await, directory)
 }
 
 fn entry(user: &str) -> String {

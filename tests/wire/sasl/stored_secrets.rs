@@ -4,10 +4,10 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use highwater::app::StartArgs;
-use highwater::env::{Clock, Disk, Env, ManualClock};
-use highwater::metadata::journal;
-use highwater::metadata::journal::rewind::rewind;
+use highwater_app::StartArgs;
+use highwater_env::{Clock, Disk, Env, ManualClock};
+use highwater_metadata::journal;
+use highwater_metadata::journal::rewind::rewind;
 
 use super::FLAGS;
 use super::client::*;
@@ -78,7 +78,7 @@ async fn deleting_users_gives_kafka_a_snapshot_and_keeps_the_history() {
     let env = Env { clock: Arc::<ManualClock>::clone(&clock), ..Env::system() };
     let data = [("log.dirs", root.path().to_str().unwrap())];
     let settings = parse_settings(&[&FLAGS[..], &data].concat());
-    let broker = highwater::app::start(StartArgs { env, settings }).await.unwrap();
+    let broker = highwater_app::start(StartArgs { env, settings }).await.unwrap();
     let before = clock.wall();
     let log = root.path().join(METADATA);
     for name in ["a", "b", "c"] {

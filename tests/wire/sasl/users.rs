@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
-use highwater::app::{Running, StartArgs};
-use highwater::env::Env;
+use highwater_app::{Running, StartArgs};
+use highwater_env::Env;
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
@@ -54,7 +54,7 @@ pub(super) async fn names(listeners: &[SocketAddr]) -> Vec<String> {
 pub(super) async fn start_at(directory: &Path, overrides: &[(&str, &str)]) -> Running {
     let directory = [("log.dirs", directory.to_str().unwrap())];
     let settings = parse_settings(&[&FLAGS[..], &directory, overrides].concat());
-    highwater::app::start(StartArgs { env: Env::system(), settings }).await.unwrap()
+    highwater_app::start(StartArgs { env: Env::system(), settings }).await.unwrap()
 }
 
 async fn challenge(listeners: &[SocketAddr], user: &str) -> String {

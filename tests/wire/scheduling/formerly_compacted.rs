@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use highwater::log::scan::scan;
+use highwater_records::scan::scan;
 
 use super::index::repair;
 use super::{BEFORE_BACKUPS_MS, Fixture, HOUR_MS, SCHEDULE, wait_until};

@@ -5,8 +5,8 @@ use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use highwater::env::SeededRandom;
-use highwater::log::scan::scan;
+use highwater_env::SeededRandom;
+use highwater_records::scan::scan;
 
 use super::schedule::{begin, delete_records, delete_records_within, end};
 use super::{BEFORE_BACKUPS_MS, Fixture, HOUR_MS, MINUTE_MS, SCHEDULE, run, wait_until};

@@ -11,12 +11,12 @@ use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use highwater::app::StartArgs;
-use highwater::cli::CommandLine;
-use highwater::env::{Clock, Env, ManualClock};
-use highwater::log::builder::BatchTemplate;
 use highwater::testing::TestBroker;
-use highwater::types::Timestamp;
+use highwater_app::StartArgs;
+use highwater_cli::CommandLine;
+use highwater_env::{Clock, Env, ManualClock};
+use highwater_records::builder::BatchTemplate;
+use highwater_types::Timestamp;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,

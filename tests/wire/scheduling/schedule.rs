@@ -1,9 +1,9 @@
 //! Schedule topics: validation, firing, replacing and cancelling, and their targets.
 
-use highwater::config::Codec;
-use highwater::log::builder::BatchTemplate;
-use highwater::log::compress::Compression;
-use highwater::types::{ProducerEpoch, ProducerId};
+use highwater_config::Codec;
+use highwater_records::builder::BatchTemplate;
+use highwater_records::compress::Compression;
+use highwater_types::{ProducerEpoch, ProducerId};
 use kafka_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };

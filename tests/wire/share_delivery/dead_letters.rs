@@ -3,10 +3,10 @@
 
 use std::path::Path;
 
-use highwater::config::Codec;
-use highwater::env::Env;
-use highwater::log::builder::BatchTemplate;
-use highwater::log::compress::Compression;
+use highwater_config::Codec;
+use highwater_env::Env;
+use highwater_records::builder::BatchTemplate;
+use highwater_records::compress::Compression;
 
 use super::*;
 use crate::support::requests::fetch_request;

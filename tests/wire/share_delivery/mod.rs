@@ -12,8 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use highwater::env::ManualClock;
-use highwater::kafka::wire::Reader;
+use highwater_env::ManualClock;
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
@@ -190,26 +189,9 @@ impl Worker {
     /// Renews locks with version 2 of ShareFetch, and returns the acknowledge error code.
     async fn renew(&mut self, offsets: RangeInclusive<i64>) -> i16 {
         let request = self.member.fetch(0, &[(offsets, RENEW)]).with_min_bytes(0).with_max_bytes(0);
-        let mut body = encoded(&request, 1);
-        // The new fields follow two short strings and six integers.
-        let at = 2 + self.member.group.len() + self.member.id.len() + 24;
-        body.splice(at..at, [0, 1]);
-        let mut response = self.peer.round_trip(api(SHARE_FETCH), 2, &body).await.unwrap();
-        first_partition(ShareFetchResponse::decode(&mut response, 1).unwrap())
-            .acknowledge_error_code
+        let request = request.with_is_renew_ack(true);
+        first_partition(call(&mut self.peer, SHARE_FETCH, 2, &request).await).acknowledge_error_code
     }
-}
-
-/// Converts a ShareAcknowledge response to version 1, and returns the field that version 2 adds.
-pub(crate) fn without_lock_timeout(body: &Bytes, version: i16) -> (Bytes, Option<i32>) {
-    if version < 2 {
-        return (body.clone(), None);
-    }
-    let mut reader = Reader::at(body, 6, true);
-    reader.nullable_text().expect("an error message");
-    let at = reader.position();
-    let lock_timeout_ms = reader.int32().expect("a lock timeout");
-    ([&body[..at], &body[at + 4..]].concat().into(), Some(lock_timeout_ms))
 }
 
 fn first_partition(response: ShareFetchResponse) -> PartitionData {

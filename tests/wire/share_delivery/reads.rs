@@ -1,6 +1,6 @@
 //! Which records a fetch gets, and when.
 
-use highwater::env::Clock;
+use highwater_env::Clock;
 use kafka_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };

@@ -59,11 +59,10 @@ fn describe_fetch(body: &Bytes) -> String {
 }
 
 fn describe_acknowledge(body: Bytes, version: i16) -> String {
-    let (body, lock_timeout_ms) = without_lock_timeout(&body, version);
-    let mut response: ShareAcknowledgeResponse = decoded(1, &body);
+    let mut response: ShareAcknowledgeResponse = decoded(version, &body);
     response.error_message = None;
     for partition in response.responses.iter_mut().flat_map(|topic| &mut topic.partitions) {
         partition.error_message = None;
     }
-    format!("{lock_timeout_ms:?}\n{response:#?}")
+    format!("{response:#?}")
 }

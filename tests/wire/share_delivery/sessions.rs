@@ -1,6 +1,6 @@
 //! The life of share sessions, and the memory that they and their share-partitions hold.
 
-use highwater::env::{Random, SeededRandom};
+use highwater_env::{Random, SeededRandom};
 
 use super::*;
 

@@ -104,7 +104,7 @@ async fn share_version_0_disables_share_groups() {
     let codes = [
         ShareMember::new("q", "a", "t").heartbeat(peer).await.error_code,
         describe(peer, "q").await.error_code,
-        offsets::describe(peer, "q").await.error_code,
+        offsets::describe(peer, "q").await.0.error_code,
         offsets::alter(peer, "q", "t", &[0]).await.error_code,
         offsets::delete(peer, "q", &["t"]).await.error_code,
     ];

@@ -1,89 +1,36 @@
 //! The offsets and the lag of share groups.
 
-use highwater::app::{StartArgs, start};
-use highwater::env::Env;
-use highwater::kafka::wire::{Malformed, Reader};
+use highwater_app::{StartArgs, start};
+use highwater_env::Env;
 use kafka_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
 use kafka_protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
 use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use kafka_protocol::messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponseGroup;
 use kafka_protocol::messages::*;
 
 use super::ShareMember;
 use crate::broker::{TestBroker, parse_settings};
 use crate::calls::{Session, call};
-use crate::lifted::DESCRIBE_SHARE_GROUP_OFFSETS;
 use crate::member::text;
 use crate::operator::{metrics, value};
-use crate::peer::{Peer, api, encoded};
+use crate::peer::Peer;
 use crate::records::batch;
 use crate::support::golden;
 
+const DESCRIBE_OFFSETS: i16 = 90;
 pub(super) const ALTER_OFFSETS: i16 = 91;
 pub(super) const DELETE_OFFSETS: i16 = 92;
 
-/// A group in a DescribeShareGroupOffsets response of version 1.
+/// A group in a DescribeShareGroupOffsets response.
 #[derive(Debug)]
-#[expect(dead_code, reason = "some fields are compared only through the `Debug` output")]
-pub(crate) struct Group {
-    id: String,
-    topics: Vec<(String, String, Vec<Partition>)>,
-    pub(crate) error_code: i16,
-    error_message: Option<String>,
-}
-
-#[derive(Debug)]
-#[expect(dead_code, reason = "some fields are compared only through the `Debug` output")]
-struct Partition {
-    index: i32,
-    start_offset: i64,
-    leader_epoch: i32,
-    lag: i64,
-    error_code: i16,
-    error_message: Option<String>,
-}
-
-/// Follows Kafka's `DescribeShareGroupOffsetsResponse.json`.
-pub(crate) fn decode(body: &[u8]) -> Result<Vec<Group>, Malformed> {
-    fn structs<T>(
-        reader: &mut Reader<'_>,
-        read: impl Fn(&mut Reader<'_>) -> Result<T, Malformed>,
-    ) -> Result<Vec<T>, Malformed> {
-        let count = reader.elements(1)?;
-        (0..count)
-            .map(|_| read(reader).and_then(|element| reader.skip_tags().map(|()| element)))
-            .collect()
-    }
-    let partition = |r: &mut Reader<'_>| {
-        Ok(Partition {
-            index: r.int32()?,
-            start_offset: r.int64()?,
-            leader_epoch: r.int32()?,
-            lag: r.int64()?,
-            error_code: r.int16()?,
-            error_message: r.nullable_text()?.map(str::to_owned),
-        })
-    };
-    let topic =
-        |r: &mut Reader<'_>| Ok((r.text()?.into(), r.uuid()?.to_string(), structs(r, partition)?));
-    let mut reader = Reader::new(body, true);
-    let _throttle_ms = reader.int32()?;
-    let groups = structs(&mut reader, |r| {
-        Ok(Group {
-            id: r.text()?.to_owned(),
-            topics: structs(r, topic)?,
-            error_code: r.int16()?,
-            error_message: r.nullable_text()?.map(str::to_owned),
-        })
-    })?;
-    reader.skip_tags().map(|()| groups)
-}
+pub(crate) struct Group(pub(crate) DescribeShareGroupOffsetsResponseGroup);
 
 impl Group {
     /// The start offset and lag of every partition.
     pub(crate) fn positions(&self) -> Vec<(i64, i64)> {
-        let partitions = self.topics.iter().flat_map(|(_, _, partitions)| partitions);
+        let partitions = self.0.topics.iter().flat_map(|topic| &topic.partitions);
         partitions.map(|partition| (partition.start_offset, partition.lag)).collect()
     }
 }
@@ -92,9 +39,10 @@ pub(crate) async fn describe(peer: &mut Peer, group: &str) -> Group {
     let group = DescribeShareGroupOffsetsRequestGroup::default()
         .with_group_id(text(group).into())
         .with_topics(None);
-    let request = encoded(&DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]), 0);
-    let response = peer.round_trip(api(DESCRIBE_SHARE_GROUP_OFFSETS), 1, &request).await;
-    decode(&response.expect("a response")).expect("well formed").remove(0)
+    let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]);
+    let mut response: DescribeShareGroupOffsetsResponse =
+        call(peer, DESCRIBE_OFFSETS, 1, &request).await;
+    Group(response.groups.remove(0))
 }
 
 /// Sets the start offsets of the first partitions of a topic.

@@ -4,7 +4,7 @@ mod kafka;
 
 use std::time::{Duration, Instant};
 
-use highwater::metadata::ConfigResource;
+use highwater_metadata::ConfigResource;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{
     JoinGroupRequest, JoinGroupResponse, UpdateFeaturesRequest, UpdateFeaturesResponse,

@@ -39,7 +39,7 @@ fn the_partitions_of_a_new_topic_are_spread() {
 
 #[tokio::test]
 async fn many_clusters_in_one_process_share_nothing() {
-    highwater::env::raise_descriptor_limit().unwrap();
+    highwater_env::raise_descriptor_limit().unwrap();
     let clusters = Vec::from_iter((0..short_or_long(2, 50)).map(|_| with_orders()));
     for (number, cluster) in clusters.iter().enumerate() {
         send(&producer(cluster.bootstrap_servers()), "orders", &number.to_string()).await.unwrap();

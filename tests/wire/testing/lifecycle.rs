@@ -5,9 +5,10 @@ use std::net::TcpStream;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use highwater::app::{EmbeddedBroker, StartArgs};
-use highwater::env::Env;
+use highwater::app::EmbeddedBroker;
 use highwater::testing::{TestBroker, Topic};
+use highwater_app::StartArgs;
+use highwater_env::Env;
 use kafka_protocol::messages::MetadataRequest;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater::env::{Env, ManualClock};
+use highwater_env::{Env, ManualClock};
 use rustls::CipherSuite;
 use rustls::version::{TLS12, TLS13};
 

@@ -8,7 +8,7 @@ mod transfer;
 
 use std::net::SocketAddr;
 
-use highwater::config::{BrokerSettings, Listener};
+use highwater_config::{BrokerSettings, Listener};
 
 use crate::broker::{TestBroker, parse_settings};
 
@@ -39,10 +39,10 @@ fn settings(overrides: &[(&str, &str)]) -> BrokerSettings {
 }
 
 async fn start(overrides: &[(&str, &str)]) -> TestBroker {
-    start_in(highwater::env::Env::system(), overrides).await
+    start_in(highwater_env::Env::system(), overrides).await
 }
 
-async fn start_in(env: highwater::env::Env, overrides: &[(&str, &str)]) -> TestBroker {
+async fn start_in(env: highwater_env::Env, overrides: &[(&str, &str)]) -> TestBroker {
     let settings = settings(overrides);
     let listeners: Vec<Listener> = settings.listeners.clone();
     TestBroker::start_in(env, settings, |settings| settings.listeners = listeners).await

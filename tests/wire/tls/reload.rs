@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
-use highwater::app::{self, StartArgs};
-use highwater::config::BrokerSettings;
-use highwater::env::Env;
+use highwater_app as app;
+use highwater_app::StartArgs;
+use highwater_config::BrokerSettings;
+use highwater_env::Env;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 

@@ -1,6 +1,6 @@
 //! Requests and responses over an established TLS connection.
 
-use highwater::metadata::Endpoint;
+use highwater_metadata::Endpoint;
 use kafka_protocol::messages::FetchResponse;
 use rustls::version::{TLS12, TLS13};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

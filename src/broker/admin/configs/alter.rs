@@ -33,7 +33,7 @@ use crate::telemetry::{InvalidSubscription, Subscription};
 impl Admin<'_> {
     /// Alters configs in one append to the metadata log. Returns one outcome per resource, in
     /// request order. Blocks.
-    pub(crate) fn alter_configs(&self, request: AlterConfigs) -> Vec<AlterConfigOutcome> {
+    pub fn alter_configs(&self, request: AlterConfigs) -> Vec<AlterConfigOutcome> {
         let _changes = self.lock_changes();
         let image = self.metadata.image();
         let planner = ChangePlanner {
@@ -276,7 +276,7 @@ impl ChangePlanner<'_> {
         if name.is_empty() {
             return Err(AlterConfigError::SubscriptionWithoutName);
         }
-        // The released error type cannot gain variants; these have the codes that Kafka returns.
+        // These variants have the codes that Kafka returns.
         Subscription::parse(&after).map_err(|error| match error {
             InvalidSubscription::UnknownKey(key) => {
                 AlterConfigError::UnknownSubscriptionConfig(key)

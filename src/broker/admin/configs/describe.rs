@@ -58,7 +58,7 @@ pub enum DescribeConfigError {
 
 impl Admin<'_> {
     /// Describes the configs of one resource as of `image`. Does not block.
-    pub(crate) fn describe_configs(
+    pub fn describe_configs(
         &self,
         image: &Image,
         requested: &ResourceToDescribe,

@@ -174,7 +174,7 @@ impl From<MetadataError> for CreateTopicError {
 impl Admin<'_> {
     /// Creates topics in one append to the metadata log. Returns one outcome per name, in order of
     /// first appearance in the request. Blocks.
-    pub(crate) fn create_topics(&self, request: CreateTopics) -> Vec<CreateTopicOutcome> {
+    pub fn create_topics(&self, request: CreateTopics) -> Vec<CreateTopicOutcome> {
         let _changes = self.lock_changes();
         let planned = self.plan_topics(&self.metadata.image(), request.topics);
         let created = match request.mode {

@@ -101,10 +101,7 @@ impl From<MetadataError> for CreatePartitionsError {
 impl Admin<'_> {
     /// Adds partitions to topics. Returns one outcome per name, in order of first appearance in the
     /// request. Blocks.
-    pub(crate) fn create_partitions(
-        &self,
-        request: CreatePartitions,
-    ) -> Vec<CreatePartitionsOutcome> {
+    pub fn create_partitions(&self, request: CreatePartitions) -> Vec<CreatePartitionsOutcome> {
         let _changes = self.lock_changes();
         let planned = {
             let image = self.metadata.image();

@@ -63,7 +63,7 @@ impl Admin<'_> {
     /// Deletes topics in one append to the metadata log, and renames their directories before
     /// returning. Returns one outcome per topic, in order of first appearance in the request.
     /// Blocks.
-    pub(crate) fn delete_topics(&self, topics: Vec<TopicToDelete>) -> Vec<DeleteTopicOutcome> {
+    pub fn delete_topics(&self, topics: Vec<TopicToDelete>) -> Vec<DeleteTopicOutcome> {
         if !self.settings.delete_topic_enable {
             return topics.into_iter().map(disabled).collect();
         }

@@ -38,7 +38,7 @@ impl Coordinators {
     /// Handles WriteTxnMarkers: writes each transaction marker once, without retries and without
     /// informing the transaction coordinator. Returns one result per marker and partition, in
     /// order, once the written markers are durable.
-    pub(crate) fn write_transaction_markers(
+    pub fn write_transaction_markers(
         self: &Arc<Self>,
         requested: Vec<WriteMarker>,
     ) -> BoxFuture<Vec<Vec<Result<(), WriteMarkerError>>>> {
@@ -60,7 +60,7 @@ impl Coordinators {
 
     /// Returns the active producers of a partition, ordered by id. Blocks if the log must be
     /// opened.
-    pub(crate) fn describe_producers(
+    pub fn describe_producers(
         &self,
         found: Lookup,
     ) -> Result<Vec<ActiveProducer>, DescribeProducersError> {

@@ -46,7 +46,7 @@ impl Coordinators {
 
     /// Counts the open partitions with a hanging transaction: one that has been open for well over
     /// the maximum timeout. Partitions without an open transaction are not locked.
-    pub(crate) fn partitions_with_late_transactions(&self) -> usize {
+    pub fn partitions_with_late_transactions(&self) -> usize {
         let longest_ms = i64::from(self.transaction_settings.transaction_max_timeout_ms);
         let late_before = self.env.clock.wall().get() - longest_ms - LATE_BUFFER_MS;
         let partitions = self.partitions.open_partitions();

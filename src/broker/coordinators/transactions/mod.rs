@@ -76,13 +76,13 @@ pub(crate) fn start(
 
 impl Coordinators {
     /// Creates `__transaction_state` if it does not exist.
-    pub(crate) fn ensure_transaction_topic(self: &Arc<Self>) -> Step<Result<(), CoordinatorError>> {
+    pub fn ensure_transaction_topic(self: &Arc<Self>) -> Step<Result<(), CoordinatorError>> {
         self.ensure_topic_of::<TransactionShard>()
     }
 
     /// Sends a command to the shard of a transactional id. The command is queued in order before
     /// this returns, unless `__transaction_state` must be created or the logs recovered first.
-    pub(crate) fn transaction_call(
+    pub fn transaction_call(
         self: &Arc<Self>,
         id: &str,
         request: impl Into<TransactionRequest>,
@@ -96,7 +96,7 @@ impl Coordinators {
 
     /// Sends a command to every transaction shard that has a log. Returns the responses in shard
     /// order.
-    pub(crate) fn transaction_call_each(
+    pub fn transaction_call_each(
         &self,
         command: impl Fn() -> TransactionCommand,
     ) -> BoxFuture<Vec<Result<TransactionReply, CoordinatorError>>> {
@@ -111,7 +111,7 @@ impl Coordinators {
 
     /// Returns the partition of `__transaction_state` that stores a transactional id, or `None` if
     /// the topic does not exist yet.
-    pub(crate) fn transaction_shard(&self, id: &str) -> Option<PartitionIndex> {
+    pub fn transaction_shard(&self, id: &str) -> Option<PartitionIndex> {
         self.shard_of::<TransactionShard>(id)
     }
 

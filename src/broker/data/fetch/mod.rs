@@ -99,7 +99,7 @@ pub type FetchedPartitions = Vec<Result<Fetched, FetchError>>;
 impl DataPlane {
     /// Reads records, delaying the fetch if fewer than `bytes_min` are available. Dropping the
     /// future cancels the wait.
-    pub(crate) fn fetch(self: &Arc<Self>, request: Fetch) -> Step<FetchedPartitions> {
+    pub fn fetch(self: &Arc<Self>, request: Fetch) -> Step<FetchedPartitions> {
         let attempt = self.first_attempt(&request);
         if attempt.is_final(&request) || request.partitions.is_empty() {
             return Step::Now(self.record_metrics(&request, attempt));

@@ -157,7 +157,7 @@ pub type Produced = Vec<Result<Appended, ProduceError>>;
 
 impl DataPlane {
     /// Validates batches and appends them to their partitions.
-    pub(crate) fn produce(self: &Arc<Self>, request: Produce) -> Step<Produced> {
+    pub fn produce(self: &Arc<Self>, request: Produce) -> Step<Produced> {
         self.produce_with(request, WhileMoving::Wait)
     }
 

@@ -25,7 +25,6 @@ pub struct TopicChanges<Outcome, Item = String> {
 }
 
 /// The outcome of adding partitions to one topic.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct TopicGrowth {
     pub name: String,
@@ -33,7 +32,6 @@ pub struct TopicGrowth {
 }
 
 /// Why no partitions were added to a topic.
-#[doc(hidden)]
 #[derive(Debug, thiserror::Error)]
 pub enum GrowthError {
     #[error(transparent)]

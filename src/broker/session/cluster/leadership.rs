@@ -18,14 +18,12 @@ impl Session {
     }
 
     /// As [`Self::confirm_leadership`], only while the metadata is known to be outdated.
-    #[doc(hidden)]
     #[inline]
     pub fn catch_up_if_outdated(&self) -> Option<BoxFuture<Result<(), Deposed>>> {
         self.broker().persistence.is_outdated().then(|| self.confirm_leadership()).flatten()
     }
 
     /// True if a client may have been told that this broker of a cluster coordinates `group`.
-    #[doc(hidden)]
     pub fn may_have_coordinated(&self, group: &str) -> bool {
         self.broker().coordinators.may_have_coordinated(group)
     }

@@ -53,13 +53,11 @@ pub enum NoLeader {
 }
 
 impl Session {
-    #[doc(hidden)]
     pub fn rack_bytes(&self) -> &RackBytes {
         &self.broker().data_plane.rack_bytes
     }
 
     /// Whether a client's rack is this broker's; `None` unless both have one.
-    #[doc(hidden)]
     pub fn is_own_rack(&self, rack: &str) -> Option<bool> {
         let own = self.broker().settings.broker_rack.as_deref()?;
         (!rack.is_empty()).then(|| own == rack)
@@ -67,7 +65,6 @@ impl Session {
 
     /// This broker's PUT, GET, LIST and DELETE requests. `None` on a single node, and for a client
     /// that may not describe the cluster.
-    #[doc(hidden)]
     pub fn store_requests_per_hour(&self) -> Option<[u64; 4]> {
         let storage = self.broker().partitions.remote_storage()?;
         (self.deployment().disk_is_cache() && self.allows(Operation::Describe, Resource::CLUSTER))
@@ -79,19 +76,16 @@ impl Session {
     }
 
     /// True if partitions can change their leader: by a failure, an election or a reassignment.
-    #[doc(hidden)]
     pub fn leaders_can_move(&self) -> bool {
         self.deployment().leaders_can_move()
     }
 
     /// True if the log directory only caches the object store.
-    #[doc(hidden)]
     pub fn disk_is_cache(&self) -> bool {
         self.deployment().disk_is_cache()
     }
 
     /// `None` on a single node.
-    #[doc(hidden)]
     pub fn cluster_version(&self) -> Option<i16> {
         self.deployment().members(&self.broker().metadata.image()).map(cluster_version::of)
     }

@@ -19,7 +19,6 @@ const INDEX_TIMEOUT: Duration = Duration::from_secs(2);
 impl Session {
     /// If `topic` is a schedule topic, returns the target that a record has `named`, or else the
     /// default one. That ignores the caller's rights, so it must not be shown.
-    #[doc(hidden)]
     pub fn schedule_target(&self, topic: &str, named: Option<&str>) -> Option<TopicName> {
         let resource = ConfigResource::Topic(TopicName::new(topic).ok()?);
         let delivery = Delivery::of(&self.metadata().image.overrides(&resource));

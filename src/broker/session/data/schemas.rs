@@ -29,7 +29,6 @@ impl SessionFactory {
 
     /// Returns a signal that gets a permit after each change of the metadata, for as long as the
     /// broker runs.
-    #[doc(hidden)]
     pub fn metadata_changes(&self) -> Arc<Notify> {
         let changes = Arc::new(Notify::new());
         let signal = Arc::clone(&changes);

@@ -51,7 +51,6 @@ impl Session {
     /// acceptance of that delivery is durable.
     ///
     /// [`AcknowledgeError::AlreadyAccepted`]: crate::share::AcknowledgeError::AlreadyAccepted
-    #[doc(hidden)]
     pub fn repeat_acceptance(
         &self,
         group: &str,

@@ -253,7 +253,6 @@ impl DescribableShareGroup {
 
     /// Adds the partitions for which the group has no state yet. It will start with their first
     /// records.
-    #[doc(hidden)]
     pub fn with_added_partitions(
         &self,
         topics: &[DescribablePartitions],

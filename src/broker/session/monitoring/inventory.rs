@@ -75,7 +75,6 @@ impl Session {
 
 impl DescribableLogs {
     /// Where a consumer group with the `committed` offsets is in each partition of `topic`.
-    #[doc(hidden)]
     pub fn positions(
         &self,
         topic: &Topic,

@@ -71,7 +71,6 @@ pub struct PartitionStats {
 
 impl SessionFactory {
     /// Only the first call counts.
-    #[doc(hidden)]
     pub fn export_gateway_metrics(&self, metrics: Arc<GatewayMetrics>) {
         let _ = self.broker.gateway_metrics.set(metrics);
     }
@@ -96,7 +95,6 @@ impl Session {
     }
 
     /// `None` without a gateway.
-    #[doc(hidden)]
     pub fn gateway_metrics(&self) -> Option<&Arc<GatewayMetrics>> {
         self.broker().gateway_metrics.get()
     }
@@ -204,7 +202,6 @@ impl Session {
     }
 
     /// For each cause of a hold, the offsets of all open logs that it keeps from being deleted.
-    #[doc(hidden)]
     pub fn held_offsets(&self) -> BTreeMap<&'static str, u64> {
         let mut totals = BTreeMap::new();
         let open = self.broker().partitions.open_partitions();

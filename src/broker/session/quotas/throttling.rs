@@ -107,7 +107,6 @@ impl Session {
     }
 
     /// Charges the thread time of a stream so far. Returns false if this handle measures none.
-    #[doc(hidden)]
     pub fn charge_stream_time(&self) -> bool {
         let Some(meter) = self.meter.as_ref().filter(|meter| meter.thread_time.is_some()) else {
             return false;

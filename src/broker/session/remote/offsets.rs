@@ -127,6 +127,8 @@ impl From<OffsetQuery> for OffsetSearch {
     fn from(query: OffsetQuery) -> Self {
         let (kind, argument) = match query {
             OffsetQuery::At(time) => (0, time.get()),
+            OffsetQuery::EarliestLocal => (0, -4),
+            OffsetQuery::EarliestPendingUpload => (0, -6),
             OffsetQuery::Earliest => (1, 0),
             OffsetQuery::Latest => (2, 0),
             OffsetQuery::MaxTimestamp => (3, 0),
@@ -145,6 +147,8 @@ impl OffsetSearch {
             3 => OffsetQuery::MaxTimestamp,
             4 => OffsetQuery::Tiered,
             5 => OffsetQuery::EndOfEpoch(LeaderEpoch::new(self.argument.try_into().unwrap_or(-1))),
+            _ if self.argument == -4 => OffsetQuery::EarliestLocal,
+            _ if self.argument == -6 => OffsetQuery::EarliestPendingUpload,
             _ => OffsetQuery::At(Timestamp::new(self.argument)),
         }
     }

@@ -49,7 +49,6 @@ impl SessionFactory {
     }
 }
 
-#[doc(hidden)]
 impl Session {
     /// Returns `None` until `__consumer_offsets` exists, and while no broker is live.
     pub fn coordinator_of_group(&self, group: &str) -> Option<BrokerId> {

@@ -96,10 +96,7 @@ fn entrypoint(env: &Env, parser: clap::Command) -> Result<ExitCode, CommandError
         _ => {
             let matches = parser.get_matches();
             let arguments = BrokerArguments::from_arg_matches(&matches);
-            start::run(
-                env,
-                arguments.unwrap_or_else(|error| error.exit()).with_later_options(&matches),
-            )
+            start::run(env, arguments.unwrap_or_else(|error| error.exit()))
         }
     }
 }

@@ -78,7 +78,7 @@ pub(super) async fn create(
     if topics.is_empty() {
         return Ok(());
     }
-    let brokers = i16::try_from(broker.broker_count()).unwrap_or(i16::MAX);
+    let brokers = i16::try_from(broker.admin().broker_count()).unwrap_or(i16::MAX);
     for topic in topics.iter_mut().filter(|topic| topic.replication_factor > brokers) {
         let replicas = match brokers {
             1 => "one replica on a single node".to_owned(),
@@ -89,7 +89,7 @@ pub(super) async fn create(
     }
     let broker = Arc::clone(broker);
     let request = CreateTopics { topics, mode: Mode::Apply };
-    let outcomes = env::spawn_blocking(move || broker.add_topics(request)).await;
+    let outcomes = env::spawn_blocking(move || broker.admin().create_topics(request)).await;
     for outcome in outcomes.map_err(|error| CommandError::Failed(error.to_string()))? {
         match outcome.result {
             Ok(_) | Err(ChangeError::Failed(CreateTopicError::Exists(_))) => {}

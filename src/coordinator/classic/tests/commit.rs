@@ -209,7 +209,7 @@ fn transactional_commit_ignores_rebalance_state_and_allows_no_member_id() {
     let check = |fixture: &Fixture, member: &Consumer| {
         let request = TxnOffsetCommitRequest::default()
             .with_group_id(text(GROUP).into())
-            .with_generation_id(member.generation)
+            .with_generation_id_or_member_epoch(member.generation)
             .with_member_id(text(&member.member_id))
             .with_group_instance_id(member.instance.map(text));
         classic::check_commit_in_transaction(&fixture.shard.machine, &request)
@@ -244,7 +244,7 @@ fn transactional_commit_with_another_members_instance_id_is_fenced() {
     let members = fixture.form_group(vec![Consumer::with_instance("i"), Consumer::new()]);
     let request = TxnOffsetCommitRequest::default()
         .with_group_id(text(GROUP).into())
-        .with_generation_id(members[1].generation)
+        .with_generation_id_or_member_epoch(members[1].generation)
         .with_member_id(text(&members[1].member_id))
         .with_group_instance_id(Some(text("i")));
     let refused = classic::check_commit_in_transaction(&fixture.shard.machine, &request);

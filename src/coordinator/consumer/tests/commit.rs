@@ -133,7 +133,7 @@ fn transactional_commit_reports_a_stale_epoch_and_allows_no_member() {
         ];
         let request = TxnOffsetCommitRequest::default()
             .with_group_id(text(GROUP).into())
-            .with_generation_id(epoch)
+            .with_generation_id_or_member_epoch(epoch)
             .with_member_id(text(member))
             .with_topics(topics);
         let checked = |turn: &GroupTurn<'_>| consumer::check_commit_in_transaction(turn, &request);

@@ -54,7 +54,6 @@ pub struct Expiry {
     pub(crate) round: ExpiryRound,
     /// A commit that changes nothing is written only if the stored one is this old. Offsets expire
     /// that much later, so that none expires early.
-    #[doc(hidden)]
     pub commit_refresh_ms: i64,
 }
 

@@ -60,7 +60,7 @@ fn copy(request: TxnOffsetCommitRequest) -> TxnOffsetCommitRequest {
         .with_group_id(copy_string(&request.group_id).into())
         .with_producer_id(request.producer_id)
         .with_producer_epoch(request.producer_epoch)
-        .with_generation_id(request.generation_id)
+        .with_generation_id_or_member_epoch(request.generation_id_or_member_epoch)
         .with_member_id(copy_string(&request.member_id))
         .with_group_instance_id(request.group_instance_id.as_ref().map(copy_string))
         .with_topics(request.topics.iter().map(copy_topic).collect())
@@ -112,7 +112,7 @@ mod tests {
             .with_group_id(text("group").into())
             .with_producer_id(1.into())
             .with_producer_epoch(2)
-            .with_generation_id(6)
+            .with_generation_id_or_member_epoch(6)
             .with_member_id(text("member"))
             .with_group_instance_id(Some(text("instance")))
             .with_topics(vec![topic]);

@@ -46,7 +46,7 @@ pub(super) fn request(
         .with_group_id(text(group).into())
         .with_producer_id(of.id.get().into())
         .with_producer_epoch(of.epoch.get())
-        .with_generation_id(-1)
+        .with_generation_id_or_member_epoch(-1)
         .with_topics(vec![in_topic("t", partition, offset)])
 }
 
@@ -418,7 +418,8 @@ fn group_is_validated_after_verification() {
     let mut shard = with_topic();
     let p = producer(7, 0);
     let illegal = ErrorCode::IllegalGeneration.number();
-    let of_generation = |generation| request(p, "g", 0, 5).with_generation_id(generation);
+    let of_generation =
+        |generation| request(p, "g", 0, 5).with_generation_id_or_member_epoch(generation);
     for (version, code) in [(3, illegal), (5, illegal), (6, ErrorCode::GroupIdNotFound.number())] {
         let token = send(&mut shard, version, of_generation(0));
         assert_eq!(response_codes(&mut shard, token), None);
@@ -457,7 +458,7 @@ fn invalid_partitions_fail_individually() {
 fn rejected_commit_opens_no_transaction() {
     let mut shard = with_topic();
     let p = producer(7, 0);
-    let unknown_member = request(p, "g", 0, 5).with_generation_id(3);
+    let unknown_member = request(p, "g", 0, 5).with_generation_id_or_member_epoch(3);
     assert_ne!(commit_in(&mut shard, 5, unknown_member), [0]);
     let token = send(&mut shard, 5, request(p, "g", 0, 5));
     assert_eq!(response_codes(&mut shard, token), None, "the commit must be verified again");

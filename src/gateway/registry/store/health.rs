@@ -38,7 +38,6 @@ const FINDINGS_MAX: usize = 100;
 pub(super) type LostSchemas = BTreeMap<(Box<str>, i32), Offset>;
 
 /// The result of [`Registry::inspect`].
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct Inspection {
     /// What would not be served, or not be written.

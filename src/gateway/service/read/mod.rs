@@ -94,13 +94,11 @@ pub struct PartitionRecords {
     pub epochs: Option<LeaderEpochs>,
     /// The high watermark or the last stable offset, depending on the isolation level.
     pub end_offset: Offset,
-    #[doc(hidden)]
     pub gaps: Gaps,
 }
 
 /// Why offsets have no record. Compaction has removed those that nothing here explains. A read that
 /// waits reports only the gaps of its last fetch.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct Gaps {
     pub log_start_offset: i64,

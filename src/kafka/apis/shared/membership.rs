@@ -10,13 +10,10 @@ use crate::request::{HandlerResult, RequestContext};
 use crate::responses::blocking;
 use crate::{Disconnect, ErrorCode, Response, codec};
 
-/// CONTROLLER_ID_NOT_REGISTERED, which is newer than the released [`ErrorCode`].
-const CONTROLLER_ID_NOT_REGISTERED: i16 = 136;
-
 /// Enough for a response to an unregistration, including its message.
 const RESPONSE_BYTES: usize = 256;
 
-/// The generated codec lacks UnregisterController, which has the layout of UnregisterBroker.
+/// UnregisterController has the layout of UnregisterBroker.
 pub(in crate::apis) fn unregister(request: RequestContext, role: NodeRole) -> HandlerResult {
     let id = BrokerId::new(request.decode::<UnregisterBrokerRequest>()?.broker_id.0);
     Ok(blocking::serial(request.session, RESPONSE_BYTES, move |session| {
@@ -33,17 +30,17 @@ pub(in crate::apis) fn encode(
 ) -> Result<Response, Disconnect> {
     let error = result.err();
     let response = UnregisterBrokerResponse::default()
-        .with_error_code(error.as_ref().map_or(0, code))
+        .with_error_code(error.as_ref().map_or(ErrorCode::None, code).number())
         .with_error_message(error.as_ref().map(codec::error_message));
     codec::encode(&response, 0)
 }
 
-fn code(error: &MembershipChangeError) -> i16 {
+fn code(error: &MembershipChangeError) -> ErrorCode {
     let error = match error {
         MembershipChangeError::Rejected(error) => error,
-        MembershipChangeError::Denied(denied) => return ErrorCode::from(*denied).number(),
+        MembershipChangeError::Denied(denied) => return ErrorCode::from(*denied),
     };
-    let code = match error {
+    match error {
         MembershipError::AnotherCluster { .. } => ErrorCode::InconsistentClusterId,
         MembershipError::InvalidVoter(_)
         | MembershipError::SingleNode
@@ -56,8 +53,7 @@ fn code(error: &MembershipChangeError) -> i16 {
         MembershipError::DuplicateVoter { .. } => ErrorCode::DuplicateVoter,
         MembershipError::VoterNotFound { .. } => ErrorCode::VoterNotFound,
         MembershipError::UnknownBroker(_) => ErrorCode::BrokerIdNotRegistered,
-        MembershipError::UnknownController(_) => return CONTROLLER_ID_NOT_REGISTERED,
+        MembershipError::UnknownController(_) => ErrorCode::ControllerIdNotRegistered,
         MembershipError::Storage(_) => ErrorCode::KafkaStorageError,
-    };
-    code.number()
+    }
 }

@@ -1,7 +1,6 @@
 //! One connection to a broker: version negotiation, request framing and response matching.
 
 mod login;
-mod newer_versions;
 mod transport;
 
 use std::collections::HashMap;
@@ -162,8 +161,8 @@ impl Connection {
         self.exchange(R::KEY, version, request, broker_wait).await
     }
 
-    /// Like [`Connection::call`], for an API that the generated codec lacks. All its versions must
-    /// be flexible.
+    /// Like [`Connection::call`], for messages that are declared with `wire_structs!`. All their
+    /// versions must be flexible.
     pub(super) async fn call_declared<A: Wire>(
         &mut self,
         key: i16,

@@ -33,7 +33,6 @@ pub struct Led {
 /// A result for each requested partition, in order.
 pub type PerPartition<T> = Result<Vec<Result<T, ClientError>>, ClientError>;
 
-#[doc(hidden)]
 impl Client {
     /// Looks up an offset in each partition, as `read_uncommitted`. They must be sorted by topic.
     pub async fn offsets_of(&mut self, partitions: &[Led], at: OffsetAt) -> PerPartition<Offset> {

@@ -6,8 +6,8 @@
 
 pub(super) mod responses;
 
-use super::schema::Kind::{Blob, Fixed, List, Optional, Structs, Text};
-use super::schema::{Field, TAGGED_FIELDS, always, between, since, until};
+use super::schema::Kind::{Blob, Fixed, List, Optional, Structs, Tags, Text};
+use super::schema::{Field, always, between, since, until};
 
 /// The body of a request to Produce.
 pub static PRODUCE: &[Field] = &[
@@ -905,16 +905,16 @@ pub(crate) static STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE: &[Field] = &[
         always(Text),                   // sink_topic
         always(List(&Text)),            // stores
         always(List(&Text)),            // successors
-        always(Fixed(TAGGED_FIELDS)),   // of source
+        always(Tags),                   // of source
         always(Text),                   // name
         always(Fixed(1)),               // node_type
         always(List(&Text)),            // source_topics
         always(Text),                   // sink_topic
         always(List(&Text)),            // stores
         always(List(&Text)),            // successors
-        always(Fixed(TAGGED_FIELDS)),   // of processor
+        always(Tags),                   // of processor
     ])),
-    always(Fixed(TAGGED_FIELDS)),       // of topology_description
+    always(Tags),                       // of topology_description
 ];
 
 /// The body of a request to UnregisterController.

@@ -34,7 +34,6 @@ pub(super) fn handshake(
 
 pub(super) fn late_api_versions(version: i16) -> Encoded {
     let code = ErrorCode::IllegalSaslState.number();
-    let version = codec::newer_versions::generated_version::<ApiVersionsResponse>(version);
     codec::encode(&ApiVersionsResponse::default().with_error_code(code), version)
 }
 

@@ -69,7 +69,6 @@ pub fn parse_user(spec: &str, random: &dyn Random) -> Result<ScramUser, InvalidU
 
 /// Writes a user with a credential for each of `mechanisms`, as [`parse_users`] reads it. Salting
 /// lets the password have any character. Takes milliseconds.
-#[doc(hidden)]
 pub fn write_user(
     name: &str,
     password: &Secret,
@@ -81,7 +80,6 @@ pub fn write_user(
 }
 
 /// Writes one credential of a user, as [`parse_users`] reads it.
-#[doc(hidden)]
 pub fn write_credential(name: &str, password: &SaltedPassword) -> String {
     let SaltedPassword { mechanism, iterations, salt, salted } = password;
     let [salt, salted] = [salt.as_bytes(), salted.expose()].map(|bytes| STANDARD.encode(bytes));

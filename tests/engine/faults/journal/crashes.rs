@@ -1,8 +1,8 @@
 //! Power cuts and failed syncs at every step of a workload that wraps the journal several times,
 //! mixes journaled and directly synced batches, rolls segments and recreates a topic.
 
-use highwater::metadata::{NewTopic, TopicRef};
-use highwater::types::TopicName;
+use highwater_metadata::{NewTopic, TopicRef};
+use highwater_types::TopicName;
 
 use super::{JOURNAL, change_disk, send_to_each, simulated, values};
 use crate::faults::panics;
@@ -32,13 +32,13 @@ fn create(run: &BrokerRun) -> bool {
         partitions: vec![vec![NODE]; PARTITIONS],
         configs: [("internal.segment.bytes".to_owned(), "2500".to_owned())].into_iter().collect(),
     };
-    only(run.broker.metadata.create_topics(vec![topic])).is_ok()
+    only(run.broker.metadata.add_topics(vec![topic])).is_ok()
 }
 
 fn delete(run: &BrokerRun) -> bool {
     let topic = TopicRef::Name(TopicName::new("t").unwrap());
     let deleted = only(run.broker.metadata.delete_topics(vec![topic])).is_ok();
-    run.broker.apply_image();
+    run.broker.background.apply_image();
     deleted
 }
 

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use highwater::env::FileSystem;
+use highwater_env::FileSystem;
 
 use super::{change_disk, segment, simulated};
 use crate::support::broker::{BrokerRun, Node};
@@ -27,7 +27,7 @@ async fn filled(node: &Node, file_delete_delay_ms: &str) -> BrokerRun {
 
 fn expire(run: &BrokerRun) {
     run.broker.run_expiration();
-    run.broker.run_due_jobs();
+    run.broker.background.run_due_jobs();
 }
 
 /// Makes retention delete the first two segments, since each has about 70 bytes.
@@ -61,7 +61,7 @@ async fn an_oldest_segment_that_is_removed_after_a_crash_is_reported() {
             oldest.set_file_name("00000000000000000002.log");
         }
         clock.advance_ms(CHECKPOINT_INTERVAL_MS);
-        run.broker.run_due_jobs();
+        run.broker.background.run_due_jobs();
         disk.write_back_all();
         let crashed = disk.crashed(0);
         run.crash().await;
@@ -77,7 +77,7 @@ async fn no_crash_during_retention_is_taken_for_a_loss() {
             let (mut node, disk, clock) = simulated(&[]);
             let run = filled(&node, "0").await;
             clock.advance_ms(CHECKPOINT_INTERVAL_MS);
-            run.broker.run_due_jobs();
+            run.broker.background.run_due_jobs();
             limit_size(&run, "0");
             disk.write_back_all();
             if is_full {

@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use highwater::broker::{Acks, Produce, ProduceBatch};
-use highwater::config::{Sources, load};
-use highwater::env::{FileSystem, ManualClock, OpenMode};
-use highwater::types::Timestamp;
+use highwater_broker::{Acks, Produce, ProduceBatch};
+use highwater_config::{Sources, load};
+use highwater_env::{FileSystem, ManualClock, OpenMode};
+use highwater_types::Timestamp;
 
 use crate::support::batches::batch;
 use crate::support::broker::{BrokerRun, LONG_TIMEOUT, Node};
@@ -48,7 +48,7 @@ async fn send_to_each(run: &BrokerRun, topic: &str, values: &[String]) -> Vec<bo
         transaction: None,
         batches: (0..).zip(values).map(to_batch).collect(),
     };
-    run.broker.produce(request).finish().await.iter().map(Result::is_ok).collect()
+    run.broker.data_plane.produce(request).finish().await.iter().map(Result::is_ok).collect()
 }
 
 fn is_journaled(node: &Node, value: &str) -> bool {
@@ -100,7 +100,7 @@ async fn appends_that_fit_on_a_disk_without_space_for_the_journal_are_durable() 
 
     disk.set_capacity(usize::MAX);
     clock.advance_ms(60_000);
-    run.broker.run_due_jobs();
+    run.broker.background.run_due_jobs();
     run.send_value("t", "after").await;
     assert!(is_journaled(&node, "after"), "the journal is in use again");
     run.stop().await;

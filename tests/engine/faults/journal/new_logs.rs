@@ -4,10 +4,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use highwater::broker::{Acks, DeleteRecords, FetchError};
-use highwater::env::{FileSystem, OpenMode};
-use highwater::metadata::TopicRef;
-use highwater::types::{Offset, TopicName};
+use highwater_broker::{Acks, DeleteRecords, FetchError};
+use highwater_env::{FileSystem, OpenMode};
+use highwater_metadata::TopicRef;
+use highwater_types::{Offset, TopicName};
 
 use super::tools::command;
 use super::{BEGIN, JOURNAL, change_disk, is_journaled, send_to_each, simulated, values};
@@ -170,7 +170,7 @@ async fn every_sync_of_its_own_files_lists_a_new_log_in_the_manifest() {
         match cause {
             "checkpoint" => {
                 clock.advance_ms(60_000);
-                run.broker.run_due_jobs();
+                run.broker.background.run_due_jobs();
             }
             "large batch" => drop(run.send_value("t", &"v".repeat(100_000)).await),
             _ => {}
@@ -229,7 +229,7 @@ async fn the_log_start_offset_of_a_deleted_topic_does_not_take_its_successor_off
     run.send_value("t", "deleted").await;
     run.send_value("t", "deleted with the topic").await;
     let delete = DeleteRecords { partition: run.find("t", 0), before: Offset::new(1) };
-    only(run.broker.delete_records(vec![delete], LONG_TIMEOUT).finish().await).unwrap();
+    only(run.broker.data_plane.delete_records(vec![delete], LONG_TIMEOUT).finish().await).unwrap();
     let before_removal = recreate_in_metadata_only(&node, &disk, run).await;
 
     for seed in 0..8 {

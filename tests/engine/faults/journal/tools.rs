@@ -5,8 +5,8 @@ use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use highwater::cli::CommandLine;
-use highwater::env::{Disk, FileSystem};
+use highwater_cli::CommandLine;
+use highwater_env::{Disk, FileSystem};
 
 use super::{JOURNAL, values};
 use crate::support::broker::Node;

@@ -5,8 +5,8 @@ use std::fs;
 use std::path::Path;
 use std::thread::{self, JoinHandle};
 
-use highwater::cli::CommandLine;
 use highwater_app::cluster::Network;
+use highwater_cli::CommandLine;
 
 use super::stage::Stage;
 use crate::client::admin;

@@ -1,7 +1,7 @@
 //! Races in the hand-over, the adoption and the fencing.
 
-use highwater::log::builder::BatchTemplate;
-use highwater::types::{ProducerEpoch, ProducerId};
+use highwater_records::builder::BatchTemplate;
+use highwater_types::{ProducerEpoch, ProducerId};
 
 use super::stage::Stage;
 use crate::client::data::Isolation;

@@ -1,9 +1,9 @@
 //! A transaction marker arrives after it has been sent again, and after its producer has begun the
 //! next transaction. With version 1 of the protocol, that has the same producer epoch.
 
-use highwater::broker::TRANSACTION_STATE;
-use highwater::log::builder::BatchTemplate;
-use highwater::types::{ProducerEpoch, ProducerId};
+use highwater_broker::TRANSACTION_STATE;
+use highwater_records::builder::BatchTemplate;
+use highwater_types::{ProducerEpoch, ProducerId};
 
 use super::stage::Stage;
 use crate::client::coordinators::{self, Session};

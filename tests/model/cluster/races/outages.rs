@@ -1,6 +1,6 @@
 //! Outages of one kind of request, which must affect only what depends on it.
 
-use highwater::log::builder::BatchTemplate;
+use highwater_records::builder::BatchTemplate;
 
 use super::stage::Stage;
 use crate::client::data::{self, Isolation, LATEST};

@@ -10,7 +10,7 @@ use std::io::{BufRead, BufReader, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-use highwater::env::{Random as _, SeededRandom};
+use highwater_env::{Random as _, SeededRandom};
 use tempfile::TempDir;
 
 use crate::support::golden;

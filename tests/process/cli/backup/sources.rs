@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::process::Output;
 use std::time::{Duration, UNIX_EPOCH};
 
-use highwater::log::builder::{BatchBuilder, BatchTemplate};
-use highwater::types::{Offset, Timestamp};
+use highwater_records::builder::{BatchBuilder, BatchTemplate};
+use highwater_types::{Offset, Timestamp};
 use tempfile::TempDir;
 
 use super::{Golden, WITH_ACLS, assert_same, fail, highwater, kill_after, large, succeed, text};

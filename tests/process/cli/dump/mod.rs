@@ -7,9 +7,8 @@ use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::Path;
 
-use clap::Parser;
 use flate2::read::GzDecoder;
-use highwater::cli::{self, Arguments, CommandError};
+use highwater_cli::{CommandError, CommandLine};
 use serde_json::{Value, json};
 
 use crate::support::golden::Golden;
@@ -18,11 +17,11 @@ use crate::support::golden::Golden;
 type Dump = BTreeMap<String, Vec<Value>>;
 
 fn run(arguments: &[&str]) -> (String, Result<(), CommandError>) {
-    let arguments = ["highwater", "dump"].iter().chain(arguments);
+    let arguments = [&["highwater", "dump"], arguments].concat();
     let command =
-        Arguments::try_parse_from(arguments).expect("arguments").command.expect("a command");
+        CommandLine::try_parse_from(&arguments).expect("arguments").command.expect("a command");
     let mut out = Vec::new();
-    let result = cli::run(command, &mut out);
+    let result = command.run(&mut out);
     (String::from_utf8(out).expect("UTF-8"), result)
 }
 

@@ -1,7 +1,7 @@
 //! The `highwater token` command, and logging in with a token from a command.
 
-use highwater::cli::CommandLine;
-use highwater::env::Clock;
+use highwater_cli::CommandLine;
+use highwater_env::Clock;
 use serde_json::{Value, json};
 
 use super::*;

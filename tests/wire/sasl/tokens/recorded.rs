@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use highwater::app::StartArgs;
-use highwater::env::{Clock, Env, ManualClock};
-use highwater::types::Timestamp;
+use highwater_app::StartArgs;
+use highwater_env::{Clock, Env, ManualClock};
+use highwater_types::Timestamp;
 
 use super::*;
 use crate::broker::parse_settings;
@@ -121,7 +121,7 @@ async fn kafkas_tokens_log_in_and_are_written_back_as_kafka_wrote_them() {
     let data = [("log.dirs", directory.path().to_str().unwrap())];
     let settings = parse_settings(&[&FLAGS[..], &SETTINGS, &data].concat());
     let env = Env { clock: Arc::<ManualClock>::clone(&clock), ..Env::system() };
-    let broker = highwater::app::start(StartArgs { env, settings }).await.unwrap();
+    let broker = highwater_app::start(StartArgs { env, settings }).await.unwrap();
     let mut owner = connect(broker.addresses()[1]).await;
     assert_eq!(describe(&mut owner).await, expected);
     let left_ms = own.expiry_timestamp - clock.wall().get();
