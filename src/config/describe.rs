@@ -101,7 +101,7 @@ fn group_setting(
     let fallbacks = match row.synonyms().first() {
         Some(name) => broker_synonyms(layers, name),
         None => {
-            let default = row.default_value();
+            let default = layers.default_value(row);
             default.iter().map(|value| group_default(row, value)).collect()
         }
     };

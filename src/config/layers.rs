@@ -165,9 +165,26 @@ impl<'a> Layers<'a> {
             (dynamic(self.broker), Source::DynamicBroker),
             (dynamic(self.cluster), Source::DynamicDefault),
             (given, Source::StaticBroker),
-            (setting.default_value(), Source::Default),
+            (self.default_value(setting), Source::Default),
         ];
         candidates.into_iter().filter_map(|(value, source)| Some((value?, source))).collect()
+    }
+
+    /// Returns the default that `highwater.defaults` selects, or `None` if it is null.
+    pub fn default_value(self, setting: &Setting) -> Option<Value> {
+        let differs = setting.kafka_default != setting.default;
+        if !(differs && self.has_kafka_defaults()) {
+            return setting.default_value();
+        }
+        setting.kafka_default.map(|text| setting.parse(text).expect("a test parses every default"))
+    }
+
+    /// A broker that advertises a release of Kafka has Kafka's defaults, unless it is told otherwise.
+    fn has_kafka_defaults(self) -> bool {
+        match self.statics.get("highwater.defaults") {
+            Some(given) => matches!(&given.value, Value::Text(text) if text == "kafka"),
+            None => self.statics.get("highwater.advertised.release").is_some(),
+        }
     }
 
     /// Returns the value for a topic without an override: that of the first broker synonym that has
@@ -177,7 +194,7 @@ impl<'a> Layers<'a> {
             let synonym = table::broker(name)?;
             Some(in_topic_unit(synonym, self.value(synonym)?))
         });
-        of_broker.or_else(|| setting.default_value())
+        of_broker.or_else(|| self.default_value(setting))
     }
 
     /// Returns an integer setting, which must have a default.

@@ -20,6 +20,8 @@ Kafka's settings take plain numbers. `highwater.*` settings also accept units: `
 Without a properties file, Highwater listens on 127.0.0.1:9092, stores its data in `./highwater-data`, uses replication factor 1
 for internal topics, has no initial rebalance delay and uses the system's default socket buffers.
 
+A default that is marked \"Kafka\" applies with `highwater.defaults=kafka`.
+
 | status | meaning |
 |---|---|
 | supported | The setting works as in Kafka, or as described. |
@@ -73,11 +75,10 @@ fn broker_row(page: &mut String, row: &Setting) {
 }
 
 fn write_row(page: &mut String, row: &Setting, synonyms_or_dynamic: &str) {
-    let default = match row.default {
-        None => "not set".to_owned(),
-        Some("") => "empty".to_owned(),
-        Some(text) => format!("`{text}`"),
-    };
+    let mut default = shown_default(row.default);
+    if row.kafka_default != row.default {
+        let _ = write!(default, " (Kafka: {})", shown_default(row.kafka_default));
+    }
     let status = match row.status {
         Status::Acts => "supported",
         Status::Later => "not yet",
@@ -90,4 +91,12 @@ fn write_row(page: &mut String, row: &Setting, synonyms_or_dynamic: &str) {
         accepted(row),
         row.doc
     );
+}
+
+fn shown_default(default: Option<&str>) -> String {
+    match default {
+        None => "not set".to_owned(),
+        Some("") => "empty".to_owned(),
+        Some(text) => format!("`{text}`"),
+    }
 }

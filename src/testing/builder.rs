@@ -78,7 +78,8 @@ impl TestBrokerBuilder {
         self
     }
 
-    /// Advertises only the APIs and versions of a release of Kafka, from `2.1` to `4.4`.
+    /// Advertises only the APIs and versions of a release of Kafka, from `2.1` to `4.4`, and
+    /// selects Kafka's defaults unless `highwater.defaults` is set.
     pub fn as_version(self, release: &str) -> Self {
         self.set("highwater.advertised.release", release)
     }
@@ -118,7 +119,6 @@ impl TestBrokerBuilder {
     }
 
     /// Adds a broker with these `advertised.listeners`, which listens on all addresses.
-    #[doc(hidden)]
     pub fn advertise(mut self, listeners: &str) -> Self {
         self.advertised.push(listeners.to_owned());
         self
@@ -146,7 +146,6 @@ impl TestBrokerBuilder {
     }
 
     /// Starts a single node if `brokers` is `None`.
-    #[doc(hidden)]
     pub fn launch(self, brokers: Option<u16>) -> Result<TestCluster, BrokerError> {
         if let Some(key) = DIRECTORY_SETTINGS.into_iter().find(|key| self.is_set(key)) {
             let reason = "a throwaway broker keeps its data in a temporary directory; set TMPDIR \
@@ -180,13 +179,11 @@ impl TestBrokerBuilder {
     }
 
     /// The protocol of the default listener.
-    #[doc(hidden)]
     pub fn protocol(&self) -> SecurityProtocol {
         self.security.protocol()
     }
 
     /// Validates and returns the settings, without logging anything.
-    #[doc(hidden)]
     pub fn settings(&self, brokers: Option<u16>) -> Result<BrokerSettings, BrokerError> {
         Ok(self.with_security(Path::new(""))?.load(&self.defaults(brokers)?)?.settings)
     }

@@ -16,8 +16,10 @@ pub struct Setting {
     pub name: &'static str,
     /// The type of the value.
     pub kind: Kind,
-    /// The unparsed default; `None` where Kafka's default is null.
+    /// The unparsed default; `None` for null.
     pub default: Option<&'static str>,
+    /// The default with `highwater.defaults=kafka`, which differs only where Kafka's is unsafe.
+    pub kafka_default: Option<&'static str>,
     /// Accepted values.
     pub valid: Valid,
     /// Kafka's importance rating.
@@ -60,7 +62,6 @@ pub enum Kind {
 
 /// Kafka's `ConfigDef.Importance`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the variant names are self-explanatory")]
 pub enum Importance {
     High,
     Medium,
@@ -166,12 +167,15 @@ impl Kind {
 
 /// Rows of broker settings:
 /// `"name": Kind = default, accepted values, Importance, update, status => "doc";`
+///
+/// Where Kafka's default is unsafe, the default is a pair: `(ours, Kafka's)`.
 macro_rules! settings {
     ($($name:literal: $kind:ident = $default:tt, $valid:expr, $importance:ident, $update:ident, $status:ident => $doc:expr;)*) => {
         &[$(Setting {
             name: $name,
             kind: crate::setting::Kind::$kind,
             default: crate::setting::default!($default),
+            kafka_default: crate::setting::kafka_default!($default),
             valid: $valid,
             importance: crate::setting::Importance::$importance,
             scope: crate::setting::Scope::Broker(crate::setting::update!($update)),
@@ -189,6 +193,7 @@ macro_rules! topic_settings {
             name: $name,
             kind: crate::setting::Kind::$kind,
             default: crate::setting::default!($default),
+            kafka_default: crate::setting::kafka_default!($default),
             valid: $valid,
             importance: crate::setting::Importance::$importance,
             scope: crate::setting::Scope::Topic { synonyms: &[$($synonym),*] },
@@ -205,6 +210,7 @@ macro_rules! group_settings {
             name: $name,
             kind: crate::setting::Kind::$kind,
             default: crate::setting::default!($default),
+            kafka_default: crate::setting::kafka_default!($default),
             valid: $valid,
             importance: crate::setting::Importance::$importance,
             scope: crate::setting::Scope::Group { synonyms: &[$($synonym)?] },
@@ -214,7 +220,19 @@ macro_rules! group_settings {
     };
 }
 
+macro_rules! kafka_default {
+    (($ours:tt, $kafka:tt)) => {
+        crate::setting::default!($kafka)
+    };
+    ($both:tt) => {
+        crate::setting::default!($both)
+    };
+}
+
 macro_rules! default {
+    (($ours:tt, $kafka:tt)) => {
+        crate::setting::default!($ours)
+    };
     (null) => {
         None
     };
@@ -237,4 +255,4 @@ macro_rules! status {
     (ignored) => { crate::setting::Status::NotHere };
 }
 
-pub(super) use {default, group_settings, settings, status, topic_settings, update};
+pub(super) use {default, group_settings, kafka_default, settings, status, topic_settings, update};

@@ -9,7 +9,6 @@ use super::{Kind, Setting};
 
 /// Removes white space and control characters, as Java's `String.trim` does. Every reader of a
 /// stored value must use this, since validation does.
-#[doc(hidden)]
 pub fn trim_value(text: &str) -> &str {
     text.trim_matches(|c: char| c <= ' ' || c.is_whitespace())
 }
@@ -27,7 +26,7 @@ impl Setting {
         }
     }
 
-    /// Returns the parsed default, or `None` where Kafka's default is null.
+    /// Returns the parsed default, or `None` if it is null. It ignores `highwater.defaults`.
     pub fn default_value(&self) -> Option<Value> {
         self.default.map(|text| self.parse(text).expect("a test parses every default"))
     }

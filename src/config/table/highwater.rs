@@ -11,7 +11,7 @@ const RELEASES: &[&str] = &[
 
 pub(super) const ROWS: &[Setting] = settings! {
     "highwater.advertised.release": String = null, one_of(RELEASES), Low, read_only, supported
-        => "For tests: advertises only the APIs and versions that this release of Apache Kafka has. The broker's behaviour stays the same, and it still serves the other versions.";
+        => "For tests: advertises only the APIs and versions that this release of Apache Kafka has. It implies highwater.defaults=kafka. The broker still serves the other versions.";
     "highwater.allow.unenforced.acls": Boolean = "false", ANY, High, read_only, supported
         => "Turns the authorizer off, whatever authorizer.class.name says, and allows startup although the metadata contains ACLs: every client may read, write and delete everything, and a warning is logged at each startup.";
     "highwater.authentication.timeout.ms": Millis = "10s", at_least(1), Low, read_only, supported
@@ -26,6 +26,8 @@ pub(super) const ROWS: &[Setting] = settings! {
         => "In a cluster, the HOST:PORT for requests from the other brokers, which use mutual TLS with generated certificates. Defaults to the host of the inter-broker listener and a free port.";
     "highwater.cluster.rebalance.interval.ms": Millis = "0", between(0, 86400000), Medium, read_only, supported
         => "In a cluster, how often the controller moves partitions away from brokers whose traffic in that time was 20% above the mean. It changes their replicas, including those assigned by hand. 0 turns that off.";
+    "highwater.defaults": String = ("safe", "kafka"), one_of(&["safe", "kafka"]), High, read_only, supported
+        => "With 'kafka', every setting whose default differs from Kafka's or Confluent's to prevent a loss or a wrong result has their default, so that a test predicts them. Durability and the verification of batches do not change. highwater.advertised.release implies 'kafka'.";
     "highwater.durability": String = "fsync", one_of(&["fsync", "interval", "os"]), High, cluster_wide, supported
         => "When an acks=all append is acknowledged. 'fsync': after the data is synced to disk. 'os': after the write to the page cache, as in Kafka. 'interval': like 'os', with a background fsync after highwater.durability.interval.ms or highwater.durability.interval.bytes.";
     "highwater.durability.interval.bytes": Bytes = "64MiB", at_least(1), Medium, cluster_wide, supported

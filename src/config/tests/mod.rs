@@ -38,7 +38,7 @@ fn every_row_has_a_doc_and_a_default_that_is_accepted() {
     for row in table::broker_settings().chain(table::TOPIC).chain(table::GROUP) {
         assert!(row.doc.ends_with('.') && row.doc.len() > 10, "{}: {:?}", row.name, row.doc);
         assert!(row.doc.is_ascii(), "{}", row.name);
-        if let Some(text) = row.default {
+        for text in [row.default, row.kafka_default].into_iter().flatten() {
             let value = row.parse(text).unwrap_or_else(|e| panic!("{e}"));
             let canonical = !matches!(row.kind, Kind::Bytes | Kind::Millis);
             assert!(!canonical || value.to_string() == text, "{}: {value} for {text}", row.name);
