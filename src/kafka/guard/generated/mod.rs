@@ -188,7 +188,7 @@ pub static LIST_GROUPS: &[Field] = &[
 ];
 
 /// The body of a request to SaslHandshake.
-pub(crate) static SASL_HANDSHAKE: &[Field] = &[
+pub static SASL_HANDSHAKE: &[Field] = &[
     always(Text),                       // mechanism
 ];
 
@@ -338,7 +338,7 @@ pub static TXN_OFFSET_COMMIT: &[Field] = &[
 ];
 
 /// The body of a request to DescribeAcls.
-pub(crate) static DESCRIBE_ACLS: &[Field] = &[
+pub static DESCRIBE_ACLS: &[Field] = &[
     always(Fixed(1)),                   // resource_type_filter
     always(Text),                       // resource_name_filter
     since(1, Fixed(1)),                 // pattern_type_filter
@@ -349,7 +349,7 @@ pub(crate) static DESCRIBE_ACLS: &[Field] = &[
 ];
 
 /// The body of a request to CreateAcls.
-pub(crate) static CREATE_ACLS: &[Field] = &[
+pub static CREATE_ACLS: &[Field] = &[
     always(Structs(&[                   // creations
         always(Fixed(1)),               // resource_type
         always(Text),                   // resource_name
@@ -362,7 +362,7 @@ pub(crate) static CREATE_ACLS: &[Field] = &[
 ];
 
 /// The body of a request to DeleteAcls.
-pub(crate) static DELETE_ACLS: &[Field] = &[
+pub static DELETE_ACLS: &[Field] = &[
     always(Structs(&[                   // filters
         always(Fixed(1)),               // resource_type_filter
         always(Text),                   // resource_name_filter
@@ -418,7 +418,7 @@ pub static DESCRIBE_LOG_DIRS: &[Field] = &[
 ];
 
 /// The body of a request to SaslAuthenticate.
-pub(crate) static SASL_AUTHENTICATE: &[Field] = &[
+pub static SASL_AUTHENTICATE: &[Field] = &[
     always(Blob),                       // auth_bytes
 ];
 
@@ -436,7 +436,7 @@ pub static CREATE_PARTITIONS: &[Field] = &[
 ];
 
 /// The body of a request to CreateDelegationToken.
-pub(crate) static CREATE_DELEGATION_TOKEN: &[Field] = &[
+pub static CREATE_DELEGATION_TOKEN: &[Field] = &[
     since(3, Text),                     // owner_principal_type
     since(3, Text),                     // owner_principal_name
     always(Structs(&[                   // renewers
@@ -447,19 +447,19 @@ pub(crate) static CREATE_DELEGATION_TOKEN: &[Field] = &[
 ];
 
 /// The body of a request to RenewDelegationToken.
-pub(crate) static RENEW_DELEGATION_TOKEN: &[Field] = &[
+pub static RENEW_DELEGATION_TOKEN: &[Field] = &[
     always(Blob),                       // hmac
     always(Fixed(8)),                   // renew_period_ms
 ];
 
 /// The body of a request to ExpireDelegationToken.
-pub(crate) static EXPIRE_DELEGATION_TOKEN: &[Field] = &[
+pub static EXPIRE_DELEGATION_TOKEN: &[Field] = &[
     always(Blob),                       // hmac
     always(Fixed(8)),                   // expiry_time_period_ms
 ];
 
 /// The body of a request to DescribeDelegationToken.
-pub(crate) static DESCRIBE_DELEGATION_TOKEN: &[Field] = &[
+pub static DESCRIBE_DELEGATION_TOKEN: &[Field] = &[
     always(Structs(&[                   // owners
         always(Text),                   // principal_type
         always(Text),                   // principal_name
@@ -529,7 +529,7 @@ pub static OFFSET_DELETE: &[Field] = &[
 ];
 
 /// The body of a request to DescribeClientQuotas.
-pub(crate) static DESCRIBE_CLIENT_QUOTAS: &[Field] = &[
+pub static DESCRIBE_CLIENT_QUOTAS: &[Field] = &[
     always(Structs(&[                   // components
         always(Text),                   // entity_type
         always(Fixed(1)),               // match_type
@@ -539,7 +539,7 @@ pub(crate) static DESCRIBE_CLIENT_QUOTAS: &[Field] = &[
 ];
 
 /// The body of a request to AlterClientQuotas.
-pub(crate) static ALTER_CLIENT_QUOTAS: &[Field] = &[
+pub static ALTER_CLIENT_QUOTAS: &[Field] = &[
     always(Structs(&[                   // entries
         always(Structs(&[               // entity
             always(Text),               // entity_type
@@ -555,14 +555,14 @@ pub(crate) static ALTER_CLIENT_QUOTAS: &[Field] = &[
 ];
 
 /// The body of a request to DescribeUserScramCredentials.
-pub(crate) static DESCRIBE_USER_SCRAM_CREDENTIALS: &[Field] = &[
+pub static DESCRIBE_USER_SCRAM_CREDENTIALS: &[Field] = &[
     always(Structs(&[                   // users
         always(Text),                   // name
     ])),
 ];
 
 /// The body of a request to AlterUserScramCredentials.
-pub(crate) static ALTER_USER_SCRAM_CREDENTIALS: &[Field] = &[
+pub static ALTER_USER_SCRAM_CREDENTIALS: &[Field] = &[
     always(Structs(&[                   // deletions
         always(Text),                   // name
         always(Fixed(1)),               // mechanism
@@ -577,7 +577,7 @@ pub(crate) static ALTER_USER_SCRAM_CREDENTIALS: &[Field] = &[
 ];
 
 /// The body of a request to DescribeQuorum.
-pub(crate) static DESCRIBE_QUORUM: &[Field] = &[
+pub static DESCRIBE_QUORUM: &[Field] = &[
     always(Structs(&[                   // topics
         always(Text),                   // topic_name
         always(Structs(&[               // partitions
@@ -587,7 +587,7 @@ pub(crate) static DESCRIBE_QUORUM: &[Field] = &[
 ];
 
 /// The body of a request to UpdateFeatures.
-pub(crate) static UPDATE_FEATURES: &[Field] = &[
+pub static UPDATE_FEATURES: &[Field] = &[
     always(Fixed(4)),                   // timeout_ms
     always(Structs(&[                   // feature_updates
         always(Text),                   // feature
@@ -614,7 +614,7 @@ pub static DESCRIBE_PRODUCERS: &[Field] = &[
 ];
 
 /// The body of a request to UnregisterBroker.
-pub(crate) static UNREGISTER_BROKER: &[Field] = &[
+pub static UNREGISTER_BROKER: &[Field] = &[
     always(Fixed(4)),                   // broker_id
 ];
 
@@ -655,12 +655,12 @@ pub static CONSUMER_GROUP_DESCRIBE: &[Field] = &[
 ];
 
 /// The body of a request to GetTelemetrySubscriptions.
-pub(crate) static GET_TELEMETRY_SUBSCRIPTIONS: &[Field] = &[
+pub static GET_TELEMETRY_SUBSCRIPTIONS: &[Field] = &[
     always(Fixed(16)),                  // client_instance_id
 ];
 
 /// The body of a request to PushTelemetry.
-pub(crate) static PUSH_TELEMETRY: &[Field] = &[
+pub static PUSH_TELEMETRY: &[Field] = &[
     always(Fixed(16)),                  // client_instance_id
     always(Fixed(4)),                   // subscription_id
     always(Fixed(1)),                   // terminating
@@ -686,7 +686,7 @@ pub static DESCRIBE_TOPIC_PARTITIONS: &[Field] = &[
 ];
 
 /// The body of a request to ShareGroupHeartbeat.
-pub(crate) static SHARE_GROUP_HEARTBEAT: &[Field] = &[
+pub static SHARE_GROUP_HEARTBEAT: &[Field] = &[
     always(Text),                       // group_id
     always(Text),                       // member_id
     always(Fixed(4)),                   // member_epoch
@@ -695,13 +695,13 @@ pub(crate) static SHARE_GROUP_HEARTBEAT: &[Field] = &[
 ];
 
 /// The body of a request to ShareGroupDescribe.
-pub(crate) static SHARE_GROUP_DESCRIBE: &[Field] = &[
+pub static SHARE_GROUP_DESCRIBE: &[Field] = &[
     always(List(&Text)),                // group_ids
     always(Fixed(1)),                   // include_authorized_operations
 ];
 
 /// The body of a request to ShareFetch.
-pub(crate) static SHARE_FETCH: &[Field] = &[
+pub static SHARE_FETCH: &[Field] = &[
     always(Text),                       // group_id
     always(Text),                       // member_id
     always(Fixed(4)),                   // share_session_epoch
@@ -730,7 +730,7 @@ pub(crate) static SHARE_FETCH: &[Field] = &[
 ];
 
 /// The body of a request to ShareAcknowledge.
-pub(crate) static SHARE_ACKNOWLEDGE: &[Field] = &[
+pub static SHARE_ACKNOWLEDGE: &[Field] = &[
     always(Text),                       // group_id
     always(Text),                       // member_id
     always(Fixed(4)),                   // share_session_epoch
@@ -749,7 +749,7 @@ pub(crate) static SHARE_ACKNOWLEDGE: &[Field] = &[
 ];
 
 /// The body of a request to AddRaftVoter.
-pub(crate) static ADD_RAFT_VOTER: &[Field] = &[
+pub static ADD_RAFT_VOTER: &[Field] = &[
     always(Text),                       // cluster_id
     always(Fixed(4)),                   // timeout_ms
     always(Fixed(4)),                   // voter_id
@@ -763,14 +763,14 @@ pub(crate) static ADD_RAFT_VOTER: &[Field] = &[
 ];
 
 /// The body of a request to RemoveRaftVoter.
-pub(crate) static REMOVE_RAFT_VOTER: &[Field] = &[
+pub static REMOVE_RAFT_VOTER: &[Field] = &[
     always(Text),                       // cluster_id
     always(Fixed(4)),                   // voter_id
     always(Fixed(16)),                  // voter_directory_id
 ];
 
 /// The body of a request to StreamsGroupHeartbeat.
-pub(crate) static STREAMS_GROUP_HEARTBEAT: &[Field] = &[
+pub static STREAMS_GROUP_HEARTBEAT: &[Field] = &[
     always(Text),                       // group_id
     always(Text),                       // member_id
     always(Fixed(4)),                   // member_epoch
@@ -845,14 +845,14 @@ pub(crate) static STREAMS_GROUP_HEARTBEAT: &[Field] = &[
 ];
 
 /// The body of a request to StreamsGroupDescribe.
-pub(crate) static STREAMS_GROUP_DESCRIBE: &[Field] = &[
+pub static STREAMS_GROUP_DESCRIBE: &[Field] = &[
     always(List(&Text)),                // group_ids
     always(Fixed(1)),                   // include_authorized_operations
     since(1, Fixed(1)),                 // include_topology_description
 ];
 
 /// The body of a request to DescribeShareGroupOffsets.
-pub(crate) static DESCRIBE_SHARE_GROUP_OFFSETS: &[Field] = &[
+pub static DESCRIBE_SHARE_GROUP_OFFSETS: &[Field] = &[
     always(Structs(&[                   // groups
         always(Text),                   // group_id
         always(Structs(&[               // topics
@@ -863,7 +863,7 @@ pub(crate) static DESCRIBE_SHARE_GROUP_OFFSETS: &[Field] = &[
 ];
 
 /// The body of a request to AlterShareGroupOffsets.
-pub(crate) static ALTER_SHARE_GROUP_OFFSETS: &[Field] = &[
+pub static ALTER_SHARE_GROUP_OFFSETS: &[Field] = &[
     always(Text),                       // group_id
     always(Structs(&[                   // topics
         always(Text),                   // topic_name
@@ -875,7 +875,7 @@ pub(crate) static ALTER_SHARE_GROUP_OFFSETS: &[Field] = &[
 ];
 
 /// The body of a request to DeleteShareGroupOffsets.
-pub(crate) static DELETE_SHARE_GROUP_OFFSETS: &[Field] = &[
+pub static DELETE_SHARE_GROUP_OFFSETS: &[Field] = &[
     always(Text),                       // group_id
     always(Structs(&[                   // topics
         always(Text),                   // topic_name
@@ -883,7 +883,7 @@ pub(crate) static DELETE_SHARE_GROUP_OFFSETS: &[Field] = &[
 ];
 
 /// The body of a request to StreamsGroupTopologyDescriptionUpdate.
-pub(crate) static STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE: &[Field] = &[
+pub static STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE: &[Field] = &[
     always(Text),                       // group_id
     always(Text),                       // member_id
     always(Fixed(4)),                   // topology_epoch
@@ -918,6 +918,6 @@ pub(crate) static STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE: &[Field] = &[
 ];
 
 /// The body of a request to UnregisterController.
-pub(crate) static UNREGISTER_CONTROLLER: &[Field] = &[
+pub static UNREGISTER_CONTROLLER: &[Field] = &[
     always(Fixed(4)),                   // controller_id
 ];
