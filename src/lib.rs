@@ -38,8 +38,9 @@ pub mod env {
 pub mod testing {
     //! Throwaway brokers and clusters for tests.
     //!
-    //! [`TestBroker::start`] returns a real broker on a free loopback port, in a few milliseconds. Its
-    //! data is in a temporary directory, is never synced, and is removed when the broker is dropped.
+    //! [`TestBroker::start`] returns a real broker on a free loopback port, in a few milliseconds.
+    //! Its data is in a temporary directory, is never synced, and is removed when the broker is
+    //! dropped.
     //!
     //! ```
     //! use highwater::testing::TestBroker;
@@ -53,10 +54,10 @@ pub mod testing {
     //! [advance its clock](TestBroker::advance_clock) and [make requests fail](TestBroker::inject).
     //! A [`TestCluster`] has several brokers, which can also be isolated or given other partitions.
     //!
-    //! All calls block, and work inside or outside any Tokio runtime, because each broker runs on its
-    //! own threads. A broker does not read environment variables other than `TMPDIR`, handle signals
-    //! or install a logger. The first one raises the process's soft limit on open files to the hard
-    //! limit.
+    //! All calls block, and work inside or outside any Tokio runtime, because each broker runs on
+    //! its own threads. A broker does not read environment variables other than `TMPDIR`, handle
+    //! signals or install a logger. The first one raises the process's soft limit on open files to
+    //! the hard limit.
 
     #[doc(inline)]
     pub use highwater_testing::{

@@ -22,7 +22,7 @@ const ENV: Inside = Only(&["env/"]);
 /// The servers, and the client for the keys of OAUTHBEARER and for check-backs.
 const HTTP: Inside =
     Only(&["gateway/", "monitoring/", "security/http_client.rs", "security/sasl/oauth/"]);
-/// `tracing` would name the crate in the target, but the documented targets begin with `highwater::`.
+/// `tracing` would name the crate in the target, but the documented ones begin with `highwater::`.
 /// The two files below `observe` name their target themselves.
 const LOGGING: Inside =
     Only(&["observe/events.rs", "env/platform/posix.rs", "config/effective/connection_limits.rs"]);

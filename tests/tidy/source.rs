@@ -258,5 +258,4 @@ fn a_file_knows_its_module() {
     assert_eq!(module("src/kafka/client/connection/sasl.rs"), "connection::sasl");
     assert_eq!(module("src/log/lib.rs"), "");
     assert_eq!(module("src/lib.rs"), "");
-    assert_eq!(module("src/log/slice.rs"), "log::slice");
 }

@@ -48,15 +48,8 @@ impl<'a> Request<'a> {
 
     pub(super) fn codes_in(self, response: Bytes) -> Vec<i16> {
         let text = messages::response(self.key, self.version, response).expect("decodes").text;
-        // The tests' own decoders have no field of this name.
-        let label = match (self.key, self.version) {
-            (28, 6) => "[(0, ",
-            (35, 5) => " error: ",
-            (42, 3) => "\", ",
-            _ => "error_code: ",
-        };
         let number = |rest: &str| rest.split([',', ')', ' ']).next().unwrap().parse().unwrap();
-        let mut codes: Vec<i16> = text.split(label).skip(1).map(number).collect();
+        let mut codes: Vec<i16> = text.split("error_code: ").skip(1).map(number).collect();
         codes.retain(|code| *code != 0);
         codes.dedup();
         codes
