@@ -83,6 +83,15 @@ impl LeaderEpochCache {
         after.checked_sub(1).map(|index| self.entries[index].epoch)
     }
 
+    /// Returns the epoch that a batch must have, given the `stored` one. No checksum covers that
+    /// field, and a consumer that validates its position with a wrong epoch skips records.
+    pub(super) fn corrected(&self, stored: LeaderEpoch, last_offset: Offset) -> LeaderEpoch {
+        if stored == LeaderEpoch::NONE {
+            return stored;
+        }
+        self.epoch_at(last_offset).unwrap_or(stored)
+    }
+
     /// Each truncation marks the partition's epoch, which only rises.
     pub(super) fn last_divergence(&self) -> Option<Offset> {
         let last = self.diverged.iter().max_by_key(|mark| (mark.last_epoch, Reverse(mark.offset)));

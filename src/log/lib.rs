@@ -9,7 +9,8 @@
 //! |---|---|
 //! | `error`, `slice`, `loss` | error and result types; the batch that covers lost offsets |
 //! | `validation` | stateless checks of a produced batch |
-//! | `segment`, `leader_epochs` | one segment with its indexes; the leader epoch cache |
+//! | `leader_epochs` | the leader epoch cache |
+//! | `segment` | one segment with its indexes |
 //! | `producer_state` | sequences, transactions, verification and snapshots |
 //! | `tail` | the in-memory cache of the newest batches |
 //! | `read` | the view: fetches, timestamp lookups and aborted transactions |

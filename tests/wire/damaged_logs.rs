@@ -49,11 +49,18 @@ fn readyz(session: &Session) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flipped_base_offset_is_a_corrupt_message_and_is_listed_by_readyz() {
+async fn a_flipped_bit_is_a_corrupt_message_and_is_listed_by_readyz() {
+    // In the base offset, the leader epoch and the value.
+    for position in [5, 15, 300_000] {
+        assert_first_batch_is_refused(position).await;
+    }
+}
+
+async fn assert_first_batch_is_refused(position: usize) {
     let (mut session, file) = with_a_sealed_segment("log").await;
     let original = std::fs::read(&file).unwrap();
     let mut flipped = original.clone();
-    flipped[5] ^= 1;
+    flipped[position] ^= 1;
     std::fs::write(&file, flipped).unwrap();
     assert_eq!(fetch_error(&mut session, 0).await, CORRUPT_MESSAGE);
     assert_eq!(fetch_error(&mut session, 1).await, 0);
@@ -79,9 +86,9 @@ async fn an_overwritten_index_is_listed_by_readyz_and_rebuilt_by_shutdown() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_segment_that_was_lost_with_all_its_files_is_listed_by_readyz_once_it_is_read() {
     for cleaned_to in [0, 2] {
-        let readiness =
-            readyz_after_reading_a_gap(CHECKPOINT, &format!("0\n1\nt 0 {cleaned_to}\n")).await;
-        assert!(readiness.contains("records are missing from offset 2"), "{readiness}");
+        let (error, readiness) = read_a_gap(CHECKPOINT, &format!("0\n1\nt 0 {cleaned_to}\n")).await;
+        assert_eq!(error, CORRUPT_MESSAGE);
+        assert!(readiness.contains("offset 2 is expected: the batches up to"), "{readiness}");
     }
 }
 
@@ -89,13 +96,15 @@ async fn a_segment_that_was_lost_with_all_its_files_is_listed_by_readyz_once_it_
 async fn a_gap_that_an_earlier_compaction_explains_is_not_listed_by_readyz() {
     // A restore leaves the mark of a round instead of a checkpoint.
     for (file, text) in [(CHECKPOINT, "0\n1\nt 0 4\n"), ("t-0/highwater-cleaning.v1.4", "")] {
-        let readiness = readyz_after_reading_a_gap(file, text).await;
-        assert!(!readiness.contains("records are missing"), "{readiness}");
+        let (error, readiness) = read_a_gap(file, text).await;
+        assert_eq!(error, 0);
+        assert!(!readiness.contains("are missing"), "{readiness}");
     }
 }
 
-/// The gap has the offsets 2 and 3. The log directory also gets a `file` with this `text`.
-async fn readyz_after_reading_a_gap(file: &str, text: &str) -> String {
+/// The gap has the offsets 2 and 3. The log directory also gets a `file` with this `text`, and
+/// has no manifest, as after Kafka. Returns the error code of a fetch there, and then `/readyz`.
+async fn read_a_gap(file: &str, text: &str) -> (i16, String) {
     let data = tempfile::tempdir().unwrap();
     let start = async || {
         let settings = parse_settings(&[("highwater.http.listen", "127.0.0.1:0")]);
@@ -114,12 +123,13 @@ async fn readyz_after_reading_a_gap(file: &str, text: &str) -> String {
     for kind in ["log", "index", "timeindex"] {
         std::fs::remove_file(data.path().join(format!("t-0/00000000000000000002.{kind}"))).unwrap();
     }
+    std::fs::remove_file(data.path().join("highwater-partition-manifest")).unwrap();
     std::fs::write(data.path().join(file), text).unwrap();
     let mut session = start().await;
-    assert_eq!(fetch_error(&mut session, 2).await, 0);
+    let error = fetch_error(&mut session, 2).await;
     let readiness = readyz(&session);
     session.broker.stop().await;
-    readiness
+    (error, readiness)
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -391,7 +391,7 @@ impl ClosedPartition {
         }
         log.report_to(directory.health());
         if let Some(offset) = log.first_damaged_offset() {
-            let text = format!("serves a damaged batch at offset {offset}; see `highwater repair`");
+            let text = format!("has a damaged batch at offset {offset}; see `highwater repair`");
             directory.health().note(self.name(), text);
         }
         if let Some(Range { start, end }) = log.lost_start() {

@@ -38,6 +38,7 @@ impl PartitionRegistry {
                 entry(Checkpoint::LogStart),
                 entry(Checkpoint::Cleaner),
             );
+            let rules = rules.in_leader_epoch(topic.partition(name.partition)?.leader_epoch);
             Some(StoredLog { name, path, rules })
         };
         let mut all: Vec<_> =

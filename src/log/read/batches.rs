@@ -134,9 +134,7 @@ impl LogView {
         }
         let end_position = first.position + collector.bytes as u64;
         let records = self.read_segment(number, first.position, end_position, access)?;
-        if records.len < collector.bytes {
-            return Err(io::Error::other("the segment changed while it was read"));
-        }
+        collector.truncate(records.len);
         Ok(records)
     }
 
@@ -207,6 +205,16 @@ impl Collector {
             batch.header.is_some_and(|header| header.is_control() || covers_loss(&header));
         self.batches.push(BatchSpan { offsets, bytes, is_skipped });
         self.offsets < offsets_max && self.end < limit.end
+    }
+
+    /// Drops the batches after the first `bytes`, where a corrupt one begins.
+    fn truncate(&mut self, bytes: usize) {
+        while self.bytes > bytes {
+            let dropped = self.batches.pop().expect("the bytes are those of the batches");
+            self.bytes -= dropped.bytes;
+            self.end = self.batches.last().map_or(self.query.from, |last| last.offsets.end);
+        }
+        self.transactional.retain(|(index, _)| *index < self.batches.len());
     }
 }
 

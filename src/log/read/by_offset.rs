@@ -12,14 +12,12 @@ use super::view::{LogView, ReadError, ReadLimit};
 use crate::loss::covers_loss;
 use crate::segment::FileKind;
 use crate::segment::access::Access;
-use crate::segment::checked_scan::{CheckedScan, CorruptBatch, Gaps, has_valid_checksum};
+use crate::segment::checked_scan::{CheckedScan, CorruptBatch, Gaps};
 use crate::segment::header_scan::{HeaderScan, LocatedBatch};
 use crate::slice::{Part, Slice};
 
 /// The step in which a range is prefetched into the page cache.
 const PREFETCH_STEP_BYTES: usize = 64 << 10;
-/// Maximum bytes whose batch headers are checked on a thread that must not block.
-const CACHED_CHECK_BYTES_MAX: u64 = 1 << 20;
 
 impl LogView {
     /// Reads from the tail cache. Returns `Ok(None)` on a cache miss. Never blocks.
@@ -89,14 +87,7 @@ impl LogView {
             end = end.min(first.end().next_multiple_of(BLOCK_BYTES));
         }
         let (start, end) = limit_range(&first, end, &limit);
-        let slice = self.read_segment(number, start, end, access)?;
-        // A consumer that meets a corrupt batch later in the slice fetches from there next.
-        if let Some(remote) = self.segments[number].files.remote()
-            && !has_valid_checksum(self.segments[number].open_log(access)?.as_ref(), &first)?
-        {
-            remote.object()?.discard_corrupt();
-        }
-        Ok(slice)
+        Ok(self.read_segment(number, start, end, access)?)
     }
 
     /// Finds the batch with which a read from `from` begins, and the number of its segment.
@@ -111,11 +102,7 @@ impl LogView {
                 self.close_previous_segment(number, access)?;
                 return Ok(Some((number, first)));
             }
-            // Compaction may have left nothing at or above `from` in this segment.
-            let next = self.segments.get(number + 1).map_or(self.log_end, |next| next.base_offset);
-            if next > self.gaps_below {
-                segment.report_gap_once(from);
-            }
+            self.check_gap(number, from.max(segment.base_offset), access)?;
         }
         Ok(None)
     }
@@ -143,10 +130,7 @@ impl LogView {
             if access == Access::Cached {
                 return Err(io::ErrorKind::WouldBlock.into());
             }
-            match segment.files.remote() {
-                Some(remote) => remote.object()?.discard_corrupt(),
-                None => segment.files.report_corruption(&corrupt.to_string()),
-            }
+            segment.files.report_corruption(&corrupt.to_string());
         }
         Ok(found)
     }
@@ -163,6 +147,7 @@ impl LogView {
         self.segments.get(number + 1).map_or(self.log_end, |next| next.base_offset)
     }
 
+    /// Returns the bytes from `start` to `end`, or to the first corrupt batch after `start`.
     pub(super) fn read_segment(
         &self,
         number: usize,
@@ -173,44 +158,31 @@ impl LogView {
         if start == end {
             return Ok(Slice::default());
         }
-        let file = self.segments[number].open_log(access)?;
-        if let Some(remote) = self.segments[number].files.remote() {
-            return self.read_remote(number, remote, start..end);
-        }
-        match (file.cached(start, (end - start) as usize)?, access) {
-            (Cached::All, _) => {}
-            (Cached::Part | Cached::Unknown, Access::Blocking) => prefetch(&file, start, end)?,
-            (Cached::Part | Cached::Unknown, Access::Cached) => {
-                return Err(io::ErrorKind::WouldBlock.into());
-            }
-        }
-        let len = (self.valid_end(number, start, end, access)? - start) as usize;
-        Ok(Slice { parts: SmallVec::from([Part::File { file, position: start, len }]), len })
-    }
-
-    /// Returns `end`, or the position of the first corrupt batch after the valid one at `start`.
-    /// Only data from before the log was opened is checked, and only once for sequential readers.
-    fn valid_end(&self, number: usize, start: u64, end: u64, access: Access) -> io::Result<u64> {
         let segment = &self.segments[number];
-        let unchecked = start..end.min(segment.unscanned_len());
-        if unchecked.is_empty() || segment.checks().checked_positions.covers(&unchecked) {
-            return Ok(end);
+        let file = segment.open_log(access)?;
+        if let Some(remote) = segment.files.remote() {
+            // This starts all downloads together, so it comes first.
+            let slice = self.read_remote(number, remote, start..end)?;
+            let valid_end = self.valid_end(number, start..end, access)?;
+            if valid_end == end {
+                return Ok(slice);
+            }
+            return self.read_remote(number, remote, start..valid_end);
         }
-        if access == Access::Cached && unchecked.end - start > CACHED_CHECK_BYTES_MAX {
+        let cached = file.cached(start, (end - start) as usize)?;
+        if cached != Cached::All && access == Access::Cached {
             return Err(io::ErrorKind::WouldBlock.into());
         }
-        let log = segment.open_log(access)?;
-        let mut scan = HeaderScan::with_access(access, log, start, self.segment_len(number));
-        scan.skip_large_batches();
-        let mut scan = self.checked_scan(number, scan)?;
-        let mut valid_end = start;
-        while valid_end < unchecked.end {
-            // The consumer gets the error when it fetches that batch.
-            let Some(Ok(batch)) = scan.next()? else { return Ok(valid_end) };
-            valid_end = batch.end();
+        if cached == Cached::Part && segment.checks().verified.covers(&(start..end)) {
+            // The disk may return other bytes than the evicted pages had.
+            segment.checks().verified.clear();
         }
-        segment.checks().checked_positions.add(start..valid_end);
-        Ok(end)
+        let end = self.valid_end(number, start..end, access)?;
+        if cached != Cached::All {
+            prefetch(&file, start, end)?;
+        }
+        let len = (end - start) as usize;
+        Ok(Slice { parts: smallvec![Part::File { file, position: start, len }], len })
     }
 
     /// Closes the segment before `number`, so that a reader that passes through many segments does

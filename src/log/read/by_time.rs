@@ -49,9 +49,14 @@ impl LogView {
         let mut scan =
             self.checked_scan(number, segment.scan_from(from, len, Access::Blocking)?)?;
         while let Some(start) = scan.next()? {
-            let start = start
-                .inspect_err(|corrupt| segment.files.report_corruption(&corrupt.to_string()))?;
-            if start.max_timestamp < time || start.last_offset < self.log_start {
+            let start =
+                start.map_err(|corrupt| self.report_corrupt(number, corrupt, Access::Blocking))?;
+            if start.last_offset < self.log_start {
+                continue;
+            }
+            // A damaged timestamp must not hide the batch.
+            self.valid_end(number, start.position..start.end(), Access::Blocking)?;
+            if start.max_timestamp < time {
                 continue;
             }
             let is_hit = |offset, timestamp| timestamp >= time && offset >= self.log_start;
@@ -85,6 +90,7 @@ impl LogView {
         else {
             return Ok(None);
         };
+        self.valid_end(number, start.position..start.end(), Access::Blocking)?;
         find_record(segment, &start, |_, timestamp| timestamp == largest.timestamp)
     }
 

@@ -1,6 +1,7 @@
 //! The read path: queries on an immutable [`view::LogView`], from any thread.
 //!
 //! - `by_offset`: fetches, from the tail cache or the segment files.
+//! - `verified`: the verification of the batches that a read takes from a file.
 //! - `batches`: whole batches with their offsets, for share fetches.
 //! - `by_time`, `record_time`: timestamp to offset (ListOffsets), and offset to timestamp.
 //! - `entries`: a record-by-record scan, with which coordinators load their state.
@@ -22,5 +23,6 @@ pub(super) mod records;
 pub(super) mod remote;
 pub(super) mod txn_index_check;
 pub(super) mod txn_index_rebuild;
+pub(super) mod verified;
 pub(super) mod verify;
 pub(super) mod view;

@@ -14,12 +14,8 @@ use highwater_records::scan::StoredBatch;
 use highwater_types::{Offset, Timestamp};
 
 use super::view::LogView;
-use crate::segment::FileKind;
 use crate::segment::access::Access;
-use crate::segment::batch_reader::BatchReader;
-
-/// Small, because most ranges lie within one batch.
-const READ_BYTES: usize = 16 << 10;
+use crate::segment::header_scan::HeaderScan;
 
 /// A data record of a batch of any magic.
 #[derive(Clone, Copy, Debug)]
@@ -59,26 +55,45 @@ impl LogView {
             return Ok(());
         }
         for (number, segment) in self.segments.iter_from(range.start) {
-            let from = range.start.max(segment.base_offset);
+            let mut from = range.start.max(segment.base_offset);
             if from >= range.end {
                 break;
             }
-            let Some(first) = self.locate(number, from, Access::Blocking)? else { continue };
-            let file = segment.files.open(FileKind::Log)?;
-            let position = first?.position;
-            let mut batches = BatchReader::new(file, position, self.segment_len(number))
-                .with_read_bytes(READ_BYTES);
-            while let Some((_, batch)) = batches.next()? {
-                let flow = visit_batch(&batch, &range, budget, visit)?;
-                if flow.is_break() || batch.last_offset().plus(1) >= range.end {
-                    return Ok(());
-                }
+            if let Some(first) = self.locate(number, from, Access::Blocking)? {
+                let position = first?.position;
+                let end = self.visit_segment(number, position, &range, budget, visit)?;
+                let ControlFlow::Continue(end) = end else { break };
+                from = end;
             }
-            if batches.position() < self.segment_len(number) {
-                return Err(invalid_data(format!("segment {} is corrupt", segment.base_offset)));
-            }
+            self.check_gap(number, from, Access::Blocking)?;
         }
         Ok(())
+    }
+
+    /// Visits the batches from `position` on. Continues with the offset after the last one.
+    fn visit_segment(
+        &self,
+        number: usize,
+        position: u64,
+        range: &Range<Offset>,
+        budget: &Arc<ByteBudget>,
+        visit: &mut Visitor<'_>,
+    ) -> io::Result<ControlFlow<(), Offset>> {
+        let file = self.segments[number].open_log(Access::Blocking)?;
+        let scan = HeaderScan::new(Arc::clone(&file), position, self.segment_len(number));
+        let mut scan = self.verifying_scan(number, scan, position)?;
+        let mut end = range.start;
+        while let Some(next) = scan.next()? {
+            let located =
+                next.map_err(|corrupt| self.report_corrupt(number, corrupt, Access::Blocking))?;
+            let bytes = located.read_batch(file.as_ref())?;
+            let batch = StoredBatch::first(&bytes).ok_or(io::ErrorKind::InvalidData)?;
+            end = located.last_offset.plus(1);
+            if visit_batch(&batch, range, budget, visit)?.is_break() || end >= range.end {
+                return Ok(ControlFlow::Break(()));
+            }
+        }
+        Ok(ControlFlow::Continue(end))
     }
 }
 

@@ -16,7 +16,6 @@ use highwater_types::{Offset, ProducerId, TransactionResult};
 use super::view::LogView;
 use crate::segment::Segment;
 use crate::segment::access::Access;
-use crate::segment::checked_scan::has_valid_checksum;
 use crate::segment::findings::is_damage;
 use crate::segment::txn_index::open_transactions::OpenTransactions;
 use crate::segment::txn_index::reader::EntryReader;
@@ -165,7 +164,7 @@ impl LogView {
         let segment = &self.segments[number];
         let mut scan = segment.scan_once(segment.base_offset, self.segment_len(number))?;
         while let Some(batch) = scan.next()? {
-            if !has_valid_checksum(scan.file().as_ref(), &batch)? {
+            if !scan.has_valid_checksum(&batch)? {
                 return Ok(false);
             }
         }

@@ -3,8 +3,7 @@
 //! Kafka trusts that segment. Given a torn or zeroed tail, an index entry beyond the end or a lost
 //! time index, it then refuses to start, hides records, appends after garbage or returns wrong
 //! offsets for timestamps. Here the last index entries must match the batches after them; otherwise
-//! the whole segment is scanned. Checksums are not verified, so a flipped bit in a complete batch
-//! reaches consumers.
+//! the whole segment is scanned. Checksums are verified later, when the batches are read.
 
 use std::io;
 use std::ops::Range;

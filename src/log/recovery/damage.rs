@@ -13,7 +13,7 @@ use highwater_records::batch::BatchHeader;
 use highwater_records::scan::StoredBatch;
 use highwater_records::scan::resync::{BadRange, examine};
 use highwater_storage::Checkpoint;
-use highwater_types::Offset;
+use highwater_types::{LeaderEpoch, Offset};
 
 use super::complete_swaps::end_offset_of;
 use super::open::{LogStartCheckpoint, StartMode};
@@ -80,6 +80,10 @@ pub struct DamageRules {
     /// Unsynced writes may be missing, or the topic does not promise to keep them.
     holes_expected: bool,
     cache_survived: bool,
+    /// The previous run checkpointed each leader epoch before its first append.
+    is_of_own_run: bool,
+    /// The partition's leader epoch, above which no intact batch has one.
+    leader_epoch: Option<LeaderEpoch>,
 }
 
 impl DamageRules {
@@ -91,6 +95,8 @@ impl DamageRules {
         gaps_below: Offset::new(i64::MAX),
         holes_expected: false,
         cache_survived: false,
+        is_of_own_run: false,
+        leader_epoch: None,
     };
 
     pub fn new(
@@ -107,12 +113,28 @@ impl DamageRules {
             gaps_below: gaps_below(settings, cleaned_to),
             holes_expected: !evidence.cache_survived || settings.durability != Durability::Fsync,
             cache_survived: evidence.cache_survived,
+            is_of_own_run: evidence.is_of_own_run(),
+            leader_epoch: None,
         }
     }
 
     /// Returns rules by which the log must also reach `offset`.
     pub fn reaching(self, offset: Offset) -> Self {
         Self { synced_offset: self.synced_offset.max(offset), ..self }
+    }
+
+    /// Returns rules by which a higher leader epoch in a batch is damage.
+    pub fn in_leader_epoch(self, epoch: LeaderEpoch) -> Self {
+        Self { leader_epoch: Some(epoch), ..self }
+    }
+
+    pub(crate) fn leader_epoch(&self) -> Option<LeaderEpoch> {
+        self.leader_epoch
+    }
+
+    /// True if a crash of Kafka may have left batches whose leader epoch is not checkpointed.
+    pub(crate) fn may_lack_epochs(&self) -> bool {
+        !self.was_closed() && !self.is_of_own_run
     }
 
     /// Returns rules by which compaction may also have removed offsets below `offset`.
@@ -207,9 +229,9 @@ impl DamageRules {
         next_base.is_some() || !(was_changed || self.ends_early(log_end_offset))
     }
 
-    /// Returns the header of a damaged batch that can stay in the log and be served as stored: its
+    /// Returns the header of a damaged batch that can stay in a log that is served: its
     /// neighbours confirm its length and offsets, and no transaction depends on it.
-    pub(crate) fn servable_header(
+    pub(crate) fn keepable_header(
         &self,
         bad: &BadRange,
         log_end_offset: Offset,

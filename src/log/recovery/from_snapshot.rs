@@ -89,7 +89,6 @@ impl Recovery<'_> {
         );
         let mut scan =
             HeaderScan::new(found.segment.files.open(FileKind::Log)?, position, found.len);
-        active.segment.set_unscanned(found.len);
         let mut next = base_offset;
         while let Some(batch) =
             scan.next()?.filter(|batch| (next..end).contains(&batch.last_offset))

@@ -54,7 +54,7 @@ impl Recovery<'_> {
                 return self.truncate(&segment, position, len, &defect);
             }
             let file = segment.files.path(FileKind::Log);
-            let Some(header) = self.rules.servable_header(&bad, log_end_offset, self.next_base)
+            let Some(header) = self.rules.keepable_header(&bad, log_end_offset, self.next_base)
             else {
                 let cause = format!(
                     "invalid batch at byte {position}, offset {log_end_offset} ({defect}), which is not a \
@@ -65,7 +65,7 @@ impl Recovery<'_> {
             let last = header.last_offset();
             error!(
                 file = %file.display(), position, first_offset = %log_end_offset, last_offset = %last, defect,
-                "damaged batch is kept and served as stored, and so are the batches after it; \
+                "damaged batch is kept: reads of its offsets fail, and later batches are served; \
                  `highwater repair` removes it"
             );
             self.keep_damaged(rebuilt, &header)?;

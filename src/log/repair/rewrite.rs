@@ -6,7 +6,7 @@
 
 use std::io;
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use highwater_env::{File, FileSystem, OpenMode};
@@ -46,7 +46,7 @@ impl Survey {
                 format!("{} offsets cannot be missing: check the recovery point", span(lost));
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
-        let placeholders = Placeholders { epochs: self.leader_epochs(files)?, now };
+        let placeholders = Placeholders { epochs: leader_epochs_in(files, &self.directory)?, now };
         if !self.lost_offsets().is_empty() {
             // The index of a schedule partition must not remember what its log has lost.
             files.remove_if_there(&self.directory.join(schedule::CHECKPOINT_FILE))?;
@@ -109,13 +109,6 @@ impl Survey {
         files.sync_dir(&self.directory)
     }
 
-    /// Empty if the checkpoint is missing or damaged, since the next startup then rebuilds it.
-    fn leader_epochs(&self, files: &dyn FileSystem) -> io::Result<LeaderEpochCache> {
-        let bytes = files.read(&self.directory.join(LEADER_EPOCH_CHECKPOINT))?;
-        let entries = bytes.and_then(|bytes| leader_epochs::decode(&bytes).ok());
-        Ok(LeaderEpochCache::new(entries.unwrap_or_default()))
-    }
-
     fn rewrite(
         &self,
         files: &dyn FileSystem,
@@ -176,6 +169,16 @@ impl Survey {
         }
         files.sync_dir(&self.directory)
     }
+}
+
+/// Empty if the checkpoint is missing or damaged, since the next startup then rebuilds it.
+pub(super) fn leader_epochs_in(
+    files: &dyn FileSystem,
+    directory: &Path,
+) -> io::Result<LeaderEpochCache> {
+    let bytes = files.read(&directory.join(LEADER_EPOCH_CHECKPOINT))?;
+    let entries = bytes.and_then(|bytes| leader_epochs::decode(&bytes).ok());
+    Ok(LeaderEpochCache::new(entries.unwrap_or_default()))
 }
 
 struct Output {

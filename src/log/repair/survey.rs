@@ -17,10 +17,12 @@ use highwater_types::{
     TransactionResult, TransactionVersion,
 };
 
+use super::rewrite::leader_epochs_in;
 use super::{
     Finding, Kind, MARKER_BYTES, OpenTransaction, SEGMENT_OFFSETS_MAX, Survey, add_later_marker,
 };
 use crate::compaction::unfinished_round_end;
+use crate::leader_epochs::LeaderEpochCache;
 use crate::read::previous_marker::LastMarkers;
 use crate::recovery::complete_swaps::complete_swaps;
 use crate::recovery::damage::{DamageRules, base_offsets_of};
@@ -40,6 +42,7 @@ pub fn survey(files: &dyn FileSystem, directory: &Path, rules: &DamageRules) -> 
     let rules =
         &rules.compacted_to(unfinished_round_end(files, directory)?.unwrap_or(Offset::ZERO));
     let mut bases: Vec<Offset> = base_offsets_of(&names, FileKind::Log).into_iter().collect();
+    let epochs = leader_epochs_in(files, directory)?;
     let mut surveyor = Surveyor {
         files,
         directory,
@@ -50,6 +53,8 @@ pub fn survey(files: &dyn FileSystem, directory: &Path, rules: &DamageRules) -> 
         findings: Vec::new(),
         log_end_offset: bases.first().copied().unwrap_or(Offset::ZERO),
         leader_epoch: LeaderEpoch::new(0),
+        learns_epochs: epochs.entries().is_empty() || rules.may_lack_epochs(),
+        epochs,
         open: BTreeMap::new(),
         last_markers: LastMarkers::new(),
         has_gaps: false,
@@ -96,6 +101,10 @@ struct Surveyor<'a> {
     findings: Vec<Finding>,
     log_end_offset: Offset,
     leader_epoch: LeaderEpoch,
+    /// The leader epoch cache as recovery builds it.
+    epochs: LeaderEpochCache,
+    /// The batches may have epochs that the checkpoint lacks.
+    learns_epochs: bool,
     open: BTreeMap<ProducerId, OpenTransaction>,
     last_markers: LastMarkers,
     /// Offsets were skipped inside a segment, so compaction got further than any file records.
@@ -185,19 +194,41 @@ impl Surveyor<'_> {
             )? {
                 return Ok(Some((position, defect)));
             }
-            self.on_valid_batch(&batch);
+            self.on_valid_batch(position, &batch);
         }
         let position = reader.position();
         Ok((position < bytes.end).then(|| (position, "no whole batch begins here".to_owned())))
     }
 
-    fn on_valid_batch(&mut self, batch: &StoredBatch<'_>) {
-        if let Some(header) = batch.header() {
-            self.has_gaps |= header.base_offset > self.log_end_offset
-                && self.rules.is_unexplained_gap(header.base_offset);
+    fn on_valid_batch(&mut self, position: u64, batch: &StoredBatch<'_>) {
+        if let Some(stored) = batch.header() {
+            self.has_gaps |= stored.base_offset > self.log_end_offset
+                && self.rules.is_unexplained_gap(stored.base_offset);
+            let header = self.with_corrected_epoch(stored);
             self.track(&header, batch.bytes());
+            if let Some(segment) = self.segment
+                && header != stored
+            {
+                let bytes = position..position + batch.bytes().len() as u64;
+                let offsets = header.base_offset..header.last_offset().plus(1);
+                let cause = format!(
+                    "its leader epoch is {} instead of {}",
+                    stored.partition_leader_epoch, header.partition_leader_epoch
+                );
+                self.add(self.finding(segment, bytes, offsets, Kind::Header(header), cause));
+            }
         }
         self.log_end_offset = batch.last_offset().plus(1);
+    }
+
+    /// Returns the header with the leader epoch that a read expects.
+    fn with_corrected_epoch(&mut self, header: BatchHeader) -> BatchHeader {
+        let stored = header.partition_leader_epoch;
+        if self.learns_epochs {
+            self.epochs.observe(stored, header.base_offset, self.rules.leader_epoch());
+        }
+        let partition_leader_epoch = self.epochs.corrected(stored, header.last_offset());
+        BatchHeader { partition_leader_epoch, ..header }
     }
 
     /// Tracks leader epochs and transactions.
@@ -256,6 +287,7 @@ impl Surveyor<'_> {
         let mut bytes = vec![0; MARKER_BYTES.min(bad.bytes.end - bad.bytes.start) as usize];
         file.read_at(&mut bytes, bad.bytes.start)?;
         if let Some(header) = bad.intact.and_then(|intact| self.restore_header(intact, following)) {
+            let header = self.with_corrected_epoch(header);
             self.track(&header, &bytes);
             let offsets = header.base_offset..header.last_offset().plus(1);
             self.add(self.finding(

@@ -1,32 +1,55 @@
-//! A range of a segment that readers have already checked.
+//! The ranges of a segment that readers have already checked.
 
 use std::ops::Range;
 
 use parking_lot::Mutex;
 
-/// A single range of offsets or positions that grows as a reader advances, so that the next reader
-/// can skip the check.
-#[derive(Debug, Default)]
-pub(crate) struct CheckedRange<T>(Mutex<Range<T>>);
+/// Each reader that starts elsewhere adds a range, until it reaches the next one.
+const RANGES_MAX: usize = 16;
 
-impl<T: Copy + Ord> CheckedRange<T> {
-    pub(crate) fn empty_at(point: T) -> Self {
-        Self(Mutex::new(point..point))
+/// Ranges of offsets or positions that grow as readers advance, so that the next reader can skip
+/// the check. They are sorted, and do not touch.
+#[derive(Debug)]
+pub(crate) struct CheckedRanges<T>(Mutex<Box<[Range<T>]>>);
+
+impl<T> Default for CheckedRanges<T> {
+    fn default() -> Self {
+        Self(Mutex::default())
     }
+}
 
+impl<T: Copy + Ord> CheckedRanges<T> {
     pub(crate) fn covers(&self, range: &Range<T>) -> bool {
-        let known = self.0.lock();
-        known.start <= range.start && range.end <= known.end
+        range.end <= self.end_from(range.start)
     }
 
-    /// Merges `range` in. Of two disjoint ranges the lower one is kept, since readers move upwards.
-    pub(crate) fn add(&self, range: Range<T>) {
-        let mut known = self.0.lock();
-        if known.is_empty() || range.end < known.start {
-            *known = range;
-        } else if range.start <= known.end {
-            *known = known.start.min(range.start)..known.end.max(range.end);
+    /// Returns the end of the range that contains `start`, or else `start`.
+    pub(crate) fn end_from(&self, start: T) -> T {
+        let known = self.0.lock();
+        known.iter().find(|range| range.contains(&start)).map_or(start, |range| range.end)
+    }
+
+    /// Merges `added` in. At the limit the highest range is dropped, since readers move upwards.
+    pub(crate) fn add(&self, mut added: Range<T>) {
+        if added.is_empty() {
+            return;
         }
+        let mut known = self.0.lock();
+        let mut ranges = Vec::with_capacity(known.len() + 1);
+        for range in known.iter() {
+            if range.end < added.start || added.end < range.start {
+                ranges.push(range.clone());
+            } else {
+                added = added.start.min(range.start)..added.end.max(range.end);
+            }
+        }
+        ranges.insert(ranges.partition_point(|range| range.start < added.start), added);
+        ranges.truncate(RANGES_MAX);
+        *known = ranges.into();
+    }
+
+    pub(crate) fn clear(&self) {
+        *self.0.lock() = Box::default();
     }
 }
 
@@ -40,10 +63,11 @@ mod tests {
     fn a_skipped_range_is_not_covered() {
         let range = |from, to| Offset::new(from)..Offset::new(to);
         for order in [[(0, 5), (5, 9), (10, 20)], [(10, 20), (5, 9), (0, 5)]] {
-            let checked = CheckedRange::empty_at(Offset::NONE);
+            let checked = CheckedRanges::default();
             order.into_iter().for_each(|(from, to)| checked.add(range(from, to)));
             assert!(checked.covers(&range(0, 9)));
             assert!(!checked.covers(&range(9, 10)));
+            assert!(checked.covers(&range(10, 20)));
         }
     }
 }

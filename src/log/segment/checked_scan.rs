@@ -2,22 +2,22 @@
 //! offset, length and magic.
 //!
 //! A batch is accepted if it is consistent with its neighbours. Only otherwise is its checksum
-//! computed, to determine whether it or its successor is corrupt. In a compacted log, a base offset
+//! computed, to determine whether it or its successor is corrupt. A *verifying* scan computes every
+//! checksum, and compares the leader epochs with their cache. In a compacted log, a base offset
 //! that has moved within a gap cannot be detected.
 
 use std::io;
 use std::ops::Range;
+use std::sync::Arc;
 
-use highwater_env::File;
-use highwater_records::batch::MAGIC_V2;
-use highwater_storage::checksum;
 use highwater_types::Offset;
 
 use super::access::Access;
 use super::header_scan::{HeaderScan, LocatedBatch};
+use crate::leader_epochs::LeaderEpochCache;
 
-/// The read size for checksums, so that a corrupt length does not determine an allocation.
-const CHECKSUM_READ_BYTES: usize = 64 << 10;
+/// The largest batch whose checksum is computed on a thread that must not block.
+const CACHED_BATCH_BYTES_MAX: u64 = 1 << 20;
 
 /// A stored batch that cannot be served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -27,6 +27,13 @@ pub(crate) struct CorruptBatch {
     /// The offset after the last valid batch.
     pub(crate) expected: Offset,
     cause: &'static str,
+}
+
+impl CorruptBatch {
+    /// For the lost batches that followed the last one of a segment.
+    pub(crate) fn missing(position: u64, expected: Offset) -> Self {
+        Self { position, expected, cause: "the batches up to the next segment are missing" }
+    }
 }
 
 impl From<CorruptBatch> for io::Error {
@@ -57,6 +64,8 @@ pub(crate) struct CheckedScan {
     remaining: Range<Offset>,
     gaps: Gaps,
     is_at_end: bool,
+    /// The position from which batches are verified, and the epochs that they must have.
+    verification: Option<(u64, Arc<LeaderEpochCache>)>,
 }
 
 impl CheckedScan {
@@ -72,7 +81,12 @@ impl CheckedScan {
         {
             offsets.start = offsets.start.max(first.base_offset);
         }
-        Ok(Self { scan, remaining: offsets, gaps, is_at_end: false })
+        Ok(Self { scan, remaining: offsets, gaps, is_at_end: false, verification: None })
+    }
+
+    /// Makes the scan verify the batches from position `from` on.
+    pub(crate) fn verifying(self, from: u64, epochs: Arc<LeaderEpochCache>) -> Self {
+        Self { verification: Some((from, epochs)), ..self }
     }
 
     pub(crate) fn inner(&mut self) -> &mut HeaderScan {
@@ -92,9 +106,18 @@ impl CheckedScan {
             self.is_at_end = true;
             return corrupt("its length or magic is invalid");
         };
+        let epochs = self.verification.as_ref().filter(|(from, _)| position >= *from);
+        let has_wrong_epoch = epochs.is_some_and(|(_, epochs)| {
+            epochs.corrected(batch.leader_epoch, batch.last_offset) != batch.leader_epoch
+        });
+        // The records precede the next header in the buffer.
+        let is_intact = match epochs {
+            Some(_) => Some(self.has_valid_checksum(&batch)?),
+            None => None,
+        };
         let following = self.scan.peek()?;
-        if !self.is_consistent(&batch, following.as_ref()) {
-            if !self.has_valid_checksum(&batch)? {
+        if is_intact == Some(false) || !self.is_consistent(&batch, following.as_ref()) {
+            if !is_intact.map_or_else(|| self.has_valid_checksum(&batch), Ok)? {
                 self.is_at_end = following.is_none_or(|next| !self.is_within(&next));
                 return corrupt("its length or its content is damaged");
             }
@@ -104,6 +127,9 @@ impl CheckedScan {
             }
         }
         self.remaining.start = batch.last_offset.plus(1);
+        if has_wrong_epoch {
+            return corrupt("its leader epoch differs from leader-epoch-checkpoint");
+        }
         Ok(Some(Ok(batch)))
     }
 
@@ -114,17 +140,41 @@ impl CheckedScan {
         offset: Offset,
     ) -> io::Result<Option<Result<LocatedBatch, CorruptBatch>>> {
         let mut corrupt = None;
+        let mut passed = None;
         while let Some(next) = self.next()? {
             match next {
-                Ok(batch) if batch.last_offset < offset => corrupt = None,
-                Ok(batch) if corrupt.is_none() || batch.base_offset <= offset => {
-                    return Ok(Some(Ok(batch)));
+                Ok(batch) if batch.last_offset < offset => {
+                    corrupt = None;
+                    passed = Some(batch);
+                }
+                Ok(batch) if batch.base_offset <= offset => return Ok(Some(Ok(batch))),
+                Ok(batch) if corrupt.is_none() => {
+                    return Ok(Some(self.check_before_gap(passed)?.map_or(Ok(batch), Err)));
                 }
                 Ok(_) => break,
                 Err(found) => corrupt = corrupt.or(Some(found)),
             }
         }
-        Ok(corrupt.map(Err))
+        match corrupt {
+            Some(corrupt) => Ok(Some(Err(corrupt))),
+            None => Ok(self.check_before_gap(passed)?.map(Err)),
+        }
+    }
+
+    /// A batch whose last offset was lowered looks as if compaction had left a gap after it.
+    fn check_before_gap(
+        &mut self,
+        batch: Option<LocatedBatch>,
+    ) -> io::Result<Option<CorruptBatch>> {
+        let Some(batch) = batch else { return Ok(None) };
+        if self.gaps == Gaps::Unusual
+            || batch.header.is_none()
+            || self.has_valid_checksum(&batch)?
+        {
+            return Ok(None);
+        }
+        let cause = "its length or its content is damaged";
+        Ok(Some(CorruptBatch { position: batch.position, expected: batch.base_offset, cause }))
     }
 
     fn is_within(&self, batch: &LocatedBatch) -> bool {
@@ -146,34 +196,10 @@ impl CheckedScan {
             && (may_skip || next_offset == batch.last_offset.plus(1))
     }
 
-    fn has_valid_checksum(&self, batch: &LocatedBatch) -> io::Result<bool> {
-        match self.scan.access() {
-            Access::Blocking => has_valid_checksum(self.scan.file().as_ref(), batch),
-            Access::Cached => Err(io::ErrorKind::WouldBlock.into()),
+    fn has_valid_checksum(&mut self, batch: &LocatedBatch) -> io::Result<bool> {
+        if self.scan.access() == Access::Cached && batch.size > CACHED_BATCH_BYTES_MAX {
+            return Err(io::ErrorKind::WouldBlock.into());
         }
+        self.scan.has_valid_checksum(batch)
     }
-}
-
-/// Verifies the checksum of a batch, reading it in chunks. Blocks.
-pub(crate) fn has_valid_checksum(file: &dyn File, batch: &LocatedBatch) -> io::Result<bool> {
-    let is_v2 = batch.header.is_some_and(|header| header.magic == MAGIC_V2);
-    // In both formats the checksum covers everything after its own field.
-    let mut position = batch.position + if is_v2 { 17 } else { 12 };
-    let mut stored = [0; 4];
-    position += file.read_at(&mut stored, position)? as u64;
-    let mut buffer = vec![0; CHECKSUM_READ_BYTES.min(batch.size as usize)];
-    let mut castagnoli = 0;
-    let mut legacy = crc32fast::Hasher::new();
-    while position < batch.end() {
-        let len = buffer.len().min((batch.end() - position) as usize);
-        if file.read_at(&mut buffer[..len], position)? < len {
-            return Ok(false);
-        }
-        match is_v2 {
-            true => castagnoli = checksum::crc32c_append(castagnoli, &buffer[..len]),
-            false => legacy.update(&buffer[..len]),
-        }
-        position += len as u64;
-    }
-    Ok(u32::from_be_bytes(stored) == if is_v2 { castagnoli } else { legacy.finalize() })
 }

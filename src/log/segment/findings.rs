@@ -9,6 +9,7 @@ use highwater_observe::{Health, error, warn};
 use highwater_types::Offset;
 use parking_lot::Mutex;
 
+use super::remote::RemoteFiles;
 use super::{FileKind, SegmentFiles};
 
 /// The findings of one segment. Any thread may add to them.
@@ -31,9 +32,12 @@ impl SegmentFiles {
         }
     }
 
-    /// Reports a corrupt batch in the `.log`.
+    /// Reports a corrupt batch in the `.log`. A remote one is downloaded again. Blocks.
     pub(crate) fn report_corruption(&self, problem: &str) {
-        if self.add_finding(FileKind::Log, problem.to_owned()) {
+        if let Some(Ok(object)) = self.remote().map(RemoteFiles::object) {
+            self.add_finding(FileKind::Log, format!("in the object {}: {problem}", object.name));
+            object.discard_corrupt();
+        } else if self.add_finding(FileKind::Log, problem.to_owned()) {
             error!(
                 file = %self.path(FileKind::Log).display(), problem,
                 "corrupt batch in a log: reads of its offsets fail; stop the broker and run `highwater repair`"

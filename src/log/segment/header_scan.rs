@@ -1,4 +1,4 @@
-//! Scans the batch headers of a segment file without reading the records.
+//! Scans the batch headers of a segment file. It reads the records only for a checksum.
 
 use std::io;
 use std::sync::Arc;
@@ -7,6 +7,7 @@ use highwater_env::File;
 use highwater_records::batch::{BatchHeader, HEADER_LEN, MAGIC_V2};
 use highwater_records::marker::{EndMarker, read_marker};
 use highwater_records::scan::{Framing, MAGIC_END, frame};
+use highwater_storage::checksum;
 use highwater_types::{LeaderEpoch, Offset, Timestamp};
 
 use super::access::Access;
@@ -117,6 +118,8 @@ pub(crate) struct HeaderScan {
     block_len: usize,
     block_len_max: usize,
     skips_large_batches: bool,
+    /// Beyond this position, only what is needed is read.
+    read_ahead_end: u64,
 }
 
 impl HeaderScan {
@@ -142,6 +145,7 @@ impl HeaderScan {
             block_len: BLOCK_BYTES_MIN,
             block_len_max: BLOCK_BYTES_MAX,
             skips_large_batches: false,
+            read_ahead_end: end,
         }
     }
 
@@ -178,6 +182,49 @@ impl HeaderScan {
         self.skips_large_batches = true;
     }
 
+    /// Makes the scan read nothing ahead beyond `end`, where it might need another download.
+    pub(crate) fn read_ahead_to(&mut self, end: u64) {
+        self.read_ahead_end = end;
+    }
+
+    /// True if the next batch ends after `position`, or its header does.
+    pub(crate) fn is_next_beyond(&mut self, position: u64) -> io::Result<bool> {
+        if self.position + MAGIC_END as u64 >= position {
+            return Ok(true);
+        }
+        Ok(self.peek()?.is_some_and(|next| next.end() > position))
+    }
+
+    /// Verifies the checksum of a batch of this file. It passes through the scan's buffer, so that
+    /// it stays in the processor's cache, and a corrupt length determines no allocation.
+    pub(crate) fn has_valid_checksum(&mut self, batch: &LocatedBatch) -> io::Result<bool> {
+        // In both formats the checksum covers everything after its own field.
+        let covered = batch.position + if batch.header.is_some() { 21 } else { 16 };
+        let Some(stored) = self.bytes_at(covered - 4, 4)?.first_chunk().copied() else {
+            return Ok(false);
+        };
+        let mut computed = 0;
+        let mut position = covered;
+        while position < batch.end() {
+            let bytes = self.bytes_at(position, 1)?;
+            if bytes.is_empty() {
+                return Ok(false);
+            }
+            let bytes = &bytes[..bytes.len().min((batch.end() - position) as usize)];
+            computed = match batch.header {
+                Some(_) if position == covered => checksum::crc32c(bytes),
+                Some(_) => checksum::crc32c_append(computed, bytes),
+                None => crc32_append(computed, bytes),
+            };
+            position += bytes.len() as u64;
+            if position < batch.end() {
+                self.block_len = self.block_len_max;
+                self.read_ahead_end = self.read_ahead_end.max(batch.end());
+            }
+        }
+        Ok(computed == u32::from_be_bytes(stored))
+    }
+
     /// Returns the next header and advances past its batch.
     pub(crate) fn next(&mut self) -> io::Result<Option<LocatedBatch>> {
         let batch = self.peek()?;
@@ -195,27 +242,33 @@ impl HeaderScan {
         if self.is_at_end() {
             return Ok(None);
         }
-        if !self.is_buffered((HEADER_LEN as u64).min(self.end - self.position) as usize) {
-            self.read_block()?;
-        }
-        let from = (self.position - self.block_position) as usize;
-        let batch =
-            self.block.get(from..).and_then(|bytes| LocatedBatch::parse(bytes, self.position));
-        Ok(batch.filter(|batch| batch.end() <= self.end))
+        let position = self.position;
+        let end = self.end;
+        let bytes = self.bytes_at(position, (HEADER_LEN as u64).min(end - position))?;
+        Ok(LocatedBatch::parse(bytes, position).filter(|batch| batch.end() <= end))
     }
 
-    fn is_buffered(&self, wanted: usize) -> bool {
+    /// Returns the buffered bytes from `position` on, of which there are at least `wanted` unless
+    /// the file has ended.
+    fn bytes_at(&mut self, position: u64, wanted: u64) -> io::Result<&[u8]> {
         let block_end = self.block_position + self.block.len() as u64;
-        self.position >= self.block_position && self.position + wanted as u64 <= block_end
+        if position < self.block_position || position + wanted > block_end {
+            let ahead = self.read_ahead_end.saturating_sub(position).max(HEADER_LEN as u64);
+            let len = ahead.min(self.end.saturating_sub(position)).min(self.block_len as u64);
+            self.block.resize(len as usize, 0);
+            self.block_position = position;
+            let read = self.access.read(self.file.as_ref(), &mut self.block, position);
+            self.block.truncate(read.as_ref().map_or(0, |read| *read));
+            read?;
+            self.block_len = (self.block_len * 2).min(self.block_len_max);
+        }
+        Ok(&self.block[(position - self.block_position) as usize..])
     }
+}
 
-    fn read_block(&mut self) -> io::Result<()> {
-        let left = usize::try_from(self.end.saturating_sub(self.position)).unwrap_or(usize::MAX);
-        self.block.resize(self.block_len.min(left), 0);
-        let read = self.access.read(self.file.as_ref(), &mut self.block, self.position)?;
-        self.block.truncate(read);
-        self.block_position = self.position;
-        self.block_len = (self.block_len * 2).min(self.block_len_max);
-        Ok(())
-    }
+/// Continues the checksum of a message of magic 0 or 1.
+fn crc32_append(checksum: u32, bytes: &[u8]) -> u32 {
+    let mut hasher = crc32fast::Hasher::new_with_initial(checksum);
+    hasher.update(bytes);
+    hasher.finalize()
 }

@@ -17,7 +17,7 @@ use highwater_types::{Offset, Timestamp};
 use parking_lot::Mutex;
 
 use super::access::Access;
-use super::checked_range::CheckedRange;
+use super::checked_range::CheckedRanges;
 use super::findings::is_damage;
 use super::header_scan::HeaderScan;
 use super::index::read_time_entry;
@@ -36,10 +36,11 @@ const RESCAN_BYTES_MIN: u64 = 1 << 20;
 #[derive(Debug, Default)]
 pub(crate) struct IndexChecks {
     pub(crate) preexisting: OnceLock<Preexisting>,
-    /// Bytes at the start of the segment that were neither written nor scanned in this run.
-    pub(crate) unscanned_len: OnceLock<u64>,
-    /// The positions within those bytes whose batch headers a reader has checked.
-    pub(crate) checked_positions: CheckedRange<u64>,
+    /// The positions of the batches that a reader has verified in the local file.
+    pub(crate) verified: CheckedRanges<u64>,
+    /// Whether the offsets between the last batch and the next segment are lost, once a reader has
+    /// asked for them.
+    pub(crate) has_lost_end: OnceLock<bool>,
     /// The largest timestamp of the preexisting part, verified against its batches.
     verified_largest: OnceLock<LargestTimestamp>,
     /// Locked during the scan, so that concurrent readers share one scan.

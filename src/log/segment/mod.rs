@@ -26,7 +26,7 @@ pub(super) mod remote;
 pub(crate) mod txn_index;
 
 use std::io;
-use std::ops::Index;
+use std::ops::{Index, Range};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -37,7 +37,7 @@ use highwater_records::format::{offset_index, time_index};
 use highwater_types::{Offset, Timestamp};
 
 use self::access::Access;
-use self::checked_range::CheckedRange;
+use self::checked_range::CheckedRanges;
 pub(super) use self::files::{FileKind, SegmentFiles, Suffix, base_offset_of, file_name};
 use self::header_scan::{HeaderScan, LocatedBatch};
 use self::index::{EntryCounts, SegmentIndex};
@@ -60,7 +60,7 @@ pub(super) struct Segment {
     /// Allocated on first use, which most remote segments never have.
     verification: OnceLock<Arc<Verification>>,
     /// Offsets in which readers have found no transactional batch.
-    pub(super) without_transactions: CheckedRange<Offset>,
+    pub(super) without_transactions: CheckedRanges<Offset>,
     /// Missing records have been reported.
     is_gap_reported: AtomicBool,
 }
@@ -112,7 +112,7 @@ impl Segment {
             index,
             largest: OnceLock::new(),
             verification: OnceLock::new(),
-            without_transactions: CheckedRange::empty_at(Offset::NONE),
+            without_transactions: CheckedRanges::default(),
             is_gap_reported: AtomicBool::new(false),
         }
     }
@@ -166,7 +166,6 @@ impl Segment {
     /// Marks the first `len` bytes, which end at offset `end`, and their indexes as loaded without
     /// a scan. Readers verify what they use.
     pub(super) fn set_preexisting(&self, len: u64, end: Offset, has_transaction_index: bool) {
-        self.set_unscanned(len);
         if len > 0 {
             let time_entries = self.index.counts().times;
             self.checks().preexisting.get_or_init(|| Preexisting {
@@ -186,14 +185,21 @@ impl Segment {
         }
     }
 
-    /// Marks the batch headers in the first `len` bytes as unchecked in this run.
-    pub(super) fn set_unscanned(&self, len: u64) {
-        self.checks().unscanned_len.get_or_init(|| len);
+    /// Returns the batch boundary up to which `bytes` have been verified, which may lie beyond them.
+    pub(super) fn verified_end(&self, bytes: &Range<u64>) -> io::Result<u64> {
+        Ok(match self.files.remote() {
+            Some(remote) => remote.object()?.verified_end(bytes),
+            None => self.checks().verified.end_from(bytes.start),
+        })
     }
 
-    /// Bytes at the start that were neither written nor scanned in this run.
-    pub(super) fn unscanned_len(&self) -> u64 {
-        self.existing_checks().and_then(|checks| checks.unscanned_len.get()).copied().unwrap_or(0)
+    /// Records that `bytes` are whole, intact batches.
+    pub(super) fn mark_verified(&self, bytes: Range<u64>) -> io::Result<()> {
+        match self.files.remote() {
+            Some(remote) => remote.object()?.mark_verified(&bytes),
+            None => self.checks().verified.add(bytes),
+        }
+        Ok(())
     }
 
     /// Shares the verification state of `other`, which this segment replaces.

@@ -125,7 +125,6 @@ mod tests {
         plain.verified_largest(plain.largest_timestamp().unwrap()).unwrap();
         assert!(!plain.may_have_aborted(Offset::ZERO));
         assert!(!plain.has_damaged_index() && !plain.has_unsaved_indexes());
-        assert_eq!(plain.unscanned_len(), 0);
         assert!(plain.verification.get().is_none());
 
         let with_abort = segment(Offset::new(7));

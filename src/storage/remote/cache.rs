@@ -115,6 +115,8 @@ struct Entry {
     file_number: u64,
     bytes: u64,
     is_unread: bool,
+    /// The positions in the object that a reader has verified since this download.
+    verified: Range<u64>,
     /// The result of the download, and the last use; `None` while it is in progress.
     outcome: Option<(Result<(), StoreError>, u64)>,
 }
@@ -169,6 +171,22 @@ impl BlockCache {
 
     pub(super) fn contains(&self, key: Key) -> bool {
         self.state.lock().entries.contains_key(&key)
+    }
+
+    /// Returns the verified range that touches a block; it is empty if there is none.
+    pub(super) fn verified(&self, key: Key) -> Range<u64> {
+        self.state.lock().entries.get(&key).map_or(0..0, |entry| entry.verified.clone())
+    }
+
+    /// Merges `range` in. Of two disjoint ranges the lower one is kept, since readers move upwards.
+    pub(super) fn mark_verified(&self, key: Key, range: &Range<u64>) {
+        let mut state = self.state.lock();
+        let Some(Entry { verified, .. }) = state.entries.get_mut(&key) else { return };
+        if verified.is_empty() || range.end < verified.start {
+            *verified = range.clone();
+        } else if range.start <= verified.end {
+            *verified = verified.start.min(range.start)..verified.end.max(range.end);
+        }
     }
 
     /// Drops the downloaded blocks of an object that has damaged content. Blocks.
@@ -377,8 +395,10 @@ impl State {
         self.downloads += 1;
         self.bytes += bytes;
         self.unread_bytes += if is_unread { bytes } else { 0 };
-        self.entries
-            .insert(key, Entry { file_number: self.counter, bytes, is_unread, outcome: None });
+        self.entries.insert(
+            key,
+            Entry { file_number: self.counter, bytes, is_unread, verified: 0..0, outcome: None },
+        );
         self.counter
     }
 
@@ -412,7 +432,7 @@ impl State {
     }
 
     fn remove(&mut self, key: Key) -> Option<u64> {
-        let Entry { file_number, bytes, is_unread, outcome } = self.entries.remove(&key)?;
+        let Entry { file_number, bytes, is_unread, outcome, .. } = self.entries.remove(&key)?;
         self.bytes -= bytes;
         self.unread_bytes -= if is_unread { bytes } else { 0 };
         if let Some((_, last_use)) = outcome {

@@ -39,9 +39,7 @@ impl RemoteObject {
         }
         let mut opened = Vec::new();
         let mut miss = None;
-        for block in
-            (range.start / BLOCK_BYTES..range.end.div_ceil(BLOCK_BYTES)).map(|n| self.block(n))
-        {
+        for block in block_numbers(&range).map(|number| self.block(number)) {
             let Range { start, end } = block.range;
             match self.cache.open(&block) {
                 Ok(file) => {
@@ -52,6 +50,20 @@ impl RemoteObject {
             }
         }
         miss.map_or(Ok(opened), Err)
+    }
+
+    /// Returns the end of a verified range that contains the start of `range`, or else that start.
+    /// A block that was downloaded again has none.
+    pub fn verified_end(&self, range: &Range<u64>) -> u64 {
+        let known = block_numbers(range).map(|number| self.cache.verified((self.id, number)));
+        let ends =
+            known.map(|known| if known.contains(&range.start) { known.end } else { range.start });
+        ends.min().unwrap_or(range.start)
+    }
+
+    /// Records that the cached bytes of `range` are intact.
+    pub fn mark_verified(&self, range: &Range<u64>) {
+        block_numbers(range).for_each(|number| self.cache.mark_verified((self.id, number), range));
     }
 
     /// Reports that a batch is corrupt, and makes the next read download it again. Blocks.
@@ -85,6 +97,10 @@ impl RemoteObject {
         let range = start..self.len.min(start + BLOCK_BYTES);
         Block { key: (self.id, number), object: &self.name, range }
     }
+}
+
+fn block_numbers(range: &Range<u64>) -> Range<u64> {
+    range.start / BLOCK_BYTES..range.end.div_ceil(BLOCK_BYTES)
 }
 
 #[derive(Debug)]

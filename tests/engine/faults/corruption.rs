@@ -303,13 +303,6 @@ impl Case<'_> {
         output.contains(name) || (self.place != Location::Root && output.contains(directory))
     }
 
-    /// Whether the broker need not report the damage: a batch with a flipped bit in a segment that
-    /// needs no recovery is served as stored, and consumers detect it by its CRC.
-    fn is_seen_by_consumers(&self) -> bool {
-        let is_log = self.file.extension().is_some_and(|extension| extension == "log");
-        is_log && self.damage == Damage::FlippedBit
-    }
-
     /// Whether the damaged file belongs to `topic`.
     fn is_in(&self, topic: &str) -> bool {
         self.place == if topic == "t" { Location::Partition } else { Location::Other }
@@ -333,7 +326,6 @@ impl Case<'_> {
             "__transaction_state-",
         ]);
         let is_reported = served == *intact || self.is_named(&output);
-        let is_reported = is_reported || self.is_seen_by_consumers();
         self.require(is_reported, format!("the loss is not logged: {output}"));
         tokio::time::timeout(TIMEOUT, self.check_writes(&run)).await.expect("the broker responds");
         tokio::time::timeout(TIMEOUT, run.stop()).await.expect("the broker shuts down");

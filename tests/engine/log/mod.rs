@@ -20,3 +20,4 @@ mod read_only_recovery;
 mod recovery_point;
 mod transaction_model;
 mod transactions;
+mod verification;

@@ -21,8 +21,6 @@ pub enum Failure {
     /// The broker crashed or closed the connection.
     NoResponse,
     Error(ResponseError),
-    /// A consumer cannot decode the batch at this offset.
-    CorruptBatch(i64),
     /// The `error_code` of an HTTP response.
     Gateway(i64),
 }
@@ -38,7 +36,7 @@ impl Failure {
         match self {
             Self::Error(error) => self.is_transient() || error.is_retriable(),
             Self::Gateway(code) => code == 503 || code / 100 == 503,
-            Self::NoResponse | Self::CorruptBatch(_) => false,
+            Self::NoResponse => false,
         }
     }
 }

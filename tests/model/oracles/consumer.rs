@@ -7,7 +7,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_response::PartitionData;
 
 use crate::client::data::{self, EARLIEST, Isolation};
-use crate::client::{Failure, Reply, TopicPartition};
+use crate::client::{Failure, TopicPartition};
 use crate::records::{self, Record};
 use crate::world::World;
 
@@ -43,7 +43,10 @@ pub fn scan(world: &mut World, at: TopicPartition, from: i64, isolation: Isolati
     while !scan.reached_end {
         let fetched = world.request(("Fetch", at, scan.covered.end, isolation), |world| {
             match data::fetch(&mut world.node, at, scan.covered.end, isolation, bytes_max) {
-                Ok(fetched) => scan.consume(&fetched, isolation),
+                Ok(fetched) => {
+                    scan.consume(&fetched, isolation);
+                    Ok(())
+                }
                 Err(failure @ Failure::Error(ResponseError::OffsetOutOfRange)) => {
                     let start = data::list_offset(&mut world.node, at, EARLIEST, isolation)?;
                     (start > scan.covered.end).then_some(()).ok_or(failure)?;
@@ -62,7 +65,7 @@ pub fn scan(world: &mut World, at: TopicPartition, from: i64, isolation: Isolati
 }
 
 impl Scan {
-    fn consume(&mut self, fetched: &PartitionData, isolation: Isolation) -> Reply<()> {
+    fn consume(&mut self, fetched: &PartitionData, isolation: Isolation) {
         let end = match isolation {
             Isolation::ReadUncommitted => fetched.high_watermark,
             Isolation::ReadCommitted => fetched.last_stable_offset,
@@ -73,8 +76,7 @@ impl Scan {
         let mut announced = fetched.aborted_transactions.clone().unwrap_or_default();
         let mut aborting = BTreeSet::new();
         for range in records::split(&bytes) {
-            let corrupt = Failure::CorruptBatch(self.covered.end);
-            let batch = records::decode(&bytes[range]).ok_or(corrupt)?;
+            let batch = records::decode(&bytes[range]).expect("no damaged batch is served");
             assert!(batch.offsets.start < end, "{:?} served beyond the end {end}", batch.offsets);
             let begun = announced
                 .extract_if(.., |transaction| transaction.first_offset < batch.offsets.end);
@@ -93,13 +95,10 @@ impl Scan {
         }
         self.reached_end = self.covered.end >= end;
         if !self.reached_end && self.covered.end == position {
-            if !bytes.is_empty() {
-                return Err(Failure::CorruptBatch(position));
-            }
+            assert!(bytes.is_empty(), "no whole batch is served at offset {position}");
             // No batch remains below the end offset, so the scan is complete.
             self.covered.end = end;
             self.reached_end = true;
         }
-        Ok(())
     }
 }

@@ -15,10 +15,7 @@ pub fn check_positions(world: &mut World, at: TopicPartition, log: &Scan) -> Opt
     let current =
         world.request(("Metadata", at), |world| data::leader_epoch(&mut world.node, at))?;
     let last_id = world.next_id();
-    // No checksum covers the leader epoch of a batch, so a damaged one is served as it is stored.
-    let damaged = world.ledger.partition(at).damaged.clone();
-    let last_batch = log.last_batch.filter(|(_, end)| !damaged.contains(&(end - 1)));
-    let ends = [(current, log.covered.end)].into_iter().chain(last_batch);
+    let ends = [(current, log.covered.end)].into_iter().chain(log.last_batch);
     let new =
         ends.map(|(epoch, offset)| Position { epoch, offset, last_id, may_be_truncated: false });
     for position in std::mem::replace(&mut world.ledger.partition(at).positions, new.collect()) {

@@ -193,9 +193,7 @@ fn valid_offset_at(log: &[u8], position: usize, segment: &RemoteSegment) -> Opti
 
 /// No checksum covers the leader epoch, and consumers validate their position with it.
 fn has_own_epoch(batch: &StoredBatch<'_>, epochs: &LeaderEpochCache) -> bool {
-    let stored = batch.leader_epoch();
-    let known = epochs.epoch_at(batch.last_offset());
-    stored == LeaderEpoch::NONE || known.is_none_or(|known| known == stored)
+    epochs.corrected(batch.leader_epoch(), batch.last_offset()) == batch.leader_epoch()
 }
 
 #[cfg(test)]

@@ -269,6 +269,21 @@ async fn damage_to_the_journal_costs_nothing_without_a_reboot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn check_finds_a_wrong_leader_epoch_and_repair_corrects_it_without_loss() {
+    let node = killed().await;
+    assert_eq!(served(&node).await, SENT);
+    let intact = fs::read(segment(&node)).unwrap();
+    let mut flipped = intact.clone();
+    flipped[15] ^= 64;
+    fs::write(segment(&node), flipped).unwrap();
+    command(&node, &["check"]).await.unwrap_err();
+    let report = command(&node, &["repair", "--drop-damaged", "--execute"]).await.unwrap();
+    assert!(report.contains("--drop-damaged loses nothing"), "{report}");
+    assert_eq!(fs::read(segment(&node)).unwrap(), intact);
+    assert_eq!(served(&node).await, SENT);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_newest_segment_that_is_removed_after_a_kill_is_damage() {
     let node = Node::new();
     let run = node.start();
