@@ -26,6 +26,7 @@ pub mod moved_logs;
 pub mod new_logs;
 pub mod quarantine;
 pub mod remote;
+mod segment_lists;
 pub mod space_reserve;
 
 pub use self::inspect::FoundDirectory;
@@ -39,3 +40,4 @@ pub use error::OpenDirectoryError;
 pub use log_directory::{Checkpoint, LastShutdown, LogDirectory};
 pub use log_directory::{LOCK_FILE, UNFINISHED_COPY_FILE};
 pub use meta_properties::{MetaProperties, MetaPropertiesError};
+pub use segment_lists::ListedSegment;

@@ -1,4 +1,5 @@
-//! `highwater-partition-manifest`: which partitions have had a log in this log directory.
+//! `highwater-partition-manifest`: which partitions have had a log in this log directory, and
+//! which segments those logs have (`segment_lists`).
 //!
 //! A partition gets its directory on first use, so a missing directory cannot distinguish a
 //! partition that was never written to from one whose data was removed. The manifest does. It is
@@ -24,6 +25,7 @@ use highwater_types::{PartitionIndex, TopicId, TopicName, TopicPartition};
 use parking_lot::Mutex;
 
 use crate::checksum;
+use crate::segment_lists::{Change, ListedSegment, NO_EPOCH, SegmentLists};
 
 const FILE_NAME: &str = "highwater-partition-manifest";
 const VERSION: &str = "1";
@@ -50,9 +52,15 @@ pub struct Manifest {
 #[derive(Debug, Default)]
 struct State {
     entries: Entries,
+    segments: SegmentLists,
+    /// A broker keeps the lists of segments up to date.
+    is_running: bool,
+    /// The line of this run, until it is written.
+    unwritten_run: Option<String>,
     /// Lines in the file, including superseded and invalid ones.
     lines: usize,
     len_bytes: u64,
+    /// Also after a failed append, which may have written anything.
     ends_mid_line: bool,
     /// The file cannot be accessed; entries are kept in memory only.
     is_inaccessible: bool,
@@ -150,17 +158,100 @@ impl Manifest {
     ) -> io::Result<()> {
         let is_new = |partition: &&TopicPartition| state.entries.get(*partition) != Some(&topic);
         let new: Vec<&TopicPartition> = partitions.iter().filter(is_new).collect();
-        if !new.is_empty() && !state.is_inaccessible {
-            let mut text = String::from(if state.ends_mid_line { "\n" } else { "" });
-            text.extend(new.iter().map(|partition| encode_line(partition, topic)));
-            // After a failure the next append overwrites whatever was written.
-            self.open(state)?.write_all_at(text.as_bytes(), state.len_bytes)?;
-            state.len_bytes += text.len() as u64;
-            state.lines += new.len();
-            state.ends_mid_line = false;
-            self.appended.fetch_add(1, Ordering::AcqRel);
+        if !new.is_empty() {
+            self.append(state, new.iter().map(|partition| encode_entry(partition, topic)))?;
         }
         state.entries.extend(new.into_iter().map(|partition| (partition.clone(), topic)));
+        Ok(())
+    }
+
+    /// Continues the lists of segments if the previous run was the last to keep them, and otherwise
+    /// drops them. After an error, the next run drops them unless a later append succeeds. Blocks.
+    pub fn begin_run(&self, previous_epoch: Option<i64>, broker_epoch: i64) -> io::Result<()> {
+        let mut state = self.state.lock();
+        let run = Change::Run { previous_epoch: previous_epoch.unwrap_or(NO_EPOCH), broker_epoch };
+        let line = encode_line(&run.to_string());
+        state.segments.apply(run);
+        state.is_running = true;
+        state.unwritten_run = Some(line);
+        if state.segments.logs.is_empty() {
+            return Ok(());
+        }
+        self.append_change(&mut state, None)?;
+        drop(state);
+        self.sync()
+    }
+
+    /// Returns the segments that a log must have, in order, if the last broker to use the directory
+    /// had this epoch.
+    pub fn segments_of(
+        &self,
+        topic: TopicId,
+        name: &TopicPartition,
+        broker_epoch: i64,
+    ) -> Vec<ListedSegment> {
+        let state = self.state.lock();
+        if state.segments.broker_epoch != Some(broker_epoch) {
+            return Vec::new();
+        }
+        state.segments.of(topic, name).to_vec()
+    }
+
+    /// Replaces the list of a log's segments without syncing it. Only an empty one is accepted
+    /// before [`Manifest::begin_run`]. Blocks.
+    pub fn list_segments(
+        &self,
+        topic: TopicId,
+        name: &TopicPartition,
+        segments: &[ListedSegment],
+    ) -> io::Result<()> {
+        let mut state = self.state.lock();
+        let is_unchanged = state.segments.of(topic, name) == segments && !state.ends_mid_line;
+        if is_unchanged || !(state.is_running || segments.is_empty()) {
+            return Ok(());
+        }
+        let change = state.segments.change_to(topic, name, segments);
+        self.append_change(&mut state, Some(change))
+    }
+
+    /// Durably drops the list of a log whose segments a command changes. Blocks.
+    pub fn unlist_segments(
+        files: &Arc<dyn FileSystem>,
+        directory: &Path,
+        topic: TopicId,
+        name: &TopicPartition,
+    ) -> io::Result<()> {
+        let manifest = Self::load(files, directory)?;
+        manifest.list_segments(topic, name, &[])?;
+        manifest.sync()
+    }
+
+    /// Appends the line of this run if it is missing, and then that of `change`.
+    fn append_change(&self, state: &mut State, change: Option<Change>) -> io::Result<()> {
+        let line = change.as_ref().map(|change| encode_line(&change.to_string()));
+        let run = state.unwritten_run.clone();
+        self.append(state, run.into_iter().chain(line))?;
+        state.unwritten_run = None;
+        if let Some(change) = change {
+            state.segments.apply(change);
+        }
+        Ok(())
+    }
+
+    fn append(&self, state: &mut State, lines: impl Iterator<Item = String>) -> io::Result<()> {
+        if state.is_inaccessible {
+            return Ok(());
+        }
+        let lines: Vec<String> = lines.collect();
+        let text = String::from(if state.ends_mid_line { "\n" } else { "" }) + &lines.concat();
+        let file = self.open(state)?;
+        // After a failure the next append overwrites whatever was written.
+        let written = file.write_all_at(text.as_bytes(), state.len_bytes);
+        state.ends_mid_line = written.is_err();
+        written?;
+        state.len_bytes += text.len() as u64;
+        state.lines += lines.len();
+        self.appended.fetch_add(1, Ordering::AcqRel);
         Ok(())
     }
 
@@ -199,7 +290,9 @@ impl Manifest {
     pub fn retain(&self, keep: impl Fn(&TopicPartition, TopicId) -> bool) -> io::Result<()> {
         let mut state = self.state.lock();
         state.entries.retain(|partition, topic| keep(partition, *topic));
-        if state.lines <= 2 * state.entries.len() + OBSOLETE_LINES_MIN {
+        state.segments.logs.retain(|partition, (topic, _)| keep(partition, *topic));
+        if state.lines <= 2 * (state.entries.len() + state.segments.logs.len()) + OBSOLETE_LINES_MIN
+        {
             return Ok(());
         }
         self.rewrite(&mut state)
@@ -209,13 +302,17 @@ impl Manifest {
     pub fn forget(&self, topics: &[TopicId]) -> io::Result<()> {
         let mut state = self.state.lock();
         state.entries.retain(|_, topic| !topics.contains(topic));
+        state.segments.logs.retain(|_, (topic, _)| !topics.contains(topic));
         // An entry that was dropped earlier may still have its line.
         if state.lines <= state.entries.len() { Ok(()) } else { self.rewrite(&mut state) }
     }
 
     fn rewrite(&self, state: &mut State) -> io::Result<()> {
-        let lines = state.entries.iter().map(|(partition, topic)| encode_line(partition, *topic));
-        let text: String = lines.collect();
+        let entries = state.entries.iter().map(|(name, topic)| encode_entry(name, *topic));
+        let changes = state.segments.snapshot();
+        let changes = changes.iter().map(|change| encode_line(&change.to_string()));
+        let lines: Vec<String> = entries.chain(changes).collect();
+        let text = lines.concat();
         let written = write_atomically(self.files.as_ref(), &self.path, text.as_bytes());
         // The rename may have happened even if the call failed, so the old handle is of no use.
         // Appending at the old length is safe for either file: a hole is an invalid line.
@@ -225,7 +322,8 @@ impl Manifest {
         self.synced.fetch_max(self.appended.load(Ordering::Acquire), Ordering::AcqRel);
         state.ends_mid_line = written.is_err();
         written?;
-        state.lines = state.entries.len();
+        state.unwritten_run = None;
+        state.lines = lines.len();
         state.len_bytes = text.len() as u64;
         Ok(())
     }
@@ -233,35 +331,48 @@ impl Manifest {
 
 impl State {
     fn decode(bytes: &[u8], path: &Path) -> Self {
-        let lines = || bytes.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
-        let valid: Vec<_> = lines().filter_map(decode_line).collect();
-        let count = lines().count();
-        if valid.len() < count {
-            warn!(file = %path.display(), lines = count - valid.len(), "skipping invalid lines of the partition manifest; a partition is recorded again when its log is opened");
-        }
-        Self {
-            entries: valid.into_iter().collect(),
-            lines: count,
+        let mut state = Self {
             len_bytes: bytes.len() as u64,
             ends_mid_line: bytes.last().is_some_and(|byte| *byte != b'\n'),
             ..Self::default()
+        };
+        let mut invalid = 0;
+        for line in bytes.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
+            state.lines += 1;
+            let fields = verified_fields(line).unwrap_or_default();
+            if let Some((partition, topic)) = decode_entry(&fields) {
+                state.entries.insert(partition, topic);
+            } else if let Some(change) = Change::parse(&fields) {
+                state.segments.apply(change);
+            } else {
+                // The line may have removed a segment from any list.
+                state.segments.logs.clear();
+                invalid += 1;
+            }
         }
+        if invalid > 0 {
+            warn!(file = %path.display(), lines = invalid, "skipping invalid lines of the partition manifest; a partition is recorded again when its log is opened");
+        }
+        state
     }
 }
 
-fn encode_line(partition: &TopicPartition, topic: TopicId) -> String {
-    let entry = format!("{VERSION} {topic} {} {}", partition.topic, partition.partition);
-    format!("{entry} {:08x}\n", checksum::crc32c(entry.as_bytes()))
+fn encode_entry(partition: &TopicPartition, topic: TopicId) -> String {
+    encode_line(&format!("{VERSION} {topic} {} {}", partition.topic, partition.partition))
 }
 
-fn decode_line(line: &[u8]) -> Option<(TopicPartition, TopicId)> {
-    let (entry, checksum) = str::from_utf8(line).ok()?.rsplit_once(' ')?;
-    if u32::from_str_radix(checksum, 16).ok()? != checksum::crc32c(entry.as_bytes()) {
-        return None;
-    }
-    let [VERSION, id, topic, partition] = entry.split(' ').collect::<Vec<_>>()[..] else {
-        return None;
-    };
+fn encode_line(text: &str) -> String {
+    format!("{text} {:08x}\n", checksum::crc32c(text.as_bytes()))
+}
+
+fn verified_fields(line: &[u8]) -> Option<Vec<&str>> {
+    let (text, checksum) = str::from_utf8(line).ok()?.rsplit_once(' ')?;
+    let is_valid = u32::from_str_radix(checksum, 16).ok()? == checksum::crc32c(text.as_bytes());
+    is_valid.then(|| text.split(' ').collect())
+}
+
+fn decode_entry(fields: &[&str]) -> Option<(TopicPartition, TopicId)> {
+    let [VERSION, id, topic, partition] = fields[..] else { return None };
     let topic = TopicName::new(topic).ok()?;
     let partition = PartitionIndex::new(partition.parse().ok()?);
     Some((TopicPartition { topic, partition }, id.parse().ok()?))
@@ -270,12 +381,13 @@ fn decode_line(line: &[u8]) -> Option<(TopicPartition, TopicId)> {
 #[cfg(test)]
 mod tests {
     use highwater_env::{Disk, Random, SeededRandom};
-    use highwater_types::Uuid;
+    use highwater_types::{Offset, Uuid};
 
     use super::*;
 
     /// Version 1. The checksums were computed with an independent CRC-32C implementation.
     const FIXTURE: &[u8] = include_bytes!("../../tests/golden/partition-manifest-v1");
+    const SEGMENTS: &[u8] = include_bytes!("../../tests/golden/partition-manifest-v2");
     const OLD: TopicId = Uuid::from_bytes([1; 16]);
     const NEW: TopicId = Uuid::from_bytes([2; 16]);
 
@@ -316,6 +428,55 @@ mod tests {
             let entries = load(directory.path()).entries();
             assert_eq!(entries.get(&orders(7)), Some(&NEW), "{bytes:?}");
             assert!(entries.into_iter().all(|entry| written.contains(&entry)), "{bytes:?}");
+        }
+    }
+
+    fn listed(segments: &[(i64, u64)]) -> Vec<ListedSegment> {
+        let listed = segments.iter().map(|&(base_offset, len_bytes)| ListedSegment {
+            base_offset: Offset::new(base_offset),
+            len_bytes,
+        });
+        listed.collect()
+    }
+
+    #[test]
+    fn version_2_lists_segments_until_another_broker_has_run() {
+        let directory = tempfile::tempdir().unwrap();
+        let manifest = load(directory.path());
+        manifest.begin_run(None, 7).unwrap();
+        let cleaned = listed(&[(0, 90), (20, 700), (30, 0)]);
+        let rolled = [listed(&[(0, 500), (10, 0)]), listed(&[(0, 500), (10, 600), (20, 0)])];
+        for segments in rolled.iter().chain([&listed(&[(20, 0)]), &cleaned]) {
+            manifest.list_segments(OLD, &orders(0), segments).unwrap();
+        }
+        load(directory.path()).begin_run(Some(7), 12).unwrap();
+        assert_eq!(Disk.read(&Manifest::path_in(directory.path())).unwrap().unwrap(), SEGMENTS);
+        let manifest = load(directory.path());
+        assert_eq!(manifest.segments_of(OLD, &orders(0), 12), cleaned);
+        assert_eq!(manifest.segments_of(NEW, &orders(0), 12), []);
+        assert_eq!(manifest.segments_of(OLD, &orders(0), 15), []);
+
+        manifest.begin_run(Some(15), 20).unwrap();
+        manifest.list_segments(OLD, &orders(1), &cleaned).unwrap();
+        assert_eq!(load(directory.path()).segments_of(OLD, &orders(0), 20), []);
+        manifest.forget(&[NEW]).unwrap();
+        assert_eq!(load(directory.path()).segments_of(OLD, &orders(1), 20), cleaned);
+    }
+
+    #[test]
+    fn damage_never_brings_back_a_segment_that_was_unlisted() {
+        let written = listed(&[(0, 90), (20, 700), (30, 0)]);
+        for position in 0..SEGMENTS.len() {
+            let flipped = (0..8).map(|bit| {
+                let mut bytes = SEGMENTS.to_vec();
+                bytes[position] ^= 1 << bit;
+                bytes
+            });
+            for bytes in flipped.chain([SEGMENTS[..position].to_vec()]) {
+                let lists = State::decode(&bytes, Path::new("manifest")).segments;
+                let is_true = lists.of(OLD, &orders(0)).iter().all(|found| written.contains(found));
+                assert!(is_true || lists.broker_epoch != Some(12), "{bytes:?}");
+            }
         }
     }
 

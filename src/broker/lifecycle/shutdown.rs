@@ -156,7 +156,8 @@ fn close_log(partition: &Partition) {
         if partition.is_new_log() {
             sync_new_log(directory.env().files.as_ref(), &partition.path())?;
         }
-        partition.lock().log.close_or_defer()
+        let mut appender = partition.lock();
+        appender.log.close_or_defer().inspect(|_| partition.list_segments(&appender))
     };
     if let Err(error) = directory.open_logs().retry(close) {
         // An offline directory gets no clean shutdown marker.

@@ -4,7 +4,7 @@
 use std::io;
 use std::sync::Arc;
 
-use highwater_env::is_resource_exhausted;
+use highwater_env::{is_path_error, is_resource_exhausted};
 use highwater_log::{Evidence, LogStartCheckpoint, StartMode};
 use highwater_observe::{error, warn};
 use highwater_storage::{Checkpoint, LogDirectory, OffsetCheckpoint, OpenDirectoryError};
@@ -58,14 +58,46 @@ impl LogDir {
 
     /// Returns the evidence that distinguishes corruption in the log of `partition` from a torn
     /// write.
-    pub(crate) fn evidence(&self, partition: &TopicPartition) -> Evidence {
+    pub(crate) fn evidence(&self, topic: TopicId, partition: &TopicPartition) -> Evidence {
         let synced_to =
             self.checkpoint_entry(Checkpoint::RecoveryPoint, partition).unwrap_or(Offset::ZERO);
+        let broker_epoch = self.failures.metadata.broker_epoch();
         Evidence {
             synced_offset: synced_to,
             cache_survived: self.cache_survived,
             deletions_recorded: self.has_recorded_deletions(partition),
+            segments: self.manifest.segments_of(topic, partition, broker_epoch),
         }
+    }
+
+    /// Makes the manifest list the segments of logs from now on. Blocks.
+    pub(crate) fn begin_segment_lists(&self) {
+        let metadata = &self.failures.metadata;
+        let begun =
+            self.manifest.begin_run(metadata.previous_broker_epoch(), metadata.broker_epoch());
+        if let Err(error) = begun
+            && !is_resource_exhausted(&error)
+            && !is_path_error(&error)
+        {
+            self.fail(&format!("writing the partition manifest failed: {error}"));
+        }
+    }
+
+    /// Drops the list of a log that is in another log directory now, and may come back changed.
+    pub(crate) fn unlist_moved_log(&self, topic: TopicId, partition: &TopicPartition) {
+        if !self.is_offline()
+            && let Err(error) = self.manifest.list_segments(topic, partition, &[])
+        {
+            warn!(directory = %self.path.display(), %partition, %error, "cannot remove a moved log from the partition manifest; retrying when the log is next opened");
+        }
+    }
+
+    /// A failure takes the directory offline. Blocks.
+    pub(crate) fn sync_manifest(&self) -> io::Result<()> {
+        let synced = self.manifest.sync();
+        synced.inspect_err(|error| {
+            self.fail(&format!("syncing the partition manifest failed: {error}"))
+        })
     }
 
     /// Returns whether the log start offset checkpoint was read at startup or was lost.

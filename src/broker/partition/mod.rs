@@ -42,6 +42,7 @@ mod index_queries;
 mod journal;
 mod offsets;
 mod purgatory;
+mod segment_list;
 mod state;
 mod sync;
 mod sync_waiter;
@@ -265,7 +266,9 @@ impl Partition {
     /// lock.
     pub fn moved(self: &Arc<Self>, appender: &mut Appender, to: &Arc<LogDir>) {
         self.directory().mark_changed();
+        self.directory().unlist_moved_log(self.topic.id, &self.name());
         self.change_directory(to);
+        self.list_segments(appender);
         appender.sync_taken_bytes = appender.appended_bytes;
         let end_offset = appender.log.recovery_point();
         appender.journal.is_new_log = false;

@@ -190,11 +190,18 @@ impl Partition {
         self.sync_retries.store(0, Ordering::Relaxed);
         let seals_segments = appender.log.seals_segments(&taken.work);
         appender.log.mark_synced(&taken.work);
+        if seals_segments {
+            self.list_segments(&appender);
+        }
         let visible = self.visible_at(&mut appender, end_offset);
         if std::mem::take(&mut appender.retention_waits) {
             self.emit(PartitionEvent::RetentionUnblocked);
         }
         drop(appender);
+        if seals_segments {
+            // The records are durable even if this takes the directory offline.
+            let _ = self.directory().sync_manifest();
+        }
         self.advance_synced_offset(end_offset, visible, taken.appended_bytes);
         if seals_segments {
             self.request_tiering();

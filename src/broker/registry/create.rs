@@ -90,9 +90,7 @@ impl ClosedPartition {
             self.sync_creation(log_dir)?;
         }
         self.record_in_manifest(log_dir, log)?;
-        log_dir.manifest().sync().inspect_err(|error| {
-            log_dir.fail(&format!("syncing the partition manifest failed: {error}"));
-        })
+        log_dir.sync_manifest()
     }
 
     /// Makes the partition directory durable, then records in the manifest that the partition has a

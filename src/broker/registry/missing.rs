@@ -117,6 +117,8 @@ impl PartitionRegistry {
                 is_replaced.then_some(MissingCause::Replaced(other))
             })?;
             let named = highest_named_offset(directory.env().files.as_ref(), &path);
+            let listed = directory.evidence(topic_id, &name).segments.pop();
+            let named = listed.map_or(named, |last| last.base_offset.max(named));
             Some(MissingLog {
                 known_end: directory.highest_checkpointed_offset(&name).max(named),
                 name,
@@ -133,9 +135,10 @@ impl PartitionRegistry {
     }
 
     /// Reports the partitions that cannot be served, as far as that is known without opening their
-    /// logs. `absent` lists those without a directory. Blocks.
+    /// logs. `absent` lists those without a directory. Must precede the opening of any log. Blocks.
     pub(crate) fn check_at_startup(self: &Arc<Self>, absent: &[TopicPartition]) {
         if !self.deployment.disk_is_cache() {
+            self.directories().iter().for_each(|directory| directory.begin_segment_lists());
             self.report_unavailable();
         }
         absent.iter().for_each(|name| self.check_directory_of(name));

@@ -1,15 +1,13 @@
 //! Opens a partition's log on first use, and reports the partitions that cannot be opened.
 
 use std::io;
-use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use highwater_env::{is_out_of_descriptors, is_resource_exhausted};
 use highwater_log::{
-    ACCEPT_LOST_START, Evidence, Log, LogStartCheckpoint, OpenError, OpenLog, StartMode,
-    segment_bases, topic_id_in,
+    Evidence, Log, LogStartCheckpoint, OpenError, OpenLog, StartMode, segment_bases, topic_id_in,
 };
 use highwater_observe::{error, info, warn};
 use highwater_storage::Checkpoint;
@@ -307,7 +305,7 @@ impl ClosedPartition {
         self.check_no_held_batches(log_dir)?;
         let params = OpenParams {
             start: log_dir.start_mode(&name),
-            evidence: log_dir.evidence(&name),
+            evidence: log_dir.evidence(self.topic.id, &name),
             log_start_offset: log_dir
                 .checkpoint_entry(Checkpoint::LogStart, &name)
                 .unwrap_or(Offset::ZERO),
@@ -319,12 +317,17 @@ impl ClosedPartition {
             true => self.open_replacement(log_dir, || self.open_log(log_dir, &params)),
             false => self.open_log(log_dir, &params),
         };
-        let mut log = opened.inspect_err(|_| log_dir.note_failed_open(&name))?;
+        let mut log = opened.inspect_err(|error| {
+            // There is no second attempt after damage.
+            if !matches!(error, OpenError::Damaged { .. }) {
+                log_dir.note_failed_open(&name);
+            }
+        })?;
+        for other in self.registry.directories().iter().filter(|other| other.id() != log_dir.id()) {
+            other.unlist_moved_log(self.topic.id, &name);
+        }
         // If recovery has raised the log start offset, the mark must wait for a checkpoint.
         log_dir.require_log_start(&name, log.view().log_start);
-        if log.lost_start().is_some() {
-            log_dir.mark_changed();
-        }
         // A full disk must not prevent reading existing records.
         let recorded = self.record_existing(log_dir, &mut log);
         let partition = self.to_partition(log_dir, log, params.cleaned_to);
@@ -382,7 +385,7 @@ impl ClosedPartition {
         // Data kept by recovery may exist only in the page cache, so sync it before consumers see
         // it.
         let cache = self.registry.remote_storage().map(|storage| Arc::clone(&storage.cache));
-        let opened = Log::open_checked(args, params.evidence, cache, &progress)
+        let opened = Log::open_checked(args, &params.evidence, cache, &progress)
             .and_then(|mut log| log.sync_after_open().map(|()| log));
         let mut log = opened.inspect_err(|error| fail_if_unsynced(directory, error))?;
         if self.registry.deployment.disk_is_cache() {
@@ -392,14 +395,6 @@ impl ClosedPartition {
         log.report_to(directory.health());
         if let Some(offset) = log.first_damaged_offset() {
             let text = format!("has a damaged batch at offset {offset}; see `highwater repair`");
-            directory.health().note(self.name(), text);
-        }
-        if let Some(Range { start, end }) = log.lost_start() {
-            error!(partition = %self.name(), from = %start, log_start_offset = %end, "the oldest segments are missing, although they were not deleted by the broker; serving the rest");
-            let last = end.plus(-1);
-            let text = format!(
-                "has lost its oldest segments, from offset {start} to {last}; {ACCEPT_LOST_START}"
-            );
             directory.health().note(self.name(), text);
         }
         Ok(log)
@@ -413,7 +408,10 @@ impl ClosedPartition {
     ) -> Arc<Partition> {
         let topic = Arc::clone(&self.topic);
         let slot = Arc::clone(&self.slot);
-        Partition::new(topic, slot, Arc::clone(log_dir), self.leader_epoch, log, cleaned_to)
+        let partition =
+            Partition::new(topic, slot, Arc::clone(log_dir), self.leader_epoch, log, cleaned_to);
+        partition.list_segments(&partition.lock());
+        partition
     }
 }
 

@@ -1,12 +1,11 @@
 //! Lists the logs found on disk at startup, for commands that read them without running a broker.
 
-use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use highwater_log::{DamageRules, is_log_of};
 use highwater_storage::Checkpoint;
-use highwater_types::{Offset, TopicPartition};
+use highwater_types::{Offset, TopicId, TopicPartition};
 
 use super::PartitionRegistry;
 use crate::log_dir::LogDir;
@@ -15,6 +14,7 @@ use crate::log_dir::LogDir;
 #[derive(Debug)]
 pub struct StoredLog {
     pub name: TopicPartition,
+    pub topic_id: TopicId,
     pub path: PathBuf,
     pub rules: DamageRules,
 }
@@ -34,29 +34,17 @@ impl PartitionRegistry {
             let rules = DamageRules::new(
                 &self.policy_of(&image, topic).settings,
                 directory.start_mode(&name),
-                directory.evidence(&name),
+                &directory.evidence(topic.id, &name),
                 entry(Checkpoint::LogStart),
+                directory.log_start_checkpoint(),
                 entry(Checkpoint::Cleaner),
             );
             let rules = rules.in_leader_epoch(topic.partition(name.partition)?.leader_epoch);
-            Some(StoredLog { name, path, rules })
+            Some(StoredLog { name, topic_id: topic.id, path, rules })
         };
         let mut all: Vec<_> =
             self.placement.stored_partitions().into_iter().filter_map(stored).collect();
         all.sort_by(|a, b| a.name.cmp(&b.name));
         all
-    }
-
-    /// Returns the offsets of the oldest segments of `log`, if they are lost. Blocks.
-    pub fn lost_start(&self, log: &StoredLog) -> Option<Range<Offset>> {
-        let mut directories = self.placement.directories().iter();
-        let directory =
-            directories.find(|directory| log.path.parent() == Some(directory.path()))?;
-        let files = directory.env().files.as_ref();
-        let names = files.list(&log.path).ok()?.into_iter().map(|entry| entry.name).collect();
-        let has_all_deletions = directory
-            .evidence(&log.name)
-            .has_all_deletions(directory.start_mode(&log.name), directory.log_start_checkpoint());
-        log.rules.lost_start(files, &log.path, &names, has_all_deletions)
     }
 }

@@ -101,6 +101,7 @@ impl ClosedPartition {
             // After a crash, only this mark shows how far the remaining records were compacted.
             old.lock().log.expect_gaps_below(offset).map_err(io::Error::other)?;
         }
+        old.unlist_segments_below(Offset::new(i64::MAX))?;
         let syncs = Partition::lock_syncs(&mut vec![old]);
         old.lock().log.close()?;
         drop(syncs);

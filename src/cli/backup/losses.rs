@@ -14,14 +14,15 @@ use highwater_broker::displaced_logs::{UsableDirectory, reject_displaced_logs};
 use highwater_broker::topics::topic_settings;
 use highwater_config::{Layers, StaticValues, TopicSettings};
 use highwater_env::{FileSystem, Overlay};
-use highwater_log::{DamageRules, Evidence, StartMode, topic_id_in};
+use highwater_log::{DamageRules, Evidence, LogStartCheckpoint, StartMode, topic_id_in};
 use highwater_metadata::{ConfigResource, Image};
 use highwater_storage::journal::held::{self, HeldLogs};
 use highwater_storage::log_starts::LogStarts;
+use highwater_storage::manifest::Manifest;
 use highwater_storage::{
     Checkpoint, CleanShutdown, DirectoryName, OffsetCheckpoint, boot_mark, log_start_mark,
 };
-use highwater_types::{BrokerId, Offset, TopicName, TopicPartition};
+use highwater_types::{BrokerId, Offset, TopicId, TopicName, TopicPartition};
 
 use super::BackupError;
 use super::log_dirs::LogDirs;
@@ -119,6 +120,7 @@ struct Recorded {
     recovery_points: OffsetCheckpoint,
     cleaner_offsets: OffsetCheckpoint,
     held: HeldLogs,
+    manifest: Manifest,
 }
 
 impl Directory<'_> {
@@ -168,6 +170,7 @@ impl Directory<'_> {
             recovery_points: Checkpoint::RecoveryPoint.read_in(files, self.root)?,
             cleaner_offsets: Checkpoint::Cleaner.read_in(files, self.root)?,
             held: held::logs(files, self.root)?,
+            manifest: Manifest::load(self.files, self.root)?,
         })
     }
 
@@ -181,9 +184,9 @@ impl Directory<'_> {
         let mut losses = Vec::new();
         let Some(partition) = DirectoryName::parse(name).partition() else { return losses };
         let path = self.root.join(name);
-        let rules = self.rules(&partition, recorded);
+        let rules = self.rules(log.topic_id, &partition, recorded);
         let files = self.files.as_ref();
-        if let Some(lost) = rules.lost_start(files, &path, &names, recorded.deletions_recorded) {
+        if let Some(lost) = rules.lost_start(files, &path, &names) {
             let first = lost.start;
             let last = lost.end.plus(-1);
             let text =
@@ -204,7 +207,12 @@ impl Directory<'_> {
         losses
     }
 
-    fn rules(&self, partition: &TopicPartition, recorded: &Recorded) -> DamageRules {
+    fn rules(
+        &self,
+        topic: Option<TopicId>,
+        partition: &TopicPartition,
+        recorded: &Recorded,
+    ) -> DamageRules {
         let entry = |file: &OffsetCheckpoint| file.get(partition).copied().unwrap_or(Offset::ZERO);
         let settings = self.settings_of(&partition.topic);
         let recovery_point = entry(&recorded.recovery_points);
@@ -212,13 +220,29 @@ impl Directory<'_> {
             true => StartMode::Clean,
             false => StartMode::Unclean { recovery_point },
         };
+        let segments = match (topic, self.broker_epoch) {
+            (Some(topic), Some(epoch)) => recorded.manifest.segments_of(topic, partition, epoch),
+            _ => Vec::new(),
+        };
         let evidence = Evidence {
             synced_offset: recovery_point,
             cache_survived: recorded.cache_survived,
             deletions_recorded: recorded.deletions_recorded,
+            segments,
+        };
+        let checkpoint = match recorded.deletions_recorded {
+            true => LogStartCheckpoint::Read,
+            false => LogStartCheckpoint::Lost,
         };
         let cleaned_to = entry(&recorded.cleaner_offsets);
-        DamageRules::new(&settings, start, evidence, entry(&recorded.log_starts), cleaned_to)
+        DamageRules::new(
+            &settings,
+            start,
+            &evidence,
+            entry(&recorded.log_starts),
+            checkpoint,
+            cleaned_to,
+        )
     }
 
     /// A default in the broker's properties file is not known here. The cleaner's checkpoint shows

@@ -1,7 +1,6 @@
 //! Runs the broker's startup on an in-memory overlay of the disk and collects the findings.
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -14,7 +13,6 @@ use highwater_coordinator::group_shard::GroupShard;
 use highwater_coordinator::runtime::ShardView;
 use highwater_coordinator::transactions::TransactionShard;
 use highwater_env::{Change, Env, FileSystem, Overlay};
-use highwater_log::ACCEPT_LOST_START;
 use highwater_log::moving::PARTITION_METADATA;
 use highwater_metadata::{ConfigResource, Image, OpaqueKey, OpenMetadataError};
 use highwater_observe::{Health, OfflineDirectory};
@@ -151,15 +149,6 @@ fn open_partitions(broker: &Arc<Broker>) -> PartitionTotals {
                     opened.offsets += u64::try_from(offsets).unwrap_or(0);
                     opened.bytes += view.size_bytes();
                     opened.remote_bytes += view.remote_bytes();
-                    if let Some(Range { start, end }) = partition.lock().log.lost_start() {
-                        opened.losses.push(format!(
-                            "{}-{index}: the oldest segments, with offsets {start} to {}, are missing; \
-                             they can be put back only until a broker opens the log. \
-                             Afterwards, {ACCEPT_LOST_START}",
-                            topic.name,
-                            end.plus(-1)
-                        ));
-                    }
                     // The verification reports its findings as `Health` notes.
                     if let Err(error) = view.verify_indexes() {
                         let name = partition.name();

@@ -99,8 +99,6 @@ pub(super) struct PartitionTotals {
     pub(super) remote_bytes: u64,
     /// Partitions that cannot be served, and why.
     pub(super) failures: Vec<String>,
-    /// Partitions whose oldest segments are missing.
-    pub(super) losses: Vec<String>,
 }
 
 impl Report {
@@ -111,7 +109,6 @@ impl Report {
 
     pub(super) fn opened(&mut self, mut opened: PartitionTotals) {
         self.failures.append(&mut opened.failures);
-        self.damage.extend_from_slice(&opened.losses);
         self.opened = opened;
     }
 
@@ -122,9 +119,6 @@ impl Report {
         }
         match self.failures.len() {
             0 if self.damage.is_empty() => Ok(()),
-            0 if self.damage.len() == self.opened.losses.len() => {
-                Err("logs have lost their oldest segments".to_owned())
-            }
             0 => Err("logs are damaged: `highwater repair` shows the options".to_owned()),
             1 => Err("the broker would start with 1 failure".to_owned()),
             many => Err(format!("the broker would start with {many} failures")),

@@ -1,21 +1,21 @@
 //! Repairs partition logs, including those of the coordinators.
 
 use std::io;
-use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use highwater_app::{self as app, Preflight, StartError};
 use highwater_broker::{Broker, MissingLog, SHARE_GROUP_STATE, StoredLog, TRANSACTION_STATE};
 use highwater_env::{Env, Overlay};
+use highwater_log::SKIPPED_OFFSETS;
 use highwater_log::repair::{LostFirings, Survey, survey};
-use highwater_log::{SKIPPED_OFFSETS, accept_lost_start};
 use highwater_storage::journal::JournalDamage;
+use highwater_storage::manifest::Manifest;
 use highwater_storage::{
     Checkpoint, CleanShutdown, DirectoryName, FoundDirectory, METADATA_DIRECTORY,
     OpenDirectoryError, log_start_mark,
 };
-use highwater_types::{Offset, Timestamp, TopicPartition};
+use highwater_types::{Offset, Timestamp, TopicId, TopicPartition};
 
 use super::schedules::find_lost_firings;
 use super::transactions::Decisions;
@@ -141,19 +141,10 @@ impl Repair<'_> {
         log: &mut StoredLog,
         broker: &Broker,
     ) -> Result<(), CommandError> {
-        let lost_start = broker.partitions.lost_start(log);
-        let files = Overlay::new(Arc::clone(&self.files));
-        let mut found = find_damage(&files, log).transpose();
-        if lost_start.is_none() && found.is_none() {
-            return Ok(());
-        }
+        let mut files = Overlay::new(Arc::clone(&self.files));
+        let Some(mut found) = find_damage(&files, log).transpose() else { return Ok(()) };
         self.begin_log(&log.path)?;
-        if let Some(lost) = &lost_start {
-            let offsets = format_offsets(std::slice::from_ref(lost));
-            self.print_line(&format!("  the oldest segments, with {offsets}, are missing"))?;
-            self.print_line("  --drop-damaged and --truncate accept that loss")?;
-        }
-        if let Some(Ok(damage)) = &found {
+        if let Ok(damage) = &found {
             for finding in &damage.findings {
                 self.print_line(&format!("  {finding}"))?;
             }
@@ -161,16 +152,14 @@ impl Repair<'_> {
                 && let Some(next) = self.safe_end(broker, &log.name, &log.path, damage.end)?
             {
                 log.rules = log.rules.reaching(next);
-                found = Some(survey(&files, &log.path, &log.rules));
+                // The first scan has removed the `.deleted` files, which explain a late start.
+                files = Overlay::new(Arc::clone(&self.files));
+                found = survey(&files, &log.path, &log.rules);
             }
         }
         match found {
-            Some(Ok(found)) => self.remove_damage(log, broker, &files, &found, lost_start),
-            Some(Err(error)) => self.print_line(&format!("  cannot be repaired: {error}")),
-            None if self.arguments.execute && self.arguments.strategy().is_some() => {
-                self.finish_log(self.accept_loss(log, lost_start).map(|()| Vec::new())).map(drop)
-            }
-            None => self.print_missing_strategy(),
+            Ok(found) => self.remove_damage(log, broker, &files, &found),
+            Err(error) => self.print_line(&format!("  cannot be repaired: {error}")),
         }
     }
 
@@ -206,7 +195,6 @@ impl Repair<'_> {
         broker: &Broker,
         files: &Overlay,
         found: &Survey,
-        lost_start: Option<Range<Offset>>,
     ) -> Result<(), CommandError> {
         if !found.lost_offsets().is_empty() {
             self.warn_of_lost_queue_state(&log.name)?;
@@ -241,8 +229,7 @@ impl Repair<'_> {
             if decisions.need_choice() {
                 return self.print_line("  not repaired: a transaction needs an outcome");
             }
-            let accepted = self.accept_loss(log, lost_start);
-            let saved = accepted.and_then(|()| self.execute(log, strategy, &decisions, firings));
+            let saved = self.execute(log, strategy, &decisions, firings);
             return self.finish_log(saved).map(drop);
         }
         match is_mirrored && self.arguments.execute {
@@ -259,11 +246,6 @@ impl Repair<'_> {
             "  queues may deliver records again, or lose their start offset and skip their backlog: \
              check them with `highwater queue describe` before their workers start",
         )
-    }
-
-    fn accept_loss(&self, log: &StoredLog, lost_start: Option<Range<Offset>>) -> io::Result<()> {
-        let accept = |lost: Range<Offset>| accept_lost_start(&*self.files, &log.path, lost.end);
-        lost_start.map_or(Ok(()), accept)
     }
 
     fn print_missing_strategy(&mut self) -> Result<(), CommandError> {
@@ -307,7 +289,14 @@ impl Repair<'_> {
         firings.iter().try_for_each(|firings| firings.add_to(&mut plan))?;
         self.raise_recovery_point(log, &plan)?;
         // A guessed time for markers would mislead searches by time and `restore --at`.
-        plan.apply(files, Timestamp::NONE)
+        let saved = plan.apply(files, Timestamp::NONE)?;
+        // Last, because the list may be all that shows the loss to a repair that is repeated.
+        self.unlist_segments(log.topic_id, &log.name, &log.path)?;
+        Ok(saved)
+    }
+
+    fn unlist_segments(&self, topic: TopicId, name: &TopicPartition, log: &Path) -> io::Result<()> {
+        Manifest::unlist_segments(&self.files, log.parent().unwrap_or(log), topic, name)
     }
 
     /// A repair of the transaction coordinator's log makes it forget transactions. Without the
@@ -372,6 +361,8 @@ impl Repair<'_> {
             (true, true) => {
                 let requested = self.request_reconciliation(&log.name);
                 let reset = requested.and_then(|()| log.reset(self.files.as_ref(), next));
+                let reset =
+                    reset.and_then(|()| self.unlist_segments(log.topic_id, &log.name, &log.path));
                 self.finish_log(reset.map(|()| Vec::new())).map(drop)
             }
             (true, false) => self.print_line("  not repaired: use --recreate"),

@@ -12,7 +12,7 @@ use highwater_env::{File, FileSystem};
 use highwater_records::batch::BatchHeader;
 use highwater_records::scan::StoredBatch;
 use highwater_records::scan::resync::{BadRange, examine};
-use highwater_storage::Checkpoint;
+use highwater_storage::{Checkpoint, ListedSegment};
 use highwater_types::{LeaderEpoch, Offset};
 
 use super::complete_swaps::end_offset_of;
@@ -20,8 +20,8 @@ use super::open::{LogStartCheckpoint, StartMode};
 use crate::read::view::gaps_below;
 use crate::segment::{FileKind, base_offset_of, file_name};
 
-/// What the log directory's checkpoints record about the previous run of a log.
-#[derive(Clone, Copy, Debug)]
+/// What the log directory's checkpoints and manifest record about the previous run of a log.
+#[derive(Clone, Debug)]
 pub struct Evidence {
     /// The checkpointed recovery point, even after a clean shutdown. The log must reach it.
     pub synced_offset: Offset,
@@ -30,12 +30,18 @@ pub struct Evidence {
     /// Although it has crashed, the run has unlinked no segment above the checkpointed log start
     /// offset.
     pub deletions_recorded: bool,
+    /// The segments that the manifest lists. Retention may have deleted the first ones.
+    pub segments: Vec<ListedSegment>,
 }
 
 impl Evidence {
     /// Nothing is known.
-    pub const NONE: Self =
-        Self { synced_offset: Offset::ZERO, cache_survived: false, deletions_recorded: false };
+    pub const NONE: Self = Self {
+        synced_offset: Offset::ZERO,
+        cache_survived: false,
+        deletions_recorded: false,
+        segments: Vec::new(),
+    };
 
     /// True if the previous run was Highwater's and not Kafka's.
     pub(super) fn is_of_own_run(&self) -> bool {
@@ -43,7 +49,7 @@ impl Evidence {
     }
 
     /// True if the checkpointed log start offset reflects every deletion of segments.
-    pub fn has_all_deletions(&self, start: StartMode, checkpoint: LogStartCheckpoint) -> bool {
+    fn has_all_deletions(&self, start: StartMode, checkpoint: LogStartCheckpoint) -> bool {
         match start {
             StartMode::Clean => checkpoint == LogStartCheckpoint::Read,
             StartMode::Unclean { .. } => self.deletions_recorded,
@@ -70,11 +76,11 @@ impl Corruption {
 }
 
 /// The inputs that decide how an invalid batch in one log is treated.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct DamageRules {
     start_mode: StartMode,
     synced_offset: Offset,
-    log_start_offset: Offset,
+    pub(super) log_start_offset: Offset,
     /// Compaction may have removed offsets below this one.
     gaps_below: Offset,
     /// Unsynced writes may be missing, or the topic does not promise to keep them.
@@ -84,6 +90,9 @@ pub struct DamageRules {
     is_of_own_run: bool,
     /// The partition's leader epoch, above which no intact batch has one.
     leader_epoch: Option<LeaderEpoch>,
+    /// The log start offset reflects every deletion of segments.
+    pub(super) has_all_deletions: bool,
+    pub(super) listed: Vec<ListedSegment>,
 }
 
 impl DamageRules {
@@ -96,14 +105,17 @@ impl DamageRules {
         holes_expected: false,
         cache_survived: false,
         is_of_own_run: false,
+        has_all_deletions: false,
+        listed: Vec::new(),
         leader_epoch: None,
     };
 
     pub fn new(
         settings: &TopicSettings,
         start: StartMode,
-        evidence: Evidence,
+        evidence: &Evidence,
         log_start_offset: Offset,
+        checkpoint: LogStartCheckpoint,
         cleaned_to: Offset,
     ) -> Self {
         Self {
@@ -114,13 +126,15 @@ impl DamageRules {
             holes_expected: !evidence.cache_survived || settings.durability != Durability::Fsync,
             cache_survived: evidence.cache_survived,
             is_of_own_run: evidence.is_of_own_run(),
+            has_all_deletions: evidence.has_all_deletions(start, checkpoint),
+            listed: evidence.segments.clone(),
             leader_epoch: None,
         }
     }
 
     /// Returns rules by which the log must also reach `offset`.
-    pub fn reaching(self, offset: Offset) -> Self {
-        Self { synced_offset: self.synced_offset.max(offset), ..self }
+    pub fn reaching(&self, offset: Offset) -> Self {
+        Self { synced_offset: self.synced_offset.max(offset), ..self.clone() }
     }
 
     /// Returns rules by which a higher leader epoch in a batch is damage.
@@ -138,8 +152,8 @@ impl DamageRules {
     }
 
     /// Returns rules by which compaction may also have removed offsets below `offset`.
-    pub(crate) fn compacted_to(self, offset: Offset) -> Self {
-        Self { gaps_below: self.gaps_below.max(offset), ..self }
+    pub(crate) fn compacted_to(&self, offset: Offset) -> Self {
+        Self { gaps_below: self.gaps_below.max(offset), ..self.clone() }
     }
 
     /// The offset that the log must reach.
@@ -179,7 +193,7 @@ impl DamageRules {
             StartMode::Clean => false,
             StartMode::Unclean { recovery_point } => offset >= recovery_point,
         };
-        is_unsynced && self.holes_expected
+        is_unsynced && !self.is_listed(offset) && self.holes_expected
     }
 
     /// True if neither compaction nor deletion explains a gap that ends at `next_base`.
@@ -194,9 +208,13 @@ impl DamageRules {
         !is_explained && indexed.iter().any(|offset| gap.contains(offset))
     }
 
-    /// The checkpointed log start offset, unless compaction may have removed records after it.
+    /// The offset that the first segment must not begin above. Where compaction may have removed
+    /// records, only the manifest knows it.
     pub(super) fn expected_start(&self) -> Option<Offset> {
-        (self.gaps_below <= Offset::ZERO).then_some(self.log_start_offset)
+        if self.gaps_below <= Offset::ZERO {
+            return Some(self.log_start_offset);
+        }
+        Some(self.listed.first()?.base_offset.max(self.log_start_offset))
     }
 
     pub(super) fn was_closed(&self) -> bool {
@@ -205,7 +223,15 @@ impl DamageRules {
 
     /// True if a crash cannot have undone the creation of the segment that contains `offset`.
     pub(super) fn has_kept_segment_of(&self, offset: Offset) -> bool {
-        self.was_closed() || self.cache_survived || offset < self.synced_offset
+        self.was_closed()
+            || self.cache_survived
+            || offset < self.synced_offset
+            || self.is_listed(offset)
+    }
+
+    /// True if the manifest shows that the segment which contains `offset` was sealed and synced.
+    fn is_listed(&self, offset: Offset) -> bool {
+        self.listed.last().is_some_and(|last| offset < last.base_offset)
     }
 
     /// True if all records below `offset` were deleted.

@@ -114,7 +114,7 @@ impl<'a> Recovery<'a> {
         directory: Arc<Path>,
         names: BTreeSet<String>,
         leader_epoch_cache: &LeaderEpochCache,
-        evidence: Evidence,
+        evidence: &Evidence,
         progress: &'a dyn RecoveryProgress,
     ) -> Self {
         let snapshots = SnapshotFiles::from_names(&names, args);
@@ -197,15 +197,15 @@ impl<'a> Recovery<'a> {
 
     fn check_no_missing_segment(&self) -> io::Result<()> {
         let files = self.env.files.as_ref();
-        if let Some(base) = self.rules.missing_last_segment(&self.names) {
-            let file = self.directory.join(file_name(base, FileKind::Log));
-            return Err(Corruption::error(file, "this segment is missing from the end of the log"));
-        }
-        let Some(base) = self.rules.missing_segment(files, &self.directory, &self.names)? else {
+        let Some(base) = self.rules.first_lost_segment(files, &self.directory, &self.names)? else {
             return Ok(());
         };
-        let file = self.directory.join(file_name(base, FileKind::Log));
-        Err(Corruption::error(file, "this segment is missing from the middle of the log"))
+        let name = file_name(base, FileKind::Log);
+        let cause = match self.names.contains(&name) {
+            true => "this segment has lost its end",
+            false => "this segment is missing",
+        };
+        Err(Corruption::error(self.directory.join(name), cause))
     }
 
     /// Fails if synced records are missing, since appends would reuse their offsets.

@@ -4,9 +4,9 @@
 //! highwater-lost-offsets.v1.<first offset>.<last offset>
 //! ```
 //!
-//! Recovery raises the log start offset, which erases the other evidence. The mark keeps the loss
-//! in `check`, `/readyz` and backups until an operator deletes it, or until the broker has deleted
-//! later records. Kafka ignores the file.
+//! After a crash, only the first startup can tell that loss from retention. The mark keeps the
+//! partition offline at later ones, until the segments are back or a repair has covered their
+//! offsets. Kafka ignores the file.
 
 use std::io;
 use std::ops::Range;
@@ -17,10 +17,6 @@ use highwater_types::Offset;
 
 const PREFIX: &str = "highwater-lost-offsets.v1.";
 const OFFSET_MAX: i64 = i64::MAX - 1;
-
-/// What an operator must do to end the reports of a loss.
-pub const ACCEPT_LOST_START: &str = "delete the file highwater-lost-offsets.* in the partition's \
-    directory, or run `highwater repair --drop-damaged --execute`, to accept the loss";
 
 /// Whether the file `name` in a partition directory records lost offsets.
 pub fn is_loss_mark(name: &str) -> bool {

@@ -1,5 +1,5 @@
-//! Finds lost segments from the file names of a partition directory, without changing it.
-//! Recovery and `highwater backup` share these tests.
+//! Finds lost segments from the manifest and the file names of a partition directory, without
+//! changing it. Recovery, `highwater repair` and `highwater backup` share these tests.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -7,15 +7,15 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-use highwater_env::{FileSystem, Overlay, write_atomically};
+use highwater_env::{FileSystem, Overlay};
 use highwater_records::format::{leader_epochs, tier_manifest};
+use highwater_storage::ListedSegment;
 use highwater_types::Offset;
 
 use super::complete_swaps::{complete_swaps, end_offset_of};
 use super::damage::{DamageRules, base_offsets_of};
 use super::loss_mark;
 use super::tier_manifest::read_tier_manifest;
-use crate::leader_epochs::LeaderEpochCache;
 use crate::segment::{FileKind, Suffix, base_offset_of, file_name};
 use crate::write::append::LEADER_EPOCH_CHECKPOINT;
 
@@ -28,12 +28,14 @@ impl DamageRules {
         files: &dyn FileSystem,
         directory: &Path,
         names: &BTreeSet<String>,
-        deletions_recorded: bool,
     ) -> Option<Range<Offset>> {
+        let first_base = *base_offsets_of(names, FileKind::Log).first()?;
         let marked = names.iter().filter_map(|name| loss_mark::parse(name));
-        let marked = marked.filter(|lost| !self.is_deleted_below(lost.end.plus(1)));
-        let found = deletions_recorded.then(|| self.unexplained_start(files, directory, names));
-        marked.chain(found.flatten()).reduce(|a, b| a.start.min(b.start)..a.end.max(b.end))
+        let marked = marked.filter(|lost| !self.is_deleted_below(lost.end));
+        let marked = marked.map(|lost| lost.start.max(self.log_start_offset));
+        let found = self.unexplained_start(files, directory, names, first_base);
+        let start = marked.chain(found).min()?;
+        (start < first_base).then_some(start..first_base)
     }
 
     /// Every deletion must show in the checkpoint, in a `.deleted` file among `names` or, after
@@ -43,10 +45,11 @@ impl DamageRules {
         files: &dyn FileSystem,
         directory: &Path,
         names: &BTreeSet<String>,
-    ) -> Option<Range<Offset>> {
-        let first_base = *base_offsets_of(names, FileKind::Log).first()?;
+        first_base: Offset,
+    ) -> Option<Offset> {
         let recorded = self.expected_start().filter(|start| *start < first_base)?;
-        if names.iter().any(|name| name.ends_with(Suffix::Swap.as_str()))
+        if !self.has_all_deletions
+            || names.iter().any(|name| name.ends_with(Suffix::Swap.as_str()))
             || self.may_start_remotely(files, directory, names)
         {
             return None;
@@ -57,7 +60,35 @@ impl DamageRules {
         let is_lost = !lost.is_empty()
             && self.has_kept_segment_of(start)
             && !awaits_removal(files, directory, names, &lost);
-        is_lost.then_some(lost)
+        is_lost.then_some(start)
+    }
+
+    /// Returns the offsets of each listed segment that is missing or has lost its end, apart from
+    /// the oldest ones. Of the newest, only the first offset is known. Blocks.
+    pub(crate) fn lost_listed(
+        &self,
+        files: &dyn FileSystem,
+        directory: &Path,
+        names: &BTreeSet<String>,
+    ) -> io::Result<Vec<Range<Offset>>> {
+        let bases = base_offsets_of(names, FileKind::Log);
+        let mut lost = Vec::new();
+        for (number, listed) in self.listed.iter().enumerate() {
+            let base = listed.base_offset;
+            let end = self.listed.get(number + 1).map_or(base.plus(1), |next| next.base_offset);
+            let was_empty =
+                self.was_closed() && listed.len_bytes == 0 && self.synced_offset() == base;
+            if was_empty || self.is_deleted_below(end) || is_whole(files, directory, listed)? {
+                continue;
+            }
+            let Some(last) = bases.range(..end).next_back() else { continue };
+            // An interrupted repair may have covered the offsets already.
+            let path = directory.join(file_name(*last, FileKind::Log));
+            if end_offset_of(files, &path, *last)? < end && !is_uploaded(files, directory, end) {
+                lost.push(base..end);
+            }
+        }
+        Ok(lost)
     }
 
     /// Returns the base offset of a missing segment for which recovery would refuse the log.
@@ -70,10 +101,19 @@ impl DamageRules {
     ) -> io::Result<Option<Offset>> {
         let files = Overlay::new(Arc::clone(files));
         let names = complete_swaps(&files, directory, names)?;
-        match self.missing_last_segment(&names) {
-            Some(base) => Ok(Some(base)),
-            None => self.missing_segment(&files, directory, &names),
-        }
+        self.first_lost_segment(&files, directory, &names)
+    }
+
+    /// As [`DamageRules::lost_segment`], once interrupted swaps are complete.
+    pub(super) fn first_lost_segment(
+        &self,
+        files: &dyn FileSystem,
+        directory: &Path,
+        names: &BTreeSet<String>,
+    ) -> io::Result<Option<Offset>> {
+        let indexed = self.missing_segment(files, directory, names)?;
+        let listed = self.lost_listed(files, directory, names)?.first().map(|lost| lost.start);
+        Ok(self.missing_last_segment(names).or(indexed).or(listed))
     }
 
     /// Remote segments leave no file when they expire, so after a crash even an empty tier manifest
@@ -93,21 +133,15 @@ impl DamageRules {
     }
 }
 
-/// Removes the evidence that the log in `directory` has lost the offsets below `start`, as recovery
-/// and an operator would together. Blocks.
-pub fn accept_lost_start(
-    files: &dyn FileSystem,
-    directory: &Path,
-    start: Offset,
-) -> io::Result<()> {
-    let path = directory.join(LEADER_EPOCH_CHECKPOINT);
-    if let Some(entries) = files.read(&path)?.and_then(|bytes| leader_epochs::decode(&bytes).ok()) {
-        let kept = LeaderEpochCache::new(entries).truncated(start, Offset::new(i64::MAX));
-        write_atomically(files, &path, &leader_epochs::encode(kept.entries()))?;
-    }
-    let names: Vec<_> = files.list(directory)?.into_iter().map(|entry| entry.name).collect();
-    loss_mark::replace(files, directory, &names, None)?;
-    files.sync_dir(directory)
+fn is_whole(files: &dyn FileSystem, directory: &Path, listed: &ListedSegment) -> io::Result<bool> {
+    let stat = files.stat(&directory.join(file_name(listed.base_offset, FileKind::Log)))?;
+    Ok(stat.is_some_and(|stat| stat.len_bytes >= listed.len_bytes))
+}
+
+/// True if the object store has the offsets below `end`. Recovery then serves the uploads.
+fn is_uploaded(files: &dyn FileSystem, directory: &Path, end: Offset) -> bool {
+    let found = read_tier_manifest(files, directory);
+    found.is_ok_and(|found| found.is_some_and(|(_, manifest)| end <= manifest.tiered_end()))
 }
 
 /// True if a segment that retention has renamed may have some of `offsets`.

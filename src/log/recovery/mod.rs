@@ -11,8 +11,8 @@
 //! 7. `rebuild_checkpoints`: rebuilds a lost leader epoch checkpoint or log start offset.
 //!
 //! `deferred_indexes` and `disk_full` cover the cases in which rebuilt state stays in memory.
-//! `lost_segments` tells the loss of the oldest segments from their deletion, and `loss_mark`
-//! records it. `index_files` finds the batches that only an index still names.
+//! `lost_segments` tells the loss of segments from their deletion, and `loss_mark` records that of
+//! the oldest. `index_files` finds the batches that only an index still names.
 //! `tier_manifest` adds the segments that are in the object store.
 
 pub(super) mod clean_shutdown;

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -108,26 +107,32 @@ impl OpenLog {
         }
     }
 
-    pub(super) fn damage_rules(&self, evidence: Evidence) -> DamageRules {
-        DamageRules::new(&self.settings, self.start, evidence, self.log_start, self.cleaned_to)
+    pub(super) fn damage_rules(&self, evidence: &Evidence) -> DamageRules {
+        let Self { start, log_start, log_start_checkpoint, cleaned_to, .. } = *self;
+        DamageRules::new(
+            &self.settings,
+            start,
+            evidence,
+            log_start,
+            log_start_checkpoint,
+            cleaned_to,
+        )
     }
 
-    /// Must precede recovery, which removes the `.deleted` files.
-    fn mark_lost_start(
-        &self,
-        evidence: Evidence,
-        names: &BTreeSet<String>,
-    ) -> Option<Range<Offset>> {
-        let deletions_recorded = evidence.has_all_deletions(self.start, self.log_start_checkpoint);
+    /// Fails if the oldest segments are lost, because a group whose position was in them would also
+    /// skip the intact ones. Must precede recovery, which removes the `.deleted` files.
+    fn check_start(&self, evidence: &Evidence, names: &BTreeSet<String>) -> io::Result<()> {
         let files = self.env.files.as_ref();
-        let rules = self.damage_rules(evidence);
-        let lost = rules.lost_start(files, &self.directory, names, deletions_recorded);
-        // A full disk must not prevent reading the remaining records.
+        let lost = self.damage_rules(evidence).lost_start(files, &self.directory, names);
         if let Err(error) = loss_mark::replace(files, &self.directory, names, lost.as_ref()) {
             let directory = self.directory.display();
-            warn!(%directory, %error, "failed to record the loss of the oldest segments; check and backup may not report it");
+            warn!(%directory, %error, "failed to record the loss of the oldest segments; a later startup may not notice it");
         }
-        lost
+        let Some(lost) = lost else { return Ok(()) };
+        let last = lost.end.plus(-1);
+        let cause =
+            format!("the oldest segments, with offsets {} to {last}, are missing", lost.start);
+        Err(Corruption::error(self.directory.clone(), &cause))
     }
 }
 
@@ -161,14 +166,14 @@ impl Log {
         args: OpenLog,
         progress: &dyn RecoveryProgress,
     ) -> Result<Self, OpenError> {
-        Self::open_checked(args, Evidence::NONE, None, progress)
+        Self::open_checked(args, &Evidence::NONE, None, progress)
     }
 
     /// As [`Log::open_with_progress`], and also fails if the log contradicts `evidence`. Remote
     /// segments are read through `cache`.
     pub fn open_checked(
         args: OpenLog,
-        evidence: Evidence,
+        evidence: &Evidence,
         cache: Option<Arc<BlockCache>>,
         progress: &dyn RecoveryProgress,
     ) -> Result<Self, OpenError> {
@@ -180,7 +185,7 @@ impl Log {
     /// own syncs do not make it durable; [`sync_new_log`](crate::sync_new_log) does. Blocks.
     pub fn create_unsynced(args: OpenLog) -> Result<Self, OpenError> {
         let found = PartitionDirectory::create(&args, SyncTime::Later)?;
-        let mut log = Self::open_found(args, found, Evidence::NONE, None, &NoProgress)?;
+        let mut log = Self::open_found(args, found, &Evidence::NONE, None, &NoProgress)?;
         log.active.mark_created();
         log.directory_is_new = false;
         Ok(log)
@@ -189,7 +194,7 @@ impl Log {
     fn open_found(
         args: OpenLog,
         found: PartitionDirectory,
-        evidence: Evidence,
+        evidence: &Evidence,
         cache: Option<Arc<BlockCache>>,
         progress: &dyn RecoveryProgress,
     ) -> Result<Self, OpenError> {
@@ -199,7 +204,8 @@ impl Log {
         let directory: Arc<Path> = args.directory.clone().into();
         let failed = |source| OpenError::Io { directory: args.directory.clone(), source };
         let files = args.env.files.as_ref();
-        let lost_start = args.mark_lost_start(evidence, &found.names);
+        let checked = args.check_start(evidence, &found.names);
+        checked.map_err(|error| OpenError::from_io(error, &args.directory))?;
         let mut names = complete_swaps(files, &directory, found.names).map_err(failed)?;
         let remote = tier_manifest::load(&args, &mut names, cache);
         let remote = remote.map_err(|error| OpenError::from_io(error, &args.directory))?;
@@ -229,7 +235,6 @@ impl Log {
         // Entries that are merely outside the log are no reason to rewrite the checkpoint.
         let saved_epochs = Arc::new(truncate(&saved_epochs));
         let mut log = Self::from_loaded(args, directory, loaded, epochs, unsynced);
-        log.lost_start = lost_start;
         log.has_metadata = found.has_metadata;
         // A directory that a previous run created but never wrote to may not have been synced;
         // treat it as new.
@@ -325,7 +330,7 @@ impl Log {
             failure: None,
             remote: None,
             first_damaged_offset: loaded.first_damaged,
-            lost_start: None,
+            unlisted_below: Offset::ZERO,
         }
     }
 }

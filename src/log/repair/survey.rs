@@ -38,9 +38,10 @@ const EPOCH_STEP_MAX: i32 = 1 << 16;
 /// an overlay to leave the files unchanged. Blocks.
 pub fn survey(files: &dyn FileSystem, directory: &Path, rules: &DamageRules) -> io::Result<Survey> {
     let names = files.list(directory)?.into_iter().map(|entry| entry.name).collect();
-    let names = complete_swaps(files, directory, names)?;
     let rules =
         &rules.compacted_to(unfinished_round_end(files, directory)?.unwrap_or(Offset::ZERO));
+    let lost_start = rules.lost_start(files, directory, &names);
+    let names = complete_swaps(files, directory, names)?;
     let mut bases: Vec<Offset> = base_offsets_of(&names, FileKind::Log).into_iter().collect();
     let epochs = leader_epochs_in(files, directory)?;
     let mut surveyor = Surveyor {
@@ -50,6 +51,7 @@ pub fn survey(files: &dyn FileSystem, directory: &Path, rules: &DamageRules) -> 
         indexes: base_offsets_of(&names, FileKind::OffsetIndex),
         orphans: &base_offsets_of(&names, FileKind::OffsetIndex)
             - &base_offsets_of(&names, FileKind::Log),
+        lost_listed: rules.lost_listed(files, directory, &names)?,
         findings: Vec::new(),
         log_end_offset: bases.first().copied().unwrap_or(Offset::ZERO),
         leader_epoch: LeaderEpoch::new(0),
@@ -61,6 +63,10 @@ pub fn survey(files: &dyn FileSystem, directory: &Path, rules: &DamageRules) -> 
         has_lost_end: false,
         segment: None,
     };
+    if let Some(lost) = lost_start {
+        surveyor.log_end_offset = lost.start;
+        surveyor.add_missing(lost.end, "the oldest segments are gone")?;
+    }
     let mut segments = Vec::new();
     for base in &bases {
         let stat = files.stat(&directory.join(file_name(*base, FileKind::Log)))?;
@@ -76,14 +82,8 @@ pub fn survey(files: &dyn FileSystem, directory: &Path, rules: &DamageRules) -> 
             break;
         }
     }
-    if !bases.is_empty() && rules.ends_early(surveyor.log_end_offset) {
-        surveyor.add_lost_end(rules.synced_offset(), "the log ends below its recovery point")?;
-    }
-    if let Some(base) = rules.missing_last_segment(&names)
-        && base >= surveyor.log_end_offset
-    {
-        let cause = "the newest segment is gone, and it may have had more offsets";
-        surveyor.add_lost_end(base.plus(1), cause)?;
+    if !bases.is_empty() {
+        surveyor.check_end(&names)?;
     }
     let Surveyor { findings, log_end_offset: end, has_lost_end, .. } = surveyor;
     let directory = directory.to_owned();
@@ -98,6 +98,8 @@ struct Surveyor<'a> {
     indexes: BTreeSet<Offset>,
     /// Those of them that have no `.log`.
     orphans: BTreeSet<Offset>,
+    /// The offsets of the segments in the manifest that are missing or too short.
+    lost_listed: Vec<Range<Offset>>,
     findings: Vec<Finding>,
     log_end_offset: Offset,
     leader_epoch: LeaderEpoch,
@@ -126,8 +128,13 @@ impl Surveyor<'_> {
             );
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
+        let gap = self.log_end_offset..base;
+        let is_listed =
+            self.lost_listed.iter().any(|lost| lost.start < gap.end && gap.start < lost.end);
         if self.orphan_below(base).is_some() && !self.rules.is_deleted_below(base) {
             self.add_missing(base, "a segment is gone")?;
+        } else if is_listed && !gap.is_empty() {
+            self.add_missing(base, "a segment is gone or has lost its end")?;
         } else if base > self.log_end_offset && self.rules.is_unexplained_gap(base) {
             let has_index = self.indexes.range(self.log_end_offset..base).next().is_some();
             if !has_index && self.rules.may_be_unwritten(self.log_end_offset) {
@@ -143,6 +150,20 @@ impl Surveyor<'_> {
         self.log_end_offset = base;
         self.segment = Some(base);
         Ok(true)
+    }
+
+    /// Adds what is missing after the last segment.
+    fn check_end(&mut self, names: &BTreeSet<String>) -> io::Result<()> {
+        if self.rules.ends_early(self.log_end_offset) {
+            self.add_lost_end(self.rules.synced_offset(), "the log ends below its recovery point")?;
+        }
+        let indexed = self.rules.missing_last_segment(names).map(|base| base.plus(1));
+        let listed = self.lost_listed.last().map(|lost| lost.end);
+        match indexed.max(listed).filter(|end| *end > self.log_end_offset) {
+            Some(end) => self
+                .add_lost_end(end, "the newest segment is gone, and it may have had more offsets"),
+            None => Ok(()),
+        }
     }
 
     fn has_lost_indexed_batches(&self, next_base: Offset) -> io::Result<bool> {

@@ -157,11 +157,10 @@ impl Log {
 
     /// Describes the first damage that recovery or a read has found.
     pub fn known_damage(&self) -> Option<String> {
-        let lost = self.lost_start().map(|lost| format!("the offsets below {} are lost", lost.end));
         let damaged = self.first_damaged_offset();
         let damaged = damaged.map(|offset| format!("the batch at offset {offset} is damaged"));
         let mut segments = self.segments.iter_from(self.log_start_offset);
-        lost.or(damaged).or_else(|| segments.find_map(|(_, segment)| segment.files.corruption()))
+        damaged.or_else(|| segments.find_map(|(_, segment)| segment.files.corruption()))
     }
 
     /// Does what must precede the write of `first`.

@@ -5,13 +5,13 @@
 //! and `recovery::open` adds opening.
 
 use std::io;
-use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use highwater_config::TopicSettings;
 use highwater_env::{Env, File, FileSystem};
 use highwater_observe::{Health, warn};
+use highwater_storage::ListedSegment;
 use highwater_types::{
     Offset, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TopicId, TransactionVersion,
 };
@@ -78,7 +78,9 @@ pub struct Log {
     pub(crate) failure: Option<Failure>,
     pub(crate) view: Arc<LogView>,
     pub(crate) first_damaged_offset: Option<Offset>,
-    pub(crate) lost_start: Option<Range<Offset>>,
+    /// The segments that begin below this offset may be replaced, so the manifest must not list
+    /// them.
+    pub(crate) unlisted_below: Offset,
     /// Set if the log has a tier manifest.
     pub(crate) remote: Option<Box<RemotePart>>,
 }
@@ -151,10 +153,32 @@ impl Log {
         self.first_damaged_offset
     }
 
-    /// The offsets that were missing before the first segment when the log was opened, although
-    /// they had not been deleted.
-    pub fn lost_start(&self) -> Option<Range<Offset>> {
-        self.lost_start.clone()
+    /// The local segments that no crash can remove or shorten, for the partition manifest. A log
+    /// that has never rolled has none, because its entry there implies its first segment.
+    pub fn durable_segments(&self) -> Vec<ListedSegment> {
+        if self.sealed_synced_offset == Offset::ZERO {
+            return Vec::new();
+        }
+        let durable = self.unlisted_below..=self.sealed_synced_offset;
+        let active = (!self.active.lacks_log_file()).then_some(&self.segments.active);
+        let segments = self.segments.local().iter().chain(active);
+        let segments = segments.filter(|segment| durable.contains(&segment.base_offset));
+        let listed = segments.map(|segment| ListedSegment {
+            base_offset: segment.base_offset,
+            len_bytes: if segment.base_offset < *durable.end() { segment.sealed_len } else { 0 },
+        });
+        listed.collect()
+    }
+
+    /// Leaves the segments that begin below `end` out of [`Log::durable_segments`], until
+    /// [`Log::relist_segments`].
+    pub fn unlist_segments_below(&mut self, end: Offset) {
+        self.unlisted_below = self.unlisted_below.max(end);
+    }
+
+    /// Declares that recovery would find the current segments.
+    pub fn relist_segments(&mut self) {
+        self.unlisted_below = Offset::ZERO;
     }
 
     /// The base offset of the active segment.

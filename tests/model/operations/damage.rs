@@ -104,7 +104,7 @@ pub fn run(world: &mut World, shutdown: Shutdown, damage: Damage) {
         }
         Damage::LoseDerivedFile => lose_derived_file(world).and(None),
         Damage::FlipInPartitionLog => flip_in_partition_log(world, shutdown),
-        Damage::LoseSegment => lose_segment(world),
+        Damage::LoseSegment => lose_segment(world, ended == Shutdown::Clean && !had_io_error),
         Damage::LosePartitionDirectory => lose_partition_directory(world, ended),
         Damage::FlipInMetadataLog => {
             let may_be_torn = ended == Shutdown::PowerCut || had_io_error;
@@ -231,11 +231,19 @@ fn flip_in_partition_log(world: &mut World, shutdown: Shutdown) -> Option<Victim
     Some(Victim::Log(at))
 }
 
-fn lose_segment(world: &mut World) -> Option<Victim> {
+/// The manifest lists every segment of a log that `was_closed`, unless a cleaning was interrupted.
+fn lose_segment(world: &mut World, was_closed: bool) -> Option<Victim> {
     let (at, batches) = pick_partition(world)?;
     let file = world.pick(&batches)?.file;
     let lost: Vec<_> = batches.iter().filter(|batch| batch.file == file).collect();
     lose(world, &file);
+    let may_be_cleaned = world.ledger.partition(at).sent.values().any(|sent| sent.may_be_compacted);
+    if was_closed && !may_be_cleaned && world.below(2) == 0 {
+        let indexes = ["index", "timeindex"].map(|extension| file.with_extension(extension));
+        let existing =
+            indexes.iter().filter(|index| world.node.disk.stat(index).unwrap().is_some());
+        existing.for_each(|index| lose(world, index));
+    }
     mark_damaged(world, at, lost.first()?.offsets.start..lost.last()?.offsets.end, &batches);
     Some(Victim::Log(at))
 }

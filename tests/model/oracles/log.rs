@@ -84,8 +84,11 @@ fn check_scan(world: &mut World, at: TopicPartition, from: i64, isolation: Isola
             continue;
         }
         let sent = &partition.sent[id];
-        let was_logged = world.unreported_damage.is_none_or(|before| trace::warnings() > before);
-        let Some(reason) = absence.reason(offset, sent, was_logged) else {
+        // Before a repair, a consumer skips only the oldest records, whose loss a crash can hide.
+        let may_be_skipped = world
+            .unreported_damage
+            .is_none_or(|before| offset < scan.log_start && trace::warnings() > before);
+        let Some(reason) = absence.reason(offset, sent, may_be_skipped) else {
             panic!("{at:?}: the acknowledged record at offset {offset} is lost: {sent:?}");
         };
         trace::cover(reason);
@@ -111,7 +114,7 @@ struct Absence<'a> {
 }
 
 impl Absence<'_> {
-    fn reason(&self, offset: i64, sent: &Sent, damage_was_logged: bool) -> Option<&'static str> {
+    fn reason(&self, offset: i64, sent: &Sent, may_skip_damage: bool) -> Option<&'static str> {
         let is_below_start = offset < self.scan.log_start;
         let is_open = sent.transaction.is_some_and(|number| self.open.contains(&number));
         if offset < self.partition.deleted_below {
@@ -120,7 +123,7 @@ impl Absence<'_> {
             Some("records found expired")
         } else if sent.may_be_compacted && self.is_obsolete(offset, sent) {
             Some("records found compacted")
-        } else if self.partition.damaged.contains(&offset) && damage_was_logged {
+        } else if self.partition.damaged.contains(&offset) && may_skip_damage {
             Some("records found damaged")
         } else {
             None

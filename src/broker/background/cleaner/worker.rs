@@ -252,7 +252,9 @@ impl Worker {
         let mut round = Round::begin(source, assessment.range, limits, budget, &throttler)?;
         self.checkpoint_recovery_point(partition)?;
         round.mark().map_err(CleanError::from_write)?;
+        partition.unlist_segments_below(round.end()).map_err(CleanError::from_write)?;
         self.replace_all(partition, &mut round, &throttler)?;
+        partition.relist_segments();
         partition.cleaning().set_cleaned_to(round.end());
         self.write_checkpoint(partition, &round);
         self.log_round(partition, &assessment, &round, started_at);

@@ -1,4 +1,5 @@
-//! After a crash, the loss of the oldest segments is reported, and their deletion is not.
+//! After a crash, the loss of the oldest segments takes the partition offline, and their deletion
+//! does not.
 
 use std::path::PathBuf;
 
@@ -42,10 +43,15 @@ fn limit_size(run: &BrokerRun, file_delete_delay_ms: &str) {
 async fn reports_loss(node: &mut Node, disk: &SimulatedDisk) -> bool {
     change_disk(node, disk);
     let run = node.start();
-    assert_eq!(run.values("t", 0, 3).await, [(3, "d".to_owned())]);
-    let notes = run.broker.health.notes_summary().unwrap_or_default();
+    let is_offline = run.read("t", 0, 3).await.is_err();
+    if is_offline {
+        let reason = run.broker.health.problems().pop().unwrap().1;
+        assert!(reason.contains("the oldest segments"), "{reason}");
+    } else {
+        assert_eq!(run.values("t", 0, 3).await, [(3, "d".to_owned())]);
+    }
     run.crash().await;
-    notes.contains("lost its oldest segments")
+    is_offline
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -49,7 +49,7 @@ pub(super) async fn command(node: &Node, words: &[&str]) -> Result<String, Strin
 }
 
 /// The file system of these brokers has no boot id.
-fn set_boot_mark(node: &Node) {
+pub(super) fn set_boot_mark(node: &Node) {
     let mark = format!("highwater-boot 1 {}\n", Disk.boot_id().unwrap());
     fs::write(node.path().join(".lock"), mark).unwrap();
 }
@@ -300,85 +300,6 @@ async fn a_newest_segment_that_is_removed_after_a_kill_is_damage() {
     let run = node.start();
     assert_eq!(run.send_value("t", "next").await.get(), 50);
     run.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_lost_oldest_segment_is_reported_until_it_is_accepted_or_would_have_been_deleted() {
-    for is_accepted in [true, false] {
-        let node = Node::new();
-        let run = node.start();
-        run.create("t", 1, &[("internal.segment.bytes", "100")]);
-        for value in ["a", "b", "c", "d"] {
-            run.send_value("t", value).await;
-        }
-        run.stop().await;
-        let scratch = tempfile::tempdir().unwrap();
-        let series = scratch.path().to_str().unwrap();
-        let backup = ["backup", series, "--keep", "1", "--strict", "--data-dir"];
-        for (removed, last) in [(Some(0), 0), (None, 0), (Some(1), 1), (None, 1)] {
-            if let Some(base) = removed {
-                fs::remove_file(node.path().join(format!("t-0/{base:020}.log"))).unwrap();
-            }
-            command(&node, &["check"]).await.unwrap_err();
-            command(&node, &backup).await.unwrap_err();
-            let run = node.start();
-            assert_eq!(run.values("t", 0, 3).await, [(3, "d".to_owned())]);
-            let notes = run.broker.health.notes_summary().unwrap();
-            assert!(notes.contains(&format!("from offset 0 to {last};")), "{notes}");
-            run.stop().await;
-        }
-        let archive = scratch.path().join("archive").to_str().unwrap().to_owned();
-        command(&node, &["backup", &archive, "--data-dir"]).await.unwrap();
-        let restored = Node::new();
-        command(&restored, &["restore", &archive, "--data-dir"]).await.unwrap();
-        let error = command(&restored, &["check"]).await.unwrap_err();
-        assert!(error.contains("lost their oldest segments"), "{error}");
-        let run = restored.start();
-        run.values("t", 0, 3).await;
-        assert!(run.broker.health.notes_summary().unwrap().contains("from offset 0 to 1;"));
-        run.stop().await;
-        let mark = "t-0/highwater-lost-offsets.v1.0.1";
-        fs::remove_file(restored.path().join(mark)).unwrap();
-        if is_accepted {
-            fs::remove_file(node.path().join(mark)).unwrap();
-        } else {
-            let run = node.start();
-            run.values("t", 0, 3).await;
-            run.configure("t", &[("retention.bytes", "1")]);
-            run.broker.run_expiration();
-            run.stop().await;
-        }
-        command(&node, &["check"]).await.unwrap();
-        command(&node, &backup).await.unwrap();
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn repair_lists_and_accepts_a_lost_oldest_segment() {
-    for has_been_opened in [false, true] {
-        let node = Node::new();
-        let run = node.start();
-        run.create("t", 1, &[("internal.segment.bytes", "100")]);
-        for value in ["a", "b", "c"] {
-            run.send_value("t", value).await;
-        }
-        run.stop().await;
-        fs::remove_file(node.path().join(format!("t-0/{:020}.log", 0))).unwrap();
-        if has_been_opened {
-            let run = node.start();
-            run.values("t", 0, 1).await;
-            run.stop().await;
-        }
-        let listed = command(&node, &["repair"]).await.unwrap();
-        assert!(listed.contains("the oldest segments, with offsets 0 to 0, are"), "{listed}");
-        assert!(listed.contains("Damaged logs: 1."), "{listed}");
-        command(&node, &["check"]).await.unwrap_err();
-        command(&node, &["repair", "--drop-damaged", "--execute"]).await.unwrap();
-        command(&node, &["check"]).await.unwrap();
-        let run = node.start();
-        assert_eq!(run.values("t", 0, 1).await, [(1, "b".to_owned()), (2, "c".to_owned())]);
-        run.stop().await;
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
