@@ -14,6 +14,9 @@ use highwater_types::{PartitionIndex, TopicName, TopicPartition, Uuid};
 /// Directory of the metadata log.
 pub const METADATA_DIRECTORY: &str = "__cluster_metadata-0";
 
+/// Makes Kafka refuse a log directory whose journal has not been replayed.
+pub const JOURNAL_GUARD: &str = "start-and-stop-highwater-to-replay-its-journal";
+
 /// The maximum file name length on common file systems, in bytes.
 pub const NAME_LENGTH_MAX: usize = 255;
 
@@ -32,6 +35,8 @@ pub enum DirectoryName {
     Stray,
     /// Kafka's index cache for tiered storage.
     RemoteIndexCache,
+    /// [`JOURNAL_GUARD`].
+    JournalGuard,
     /// An unrecognized name, with which Kafka would fail to start.
     Alien,
 }
@@ -40,6 +45,7 @@ impl DirectoryName {
     pub fn parse(name: &str) -> Self {
         match name {
             METADATA_DIRECTORY => return Self::Metadata,
+            JOURNAL_GUARD => return Self::JournalGuard,
             "remote-log-index-cache" => return Self::RemoteIndexCache,
             _ => {}
         }

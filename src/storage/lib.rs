@@ -34,7 +34,8 @@ pub use checkpoint_file::{CheckpointError, OffsetCheckpoint};
 pub use clean_shutdown::CleanShutdown;
 pub use directory_name::deleted_stem;
 pub use directory_name::{
-    DirectoryName, METADATA_DIRECTORY, NAME_LENGTH_MAX, deleted_name, future_name, stray_name,
+    DirectoryName, JOURNAL_GUARD, METADATA_DIRECTORY, NAME_LENGTH_MAX, deleted_name, future_name,
+    stray_name,
 };
 pub use error::OpenDirectoryError;
 pub use log_directory::{Checkpoint, LastShutdown, LogDirectory};

@@ -131,6 +131,7 @@ impl LogDirectory {
                 DirectoryName::Alien => warn_unknown_directory(env.files.as_ref(), path, &name),
                 DirectoryName::Metadata
                 | DirectoryName::Stray
+                | DirectoryName::JournalGuard
                 | DirectoryName::RemoteIndexCache => {}
             }
         }

@@ -139,7 +139,7 @@ fn check_directory(files: &dyn FileSystem, root: &Path, closed: Closed, may_have
             }
             DirectoryName::Metadata | DirectoryName::Delete => {}
             DirectoryName::Stray if may_have_strays => {}
-            DirectoryName::Future(_) if closed == Closed::Killed => {}
+            DirectoryName::Future(_) | DirectoryName::JournalGuard if closed == Closed::Killed => {}
             other => panic!("{} is {other:?}", path.display()),
         }
     }

@@ -229,7 +229,7 @@ impl Background {
         self.compact_manifest(directory);
         self.partitions.take_interim_snapshots(directory);
         // This advances the recovery points to the snapshots.
-        self.checkpoint_journal(directory, CheckpointScope::Everything);
+        self.checkpoint_journal(directory, directory.take_checkpoint_scope());
         for kind in CHECKPOINTS {
             if let Err(error) = self.partitions.write_checkpoint(directory, kind) {
                 warn!(checkpoint = kind.file_name(), %error, "failed to write the checkpoint; will retry");

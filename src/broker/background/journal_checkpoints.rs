@@ -29,7 +29,12 @@ impl Background {
             && !directory.is_offline()
         {
             warn!(directory = %directory.path().display(), %error, "failed to checkpoint the journal; retrying with the next checkpoint");
-            directory.mark_changed();
+            match scope {
+                CheckpointScope::Erasure => directory.request_erasure(),
+                CheckpointScope::FullFiles | CheckpointScope::Everything => {
+                    directory.mark_changed()
+                }
+            }
         }
     }
 

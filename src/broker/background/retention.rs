@@ -136,6 +136,7 @@ impl Background {
                 partition.lock().log.requeue_removal(removal);
             }
         }
+        partition.directory().request_erasure();
         write_missing_snapshot(partition);
         partition.directory().refill_reserve();
     }

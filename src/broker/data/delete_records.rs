@@ -1,10 +1,10 @@
 //! DeleteRecords: advances the log start offset. Unlike in Kafka, the new offset is on disk before
-//! the response is sent, so a crash cannot bring deleted records back.
+//! the response is sent, so a crash cannot bring deleted records back. Retention then runs at
+//! once, and removes the segments that have only deleted records.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_env::is_resource_exhausted;
 use highwater_observe::info;
 use highwater_types::Offset;
 
@@ -99,35 +99,18 @@ impl DataPlane {
         let entries = results.iter_mut().zip(opened);
         let entries = entries.filter_map(|(result, entry)| Some((result, &entry.as_ref().ok()?.0)));
         for ((result, partition), stored) in entries.zip(stored) {
+            // On a full disk the checkpoint needs this space, and the client's retry then succeeds.
+            if result.is_ok() && matches!(stored, Ok(()) | Err(StoreFailure::Exhausted)) {
+                self.scheduler.schedule(0, Job::RetentionOf(Arc::downgrade(partition)));
+            }
             // The next leader may have been given the old log start offset.
             if partition.is_released() {
                 *result = Err(DeleteRecordsError::NotLeader);
-            } else if let Err(failure) = stored {
+            } else if stored.is_err() {
                 *result = Err(DeleteRecordsError::Storage);
-                if failure == StoreFailure::Exhausted {
-                    self.free_deleted_segments(partition);
-                }
             }
         }
         results
-    }
-
-    /// Frees the deleted segments now. On a full disk the checkpoint needs that space, so this
-    /// cannot wait for the next retention pass. The client's retry then succeeds.
-    fn free_deleted_segments(&self, partition: &Arc<Partition>) {
-        let mut appender = partition.lock();
-        if partition.is_retired() {
-            return;
-        }
-        let rolled = appender.log.roll_if_all_deleted(self.env.clock.wall());
-        partition.publish(&appender);
-        drop(appender);
-        match rolled {
-            Err(error) if !is_resource_exhausted(&error) => {
-                partition.fail("sealing a deleted segment", &error)
-            }
-            _ => self.scheduler.schedule(0, Job::RetentionOf(Arc::downgrade(partition))),
-        }
     }
 }
 

@@ -33,7 +33,7 @@ use highwater_env::Env;
 use highwater_log::LogStartCheckpoint;
 use highwater_observe::{Health, Metrics, error, info};
 use highwater_storage::journal::held::{self, HeldLogs};
-use highwater_storage::journal::{Journal, JournalSettings};
+use highwater_storage::journal::{CheckpointScope, Journal, JournalSettings};
 use highwater_storage::manifest::Manifest;
 use highwater_storage::{
     Checkpoint, CleanShutdown, LastShutdown, LogDirectory, OffsetCheckpoint, OpenDirectoryError,
@@ -93,6 +93,8 @@ pub struct LogDir {
     failures: Arc<DirectoryFailures>,
     /// A checkpointed offset has changed since the last checkpoint.
     changed: AtomicBool,
+    /// The journal may have records that have been deleted from their logs.
+    needs_erasure: AtomicBool,
     /// Some logs may hold files or a tail cache, and an idle check is scheduled.
     active: AtomicBool,
     /// The monotonic time, in milliseconds, until which appends avoid the async threads.
@@ -105,7 +107,7 @@ pub struct LogDir {
 highwater_env::thread_safe! { LogDir {
     env, path, id, last_shutdown, cache_survived, recovery_points, log_start_offsets,
     log_start_checkpoint, log_start_corrections, high_watermarks, cleaner_offsets, stale, manifest, journal, held_logs,
-    future_logs, checkpointing, files, listener, offline, failures, changed, active,
+    future_logs, checkpointing, files, listener, offline, failures, changed, active, needs_erasure,
     stalled_until_ms, disk_full, start_mark, unsynced_deletions, new_logs,
 }}
 
@@ -162,6 +164,7 @@ impl LogDir {
             offline: OnceLock::new(),
             failures,
             changed: AtomicBool::new(false),
+            needs_erasure: AtomicBool::new(false),
             active: AtomicBool::new(false),
             stalled_until_ms: AtomicU64::new(0),
             disk_full: DiskFullState::default(),
@@ -312,6 +315,20 @@ impl LogDir {
         // the shared cache line.
         if !self.changed.load(Ordering::Relaxed) && !self.changed.swap(true, Ordering::AcqRel) {
             self.listener.on_event(self, DirectoryEvent::OffsetsChanged);
+        }
+    }
+
+    /// Makes the next checkpoint erase the journal, because records have been deleted.
+    pub(crate) fn request_erasure(self: &Arc<Self>) {
+        self.needs_erasure.store(true, Ordering::Release);
+        self.mark_changed();
+    }
+
+    /// Returns the scope of a periodic checkpoint of the journal, and clears a request for erasure.
+    pub(crate) fn take_checkpoint_scope(&self) -> CheckpointScope {
+        match self.needs_erasure.swap(false, Ordering::AcqRel) {
+            true => CheckpointScope::Erasure,
+            false => CheckpointScope::Everything,
         }
     }
 

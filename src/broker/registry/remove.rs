@@ -10,6 +10,7 @@ use std::sync::Arc;
 use highwater_env::{FileSystem, is_resource_exhausted};
 use highwater_log::{remove_log_files, topic_id_in};
 use highwater_observe::{error, warn};
+use highwater_storage::journal::held;
 use highwater_types::{TopicId, TopicPartition};
 
 use super::PartitionRegistry;
@@ -93,7 +94,10 @@ impl PartitionRegistry {
         // Cover all log directories, because a move leaves entries in both its source and its
         // target.
         for directory in self.directories() {
-            logs.iter().for_each(|log| directory.discard_entries(&log.name));
+            for log in logs {
+                directory.discard_entries(&log.name);
+                erase_journaled(directory, topic, &log.name);
+            }
         }
         for directory in self.directories().iter().filter(|directory| !directory.is_offline()) {
             let in_directory = || logs.iter().filter(|log| Arc::ptr_eq(&log.directory, directory));
@@ -134,6 +138,17 @@ impl PartitionRegistry {
         if let Err(error) = result {
             error!(partition = %log.name, %error, "cannot rename the directory of a deleted partition; it remains until the next startup");
         }
+    }
+}
+
+/// Removes the copies that the journal of `directory` has of a deleted partition's batches. Blocks.
+fn erase_journaled(directory: &Arc<LogDir>, topic: TopicId, name: &TopicPartition) {
+    directory.request_erasure();
+    let files = directory.env().files.as_ref();
+    if directory.has_held_batches(topic, name.partition)
+        && let Err(error) = held::discard(files, directory.path(), (topic, name.partition))
+    {
+        warn!(partition = %name, %error, "failed to remove the held batches of a deleted partition; retrying at the next startup");
     }
 }
 

@@ -15,17 +15,6 @@ use super::log::Log;
 use crate::segment::{FileKind, file_name};
 
 impl Log {
-    /// Seals the active segment if all of its records are deleted, so that retention can remove it.
-    pub fn roll_if_all_deleted(&mut self, now: Timestamp) -> io::Result<()> {
-        if self.log_start_offset < self.log_end_offset
-            || self.active.position == 0
-            || self.failure.is_some()
-        {
-            return Ok(());
-        }
-        self.roll_for_deletion(now)
-    }
-
     /// Rolls the active segment so that retention can delete it. On a full disk the indexes are
     /// omitted, and if necessary the producer snapshot.
     pub(crate) fn roll_for_deletion(&mut self, now: Timestamp) -> io::Result<()> {

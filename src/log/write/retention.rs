@@ -85,10 +85,7 @@ pub(crate) fn plan(segments: &[SegmentAge], settings: &TopicSettings, bounds: &B
     });
     let deletable = deletable.count();
     let below_start = |segment: &&SegmentAge| segment.end_offset <= bounds.log_start_offset;
-    // The active segment is never entirely below the log start offset, since future appends go into
-    // it.
-    let not_last = &segments[..segments.len().saturating_sub(1)];
-    let mut count = not_last.iter().take(deletable).take_while(below_start).count();
+    let mut count = segments.iter().take(deletable).take_while(below_start).count();
     if !settings.cleanup_policy.delete {
         return count;
     }
@@ -307,7 +304,7 @@ mod tests {
         let segments = segments(&[0, 0, 0]);
         assert_eq!(plan(&segments, &compact, &bounds(19, 30)), 1);
         assert_eq!(plan(&segments, &compact, &bounds(20, 30)), 2);
-        assert_eq!(plan(&segments, &compact, &bounds(30, 30)), 2, "the last one stays");
+        assert_eq!(plan(&segments, &compact, &bounds(30, 30)), 3, "the active one is rolled");
     }
 
     #[test]

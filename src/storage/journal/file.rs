@@ -13,8 +13,8 @@ use std::sync::Arc;
 
 use highwater_env::{AlignedBuffer, File, FileSystem, OpenMode};
 
-use super::ExistenceMark;
 use super::format::{self, ALIGNMENT, BLOCK_HEADER_LEN, BlockHeader, Generation};
+use super::{ExistenceMark, guard};
 
 /// A file of at least this length grows by this much at a time if its blocks are small. Only that
 /// commit has to sync the file's metadata, which doubles the time of a sync.
@@ -40,6 +40,8 @@ pub(super) struct JournalFile {
     mark: ExistenceMark,
     /// The bytes that have been written, and so have disk space.
     allocated: u64,
+    /// The end of the blocks that have been written since the file was last erased.
+    used: u64,
     limits: FileLimits,
     /// The first [`ALIGNMENT`] bytes, once they have been written.
     start: Vec<u8>,
@@ -55,10 +57,11 @@ impl JournalFile {
         limits: FileLimits,
     ) -> io::Result<Self> {
         let mark = ExistenceMark::new(slot, generation.broker_epoch, FIRST_LEN_BYTES);
+        guard::create(files, directory)?;
         let file = files.open(&mark.journal_path(directory), OpenMode::CreateOrTruncate)?;
         files.sync_dir(directory)?;
         file.set_direct_io(true);
-        let created = Self { file, mark, allocated: 0, limits, start: Vec::new() };
+        let created = Self { file, mark, allocated: 0, used: 0, limits, start: Vec::new() };
         created.write_retirement(generation)?;
         created.set_len_durably(FIRST_LEN_BYTES)?;
         created.mark.write(files, directory)?;
@@ -92,8 +95,9 @@ impl JournalFile {
         if position == 0 {
             self.start = block[..ALIGNMENT].to_vec();
         }
-        self.write(block, position)?;
         let end = position + block.len() as u64;
+        self.used = self.used.max(end);
+        self.write(block, position)?;
         if end <= self.allocated {
             return Ok(());
         }
@@ -119,6 +123,26 @@ impl JournalFile {
         self.write_retirement(current)?;
         // Not to be mistaken for a write that may be retried.
         self.sync().map_err(io::Error::other)
+    }
+
+    pub(super) fn is_erased(&self) -> bool {
+        self.used == 0
+    }
+
+    /// Overwrites the batches of a retired file with zeros, durably.
+    pub(super) fn erase(&mut self, current: Generation) -> io::Result<()> {
+        if self.is_erased() {
+            return Ok(());
+        }
+        self.start.get_mut(BLOCK_HEADER_LEN..).unwrap_or_default().fill(0);
+        let zeros = AlignedBuffer::new(GROWTH_BYTES)?;
+        for position in (ALIGNMENT as u64..self.used).step_by(GROWTH_BYTES) {
+            let len = (self.used - position).min(GROWTH_BYTES as u64);
+            self.write(&zeros[..len as usize], position)?;
+        }
+        self.retire(current)?;
+        self.used = 0;
+        Ok(())
     }
 
     fn write_retirement(&self, current: Generation) -> io::Result<()> {

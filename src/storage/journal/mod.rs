@@ -7,6 +7,9 @@
 //! so that it can be overwritten. After a crash, `log::StoredJournal` restores what the segments
 //! have lost.
 //!
+//! A retired file keeps its bytes. After records have been deleted, a checkpoint also *erases* both
+//! files.
+//!
 //! The journal never makes an append wait. If it cannot take a batch, the caller syncs the segment.
 //!
 //! # Locking
@@ -19,6 +22,7 @@ mod deferred;
 mod existence_mark;
 mod file;
 mod format;
+pub mod guard;
 pub mod held;
 mod listing;
 mod reader;
@@ -125,6 +129,8 @@ pub enum CheckpointScope {
     FullFiles,
     /// Every batch that has been staged so far.
     Everything,
+    /// As `Everything`, and overwrites what the files still have of earlier batches.
+    Erasure,
 }
 
 impl Journal {
@@ -198,13 +204,21 @@ impl Journal {
     ) -> io::Result<()> {
         let _checkpointing = self.checkpointing.lock();
         let active = self.writer.lock().generation.number;
-        self.retire_sealed(&mut sync_logs)?;
-        if scope == CheckpointScope::Everything {
-            // The active file may fill up and be sealed at any time, and only one can be.
-            while !self.seal_everything(active)? {
-                self.retire_sealed(&mut sync_logs)?;
+        self.retire_sealed(scope, &mut sync_logs)?;
+        if scope == CheckpointScope::FullFiles {
+            return Ok(());
+        }
+        // The active file may fill up and be sealed at any time, and only one can be.
+        while !self.seal_everything(active)? {
+            self.retire_sealed(scope, &mut sync_logs)?;
+        }
+        self.retire_sealed(scope, &mut sync_logs)?;
+        if scope == CheckpointScope::Erasure {
+            // Only a sealed file can be erased, so each takes another turn if it needs one.
+            for _ in FILE_NAMES {
+                self.seal_for_erasure();
+                self.retire_sealed(scope, &mut sync_logs)?;
             }
-            self.retire_sealed(&mut sync_logs)?;
         }
         Ok(())
     }
@@ -225,15 +239,16 @@ impl Journal {
         let is_unused = writer.generation.number == 0 && writer.files[0].is_none();
         writer.files = [None, None];
         writer.sealed = None;
-        if is_unused {
+        let files = self.env.files.as_ref();
+        if is_unused && !guard::exists(files, &self.directory)? {
             return Ok(());
         }
-        let files = self.env.files.as_ref();
         let marks = JournalFiles::list(files, &self.directory)?.marks;
         ExistenceMark::remove(files, &self.directory, &marks)?;
-        FILE_NAMES
-            .into_iter()
-            .try_for_each(|name| files.remove_if_there(&self.directory.join(name)))
+        for name in FILE_NAMES {
+            files.remove_if_there(&self.directory.join(name))?;
+        }
+        guard::update(files, &self.directory)
     }
 
     fn write_staged(&self, writer: &mut Writer) -> Result<u64, CommitError> {
@@ -340,12 +355,26 @@ impl Journal {
         Ok(true)
     }
 
-    fn retire_sealed(&self, sync_logs: &mut impl FnMut() -> io::Result<()>) -> io::Result<()> {
-        let Some(sealed) = self.writer.lock().sealed.clone() else { return Ok(()) };
+    fn seal_for_erasure(&self) {
+        let mut writer = self.writer.lock();
+        if writer.sealed.is_none() && writer.files.iter().flatten().any(|file| !file.is_erased()) {
+            writer.seal();
+        }
+    }
+
+    fn retire_sealed(
+        &self,
+        scope: CheckpointScope,
+        sync_logs: &mut impl FnMut() -> io::Result<()>,
+    ) -> io::Result<()> {
+        let Some(mut sealed) = self.writer.lock().sealed.clone() else { return Ok(()) };
         let started_at = self.env.clock.monotonic();
         sync_logs()?;
         let generation = self.writer.lock().generation;
         sealed.file.iter().try_for_each(|file| file.retire(generation))?;
+        if scope == CheckpointScope::Erasure {
+            sealed.file.iter_mut().try_for_each(|file| file.erase(generation))?;
+        }
         let mut stats = self.stats.lock();
         stats.checkpoints += 1;
         stats.checkpoint_time += self.env.clock.monotonic().saturating_sub(started_at);

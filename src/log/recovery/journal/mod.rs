@@ -18,7 +18,9 @@ use std::sync::Arc;
 use highwater_env::{FileSystem, is_disk_full};
 use highwater_observe::{error, warn};
 use highwater_storage::journal::held::{self, HeldLogs};
-use highwater_storage::journal::{ExistenceMark, JournalDamage, JournalFiles, JournalReader};
+use highwater_storage::journal::{
+    ExistenceMark, JournalDamage, JournalFiles, JournalReader, guard,
+};
 use highwater_storage::manifest::Manifest;
 use highwater_storage::{boot_mark, quarantine};
 use highwater_types::{TopicId, TopicPartition};
@@ -73,7 +75,9 @@ impl StoredJournal<'_> {
     pub fn replay(&self) -> io::Result<u64> {
         new_log::list_removed(self.files, self.directory)?;
         let mut restored = 0;
+        let mut has_journal = false;
         self.for_each_source(|source, pass, is_stale| {
+            has_journal = true;
             if is_stale {
                 return self.discard(source, &pass);
             }
@@ -86,6 +90,9 @@ impl StoredJournal<'_> {
                 SourceKind::Deferred | SourceKind::LastRun => self.defer(source, &replayed.waiting),
             }
         })?;
+        if has_journal || guard::exists(self.files.as_ref(), self.directory)? {
+            self.update_guard()?;
+        }
         Ok(restored)
     }
 
@@ -101,6 +108,11 @@ impl StoredJournal<'_> {
             self.check(source, &pass, &compared)
         })?;
         Ok(lacking)
+    }
+
+    fn update_guard(&self) -> io::Result<()> {
+        guard::update(self.files.as_ref(), self.directory)?;
+        self.files.sync_dir(self.directory)
     }
 
     fn for_each_source(

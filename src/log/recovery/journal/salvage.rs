@@ -33,7 +33,8 @@ impl StoredJournal<'_> {
             self.raise_recovery_points(ends)?;
             let is_intact = replayed.damage.is_none() && self.lost_file(source, &pass).is_none();
             if is_intact && !replayed.waiting.is_empty() { Ok(()) } else { self.save(source) }
-        })
+        })?;
+        self.update_guard()
     }
 
     fn raise_recovery_points(&self, ends: OffsetCheckpoint) -> io::Result<()> {

@@ -1,6 +1,7 @@
 //! The write-ahead journal: what it saves, and that it loses and invents nothing.
 
 mod crashes;
+mod erasure;
 mod lost_segments;
 mod lost_start;
 mod new_logs;
