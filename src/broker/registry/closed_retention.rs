@@ -1,5 +1,5 @@
 //! Finds the unopened logs from which retention would delete segments, using only their segment
-//! sizes and the time index of the oldest segment.
+//! names and sizes, their checkpoint entries and the time index of the oldest segment.
 
 use std::io;
 use std::path::Path;
@@ -10,9 +10,11 @@ use highwater_env::{FileStat, FileSystem, OpenMode};
 use highwater_log::segment_bases;
 use highwater_observe::warn;
 use highwater_records::format::time_index::{ENTRY_LEN, TimeIndex};
-use highwater_types::{Offset, Timestamp};
+use highwater_storage::Checkpoint;
+use highwater_types::{Offset, Timestamp, TopicPartition};
 
 use super::{ClosedPartition, PartitionRegistry};
+use crate::log_dir::LogDir;
 
 impl PartitionRegistry {
     /// Returns the logs to open for retention. The others are not checked again until they may be
@@ -32,7 +34,7 @@ impl PartitionRegistry {
                 }
                 let path = directory.path().join(name.to_string());
                 match next_check(files, &path, &closed.topic.policy().settings) {
-                    Ok(next) if now < next => {
+                    Ok(next) if now < next && !has_deleted_records(files, directory, &name) => {
                         self.next_retention_check.lock().insert(name, next);
                     }
                     Ok(_) => due.push(closed),
@@ -44,6 +46,23 @@ impl PartitionRegistry {
         }
         due
     }
+}
+
+/// True if the previous run has stopped before it had removed the files of deleted records.
+fn has_deleted_records(files: &dyn FileSystem, directory: &LogDir, name: &TopicPartition) -> bool {
+    let start = directory.checkpoint_entry(Checkpoint::LogStart, name).unwrap_or(Offset::ZERO);
+    // Only retention and the cleaner delete segments, and each leaves an entry.
+    if start == Offset::ZERO && directory.checkpoint_entry(Checkpoint::Cleaner, name).is_none() {
+        return false;
+    }
+    let path = directory.path().join(name.to_string());
+    let entries = files.list(&path).unwrap_or_default();
+    let segments = segment_bases(files, &path).unwrap_or_default();
+    let oldest_end = segments.get(1).map(|(base, _)| *base);
+    let oldest_end = oldest_end.or(directory.checkpoint_entry(Checkpoint::RecoveryPoint, name));
+    let is_trimmed = segments.first().is_some_and(|(base, _)| *base < start)
+        && oldest_end.is_some_and(|end| end <= start);
+    is_trimmed || entries.iter().any(|entry| entry.name.ends_with(".deleted"))
 }
 
 /// Returns the earliest time at which retention may delete a segment of this log.

@@ -5,7 +5,7 @@ use highwater_env::{FileSystem, ManualClock};
 use highwater_storage::JOURNAL_GUARD;
 use highwater_types::Offset;
 
-use super::{after_power_cut, change_disk, segment, simulated, values};
+use super::{after_power_cut, change_disk, segment, simulated};
 use crate::support::broker::{BrokerRun, LONG_TIMEOUT, Node, only};
 use crate::support::simulated_disk::SimulatedDisk;
 
@@ -29,6 +29,11 @@ async fn settle(run: &BrokerRun) {
     run.broker.run_due_jobs();
 }
 
+async fn trim(run: &BrokerRun) {
+    let all = DeleteRecords { partition: run.find("t", 0), before: Offset::NONE };
+    only(run.broker.data_plane.delete_records(vec![all], LONG_TIMEOUT).finish().await).unwrap();
+}
+
 async fn pass_minute(run: &BrokerRun, clock: &ManualClock) {
     settle(run).await;
     clock.advance_ms(MINUTE_MS);
@@ -42,7 +47,7 @@ async fn deleted_records_leave_every_file_within_two_minutes() {
         let (mut node, disk, clock) = simulated(&[("highwater.journal.bytes", "131072")]);
         let run = node.start();
         run.create("t", 1, &[]);
-        run.create("other", 1, &[]);
+        run.create("probe", 1, &[]);
         for _ in 0..2 {
             for _ in 0..3 {
                 run.send_value("t", &SECRET.repeat(300)).await;
@@ -52,11 +57,7 @@ async fn deleted_records_leave_every_file_within_two_minutes() {
         assert_eq!(holders(&disk).len(), 3, "the segment and both files of the journal");
         match cause {
             "deletion" => run.delete("t"),
-            "trim" => {
-                let all = DeleteRecords { partition: run.find("t", 0), before: Offset::NONE };
-                let deleted = run.broker.data_plane.delete_records(vec![all], LONG_TIMEOUT);
-                only(deleted.finish().await).unwrap();
-            }
+            "trim" => trim(&run).await,
             _ => {
                 run.configure("t", &[("retention.bytes", "0")]);
                 run.broker.run_expiration();
@@ -66,12 +67,33 @@ async fn deleted_records_leave_every_file_within_two_minutes() {
         pass_minute(&run, &clock).await;
         assert_eq!(holders(&disk), [""; 0], "{cause}");
 
-        run.send_value("other", "kept").await;
+        let offset = run.send_value("probe", "kept").await.get();
         let crashed = disk.crashed(0);
         run.stop().await;
         change_disk(&mut node, &crashed);
         let run = node.start();
-        assert_eq!(values(&run, "other", 0).await, ["kept"], "{cause}");
+        assert_eq!(run.values("probe", 0, offset).await, [(offset, "kept".to_owned())], "{cause}");
+        run.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restart_does_not_keep_trimmed_records_in_a_log_that_nobody_uses() {
+    for has_retention_run in [false, true] {
+        let (node, disk, clock) = simulated(&[]);
+        let run = node.start();
+        run.create("t", 1, &[]);
+        run.create("probe", 1, &[]);
+        run.send_value("t", SECRET).await;
+        trim(&run).await;
+        if has_retention_run {
+            settle(&run).await;
+        }
+        run.stop().await;
+        let run = node.start();
+        run.broker.run_expiration();
+        pass_minute(&run, &clock).await;
+        assert_eq!(holders(&disk), [""; 0], "{has_retention_run}");
         run.stop().await;
     }
 }

@@ -3,9 +3,12 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use highwater_broker::Acks;
+use highwater_log::{BatchBuilder, BatchTemplate};
+use highwater_types::Timestamp;
+
 use super::tools::{command, set_boot_mark};
-use crate::support::batches::keyed;
-use crate::support::broker::{BrokerRun, Node};
+use crate::support::broker::{BrokerRun, Node, now};
 
 const VALUES: [&str; 4] = ["a", "b", "c", "d"];
 const REPAIR: [&str; 3] = ["repair", "--drop-damaged", "--execute"];
@@ -16,9 +19,16 @@ async fn filled(node: &Node, policy: &str) -> BrokerRun {
     let run = node.start();
     run.create("t", 1, &[("internal.segment.bytes", "100"), ("cleanup.policy", policy)]);
     for value in VALUES {
-        run.send("t", 0, keyed(value, value)).await.unwrap();
+        assert!(send(&run, value).await);
     }
     run
+}
+
+/// Sends a record whose key is its value, and returns whether it was acknowledged.
+async fn send(run: &BrokerRun, value: &str) -> bool {
+    let mut builder = BatchBuilder::new(BatchTemplate::default());
+    builder.append(Timestamp::new(now()), Some(value.as_bytes()), Some(value.as_bytes()));
+    run.send("t", 0, Acks::All, &builder.build().unwrap()).await.is_ok()
 }
 
 fn without_cleaner() -> Node {
@@ -45,7 +55,7 @@ async fn assert_offline(node: &Node, case: &str) {
     assert!(command(node, &["check"]).await.is_err(), "{case}");
     let run = node.start();
     assert!(run.read("t", 0, 0).await.is_err(), "{case}");
-    assert!(run.send("t", 0, keyed("e", "e")).await.is_err(), "{case}");
+    assert!(!send(&run, "e").await, "{case}");
     assert!(run.broker.health.is_offline("t-0"), "{case}");
     run.stop().await;
 }
@@ -57,7 +67,7 @@ async fn assert_repaired_without(node: &Node, lost: i64, case: &str) {
     let kept = (0..).zip(VALUES.map(str::to_owned)).filter(|(offset, _)| *offset != lost);
     // A consumer at offset 0 is in range, whichever segment was lost.
     assert_eq!(run.values("t", 0, 0).await, Vec::from_iter(kept), "{case}");
-    run.send("t", 0, keyed("e", "e")).await.expect(case);
+    assert!(send(&run, "e").await, "{case}");
     let (offset, _) = run.values("t", 0, 0).await.pop().unwrap();
     assert!(offset >= 4, "{case}: offset {offset} is assigned again");
     run.stop().await;
