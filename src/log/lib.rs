@@ -64,6 +64,7 @@ pub use read::batches::{BatchQuery, BatchRead, BatchSpan};
 pub use read::entries::{LogEntry, LogEntryKind, Scanned};
 pub use read::records::StoredRecord;
 pub use read::records::visit_batch;
+pub use read::verified::ReadAhead;
 pub use read::view::{
     AbortedTransaction, Isolation, LogView, OffsetAtTime, ReadError, ReadLimit, TimeQuery,
 };

@@ -163,7 +163,7 @@ impl LogView {
         if let Some(remote) = segment.files.remote() {
             // This starts all downloads together, so it comes first.
             let slice = self.read_remote(number, remote, start..end)?;
-            let valid_end = self.valid_end(number, start..end, access)?;
+            let valid_end = self.valid_end(number, &file, start..end, access)?;
             if valid_end == end {
                 return Ok(slice);
             }
@@ -177,7 +177,7 @@ impl LogView {
             // The disk may return other bytes than the evicted pages had.
             segment.checks().verified.clear();
         }
-        let end = self.valid_end(number, start..end, access)?;
+        let end = self.valid_end(number, &file, start..end, access)?;
         if cached != Cached::All {
             prefetch(&file, start, end)?;
         }

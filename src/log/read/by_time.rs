@@ -55,7 +55,7 @@ impl LogView {
                 continue;
             }
             // A damaged timestamp must not hide the batch.
-            self.valid_end(number, start.position..start.end(), Access::Blocking)?;
+            self.verify_batch(number, &start)?;
             if start.max_timestamp < time {
                 continue;
             }
@@ -85,13 +85,17 @@ impl LogView {
             return Ok(None);
         };
         let Some(segment) = self.segments.get(number) else { return Ok(None) };
-        let Some(start) =
-            segment.find(largest.offset, self.segment_len(number), Access::Blocking)?
-        else {
+        let Some(start) = self.locate(number, largest.offset, Access::Blocking)? else {
             return Ok(None);
         };
-        self.valid_end(number, start.position..start.end(), Access::Blocking)?;
+        let start = start?;
+        self.verify_batch(number, &start)?;
         find_record(segment, &start, |_, timestamp| timestamp == largest.timestamp)
+    }
+
+    fn verify_batch(&self, number: usize, batch: &LocatedBatch) -> io::Result<()> {
+        let log = self.segments[number].open_log(Access::Blocking)?;
+        self.valid_end(number, &log, batch.position..batch.end(), Access::Blocking).map(drop)
     }
 
     fn largest_timestamp_of(

@@ -81,7 +81,7 @@ impl LogView {
     ) -> io::Result<ControlFlow<(), Offset>> {
         let file = self.segments[number].open_log(Access::Blocking)?;
         let scan = HeaderScan::new(Arc::clone(&file), position, self.segment_len(number));
-        let mut scan = self.verifying_scan(number, scan, position)?;
+        let mut scan = self.verifying_scan(number, scan)?;
         let mut end = range.start;
         while let Some(next) = scan.next()? {
             let located =

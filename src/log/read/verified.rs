@@ -3,56 +3,120 @@
 //! Most clients trust what they receive, so no damaged batch may be sent. The verified positions
 //! are remembered, and a second read of them only passes the file to the socket. They are forgotten
 //! when the bytes have to come from the disk or the object store again.
+//!
+//! A verified range ends only where the base offset of the next batch is confirmed, or with a sealed
+//! segment. A scan that continues there can therefore trust that offset.
 
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
+use highwater_env::{Cached, File};
 use highwater_types::Offset;
 
 use super::view::LogView;
 use crate::segment::access::Access;
 use crate::segment::checked_scan::{CheckedScan, CorruptBatch};
-use crate::segment::header_scan::HeaderScan;
+use crate::segment::header_scan::{HeaderScan, LocatedBatch};
+use crate::slice::{Part, Slice};
 
 /// The most bytes that are verified on a thread that must not block.
 const CACHED_BYTES_MAX: u64 = 1 << 20;
+/// A read of at least this size is taken for that of a consumer that is catching up.
+const CATCH_UP_BYTES_MIN: usize = 256 << 10;
+/// How many of its next reads are verified ahead, once half of them are used up.
+const READS_AHEAD: u64 = 4;
+
+/// The verification of what a consumer will read next, so that it overlaps with sending.
+#[derive(Debug)]
+pub struct ReadAhead {
+    view: Arc<LogView>,
+    number: usize,
+    file: Arc<dyn File>,
+    read: Range<u64>,
+}
+
+impl ReadAhead {
+    /// Failures are left to the read that needs these bytes. Blocks.
+    pub fn run(self) {
+        let Self { view, number, file, read } = &self;
+        let step = read.end - read.start;
+        for reads in 1..=READS_AHEAD {
+            let end = (read.end + reads * step).min(view.segment_len(*number));
+            // The kernel reads ahead what is still on the disk.
+            let is_cached =
+                file.cached(end - step, step as usize).is_ok_and(|cached| cached != Cached::Part);
+            if !is_cached
+                || view.valid_end(*number, file, read.start..end, Access::Blocking).is_err()
+            {
+                return;
+            }
+        }
+    }
+}
+
+impl Drop for ReadAhead {
+    fn drop(&mut self) {
+        self.view.segments[self.number].checks().is_reading_ahead.store(false, Ordering::Release);
+    }
+}
 
 impl LogView {
-    /// Returns the end of `bytes`, or the position of the first corrupt batch in them. Fails if
-    /// that is the first batch, which must have been located. An incomplete last batch is not
-    /// verified, because readers discard it.
+    /// Returns the work that should follow a `read` from `from`, unless it is done or under way.
+    /// Does not block.
+    pub fn read_ahead(self: &Arc<Self>, from: Offset, read: &Slice) -> Option<ReadAhead> {
+        let [Part::File { file, position, len: len @ CATCH_UP_BYTES_MIN.. }] = &read.parts[..]
+        else {
+            return None;
+        };
+        let number = self.segments.number_of(from);
+        let segment = &self.segments[number];
+        // After a gap, the read has come from a later segment.
+        if !segment.open_log(Access::Cached).is_ok_and(|log| Arc::ptr_eq(&log, file)) {
+            return None;
+        }
+        let read = *position..position + *len as u64;
+        let wanted = read.end + READS_AHEAD / 2 * *len as u64;
+        let checks = segment.checks();
+        if wanted >= self.segment_len(number)
+            || checks.verified.covers(&(read.start..wanted))
+            || checks.is_reading_ahead.swap(true, Ordering::AcqRel)
+        {
+            return None;
+        }
+        Some(ReadAhead { view: Arc::clone(self), number, file: Arc::clone(file), read })
+    }
+
+    /// Returns the end of `bytes` in the `log` of segment `number`, or the position of the first
+    /// corrupt batch in them. Fails if that is the first batch, which must have been located. An
+    /// incomplete last batch is not verified, because readers discard it.
     pub(super) fn valid_end(
         &self,
         number: usize,
+        log: &Arc<dyn File>,
         bytes: Range<u64>,
         access: Access,
     ) -> io::Result<u64> {
         let segment = &self.segments[number];
-        let verified_end = segment.verified_end(&bytes)?;
-        if verified_end >= bytes.end {
+        let mut valid_end = segment.verified_end(&bytes)?;
+        if valid_end >= bytes.end {
             return Ok(bytes.end);
         }
-        if access == Access::Cached && bytes.end - verified_end > CACHED_BYTES_MAX {
+        if access == Access::Cached && bytes.end - valid_end > CACHED_BYTES_MAX {
             return Err(io::ErrorKind::WouldBlock.into());
         }
-        let log = segment.open_log(access)?;
-        let mut headers =
-            HeaderScan::with_access(access, log, verified_end, self.segment_len(number));
-        if verified_end > bytes.start && headers.is_next_beyond(bytes.end)? {
-            return Ok(bytes.end);
-        }
-        // The base offset of a batch is checked against its predecessor.
-        headers.rewind(bytes.start);
-        headers.read_ahead_to(bytes.end);
-        let mut scan = self.verifying_scan(number, headers, verified_end)?;
-        let mut valid_end = bytes.start;
+        let len = self.segment_len(number);
+        let mut scan = HeaderScan::with_access(access, Arc::clone(log), valid_end, len);
+        scan.read_ahead_to(bytes.end);
+        let mut scan = self.verifying_scan(number, scan)?;
+        let mut last = None;
         let end = loop {
             if valid_end >= bytes.end || scan.inner().is_next_beyond(bytes.end)? {
                 break bytes.end;
             }
             match scan.next()? {
-                Some(Ok(batch)) => valid_end = batch.end(),
+                Some(Ok(batch)) => valid_end = last.insert(batch).end(),
                 Some(Err(corrupt)) if valid_end == bytes.start => {
                     return Err(self.report_corrupt(number, corrupt, access));
                 }
@@ -60,19 +124,34 @@ impl LogView {
                 Some(Err(_)) | None => break valid_end,
             }
         };
-        segment.mark_verified(bytes.start..valid_end)?;
+        if let Some(last) = last {
+            segment.mark_verified(bytes.start..self.confirmed_end(number, scan.inner(), &last)?)?;
+        }
         Ok(end)
     }
 
-    /// As [`LogView::checked_scan`], and also verifies the batches from position `from` on.
+    /// Returns the end of a verified range whose `last` batch is intact.
+    fn confirmed_end(
+        &self,
+        number: usize,
+        scan: &mut HeaderScan,
+        last: &LocatedBatch,
+    ) -> io::Result<u64> {
+        scan.rewind(last.end());
+        let is_confirmed = match scan.peek()? {
+            Some(next) => next.base_offset == last.last_offset.plus(1),
+            None => number < self.segments.sealed.len(),
+        };
+        Ok(if is_confirmed { last.end() } else { last.position })
+    }
+
+    /// As [`LogView::checked_scan`], and also verifies the batches.
     pub(super) fn verifying_scan(
         &self,
         number: usize,
         scan: HeaderScan,
-        from: u64,
     ) -> io::Result<CheckedScan> {
-        let epochs = Arc::clone(&self.leader_epoch_cache);
-        Ok(self.checked_scan(number, scan)?.verifying(from, epochs))
+        Ok(self.checked_scan(number, scan)?.verifying(Arc::clone(&self.leader_epoch_cache)))
     }
 
     /// Reports a corrupt batch in segment `number`, and returns the error for its reader.

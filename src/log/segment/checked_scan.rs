@@ -64,8 +64,8 @@ pub(crate) struct CheckedScan {
     remaining: Range<Offset>,
     gaps: Gaps,
     is_at_end: bool,
-    /// The position from which batches are verified, and the epochs that they must have.
-    verification: Option<(u64, Arc<LeaderEpochCache>)>,
+    /// The leader epochs that the batches of a verifying scan must have.
+    epochs: Option<Arc<LeaderEpochCache>>,
 }
 
 impl CheckedScan {
@@ -81,12 +81,11 @@ impl CheckedScan {
         {
             offsets.start = offsets.start.max(first.base_offset);
         }
-        Ok(Self { scan, remaining: offsets, gaps, is_at_end: false, verification: None })
+        Ok(Self { scan, remaining: offsets, gaps, is_at_end: false, epochs: None })
     }
 
-    /// Makes the scan verify the batches from position `from` on.
-    pub(crate) fn verifying(self, from: u64, epochs: Arc<LeaderEpochCache>) -> Self {
-        Self { verification: Some((from, epochs)), ..self }
+    pub(crate) fn verifying(self, epochs: Arc<LeaderEpochCache>) -> Self {
+        Self { epochs: Some(epochs), ..self }
     }
 
     pub(crate) fn inner(&mut self) -> &mut HeaderScan {
@@ -106,18 +105,12 @@ impl CheckedScan {
             self.is_at_end = true;
             return corrupt("its length or magic is invalid");
         };
-        let epochs = self.verification.as_ref().filter(|(from, _)| position >= *from);
-        let has_wrong_epoch = epochs.is_some_and(|(_, epochs)| {
-            epochs.corrected(batch.leader_epoch, batch.last_offset) != batch.leader_epoch
-        });
-        // The records precede the next header in the buffer.
-        let is_intact = match epochs {
-            Some(_) => Some(self.has_valid_checksum(&batch)?),
-            None => None,
-        };
+        // The records precede the next header in the buffer, so they are verified first.
+        let is_verifying = self.epochs.is_some();
+        let is_damaged = is_verifying && !self.has_valid_checksum(&batch)?;
         let following = self.scan.peek()?;
-        if is_intact == Some(false) || !self.is_consistent(&batch, following.as_ref()) {
-            if !is_intact.map_or_else(|| self.has_valid_checksum(&batch), Ok)? {
+        if is_damaged || !self.is_consistent(&batch, following.as_ref()) {
+            if is_damaged || (!is_verifying && !self.has_valid_checksum(&batch)?) {
                 self.is_at_end = following.is_none_or(|next| !self.is_within(&next));
                 return corrupt("its length or its content is damaged");
             }
@@ -127,7 +120,9 @@ impl CheckedScan {
             }
         }
         self.remaining.start = batch.last_offset.plus(1);
-        if has_wrong_epoch {
+        if let Some(epochs) = &self.epochs
+            && epochs.corrected(batch.leader_epoch, batch.last_offset) != batch.leader_epoch
+        {
             return corrupt("its leader epoch differs from leader-epoch-checkpoint");
         }
         Ok(Some(Ok(batch)))

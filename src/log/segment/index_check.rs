@@ -38,6 +38,8 @@ pub(crate) struct IndexChecks {
     pub(crate) preexisting: OnceLock<Preexisting>,
     /// The positions of the batches that a reader has verified in the local file.
     pub(crate) verified: CheckedRanges<u64>,
+    /// A task is verifying the batches that a consumer will read next.
+    pub(crate) is_reading_ahead: AtomicBool,
     /// Whether the offsets between the last batch and the next segment are lost, once a reader has
     /// asked for them.
     pub(crate) has_lost_end: OnceLock<bool>,

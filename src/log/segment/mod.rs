@@ -196,6 +196,7 @@ impl Segment {
     /// Records that `bytes` are whole, intact batches.
     pub(super) fn mark_verified(&self, bytes: Range<u64>) -> io::Result<()> {
         match self.files.remote() {
+            _ if bytes.is_empty() => {}
             Some(remote) => remote.object()?.mark_verified(&bytes),
             None => self.checks().verified.add(bytes),
         }
@@ -245,16 +246,6 @@ impl Segment {
     fn open_time_index(&self) -> io::Result<IndexFile> {
         let file = self.files.open_once(FileKind::TimeIndex)?;
         Ok(self.files.with_map(FileKind::TimeIndex, file, Access::Blocking))
-    }
-
-    /// Finds the first batch before position `end` whose last offset is at or above `offset`.
-    pub(super) fn find(
-        &self,
-        offset: Offset,
-        end: u64,
-        access: Access,
-    ) -> io::Result<Option<LocatedBatch>> {
-        advance_to(&mut self.scan_from(offset, end, access)?, offset)
     }
 
     /// Starts a header scan up to position `end`, at the last index entry at or below `offset`.

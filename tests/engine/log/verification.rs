@@ -167,3 +167,40 @@ fn a_second_read_does_not_verify_the_batches_again() {
     });
     assert!(first >= 16 && second <= 3, "{first} and {second} reads");
 }
+
+#[test]
+fn reading_ahead_verifies_the_next_reads_and_stops_at_damage() {
+    let disk = SimulatedDisk::new();
+    let mut log = open(&open_args(&disk.env(1), Path::new(DIRECTORY), TopicSettings::default()));
+    let large = batch(&[(&[7; 100_000][..], NOW.get())], None);
+    for _ in 0..20 {
+        log.append(&checked(&large), LeaderEpoch::new(0), NOW).unwrap();
+    }
+    // This lowers the base offset of the tenth batch from 9 to 1.
+    flip(&disk, &segment(0), 9 * large.len() + 7, 3);
+    let view = log.view();
+    let read = |from| view.read_files(Offset::new(from), limit(view.log_end, 3 * large.len()));
+    let first = read(0).unwrap();
+    view.read_ahead(Offset::ZERO, &first).expect("the rest is not verified").run();
+    let before = disk.count(DiskOp::Read);
+    assert_eq!(read(3).unwrap().len, 3 * large.len());
+    assert!(disk.count(DiskOp::Read) - before <= 3, "only headers are read");
+    assert_eq!(read(7).unwrap().len, 2 * large.len());
+    assert_corrupt(read(9).unwrap_err());
+}
+
+#[test]
+fn a_batch_that_is_appended_after_a_verified_one_is_checked_against_it() {
+    let disk = SimulatedDisk::new();
+    let mut log = open(&args(&disk, true));
+    let size = three_records().len();
+    for _ in 0..2 {
+        log.append(&checked(&three_records()), LeaderEpoch::new(0), NOW).unwrap();
+    }
+    let view = log.view();
+    let verified = bytes_of(&view.read_files(Offset::ZERO, limit(view.log_end, 1 << 20)).unwrap());
+    log.append(&checked(&three_records()), LeaderEpoch::new(0), NOW).unwrap();
+    // This lowers its base offset from 6 to 2.
+    flip(&disk, &segment(0), 2 * size + 7, 2);
+    assert!(consume(log.view(), 1 << 20) == verified);
+}

@@ -264,6 +264,10 @@ fn read_open(
     }
     match read {
         Ok(Some((records, aborted))) => {
+            if let Some(ahead) = offsets.view.read_ahead(requested.offset, &records) {
+                // Detached: it verifies a few reads' worth of cached bytes, and changes no file.
+                drop(highwater_env::spawn_blocking(move || ahead.run()));
+            }
             PartitionRead::Fetched(Fetched { records, aborted, ..fetched })
         }
         Ok(None) => PartitionRead::NeedsFiles,
