@@ -24,6 +24,7 @@ rootLogger.level=INFO
 rootLogger.appenderRef.c.ref=C
 """
 
+JOURNAL_GUARD = "start-and-stop-highwater-to-replay-its-journal"
 DUMPED_AT_ONCE = 500
 """Files; they are one argument, which may have 128 KiB."""
 SETTINGS = """process.roles=broker,controller
@@ -96,6 +97,12 @@ class Turns:
             stops = {directory["stop"] for directory in found["directories"]}
             wrong += [] if stops == {"clean"} else [f"the stop was not clean: {stops}"]
         wrong += [f"stray: {path.name}" for data in self.data for path in data.glob("*-stray")]
+        for guard in (data / JOURNAL_GUARD for data in self.data if (data / JOURNAL_GUARD).exists()):
+            if clean or found["batchesOnlyInJournal"]:
+                wrong.append(f"Kafka would refuse {guard.parent}: its journal has not been replayed")
+            else:
+                # The segments are complete, so Kafka can be left to recover what Highwater's crash has left.
+                guard.rmdir()
         return wrong + (self.dump() if clean else [])
 
     def dump(self):

@@ -182,7 +182,7 @@ impl LogView {
             prefetch(&file, start, end)?;
         }
         let len = (end - start) as usize;
-        Ok(Slice { parts: smallvec![Part::File { file, position: start, len }], len })
+        Ok(Slice { parts: SmallVec::from([Part::File { file, position: start, len }]), len })
     }
 
     /// Closes the segment before `number`, so that a reader that passes through many segments does

@@ -248,6 +248,16 @@ impl Segment {
         Ok(self.files.with_map(FileKind::TimeIndex, file, Access::Blocking))
     }
 
+    /// Finds the first batch before position `end` whose last offset is at or above `offset`.
+    pub(super) fn find(
+        &self,
+        offset: Offset,
+        end: u64,
+        access: Access,
+    ) -> io::Result<Option<LocatedBatch>> {
+        advance_to(&mut self.scan_from(offset, end, access)?, offset)
+    }
+
     /// Starts a header scan up to position `end`, at the last index entry at or below `offset`.
     pub(super) fn scan_from(
         &self,

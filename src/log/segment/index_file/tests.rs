@@ -55,10 +55,7 @@ fn map_count(directory: &TempDir) -> usize {
 fn assert_finds(segment: &Segment, n: i64) {
     let offset = Offset::new(n);
     let len = segment.sealed_len;
-    let batch = segment
-        .scan_from(offset, len, Access::Blocking)
-        .and_then(|mut scan| crate::segment::advance_to(&mut scan, offset))
-        .unwrap();
+    let batch = segment.find(offset, len, Access::Blocking).unwrap();
     assert_eq!(batch.map(|batch| batch.base_offset), Some(offset));
     let floor = segment.time_floor(Timestamp::new(n), len).unwrap();
     assert!((n - 100..=n).contains(&floor.get()), "{floor} for {n}");

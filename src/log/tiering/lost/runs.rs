@@ -12,7 +12,7 @@ use highwater_records::scan::resync::BadRange;
 use highwater_records::scan::{StoredBatch, scan};
 use highwater_storage::checksum::crc32c;
 use highwater_storage::remote::{Store, StoreError};
-use highwater_types::{LeaderEpoch, Offset};
+use highwater_types::Offset;
 
 use super::defect::{blocks, trailer_of};
 use crate::leader_epochs::LeaderEpochCache;
@@ -201,7 +201,7 @@ mod tests {
     use highwater_records::batch::set_offset_and_epoch;
     use highwater_records::builder::{BatchBuilder, BatchTemplate};
     use highwater_records::format::leader_epochs::EpochStart;
-    use highwater_types::Timestamp;
+    use highwater_types::{LeaderEpoch, Timestamp};
 
     use super::*;
 
