@@ -45,7 +45,7 @@ fn a_restored_object_is_served_again_without_a_restart() {
         damaged[position] ^= 0x40;
         fs::write(&object, damaged).unwrap();
         let served = node.fetch(0).records.unwrap_or_default();
-        assert!(served.is_empty() || served[position] != intact[position], "{position}");
+        assert!(served.is_empty(), "{position}");
 
         fs::write(&object, intact).unwrap();
         node.assert_whole_from(0);

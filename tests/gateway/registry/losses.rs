@@ -294,9 +294,9 @@ fn damage_that_the_read_of_a_text_meets_stays_in_the_note() {
         id_of(&client, subject, &fixed(size));
     }
     evict_texts(&client, 100);
-    subjects.into_iter().for_each(|subject| flip_bit(broker.data_dir(), subject));
 
     for (id, offsets) in [(3, "2"), (1, "0, 2"), (2, "0 to 2")] {
+        flip_bit(broker.data_dir(), subjects[id - 1]);
         assert_eq!(client.get(&format!("/schemas/ids/{id}")).status, 503);
         assert_eq!(id_of(&client, subjects[id - 1], &fixed(id)), id as i64);
         let note = format!("{LOSS} (offsets {offsets}); schemas, configs and modes");

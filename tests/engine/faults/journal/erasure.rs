@@ -24,9 +24,9 @@ fn holders(disk: &SimulatedDisk) -> Vec<String> {
 
 /// Runs the due jobs, and those that wait for their syncs.
 async fn settle(run: &BrokerRun) {
-    run.broker.run_due_jobs();
+    run.broker.background.run_due_jobs();
     run.wait_for_syncs().await;
-    run.broker.run_due_jobs();
+    run.broker.background.run_due_jobs();
 }
 
 async fn trim(run: &BrokerRun) {
