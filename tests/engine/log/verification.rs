@@ -165,7 +165,8 @@ fn a_second_read_does_not_verify_the_batches_again() {
         assert!(slice.is_in_file() && slice.len == 1 << 20);
         disk.count(DiskOp::Read) - before
     });
-    assert!(first >= 16 && second <= 3, "{first} and {second} reads");
+    // Both locate the first batch and probe the page cache. Ten batches fill 15 buffers of 64 KiB.
+    assert!(first >= second + 15, "{first} and {second} reads");
 }
 
 #[test]
@@ -180,11 +181,13 @@ fn reading_ahead_verifies_the_next_reads_and_stops_at_damage() {
     flip(&disk, &segment(0), 9 * large.len() + 7, 3);
     let view = log.view();
     let read = |from| view.read_files(Offset::new(from), limit(view.log_end, 3 * large.len()));
+    let before = disk.count(DiskOp::Read);
     let first = read(0).unwrap();
+    let with_verification = disk.count(DiskOp::Read) - before;
     view.read_ahead(Offset::ZERO, &first).expect("the rest is not verified").run();
     let before = disk.count(DiskOp::Read);
     assert_eq!(read(3).unwrap().len, 3 * large.len());
-    assert!(disk.count(DiskOp::Read) - before <= 3, "only headers are read");
+    assert!(disk.count(DiskOp::Read) - before + 3 <= with_verification, "no records are read");
     assert_eq!(read(7).unwrap().len, 2 * large.len());
     assert_corrupt(read(9).unwrap_err());
 }

@@ -260,6 +260,7 @@ async fn a_broker_keeps_an_abort_whose_marker_a_compacted_segment_has_lost() {
     let path = stopped.segment("t-0", 0);
     let bytes = stopped.disk.read(&path).unwrap().unwrap();
     overwrite(&stopped, &path, &bytes[..scan(&bytes).nth(1).unwrap().0]);
+    lose_manifest(&stopped);
     assert_eq!(read_committed(&stopped).await, [2]);
     assert!(stopped.repair(&[]).contains("offsets 1 to 1 are missing"));
 }
@@ -270,6 +271,7 @@ async fn an_abort_in_an_emptied_segment_does_not_hide_the_next_transaction() {
     let stopped = StoppedNode::new();
     write_history(&stopped, &[SMALL_SEGMENTS], "r0 C0 r0 A0 r0 C0").await;
     overwrite(&stopped, &stopped.segment("t-0", 2), &[]);
+    lose_manifest(&stopped);
     let broker_run = stopped.node.start();
     let view = view(&broker_run).unwrap();
     assert_eq!(view.aborted_in(Offset::new(2), 170, view.log_end).unwrap(), []);
@@ -310,6 +312,7 @@ async fn recovery_after_a_crash_keeps_the_evidence_of_a_lost_end() {
     let path = stopped.segment("t-0", 0);
     let bytes = stopped.disk.read(&path).unwrap().unwrap();
     overwrite(&stopped, &path, &bytes[..scan(&bytes).nth(1).unwrap().0]);
+    lose_manifest(&stopped);
     let root = stopped.node.path().to_owned();
     stopped.disk.remove_file(&root.join(".kafka_cleanshutdown")).unwrap();
     // A segment that ends at the recovery point is scanned, although all of it was synced.
@@ -323,6 +326,11 @@ async fn recovery_after_a_crash_keeps_the_evidence_of_a_lost_end() {
     let report = stopped.repair(&["--drop-damaged", "--execute"]);
     assert!(report.contains("offsets 1 to 1 are missing"), "{report}");
     assert_eq!(read_committed(&stopped).await, committed);
+}
+
+/// As after Kafka, nothing lists the lengths of the segments.
+fn lose_manifest(stopped: &StoppedNode) {
+    stopped.disk.remove_file(&stopped.node.path().join("highwater-partition-manifest")).unwrap();
 }
 
 async fn read_committed(stopped: &StoppedNode) -> Vec<i64> {

@@ -25,7 +25,10 @@ fn holders(disk: &SimulatedDisk) -> Vec<String> {
 /// Runs the due jobs, and those that wait for their syncs.
 async fn settle(run: &BrokerRun) {
     run.broker.background.run_due_jobs();
-    run.wait_for_syncs().await;
+    // A group commits the journal first, so only the next one proves the end of its other syncs.
+    for _ in 0..2 {
+        run.send_value("probe", "probe").await;
+    }
     run.broker.background.run_due_jobs();
 }
 
