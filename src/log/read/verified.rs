@@ -4,8 +4,8 @@
 //! are remembered, and a second read of them only passes the file to the socket. They are forgotten
 //! when the bytes have to come from the disk or the object store again.
 //!
-//! A verified range ends only where the base offset of the next batch is confirmed, or with a sealed
-//! segment. A scan that continues there can therefore trust that offset.
+//! A verified range ends only where the base offset of the next batch is confirmed, or with a
+//! sealed segment. A scan that continues there can therefore trust that offset.
 
 use std::io;
 use std::ops::Range;

@@ -185,7 +185,7 @@ impl Segment {
         }
     }
 
-    /// Returns the batch boundary up to which `bytes` have been verified, which may lie beyond them.
+    /// Returns the batch boundary up to which `bytes` are verified. It may lie beyond them.
     pub(super) fn verified_end(&self, bytes: &Range<u64>) -> io::Result<u64> {
         Ok(match self.files.remote() {
             Some(remote) => remote.object()?.verified_end(bytes),

@@ -57,8 +57,9 @@ impl JournalFile {
         limits: FileLimits,
     ) -> io::Result<Self> {
         let mark = ExistenceMark::new(slot, generation.broker_epoch, FIRST_LEN_BYTES);
-        guard::create(files, directory)?;
         let file = files.open(&mark.journal_path(directory), OpenMode::CreateOrTruncate)?;
+        // Not before the file, whose creation fails if the log directory has been removed.
+        guard::create(files, directory)?;
         files.sync_dir(directory)?;
         file.set_direct_io(true);
         let created = Self { file, mark, allocated: 0, used: 0, limits, start: Vec::new() };

@@ -86,7 +86,11 @@ impl Directory {
     fn files(&self) -> Vec<String> {
         let names =
             self.0.list(Path::new("/in-memory")).unwrap().into_iter().map(|entry| entry.name);
-        names.filter(|name| name != "orders-0" && name != "highwater-partition-manifest").collect()
+        let names =
+            names.filter(|name| name != "orders-0" && name != "highwater-partition-manifest");
+        let mut names = Vec::from_iter(names);
+        names.sort();
+        names
     }
 }
 
@@ -150,7 +154,7 @@ fn batches_of_a_missing_or_replaced_log_are_held_until_it_is_back() {
         for _ in 0..2 {
             assert_eq!(directory.replay(false), (0, Vec::new()));
             let held = "highwater-journal.held.AQEBAQEBAQEBAQEBAQEBAQ.0.00000000000000000000.0000000000.bytes-4096";
-            assert_eq!(directory.files(), [held]);
+            assert_eq!(directory.files(), [held, highwater_storage::JOURNAL_GUARD]);
         }
         let directory = directory.with_log(TOPIC, &[]);
         assert_eq!(directory.replay(false), (2, whole_segment()));
