@@ -115,6 +115,7 @@ impl TestBroker {
         let directories = entries.filter(|entry| entry.path().is_dir());
         let mut names: Vec<String> =
             directories.map(|entry| entry.file_name().into_string().expect("a name")).collect();
+        names.retain(|name| name != highwater_storage::JOURNAL_GUARD);
         names.sort();
         names
     }

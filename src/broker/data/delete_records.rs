@@ -1,6 +1,6 @@
 //! DeleteRecords: advances the log start offset. Unlike in Kafka, the new offset is on disk before
-//! the response is sent, so a crash cannot bring deleted records back. Retention then runs at
-//! once, and removes the segments that have only deleted records.
+//! the response is sent, so a crash cannot bring deleted records back. If that leaves a segment
+//! with only deleted records, retention runs at once.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -100,7 +100,8 @@ impl DataPlane {
         let entries = entries.filter_map(|(result, entry)| Some((result, &entry.as_ref().ok()?.0)));
         for ((result, partition), stored) in entries.zip(stored) {
             // On a full disk the checkpoint needs this space, and the client's retry then succeeds.
-            if result.is_ok() && matches!(stored, Ok(()) | Err(StoreFailure::Exhausted)) {
+            let is_stored = matches!(stored, Ok(()) | Err(StoreFailure::Exhausted));
+            if result.is_ok() && is_stored && has_deleted_segment(partition) {
                 self.scheduler.schedule(0, Job::RetentionOf(Arc::downgrade(partition)));
             }
             // The next leader may have been given the old log start offset.
@@ -112,6 +113,12 @@ impl DataPlane {
         }
         results
     }
+}
+
+/// True if all records of the oldest segment are deleted.
+fn has_deleted_segment(partition: &Partition) -> bool {
+    let view = partition.offsets().view;
+    view.log_start == view.log_end || view.is_in_older_segment(Offset::ZERO, view.log_start)
 }
 
 type OpenedPartition = Result<(Arc<Partition>, Offset), DeleteRecordsError>;
