@@ -23,6 +23,7 @@ mod open;
 mod own_configs;
 mod placement;
 mod planner;
+pub mod producer_ids;
 pub mod quotas;
 pub mod rebalance;
 pub mod records;

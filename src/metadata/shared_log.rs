@@ -18,6 +18,7 @@ use super::cluster_version;
 use super::etcd::{Deposed, EtcdError, Incarnation, Kept, Urgency};
 use super::image::Image;
 use super::journal::{BatchWriter, encode_snapshot, replay_snapshot};
+use super::producer_ids::{allocated_below, next_after_restore};
 
 /// At least every entry whose sequence number is a multiple of this has a snapshot.
 const SNAPSHOT_INTERVAL: u64 = 64;
@@ -283,6 +284,23 @@ pub fn write_first(env: &Env, store: &Store, image: &Image) -> io::Result<EntryI
     let id = EntryId { sequence: 1, random: env.random.next_u64() };
     let snapshot = Some((image.end_offset, snapshot(image, env.clock.wall())));
     Entry { snapshot, ..Entry::default() }.write(store, id)?;
+    Ok(id)
+}
+
+/// Stores an entry after `head`, whose state is `image`, that skips the producer ids which a lost
+/// later entry may have allocated. It counts once etcd names it.
+pub fn skip_producer_ids(
+    env: &Env,
+    store: &Store,
+    head: EntryId,
+    image: &Image,
+) -> io::Result<EntryId> {
+    let record = allocated_below(next_after_restore(image, env.random.as_ref()));
+    let mut batches = BatchWriter::new(image.end_offset, Entry::EPOCH, env.clock.wall());
+    batches.change(vec![record], image.metadata_version());
+    let changes = Some((image.end_offset..batches.next_offset(), batches.bytes().into()));
+    let id = EntryId { sequence: head.sequence + 1, random: env.random.next_u64() };
+    Entry { previous: head, changes, snapshot: None }.write(store, id)?;
     Ok(id)
 }
 

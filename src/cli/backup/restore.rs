@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use highwater_env::{Env, File, FileSystem, OpenMode, write_atomically};
+use highwater_metadata::journal::rewind::skip_producer_ids;
 use highwater_storage::checksum;
 use highwater_storage::letter_case::{find_case_collision, ignores_case};
 use highwater_storage::{METADATA_DIRECTORY, MetaProperties};
@@ -20,7 +21,7 @@ use zstd::stream::read::Decoder;
 
 use super::finalize::{LOST_AND_FOUND, directories, finalize_log_dir, mark_compaction};
 use super::manifest::{self, Manifest, Member};
-use super::rewind::{RestorePoint, RewindError, RewindSummary, rewind};
+use super::rewind::{RestorePoint, RewindError, RewindSummary, metadata_directory, rewind};
 use super::tar_reader::next_member;
 use super::{CHUNK_BYTES, STANDARD_STREAM, summary, warn_about_problems, with_suffix};
 use crate::CommandError;
@@ -107,7 +108,7 @@ pub(crate) fn run(arguments: &RestoreArguments, out: &mut dyn Write) -> Result<(
     }
     let env = Env::system();
     let (manifest, rewound) =
-        restore(&env.files, arguments).map_err(|error| CommandError::Failed(error.to_string()))?;
+        restore(&env, arguments).map_err(|error| CommandError::Failed(error.to_string()))?;
     warn_about_problems(&manifest);
     let places: Vec<String> =
         arguments.data_dir.iter().map(|path| path.display().to_string()).collect();
@@ -151,9 +152,10 @@ fn write_rewind_summary(
 }
 
 fn restore(
-    disk: &Arc<dyn FileSystem>,
+    env: &Env,
     arguments: &RestoreArguments,
 ) -> Result<(Manifest, Option<RewindSummary>), RestoreError> {
+    let disk = &env.files;
     let files = disk.as_ref();
     let archive = arguments.archive.as_path();
     let log_dirs = arguments.data_dir.as_slice();
@@ -185,6 +187,7 @@ fn restore(
         }
         None => None,
     };
+    skip_issued_ids(env, log_dirs, &manifest, arguments.at)?;
     let mut absent = manifest.synced_offsets.clone();
     for directory in log_dirs {
         for name in directories(files, directory).map_err(RestoreError::at(directory))? {
@@ -208,6 +211,19 @@ fn restore(
         files.sync_dir(directory).map_err(RestoreError::at(directory))?;
     }
     Ok((manifest, rewound))
+}
+
+/// Clients may still use the ids that the node has issued after the backup.
+fn skip_issued_ids(
+    env: &Env,
+    log_dirs: &[PathBuf],
+    manifest: &Manifest,
+    restore_point: Option<Timestamp>,
+) -> Result<(), RestoreError> {
+    let directory = metadata_directory(env.files.as_ref(), log_dirs)?;
+    let at = restore_point.unwrap_or(manifest.snapshot_time);
+    skip_producer_ids(env, &directory, &manifest.cluster_id, at)
+        .map_err(|error| RestoreError::Refused(format!("cannot skip producer ids: {error}")))
 }
 
 fn directory_count_mismatch(manifest: &Manifest, log_dirs: &[PathBuf]) -> RestoreError {

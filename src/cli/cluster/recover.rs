@@ -5,10 +5,10 @@ use std::io::Write;
 
 use highwater_app::cluster::{Network, Services};
 use highwater_config::{BrokerSettings, ETCD};
-use highwater_env::Mistake;
+use highwater_env::{Env, Mistake};
 use highwater_log::tiering::SegmentCheck;
-use highwater_metadata::cluster_version;
 use highwater_metadata::etcd::{ClusterState, Cuts, MetadataRoot};
+use highwater_metadata::{cluster_version, shared_log};
 use highwater_storage::remote::wal::{Entry, EntryId};
 
 use super::{failed, source_wals};
@@ -49,8 +49,15 @@ pub(super) fn run(
             settings,
             SegmentCheck::Size,
         )
+        .map(|wals| (image, wals))
     });
-    let read = read.map_err(|error| failed(services.restore_error(error)))?;
+    let (image, read) = read.map_err(|error| failed(services.restore_error(error)))?;
+    // Without etcd's record of the newest entry, the store may be an older copy.
+    if let (None, Some(head)) = (committed, head) {
+        let skipped = shared_log::skip_producer_ids(&Env::system(), &services.store, head, &image);
+        let version = cluster_version::of(&image);
+        state.metadata = MetadataRoot::Entry { head: skipped.map_err(failed)?, version };
+    }
     for wal in view.wals.keys() {
         services.etcd.close_blocking(*wal).map_err(|error| failed(services.etcd_error(error)))?;
     }

@@ -3,13 +3,13 @@
 //! Batches carry their append time and the log has one writer, so the truncation offset is that of
 //! the first batch appended after the point. Later batches, segments and snapshots are removed. The
 //! log cannot be rewound past its first record or its oldest snapshot. A metadata transaction that
-//! is open at the point is aborted by the next startup, as after a crash.
+//! is open at the point is aborted, as after a crash.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use highwater_env::{FileSystem, OpenMode};
+use highwater_env::{Env, FileSystem, OpenMode};
 use highwater_records::scan::{StoredBatch, scan};
 use highwater_types::{
     BrokerId, DirectoryId, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId,
@@ -21,7 +21,8 @@ use super::file_names::{FileKind, SnapshotId, segment};
 use super::load::{LoadError, LoadedLog, load};
 use super::walk::{Verdict, WalkError, walk};
 use crate::image::{Image, PartitionState};
-use crate::records::{ControlRecord, MetadataRecord, PartitionRecord, ProducerIds, Versioned};
+use crate::producer_ids::{allocated_below, next_after_restore};
+use crate::records::{ControlRecord, MetadataRecord, PartitionRecord, Versioned};
 
 /// Why the log cannot be rewound.
 #[derive(Debug, thiserror::Error)]
@@ -92,6 +93,21 @@ pub fn rewind(
         append(files, directory, loaded, epoch, preserved, at).map_err(io_error(directory))?;
     }
     Ok(Rewound { image, latest: end, removed: point.removed })
+}
+
+/// Skips the producer ids that the node may have issued after this copy of its log was made. The
+/// record gets the timestamp `at`. Blocks.
+pub fn skip_producer_ids(
+    env: &Env,
+    directory: &Path,
+    cluster_id: &str,
+    at: Timestamp,
+) -> Result<(), RewindError> {
+    let files = env.files.as_ref();
+    let loaded = load(files, directory, cluster_id)?;
+    let record = allocated_below(next_after_restore(&loaded.image, env.random.as_ref()));
+    let epoch = loaded.last_epoch;
+    append(files, directory, loaded, epoch, vec![record], at).map_err(io_error(directory))
 }
 
 fn io_error(path: &Path) -> impl FnOnce(io::Error) -> RewindError + '_ {
@@ -252,11 +268,7 @@ impl Truncation {
 fn preserved_records(image: &Image, latest: &Image) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
     if image.next_producer_id < latest.next_producer_id {
-        records.push(MetadataRecord::ProducerIds(ProducerIds {
-            broker_id: BrokerId::new(-1),
-            broker_epoch: -1,
-            next_producer_id: latest.next_producer_id,
-        }));
+        records.push(allocated_below(latest.next_producer_id));
     }
     let mut topics: Vec<_> = image.topics.values().collect();
     // A restore is deterministic.
@@ -297,13 +309,19 @@ fn append(
     directory: &Path,
     loaded: LoadedLog,
     epoch: LeaderEpoch,
-    records: Vec<MetadataRecord>,
+    mut records: Vec<MetadataRecord>,
     at: Timestamp,
 ) -> io::Result<()> {
     let level = loaded.image.metadata_version();
     let base = loaded.image.end_offset;
-    let Some(active) = loaded.active else { return Ok(()) };
-    let active = super::reopen(files, directory, active, base)?;
+    let active = match loaded.active {
+        Some(active) => super::reopen(files, directory, active, base)?,
+        None => super::create_segment(files, directory, base)?,
+    };
+    if loaded.transaction_open {
+        // The records would otherwise be aborted with it.
+        records.insert(0, MetadataRecord::AbortTransaction { reason: None });
+    }
     let values = records.into_iter().map(|record| record.at_level(level).encode());
     let mut batch = BatchWriter::new(base, epoch, at);
     batch.data(&values.collect::<Vec<_>>());

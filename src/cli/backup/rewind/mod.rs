@@ -137,12 +137,10 @@ fn failed(path: &Path) -> impl FnOnce(io::Error) -> RewindError + '_ {
     move |source| RewindError::Io { path: path.to_owned(), source }
 }
 
-fn rewind_metadata(
+pub(super) fn metadata_directory(
     files: &dyn FileSystem,
     log_dirs: &[PathBuf],
-    manifest: &Manifest,
-    at: Timestamp,
-) -> Result<journal::Rewound, RewindError> {
+) -> Result<PathBuf, RewindError> {
     let mut directory = log_dirs[0].join(METADATA_DIRECTORY);
     for root in log_dirs {
         let path = root.join(METADATA_DIRECTORY);
@@ -150,6 +148,16 @@ fn rewind_metadata(
             directory = path;
         }
     }
+    Ok(directory)
+}
+
+fn rewind_metadata(
+    files: &dyn FileSystem,
+    log_dirs: &[PathBuf],
+    manifest: &Manifest,
+    at: Timestamp,
+) -> Result<journal::Rewound, RewindError> {
+    let directory = metadata_directory(files, log_dirs)?;
     journal::rewind(files, &directory, &manifest.cluster_id, at).map_err(|error| match error {
         JournalError::Load(error) => RewindError::Refused(error.to_string()),
         JournalError::TooEarly { from } => RewindError::Refused(format!(

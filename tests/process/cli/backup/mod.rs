@@ -78,7 +78,10 @@ fn assert_same(root: &Path, restored: &Path) {
         }
         let copy =
             fs::read(restored.join(relative)).unwrap_or_else(|e| panic!("{relative:?}: {e}"));
-        assert!(copy == fs::read(&path).expect("readable"), "{relative:?}");
+        let original = fs::read(&path).expect("readable");
+        // The metadata log gets a record that skips producer ids.
+        let may_grow = relative.starts_with("__cluster_metadata-0");
+        assert!(copy == original || may_grow && copy.starts_with(&original), "{relative:?}");
     }
     assert!(restored.join("meta.properties").exists());
     assert!(!restored.join("highwater-restore.json").exists());
