@@ -65,10 +65,16 @@ impl CheckedStore {
         }
     }
 
-    /// Fails if the directory is an outdated copy of the store's owner. Blocks.
+    /// Fails if the directory is only a copy of the store's owner. Blocks.
     pub fn check_claim(&self) -> Result<(), StartError> {
         let checked = self.admitted.check_claim();
         checked.map_err(|reason| refusal(&self.url, io::Error::other(reason)))
+    }
+
+    /// Gives the store to a directory that was copied or moved. Blocks.
+    pub fn take_over(self, env: &Env, cluster_id: &str) -> Result<(), StartError> {
+        let taken = self.admitted.take_over(env, cluster_id);
+        taken.map_err(|reason| refusal(&self.url, io::Error::other(reason)))
     }
 
     /// Makes the store this node's, once its directories are claimed. Blocks.

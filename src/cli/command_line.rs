@@ -151,7 +151,7 @@ pub(super) enum Action {
     /// Test an object store
     #[command(subcommand)]
     Store(StoreCommand),
-    /// Make the tiered topics of a stopped node local again
+    /// Make the tiered topics of a stopped node local again, or give it their object store
     #[command(subcommand)]
     Tier(TierCommand),
     /// List and describe log directories, and move partitions between them

@@ -1,5 +1,5 @@
 //! `highwater tier recall`: downloads the remote segments of a stopped node, and turns tiering off
-//! for their topics.
+//! for their topics. `highwater tier claim`: gives the object store to a copy of a node.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use highwater_app::store::CheckedStore;
 use highwater_app::{self as app, Preflight};
 use highwater_broker::{Broker, Recall};
-use highwater_config::ALLOW_UNENFORCED_ACLS;
+use highwater_config::{ALLOW_UNENFORCED_ACLS, BrokerSettings, StoreUrl};
 use highwater_env::Env;
 use highwater_storage::remote::bound_url;
 use highwater_types::TopicName;
@@ -32,6 +32,15 @@ Examples:
   highwater tier recall /data
   highwater tier recall /data --topic orders")]
     Recall(RecallArguments),
+    /// Give the object store to a log directory that was copied or moved to another volume
+    #[command(after_help = "\
+A copy of a log directory only reads the store, because it could delete what the original still \
+serves. Stop the original for good, and run this command while the copy is stopped too. It fails \
+if the original has changed the store since it was copied.
+
+Examples:
+  highwater tier claim /new-disk/data")]
+    Claim(NodeArguments),
 }
 
 #[derive(Debug, Args)]
@@ -44,21 +53,48 @@ pub(super) struct RecallArguments {
 }
 
 pub(super) fn run(command: &TierCommand, out: &mut dyn Write) -> Result<(), CommandError> {
-    let TierCommand::Recall(arguments) = command;
+    match command {
+        TierCommand::Recall(arguments) => recall_topics(arguments, out),
+        TierCommand::Claim(node) => claim(node, out),
+    }
+}
+
+fn claim(node: &NodeArguments, out: &mut dyn Write) -> Result<(), CommandError> {
     let env = Env::system();
-    let mut node = arguments.node.clone();
+    let (settings, preflight) = read_node(&env, node)?;
+    let url = store_url(&env, &settings)?.ok_or_else(|| failed("the node has no object store"))?;
+    let store = CheckedStore::at(&env, url.clone(), &preflight).map_err(failed)?;
+    let cluster_id = preflight.directories()[0].cluster_id();
+    let cluster_id = cluster_id.ok_or_else(|| failed("the log directory holds no node"))?;
+    store.take_over(&env, cluster_id).map_err(failed)?;
+    Ok(writeln!(out, "{url} now belongs to {}.", settings.metadata_log_dir.display())?)
+}
+
+fn read_node(env: &Env, node: &NodeArguments) -> Result<(BrokerSettings, Preflight), CommandError> {
+    let mut node = node.clone();
     // No client is served, so a configured authorizer is not a reason to fail.
     node.set.push((ALLOW_UNENFORCED_ACLS.to_owned(), "true".to_owned()));
     let settings = without_deletions(node.load(env.files.as_ref())?.settings);
-    let preflight = node.preflight(&env, settings.clone()).map_err(failed)?;
+    let preflight = node.preflight(env, settings.clone()).map_err(failed)?;
+    Ok((settings, preflight))
+}
+
+/// The configured store, or else the one that the node has used last.
+fn store_url(env: &Env, settings: &BrokerSettings) -> Result<Option<StoreUrl>, CommandError> {
+    match settings.store_url() {
+        None => bound_url(env.files.as_ref(), &settings.metadata_log_dir).map_err(failed),
+        configured => Ok(configured),
+    }
+}
+
+fn recall_topics(arguments: &RecallArguments, out: &mut dyn Write) -> Result<(), CommandError> {
+    let env = Env::system();
+    let (settings, preflight) = read_node(&env, &arguments.node)?;
     let topics = select_topics(&preflight, &arguments.topics)?;
     if topics.is_empty() {
         return Ok(writeln!(out, "No topic is tiered.")?);
     }
-    let url = match settings.store_url() {
-        None => bound_url(env.files.as_ref(), &settings.metadata_log_dir).map_err(failed)?,
-        configured => configured,
-    };
+    let url = store_url(&env, &settings)?;
     let store =
         url.map(|url| CheckedStore::at(&env, url, &preflight)).transpose().map_err(failed)?;
     let runtime =

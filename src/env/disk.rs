@@ -128,6 +128,13 @@ impl FileSystem for Disk {
         fs::metadata(path).ok().map(|meta| (meta.dev(), meta.ino()))
     }
 
+    fn created_ns(&self, path: &Path) -> Option<u64> {
+        let created = fs::metadata(path).and_then(|meta| meta.created()).ok()?;
+        let since_epoch = created.duration_since(UNIX_EPOCH).ok()?;
+        // Some file systems report zero instead of an error.
+        u64::try_from(since_epoch.as_nanos()).ok().filter(|nanos| *nanos > 0)
+    }
+
     fn boot_id(&self) -> Option<String> {
         platform().boot_id()
     }

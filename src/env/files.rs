@@ -145,6 +145,13 @@ pub trait FileSystem: Send + Sync + Debug {
         None
     }
 
+    /// When `path` was created, in nanoseconds since the Unix epoch; `None` where unknown. Unlike
+    /// the device, it outlasts a reboot, and unlike the inode, it differs in every copy.
+    fn created_ns(&self, path: &Path) -> Option<u64> {
+        let _ = path;
+        None
+    }
+
     /// Reads a whole file; `None` if it does not exist.
     fn read(&self, path: &Path) -> io::Result<Option<Vec<u8>>> {
         match self.open(path, OpenMode::ReadOnly) {

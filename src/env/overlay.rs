@@ -276,6 +276,14 @@ impl FileSystem for Overlay {
         if is_replaced { Ok(None) } else { self.lower.link_target(path) }
     }
 
+    fn file_id(&self, path: &Path) -> Option<(u64, u64)> {
+        self.lower.file_id(path)
+    }
+
+    fn created_ns(&self, path: &Path) -> Option<u64> {
+        self.lower.created_ns(path)
+    }
+
     fn boot_id(&self) -> Option<String> {
         self.lower.boot_id()
     }

@@ -113,6 +113,10 @@ impl FileSystem for Unsynced {
         self.inner.file_id(path)
     }
 
+    fn created_ns(&self, path: &Path) -> Option<u64> {
+        self.inner.created_ns(path)
+    }
+
     fn boot_id(&self) -> Option<String> {
         match self.purpose {
             Purpose::Cache => None,

@@ -5,11 +5,12 @@
 //! |---|---|---|
 //! | store | `cluster` | see `marker` |
 //! | store | `owner/GENERATION-ID` | nothing; the last in name order marks the owner |
-//! | metadata directory | `highwater-store.0` and `.1` | `format`, `url`, `storeId`, and the own `claims` |
+//! | metadata directory | `highwater-store.0` and `.1` | `format`, `url`, `storeId`, the own `claims`, and optionally their `origin` |
 //!
 //! A node that changes the store renews its claim first, at most every ten seconds, and again
 //! whenever a manifest has got new objects. A copy of its directory that lacks an object therefore
-//! does not know the newest claim, and only reads.
+//! does not know the newest claim, and only reads. So does a copy with another [`Origin`], until a
+//! command gives it the store.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -28,6 +29,7 @@ use serde_json::json;
 use super::check;
 use super::marker::Marker;
 use super::objects::{Patience, StoreError};
+use super::origin::Origin;
 use super::small_object::{FORMAT, MARKER, decode_object, text};
 use super::store::Store;
 use super::wal::{self, Entry};
@@ -60,6 +62,8 @@ pub(super) struct State {
     /// The newest claim that was seen in the store, and the one that replaces it. Empty until the
     /// store has its marker.
     pub(super) claims: Vec<String>,
+    /// The directory that has made the claims.
+    origin: Option<Origin>,
 }
 
 /// A store that this node may use.
@@ -70,6 +74,7 @@ pub struct Admitted {
     file: MirroredFile,
     state: State,
     lacks_marker: bool,
+    is_copy: bool,
 }
 
 impl Admitted {
@@ -123,33 +128,61 @@ impl Admitted {
                 return Err(reason);
             }
         }
-        let (store_id, claims) = match state {
-            Some(state) => (state.store_id, state.claims),
-            None => (env.random.uuid().to_string(), Vec::new()),
+        let state = match state {
+            Some(state) => State { url, ..state },
+            None => {
+                let store_id = env.random.uuid().to_string();
+                State { url, store_id, claims: Vec::new(), origin: None }
+            }
         };
+        let is_copy = state.is_foreign_to(Origin::of(env.files.as_ref(), node.directory));
         Ok(Self {
             store,
             directory: node.directory.to_owned(),
             file: file.unwrap_or(MirroredFile::new(STATE_FILE)),
-            state: State { url, store_id, claims },
+            state,
             lacks_marker,
+            is_copy,
         })
     }
 
-    /// Fails if a copy of the directory has changed the store later. Changes nothing. Blocks.
+    /// Fails unless this directory has made the store's newest claim. Changes nothing. Blocks.
     pub fn check_claim(&self) -> Result<(), String> {
         let listed = list_claims(&self.store).map_err(|error| error.to_string())?;
-        let is_owner = listed.is_empty() || self.state.is_newest_in(&listed);
-        if is_owner || Mistake::MigrateWithoutClaim.is_planted() {
+        if listed.is_empty() || Mistake::MigrateWithoutClaim.is_planted() {
             return Ok(());
         }
-        Err("another copy of this log directory has changed it later; stop that node, and use its \
-             directory"
-            .to_owned())
+        if !self.state.is_newest_in(&listed) {
+            let reason = "another copy of this log directory has changed it later; stop that node, \
+                          and use its directory";
+            return Err(reason.to_owned());
+        }
+        if self.is_copy {
+            let reason = "it belongs to the log directory that this one was copied from; if that \
+                          node is stopped for good, run `highwater tier claim`";
+            return Err(reason.to_owned());
+        }
+        Ok(())
+    }
+
+    /// Gives the store to this directory, unless another one has changed it later. Every other
+    /// copy then only reads. Blocks.
+    pub fn take_over(mut self, env: &Env, cluster_id: &str) -> Result<(), String> {
+        self.is_copy = false;
+        self.check_claim()?;
+        self.state.origin = None;
+        let claimed = self.bind(env, cluster_id).and_then(|binding| binding.confirm());
+        claimed.map_err(|error| error.to_string())
     }
 
     /// Marks the store as this node's, if it has no marker. Blocks.
     pub fn bind(mut self, env: &Env, cluster_id: &str) -> io::Result<Binding> {
+        let origin = Origin::of(env.files.as_ref(), &self.directory);
+        // A node that never renews its claim must be told from its copies too.
+        if self.state.origin.is_none() && origin.is_some() {
+            self.state.origin = origin;
+            self.file.write(env.files.as_ref(), &self.directory, &self.state.encode())?;
+        }
         if self.lacks_marker {
             env.files.open(&self.directory.join(LOCK_FILE), OpenMode::CreateOrKeep)?;
             // The directory comes first: a marker that it does not know would be refused.
@@ -167,6 +200,7 @@ impl Admitted {
             env: env.clone(),
             store,
             directory,
+            origin,
             claim,
             renewals_started: 0.into(),
             is_superseded: false.into(),
@@ -181,6 +215,7 @@ pub struct Binding {
     env: Env,
     store: Arc<Store>,
     directory: PathBuf,
+    origin: Option<Origin>,
     claim: Mutex<Claim>,
     renewals_started: AtomicU64,
     is_superseded: AtomicBool,
@@ -237,7 +272,8 @@ impl Binding {
             return Err(StoreError::Rejected(text).into());
         }
         let listed = list_claims(&self.store)?;
-        let is_superseded = !listed.is_empty() && !claim.state.is_newest_in(&listed);
+        let is_own = claim.state.is_newest_in(&listed) && !claim.state.is_foreign_to(self.origin);
+        let is_superseded = !listed.is_empty() && !is_own;
         self.is_superseded.store(is_superseded, Ordering::Release);
         if is_superseded {
             return Err(StoreError::Superseded.into());
@@ -269,6 +305,7 @@ impl Binding {
             )
         });
         claim.state.claims = newest.into_iter().chain([&next]).cloned().collect();
+        claim.state.origin = self.origin;
         claim.file.write(self.env.files.as_ref(), &self.directory, &claim.state.encode())?;
         self.store.put(&next, Bytes::from_static(b"\n"))?;
         if !listed.is_empty() {
@@ -284,7 +321,7 @@ impl Binding {
             && !self.is_superseded()
     }
 
-    /// True if the last confirmation found a newer claim of another directory.
+    /// True if the last confirmation found the claim of another directory.
     pub(crate) fn is_superseded(&self) -> bool {
         self.is_superseded.load(Ordering::Acquire)
     }
@@ -350,6 +387,11 @@ impl State {
             && Entry::list(store)?.is_empty())
     }
 
+    /// True if the claims were made by another directory than the one with `origin`.
+    fn is_foreign_to(&self, origin: Option<Origin>) -> bool {
+        self.origin.zip(origin).is_some_and(|(recorded, own)| !recorded.is_same_as(own))
+    }
+
     fn is_newest_in(&self, listed: &[String]) -> bool {
         listed.last().is_some_and(|last| self.claims.contains(last))
     }
@@ -366,16 +408,24 @@ impl State {
     }
 
     fn encode(&self) -> Vec<u8> {
-        let Self { url, store_id, claims } = self;
-        json!({ "format": FORMAT, "url": url, "storeId": store_id, "claims": claims })
-            .to_string()
-            .into()
+        let Self { url, store_id, claims, origin } = self;
+        let mut object =
+            json!({ "format": FORMAT, "url": url, "storeId": store_id, "claims": claims });
+        if let Some(origin) = origin {
+            object["origin"] = origin.encode();
+        }
+        object.to_string().into()
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let object = decode_object(bytes)?;
         let claims = object["claims"].as_array()?.iter().map(text).collect::<Option<_>>()?;
-        Some(Self { url: text(&object["url"])?, store_id: text(&object["storeId"])?, claims })
+        Some(Self {
+            url: text(&object["url"])?,
+            store_id: text(&object["storeId"])?,
+            claims,
+            origin: Origin::decode(&object["origin"]),
+        })
     }
 }
 

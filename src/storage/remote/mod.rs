@@ -34,6 +34,7 @@ mod memory;
 mod mounted;
 mod object;
 mod objects;
+mod origin;
 mod overlay;
 mod rates;
 #[cfg(feature = "store")]

@@ -91,8 +91,9 @@ pub enum StoreError {
     #[error("{0}")]
     Unavailable(String),
     #[error(
-        "a copy of this node's log directory has taken over the object store, so this broker \
-         uploads and deletes nothing; stop one of them, and see docs/operations/tiered-storage.md"
+        "the object store belongs to another copy of this log directory, so this broker uploads \
+         and deletes nothing; if that node is stopped for good, stop this one too, and run \
+         `highwater tier claim`"
     )]
     Superseded,
     #[error("the segment is in an object store, and highwater.store is not set")]

@@ -2,14 +2,16 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
 use highwater_cli::CommandLine;
 use highwater_metadata::ConfigResource;
 use highwater_types::TopicName;
+use kafka_protocol::messages::InitProducerIdRequest;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::node::Node;
+use super::node::{DELETE_DELAY_MS, Node};
 use crate::support::contents::snapshot_directory;
 use crate::support::data_directories::DataDirectories;
 
@@ -45,6 +47,57 @@ fn a_backup_includes_remote_segments_and_restores_a_local_directory() {
     let refusal = restored.start_with(&[("highwater.store", &node.store_url())]).unwrap_err();
     assert!(refusal.contains("use an empty prefix"), "{refusal}");
     assert_local(&mut restored);
+}
+
+pub fn new_producer_id(node: &Node) -> i64 {
+    let response = node.call(4, &InitProducerIdRequest::default().with_transactional_id(None));
+    assert_eq!(response.error_code, 0);
+    response.producer_id.0
+}
+
+#[test]
+fn no_restore_issues_a_producer_id_of_the_original_or_of_another_restore() {
+    let node = Node::on_real_disk().filled(&[]);
+    let archive = node.root.path().join("backup.tar.zst");
+    run(&["backup", word(&archive), "--data-dir", word(&node.data())]).unwrap();
+    let mut issued = vec![new_producer_id(&node)];
+    for _ in 0..2 {
+        let restored = Node::stopped(TempDir::new().unwrap(), None);
+        run(&["restore", word(&archive), "--data-dir", word(&restored.data())]).unwrap();
+        let id = new_producer_id(&restored.started());
+        assert!(!issued.contains(&id), "{id} is in {issued:?}");
+        issued.push(id);
+    }
+}
+
+#[test]
+fn a_copy_of_the_directory_only_reads_the_store_until_it_claims_it() {
+    let mut original = Node::on_real_disk().offloaded();
+    original.stop();
+    let url = original.store_url();
+    let store = [("highwater.store", url.as_str())];
+    let [mut deleting, mut moved] = [(); 2].map(|()| {
+        let copy = Node::stopped(TempDir::new().unwrap(), None);
+        let copied = Command::new("cp").arg("-a").arg(original.data()).arg(copy.data()).status();
+        assert!(copied.unwrap().success());
+        copy
+    });
+    deleting.start_with(&store).unwrap();
+    run(&["topic", "delete", "t", "-b", &deleting.running().bootstrap_servers()]).unwrap();
+    deleting.settle_after(DELETE_DELAY_MS);
+    deleting.settle_after(DELETE_DELAY_MS);
+    deleting.stop();
+    assert_eq!(original.uploaded(), [0, 4, 8, 12]);
+
+    run(&["tier", "claim", word(&moved.data())]).unwrap();
+    moved.produced.clone_from(&original.produced);
+    moved.start_with(&store).unwrap();
+    moved.produce(4);
+    moved.settle();
+    moved.assert_whole_from(0);
+    assert_eq!(original.uploaded(), [0, 4, 8, 12, 16]);
+    let refusal = run(&["tier", "claim", word(&original.data())]).unwrap_err();
+    assert!(refusal.contains("has changed it later"), "{refusal}");
 }
 
 #[test]
