@@ -14,6 +14,7 @@ mod hosted;
 pub mod journal;
 #[cfg(test)]
 mod metrics_page;
+pub mod migrated;
 mod mirror;
 mod preflight;
 pub mod sasl;
@@ -188,6 +189,7 @@ async fn start_node(
         let shutdown = shutdown.clone();
         let addresses = addresses.clone();
         move || {
+            migrated::reject(env.files.as_ref(), &settings.metadata_log_dir)?;
             let mirror_config = mirror::read_config(&settings)?;
             let (admission, metadata) = admitted.unzip();
             let preflight = Preflight::read(&env, settings.clone())?.sharing(metadata)?;

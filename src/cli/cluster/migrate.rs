@@ -1,6 +1,6 @@
-//! `highwater cluster migrate`: opens a node on an overlay, so that its directories stay as they
-//! are, and uploads everything. The store's marker changes next, which keeps the node from using
-//! the store again, and etcd last.
+//! `highwater cluster migrate`: opens a node on an overlay, so that its logs stay as they are,
+//! and uploads everything. It then marks the node's directory, so that the node does not start
+//! again. The store's marker changes next, and etcd last.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -62,6 +62,10 @@ pub(super) fn run(
     // The upload may have taken hours.
     store.check_claim().map_err(failed)?;
 
+    let directory = &settings.metadata_log_dir;
+    app::migrated::mark(env.files.as_ref(), directory).map_err(|error| {
+        failed(format_args!("cannot mark {} as migrated: {error}", directory.display()))
+    })?;
     let store_id = env.random.uuid().to_string();
     let marker = Marker { cluster_id, store_id, is_of_cluster: true };
     let unfinished = |error: &dyn std::fmt::Display| {

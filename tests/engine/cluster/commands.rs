@@ -7,7 +7,7 @@ use super::failover::produce_transactions;
 use super::{Cluster, SHORT_LOG, empty_node};
 use crate::support::contents::snapshot_directory;
 use crate::tiering::client::TIERED;
-use crate::tiering::commands::{run, word};
+use crate::tiering::commands::{new_producer_id, run, word};
 use crate::tiering::node::{Node, name_of};
 use crate::tiering::reads::assert_committed_records;
 
@@ -29,7 +29,7 @@ impl Cluster {
 }
 
 #[test]
-fn a_node_with_open_transactions_becomes_a_cluster_and_stays_as_it_was() {
+fn a_node_with_open_transactions_becomes_a_cluster_and_does_not_start_again() {
     let cluster = Cluster::new(&[]);
     let mut single = empty_node();
     single.start_with(&[]).unwrap();
@@ -43,6 +43,9 @@ fn a_node_with_open_transactions_becomes_a_cluster_and_stays_as_it_was() {
             };
             let before = files();
             cluster.run(&["migrate", word(&node.data())]).unwrap();
+            let refusal = node.start_with(&[]).unwrap_err();
+            assert!(refusal.contains("its data was migrated"), "{refusal}");
+            fs::remove_file(node.data().join("highwater-migrated")).unwrap();
             assert!(files() == before, "the directory was changed");
             let again = cluster.run(&["migrate", word(&node.data())]).unwrap_err();
             assert!(again.contains("already holds a cluster"), "{again}");
@@ -166,6 +169,24 @@ fn a_lost_or_outdated_etcd_is_recovered_without_a_loss() {
         leader = cluster.replace(&leader);
         leader.assert_whole_from(0);
     }
+}
+
+#[test]
+fn an_export_and_a_recovery_from_an_older_store_skip_the_producer_ids_that_were_issued_later() {
+    let cluster = Cluster::new(&[]);
+    let mut leader = cluster.start();
+    leader.create(&[]);
+    let exported = cluster.export(&leader);
+    let entries = cluster.objects("meta/");
+    let issued = new_producer_id(&leader);
+    assert_ne!(new_producer_id(&exported), issued);
+
+    leader.stop_without_summary();
+    let later = cluster.objects("meta/").into_iter().filter(|entry| !entries.contains(entry));
+    later.for_each(|entry| fs::remove_file(entry).unwrap());
+    cluster.etcd.restore(&Default::default());
+    cluster.run(&["recover", "--brokers-are-stopped"]).unwrap();
+    assert_ne!(new_producer_id(&cluster.replace(&leader)), issued);
 }
 
 #[test]
