@@ -6,14 +6,11 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
 
 use highwater_config::Delivery;
-use highwater_env::{ByteBudget, Clock, ClockReading, Pool};
+use highwater_env::{ByteBudget, Clock, ClockReading, Pool, STEP_MS_MIN};
 use highwater_metadata::Image;
 use highwater_observe::{DeliveryMetrics, warn};
 use parking_lot::Mutex;
 use tokio::sync::watch;
-
-/// A larger change of the wall clock against the monotonic clock is a step.
-pub(super) const STEP_MS_MIN: i64 = 1_000;
 
 #[derive(Debug)]
 pub(super) struct DeliveryContext {
@@ -94,7 +91,7 @@ impl DeliveryContext {
             self.metrics.steps_forward.increment();
             warn!(
                 step_ms,
-                "the system clock stepped forward; delay topics are not affected, and schedule topics catch up gradually"
+                "the system clock stepped forward; delay topics are not affected, and schedule topics, retention and expiry catch up gradually"
             );
         } else if step_ms < -STEP_MS_MIN {
             self.metrics.steps_backward.increment();

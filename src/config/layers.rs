@@ -197,6 +197,13 @@ impl<'a> Layers<'a> {
         of_broker.or_else(|| self.default_value(setting))
     }
 
+    /// True if any layer above the defaults has a value for the setting.
+    pub fn is_set(self, name: &str) -> bool {
+        self.broker.contains_key(name)
+            || self.cluster.contains_key(name)
+            || self.statics.get(name).is_some()
+    }
+
     /// Returns an integer setting, which must have a default.
     pub fn number(self, name: &str) -> i64 {
         match self.value_by_name(name) {
@@ -224,7 +231,7 @@ impl<'a> Layers<'a> {
     }
 
     /// Returns a boolean setting, which must have a default.
-    pub(super) fn flag(self, name: &str) -> bool {
+    pub fn flag(self, name: &str) -> bool {
         match self.value_by_name(name) {
             Some(Value::Boolean(flag)) => flag,
             other => unreachable!("{name} is not a boolean with a default: {other:?}"),

@@ -130,6 +130,8 @@ pub struct Token(pub u64);
 pub struct Now {
     /// For timestamps in records.
     pub wall: Timestamp,
+    /// For the expiry of stored state. It does not follow a forward step of `wall` at once.
+    pub expiry: Timestamp,
     /// For timeouts.
     pub monotonic: Duration,
 }

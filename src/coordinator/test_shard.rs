@@ -50,7 +50,7 @@ impl<M: Machine, L: Log<M> + Default, E: From<M::Errand>> TestShard<M, L, E> {
             machine,
             hard: M::Hard::default(),
             image,
-            now: Now { wall, monotonic: Duration::ZERO },
+            now: Now { wall, expiry: wall, monotonic: Duration::ZERO },
             log: L::default(),
             effects_emitted: Vec::new(),
             timers: Timers::new(),
@@ -151,6 +151,7 @@ impl<M: Machine, L: Log<M> + Default, E: From<M::Errand>> TestShard<M, L, E> {
         let passed = to.saturating_sub(self.now.monotonic);
         let passed_ms = i64::try_from(passed.as_millis()).expect("tests are short");
         self.now.wall = Timestamp::new(self.now.wall.get() + passed_ms);
+        self.now.expiry = Timestamp::new(self.now.expiry.get() + passed_ms);
         self.now.monotonic = to;
     }
 }

@@ -43,7 +43,10 @@ pub use aligned_buffer::AlignedBuffer;
 pub use budget::Pool;
 pub use budget::{ByteBudget, BytePermit, GrowError, GrowingPermit};
 pub use cached::Cached;
-pub use clock::{Backoff, Clock, ClockReading, Elapsed, ManualClock, Sleep, SystemClock, Timeout};
+pub use clock::{
+    Backoff, Clock, ClockReading, Elapsed, ManualClock, STEP_MS_MIN, Sleep, SteadyTime, StepFilter,
+    SystemClock, Timeout,
+};
 pub use disk::Disk;
 pub use files::{
     DIRECTORY_LOCK_FILE, DirEntry, DiskSpace, EntryKind, File, FileLock, FileStat, FileSystem,

@@ -214,7 +214,7 @@ impl TokenStore {
     pub fn remove_expired(&self) {
         let find_expired = || {
             let image = self.metadata.image();
-            let now = self.env.clock.wall();
+            let now = self.env.clock.expiry_time();
             image.tokens().filter(|token| token.time_left(now).is_none()).collect::<Vec<_>>()
         };
         if find_expired().is_empty() {

@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_env::{Clock, Sleep};
+use highwater_env::{Clock, Sleep, StepFilter};
 use highwater_types::Timestamp;
 use tokio::sync::watch;
 
@@ -16,6 +16,7 @@ use tokio::sync::watch;
 pub(super) struct AdvancingClock {
     base: Arc<dyn Clock>,
     offset: watch::Sender<Duration>,
+    step_filter: StepFilter,
 }
 
 impl AdvancingClock {
@@ -23,7 +24,11 @@ impl AdvancingClock {
     pub(super) const OFFSET_MAX: Duration = Duration::from_hours(1000 * 365 * 24);
 
     pub(super) fn new(base: Arc<dyn Clock>) -> Self {
-        Self { base, offset: watch::Sender::new(Duration::ZERO) }
+        Self {
+            base,
+            offset: watch::Sender::new(Duration::ZERO),
+            step_filter: StepFilter::default(),
+        }
     }
 
     /// Moves the wall clock and the monotonic clock forward by `step`.
@@ -46,6 +51,10 @@ impl Clock for AdvancingClock {
 
     fn monotonic(&self) -> Duration {
         self.base.monotonic() + self.offset()
+    }
+
+    fn step_filter(&self) -> &StepFilter {
+        &self.step_filter
     }
 
     fn sleep(&self, duration: Duration) -> Sleep {

@@ -52,7 +52,8 @@ impl<M: Machine> Shard<M> {
 
     fn execute(&mut self, command: M::Command) {
         let mut effects = Effects::default();
-        let now = Now { wall: Timestamp::new(1_700_000_000_000), monotonic: Duration::ZERO };
+        let wall = Timestamp::new(1_700_000_000_000);
+        let now = Now { wall, expiry: wall, monotonic: Duration::ZERO };
         let token = Token(self.next);
         self.next += 1;
         let id = u128::from(self.next);

@@ -256,7 +256,7 @@ impl Background {
     }
 
     fn expire_producers(&self) {
-        let now = self.env.clock.wall();
+        let now = self.env.clock.expiry_time();
         let idle_ms = self.dynamic_config.get().producer_id_expiration_ms;
         for partition in self.partitions.open_partitions() {
             let mut appender = partition.lock();

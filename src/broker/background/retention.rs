@@ -17,11 +17,14 @@ use crate::scheduler::Job;
 
 impl Background {
     pub(super) fn apply_retention(&self) {
+        // This logs a step of the system clock.
+        self.partitions.delivery_context.read_clocks();
         self.renew_expired_policies();
         self.partitions.directories().iter().for_each(|directory| directory.refill_reserve());
         // List these first. In the other order, a log that is opened meanwhile is in neither list.
-        let closed =
-            self.partitions.due_for_retention(self.env.files.as_ref(), self.env.clock.wall());
+        let closed = self
+            .partitions
+            .due_for_retention(self.env.files.as_ref(), self.env.clock.expiry_time());
         for partition in self.until_shutdown(self.partitions.open_partitions()) {
             self.apply_retention_to(&partition);
             self.roll_for_local_retention(&partition);
@@ -34,7 +37,7 @@ impl Background {
     }
 
     fn renew_expired_policies(&self) {
-        let now = self.env.clock.wall();
+        let now = self.env.clock.expiry_time();
         let mut expired = self.partitions.topics();
         expired.retain(|topic| topic.policy().valid_until.is_some_and(|until| until < now));
         if expired.is_empty() {
@@ -84,7 +87,7 @@ impl Background {
         let mut manifest = partition.lock_tier_manifest();
         let deletable_end = partition.deletable_end();
         let mut appender = partition.lock();
-        let deleted = appender.log.apply_retention(self.env.clock.wall(), deletable_end);
+        let deleted = appender.log.apply_retention(self.env.clock.expiry_time(), deletable_end);
         partition.publish_log_start_offset(&mut appender);
         if deleted.as_ref().is_ok_and(|deleted| deleted.more_after_sync) {
             partition.retain_after_sync(&mut appender);
@@ -162,7 +165,8 @@ impl Background {
         if self.partitions.deployment.disk_is_cache() {
             return;
         }
-        match partition.with_log(|log| log.roll_for_local_retention(&limits, self.env.clock.wall()))
+        match partition
+            .with_log(|log| log.roll_for_local_retention(&limits, self.env.clock.expiry_time()))
         {
             Some(Ok(true)) => partition.queue_sync(),
             Some(Err(error)) => partition.check_tier_error(&TierError::Disk(error)),

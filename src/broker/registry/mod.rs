@@ -484,7 +484,7 @@ impl PartitionRegistry {
         let is_ordinary = !is_internal(topic.name.as_str());
         let delivery = if is_ordinary { Delivery::of(&overrides) } else { Delivery::Immediate };
         let schemas = SchemaValidation::of(&overrides).filter(|_| is_ordinary);
-        let now = self.delivery_context.clock.wall();
+        let now = self.delivery_context.clock.expiry_time();
         let valid_until = adjust_for_lowered_delay(&overrides, &mut settings, now);
         let is_read_only = mirror::is_read_only(&overrides);
         if is_read_only {

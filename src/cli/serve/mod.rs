@@ -2,6 +2,7 @@
 
 pub(super) mod announce;
 pub(super) mod container;
+mod downtime;
 mod otlp;
 pub(super) mod signals;
 mod systemd;
@@ -49,6 +50,7 @@ fn run_loaded(
     if let Err(error) = env::raise_descriptor_limit() {
         warn!(%error, "failed to raise the open file limit; continuing with the current limit");
     }
+    downtime::distrust_if_long(env, &loaded.settings);
     let settings = app::within_memory_limit(loaded.settings, env::memory_limit());
     // This must run before threads are spawned, because each would get its own arena.
     env::tune_allocator(settings.memory_bytes);

@@ -98,6 +98,8 @@ pub struct TopicSettings {
     pub min_insync_replicas: i32,
     pub retention_bytes: i64,
     pub retention_ms: i64,
+    /// The age of a segment is that of its last append, if that is later than its timestamps.
+    pub retention_counts_from_append: bool,
     pub segment_bytes: i32,
     pub segment_index_bytes: i32,
     pub segment_jitter_ms: i64,
@@ -140,6 +142,7 @@ impl TopicSettings {
             min_insync_replicas: lookup.int("min.insync.replicas"),
             retention_bytes: lookup.long("retention.bytes"),
             retention_ms: lookup.long("retention.ms"),
+            retention_counts_from_append: lookup.retention_counts_from_append(),
             segment_bytes: lookup.segment_bytes(),
             segment_index_bytes: lookup.int("segment.index.bytes"),
             segment_jitter_ms: lookup.long("segment.jitter.ms"),
@@ -215,6 +218,21 @@ impl Lookup<'_> {
             "LogAppendTime" => TimestampType::LogAppendTime,
             _ => TimestampType::CreateTime,
         }
+    }
+
+    fn retention_counts_from_append(self) -> bool {
+        match self.layers.text("highwater.retention.start").as_deref() {
+            Some("append") => true,
+            Some("auto") => !self.is_set("retention.ms"),
+            _ => false,
+        }
+    }
+
+    /// True if the topic or the broker has a value other than the default.
+    fn is_set(self, name: &str) -> bool {
+        let setting = table::topic(name).expect("settings read for topics are rows of the table");
+        self.overrides.contains_key(name)
+            || setting.synonyms().iter().any(|synonym| self.layers.is_set(synonym))
     }
 
     /// `internal.segment.bytes` lets tests go below the minimum of `segment.bytes`.

@@ -48,6 +48,8 @@ pub(super) const ROWS: &[Setting] = settings! {
         => "The prefix of the cluster's keys in etcd.";
     "highwater.etcd.username": String = "", ANY, Medium, read_only, supported
         => "The user for an etcd with authentication. It needs to read and write the keys below highwater.etcd.prefix.";
+    "highwater.group.protect.positions": Boolean = ("true", "false"), ANY, Medium, read_only, supported
+        => "Keeps consumer groups from skipping records for want of a committed offset. A partition that is newer than a group's subscription or commits starts at offset 0. Unless offsets.retention.minutes is set, an offset does not expire before retention has passed it, as far as memory allows.";
     "highwater.http.listen": String = "", ANY, Medium, read_only, supported
         => "The address of the HTTP listener for /metrics, /healthz and /readyz, such as 127.0.0.1:9644. Disabled by default.";
     "highwater.jaas.file": String = "", ANY, Medium, read_only, supported
@@ -78,6 +80,8 @@ pub(super) const ROWS: &[Setting] = settings! {
         => "Accepts unsigned OAUTHBEARER tokens on listeners without a JWKS URL. Anyone can then log in as any user, so it is only for tests.";
     "highwater.replication.factor.cap": Boolean = "false", ANY, Low, read_only, supported
         => "Gives a new topic one replica on each broker if it asks for more, instead of refusing it, and reports min.insync.replicas as at most the number of brokers. The container images turn this on.";
+    "highwater.retention.start": String = ("auto", "timestamp"), one_of(&["auto", "append", "timestamp"]), Medium, read_only, supported
+        => "What the retention time of a segment counts from. 'timestamp': its newest record timestamp, as in Kafka. 'append': its last append, if that is later. 'auto': 'append' for topics with the default retention, and 'timestamp' where retention.ms or one of its broker synonyms is set.";
     "highwater.scram.initial.users": Password = null, ANY, Medium, read_only, supported
         => "SCRAM users to create at startup if the metadata has none, separated by semicolons: SCRAM-SHA-256=[name=admin,password=secret].";
     "highwater.scram.users": Password = null, ANY, Medium, read_only, supported

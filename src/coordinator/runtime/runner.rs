@@ -313,7 +313,9 @@ impl<M: Machine> Shard<M> {
 
     pub(super) fn now(&self) -> Now {
         let clock = &self.shared.parts.env.clock;
-        Now { wall: clock.wall(), monotonic: clock.monotonic() }
+        let time = clock.steady();
+        let clocks = time.clocks();
+        Now { wall: clocks.wall, expiry: time.expiry_time(), monotonic: clocks.monotonic }
     }
 }
 

@@ -87,7 +87,7 @@ pub(super) fn expire(shard: &mut Transactions, turn: &mut TransactionTurn<'_>) {
     }
     let scanned = turn.hard().scan_idle(cursor, CHECKS_PER_TURN);
     let idle_min_ms = shard.settings.transactional_id_expiration_ms;
-    let expired = longest_idle(scanned, usize::MAX, turn.now.wall, idle_min_ms);
+    let expired = longest_idle(scanned, usize::MAX, turn.now.expiry, idle_min_ms);
     shard.metrics.transactional_ids_expired.add(expired.len() as u64);
     expired.into_iter().for_each(|id| turn.write(TransactionRecord { id, value: None }));
     set_timer(shard, turn);

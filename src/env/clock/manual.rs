@@ -7,7 +7,7 @@ use std::time::Duration;
 use highwater_types::Timestamp;
 
 use super::timeline::{ManualTimer, Timeline};
-use super::{Clock, Sleep};
+use super::{Clock, Sleep, StepFilter};
 
 /// Nothing wakes a blocked thread when the clock is advanced, so it reads the clock this often.
 const BLOCKING_STEP: Duration = Duration::from_millis(4);
@@ -18,12 +18,18 @@ pub struct ManualClock {
     wall_ms: AtomicI64,
     timeline: Arc<Timeline>,
     drives_timers: bool,
+    step_filter: StepFilter,
 }
 
 impl ManualClock {
     /// Creates a clock at `wall`, with the monotonic clock at zero. Its timers run on real time.
     pub fn new(wall: Timestamp) -> Self {
-        Self { wall_ms: AtomicI64::new(wall.get()), timeline: Arc::default(), drives_timers: false }
+        Self {
+            wall_ms: AtomicI64::new(wall.get()),
+            timeline: Arc::default(),
+            drives_timers: false,
+            step_filter: StepFilter::default(),
+        }
     }
 
     /// Like [`new`](Self::new), but timers fire only when [`advance_ms`](Self::advance_ms) reaches
@@ -71,6 +77,10 @@ impl Clock for ManualClock {
 
     fn monotonic(&self) -> Duration {
         self.timeline.now()
+    }
+
+    fn step_filter(&self) -> &StepFilter {
+        &self.step_filter
     }
 
     fn sleep(&self, duration: Duration) -> Sleep {

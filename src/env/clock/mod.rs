@@ -3,6 +3,7 @@
 mod backoff;
 mod manual;
 mod reading;
+mod steady;
 #[cfg(test)]
 mod tests;
 mod timeline;
@@ -17,6 +18,7 @@ use highwater_types::Timestamp;
 pub use backoff::Backoff;
 pub use manual::ManualClock;
 pub use reading::ClockReading;
+pub use steady::{STEP_MS_MIN, SteadyTime, StepFilter};
 pub use timer::{Elapsed, Sleep, Timeout};
 
 /// The broker's source of time.
@@ -26,6 +28,9 @@ pub trait Clock: Send + Sync + Debug {
 
     /// Returns the time since an arbitrary origin. This clock never goes backward.
     fn monotonic(&self) -> Duration;
+
+    /// Returns the state with which this clock's steps are filtered out.
+    fn step_filter(&self) -> &StepFilter;
 
     /// Returns a future that completes `duration` after this call.
     ///
@@ -86,12 +91,13 @@ impl dyn Clock + '_ {
 #[derive(Debug)]
 pub struct SystemClock {
     origin: Instant,
+    step_filter: StepFilter,
 }
 
 impl Default for SystemClock {
     #[expect(clippy::disallowed_methods, reason = "the only reader of the system clock")]
     fn default() -> Self {
-        Self { origin: Instant::now() }
+        Self { origin: Instant::now(), step_filter: StepFilter::default() }
     }
 }
 
@@ -101,6 +107,10 @@ impl Clock for SystemClock {
         let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
         let millis = since_epoch.map_or(0, |d| i64::try_from(d.as_millis()).unwrap_or(i64::MAX));
         Timestamp::new(millis)
+    }
+
+    fn step_filter(&self) -> &StepFilter {
+        &self.step_filter
     }
 
     fn monotonic(&self) -> Duration {

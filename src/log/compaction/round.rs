@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 
-use highwater_env::{ByteBudget, BytePermit, Mistake};
+use highwater_env::{ByteBudget, BytePermit, Mistake, SteadyTime};
 use highwater_types::{Offset, Timestamp};
 
 use super::filter::{CleanerStats, Filter, Rules};
@@ -32,7 +32,7 @@ pub struct Round {
     newest: NewestRecords,
     /// Accounts for the copy of the producer state in `source`.
     _producers_permit: BytePermit,
-    now: Timestamp,
+    time: SteadyTime,
     /// Tombstones of magic 0 and 1 are removed from segments that were last modified by this time.
     legacy_horizon: i64,
     groups: VecDeque<Vec<SealedSegment>>,
@@ -52,7 +52,7 @@ impl Round {
         budget: &Arc<ByteBudget>,
         throttler: &dyn Throttler,
     ) -> Result<Self, CleanError> {
-        let now = source.env.clock.wall();
+        let time = source.env.clock.steady();
         let mut producers_permit = budget.empty_permit();
         producers_permit.resize(source.last_records.bytes());
         let newest = FirstPass { source: &source, range, limits, budget, throttler }.run()?;
@@ -67,7 +67,7 @@ impl Round {
             limits,
             newest,
             _producers_permit: producers_permit,
-            now,
+            time,
             groups,
             transactions: CleanedTransactions::default(),
             stats: CleanerStats::default(),
@@ -82,13 +82,16 @@ impl Round {
         let Some(group) = self.groups.pop_front() else { return Ok(None) };
         let base = group.first().map_or(Offset::ZERO, |(first, _)| first.base_offset);
         let mut output = Output::begin(&self.source, base, self.limits.buffer_bytes)?;
+        // A delete horizon must not pass early when a backward step of the clock is undone.
+        let lead_ms = self.time.lead_ms().max(0);
+        let delete_retention_ms = self.source.settings.delete_retention_ms.saturating_add(lead_ms);
         let mut modified = Timestamp::NONE;
         for segment in &group {
             modified = self.source.modified(&segment.0)?;
             let cleaner = SegmentCleaner { source: &self.source, limits: &self.limits, throttler };
             let rules = Rules {
-                now: self.now,
-                delete_retention_ms: self.source.settings.delete_retention_ms,
+                now: self.time.expiry_time(),
+                delete_retention_ms,
                 keep_legacy_tombstones: modified.get() > self.legacy_horizon,
                 clean_end: self.newest.end,
                 round_end: self.range.to,

@@ -250,6 +250,13 @@ impl ProducerState {
         self.activity = Activity::Appended { now: seconds(now) };
     }
 
+    /// Notes that the next batches are replayed from a segment with this modification time.
+    pub(crate) fn note_replay(&mut self, modified: Option<Timestamp>) {
+        if let Activity::Replayed { opened_at, .. } = self.activity {
+            self.replayed_append_time = modified.map_or(opened_at, seconds).min(opened_at);
+        }
+    }
+
     /// Evicts the producers that `eviction` has selected.
     pub(crate) fn evict_selected(&mut self, eviction: &mut Eviction) {
         if eviction.idle_class_min < Seconds::MAX {

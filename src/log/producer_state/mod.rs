@@ -41,6 +41,10 @@ use super::validation::verification_guard::VerificationGuard;
 /// The number of batches per producer for which a retry is recognized as a duplicate.
 pub(super) const RECENT_BATCHES_MAX: usize = 5;
 
+/// A timestamp that is at most this much older than its append stands for it, so that snapshots
+/// usually equal Kafka's. Kafka checks for expired producers no more often.
+const TIMESTAMP_LAG_MS_MAX: i64 = 600_000;
+
 /// The fields that identify a duplicate of a batch (Kafka's `BatchMetadata`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RecentBatch {
@@ -100,12 +104,14 @@ pub(super) struct ProducerState {
     /// The pool and the table's permit in it; `None` if the memory is not accounted.
     memory: Option<(Arc<ProducerMemory>, BytePermit)>,
     activity: Activity,
+    /// The batches that are being replayed were appended no later than this.
+    replayed_append_time: Seconds,
     /// When a new producer was last rejected; kept for a few seconds.
     refused_at: Option<Seconds>,
 }
 
 /// The source of a producer's last activity time. Clients choose batch timestamps, so these are
-/// used only during recovery, where nothing else is available.
+/// used only during recovery, where little else is available.
 #[derive(Clone, Copy, Debug)]
 enum Activity {
     /// The log is being opened. The table had `trimmed_bytes` after it was last trimmed.
@@ -137,7 +143,7 @@ impl ProducerState {
     /// batches are all among those is left out, since replaying them restores it.
     pub(super) fn before(&self, end: Offset, now: Timestamp) -> Self {
         let mut earlier = self.loading_beside(now);
-        for (id, producer) in self.sorted() {
+        for (id, producer) in self.sorted_for_snapshot() {
             let mut producer = producer.into_owned();
             if producer.recent_batches.first().is_some_and(|oldest| oldest.last_offset >= end) {
                 continue;
@@ -152,6 +158,14 @@ impl ProducerState {
     /// Iterates over all producers in id order.
     pub(super) fn sorted(&self) -> impl Iterator<Item = (ProducerId, Cow<'_, ProducerStateEntry>)> {
         self.table.iter().map(|entry| (entry.id, entry.producer()))
+    }
+
+    /// As [`Self::sorted`], for a snapshot. Its format has one time for a producer, which must be
+    /// the one that expiry counts from.
+    fn sorted_for_snapshot(
+        &self,
+    ) -> impl Iterator<Item = (ProducerId, Cow<'_, ProducerStateEntry>)> {
+        self.table.iter().map(|entry| (entry.id, producer_as_of_append(entry)))
     }
 
     pub(super) fn len(&self) -> usize {
@@ -175,7 +189,9 @@ impl ProducerState {
         change: impl FnOnce(&mut ProducerStateEntry) -> T,
     ) -> T {
         let active_at = match self.activity {
-            Activity::Replayed { .. } => memory::seconds(timestamp),
+            Activity::Replayed { .. } => {
+                memory::seconds(idle_since(timestamp, self.replayed_append_time))
+            }
             Activity::Appended { now } => now,
         };
         let result = self.table.update(id, active_at, change);
@@ -320,9 +336,29 @@ impl ProducerState {
 
     /// Removes producers that have been idle for `expiration_ms` and have no open transaction.
     pub(super) fn expire(&mut self, now: Timestamp, expiration_ms: i64) {
-        self.table.retain(|entry| !entry.producer().is_expired(now, expiration_ms));
+        self.table.retain(|entry| !producer_as_of_append(entry).is_expired(now, expiration_ms));
         self.update_permit();
         self.verifications.expire(now, expiration_ms);
+    }
+}
+
+/// The producer, with the time since which it counts as idle as its last timestamp.
+fn producer_as_of_append(entry: &Entry) -> Cow<'_, ProducerStateEntry> {
+    let mut producer = entry.producer();
+    let since = idle_since(producer.last_timestamp, entry.active_at);
+    if since != producer.last_timestamp {
+        producer.to_mut().last_timestamp = since;
+    }
+    producer
+}
+
+/// The timestamp of a producer's last batch, or the time of its append if that is much later.
+fn idle_since(timestamp: Timestamp, appended: Seconds) -> Timestamp {
+    let appended_ms = i64::from(appended) * 1_000;
+    if appended_ms.saturating_sub(timestamp.get()) > TIMESTAMP_LAG_MS_MAX {
+        Timestamp::new(appended_ms)
+    } else {
+        timestamp
     }
 }
 

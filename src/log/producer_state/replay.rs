@@ -19,6 +19,7 @@ pub(crate) fn replay(
     if len == 0 || from >= to {
         return Ok(end);
     }
+    producer_state.note_replay(segment.files.modified()?);
     let mut scan = segment.scan_once(from, len)?;
     while let Some(start) = scan.next()?.filter(|start| start.base_offset < to) {
         let Some(header) = start.header.filter(|_| start.last_offset >= from) else { continue };

@@ -55,7 +55,7 @@ pub(crate) fn write(
     let mut header = Header::new(producers.len() + older);
     let mut first_chunk = vec![0; HEADER_LEN];
     let mut chunk = Vec::new();
-    let mut rest = producers.sorted();
+    let mut rest = producers.sorted_for_snapshot();
     let mut fill = |chunk: &mut Vec<u8>| {
         while chunk.len() < CHUNK_BYTES
             && let Some((id, producer)) = rest.next()
@@ -82,7 +82,7 @@ pub(crate) fn write(
 /// Returns a snapshot with all recent batches, for a summary of a write-ahead log.
 pub(crate) fn encode(producers: &ProducerState) -> Vec<u8> {
     let mut all = Vec::new();
-    for (id, producer) in producers.sorted() {
+    for (id, producer) in producers.sorted_for_snapshot() {
         all.extend(entries(id, &producer, SnapshotBatches::AllRecent));
     }
     producer_snapshot::encode(all.into_iter())

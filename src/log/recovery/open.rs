@@ -31,6 +31,7 @@ use crate::segment::{Segment, SegmentFiles, SegmentList};
 use crate::tail::TailWriter;
 use crate::tail::pool::TailPool;
 use crate::write::append::LEADER_EPOCH_CHECKPOINT;
+use crate::write::append_times::AppendBound;
 use crate::write::log::Log;
 use crate::write::remote::RemotePart;
 use crate::write::unsynced::Unsynced;
@@ -301,6 +302,10 @@ impl Log {
                 index_gap_bytes_max: index_gap_bytes_max(&args.settings),
                 leader_epoch_cache: Arc::clone(&epochs),
             }),
+            append_bound: AppendBound {
+                offset: loaded.log_end_offset,
+                time: args.env.clock.steady().now(),
+            },
             env: args.env,
             directory,
             topic_id: args.topic_id,

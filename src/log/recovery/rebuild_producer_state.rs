@@ -47,7 +47,7 @@ impl Recovery<'_> {
     /// Loads the newest valid snapshot at or below `at`; returns its offset and its unexpired
     /// producers.
     pub(crate) fn load_snapshot(&mut self, at: Offset) -> io::Result<(Offset, ProducerState)> {
-        self.snapshots.load(at, self.env.clock.wall(), self.args.producer_id_expiration_ms)
+        self.snapshots.load(at, self.env.clock.expiry_time(), self.args.producer_id_expiration_ms)
     }
 
     /// Loads the newest valid snapshot at or below `at`, and replays the batches in `segments` from
@@ -61,7 +61,7 @@ impl Recovery<'_> {
         for (segment, len) in segments {
             from = replay(segment, len, from, at, &mut producer_state)?.max(from);
         }
-        producer_state.expire(self.env.clock.wall(), self.args.producer_id_expiration_ms);
+        producer_state.expire(self.env.clock.expiry_time(), self.args.producer_id_expiration_ms);
         Ok(producer_state)
     }
 }

@@ -46,6 +46,7 @@ impl Recovery<'_> {
     pub(crate) fn scan_rest(&mut self, rebuilt: &mut RebuiltSegment, len: u64) -> io::Result<()> {
         let segment = Arc::clone(&rebuilt.active.segment);
         let log = segment.files.open(FileKind::Log)?;
+        rebuilt.producer_state.note_replay(segment.files.modified()?);
         while let Some(defect) = self.scan_valid(rebuilt, &log, len)? {
             let position = rebuilt.active.position;
             let log_end_offset = rebuilt.log_end_offset;

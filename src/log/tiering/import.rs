@@ -185,7 +185,7 @@ fn create_log(
 ) -> io::Result<Log> {
     let directory: Arc<Path> = args.directory.clone().into();
     args.env.files.create_dir_all(&directory)?;
-    let now = args.env.clock.wall();
+    let now = args.env.clock.expiry_time();
     let mut producer_state = ProducerState::loading(args.tail_pool.producer_memory(), now);
     if !snapshot.is_empty() {
         let file = MemoryFile(Bytes::copy_from_slice(snapshot));
@@ -194,6 +194,8 @@ fn create_log(
         let path = directory.join(file_name(base, FileKind::Snapshot));
         args.env.files.open(&path, OpenMode::CreateNew)?.write_all_at(snapshot, 0)?;
     }
+    // The write-ahead log does not tell when its batches were appended.
+    producer_state.note_replay(None);
     let loaded = LoadedLog {
         sealed: Vec::new(),
         active: empty_segment(args, &directory, base),

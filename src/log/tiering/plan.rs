@@ -99,8 +99,11 @@ impl TieredLog {
             ..*self.settings
         };
         let high_watermark = deletable_end.min(manifest.tiered_end());
-        let bounds =
-            Bounds { now: self.env.clock.wall(), log_start_offset: Offset::ZERO, high_watermark };
+        let bounds = Bounds {
+            now: self.env.clock.expiry_time(),
+            log_start_offset: Offset::ZERO,
+            high_watermark,
+        };
         let dropped = &ages[..retention::plan(&ages, &settings, &bounds)];
         // Without a producer snapshot, the open transactions at the local start offset could be
         // found only by downloading the log.

@@ -16,6 +16,7 @@ use highwater_types::{
     Offset, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TopicId, TransactionVersion,
 };
 
+use super::append_times::AppendBound;
 use super::interim_snapshot::InterimSnapshots;
 use super::remote::RemotePart;
 use super::retention::PendingDeletion;
@@ -72,6 +73,8 @@ pub struct Log {
     /// The disk was too full for the producer snapshot at the active segment's base offset.
     pub(crate) lacks_base_snapshot: bool,
     pub(crate) interim_snapshots: InterimSnapshots,
+    /// As of the last retention pass.
+    pub(crate) append_bound: AppendBound,
     /// `.deleted` files that await deletion.
     pub(crate) pending_deletions: Vec<PendingDeletion>,
     /// Set after a fatal write error; all further appends fail.

@@ -12,6 +12,7 @@
 //! - `directory_sync`, `unsynced`: fsync of directories, and the files that still need an fsync.
 
 pub(super) mod append;
+pub(super) mod append_times;
 pub(super) mod directory_sync;
 pub(super) mod disk_full;
 pub(super) mod follower;

@@ -65,7 +65,14 @@ pub(crate) struct SegmentAge {
     /// The base offset of the next segment, or the log end offset for the last one.
     pub(crate) end_offset: Offset,
     /// The largest record timestamp, or the file's modification time if the records have none.
+    /// Where retention counts from the append, that time if the segment would otherwise be too old.
     pub(crate) newest: Timestamp,
+}
+
+impl SegmentAge {
+    fn exceeds(&self, retention_ms: i64, now: Timestamp) -> bool {
+        now.get().saturating_sub(self.newest.get()) > retention_ms
+    }
 }
 
 /// The current time and offsets of the log.
@@ -98,10 +105,10 @@ pub(crate) fn plan(segments: &[SegmentAge], settings: &TopicSettings, bounds: &B
         }
     }
     if settings.retention_ms >= 0 {
-        let too_old = |segment: &&SegmentAge| {
-            bounds.now.get().saturating_sub(segment.newest.get()) > settings.retention_ms
-        };
-        count += segments[count..deletable.max(count)].iter().take_while(too_old).count();
+        let remaining = segments[count..deletable.max(count)].iter();
+        count += remaining
+            .take_while(|segment| segment.exceeds(settings.retention_ms, bounds.now))
+            .count();
     }
     count
 }
@@ -136,6 +143,7 @@ impl Log {
         let high_watermark =
             if may_list_segments { high_watermark.min(self.tiered_end()) } else { high_watermark };
         let bounds = Bounds { now, log_start_offset: self.log_start_offset, high_watermark };
+        self.correct_append_times()?;
         let due = plan(&self.verified_ages(now)?, &self.settings, &bounds);
         if due > self.segments.sealed.len() {
             self.roll_for_deletion(now)?;
@@ -231,7 +239,10 @@ impl Log {
         }
         for (number, age) in ages.iter_mut().enumerate() {
             let segment = &self.segments[number];
-            if now.get().saturating_sub(age.newest.get()) > retention_ms {
+            if age.exceeds(retention_ms, now) && self.settings.retention_counts_from_append {
+                age.newest = age.newest.max(self.append_time(segment)?);
+            }
+            if age.exceeds(retention_ms, now) {
                 let indexed =
                     LargestTimestamp { timestamp: age.newest, offset: segment.base_offset };
                 age.newest = segment.verified_largest(indexed)?.timestamp;

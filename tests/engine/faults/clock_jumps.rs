@@ -1,5 +1,5 @@
 //! Steps the wall clock forward or back by hours under a running broker. Timeouts use the monotonic
-//! clock; retention, delete horizons and timestamps follow the wall clock, as in Kafka. The
+//! clock, timestamps follow the wall clock, and retention and expiry follow it gradually. The
 //! coordinators' unit tests cover group and transaction timeouts in detail.
 
 use std::sync::Arc;
@@ -14,6 +14,8 @@ use crate::support::broker::{BrokerRun, Node, RETENTION_CHECK_MS, only};
 use crate::support::transactions::Producer;
 
 const HOUR_MS: i64 = 3_600_000;
+const DAY_MS: i64 = 24 * HOUR_MS;
+const YEAR_MS: i64 = 365 * DAY_MS;
 const EXPIRY_PASS_MS: i64 = 600_000;
 const STEPS: [i64; 2] = [6 * HOUR_MS, -6 * HOUR_MS];
 
@@ -44,7 +46,7 @@ fn sequenced(clock: &ManualClock, sequence: i32) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn retention_follows_the_wall_clock() {
+async fn retention_follows_a_lasting_step() {
     for (step, earliest) in [(6 * HOUR_MS, 1), (-6 * HOUR_MS, 0)] {
         let (_node, clock, run) = start_with_record(&[("retention.ms", "7200000")]).await;
         run.create("probe", 1, &[]);
@@ -113,7 +115,7 @@ async fn log_append_time_follows_the_wall_clock_and_lookups_still_work() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn producer_expiry_follows_the_wall_clock() {
+async fn producer_expiry_follows_a_lasting_step() {
     for (step, is_known) in [(6 * HOUR_MS, true), (-6 * HOUR_MS, true), (30 * HOUR_MS, false)] {
         let (_node, clock, run) = start_with_record(&[]).await;
         run.send("t", 0, Acks::All, &sequenced(&clock, 0)).await.unwrap();
@@ -127,6 +129,7 @@ async fn producer_expiry_follows_the_wall_clock() {
         } else {
             // The expiry check runs either here or on the housekeeping thread.
             while run.send("t", 0, Acks::All, &sequenced(&clock, 7)).await.is_err() {
+                clock.advance_ms(EXPIRY_PASS_MS);
                 run.broker.background.run_due_jobs();
             }
         }
@@ -169,6 +172,103 @@ async fn deleted_files_are_still_removed_after_a_clock_step() {
             clock.advance_ms(HOUR_MS);
             run.broker.background.run_due_jobs();
         }
+        run.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wrong_step_forward_deletes_no_record_and_no_producer() {
+    for configs in [&[][..], &[("retention.ms", "604800000")]] {
+        let (_node, clock, run) = start_with_record(configs).await;
+        run.create("probe", 1, &[]);
+        let sent = sequenced(&clock, 0);
+        run.send("t", 0, Acks::All, &sent).await.unwrap();
+        clock.step_wall_ms(YEAR_MS);
+        for _ in 0..3 {
+            run_retention(&run, &clock).await;
+        }
+        clock.step_wall_ms(-YEAR_MS);
+        run.send("t", 0, Acks::All, &sent).await.unwrap();
+        assert_eq!(offset(&run, OffsetQuery::Earliest).await, 0, "{configs:?}");
+        assert_eq!(offset(&run, OffsetQuery::Latest).await, 2, "the retry is a duplicate");
+        run.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn records_with_old_timestamps_stay_for_the_default_retention_after_their_append() {
+    let (node, clock) = Node::with_manual_clock();
+    let mut run = node.start();
+    run.create("probe", 1, &[]);
+    // The file system's clock is now behind too, as after a wrong step backward.
+    clock.advance_ms(30 * DAY_MS);
+    run.create("t", 1, &[]);
+    let old = batch(&[(b"v", clock.wall().get() - 30 * DAY_MS)], None);
+    run.send("t", 0, Acks::All, &old).await.unwrap();
+    for _ in 0..2 {
+        clock.advance_ms(3 * DAY_MS);
+        run_retention(&run, &clock).await;
+        run_retention(&run, &clock).await;
+        assert_eq!(offset(&run, OffsetQuery::Earliest).await, 0);
+        run.stop().await;
+        run = node.start();
+    }
+    clock.advance_ms(DAY_MS);
+    let deadline = clock.wall().get() + DAY_MS;
+    while offset(&run, OffsetQuery::Earliest).await == 0 {
+        assert!(clock.wall().get() < deadline, "the record has not expired");
+        run_retention(&run, &clock).await;
+    }
+    run.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retention_that_is_set_counts_from_the_timestamps() {
+    let week = "604800000";
+    let cases = [
+        (&[][..], &[("retention.ms", week)][..]),
+        (&[("log.retention.hours", "168")], &[]),
+        (&[("highwater.defaults", "kafka")], &[]),
+    ];
+    for (settings, configs) in cases {
+        let (mut node, clock) = Node::with_manual_clock();
+        node.set(settings);
+        let run = node.start();
+        run.create("probe", 1, &[]);
+        run.create("t", 1, configs);
+        let old = batch(&[(b"v", clock.wall().get() - 30 * DAY_MS)], None);
+        run.send("t", 0, Acks::All, &old).await.unwrap();
+        let deadline = clock.wall().get() + DAY_MS;
+        while offset(&run, OffsetQuery::Earliest).await == 0 {
+            assert!(clock.wall().get() < deadline, "{settings:?} {configs:?}");
+            run_retention(&run, &clock).await;
+        }
+        run.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_producer_with_old_timestamps_is_remembered_for_a_day_after_its_append() {
+    for is_crash in [false, true] {
+        let (node, clock, run) = start_with_record(&[]).await;
+        let sender = Sender { id: 7, epoch: 0, sequence: 0, transactional: false };
+        let old = batch(&[(b"v", clock.wall().get() - 2 * DAY_MS)], Some(sender));
+        run.send("t", 0, Acks::All, &old).await.unwrap();
+        clock.advance_ms(20 * HOUR_MS);
+        run.broker.background.run_due_jobs();
+        if is_crash {
+            run.crash().await
+        } else {
+            run.stop().await
+        }
+
+        let run = node.start();
+        run.send("t", 0, Acks::All, &old).await.unwrap();
+        assert_eq!(offset(&run, OffsetQuery::Latest).await, 2, "crash: {is_crash}");
+        run.stop().await;
+        clock.advance_ms(5 * HOUR_MS);
+        let run = node.start();
+        run.send("t", 0, Acks::All, &sequenced(&clock, 7)).await.expect("an unknown producer");
         run.stop().await;
     }
 }

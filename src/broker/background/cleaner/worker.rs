@@ -149,7 +149,7 @@ impl Worker {
         let state = CleanerState {
             checkpoint: partition.cleaning().cleaned_to(),
             settled: limit,
-            now: self.shared.env.clock.wall(),
+            now: self.shared.env.clock.expiry_time(),
         };
         let settings = Arc::clone(&partition.topic().policy().settings);
         assess(&partition.offsets().view, &settings, &state).map_err(CleanError::from_read)
@@ -174,7 +174,7 @@ impl Worker {
                 partition.request_cleaning_check();
             }
         }
-        let now = self.shared.env.clock.wall();
+        let now = self.shared.env.clock.expiry_time();
         if let Some(at) = assessment.next_look.filter(|at| state.mark_scheduled_at(*at, now)) {
             let delay_ms = at.get().saturating_sub(now.get());
             self.shared.scheduler.schedule(delay_ms, Job::Clean(Arc::downgrade(partition)));

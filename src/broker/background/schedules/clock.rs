@@ -1,25 +1,17 @@
-//! The time by which scheduled records come due: the wall clock, without its steps.
-//!
-//! | step | effect |
-//! |---|---|
-//! | backward | The time runs on, ahead of the wall clock. New records get the same lead. |
-//! | forward | The time runs on for ten seconds, then catches up at a minute per second. |
+//! The time by which scheduled records come due: a [`SteadyTime`] that outlasts a restart. After a
+//! backward step, new records get its lead.
 //!
 //! No firing depends on this time for happening only once.
 
 use std::time::Duration;
 
-use highwater_env::ClockReading;
+use highwater_env::{ClockReading, STEP_MS_MIN, SteadyTime};
 use highwater_log::schedule::SavedClock;
 use highwater_observe::warn;
 use highwater_types::Timestamp;
 
-use crate::delivery_context::{DeliveryContext, STEP_MS_MIN};
+use crate::delivery_context::DeliveryContext;
 
-/// How long a forward step has no effect, so that a wrong one can be undone.
-const CONFIRMATION: Duration = Duration::from_secs(10);
-/// How much faster than real time the clock runs while it catches up.
-const CATCH_UP_RATE: i64 = 60;
 /// The longest sleep while records are pending, so that a step is noticed.
 const SLEEP_MS_MAX: i64 = 1_000;
 /// The longest sleep while the clock is behind, which spreads the backlog evenly.
@@ -27,13 +19,7 @@ const CATCH_UP_SLEEP_MS_MAX: i64 = 50;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ScheduleClock {
-    clocks: ClockReading,
-    /// How far this time is ahead of the wall clock; negative after a forward step.
-    lead_ms: i64,
-    /// What catching up has added. A backward step takes this back first.
-    gained_ms: i64,
-    /// The clocks just after the last step.
-    stepped: ClockReading,
+    time: SteadyTime,
 }
 
 impl ScheduleClock {
@@ -57,69 +43,49 @@ impl ScheduleClock {
                 "the system clock is behind the log of a schedule topic; its pending records stay due after the same waiting time"
             );
         }
-        Self { clocks, lead_ms: lead_ms.unwrap_or(0), gained_ms: 0, stepped: clocks }
+        Self { time: SteadyTime::new(clocks, lead_ms.unwrap_or(0)) }
     }
 
     /// Advances to `clocks`. No pending record is due before `next_due_ms`; `None` if there is
     /// none.
     pub(super) fn tick(&mut self, clocks: ClockReading, next_due_ms: Option<i64>) {
-        let before = std::mem::replace(&mut self.clocks, clocks);
-        let step_ms = clocks.step_ms_since(before);
-        if step_ms.abs() > STEP_MS_MIN {
-            self.lead_ms = self.lead_ms.saturating_sub(step_ms);
-            let undone_ms = self.lead_ms.clamp(0, self.gained_ms);
-            self.lead_ms -= undone_ms;
-            self.gained_ms -= undone_ms;
-            self.stepped = clocks;
-        }
-        let Some(next_due_ms) = next_due_ms else {
-            self.lead_ms = 0;
-            self.gained_ms = 0;
-            return;
-        };
-        let confirmed = self.stepped.monotonic + CONFIRMATION;
-        if self.lead_ms < 0 && clocks.monotonic > confirmed {
-            let elapsed = clocks.monotonic.saturating_sub(before.monotonic.max(confirmed));
-            let elapsed_ms = i64::try_from(elapsed.as_millis()).unwrap_or(i64::MAX);
+        self.time.tick(clocks);
+        match next_due_ms {
+            None => self.time.follow_wall_clock(),
             // Once nothing is left in the time that was skipped, there is nothing to spread.
-            let is_done = next_due_ms >= self.stepped.wall.get();
-            let gain_ms =
-                if is_done { i64::MAX } else { elapsed_ms.saturating_mul(CATCH_UP_RATE - 1) };
-            let gain_ms = gain_ms.min(self.lead_ms.saturating_neg());
-            self.lead_ms += gain_ms;
-            self.gained_ms += gain_ms;
-        }
-        if self.lead_ms.abs() <= STEP_MS_MIN {
-            self.lead_ms = 0;
+            Some(due_ms) if due_ms >= self.time.last_step().wall.get() => {
+                self.time.finish_catching_up();
+            }
+            Some(_) => {}
         }
     }
 
     pub(super) fn now_ms(self) -> i64 {
-        self.clocks.wall.get().saturating_add(self.lead_ms)
+        self.time.now().get()
     }
 
     pub(super) fn lead_ms(self) -> i64 {
-        self.lead_ms
+        self.time.lead_ms()
     }
 
     /// The time for `x-expires-at`, which both this clock and the wall clock have reached.
     pub(super) fn expiry_time(self) -> Timestamp {
-        Timestamp::new(self.now_ms().min(self.clocks.wall.get()))
+        self.time.expiry_time()
     }
 
     /// The monotonic time at which to look again if the next record is due at `due_ms`.
     pub(super) fn wake_time(self, due_ms: i64) -> Duration {
-        let sleep_ms_max = if self.lead_ms < 0 { CATCH_UP_SLEEP_MS_MAX } else { SLEEP_MS_MAX };
+        let sleep_ms_max = if self.lead_ms() < 0 { CATCH_UP_SLEEP_MS_MAX } else { SLEEP_MS_MAX };
         let sleep_ms = due_ms.saturating_sub(self.now_ms()).clamp(0, sleep_ms_max);
-        self.clocks.monotonic + Duration::from_millis(sleep_ms.unsigned_abs())
+        self.time.clocks().monotonic + Duration::from_millis(sleep_ms.unsigned_abs())
     }
 
     pub(super) fn saved(self) -> SavedClock {
-        SavedClock { now_ms: self.now_ms(), lead_ms: self.lead_ms }
+        SavedClock { now_ms: self.now_ms(), lead_ms: self.lead_ms() }
     }
 
     /// True if a restart would misread the timestamps of new records by the lead in `saved`.
     pub(super) fn has_stepped_since(self, saved: SavedClock) -> bool {
-        self.lead_ms.max(0) != saved.lead_ms.max(0) || (self.lead_ms < 0) != (saved.lead_ms < 0)
+        self.lead_ms().max(0) != saved.lead_ms.max(0) || (self.lead_ms() < 0) != (saved.lead_ms < 0)
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use highwater_config::ScheduleSettings;
 use highwater_env::ClockReading;
+use highwater_env::STEP_MS_MIN;
 use highwater_log::compaction::unfinished_round_end;
 use highwater_log::schedule::{CheckpointWork, SavedClock, ScheduleIndex, WrittenRuns};
 use highwater_records::batch::BatchHeader;
@@ -13,7 +14,6 @@ use highwater_types::{DirectoryId, Offset};
 
 use super::Schedules;
 use super::clock::ScheduleClock;
-use crate::delivery_context::STEP_MS_MIN;
 use crate::partition::Partition;
 use crate::router::PartitionRef;
 

@@ -236,7 +236,7 @@ impl Reconciler {
     /// before its transactional id expired.
     fn may_be_decided_elsewhere(&self, producer: &ActiveProducer) -> bool {
         let Coordinators { env, settings, transaction_settings, .. } = &*self.coordinators;
-        let age_ms = env.clock.wall().get().saturating_sub(producer.last_timestamp.get());
+        let age_ms = env.clock.expiry_time().get().saturating_sub(producer.last_timestamp.get());
         settings.allows_two_phase_commit()
             || age_ms >= transaction_settings.transactional_id_expiration_ms
     }
