@@ -20,6 +20,7 @@ mod groups;
 mod metadata;
 mod mirror;
 mod monitoring;
+mod propagation;
 mod quorum;
 mod quotas;
 mod reassignment;

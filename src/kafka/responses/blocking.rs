@@ -23,12 +23,14 @@ pub fn estimate_from_request(len: usize) -> usize {
     len.saturating_mul(MESSAGE_BYTES_PER_REQUEST_BYTE)
 }
 
-/// Runs a change. The connection starts no other request until the response is built.
+/// Runs a change. The connection starts no other request until the response is built,
+/// and every broker has the change.
 pub fn serial<F>(session: Session, bytes: usize, work: F) -> Outcome
 where
     F: FnOnce(&Session) -> Result<Response, Disconnect> + Send + 'static,
 {
-    Outcome::serial(run_with_permits(session, bytes, work))
+    let change = run_with_permits(session.clone(), bytes, work);
+    Outcome::serial(async move { session.with_propagation(change).await })
 }
 
 /// Runs a long read without side effects. The connection continues with other requests meanwhile.

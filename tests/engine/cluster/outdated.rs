@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_broker::session::{Caller, ListenerId, Session};
+use highwater_metadata::ConfigResource;
+use highwater_types::TopicName;
 use kafka_protocol::messages::FetchRequest;
 
 use super::Cluster;
@@ -53,4 +55,19 @@ fn a_broker_without_an_authorizer_leaves_when_the_first_acl_is_created() {
     let _ = open.try_stop();
     let refusal = cluster.try_start(&mut open).unwrap_err();
     assert!(refusal.contains("no authorizer is configured"), "{refusal}");
+}
+
+#[test]
+fn every_broker_has_a_change_of_the_metadata_when_its_response_arrives() {
+    let cluster = Cluster::new(&[]);
+    let mut controller = cluster.start();
+    controller.create(&[]);
+    let follower = cluster.start();
+    let topic = ConfigResource::Topic(TopicName::new("t").unwrap());
+    for limit in 1_000..1_030 {
+        let limit = limit.to_string();
+        assert_eq!(controller.try_alter(&[("max.message.bytes", &limit)]), 0);
+        let configs = follower.broker().metadata.image().overrides(&topic);
+        assert_eq!(configs.get("max.message.bytes"), Some(&limit));
+    }
 }

@@ -40,6 +40,7 @@ pub(crate) fn add_routes(routes: &mut Routes) {
         routes.add(configs::describe);
         routes.add(configs::alter);
     }
+    routes.add(super::propagation::serve);
     super::activity::add_routes(routes);
 }
 

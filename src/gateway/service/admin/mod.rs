@@ -32,12 +32,15 @@ pub async fn blocking<T: Send + 'static>(
     work: impl FnOnce(&Session) -> T + Send + 'static,
 ) -> T {
     let permit = session.admin_permit().await;
-    let session = session.clone();
-    off_thread(move || {
-        let _permit = permit;
-        work(&session)
-    })
-    .await
+    let owned = session.clone();
+    let request = async move {
+        off_thread(move || {
+            let _permit = permit;
+            work(&owned)
+        })
+        .await
+    };
+    session.with_propagation(request).await
 }
 
 /// The error for an operation on `topic` that was denied.
