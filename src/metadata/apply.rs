@@ -9,11 +9,11 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use highwater_types::{
-    BrokerId, DirectoryId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, Uuid,
+    BrokerId, DirectoryId, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId, TopicName, Uuid,
 };
 
 use super::features::default_level;
-use super::image::{ConfigResource, Image, PartitionState, Topic};
+use super::image::{ConfigResource, Image, NewPartitions, PartitionState, Topic};
 use super::records::{
     BrokerRegistrationChange, ConfigRecord, ControlRecord, FeatureLevel, MetadataRecord,
     OpaqueChange, OpaqueKey, PartitionChange, PartitionRecord, RegisterBroker, TopicRecord,
@@ -23,6 +23,9 @@ use super::spare_maps::{SpareHashMaps, SpareMaps};
 /// The number of removed topics that an image remembers. Directories that a crash left of older
 /// ones are treated as strays.
 const REMOVED_TOPICS_MAX: usize = 4_096;
+
+/// The number of [`NewPartitions`] that an image remembers.
+const NEW_PARTITIONS_MAX: usize = 4_096;
 
 /// A record that is inconsistent with the image it is applied to.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -52,6 +55,10 @@ pub struct ImageBuilder {
     changed_acls: BTreeSet<Uuid>,
     changed_quotas: BTreeSet<OpaqueKey>,
     spares: Spares,
+    /// When the next records were written. `None` for those of a snapshot, which are not changes.
+    time: Option<Timestamp>,
+    /// The last entry of `new_partitions` is of this builder and this time, so it may still grow.
+    has_new_partitions: bool,
 }
 
 /// What the records since the previous image have created, changed or removed.
@@ -92,7 +99,15 @@ impl ImageBuilder {
             changed_acls: BTreeSet::new(),
             changed_quotas: BTreeSet::new(),
             spares,
+            time: None,
+            has_new_partitions: false,
         }
+    }
+
+    /// Sets the time at which the next records were written.
+    pub fn set_time(&mut self, time: Timestamp) {
+        self.time = Some(time);
+        self.has_new_partitions = false;
     }
 
     /// Applies `record`. The builder must not be used after an error.
@@ -258,8 +273,30 @@ impl ImageBuilder {
 
     fn put_partition(&mut self, record: &PartitionRecord) -> Result<(), ApplyError> {
         let state = PartitionState::of(record);
-        self.draft(record.topic_id)?.partitions.insert(record.partition.get(), state);
+        let index = record.partition.get();
+        let replaced = self.draft(record.topic_id)?.partitions.insert(index, state);
+        if let (None, Some(time)) = (replaced, self.time) {
+            self.note_new_partition(record.topic_id, index, time);
+        }
         Ok(())
+    }
+
+    fn note_new_partition(&mut self, topic: TopicId, index: i32, created: Timestamp) {
+        let entries = Arc::make_mut(&mut self.image.new_partitions);
+        let end = index.saturating_add(1);
+        if self.has_new_partitions
+            && let Some(last) = entries.back_mut()
+            && (last.topic, last.indexes.end) == (topic, index)
+        {
+            last.indexes.end = end;
+            return;
+        }
+        let serial = entries.back().map_or(1, |last| last.serial + 1);
+        if entries.len() == NEW_PARTITIONS_MAX {
+            entries.pop_front();
+        }
+        entries.push_back(NewPartitions { serial, topic, indexes: index..end, created });
+        self.has_new_partitions = true;
     }
 
     fn change_partition(&mut self, record: &PartitionChange) -> Result<(), ApplyError> {
@@ -486,6 +523,11 @@ impl Replay {
     pub(super) fn with_spares(image: Image, spares: Spares) -> Self {
         let builder = ImageBuilder::with_spares(image, spares);
         Self { builder, open_transaction: None, removed_credential: false }
+    }
+
+    /// See [`ImageBuilder::set_time`]. A snapshot must be replayed before the first call.
+    pub fn set_time(&mut self, time: Timestamp) {
+        self.builder.set_time(time);
     }
 
     /// Replays the next data record.

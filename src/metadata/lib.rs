@@ -44,7 +44,7 @@ pub use change::{
     ReadOnlyTopic, SizeLimitExceeded, TopicRef,
 };
 pub use collisions::CollisionIndex;
-pub use image::{ConfigResource, Image, PartitionState, QuorumState, Topic};
+pub use image::{ConfigResource, Image, NewPartitions, PartitionState, QuorumState, Topic};
 pub use records::{
     Endpoint, METADATA_VERSION, OpaqueKey, RegisterBroker as BrokerRegistration, SupportedFeature,
     Voter,

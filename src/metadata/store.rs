@@ -399,7 +399,8 @@ impl MetadataStore {
         // The spares are dropped if the append fails, because they would belong to an unpublished
         // image.
         let spares = std::mem::take(&mut writer.spares);
-        let builder = ImageBuilder::with_spares(old.as_ref().clone(), spares);
+        let mut builder = ImageBuilder::with_spares(old.as_ref().clone(), spares);
+        builder.set_time(now);
         let mut planner = Planner::new(builder, random, self.local, directories);
         planner.is_of_cluster = self.is_shared();
         let mut batches = BatchWriter::new(old.end_offset, self.leader_epoch, now);

@@ -35,6 +35,7 @@ mod fuzz;
 mod group_admin;
 mod group_cli;
 mod group_offsets;
+mod group_positions;
 mod group_replay;
 mod groups;
 mod guard;

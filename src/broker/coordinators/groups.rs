@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use highwater_config::Overrides;
+use highwater_config::{Layers, Overrides};
 use highwater_coordinator::group_shard::{
     GroupShard, MirrorCommand, ShardCommand, ShardEffect, ShardReply,
 };
 use highwater_coordinator::groups::{
-    GroupCommand, GroupEffect, GroupReply, GroupSettings, Groups, UNPACKED_GROUP_BYTES_MAX,
-    VerifyTransaction,
+    GroupCommand, GroupEffect, GroupReply, GroupSettings, Groups, PROTECT_POSITIONS,
+    UNPACKED_GROUP_BYTES_MAX, VerifyTransaction,
 };
 use highwater_coordinator::runtime::{CallError, Coordinator, ShardRef};
 use highwater_coordinator::share::ShareGroups;
@@ -22,6 +22,7 @@ use highwater_types::error_code::ErrorCode;
 use highwater_types::{PartitionIndex, TopicName, TopicPartition};
 
 use super::Coordinators;
+use super::idle_offsets::ReadableOffsets;
 use super::regex_rights::DescribableTopics;
 use super::shards::{Coordinated, CoordinatorError, CoordinatorParts};
 use super::share_groups::BrokerShareSettings;
@@ -59,11 +60,16 @@ pub(super) fn start(
         true => settings.offsets_retention_check_interval_ms,
         false => 0,
     };
+    let keeper = settings.keeps_idle_offsets.then(|| ReadableOffsets {
+        partitions: Arc::clone(&parts.context.partitions),
+        memory: Arc::clone(&parts.memory),
+    });
     parts.start(
         CoordinatorOf::Groups,
         move || {
             let mut groups = Groups::new(Arc::clone(&settings), Arc::clone(&metrics));
             groups.expiry.commit_refresh_ms = commit_refresh_ms;
+            groups.expiry.keeper = keeper.clone().map(|keeper| Box::new(keeper) as _);
             if let Some(authorizer) = &authorizer {
                 let visibility = DescribableTopics(Arc::clone(authorizer));
                 groups.consumer_topics.visibility = Some(Box::new(visibility));
@@ -219,6 +225,11 @@ impl Coordinators {
         let is_finalized =
             self.metadata.image().features.get(GROUP_VERSION).is_some_and(|&level| level >= 1);
         is_finalized && self.is_protocol_enabled("consumer")
+    }
+
+    /// See [`GroupSettings::starts_new_partitions`].
+    pub(crate) fn starts_new_partitions(&self) -> bool {
+        Layers::from_statics(&self.settings.statics).flag(PROTECT_POSITIONS)
     }
 
     pub(super) fn is_protocol_enabled(&self, name: &str) -> bool {

@@ -19,6 +19,8 @@ mod forwarding;
 mod group_lag;
 mod group_metrics;
 mod groups;
+pub(crate) mod idle_connections;
+mod idle_offsets;
 mod offset_rewind;
 mod placement;
 mod producer_ids;
@@ -52,6 +54,7 @@ pub(crate) use self::forwarding::ShardRetries;
 pub use self::group_lag::{GroupLag, GroupLags, PartitionLag};
 pub use self::group_metrics::GroupScrape;
 pub use self::groups::GROUP_VERSION;
+use self::idle_connections::IdleConnections;
 use self::offset_rewind::OffsetRewind;
 use self::producer_ids::ProducerIds;
 pub use self::shards::Coordinated;
@@ -89,6 +92,7 @@ pub struct Coordinators {
     topic_creator: Box<dyn InternalTopicCreator>,
     groups: Arc<Coordinator<GroupShard>>,
     has_stopped_groups: AtomicBool,
+    pub(crate) idle_connections: IdleConnections,
     offset_rewind: watch::Sender<OffsetRewind>,
     streams_rebalances: Arc<Counter>,
     transactions: Arc<Coordinator<TransactionShard>>,
@@ -105,7 +109,7 @@ pub struct Coordinators {
 highwater_env::thread_safe! { Coordinators {
     env, settings, metadata, partitions, shutdown, topic_creator, groups, streams_rebalances,
     transactions, transaction_settings, transaction_gate, share_state, marker_writer, producer_ids,
-    latest_inits, router, persistence, offset_rewind, has_stopped_groups,
+    latest_inits, router, persistence, offset_rewind, has_stopped_groups, idle_connections,
 }}
 
 impl Coordinators {
@@ -142,6 +146,7 @@ impl Coordinators {
                 topic_creator,
                 groups,
                 has_stopped_groups: AtomicBool::new(false),
+                idle_connections: IdleConnections::default(),
                 offset_rewind: watch::Sender::new(OffsetRewind::DONE),
                 streams_rebalances,
                 transactions,

@@ -51,6 +51,7 @@ pub use self::data::fetch::FetchOptions;
 pub use self::data::offsets::{OffsetLookup, RecordDeletion};
 pub use self::data::produce::{ProduceOptions, ProduceRequestError};
 pub use self::groups::GroupRequestError;
+use self::groups::late_subscription::Presence;
 pub use self::groups::share::{
     DescribablePartitions, DescribableShareGroup, ShareGroupRequestError, ShareOffset,
     ShareOffsetError,
@@ -109,12 +110,14 @@ struct Inner {
     share_sessions: OwnedSessions,
     commit_lines: parking_lot::Mutex<audit::CommitLines>,
     refusals: Arc<Refusals>,
+    presence: Presence,
 }
 
 impl Session {
     pub fn new(broker: Arc<Broker>, caller: Caller) -> Self {
         let subject = rights::Subject::of(&broker, &caller);
         let refusals = Refusals::new(&broker.data_plane.refusal_memory);
+        let presence = Presence::new(&broker, caller.address.ip());
         let inner = Inner {
             broker,
             caller,
@@ -125,6 +128,7 @@ impl Session {
             share_sessions: OwnedSessions::default(),
             commit_lines: Default::default(),
             refusals,
+            presence,
         };
         Self { inner: Arc::new(inner), api_rights: None, meter: None, credential_expires_at: None }
     }

@@ -5,6 +5,7 @@ use highwater_observe::warn;
 use super::locality::Locality;
 use super::{metadata_hash, soft_state};
 use crate::GroupId;
+use crate::group_state::offsets::interest::Interest;
 use crate::group_state::{GroupTurn, Groups, consumer_group};
 use crate::pattern::{WorkBudget, topics_matching};
 use crate::records::{ConsumerGroupValue, GroupRecord, RegularExpressionValue};
@@ -58,9 +59,9 @@ pub(super) fn resolve_patterns(
     let mut changed = false;
     let mut budget = WorkBudget::for_patterns(patterns.len());
     for expression in patterns {
-        let previous = consumer_group(turn.hard(), id.as_str())
-            .and_then(|group| group.resolved_patterns.get(&expression))
-            .map_or(&[][..], |resolved| &resolved.topics);
+        let resolved = consumer_group(turn.hard(), id.as_str())
+            .and_then(|group| group.resolved_patterns.get(&expression));
+        let previous = resolved.map_or(&[][..], |resolved| &resolved.topics);
         let checked =
             shard.consumer_topics.checked_pattern.take_if(|checked| checked.0 == expression);
         let matched = match checked {
@@ -75,6 +76,14 @@ pub(super) fn resolve_patterns(
             visibility.retain_visible(&shard.consumer_topics.caller, &mut topics);
         }
         changed |= previous != topics;
+        if let Some(resolved) = resolved {
+            let new = topics.iter().filter(|topic| previous.binary_search(topic).is_err());
+            shard.new_partitions.newly_matched.extend(new.map(|topic| Interest {
+                group: id.clone(),
+                topic: topic.clone(),
+                since: resolved.timestamp,
+            }));
+        }
         let value = RegularExpressionValue {
             topics,
             version: turn.image.end_offset.get(),

@@ -26,6 +26,7 @@ use self::consumer::group::{ConsumerGroup, ConsumerSoftState};
 use self::consumer::seen_topics::SeenTopics;
 use self::offsets::cleanup::{Deletions, Expiry};
 use self::offsets::committed::CommittedOffsets;
+use self::offsets::interest::NewPartitionProgress;
 use self::offsets::producer_state::ShardProducerState;
 use self::offsets::verifications::Verifications;
 use self::streams::StreamsGroupsHard;
@@ -41,7 +42,7 @@ pub(crate) use idle::{IdleGroup, with_group};
 pub(crate) use kind::GroupKind;
 pub use listing::{GroupFilter, GroupSummary};
 pub(crate) use response_size::check_response_size;
-pub use settings::{GroupSettings, Migration};
+pub use settings::{GroupSettings, Migration, PROTECT_POSITIONS};
 pub use timers::{ClassicTimer, ConsumerTimer, GroupTimer};
 
 /// An upper bound on the memory that unpacking one group and its offsets adds.
@@ -67,6 +68,7 @@ pub struct Groups {
     /// The topics that consumer groups were last checked against.
     pub consumer_topics: SeenTopics,
     pub expiry: Expiry,
+    pub(crate) new_partitions: NewPartitionProgress,
     /// Deletions that span several turns.
     pub deletions: Deletions,
     /// The estimated memory used by `classic`.
@@ -87,6 +89,7 @@ impl Groups {
             consumer: HashMap::new(),
             consumer_topics: SeenTopics::default(),
             expiry: Expiry::default(),
+            new_partitions: NewPartitionProgress::default(),
             deletions: Deletions::default(),
             footprint: Footprint::default(),
             producers: ShardProducerState::default(),

@@ -10,6 +10,9 @@ use highwater_types::BrokerId;
 /// changed (Kafka's internal `group.consumer.regex.refresh.interval.ms`).
 const REGEX_REFRESH_INTERVAL_MS: i32 = 600_000;
 
+/// The setting that keeps groups from skipping records for want of a committed offset.
+pub const PROTECT_POSITIONS: &str = "highwater.group.protect.positions";
+
 /// Broker-level settings. Per-group overrides (resource type GROUP) come from the metadata image.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "fields are named as the settings")]
@@ -23,6 +26,10 @@ pub struct GroupSettings {
     pub offset_metadata_max_bytes: usize,
     pub offsets_retention_ms: i64,
     pub offsets_retention_check_interval_ms: i64,
+    /// Offsets outlast `offsets_retention_ms` while their records exist.
+    pub keeps_idle_offsets: bool,
+    /// A partition that is newer than a group's interest in it starts at offset 0.
+    pub starts_new_partitions: bool,
     pub producer_id_expiration_ms: i64,
     pub consumer_assignors: Vec<String>,
     pub consumer_heartbeat_interval_ms: i32,
@@ -65,6 +72,9 @@ impl GroupSettings {
             offsets_retention_ms: layers.number("offsets.retention.minutes") * 60_000,
             offsets_retention_check_interval_ms: layers
                 .number("offsets.retention.check.interval.ms"),
+            keeps_idle_offsets: layers.flag(PROTECT_POSITIONS)
+                && !layers.is_set("offsets.retention.minutes"),
+            starts_new_partitions: layers.flag(PROTECT_POSITIONS),
             producer_id_expiration_ms: layers.number("producer.id.expiration.ms"),
             consumer_assignors: layers.list("group.consumer.assignors"),
             consumer_heartbeat_interval_ms: consumer("heartbeat.interval.ms"),
@@ -125,7 +135,8 @@ impl Migration {
 }
 
 impl Default for GroupSettings {
-    /// The defaults of Kafka 4.4, except that the initial rebalance delay is 0.
+    /// The defaults of Kafka 4.4, except that the initial rebalance delay is 0, and that positions
+    /// are protected.
     fn default() -> Self {
         Self {
             node_id: BrokerId::new(1),
@@ -136,6 +147,8 @@ impl Default for GroupSettings {
             offset_metadata_max_bytes: 4_096,
             offsets_retention_ms: 10_080 * 60_000,
             offsets_retention_check_interval_ms: 600_000,
+            keeps_idle_offsets: true,
+            starts_new_partitions: true,
             producer_id_expiration_ms: 86_400_000,
             consumer_assignors: vec!["uniform".to_owned(), "range".to_owned()],
             consumer_heartbeat_interval_ms: 5_000,

@@ -18,12 +18,15 @@ use bytes::Bytes;
 
 pub(super) use self::other_type::reply_for_other_type;
 pub use super::group_state::consumer::seen_topics::TopicVisibility;
+pub use super::group_state::offsets::cleanup::OffsetKeeper;
 use super::group_state::with_group;
 pub use super::group_state::{
     Call, Client, GroupCommand, GroupEffect, GroupOverview, GroupReply, GroupSettings, GroupTimer,
     GroupTurn, Groups, GroupsHard, HardGroup, MarkerError, Migration, VerifyTransaction,
 };
-pub use super::group_state::{GroupFilter, GroupSummary, UNPACKED_GROUP_BYTES_MAX};
+pub use super::group_state::{
+    GroupFilter, GroupSummary, PROTECT_POSITIONS, UNPACKED_GROUP_BYTES_MAX,
+};
 use super::machine::{Entry, InvalidRecord, KeyValue, LogProducer, Machine, Now, Token};
 use super::records::{self, GroupRecord};
 use super::{GroupId, classic, consumer, migration, offsets};
@@ -51,6 +54,7 @@ impl Groups {
             }
             None => self.dispatch(turn, command, token),
         }
+        offsets::start_newly_matched(self, turn);
     }
 
     /// Applies a record that is not part of a transaction.

@@ -9,7 +9,7 @@ use highwater_types::{PartitionIndex, Timestamp, TopicName};
 use super::bulk_delete::RECORDS_PER_TURN;
 use super::delete::{self, tombstone};
 use super::delete_group::delete_group_metadata;
-use super::{mirror, producer_expiry};
+use super::{mirror, new_partitions, producer_expiry};
 use crate::GroupId;
 use crate::classic::{self, OffsetExpiry};
 use crate::group_state::offsets::cleanup::ExpiryRound;
@@ -29,10 +29,11 @@ const SCAN_STEP: usize = 64;
 /// The delay between two turns of a round, which lets queued commands run.
 const TURN_GAP_MS: i64 = 1;
 
-/// After a load, deletes the offsets of topics that no longer exist and starts the expiration
-/// timers.
+/// After a load, deletes the offsets of topics that no longer exist, adds those of new partitions,
+/// and starts the expiration timers.
 pub(crate) fn loaded(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
     delete::drop_deleted_topics(shard, turn);
+    new_partitions::start(shard, turn, new_partitions::Evidence::Time);
     turn.set_timer(GroupTimer::OffsetExpiry, shard.settings.offsets_retention_check_interval_ms);
     producer_expiry::schedule(shard, turn);
 }
@@ -58,7 +59,7 @@ pub(crate) fn expire(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
             Some(id) => with_group(shard, turn, id.as_str(), |shard, turn| {
                 1 + expire_group(shard, turn, &id, &mut round)
             }),
-            None => scan_packed(shard, turn.hard(), turn.now.wall, &mut round),
+            None => scan_packed(shard, turn.hard(), turn.now.expiry, &mut round),
         };
     }
     let delay_ms = match round.is_finished() {
@@ -143,12 +144,12 @@ fn expired(
     let retention_ms = shard.settings.offsets_retention_ms;
     let mut is_needed = by_topic(|topic| {
         kind.is_subscribed(shard, hard, group, topic)
-            || mirror::keeps_offsets(turn.image, topic, turn.now.wall, retention_ms)
+            || mirror::keeps_offsets(turn.image, topic, turn.now.expiry, retention_ms)
     });
     let to_expire = hard.offsets.of_group(group.as_str()).filter(|committed| {
         let topic = committed.topic.as_str();
         let partition = committed.partition;
-        is_expired(committed, expiry, turn.now.wall, shard)
+        is_expired(committed, expiry, turn.now.expiry, shard)
             && !is_needed(committed.topic)
             && !hard.offsets.pending().is_unstable(group.as_str(), topic, partition)
     });
@@ -173,8 +174,16 @@ fn is_expired(
     };
     match committed.expire_timestamp {
         Some(expires) => now >= expires,
-        None => now.get().saturating_sub(since) >= shard.settings.offsets_retention_ms,
+        None => {
+            now.get().saturating_sub(since) >= shard.settings.offsets_retention_ms
+                && !is_kept(committed, shard)
+        }
     }
+}
+
+fn is_kept(committed: &CommittedOffset<'_>, shard: &Groups) -> bool {
+    let CommittedOffset { topic, partition, offset, .. } = *committed;
+    shard.expiry.keeper.as_ref().is_some_and(|keeper| keeper.keeps(topic, partition, offset))
 }
 
 /// Caches the result of `check` for consecutive offsets of the same topic.

@@ -18,6 +18,8 @@
 //! - In a cluster, a commit that repeats a recent one is not written.
 //! - Offsets beyond the end of a log that a power failure has shortened are lowered (`rewind`).
 //! - The offsets of a mirrored topic are copied from its source, and do not expire (`mirror`).
+//! - A group gets offset 0 in a partition that is newer than its interest in it (`new_partitions`).
+//! - The broker can keep offsets beyond their retention time (`OffsetKeeper`).
 
 mod bulk_delete;
 mod commit;
@@ -28,6 +30,7 @@ mod expiry;
 mod fetch;
 mod growth;
 pub(super) mod mirror;
+mod new_partitions;
 mod producer_expiry;
 mod rewind;
 #[cfg(test)]
@@ -41,6 +44,7 @@ pub(super) use delete_group::delete_group;
 pub(super) use expiry::{expire, loaded};
 pub(super) use fetch::{Fetch, fetch};
 pub(super) use growth::{commit_grows, transactional_commit_grows};
+pub(super) use new_partitions::start_newly_matched;
 pub(super) use producer_expiry::expire_producers;
 pub use rewind::RecoveredEnds;
 pub(super) use rewind::rewind;
@@ -50,7 +54,9 @@ pub(super) use transactional::{
 
 use super::group_state::{GroupTurn, Groups};
 
-/// Deletes the offsets of topics that the new metadata image no longer has.
+/// Deletes the offsets of topics that the new metadata image no longer has, and starts the
+/// groups at the beginning of its new partitions.
 pub(super) fn image_changed(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
     delete::drop_deleted_topics(shard, turn);
+    new_partitions::start(shard, turn, new_partitions::Evidence::Order);
 }

@@ -91,9 +91,18 @@ impl StateMemory {
 
     pub(super) fn has_room_for(&self, growth: Growth) -> bool {
         let Growth::Lasting(bytes) = growth else { return true };
-        // Idle transactional ids can be evicted.
-        let groups = self.bytes().saturating_sub(self.transaction_bytes.load(Ordering::Relaxed));
-        groups.saturating_add(bytes) <= self.limit_bytes - self.limit_bytes / HEADROOM_DIVISOR
+        self.group_bytes().saturating_add(bytes)
+            <= self.limit_bytes - self.limit_bytes / HEADROOM_DIVISOR
+    }
+
+    /// True while groups take at most half of the pool, so that offsets need not expire.
+    pub fn has_room_for_idle_offsets(&self) -> bool {
+        self.group_bytes() <= self.limit_bytes / 2
+    }
+
+    /// Leaves out the transactional ids, because idle ones can be evicted.
+    fn group_bytes(&self) -> usize {
+        self.bytes().saturating_sub(self.transaction_bytes.load(Ordering::Relaxed))
     }
 
     /// True if the pool is nearly full and transactional ids take enough of it to be worth

@@ -381,6 +381,7 @@ impl LogReader {
             ));
         }
         if header.base_offset >= self.snapshot_end {
+            self.replay.set_time(batch.max_timestamp());
             if let Err(reason) = snapshot::replay_batch(batch, &mut self.replay) {
                 let reason = format!(
                     "at offset {}: {reason}; if a newer Kafka wrote it, start that release, or restore a backup",

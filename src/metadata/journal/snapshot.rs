@@ -72,6 +72,7 @@ pub fn replay_batches(
         if batch.offset_field() != next {
             break;
         }
+        replay.set_time(batch.max_timestamp());
         replay_batch(&batch, replay)?;
         next = batch.last_offset().plus(1);
     }

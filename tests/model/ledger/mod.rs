@@ -81,7 +81,11 @@ impl Ledger {
             }
             TopicChange::Delete => drop(self.topics.remove(name)),
             TopicChange::Grow(count) => {
-                self.topics.get_mut(name).unwrap().partitions.resize(count, new);
+                let partitions = &mut self.topics.get_mut(name).unwrap().partitions;
+                let is_newer_than_commit = std::array::from_fn(|group| {
+                    partitions.iter().any(|partition| !partition.commits[group].is_empty())
+                });
+                partitions.resize(count, Partition { is_newer_than_commit, ..new });
             }
             TopicChange::Configure(config) => self.topics.get_mut(name).unwrap().config = config,
         }

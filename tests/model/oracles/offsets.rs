@@ -7,6 +7,7 @@ use kafka_protocol::ResponseError;
 use crate::client::{Failure, TopicPartition, coordinators};
 use crate::generator::TOPICS;
 use crate::ledger::{Commit, GROUPS, Ledger, Outcome, Partition};
+use crate::trace;
 use crate::world::World;
 
 const NO_OFFSET: i64 = -1;
@@ -41,7 +42,9 @@ fn check_offset(ledger: &mut Ledger, group: usize, at: TopicPartition, offset: i
     if may_be_lowered(&commits, offset) {
         return;
     }
-    if offset != NO_OFFSET && !is_first_start_offset(ledger, group, at, offset) {
+    if starts_added_partition(ledger, group, at, offset) {
+        trace::cover("added partitions that a group starts at offset 0");
+    } else if offset != NO_OFFSET && !is_first_start_offset(ledger, group, at, offset) {
         let Some(index) = commits.iter().position(|commit| commit.offset == offset) else {
             panic!("{evidence} was never committed for this topic: {commits:?}");
         };
@@ -66,6 +69,16 @@ fn may_be_lowered(commits: &[Commit], offset: i64) -> bool {
     let mut possible = commits[last_certain.unwrap_or(0)..].iter();
     possible
         .any(|commit| commit.lowered_min.is_some_and(|min| (min..commit.offset).contains(&offset)))
+}
+
+/// A group starts at 0 in a partition that was added after one of its commits for the topic.
+fn starts_added_partition(
+    ledger: &mut Ledger,
+    group: usize,
+    at: TopicPartition,
+    offset: i64,
+) -> bool {
+    offset == 0 && ledger.partition(at).is_newer_than_commit[group]
 }
 
 /// An interrupted reset leaves the state that the first member would get. As in Kafka, a further

@@ -1,5 +1,6 @@
 //! Requests to the group coordinator: membership, committed offsets and group administration.
 
+pub(super) mod late_subscription;
 pub(super) mod share;
 pub(super) mod streams;
 
@@ -54,7 +55,13 @@ impl Session {
         let caller = subject.map(|subject| regex_rights::encode_caller(&subject.identity));
         let change = audit::group_change(&command);
         let caller = caller.unwrap_or_default();
+        let awaited = self.awaited_partitions(&command);
         let reply = self.broker().coordinators.group_call(self.reach(), group, command, caller);
+        if let Some(awaited) = awaited {
+            return Ok(Box::pin(async move {
+                reply.await.map(|reply| awaited.start_at_beginning(reply))
+            }));
+        }
         Ok(match change {
             Some(change) => self.audit_group_reply(change, group, reply),
             None => reply,

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
 use highwater_metadata::Image;
-use highwater_types::{TopicId, TopicName};
+use highwater_types::{Offset, PartitionIndex, TopicId, TopicName};
 
 use crate::GroupId;
 use crate::machine::Token;
@@ -55,6 +55,14 @@ pub struct Expiry {
     /// A commit that changes nothing is written only if the stored one is this old. Offsets expire
     /// that much later, so that none expires early.
     pub commit_refresh_ms: i64,
+    /// `None` if every offset expires after `offsets.retention.minutes`.
+    pub keeper: Option<Box<dyn OffsetKeeper>>,
+}
+
+/// Decides which offsets outlast their retention time.
+pub trait OffsetKeeper: std::fmt::Debug + Send + Sync {
+    /// Must not block.
+    fn keeps(&self, topic: &TopicName, partition: PartitionIndex, offset: Offset) -> bool;
 }
 
 /// The groups that the current expiration round has yet to check.

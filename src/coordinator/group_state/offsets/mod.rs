@@ -2,6 +2,7 @@
 
 pub(crate) mod cleanup;
 pub(crate) mod committed;
+pub(crate) mod interest;
 mod packing;
 mod pending;
 pub(crate) mod producer_state;

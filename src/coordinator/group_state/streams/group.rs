@@ -152,6 +152,10 @@ impl StreamsGroup {
         Some(Task { subtopology: Arc::clone(self.consumers.get(topic)?), partition })
     }
 
+    pub(crate) fn subscribed_topics(&self) -> impl Iterator<Item = &str> {
+        self.consumers.keys().map(String::as_str).filter(|topic| self.is_subscribed(topic))
+    }
+
     pub(crate) fn is_subscribed(&self, topic: &str) -> bool {
         !self.members.is_empty() && self.consumers.contains_key(topic)
     }

@@ -31,6 +31,10 @@ impl StreamsGroupsHard {
         self.groups.is_empty()
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&GroupId, &StreamsGroup)> {
+        self.groups.iter().map(|(id, group)| (id, &**group))
+    }
+
     pub(crate) fn ids(&self) -> impl Iterator<Item = &GroupId> {
         self.groups.keys()
     }
