@@ -36,8 +36,9 @@ fn a_node_with_open_transactions_becomes_a_cluster_and_does_not_start_again() {
     let migrate = |mut node: Node| {
         if cluster.etcd.backup().is_empty() {
             node.stop();
+            let data = node.data();
             let files = || {
-                let mut files = snapshot_directory(&node.data());
+                let mut files = snapshot_directory(&data);
                 files.retain(|name, file| file.is_some() && !name.ends_with(".lock"));
                 files
             };

@@ -76,8 +76,9 @@ async fn an_open_transaction_is_aborted_at_its_timeout() {
 }
 
 #[test]
-fn committed_offsets_expire_after_seven_days_even_across_a_restart() {
-    let broker = with_orders();
+fn committed_offsets_expire_after_a_retention_of_seven_days_even_across_a_restart() {
+    let builder = TestBroker::builder().topic("orders", 1);
+    let broker = builder.set("offsets.retention.minutes", 10_080).start().unwrap();
     let mut offsets = TopicPartitionList::new();
     offsets.add_partition_offset("orders", 0, Offset::Offset(5)).unwrap();
     consumer(broker.bootstrap_servers()).commit(&offsets, CommitMode::Sync).unwrap();
