@@ -101,6 +101,8 @@ async fn startup_loads_only_the_newest_producers_that_fit() {
         } else {
             run.crash().await
         }
+        // Producers that were active within the last minute may exceed the limit.
+        clock.advance_ms(3_600_000);
 
         let node = Node { budget_bytes: BUDGET_BYTES, ..node };
         let run = node.start();

@@ -19,7 +19,9 @@ use crate::support::streams_schema::Schema;
 const EXCHANGES: &str = include_str!("../../golden/streams-groups/exchanges.tsv");
 const RECORDS: &str = include_str!("../../golden/streams-groups/records.tsv");
 
-const SETTINGS: [(&str, &str); 4] = [
+const SETTINGS: [(&str, &str); 5] = [
+    // Kafka commits no offset for the internal topics that it creates for a group.
+    ("highwater.defaults", "kafka"),
     ("offsets.topic.num.partitions", "1"),
     ("group.streams.initial.rebalance.delay.ms", "0"),
     ("group.streams.assignment.interval.ms", "0"),
