@@ -6,9 +6,12 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use highwater_config::mirror::MIRROR_CONFIG;
 use highwater_config::{
-    FILE_BYTES_MAX, LoadError, Loaded, PropertiesFile, Sources, gateway, load_with_host_name,
+    FILE_BYTES_MAX, LoadError, Loaded, Origin, PropertiesFile, Sources, gateway, load_with_host_name,
 };
 use highwater_env::{self as env, FileSystem};
+
+/// Where Kafka, and releases up to 0.1 with a properties file, store their data by default.
+const FORMER_DATA_DIR: &str = "/tmp/kafka-logs";
 
 /// The command-line options of the broker.
 #[derive(Clone, Debug, Default, Args)]
@@ -47,6 +50,13 @@ pub enum SourcesError {
         /// The cause of the failure.
         reason: String,
     },
+    /// The node would start empty, although it may have data.
+    #[error(
+        "log.dirs is not set, and {} is not empty. That was the default with a properties file, \
+         and it is now ./highwater-data; set log.dirs to the directory that this node is to use",
+        .0.display()
+    )]
+    FormerDataDir(PathBuf),
     /// A setting is invalid.
     #[error(transparent)]
     Settings(#[from] LoadError),
@@ -55,7 +65,7 @@ pub enum SourcesError {
 impl BrokerArguments {
     /// Loads the settings from these options, the environment and the properties file.
     pub fn load(&self, files: &dyn FileSystem) -> Result<Loaded, SourcesError> {
-        Self::load_sources(&self.sources(files)?)
+        Self::load_sources(files, &self.sources(files)?)
     }
 
     /// Reads the properties file, which may be a pipe, and the environment.
@@ -69,10 +79,14 @@ impl BrokerArguments {
         })
     }
 
-    pub(super) fn load_sources(sources: &Sources) -> Result<Loaded, SourcesError> {
+    pub(super) fn load_sources(files: &dyn FileSystem, sources: &Sources) -> Result<Loaded, SourcesError> {
         let own = &sources.host_name;
         let canonical = || env::canonical_host_name(own).unwrap_or_else(|| own.clone());
-        Ok(load_with_host_name(sources, &canonical)?)
+        let loaded = load_with_host_name(sources, &canonical)?;
+        if sources.file.is_some() {
+            refuse_former_data_dir(files, &loaded, Path::new(FORMER_DATA_DIR))?;
+        }
+        Ok(loaded)
     }
 
     /// The options as settings. `--set` comes last and so takes precedence.
@@ -86,6 +100,23 @@ impl BrokerArguments {
         ];
         let own = own.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?)));
         own.chain(self.set.iter().cloned()).collect()
+    }
+}
+
+/// The directory is not adopted, because any user of the machine can have created it.
+fn refuse_former_data_dir(
+    files: &dyn FileSystem,
+    loaded: &Loaded,
+    former: &Path,
+) -> Result<(), SourcesError> {
+    let given = loaded.settings.statics.get("log.dirs");
+    if given.is_none_or(|given| given.origin != Origin::OwnStart) {
+        return Ok(());
+    }
+    match files.list(former) {
+        Ok(entries) if entries.is_empty() => Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Ok(_) | Err(_) => Err(SourcesError::FormerDataDir(former.to_owned())),
     }
 }
 
@@ -110,4 +141,27 @@ fn read(files: &dyn FileSystem, path: &Path) -> Result<PropertiesFile, SourcesEr
         || SourcesError::File { path: path.to_owned(), reason: "no such file".to_owned() };
     let bytes = files.read_stream(path, FILE_BYTES_MAX).map_err(unreadable)?.ok_or_else(missing)?;
     Ok(PropertiesFile { path: path.to_owned(), bytes })
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_env::{Disk, OpenMode};
+
+    use super::*;
+
+    #[test]
+    fn a_node_does_not_start_empty_while_the_former_default_has_data() {
+        let former = tempfile::tempdir().unwrap();
+        let check = |text: &str| {
+            let file = Some(PropertiesFile { path: "f".into(), bytes: text.into() });
+            let loaded = highwater_config::load(Sources { file, ..Sources::default() }).unwrap();
+            refuse_former_data_dir(&Disk, &loaded, former.path())
+        };
+        check("num.partitions=3").unwrap();
+        Disk.open(&former.path().join("meta.properties"), OpenMode::CreateNew).unwrap();
+        assert!(matches!(check("num.partitions=3"), Err(SourcesError::FormerDataDir(_))));
+        for chosen in ["log.dirs=/a", "log.dir=/a", "process.roles=broker,controller"] {
+            check(chosen).unwrap();
+        }
+    }
 }

@@ -24,7 +24,7 @@ pub enum Origin {
         /// The line number, starting at 1.
         line: usize,
     },
-    /// A development default, which replaces Kafka's default when there is no properties file.
+    /// A default for a node on one machine, which replaces Kafka's default.
     OwnStart,
 }
 
@@ -34,7 +34,7 @@ impl fmt::Display for Origin {
             Self::Flag => f.write_str("command line"),
             Self::Variable(name) => write!(f, "environment variable {name}"),
             Self::File { path, line } => write!(f, "{} line {line}", path.display()),
-            Self::OwnStart => f.write_str("default without a properties file"),
+            Self::OwnStart => f.write_str("default of Highwater"),
         }
     }
 }

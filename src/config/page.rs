@@ -17,7 +17,8 @@ sources and the configurations that fail startup.
 
 Kafka's settings take plain numbers. `highwater.*` settings also accept units: `64KiB`, `256MiB`, `2GiB`; `500ms`, `30s`, `5m`.
 
-Without a properties file, Highwater listens on 127.0.0.1:9092, stores its data in `./highwater-data`, uses replication factor 1
+Highwater listens on 127.0.0.1:9092 and stores its data in `./highwater-data`, unless the properties file is that of a Kafka node.
+Without a properties file, it also uses replication factor 1
 for internal topics, has no initial rebalance delay and uses the system's default socket buffers.
 
 A default that is marked \"Kafka\" applies with `highwater.defaults=kafka`.

@@ -9,7 +9,8 @@ pub(crate) mod sources;
 use self::providers::{Providers, Unresolved, is_provider_key};
 use self::sources::{Assignment, SetBy, Sources};
 use super::effective::broker::BrokerSettings;
-use super::effective::{paths, unsupported};
+use super::effective::paths;
+use super::effective::unsupported::{self, SEVERAL_BROKERS};
 use super::findings::{Conflict, Findings, Note, Problem};
 use super::layers::{Layers, Origin, StaticValues};
 use super::listener_keys::ListenerKey;
@@ -86,6 +87,8 @@ pub fn load_with_host_name(
     loader.finish(host_name)
 }
 
+const ZOOKEEPER_CONNECT: &str = "zookeeper.connect";
+
 /// Prefixes of Kafka's per-listener and plug-in settings, which are not in the table.
 const PLUG_IN_PREFIXES: [&str; 3] = ["listener.name.", "rsm.config.", "rlmm.config."];
 
@@ -161,7 +164,7 @@ impl Loader<'_> {
             let text = "has no effect: plug-in settings are not supported, and only security settings can be set per listener";
             self.findings.warn(origin, key, text);
         } else {
-            if key == "zookeeper.connect" {
+            if key == ZOOKEEPER_CONNECT {
                 let text = "has no effect: this node runs standalone and joins no other brokers";
                 self.findings.warn(origin, key, text);
             }
@@ -187,6 +190,7 @@ impl Loader<'_> {
             Ok(settings) if self.findings.problems.is_empty() => settings,
             Ok(_) | Err(()) => return Err(LoadError { problems: self.findings.problems }),
         };
+        self.refuse_further_zookeeper_broker(&settings)?;
         for (mut keys, note) in
             [(self.not_yet_supported, Note::Later as fn(_) -> _), (self.ignored, Note::NotHere)]
         {
@@ -198,6 +202,28 @@ impl Loader<'_> {
         self.values.warnings = self.findings.warnings;
         settings.statics = self.values.into();
         Ok(Loaded { settings, notes: self.findings.notes })
+    }
+
+    /// Brokers that share only a ZooKeeper cannot tell that there are others, except by their ids.
+    fn refuse_further_zookeeper_broker(&self, settings: &BrokerSettings) -> Result<(), LoadError> {
+        let id = settings.node_id;
+        if id.get() <= 1 || settings.etcd().is_some() {
+            return Ok(());
+        }
+        let Some(origin) = self.findings.notes.iter().find_map(|note| match note {
+            Note::Unknown { key, origin, .. } if key == ZOOKEEPER_CONNECT => Some(origin.clone()),
+            _ => None,
+        }) else {
+            return Ok(());
+        };
+        let reason = format!(
+            "broker {id} looks like one of several, but ZooKeeper is not contacted: each node would \
+             accept records as a separate cluster. If this is the only node, remove the setting. \
+             {SEVERAL_BROKERS}"
+        );
+        let key = ZOOKEEPER_CONNECT.to_owned();
+        let problem = Problem { origin: Some(origin), key, reason, accepted: String::new() };
+        Err(LoadError { problems: vec![problem] })
     }
 
     /// Reports a conflict, unless its key already has an invalid value.

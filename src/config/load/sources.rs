@@ -9,6 +9,7 @@ use std::path::PathBuf;
 
 use super::environment::{VariableDefault, defaults_of_variables, setting_of_variable};
 use crate::effective::listeners;
+use crate::effective::unsupported::{host_of, is_loopback};
 use crate::findings::{Findings, Note};
 use crate::layers::Origin;
 use crate::properties;
@@ -18,11 +19,17 @@ use crate::properties::encoding;
 /// The size limit for a properties file and for a file read by a config provider.
 pub const FILE_BYTES_MAX: u64 = 1 << 20;
 
+const LOOPBACK_LISTENER: &str = "PLAINTEXT://127.0.0.1:9092";
+const DATA_DIR: &str = "./highwater-data";
+
+/// Kafka does not start without one of these, and Highwater needs neither.
+const KEYS_OF_KAFKA_NODE: [&str; 2] = ["process.roles", "zookeeper.connect"];
+
 /// Defaults that replace Kafka's when there is no properties file.
 const DEVELOPMENT_DEFAULTS: &[(&str, &str)] = &[
     ("group.initial.rebalance.delay.ms", "0"),
-    ("listeners", "PLAINTEXT://127.0.0.1:9092"),
-    ("log.dirs", "./highwater-data"),
+    ("listeners", LOOPBACK_LISTENER),
+    ("log.dirs", DATA_DIR),
     ("offsets.topic.replication.factor", "1"),
     ("share.coordinator.state.topic.min.isr", "1"),
     ("share.coordinator.state.topic.replication.factor", "1"),
@@ -90,11 +97,13 @@ pub(crate) fn merge(sources: &Sources, findings: &mut Findings) -> Vec<Assignmen
     for (key, text) in &sources.flags {
         merge.assign(key, text, Origin::Flag, SetBy::Operator);
     }
+    merge.defaults_with_file();
     merge.finish()
 }
 
 /// Derives `listeners` as Kafka's container images do when the environment sets only
-/// `advertised.listeners`: the same names and ports on the wildcard address.
+/// `advertised.listeners`: the same names and ports on the wildcard address. Outside an image, a
+/// node that advertises only loopback addresses binds those.
 pub(crate) fn derived_listeners(
     assignments: &[Assignment],
     advertised: &[String],
@@ -105,7 +114,16 @@ pub(crate) fn derived_listeners(
     if chosen("listeners").is_some() || !matches!(origin, Origin::Variable(_)) {
         return None;
     }
-    Some((listeners::with_wildcard_host(advertised)?, origin.clone()))
+    let wildcards = listeners::with_wildcard_host(advertised)?;
+    let has_own_default =
+        assignments.iter().any(|one| one.key == "listeners" && one.origin == Origin::OwnStart);
+    let is_local = has_own_default && advertised.iter().all(|entry| is_on_loopback(entry));
+    Some((if is_local { advertised.to_vec() } else { wildcards }, origin.clone()))
+}
+
+/// `listener` is written as `NAME://host:port`.
+fn is_on_loopback(listener: &str) -> bool {
+    listener.split_once("://").is_some_and(|(_, address)| is_loopback(host_of(address)))
 }
 
 struct Merge<'a> {
@@ -123,6 +141,27 @@ impl Merge<'_> {
         for VariableDefault { variable, key, text } in defaults_of_variables(&sources.variables) {
             self.assign(&key, &text, Origin::Variable(variable.to_owned()), SetBy::Default);
         }
+    }
+
+    /// A properties file alone neither opens the broker to the network nor moves its data to `/tmp`.
+    /// Kafka's defaults remain for the file of a Kafka node, and its wildcard listener for a file
+    /// that advertises another host than loopback.
+    fn defaults_with_file(&mut self) {
+        if KEYS_OF_KAFKA_NODE.iter().any(|key| self.text(key).is_some()) {
+            return;
+        }
+        let advertised = self.text("advertised.listeners").unwrap_or_default().split(',');
+        let is_local = advertised.filter(|entry| !entry.trim().is_empty()).all(is_on_loopback);
+        if is_local && self.text("listeners").is_none() {
+            self.assign("listeners", LOOPBACK_LISTENER, Origin::OwnStart, SetBy::Default);
+        }
+        if self.text("log.dirs").is_none() && self.text("log.dir").is_none() {
+            self.assign("log.dirs", DATA_DIR, Origin::OwnStart, SetBy::Default);
+        }
+    }
+
+    fn text(&self, key: &str) -> Option<&str> {
+        self.by_key.get(key).map(|(_, assignment)| assignment.text.as_str())
     }
 
     fn file(&mut self, file: &PropertiesFile) {

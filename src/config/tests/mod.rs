@@ -290,8 +290,28 @@ fn default_settings_use_loopback_and_the_working_directory() {
 }
 
 #[test]
-fn kafka_defaults_apply_with_a_properties_file() {
-    let settings = settings("");
+fn a_properties_file_alone_changes_neither_the_listener_nor_the_directory() {
+    for text in ["", "num.partitions=3", "advertised.listeners=PLAINTEXT://localhost:9092"] {
+        let settings = settings(text);
+        assert_eq!(settings.listeners[0].host, "127.0.0.1", "{text}");
+        assert_eq!(settings.log_dirs, ["./highwater-data"].map(std::path::PathBuf::from));
+    }
+    assert_eq!(settings("advertised.listeners=PLAINTEXT://kafka:9092").listeners[0].host, "");
+    assert_eq!(settings("log.dir=/a").log_dirs, ["/a"].map(std::path::PathBuf::from));
+}
+
+#[test]
+fn a_further_broker_of_a_zookeeper_cluster_is_refused() {
+    for id in [0, 1] {
+        settings(&format!("zookeeper.connect=zookeeper:2181\nbroker.id={id}"));
+    }
+    let error = load_error("zookeeper.connect=zookeeper:2181\nbroker.id=2");
+    assert!(error.contains("line 1: zookeeper.connect: broker 2") && error.contains("`dev`"));
+}
+
+#[test]
+fn kafka_defaults_apply_with_the_file_of_a_kafka_node() {
+    let settings = settings("zookeeper.connect=localhost:2181");
     assert_eq!(settings.log_dirs, ["/tmp/kafka-logs"].map(std::path::PathBuf::from));
     let [listener] = &settings.listeners[..] else { panic!("{:?}", settings.listeners) };
     assert_eq!((listener.host.as_str(), listener.port), ("", 9092));

@@ -84,6 +84,9 @@ fn listeners_follow_advertised_listeners_in_the_environment() {
     let expected = ["PLAINTEXT 0.0.0.0:29092 as kafka", "HOST 0.0.0.0:9094 as localhost"];
     assert_eq!(addresses(from(None, &[map, both])), expected);
     assert_eq!(addresses(in_image(None, &[map, both])), expected);
+    let local = [("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://localhost:9094")];
+    assert_eq!(addresses(from(None, &local)), ["PLAINTEXT localhost:9094 as localhost"]);
+    assert_eq!(addresses(in_image(None, &local)), ["PLAINTEXT 0.0.0.0:9094 as localhost"]);
     let one = ("KAFKA_CFG_ADVERTISED_LISTENERS", "PLAINTEXT://kafka:29092");
     let listeners = Some("listeners=PLAINTEXT://:7");
     assert_eq!(addresses(in_image(listeners, &[one])), ["PLAINTEXT :7 as kafka"]);

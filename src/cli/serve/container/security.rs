@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use highwater_config::{BrokerSettings, FILE_BYTES_MAX, Listener, SecurityProtocol};
+use highwater_config::{BrokerSettings, FILE_BYTES_MAX, Listener, Origin, SecurityProtocol};
 use highwater_env::FileSystem;
 
 use super::links::find_for_bitnami;
@@ -29,6 +29,15 @@ const READ_FROM_FILES: [&str; 10] = [
 const SECURITY_MARKERS: &[&str] =
     &["_SSL_", "_SASL_", "_TLS_", "_PASSWORD", "_CLIENT_USER", "_BROKER_USER"];
 
+/// The settings with users or keys, however the container got them.
+const CREDENTIAL_KEYS: [&str; 5] = [
+    "highwater.jaas.file",
+    "highwater.scram.initial.users",
+    "highwater.scram.users",
+    "ssl.keystore.key",
+    "ssl.keystore.location",
+];
+
 /// The JVM property that names a JAAS file.
 pub(super) const JAAS_PROPERTY: &str = "java.security.auth.login.config";
 
@@ -51,8 +60,8 @@ impl Expectations {
         }
     }
 
-    /// Returns a warning if security is configured and no listener uses it. That is not an error,
-    /// because Kafka also serves plaintext then.
+    /// If security is configured and no listener uses it, fails for the default listener, and
+    /// returns a warning for listeners that the operator has chosen.
     pub(super) fn check(&self, settings: &BrokerSettings) -> Result<Option<String>, CommandError> {
         let is_plaintext = |listener: &Listener| is_plaintext(settings, listener);
         if !self.allows_plaintext
@@ -64,14 +73,33 @@ impl Expectations {
                 listener.name
             )));
         }
-        let is_unused = !self.variables.is_empty() && settings.listeners.iter().all(is_plaintext);
-        Ok(is_unused.then(|| {
-            format!(
-                "all listeners use PLAINTEXT, so clients are neither encrypted nor authenticated \
-                 despite {}",
-                self.variables.join(", ")
-            )
-        }))
+        let mut unused = Vec::from_iter(self.variables.iter().map(String::as_str));
+        if unused.is_empty() {
+            unused.extend(CREDENTIAL_KEYS.iter().filter(|key| settings.statics.get(key).is_some()));
+        }
+        if unused.is_empty() || !settings.listeners.iter().all(is_plaintext) {
+            return Ok(None);
+        }
+        let problem = format!(
+            "all listeners use PLAINTEXT, so clients are neither encrypted nor authenticated \
+             despite {}",
+            unused.join(", ")
+        );
+        if has_chosen_listeners(settings) {
+            return Ok(Some(problem));
+        }
+        Err(CommandError::Usage(format!(
+            "{problem}; set KAFKA_LISTENERS, for example to SASL_SSL://:9092, or to \
+             PLAINTEXT://:9092 to allow anonymous access"
+        )))
+    }
+}
+
+fn has_chosen_listeners(settings: &BrokerSettings) -> bool {
+    match settings.statics.get("listeners").map(|given| &given.origin) {
+        None | Some(Origin::OwnStart) => false,
+        Some(Origin::Variable(name)) => !name.starts_with("HIGHWATER_DEFAULT_"),
+        Some(Origin::Flag | Origin::File { .. }) => true,
     }
 }
 

@@ -10,9 +10,7 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 
-use highwater_config::{
-    BrokerSettings, Layers, PropertiesFile, Sources, load, parse_properties, unescape_value,
-};
+use highwater_config::{Layers, PropertiesFile, Sources, load, parse_properties, unescape_value};
 use highwater_env::Disk;
 use proptest::prelude::*;
 use tempfile::TempDir;
@@ -218,7 +216,33 @@ fn the_escapes_of_a_properties_file_apply_to_settings_only() {
 }
 
 fn security_warning(pairs: &[(&str, &str)]) -> Option<String> {
-    Expectations::of(&variables(pairs)).check(&BrokerSettings::default()).unwrap()
+    let flags = vec![("listeners".to_owned(), "PLAINTEXT://:9092".to_owned())];
+    let settings = load(Sources { flags, ..Sources::default() }).unwrap().settings;
+    Expectations::of(&variables(pairs)).check(&settings).unwrap()
+}
+
+#[test]
+fn users_or_stores_are_refused_with_the_default_listener() {
+    let check = |pairs: &[(&str, &str)]| {
+        let image = [("HIGHWATER_DEFAULT_LISTENERS", "PLAINTEXT://:9092")];
+        let variables = variables(&[&image, pairs].concat());
+        let expectations = Expectations::of(&variables);
+        let sources = Sources { variables: variables.into_settings(), ..Sources::default() };
+        expectations.check(&load(sources).unwrap().settings)
+    };
+    assert_eq!(check(&[]).unwrap(), None);
+    for secured in [
+        ("KAFKA_CLIENT_USERS", "alice"),
+        ("KAFKA_SSL_KEYSTORE_LOCATION", "/a.jks"),
+        ("HIGHWATER_SCRAM_USERS", "SCRAM-SHA-256=[name=a,password=b]"),
+        ("HIGHWATER_DEFAULT_SSL_KEYSTORE_LOCATION", "/mounted.jks"),
+    ] {
+        let error = check(&[secured]).unwrap_err().to_string();
+        assert!(error.contains("set KAFKA_LISTENERS"), "{error}");
+        for name in ["KAFKA_LISTENERS", "KAFKA_ADVERTISED_LISTENERS"] {
+            assert!(check(&[secured, (name, "PLAINTEXT://kafka:9092")]).unwrap().is_some());
+        }
+    }
 }
 
 /// The values of `keys`, given the files and variables of a container.
