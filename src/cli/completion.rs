@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Command, ValueEnum};
 use clap_mangen::Man;
-use highwater_env::{Disk, FileSystem, write_atomically};
+use highwater_env::{create_public_directory, write_public};
 
 use super::CommandError;
 use super::output::human::format_count;
@@ -69,7 +69,7 @@ pub(super) fn man(
     let directory = &arguments.directory;
     let mut root = root.disable_help_subcommand(true);
     root.build();
-    let written = Disk.create_dir_all(directory).and_then(|()| write_pages(&root, directory));
+    let written = create_public_directory(directory).and_then(|()| write_pages(&root, directory));
     let directory = directory.display();
     let count = written.map_err(|error| {
         CommandError::Failed(format!("failed to write manual pages to {directory}: {error}"))
@@ -82,7 +82,7 @@ fn write_pages(command: &Command, directory: &Path) -> std::io::Result<u64> {
     let man = Man::new(command.clone()).source(concat!("highwater ", env!("CARGO_PKG_VERSION")));
     let mut page = Vec::new();
     man.render(&mut page)?;
-    write_atomically(&Disk, &directory.join(man.get_filename()), &page)?;
+    write_public(&directory.join(man.get_filename()), &page)?;
     let mut visible = command.get_subcommands().filter(|command| !command.is_hide_set());
     visible.try_fold(1, |count, command| Ok(count + write_pages(command, directory)?))
 }

@@ -1,9 +1,9 @@
 //! The [`FileSystem`] of the operating system.
 
-use std::fs::{self, OpenOptions};
+use std::fs::{self, DirBuilder, OpenOptions};
 use std::io;
 use std::os::fd::BorrowedFd;
-use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -19,11 +19,13 @@ use super::files::{
 use super::mapped::MappedFile;
 use super::platform::{LockState, platform};
 
-/// The umask still applies, so the usual result is 0640.
-const OWNER_AND_GROUP: u32 = 0o660;
-const OTHERS: u32 = 0o007;
+/// The umask still applies, so the usual results are 0640 and 0750.
+const FILE_MODE: u32 = 0o660;
+pub(super) const DIRECTORY_MODE: u32 = 0o770;
+pub(super) const OTHERS: u32 = 0o007;
 
-/// The real file system. Its listings omit the files `.DS_Store` and `._*`, which macOS creates.
+/// The real file system. What it creates is closed to users outside the owner's group, whatever
+/// the umask. Its listings omit the files `.DS_Store` and `._*`, which macOS creates.
 #[derive(Clone, Copy, Debug)]
 pub struct Disk;
 
@@ -37,7 +39,7 @@ impl FileSystem for Disk {
         if mode == OpenMode::CreateOrTruncate {
             self.remove_if_there(path)?;
         }
-        let file = open_options(mode).mode(OWNER_AND_GROUP).open(path)?;
+        let file = open_options(mode).open(path)?;
         // A new file has the mode that was asked for, if its file system has modes at all.
         if matches!(mode, OpenMode::CreateNew | OpenMode::CreateOrTruncate) {
             return Ok(Arc::new(DiskFile(file)));
@@ -50,7 +52,7 @@ impl FileSystem for Disk {
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        fs::create_dir_all(path)
+        DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(path)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -150,7 +152,7 @@ impl FileSystem for Disk {
 
 fn open_options(mode: OpenMode) -> OpenOptions {
     let mut options = OpenOptions::new();
-    options.read(true).write(mode != OpenMode::ReadOnly);
+    options.read(true).write(mode != OpenMode::ReadOnly).mode(FILE_MODE);
     match mode {
         OpenMode::Existing | OpenMode::ReadOnly => &mut options,
         OpenMode::CreateNew => options.create_new(true),

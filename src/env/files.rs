@@ -98,7 +98,7 @@ pub trait FileSystem: Send + Sync + Debug {
     /// Opens a file.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>>;
     /// As [`FileSystem::open`], for a file that may hold secrets: users outside its group get no
-    /// access, whatever the umask or its previous mode. Fails if the mode of a file that is kept
+    /// access, whatever its previous mode. Fails if the mode of a file that is kept
     /// cannot be changed, for example because another user owns it.
     fn open_restricted(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         self.open(path, mode)

@@ -64,7 +64,7 @@ pub use memory_file::MemoryFile;
 pub use mistakes::Mistake;
 pub use overlay::{Change, Overlay};
 pub use pinned::{PinBudget, PinnedFile};
-pub use private_file::create_private;
+pub use private_file::{create_private, create_public_directory, restrict_directory, write_public};
 pub use process::{
     ProcessUsage, descriptor_limit, is_hangup_ignored, process_usage, voluntary_switches,
 };

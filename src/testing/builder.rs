@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use highwater_app::cluster::InMemoryServices;
 use highwater_app::{Blueprint, BrokerError, StartArgs, Topic};
 use highwater_config::{BrokerSettings, Listener, SecurityProtocol};
-use highwater_env::Env;
+use highwater_env::{Env, restrict_directory};
 use tempfile::TempDir;
 
 use super::TestBroker;
@@ -166,6 +166,7 @@ impl TestBrokerBuilder {
         let directory = TempDir::with_prefix("highwater-")
             .map_err(BrokerError::system("create a temporary directory"))?;
         let path = directory.path().to_owned();
+        restrict_directory(&path).map_err(BrokerError::system("restrict a temporary directory"))?;
         self.fixture.iter().try_for_each(|original| fixture::copy(original, &path))?;
         let settings =
             BrokerSettings { log_dirs: vec![path.clone()], metadata_log_dir: path, ..settings };

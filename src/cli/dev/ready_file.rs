@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use highwater_env::{Disk, FileSystem, OpenMode, create_private};
+use highwater_env::{Disk, FileSystem, create_private, write_public};
 use highwater_observe::warn;
 
 use crate::CommandError;
@@ -39,8 +39,7 @@ impl ReadyFile {
     pub(super) fn write(&self, json: &str, readers: Readers) -> Result<(), CommandError> {
         let temporary = self.0.with_added_extension("tmp");
         (if readers == Readers::Owner { create_private(&temporary) } else { Ok(()) })
-            .and_then(|()| Disk.open(&temporary, OpenMode::CreateOrTruncate))
-            .and_then(|file| file.write_all_at(format!("{json}\n").as_bytes(), 0))
+            .and_then(|()| write_public(&temporary, format!("{json}\n").as_bytes()))
             .and_then(|()| Disk.rename(&temporary, &self.0))
             .map_err(|error| self.failure(&error))
     }

@@ -80,6 +80,15 @@ impl Client {
         }
     }
 
+    /// `LocalFileSystem` creates everything with the modes that the umask allows, so the top folder
+    /// of an object must keep other users out. The root is the operator's.
+    fn restrict_top_folder(&self, name: &str) -> Request<()> {
+        let (Some(root), Some((folder, _))) = (&self.directory, name.split_once('/')) else {
+            return Box::pin(std::future::ready(Ok(())));
+        };
+        Box::pin(in_directory(root.join(folder), env::restrict_directory))
+    }
+
     fn locate(&self, name: &str) -> (Arc<dyn ObjectStore>, Path) {
         (Arc::clone(&self.store), Path::from(name))
     }
@@ -219,12 +228,20 @@ fn check_s3_variables(builder: &AmazonS3Builder) -> Result<(), StoreError> {
 impl Objects for Client {
     fn put(&self, name: &str, bytes: Bytes) -> Request<()> {
         let (store, path) = self.locate(name);
-        Box::pin(async move { Ok(store.put(&path, bytes.into()).await.map(drop)?) })
+        let restricted = self.restrict_top_folder(name);
+        Box::pin(async move {
+            restricted.await?;
+            Ok(store.put(&path, bytes.into()).await.map(drop)?)
+        })
     }
 
     fn begin_upload(&self, name: &str) -> Request<Box<dyn Upload>> {
         let (store, path) = self.locate(name);
-        Box::pin(async move { Ok(Box::new(Multipart(store.put_multipart(&path).await?)) as _) })
+        let restricted = self.restrict_top_folder(name);
+        Box::pin(async move {
+            restricted.await?;
+            Ok(Box::new(Multipart(store.put_multipart(&path).await?)) as _)
+        })
     }
 
     fn get(&self, name: &str, range: Range<u64>) -> Request<Bytes> {
@@ -382,6 +399,22 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
+
+    #[tokio::test]
+    async fn other_users_cannot_enter_the_folders_of_a_directory() {
+        use std::os::unix::fs::PermissionsExt;
+
+        let root = tempfile::tempdir().unwrap();
+        env::create_public_directory(&root.path().join("old")).unwrap();
+        let client = Client::in_directory(root.path().to_str().unwrap()).unwrap();
+        client.put("old/object", "keys".into()).await.unwrap();
+        client.put("new/folder/object", "keys".into()).await.unwrap();
+        let _upload = client.begin_upload("parts/object").await.unwrap();
+        for folder in ["old", "new", "parts"] {
+            let mode = root.path().join(folder).metadata().unwrap().permissions().mode();
+            assert_eq!(mode & 0o007, 0, "{folder}");
+        }
+    }
 
     #[tokio::test]
     async fn a_range_is_downloaded_into_the_given_buffer() {

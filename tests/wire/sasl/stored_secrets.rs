@@ -28,6 +28,17 @@ fn modes(directory: &Path, part: &str) -> Vec<u32> {
     named.map(|entry| entry.metadata().unwrap().permissions().mode() & 0o777).collect()
 }
 
+/// `path` and everything below it, if users outside its group have any access to it.
+fn open_to_others(path: &Path) -> Vec<std::path::PathBuf> {
+    let entries = std::fs::read_dir(path).into_iter().flatten().map(Result::unwrap);
+    let mut open = Vec::from_iter(entries.flat_map(|entry| open_to_others(&entry.path())));
+    let metadata = path.metadata().unwrap();
+    if metadata.permissions().mode() & 0o007 != 0 && metadata.len() > 0 {
+        open.push(path.to_owned());
+    }
+    open
+}
+
 /// Runs a command with the umask 022.
 pub(super) fn highwater(directory: &Path, arguments: &str) -> String {
     let mut shell = std::process::Command::new("sh");
@@ -50,6 +61,7 @@ async fn other_users_cannot_read_the_metadata_log_its_backup_or_its_torn_tail() 
     highwater(root.path(), "restore archive --data-dir restored");
     assert_eq!(modes(root.path(), "archive"), [0o600]);
     let restored = root.path().join("restored");
+    assert_eq!([open_to_others(&data), open_to_others(&restored)].concat(), [Path::new(""); 0]);
     for part in [".log", ".checkpoint"] {
         let [mut own, mut copies] =
             [&data, &restored].map(|root| modes(&root.join(METADATA), part));
