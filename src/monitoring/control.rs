@@ -2,8 +2,8 @@
 //! their own.
 //!
 //! There is no authentication, so the routes refuse everything that a web page can make a browser
-//! send: requests with `Origin` or `Sec-Fetch-Site`, and on loopback those whose `Host` is a DNS
-//! name that could have been rebound to it.
+//! send: requests with `Origin` or `Sec-Fetch-Site`, and those whose `Host` is a DNS name that
+//! could have been rebound, if they come from a browser or the port is on loopback.
 
 use std::io;
 use std::net::{IpAddr, TcpStream};
@@ -12,8 +12,7 @@ use std::sync::{Arc, Weak};
 use axum::Router;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{DefaultBodyLimit, Extension, FromRequest, Path, Request, State};
-use axum::http::uri::Authority;
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
@@ -22,6 +21,7 @@ use highwater_broker::off_thread;
 use serde_json::{Map, Value, json};
 
 use super::connections::Peer;
+use super::hosts::{AllowedHosts, is_from_browser};
 
 /// The size limit of a request body.
 const BODY_BYTES_MAX: usize = 64 * 1024;
@@ -216,22 +216,14 @@ async fn refuse_browsers(State(bound): State<IpAddr>, request: Request, next: Ne
     if headers.contains_key(header::ORIGIN) || headers.contains_key("sec-fetch-site") {
         return failure(StatusCode::FORBIDDEN, "requests from a web browser are not accepted");
     }
-    if bound.is_loopback() && !is_addressed_directly(headers) {
+    let checks_host = bound.is_loopback() || is_from_browser(headers);
+    if checks_host && !AllowedHosts::default().allow(&request, &[]) {
         return failure(
             StatusCode::FORBIDDEN,
             "the Host header must be localhost or an IP address",
         );
     }
     next.run(request).await
-}
-
-fn is_addressed_directly(headers: &HeaderMap) -> bool {
-    // Browsers always send the header.
-    let Some(host) = headers.get(header::HOST) else { return true };
-    Authority::try_from(host.as_bytes()).is_ok_and(|authority| {
-        let host = authority.host().trim_matches(['[', ']']);
-        host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok()
-    })
 }
 
 fn failure(status: StatusCode, message: &str) -> Response {

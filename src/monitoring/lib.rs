@@ -2,7 +2,7 @@
 //! depend on the Kafka front end.
 //!
 //! - `server` is the port of `--http`, with few connections and no request bodies. The gateway
-//!   shares its `routes` and its `connections`.
+//!   shares its `routes`, its `connections` and its check of `hosts`.
 //! - `exposition` writes the metrics to a sink, which encodes them as Prometheus text or as OTLP.
 //! - `otlp` (Cargo feature `otlp`) pushes the same metrics, and spans, to a collector.
 
@@ -15,6 +15,7 @@ mod control;
 mod dead_letters;
 mod exposition;
 mod groups;
+pub mod hosts;
 mod log_dirs;
 #[cfg(feature = "otlp")]
 mod otlp;

@@ -2,24 +2,43 @@
 
 use std::sync::Arc;
 
-use axum::extract::Request;
+use axum::extract::{Request, State};
 use axum::http::{StatusCode, header};
-use axum::middleware::map_request;
+use axum::middleware::{Next, from_fn_with_state, map_request};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get};
 use axum::{Extension, Router};
 use bytes::Bytes;
 use highwater_broker::off_thread;
 use highwater_broker::session::{Caller, ListenerId, Session, SessionFactory};
+use highwater_config::BrokerSettings;
 use highwater_env::Clock;
 
 use super::connections::Peer;
 use super::exposition::{self, CoordinatorStats, ScrapeState};
+use super::hosts::{self, AllowedHosts};
 
 /// The routes of `--http`, where nobody authenticates.
 pub(crate) fn router(sessions: SessionFactory) -> Router {
     let routes = probes().route("/metrics", metrics_route(&**sessions.clock()));
-    anonymously(routes, sessions)
+    let settings = Arc::clone(sessions.settings());
+    with_host_check(anonymously(routes, sessions), &settings)
+}
+
+/// Scrapers and probes may use any name for the broker, so only browsers are checked.
+fn with_host_check(routes: Router, settings: &BrokerSettings) -> Router {
+    routes.layer(from_fn_with_state(Arc::new(AllowedHosts::of(settings)), check_host))
+}
+
+async fn check_host(
+    State(allowed): State<Arc<AllowedHosts>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if hosts::is_from_browser(request.headers()) && !allowed.allow(&request, &[]) {
+        return (StatusCode::FORBIDDEN, hosts::refusal("this port") + "\n").into_response();
+    }
+    next.run(request).await
 }
 
 /// The probes have the Kubernetes paths and those used by other Kafka-compatible brokers and
@@ -37,13 +56,14 @@ fn liveness_probes() -> Router {
 }
 
 /// The routes of `--http` while a broker joins its cluster: it is alive, and not ready.
-pub(crate) fn startup_router() -> Router {
+pub(crate) fn startup_router(settings: &BrokerSettings) -> Router {
     let alive = || get(async || probe_response(None));
     let reason = "this broker has not joined its cluster yet";
-    Router::new()
+    let routes = Router::new()
         .route("/healthz", alive())
         .route("/healthy", alive())
-        .fallback(async move || probe_response(Some(reason.to_owned())))
+        .fallback(async move || probe_response(Some(reason.to_owned())));
+    with_host_check(routes, settings)
 }
 
 pub fn metrics_route(clock: &dyn Clock) -> MethodRouter {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use axum::Router;
 use highwater_broker::session::SessionFactory;
+use highwater_config::BrokerSettings;
 use highwater_env::{Clock, ListeningSocket, Shutdown, spawn};
 use highwater_observe::{debug, warn};
 use hyper::body::Incoming;
@@ -104,8 +105,8 @@ impl BoundGateway {
     }
 
     /// Starts answering the probes of a broker that is joining its cluster.
-    pub fn serve_startup(self, clock: Arc<dyn Clock>) -> StartupProbes {
-        StartupProbes(Some(self.serve_routes(routes::startup_router(), LIMITS, clock)))
+    pub fn serve_startup(self, settings: &BrokerSettings, clock: Arc<dyn Clock>) -> StartupProbes {
+        StartupProbes(Some(self.serve_routes(routes::startup_router(settings), LIMITS, clock)))
     }
 
     /// Starts accepting connections to the controls of `highwater dev`.

@@ -3,6 +3,7 @@
 use axum::body::Body;
 use serde_json::json;
 
+use crate::client::Client;
 use crate::start;
 
 const APP: &str = "https://app.example.com";
@@ -82,4 +83,20 @@ fn a_browser_that_hides_its_page_cannot_poll_a_consumer() {
     let browser = agent.with("accept-language", "en");
     assert_eq!([browser.get(poll).status, agent.get(poll).status], [403, 404]);
     assert_eq!(browser.get("/").status, 200);
+}
+
+#[test]
+fn the_metrics_port_refuses_a_foreign_host_only_to_browsers() {
+    let (broker, _) = start(&[
+        ("highwater.http.listen", "127.0.0.1:0"),
+        ("highwater.gateway.allowed.hosts", "kafka.example.com"),
+    ]);
+    let scraper = Client::new(broker.http_address().unwrap());
+    let browser = scraper.with("accept-language", "en");
+    for path in ["/metrics", "/readyz"] {
+        assert_eq!(browser.with("host", "rebound.example.com").get(path).status, 403);
+        assert_eq!(browser.with("host", "kafka.example.com:9644").get(path).status, 200);
+        assert_eq!(browser.get(path).status, 200);
+        assert_eq!(scraper.with("host", "rebound.example.com").get(path).status, 200);
+    }
 }

@@ -108,7 +108,8 @@ pub(super) async fn start(
     loop {
         if probes.is_none() {
             let bound = super::bind_http(starting.settings.http_listen.clone()).await?;
-            probes = bound.map(|bound| bound.serve_startup(Arc::clone(&starting.env.clock)));
+            let clock = Arc::clone(&starting.env.clock);
+            probes = bound.map(|bound| bound.serve_startup(&starting.settings, clock));
         }
         let error = match starting.try_to_join(&mut probes, faults.clone()).await {
             Ok(running) => return Ok(running),

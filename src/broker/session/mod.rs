@@ -38,6 +38,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use highwater_config::BrokerSettings;
 use highwater_env::Clock;
 use highwater_security::Principal;
 
@@ -176,6 +177,11 @@ impl SessionFactory {
     /// may write to internal topics.
     pub fn open_internal(&self) -> Session {
         self.open(Caller::anonymous(([127, 0, 0, 1], 0).into(), ListenerId::Internal))
+    }
+
+    /// The static config.
+    pub fn settings(&self) -> &Arc<BrokerSettings> {
+        &self.broker.settings
     }
 
     /// The broker's clock, for timeouts that run before a session exists.

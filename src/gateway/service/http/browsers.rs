@@ -4,16 +4,15 @@
 //! cross-site GETs. Browsers send the last only to HTTPS and localhost, so `Referer` stands in for
 //! it. Other clients send none but `Host`.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::Extension;
 use axum::extract::{Request, State};
-use axum::http::uri::Authority;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use highwater_config::gateway::{ALLOWED_HOSTS, ALLOWED_ORIGINS};
+use highwater_monitoring::hosts::{self, AllowedHosts};
 
 use super::{Connection, Context, reply};
 use crate::error::ApiError;
@@ -45,8 +44,8 @@ const CORS: [(HeaderName, &str); 5] = [
 #[derive(Debug)]
 pub struct Policy {
     origins: Vec<String>,
-    hosts: Vec<String>,
-    /// Whether `hosts` applies beyond loopback.
+    hosts: AllowedHosts,
+    /// Whether `hosts` applies beyond loopback to other clients than browsers.
     always_checks_host: bool,
 }
 
@@ -101,27 +100,21 @@ pub async fn guard(
 
 impl Policy {
     pub fn new(context: &Context) -> Arc<Self> {
-        let mut hosts = context.layers().list(ALLOWED_HOSTS);
-        let always_checks_host = !hosts.is_empty();
-        hosts.push("localhost".to_owned());
-        let advertised = context.advertised_url.as_ref().and_then(|url| url.parse::<Uri>().ok());
-        hosts.extend(advertised.as_ref().and_then(Uri::host).map(str::to_owned));
+        let hosts = AllowedHosts::of(&context.settings);
+        let always_checks_host = !context.layers().list(ALLOWED_HOSTS).is_empty();
         let origins = context.layers().list(ALLOWED_ORIGINS);
         Arc::new(Self { origins, hosts, always_checks_host })
     }
 
     fn check(&self, request: &Request, connection: &Connection) -> Result<(), String> {
         let headers = request.headers();
-        let authority = request.uri().authority().map(|authority| authority.as_str().as_bytes());
-        let authority = authority.or(headers.get(header::HOST).map(HeaderValue::as_bytes));
-        let checks_host = self.always_checks_host || connection.local_address.is_loopback();
-        if checks_host
-            && authority.is_some_and(|authority| !self.allows_host(authority, connection))
-        {
-            return Err(format!(
-                "the gateway is not served under this host name; see {ALLOWED_HOSTS}"
-            ));
+        let checks_host = self.always_checks_host
+            || connection.local_address.is_loopback()
+            || hosts::is_from_browser(headers);
+        if checks_host && !self.hosts.allow(request, &connection.hosts) {
+            return Err(hosts::refusal("the gateway"));
         }
+        let authority = hosts::authority_of(request);
         let is_own = |url: &HeaderValue| {
             // A proxy in front of a plaintext gateway may add TLS.
             let plain = url.as_bytes().strip_prefix(b"http://").filter(|_| !connection.has_tls);
@@ -142,19 +135,6 @@ impl Policy {
         let refusal =
             || format!("requests from other web sites are refused; see {ALLOWED_ORIGINS}");
         is_allowed.then_some(()).ok_or_else(refusal)
-    }
-
-    /// An IP address is safe, because only a name can be rebound.
-    fn allows_host(&self, authority: &[u8], connection: &Connection) -> bool {
-        Authority::try_from(authority).is_ok_and(|authority| {
-            let host = authority.host().trim_matches(['[', ']']);
-            host.parse::<IpAddr>().is_ok()
-                || self
-                    .hosts
-                    .iter()
-                    .chain(&*connection.hosts)
-                    .any(|allowed| allowed.eq_ignore_ascii_case(host))
-        })
     }
 
     fn allows_origin(&self, origin: &HeaderValue) -> bool {
