@@ -64,6 +64,7 @@ mod record_spans;
 pub mod redrive;
 mod registry;
 mod response_memory;
+mod revocations;
 mod router;
 mod scheduler;
 pub mod session;
@@ -181,6 +182,8 @@ pub struct Broker {
     activity: Option<activity::Activity>,
     /// `None` if delegation tokens are disabled.
     tokens: Option<Arc<TokenStore>>,
+    /// `None` if logins outlive their credentials.
+    revocations: Option<Arc<revocations::Revocations>>,
     bootstrap_loops: Mutex<bootstrap_loops::BootstrapLoops>,
     pub data_plane: Arc<DataPlane>,
     pub coordinators: Arc<Coordinators>,
@@ -203,4 +206,5 @@ highwater_env::thread_safe! { Broker {
     changes, admin_turns, partitions, fetch_sessions, moves, shutdown, tls, sasl, router, quotas,
     telemetry, tokens, bootstrap_loops, data_plane, coordinators, dead_letters, share_delivery,
     background, sync_threads, persistence, wal, outgoing, gateway_metrics, activity, mirror,
+    revocations,
 }}

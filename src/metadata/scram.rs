@@ -1,18 +1,18 @@
 //! The SCRAM users of an image, and the rules for changing them (Kafka's `ScramControlManager`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
-use highwater_security::Secret;
-use highwater_security::sasl::DelegationToken;
+use highwater_security::{Principal, Secret};
+use highwater_security::sasl::{DelegationToken, StoredCredential};
 use highwater_security::sasl::scram::{
     Credentials, InvalidCredential, ScramCredential, ScramMechanism, ScramUser,
 };
 
 use super::change::{ChangeError, SizeLimitExceeded};
 use super::image::Image;
-use super::records::{MetadataRecord, OpaqueKey, scram, scram_supported};
+use super::records::{MetadataRecord, OpaqueKey, scram, scram_supported, tokens};
 use super::tokens::TokenStore;
 
 /// One entry of a request, before validation.
@@ -78,6 +78,41 @@ impl Image {
             OpaqueKey::Scram(name, _) => Some((name.as_str(), &**value)),
             _ => None,
         })
+    }
+
+    /// A user exists for as long as it has a password for any mechanism.
+    pub fn has_credential(&self, credential: &StoredCredential) -> bool {
+        match credential {
+            StoredCredential::User(name) => self.mechanism_count(name) > 0,
+            StoredCredential::Token(id) => self.opaque.contains_key(&OpaqueKey::Token(id.clone())),
+        }
+    }
+
+    /// The records that remove the tokens of the users whom `records` delete. They include those
+    /// that a user has requested for another owner, because it has received their secrets.
+    pub fn plan_token_removals(&self, records: &[MetadataRecord]) -> Vec<MetadataRecord> {
+        let mut deleted = HashSet::new();
+        for record in records {
+            if let MetadataRecord::Opaque(change) = record
+                && let Some(OpaqueKey::Scram(name, _)) = &change.key
+                && change.removes
+                && self.mechanism_count(name) == 1
+            {
+                deleted.insert(Principal::user(name.clone()));
+            }
+        }
+        if deleted.is_empty() {
+            return Vec::new();
+        }
+        self.tokens()
+            .filter(|token| deleted.contains(&token.owner) || deleted.contains(&token.requester))
+            .map(|token| MetadataRecord::Opaque(tokens::remove(&token.id)))
+            .collect()
+    }
+
+    fn mechanism_count(&self, name: &str) -> usize {
+        let first = OpaqueKey::Scram(name.to_owned(), i8::MIN);
+        self.opaque.range(first..=OpaqueKey::Scram(name.to_owned(), i8::MAX)).count()
     }
 
     /// Returns the record for each user. A user may be changed only once, even for two mechanisms.

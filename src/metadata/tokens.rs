@@ -1,8 +1,9 @@
 //! The delegation tokens of an image, and the rules for changing them (Kafka's
 //! `DelegationTokenControlManager`).
 //!
-//! Every change goes through [`TokenStore`] and holds its lock until the metadata log is synced.
-//! Logins and listings read the image and take no lock.
+//! Every change goes through [`TokenStore`] and holds its lock until the metadata log is synced,
+//! except the removal of a deleted user's tokens. Logins and listings read the image and take no
+//! lock.
 
 use std::collections::HashMap;
 use std::mem;
@@ -240,8 +241,9 @@ impl TokenStore {
     fn lock(&self) -> (impl Sized, MutexGuard<'_, Index>) {
         let changes = self.metadata.lock_changes(&self.changes);
         let mut index = self.index.lock();
-        if self.is_in_cluster {
-            index.rebuild(&self.key, &self.metadata.image());
+        let image = self.metadata.image();
+        if self.is_in_cluster || index.ids.len() != image.token_records().count() {
+            index.rebuild(&self.key, &image);
         }
         (changes, index)
     }

@@ -18,6 +18,7 @@ use super::OpenBroker;
 use super::discovery::{Discovered, start_directories};
 use super::recovery::DirectoryRecovery;
 use crate::activity::Activity;
+use crate::revocations::Revocations;
 use crate::admin::topics::{CreateTopicError, check_letter_case};
 use crate::background::Background;
 use crate::background::moves::Move;
@@ -145,6 +146,7 @@ impl Broker {
             telemetry: Telemetry::new(&context),
             activity: Activity::configured(&context),
             tokens: TokenStore::configured(&context.env, &context.settings, &context.metadata),
+            revocations: Revocations::configured(&context),
             env: context.env,
             settings: context.settings,
             in_force: context.dynamic_config,

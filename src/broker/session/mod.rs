@@ -41,6 +41,7 @@ use std::time::Duration;
 use highwater_config::BrokerSettings;
 use highwater_env::Clock;
 use highwater_security::Principal;
+use highwater_security::sasl::StoredCredential;
 
 pub use highwater_metadata::leaders::SCHEMAS_TOPIC;
 
@@ -197,8 +198,8 @@ pub struct Caller {
     /// The client's address.
     pub address: SocketAddr,
     pub listener: ListenerId,
-    /// The caller has logged in with a delegation token, whose owner is the principal.
-    pub uses_delegation_token: bool,
+    /// What a Kafka client has logged in with. The principal of a token is its owner.
+    pub credential: Option<StoredCredential>,
     pub reach: Reach,
 }
 
@@ -210,7 +211,7 @@ impl Caller {
             ListenerId::Http | ListenerId::Internal => Reach::Cluster,
         };
         let principal = Principal::ANONYMOUS;
-        Self { principal, address, listener, uses_delegation_token: false, reach }
+        Self { principal, address, listener, credential: None, reach }
     }
 
     /// An anonymous caller of the gateway, which shares the security of the Kafka `listener`.

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use highwater_metadata::tokens::{TokenError, TokenStore};
 use highwater_security::acl::{Operation, Resource, ResourceType};
-use highwater_security::sasl::DelegationToken;
+use highwater_security::sasl::{DelegationToken, StoredCredential};
 use highwater_security::{Principal, Secret};
 use highwater_types::Timestamp;
+use parking_lot::MutexGuard;
 
 use super::Session;
 
@@ -24,6 +25,7 @@ impl Session {
             let authorized = self.authorize(Operation::CreateTokens, user(&owner.to_string()));
             authorized.map_err(|_| TokenError::Denied)?;
         }
+        let _users = self.lock_users()?;
         let token = store.create(owner.clone(), requester.clone(), renewers, lifetime_ms)?;
         self.audit_token("created a delegation token", &token);
         let hmac = store.key.hmac(&token.id);
@@ -32,6 +34,7 @@ impl Session {
 
     /// Returns the new expiry time. Blocks until the metadata log is synced.
     pub fn renew_token(&self, hmac: &[u8], period_ms: i64) -> Result<Timestamp, TokenError> {
+        let _users = self.lock_users()?;
         let token = self.token_store()?.renew(&self.caller().principal, hmac, period_ms)?;
         self.audit_token("renewed a delegation token", &token);
         Ok(token.expires_at)
@@ -42,6 +45,7 @@ impl Session {
         // Unlike in Kafka, a super user may remove any token. Its owner may no longer exist.
         let is_super_user = self.subject().is_some_and(|subject| subject.identity.is_super_user);
         let caller = (period_ms >= 0 || !is_super_user).then(|| &self.caller().principal);
+        let _users = self.lock_users()?;
         let token = self.token_store()?.expire(caller, hmac, period_ms)?;
         self.audit_token("expired a delegation token", &token);
         Ok(token.expires_at)
@@ -80,10 +84,22 @@ impl Session {
     /// A token must not beget others, or its lifetime would not be a limit.
     fn token_store(&self) -> Result<&Arc<TokenStore>, TokenError> {
         let caller = self.caller();
-        if caller.principal == Principal::ANONYMOUS || caller.uses_delegation_token {
+        let uses_token = matches!(caller.credential, Some(StoredCredential::Token(_)));
+        if caller.principal == Principal::ANONYMOUS || uses_token {
             return Err(TokenError::NotAllowed);
         }
         self.broker().tokens.as_ref().ok_or(TokenError::Disabled)
+    }
+
+    /// Keeps users from being deleted meanwhile, so that no token is written after the removal of
+    /// its owner's tokens. Fails if the caller has been deleted since its request began.
+    fn lock_users(&self) -> Result<MutexGuard<'_, ()>, TokenError> {
+        let users = self.broker().changes.lock();
+        let credential = self.caller().credential.as_ref();
+        match credential.and_then(|credential| self.watch_credential(credential)) {
+            Some(revoked) if revoked.is_requested() => Err(TokenError::NotAllowed),
+            Some(_) | None => Ok(users),
+        }
     }
 
     fn audit_token(&self, action: &'static str, token: &DelegationToken) {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use highwater_env::Shutdown;
 use highwater_metadata::Image;
 use highwater_metadata::scram::{ScramChange, ScramChangeError, StoredCredentials};
 use highwater_security::Principal;
@@ -11,7 +12,7 @@ use highwater_security::acl::{Operation, Resource};
 use highwater_security::sasl::Mechanism;
 use highwater_security::sasl::scram::password::PasswordCheck;
 use highwater_security::sasl::scram::{Credentials, ScramMechanism, ScramUser};
-use highwater_security::sasl::{Context, Exchange, Rejection, SaslListener, Step};
+use highwater_security::sasl::{Context, Exchange, Rejection, SaslListener, Step, StoredCredential};
 
 use super::{Caller, Denied, ListenerId, MetadataView, Session};
 
@@ -46,23 +47,16 @@ impl Session {
 
     /// Returns the session that replaces this one once its caller has authenticated.
     pub fn authenticated_as(&self, principal: Principal) -> Self {
-        self.replace_caller(Caller {
-            principal,
-            uses_delegation_token: false,
-            ..self.caller().clone()
-        })
+        self.authenticated_with(principal, None)
     }
 
-    /// Like [`Self::authenticated_as`], for the owner of a delegation token.
-    pub fn authenticated_by_token(&self, owner: Principal) -> Self {
-        self.replace_caller(Caller {
-            principal: owner,
-            uses_delegation_token: true,
-            ..self.caller().clone()
-        })
-    }
-
-    fn replace_caller(&self, caller: Caller) -> Self {
+    /// Like [`Self::authenticated_as`], for a login that may be with a stored credential.
+    pub fn authenticated_with(
+        &self,
+        principal: Principal,
+        credential: Option<StoredCredential>,
+    ) -> Self {
+        let caller = Caller { principal, credential, ..self.caller().clone() };
         let session = Self::new(Arc::clone(self.broker()), caller);
         session.inner.hints.adopt(&self.inner.hints);
         session.inner.share_sessions.adopt(&self.inner.share_sessions);
@@ -70,6 +64,13 @@ impl Session {
             session.join_connection(connection);
         }
         session
+    }
+
+    /// Returns a signal that is requested when `credential` is deleted. A front end must then end
+    /// what the login has opened. `None` if logins outlive their credentials.
+    pub fn watch_credential(&self, credential: &StoredCredential) -> Option<Shutdown> {
+        let broker = self.broker();
+        Some(broker.revocations.as_ref()?.watch(&broker.metadata, credential))
     }
 
     pub fn describe_scram_users(&self) -> Result<ScramUsers, Denied> {
@@ -89,8 +90,11 @@ impl Session {
         let mut described = BTreeMap::new();
         let changes = changes.inspect(|change| described.extend(describe_change(&image, change)));
         let planned = image.plan_scram_changes(changes);
+        let mut records: Vec<_> = planned.values().flatten().cloned().collect();
+        if broker.revocations.is_some() {
+            records.extend(image.plan_token_removals(&records));
+        }
         drop(image);
-        let records: Vec<_> = planned.values().flatten().cloned().collect();
         let written = broker.metadata.change_scram_users(records).map_err(ScramChangeError::from);
         for (user, _) in planned.iter().filter(|(_, plan)| written.is_ok() && plan.is_ok()) {
             if let Some((action, mechanism)) = described.get(user) {

@@ -39,7 +39,8 @@ Open connections of the user stay open.
 Example:
   highwater user set-password alice --password-file new.password")]
     SetPassword(PasswordArguments),
-    /// Delete a user; its ACLs, quotas and open connections remain
+    /// Delete a user, close its connections and remove its delegation tokens; its ACLs and quotas
+    /// remain
     Delete(DeleteArguments),
 }
 

@@ -82,6 +82,8 @@ pub(super) const ROWS: &[Setting] = settings! {
         => "Gives a new topic one replica on each broker if it asks for more, instead of refusing it, and reports min.insync.replicas as at most the number of brokers. The container images turn this on.";
     "highwater.retention.start": String = ("auto", "timestamp"), one_of(&["auto", "append", "timestamp"]), Medium, read_only, supported
         => "What the retention time of a segment counts from. 'timestamp': its newest record timestamp, as in Kafka. 'append': its last append, if that is later. 'auto': 'append' for topics with the default retention, and 'timestamp' where retention.ms or one of its broker synonyms is set.";
+    "highwater.revoke.deleted.credentials": Boolean = ("true", "false"), ANY, Low, read_only, supported
+        => "Deleting a SCRAM user removes its delegation tokens, and the connections and streams of a deleted user or a removed token are closed. Kafka keeps both.";
     "highwater.scram.initial.users": Password = null, ANY, Medium, read_only, supported
         => "SCRAM users to create at startup if the metadata has none, separated by semicolons: SCRAM-SHA-256=[name=admin,password=secret].";
     "highwater.scram.users": Password = null, ANY, Medium, read_only, supported

@@ -51,6 +51,8 @@ pub(crate) enum CloseReason {
         "too many connections are in their handshake, and this one was the oldest; set max.connections.per.ip, or raise highwater.memory.bytes"
     )]
     AuthenticationEvicted,
+    #[error("the client's user or delegation token was deleted")]
+    Revoked,
     /// Boxed, because every request's path has room for a reason.
     #[error("{0}")]
     Sasl(Box<LoginError>),

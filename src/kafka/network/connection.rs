@@ -107,6 +107,9 @@ pub struct Connection {
     half_closed: Option<Pin<Box<Sleep>>>,
     /// The rest of the client's throttle time.
     pause: Option<BoxFuture<()>>,
+    /// Completes when the client's user or delegation token is deleted.
+    revocation: Option<BoxFuture<()>>,
+    is_revoked: bool,
 }
 
 impl Connection {
@@ -144,6 +147,8 @@ impl Connection {
             held_response: false,
             half_closed: None,
             pause: None,
+            revocation: None,
+            is_revoked: false,
             dispatch,
         }
     }
@@ -221,6 +226,11 @@ impl Connection {
                 self.closing = Some(CloseReason::ClientClosed);
                 return true;
             }
+            // A delayed fetch would return records that were written after the deletion.
+            if self.poll_revocation(cx) && self.responses.is_long_poll() {
+                self.closing = Some(CloseReason::Revoked);
+                return true;
+            }
             let all_started = self.start_requests(cx);
             match self.responses.poll(&mut self.outbox, cx) {
                 Progress::Some if !all_started => {}
@@ -235,6 +245,19 @@ impl Connection {
                 }
             }
         }
+    }
+
+    /// True once the client's credential is deleted. No further request is then started, but the
+    /// pending ones get their responses, since one of them may be that deletion.
+    fn poll_revocation(&mut self, cx: &mut Context<'_>) -> bool {
+        if let Some(renewed) = self.dispatch.take_revocation() {
+            self.revocation = Some(renewed);
+        }
+        if self.revocation.take_if(|revocation| revocation.as_mut().poll(cx).is_ready()).is_some() {
+            self.is_revoked = true;
+            self.responses.end(CloseReason::Revoked);
+        }
+        self.is_revoked
     }
 
     /// True if a waiting request must not take effect, because its client may have given up on it.

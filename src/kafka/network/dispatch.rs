@@ -104,6 +104,12 @@ impl Dispatch {
         self.gate.as_deref()
     }
 
+    /// After a login, returns a future that completes when its user or token is deleted.
+    pub fn take_revocation(&mut self) -> Option<BoxFuture<()>> {
+        let revocation = self.gate.as_mut()?.take_revocation()?;
+        Some(Box::pin(async move { revocation.requested().await }))
+    }
+
     /// If a quota has throttled the client, returns the wait that must precede its next request.
     pub fn take_pause(&self) -> Option<BoxFuture<()>> {
         self.session.take_pause()

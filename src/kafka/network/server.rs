@@ -276,6 +276,7 @@ impl Connections {
             CloseReason::ClientClosed
             | CloseReason::Io(_)
             | CloseReason::Idle
+            | CloseReason::Revoked
             | CloseReason::Shutdown => {
                 return debug!(%peer, "connection closed: {reason}");
             }

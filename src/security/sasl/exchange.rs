@@ -7,7 +7,7 @@ use super::mechanism::Mechanism;
 use super::oauth::OAuthExchange;
 use super::plain::PlainUsers;
 use super::scram::{Credentials, ScramExchange};
-use super::step::{Context, Rejection, Step};
+use super::step::{Context, Rejection, Step, StoredCredential};
 
 /// It must be dropped after an error or [`Step::Authenticated`].
 #[derive(Debug)]
@@ -38,9 +38,12 @@ impl Exchange {
         }
     }
 
-    /// True if the client logs in with a delegation token.
-    pub fn uses_delegation_token(&self) -> bool {
-        matches!(self, Self::Scram(exchange) if exchange.uses_delegation_token())
+    /// The user or the delegation token that the client has logged in with.
+    pub fn stored_credential(&self) -> Option<&StoredCredential> {
+        match self {
+            Self::Scram(exchange) => exchange.proven(),
+            Self::Plain(_) | Self::OAuthBearer(_) | Self::Gssapi(_) => None,
+        }
     }
 
     /// True if the step for `token` must not run on an async thread. Such a step is never the last.

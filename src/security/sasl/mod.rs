@@ -23,4 +23,4 @@ pub use self::exchange::Exchange;
 pub use self::listeners::{SaslListener, SaslListeners};
 pub use self::login_modules::has_server_section;
 pub use self::mechanism::Mechanism;
-pub use self::step::{Context, INVALID_TOKEN, Rejection, RejectionCause, Step};
+pub use self::step::{Context, INVALID_TOKEN, Rejection, RejectionCause, Step, StoredCredential};

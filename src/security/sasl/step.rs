@@ -32,6 +32,15 @@ pub enum Step {
     Refused { token: Vec<u8>, rejection: Rejection },
 }
 
+/// What a client has logged in with, if that is in the metadata and so can be deleted.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum StoredCredential {
+    /// The name of a SCRAM user.
+    User(String),
+    /// The id of a delegation token.
+    Token(String),
+}
+
 /// A failed authentication. It never contains a secret.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Rejection {

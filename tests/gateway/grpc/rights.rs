@@ -34,6 +34,17 @@ fn streams_end_when_the_login_must_be_renewed() {
     assert_eq!(renewed["results"][0]["offset"], "1");
 }
 
+#[test]
+fn streams_end_when_their_user_is_deleted() {
+    let (broker, client) = start(&[("super.users", "User:admin;User:sam")]);
+    let mut stream = Channel::of(&broker).basic("sam:first").open("Producer/ProduceStream");
+    stream.send(&one_record(1)).next().unwrap();
+    let admin = client.basic("admin", "root");
+    let deleted = admin.send("DELETE", "/api/v1/users/sam", axum::body::Body::empty()).unwrap();
+    assert_eq!(deleted.status, 204);
+    stream.ends_with(Unauthenticated, "deleted");
+}
+
 /// Creates the topic `t`, the group `g`, the queue `q`, the schedule topic `s` and the transaction
 /// `x`.
 fn populate(admin: &Channel) {

@@ -123,6 +123,24 @@ fn a_tail_ends_when_its_token_expires() {
 }
 
 #[test]
+fn a_tail_and_a_long_poll_end_when_their_user_is_deleted() {
+    let (_broker, client) = crate::logins::start(&[("super.users", "User:admin;User:sam")]);
+    let login = format!("Authorization: Basic {}\r\n", base64("sam:first"));
+    let mut source = EventSource::open(&client, "t", "", &login);
+    let admin = client.basic("admin", "root");
+    let sam = client.basic("sam", "first");
+    std::thread::scope(|scope| {
+        let poll = scope.spawn(|| sam.read("t", "timeout=60000"));
+        admin.wait_for_long_polls(2);
+        let deleted = sam.send("DELETE", "/api/v1/users/sam", Body::empty()).unwrap();
+        assert_eq!(deleted.status, 204);
+        produce_values(&admin, ["late"]);
+        assert_eq!(poll.join().unwrap().error(), (401, 40101));
+    });
+    assert_eq!(source.next(), None);
+}
+
+#[test]
 fn only_a_tail_of_the_whole_topic_gains_new_partitions() {
     let (_broker, client) = start(&[]);
     let [mut whole, mut chosen] =

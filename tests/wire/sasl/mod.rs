@@ -4,6 +4,7 @@ mod client;
 mod logins;
 mod oauth;
 mod recorded;
+mod revocation;
 mod sessions;
 mod startup;
 mod stored_secrets;

@@ -16,12 +16,12 @@ use axum::response::Response;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT;
 use highwater_broker::session::Session;
-use highwater_env::SystemRandom;
+use highwater_env::{Shutdown, SystemRandom};
 use highwater_security::sasl::scram::password::PasswordCache;
-use highwater_security::sasl::{Mechanism, Rejection, RejectionCause, SaslListener, Step};
+use highwater_security::sasl::{Mechanism, Rejection, RejectionCause, SaslListener, Step, StoredCredential};
 use highwater_security::{Principal, Secret};
 
-use super::{Connection, Context, reply};
+use super::{Connection, Context, reply, revocation};
 use crate::error::ApiError;
 use crate::open_session;
 
@@ -35,6 +35,8 @@ struct Login {
     principal: Principal,
     /// The time until the credential expires.
     valid_for: Option<Duration>,
+    /// Requested when the user is deleted.
+    revoked: Option<Shutdown>,
 }
 
 enum Failure {
@@ -56,8 +58,8 @@ pub async fn authenticate(
     {
         return reply::refuse(request, ApiError::new(503, deposed), session.clock());
     }
-    let Login { principal, valid_for } = match session.sasl_listener() {
-        None => Login { principal: session.caller().principal.clone(), valid_for: None },
+    let Login { principal, valid_for, revoked } = match session.sasl_listener() {
+        None => Login { principal: session.caller().principal.clone(), valid_for: None, revoked: None },
         Some(listener) => {
             let credentials = request.headers_mut().remove(header::AUTHORIZATION);
             match authenticator.identify(&session, credentials).await {
@@ -69,7 +71,10 @@ pub async fn authenticate(
     request
         .extensions_mut()
         .insert(open_session(&session, principal).with_credential_lifetime(valid_for));
-    next.run(request).await
+    match revoked {
+        Some(revoked) => revocation::run_until(revoked, request, next).await,
+        None => next.run(request).await,
+    }
 }
 
 impl Authenticator {
@@ -121,7 +126,8 @@ impl Authenticator {
                 (cause, _) => Failure::Rejected(Mechanism::Scram(mechanism), cause.of(user)),
             })?;
         }
-        Ok(Login { principal: Principal::user(user.to_owned()), valid_for: None })
+        let revoked = session.watch_credential(&StoredCredential::User(user.to_owned()));
+        Ok(Login { principal: Principal::user(user.to_owned()), valid_for: None, revoked })
     }
 }
 
@@ -129,7 +135,7 @@ impl Authenticator {
 fn exchange(session: &Session, mechanism: Mechanism, message: Secret) -> Result<Login, Failure> {
     let exchange = session.sasl_listener().and_then(|listener| listener.begin(mechanism.name()));
     match session.sasl_step(&mut exchange.ok_or(Failure::Missing)?, message.expose()) {
-        Ok(Step::Authenticated { principal, valid_for, .. }) => Ok(Login { principal, valid_for }),
+        Ok(Step::Authenticated { principal, valid_for, .. }) => Ok(Login { principal, valid_for, revoked: None }),
         Ok(Step::Challenge(_)) => Err(Failure::Missing),
         Ok(Step::Refused { rejection, .. }) | Err(rejection) => {
             Err(Failure::Rejected(mechanism, rejection))

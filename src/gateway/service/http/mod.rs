@@ -7,6 +7,7 @@ pub mod extract;
 pub mod links;
 pub mod quoted;
 pub mod reply;
+mod revocation;
 pub mod scope;
 mod unread;
 

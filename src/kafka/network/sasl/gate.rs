@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_broker::session::Session;
+use highwater_env::Shutdown;
 use highwater_security::Principal;
 use highwater_security::sasl::{
     Exchange, Mechanism, Rejection, RejectionCause, SaslListener, Step,
@@ -43,6 +44,8 @@ pub(crate) struct Gate {
     state: State,
     /// The mechanism of the first login, which later ones must keep.
     mechanism: Option<Mechanism>,
+    /// The signal of the latest login's credential, until the connection takes it.
+    revocation: Option<Shutdown>,
 }
 
 #[derive(Debug)]
@@ -87,7 +90,7 @@ pub(crate) struct Reply {
 impl Gate {
     pub(crate) fn new(listener: Arc<SaslListener>) -> Self {
         let state = State::New { api_versions_left: API_VERSIONS_REQUESTS_MAX };
-        Self { listener, state, mechanism: None }
+        Self { listener, state, mechanism: None, revocation: None }
     }
 
     pub(crate) fn listener(&self) -> &SaslListener {
@@ -96,6 +99,10 @@ impl Gate {
 
     pub(crate) fn is_ready(&self) -> bool {
         matches!(self.state, State::Ready { .. })
+    }
+
+    pub(crate) fn take_revocation(&mut self) -> Option<Shutdown> {
+        self.revocation.take()
     }
 
     /// True if the next frame is for [`Self::bare_token`].
@@ -296,13 +303,11 @@ impl Gate {
             .of(principal.name()));
         }
         // A re-authentication may change from a password to a token, or back.
-        let by_token = exchange.uses_delegation_token();
-        if *before != principal || session.caller().uses_delegation_token != by_token {
-            *session = match by_token {
-                true => session.authenticated_by_token(principal),
-                false => session.authenticated_as(principal),
-            };
+        let credential = exchange.stored_credential();
+        if *before != principal || session.caller().credential.as_ref() != credential {
+            *session = session.authenticated_with(principal, credential.cloned());
         }
+        self.revocation = credential.and_then(|credential| session.watch_credential(credential));
         let now = session.clock().monotonic();
         self.state =
             State::Ready { expires_at: lifetime.and_then(|lifetime| now.checked_add(lifetime)) };

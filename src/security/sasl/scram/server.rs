@@ -13,6 +13,7 @@ use super::credential::{
     Credentials, ITERATIONS_MIN, ScramCredential, ScramMechanism, printable, random_text,
 };
 use super::messages::{ClientFinal, ClientFirst};
+use crate::sasl::step::StoredCredential;
 use crate::sasl::step::{Context, Rejection, RejectionCause, Step};
 use crate::{Principal, Secret};
 
@@ -23,6 +24,8 @@ pub struct ScramExchange {
     challenge: Option<Challenge>,
     /// The keys of the delegation token that the client has named, or a decoy.
     token_credential: Option<ScramCredential>,
+    /// Set when the client has proved that it has this credential.
+    proven: Option<StoredCredential>,
 }
 
 /// What the final message is checked against.
@@ -39,15 +42,15 @@ struct Challenge {
 
 impl ScramExchange {
     pub(crate) fn new(mechanism: ScramMechanism) -> Self {
-        Self { mechanism, challenge: None, token_credential: None }
+        Self { mechanism, challenge: None, token_credential: None, proven: None }
     }
 
     pub(crate) fn mechanism(&self) -> ScramMechanism {
         self.mechanism
     }
 
-    pub(crate) fn uses_delegation_token(&self) -> bool {
-        self.token_credential.is_some()
+    pub(crate) fn proven(&self) -> Option<&StoredCredential> {
+        self.proven.as_ref()
     }
 
     /// Deriving the keys of a delegation token takes milliseconds.
@@ -63,7 +66,13 @@ impl ScramExchange {
         match self.challenge.take() {
             None => self.challenge(token, &random_text(context.random), context),
             Some(challenge) => {
-                self.verify(&challenge, token, context).map_err(|cause| cause.of(&challenge.user))
+                let verified = self.verify(&challenge, token, context);
+                let step = verified.map_err(|cause| cause.of(&challenge.user))?;
+                self.proven = Some(match self.token_credential {
+                    Some(_) => StoredCredential::Token(challenge.user),
+                    None => StoredCredential::User(challenge.user),
+                });
+                Ok(step)
             }
         }
     }
