@@ -17,6 +17,15 @@ pub(super) const INCOMPATIBILITIES_MAX: usize = 100;
 const WORK_MAX: usize = 8_000_000;
 const WORK_PER_CONDITION: usize = 8;
 
+/// Which changes count as incompatible.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Strictness {
+    /// Those that Confluent's registry rejects.
+    Confluent,
+    /// Also those that it overlooks, after which a reader would misread or reject a value.
+    Strict,
+}
+
 /// One reason why a reader cannot read a writer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Incompatibility {

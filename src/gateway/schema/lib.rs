@@ -32,6 +32,7 @@ use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 pub(crate) use compatibility::Incompatibility;
+pub use compatibility::Strictness;
 pub use decimal::Decimal;
 pub use document::comparable_json;
 pub use error::InvalidRecord;
@@ -221,11 +222,17 @@ impl Schema {
     /// Why this schema, the reader, cannot read all that `writer` can write. Empty if it can.
     ///
     /// The largest schemas take seconds: do not call this on an async thread.
-    pub fn incompatibilities(&self, writer: &Schema) -> Vec<Incompatibility> {
+    pub fn incompatibilities(
+        &self,
+        writer: &Schema,
+        strictness: Strictness,
+    ) -> Vec<Incompatibility> {
         match (&self.model, &writer.model) {
-            (Model::Avro(reader), Model::Avro(writer)) => avro::compare(reader, writer),
-            (Model::Protobuf(reader), Model::Protobuf(writer)) => protobuf::compare(reader, writer),
-            (Model::Json(reader), Model::Json(writer)) => json::compare(reader, writer),
+            (Model::Avro(reader), Model::Avro(writer)) => avro::compare(reader, writer, strictness),
+            (Model::Protobuf(reader), Model::Protobuf(writer)) => {
+                protobuf::compare(reader, writer, strictness)
+            }
+            (Model::Json(reader), Model::Json(writer)) => json::compare(reader, writer, strictness),
             _ => {
                 let reader = self.format();
                 let writer = writer.format();

@@ -2,18 +2,26 @@
 
 use std::mem::discriminant;
 
-use super::super::compatibility::{Condition, Conditions, Incompatibility, Rules, explain};
+use super::super::compatibility::{
+    Condition, Conditions, Incompatibility, Rules, Strictness, explain,
+};
+use super::logical::Logical;
 use super::model::{Field, Model, Name, Table, Type, TypeId, split};
 
 type Pair = (TypeId, TypeId);
 
-pub(crate) fn compare(reader: &Model, writer: &Model) -> Vec<Incompatibility> {
-    explain(&Resolution { reader, writer }, (reader.root, writer.root))
+pub(crate) fn compare(
+    reader: &Model,
+    writer: &Model,
+    strictness: Strictness,
+) -> Vec<Incompatibility> {
+    explain(&Resolution { reader, writer, strictness }, (reader.root, writer.root))
 }
 
 struct Resolution<'a> {
     reader: &'a Model,
     writer: &'a Model,
+    strictness: Strictness,
 }
 
 impl Rules for Resolution<'_> {
@@ -25,6 +33,9 @@ impl Rules for Resolution<'_> {
         let writer = &self.writer.types[writer_id];
         if discriminant(reader) == discriminant(writer) {
             names(reader, writer, out);
+        }
+        if self.strictness == Strictness::Strict && kinds_match(reader, writer) {
+            self.logical_types((reader_id, writer_id), out);
         }
         match (reader, writer) {
             (_, Type::Union(written)) => self.writer_union(reader_id, written, out),
@@ -57,6 +68,19 @@ impl Rules for Resolution<'_> {
 }
 
 impl Resolution<'_> {
+    /// A reader applies its own logical type to the writer's value.
+    fn logical_types(&self, (reader, writer): Pair, out: &mut Conditions<Pair>) {
+        let read = self.reader.logical_types.get(&reader).copied();
+        let written = self.writer.logical_types.get(&writer).copied();
+        if !Logical::can_read(read, written) {
+            let read = read.map_or("none".to_owned(), |logical| logical.to_string());
+            let written = written.map_or("none".to_owned(), |logical| logical.to_string());
+            let problem =
+                format!("has the logical type {read} in the reader and {written} in the writer");
+            out.add(Condition::violated("TYPE_MISMATCH", problem).at("logicalType"));
+        }
+    }
+
     /// The reader must read every branch.
     fn writer_union(&self, reader: TypeId, written: &Table<TypeId>, out: &mut Conditions<Pair>) {
         for (index, &(_, branch)) in written.entries.iter().enumerate() {
@@ -86,6 +110,13 @@ impl Resolution<'_> {
             if kinds_match(reader, writer) && names_match(reader.name(), writer.name()) {
                 candidates.push((branch, writer_id));
             }
+        }
+        // A reader takes the writer's own type if it has that, even if a promotion would do better.
+        if writer.name().is_none()
+            && let Some((_, &branch)) = branches.find(writer.label())
+            && candidates.contains(&(branch, writer_id))
+        {
+            candidates = vec![(branch, writer_id)];
         }
         let problem = format!("has no branch in the reader's union that reads {}", writer.label());
         Condition::any_of(candidates, "MISSING_UNION_BRANCH", problem)

@@ -1,6 +1,8 @@
 //! Logical types in the readable notation. As the specification demands, one that is unknown or
 //! invalid is ignored.
 
+use std::fmt;
+
 use super::super::document::Json;
 use super::super::error::InvalidRecord;
 use super::super::logical::scaled::{self, Bounds};
@@ -11,7 +13,7 @@ use super::super::varint::{
 };
 use super::model::Type;
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Logical {
     Temporal(Temporal),
     /// In bytes, or in a fixed of this size.
@@ -51,6 +53,20 @@ impl Logical {
                 labels.eq(["int", "bytes"]).then_some(Self::VariableScaleDecimal)
             }
             _ => None,
+        }
+    }
+
+    /// True if a reader takes each value for what the writer has meant. A reader without a logical
+    /// type sees the same count or text, but not the same decimal.
+    pub(super) fn can_read(reader: Option<Self>, writer: Option<Self>) -> bool {
+        match (reader, writer) {
+            (
+                Some(Self::Decimal { scale, precision, .. }),
+                Some(Self::Decimal { scale: written_scale, precision: written_precision, .. }),
+            ) => scale == written_scale && precision >= written_precision,
+            (None, Some(Self::Decimal { .. } | Self::BigDecimal)) => false,
+            (None, _) => true,
+            (Some(_), _) => reader == writer,
         }
     }
 
@@ -119,6 +135,30 @@ impl Logical {
             Self::BinaryUuid => output.extend(logical::uuid(json)?),
         }
         Ok(())
+    }
+}
+
+/// The name in Avro's specification, where it has one.
+impl fmt::Display for Logical {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (name, unit) = match *self {
+            Self::Temporal(Temporal::Time(unit)) => ("time", unit),
+            Self::Temporal(Temporal::Instant(unit)) => ("timestamp", unit),
+            Self::Temporal(Temporal::Local(unit)) => ("local-timestamp", unit),
+            Self::Temporal(Temporal::Date) => return f.write_str("date"),
+            Self::Decimal { scale, precision, .. } => {
+                return write!(f, "decimal({precision}, {scale})");
+            }
+            Self::BigDecimal => return f.write_str("big-decimal"),
+            Self::VariableScaleDecimal => return f.write_str(logical::VARIABLE_SCALE_DECIMAL),
+            Self::ZonedTimestamp => return f.write_str(logical::ZONED_TIMESTAMP),
+            Self::TextUuid | Self::BinaryUuid => return f.write_str("uuid"),
+        };
+        match unit {
+            Unit::Milli => write!(f, "{name}-millis"),
+            Unit::Micro => write!(f, "{name}-micros"),
+            Unit::Nano => write!(f, "{name}-nanos"),
+        }
     }
 }
 

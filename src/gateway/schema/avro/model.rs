@@ -1,5 +1,5 @@
 //! The types of a schema as a graph, with only what encoding and schema resolution depend on.
-//! Logical types affect neither, so they appear as their underlying types, and are noted beside.
+//! Logical types appear as their underlying types, and are noted beside.
 
 use std::collections::{HashMap, HashSet};
 

@@ -1,13 +1,19 @@
 //! Confluent's compatibility rules for JSON Schema, with its kinds and paths. The specification has
 //! none. In outline, the reader must accept every value that the writer accepts.
 
-use super::super::compatibility::{Condition, Conditions, Incompatibility, Rules, explain};
+use super::super::compatibility::{
+    Condition, Conditions, Incompatibility, Rules, Strictness, explain,
+};
 use super::graph::{Node, Type};
 use super::shape::{Shape, Term, Terms};
-use super::{Model, content, keywords};
+use super::{Model, content, keywords, strict};
 
-pub(crate) fn compare(reader: &Model, writer: &Model) -> Vec<Incompatibility> {
-    let schemas = [Terms::new(&reader.graph), Terms::new(&writer.graph)];
+pub(crate) fn compare(
+    reader: &Model,
+    writer: &Model,
+    strictness: Strictness,
+) -> Vec<Incompatibility> {
+    let schemas = [Terms::new(&reader.graph, strictness), Terms::new(&writer.graph, strictness)];
     let read = schemas[0].of(reader.graph.root);
     let written = schemas[1].of(writer.graph.root);
     explain(&Subsumption(schemas), Pair { reader: read, writer: written, is_negated: false })
@@ -43,6 +49,11 @@ impl Pair {
     pub(super) fn with(self, reader: Term, writer: Term) -> Pair {
         Pair { reader, writer, ..self }
     }
+
+    /// The pair in which the writer's term must accept all that the reader's does.
+    pub(super) fn reversed(self, reader: Term, writer: Term) -> Pair {
+        Pair { reader: writer, writer: reader, is_negated: !self.is_negated }
+    }
 }
 
 /// One pair, with the graphs and nodes that it points into.
@@ -55,9 +66,17 @@ pub(super) struct Comparison<'a> {
 }
 
 impl Comparison<'_> {
+    pub(super) fn is_strict(&self) -> bool {
+        self.read.strictness == Strictness::Strict
+    }
+
     fn conditions(&self, out: &mut Conditions<Pair>) {
         match (self.pair.reader.shape, self.pair.writer.shape) {
+            (Shape::Conditional, Shape::Conditional) if self.is_strict() => {
+                strict::conditionals(self, out);
+            }
             (Shape::Any, _) | (_, Shape::Never) | (Shape::Conditional, Shape::Conditional) => {}
+            (Shape::Format, Shape::Format) => strict::formats(self, out),
             (reader, _) if reader.is_product() => self.reader_product(out),
             (_, writer) if writer.is_sum() => self.writer_sum(out),
             (reader, writer) if reader.is_sum() || writer.is_product() => self.alternatives(out),
@@ -68,9 +87,8 @@ impl Comparison<'_> {
                 keywords::compare_values(self.reader, self.writer, out)
             }
             (Shape::Not, Shape::Not) => {
-                let reader = self.written.or_any(self.writer.one("not"));
-                let writer = self.read.or_any(self.reader.one("not"));
-                let pair = Pair { reader, writer, is_negated: !self.pair.is_negated };
+                let reader = self.read.or_any(self.reader.one("not"));
+                let pair = self.pair.reversed(reader, self.written.or_any(self.writer.one("not")));
                 let problem = "excludes values in the reader that the writer allows";
                 // Listed twice, the candidate is not explained, which would confuse the roles.
                 out.add(Condition::any_of(vec![pair; 2], "NOT_TYPE_EXTENDED", problem).at("not"));
@@ -91,6 +109,9 @@ impl Comparison<'_> {
             _ => {}
         }
         keywords::compare(reader, self.reader, self.writer, out);
+        if self.is_strict() {
+            strict::typed(reader, self, out);
+        }
     }
 
     /// Each of the reader's constraints must follow from the writer.

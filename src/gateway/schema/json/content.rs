@@ -3,11 +3,11 @@
 //! What a schema says about the members that it does not list is its content model. An open model
 //! allows any value for them, a closed one none, and a partially open one those of a subschema.
 
-use super::super::compatibility::{Condition, Conditions};
+use super::super::compatibility::{Condition, Conditions, Strictness};
 use super::compatibility::{Comparison, Pair};
-use super::graph::{ANY, NEVER, Node, NodeId};
+use super::graph::{ANY, NEVER, Node, NodeId, PatternProperty};
 use super::keywords::names;
-use super::pattern::Undecided;
+use super::pattern::{Pattern, Undecided};
 use super::shape::{Shape, Term, Terms};
 
 /// The keywords of a content model, each with the kinds to report when the reader closes it and
@@ -53,6 +53,9 @@ pub(super) fn objects(of: &Comparison<'_>, out: &mut Conditions<Pair>) {
             let writer = unlisted_property(of.written, of.writer, name, out);
             let pair = vec![of.pair.with(reader, writer)];
             match writer.shape {
+                Shape::Any if reader.shape == Shape::Any && of.is_strict() => {
+                    [unmet("REQUIRED_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL"), None]
+                }
                 Shape::Any if reader.shape == Shape::Any => continue,
                 Shape::Any => {
                     let kind = match (is_required, has_default) {
@@ -173,6 +176,22 @@ fn unlisted(terms: &Terms<'_>, node: &Node, model: &Model) -> Term {
     stated.find(|term| term.shape != Shape::Any).unwrap_or(terms.of(ANY))
 }
 
+/// What the content model allows for a property that is not listed and matches no pattern.
+pub(super) fn additional_property(terms: &Terms<'_>, node: &Node) -> Term {
+    unlisted(terms, node, &PROPERTIES)
+}
+
+/// False if that cannot be decided, unless the work is exhausted.
+pub(super) fn matches(pattern: &Pattern, name: &str, out: &mut Conditions<Pair>) -> bool {
+    let mut work_left = out.work_left();
+    let matches = pattern.matches(name, &mut work_left);
+    out.charge(match matches {
+        Err(Undecided::TooCostly) => usize::MAX,
+        _ => 1 + out.work_left() - work_left,
+    });
+    out.is_exhausted() || matches == Ok(true)
+}
+
 /// Confluent takes a model with `patternProperties` as closed for the names that match no pattern.
 fn unlisted_property(
     terms: &Terms<'_>,
@@ -180,19 +199,14 @@ fn unlisted_property(
     name: &str,
     out: &mut Conditions<Pair>,
 ) -> Term {
-    for (pattern, id) in &node.pattern_properties {
-        let mut work_left = out.work_left();
-        let matches = pattern.matches(name, &mut work_left);
-        out.charge(match matches {
-            Err(Undecided::TooCostly) => usize::MAX,
-            _ => 1 + out.work_left() - work_left,
-        });
-        if out.is_exhausted() || matches == Ok(true) {
+    for PatternProperty { pattern, id, .. } in &node.pattern_properties {
+        if matches(pattern, name, out) {
             return terms.of(*id);
         }
     }
-    match unlisted(terms, node, &PROPERTIES) {
-        term if term.shape == Shape::Any && !node.pattern_properties.is_empty() => terms.of(NEVER),
+    let closes = terms.strictness == Strictness::Confluent && !node.pattern_properties.is_empty();
+    match additional_property(terms, node) {
+        term if term.shape == Shape::Any && closes => terms.of(NEVER),
         term => term,
     }
 }

@@ -34,12 +34,20 @@ pub(super) struct Node {
     /// The keywords that have subschemas, including `$ref`.
     pub(super) applicators: Vec<(&'static str, Subschemas)>,
     pub(super) pattern: Option<Pattern>,
-    pub(super) pattern_properties: Vec<(Pattern, NodeId)>,
+    pub(super) pattern_properties: Vec<PatternProperty>,
+    /// Also one that is not validated, and so is not among `assertions`.
+    pub(super) format: Option<Box<str>>,
     pub(super) has_default: bool,
     /// Kafka Connect's `"connect.type": "bytes"`.
     pub(super) is_connect_bytes: bool,
     /// The size of the node's own keywords, in units of about 16 bytes.
     pub(super) weight: usize,
+}
+
+pub(super) struct PatternProperty {
+    pub(super) source: String,
+    pub(super) pattern: Pattern,
+    pub(super) id: NodeId,
 }
 
 pub(super) enum Subschemas {

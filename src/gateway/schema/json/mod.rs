@@ -20,6 +20,7 @@ mod pattern;
 mod program;
 mod resolve;
 mod shape;
+mod strict;
 mod translation;
 mod validator;
 

@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 use super::super::error::{InvalidSchema, abbreviate};
 use super::super::limits::{DEPTH_MAX, Exceeded};
 use super::formats::FORMATS;
-use super::graph::{ANY, Graph, NEVER, Node, NodeId, Subschemas, Type, weight};
+use super::graph::{ANY, Graph, NEVER, Node, NodeId, PatternProperty, Subschemas, Type, weight};
 use super::literals::{self, Digits, digit_weight};
 use super::pattern::Patterns;
 use super::resolve::{Resolver, Scope};
@@ -97,6 +97,8 @@ impl<'a> Parser<'a> {
             }
         }
         node.types = types(keywords.get("type"))?;
+        node.format = keywords.get("format").and_then(Value::as_str).map(Box::from);
+        node.weight += node.format.as_ref().map_or(0, |format| format.len() / 16);
         for (keyword, value) in keywords {
             // Such keywords are often malformed, like draft 3's `"required": true` on a string.
             let applies =
@@ -156,8 +158,9 @@ impl<'a> Parser<'a> {
         };
         match subschemas {
             Subschemas::Named(schemas) if name == "patternProperties" => {
-                for (pattern, id) in schemas {
-                    node.pattern_properties.push((self.patterns.compile(&pattern)?, id));
+                for (source, id) in schemas {
+                    let pattern = self.patterns.compile(&source)?;
+                    node.pattern_properties.push(PatternProperty { source, pattern, id });
                 }
             }
             Subschemas::List(ids) if ids.is_empty() && matches!(name, "prefixItems" | "allOf") => {}

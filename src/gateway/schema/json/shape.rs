@@ -1,6 +1,7 @@
 //! Views a subschema as Confluent's rules do: as one kind of constraint, or as a combination of
 //! several. `{"type": "string", "enum": [..]}` is the conjunction of a string and an enumeration.
 
+use super::super::compatibility::Strictness;
 use super::graph::{ANY, Graph, NEVER, Node, NodeId, Type};
 
 /// One aspect of a node.
@@ -20,6 +21,8 @@ pub(super) enum Shape {
     Values,
     Not,
     Conditional,
+    /// `format` without `type`. Only the strict rules see it.
+    Format,
     /// Several types: any of them.
     Types,
     AnyOf,
@@ -46,6 +49,7 @@ impl Shape {
             Shape::Values => "enum",
             Shape::Not => "not",
             Shape::Conditional => "if",
+            Shape::Format => "format",
             Shape::Types | Shape::AnyOf => "anyOf",
             Shape::OneOf => "oneOf",
             Shape::AllOf | Shape::Aspects => "allOf",
@@ -56,12 +60,14 @@ impl Shape {
 /// The term of each node of a graph.
 pub(super) struct Terms<'a> {
     pub(super) graph: &'a Graph,
+    pub(super) strictness: Strictness,
     terms: Vec<Term>,
 }
 
 impl<'a> Terms<'a> {
-    pub(super) fn new(graph: &'a Graph) -> Self {
-        Terms { graph, terms: (0..graph.nodes.len()).map(|id| term(graph, id)).collect() }
+    pub(super) fn new(graph: &'a Graph, strictness: Strictness) -> Self {
+        let terms = (0..graph.nodes.len()).map(|id| term(graph, id, strictness)).collect();
+        Terms { graph, strictness, terms }
     }
 
     pub(super) fn of(&self, id: NodeId) -> Term {
@@ -84,7 +90,7 @@ impl<'a> Terms<'a> {
             }
             Shape::Aspects => {
                 let target = node.one("$ref").map(|id| self.of(id));
-                aspects(node).into_iter().map(own).chain(target).collect()
+                aspects(node, self.strictness).into_iter().map(own).chain(target).collect()
             }
             _ => vec![term],
         }
@@ -92,9 +98,9 @@ impl<'a> Terms<'a> {
 }
 
 /// Follows `$ref`, whose chains are short.
-fn term(graph: &Graph, mut node: NodeId) -> Term {
+fn term(graph: &Graph, mut node: NodeId, strictness: Strictness) -> Term {
     loop {
-        let shape = match (&aspects(&graph[node])[..], graph[node].one("$ref")) {
+        let shape = match (&aspects(&graph[node], strictness)[..], graph[node].one("$ref")) {
             ([], Some(target)) => {
                 node = target;
                 continue;
@@ -108,7 +114,7 @@ fn term(graph: &Graph, mut node: NodeId) -> Term {
     }
 }
 
-fn aspects(node: &Node) -> Vec<Shape> {
+fn aspects(node: &Node, strictness: Strictness) -> Vec<Shape> {
     let keywords = || {
         let applicators = node.applicators.iter().map(|(keyword, _)| *keyword);
         let patterns = node.pattern_properties.first().map(|_| "patternProperties");
@@ -135,6 +141,9 @@ fn aspects(node: &Node) -> Vec<Shape> {
             _ => continue,
         };
         shapes.push(shape);
+    }
+    if strictness == Strictness::Strict && node.types.is_empty() && node.format.is_some() {
+        shapes.push(Shape::Format);
     }
     shapes
 }

@@ -7,7 +7,7 @@ use super::super::document::{Json, Member};
 use super::super::error::InvalidRecord;
 use super::assertions;
 use super::failure::{Failure, Outcome, Place, Work, mismatch};
-use super::graph::{Graph, NEVER, Node, NodeId, Subschemas};
+use super::graph::{Graph, NEVER, Node, NodeId, PatternProperty, Subschemas};
 
 /// The depth of the recursion: a `$ref` for each level of the deepest record, and some more.
 const NESTING_MAX: usize = 256;
@@ -153,7 +153,7 @@ impl<'a> Validator<'a> {
         for (index, member @ (key, _)) in members.iter().enumerate() {
             self.work.charge(1 + key.len() / 16)?;
             let mut ids = Vec::from_iter(node.named("properties").get(&**key).copied());
-            for (pattern, id) in &node.pattern_properties {
+            for PatternProperty { pattern, id, .. } in &node.pattern_properties {
                 ids.extend(self.work.matches(node, pattern, key)?.then_some(id));
             }
             if ids.is_empty() {

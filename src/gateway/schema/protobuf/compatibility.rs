@@ -2,14 +2,20 @@
 //! Messages are matched by name, and fields by number.
 
 use std::collections::{HashMap, HashSet, VecDeque};
+use std::ops::RangeInclusive;
 
 use prost_reflect::{Cardinality, FieldDescriptor, Kind, MessageDescriptor, OneofDescriptor};
 
-use super::super::compatibility::{INCOMPATIBILITIES_MAX, Incompatibility};
+use super::super::compatibility::{INCOMPATIBILITIES_MAX, Incompatibility, Strictness};
 use super::Model;
 
-pub(crate) fn compare(reader: &Model, writer: &Model) -> Vec<Incompatibility> {
-    let mut comparison = Comparison::default();
+pub(crate) fn compare(
+    reader: &Model,
+    writer: &Model,
+    strictness: Strictness,
+) -> Vec<Incompatibility> {
+    let mut comparison =
+        Comparison { is_strict: strictness == Strictness::Strict, ..Comparison::default() };
     let package = reader.file.package_name();
     let written = writer.file.package_name();
     if package != written {
@@ -29,6 +35,7 @@ struct Comparison {
     pending: VecDeque<(MessageDescriptor, MessageDescriptor)>,
     seen: HashSet<(String, String)>,
     found: Vec<Incompatibility>,
+    is_strict: bool,
 }
 
 impl Comparison {
@@ -120,7 +127,9 @@ impl Comparison {
         };
         let change =
             change.or(label_changed(reader, writer).then_some("FIELD_NUMERIC_LABEL_CHANGED"));
-        if let Some(kind) = change {
+        // A singular field keeps only the last value, or merges the messages.
+        let drops_values = self.is_strict && writer.is_list() && !reader.is_list();
+        if let Some(kind) = change.or(drops_values.then_some("FIELD_LABEL_CHANGED")) {
             let read = describe(reader);
             let written = describe(writer);
             let problem = format!("is {read} in the reader, which cannot read {written}");
@@ -138,7 +147,9 @@ impl Comparison {
                 None
             }
             (Kind::Message(_), _) | (_, Kind::Message(_)) => Some("FIELD_KIND_CHANGED"),
-            _ => (encoding(reader) != encoding(writer)).then_some("FIELD_SCALAR_KIND_CHANGED"),
+            _ if encoding(reader) != encoding(writer) => Some("FIELD_SCALAR_KIND_CHANGED"),
+            _ if self.is_strict && truncates(reader, writer) => Some("FIELD_SCALAR_KIND_CHANGED"),
+            _ => None,
         }
     }
 
@@ -179,6 +190,26 @@ fn encoding(kind: &Kind) -> Encoding {
         Kind::Double => Encoding::Double,
         Kind::String | Kind::Bytes | Kind::Message(_) => Encoding::LengthDelimited,
     }
+}
+
+/// True if the reader would cast some of the writer's integers to other values.
+fn truncates(reader: &Kind, writer: &Kind) -> bool {
+    range(reader)
+        .zip(range(writer))
+        .is_some_and(|(read, written)| written.start() < read.start() || written.end() > read.end())
+}
+
+fn range(kind: &Kind) -> Option<RangeInclusive<i128>> {
+    Some(match kind {
+        Kind::Bool => 0..=1,
+        Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 | Kind::Enum(_) => {
+            i32::MIN.into()..=i32::MAX.into()
+        }
+        Kind::Int64 | Kind::Sint64 | Kind::Sfixed64 => i64::MIN.into()..=i64::MAX.into(),
+        Kind::Uint32 | Kind::Fixed32 => 0..=u32::MAX.into(),
+        Kind::Uint64 | Kind::Fixed64 => 0..=u64::MAX.into(),
+        Kind::Float | Kind::Double | Kind::String | Kind::Bytes | Kind::Message(_) => return None,
+    })
 }
 
 /// Confluent compares only labels that are written. A singular field without one cannot read packed

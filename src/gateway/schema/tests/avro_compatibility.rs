@@ -249,8 +249,8 @@ fn a_reader_renames_types_and_fields_with_aliases() {
 fn a_field_inside_a_union_is_named() {
     let optional =
         |inner| parse(Format::Avro, &holding(json!(["null", schema(inner)])).to_string());
-    let found =
-        optional("record Address zip:string").incompatibilities(&optional("record Address"));
+    let found = optional("record Address zip:string")
+        .incompatibilities(&optional("record Address"), Strictness::Strict);
     assert_eq!(
         found.last().unwrap().to_string(),
         "{errorType:'READER_FIELD_MISSING_DEFAULT_VALUE', description:'The field 'b.zip' at path \

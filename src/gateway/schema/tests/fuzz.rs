@@ -57,8 +57,8 @@ fn fuzz(format: Format, text: &str, record: &str) {
         if let Some(schema) = &schema {
             accepted += 1;
             check_texts(schema, &mutant);
-            schema.incompatibilities(&original);
-            original.incompatibilities(schema);
+            schema.incompatibilities(&original, Strictness::Strict);
+            original.incompatibilities(schema, Strictness::Strict);
             no_panic(schema.example(0), schema);
         }
         for schema in schema.iter().chain([&original]) {

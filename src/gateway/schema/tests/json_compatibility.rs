@@ -4,7 +4,7 @@
 use super::*;
 
 /// Adds the braces, and quotes the words: `type:string` is `{"type":"string"}`.
-fn schema(text: &str) -> Schema {
+pub(super) fn schema(text: &str) -> Schema {
     let words = regex::Regex::new(r"[A-Za-z$#^][\w$/#.-]*").unwrap();
     let quoted = words.replace_all(text, |word: &regex::Captures<'_>| match &word[0] {
         word @ ("true" | "false") => word.to_owned(),
@@ -22,6 +22,8 @@ fn assert_table(table: &str) {
         let (writer, reader) = pair.split_once(" > ").unwrap();
         let found = findings(&schema(reader), &schema(writer));
         assert_eq!(found.split(", ").next().unwrap(), expected, "{line}");
+        let strictly = findings_with(&schema(reader), &schema(writer), Strictness::Strict);
+        assert_eq!(strictly.is_empty(), found.is_empty(), "{line}: {strictly}");
     }
 }
 
@@ -187,7 +189,11 @@ fn a_change_behind_recursive_and_external_references_is_named() {
     };
     assert_eq!(findings(&with("number"), &with("integer")), "");
     assert_eq!(
-        with("integer").incompatibilities(&with("number")).last().unwrap().description,
+        with("integer")
+            .incompatibilities(&with("number"), Strictness::Strict)
+            .last()
+            .unwrap()
+            .description,
         "The field 'leaf.n' at path '#/properties/leaf/oneOf/1/properties/n' is integer in the \
          reader, which cannot read the writer's number"
     );

@@ -95,7 +95,7 @@ fn a_long_chain_of_named_types_is_compared_without_recursion() {
     let int = chain("int");
     let long = chain("long");
     assert_eq!(findings(&long, &int), "");
-    assert_eq!(int.incompatibilities(&long)[0].kind, "TYPE_MISMATCH");
+    assert_eq!(int.incompatibilities(&long, Strictness::Strict)[0].kind, "TYPE_MISMATCH");
     assert_fails(int.decode(&[0; 1000]), "nesting exceeds");
 
     let messages =

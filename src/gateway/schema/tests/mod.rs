@@ -10,8 +10,9 @@ mod limits;
 mod protobuf;
 mod protobuf_compatibility;
 mod readable;
+mod strict_compatibility;
 
-use super::{Format, Reference, Schema};
+use super::{Format, Reference, Schema, Strictness};
 
 fn references(named: &[(&str, &str)]) -> Vec<Reference> {
     named.iter().map(|&(name, text)| Reference { name: name.into(), text: text.into() }).collect()
@@ -41,9 +42,13 @@ fn assert_invalid(format: Format, text: &str, expected: &str) {
     assert_fails(Schema::parse(format, text, &[]), expected);
 }
 
-/// The kind and path of each incompatibility.
+/// The kind and path of each incompatibility that Confluent's registry finds.
 fn findings(reader: &Schema, writer: &Schema) -> String {
-    let found = reader.incompatibilities(writer);
+    findings_with(reader, writer, Strictness::Confluent)
+}
+
+fn findings_with(reader: &Schema, writer: &Schema, strictness: Strictness) -> String {
+    let found = reader.incompatibilities(writer, strictness);
     found.iter().map(|of| format!("{} {}", of.kind, of.path)).collect::<Vec<_>>().join(", ")
 }
 

@@ -110,7 +110,7 @@ fn packages_and_imported_messages() {
     assert_eq!(findings(&schema("p", "v2", "int64"), &writer), "");
     assert_eq!(findings(&schema("q", "v1", "int32"), &writer), "PACKAGE_CHANGED #/");
     assert_eq!(
-        schema("p", "v1", "string").incompatibilities(&writer)[0].description,
+        schema("p", "v1", "string").incompatibilities(&writer, Strictness::Strict)[0].description,
         "The field 'size' at path '#/X/1' is string in the reader, which cannot read int32"
     );
 }
