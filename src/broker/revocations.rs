@@ -34,7 +34,11 @@ impl Revocations {
     }
 
     /// Returns a signal that is requested once `credential` is gone, which it may be already.
-    pub(crate) fn watch(&self, metadata: &MetadataStore, credential: &StoredCredential) -> Shutdown {
+    pub(crate) fn watch(
+        &self,
+        metadata: &MetadataStore,
+        credential: &StoredCredential,
+    ) -> Shutdown {
         let mut signals = self.0.lock();
         // An image is published before its listeners run, so under the lock no deletion is missed.
         if metadata.image().has_credential(credential) {

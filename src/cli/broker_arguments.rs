@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use highwater_config::mirror::MIRROR_CONFIG;
 use highwater_config::{
-    FILE_BYTES_MAX, LoadError, Loaded, Origin, PropertiesFile, Sources, gateway, load_with_host_name,
+    FILE_BYTES_MAX, LoadError, Loaded, Origin, PropertiesFile, Sources, gateway,
+    load_with_host_name,
 };
 use highwater_env::{self as env, FileSystem};
 
@@ -79,7 +80,10 @@ impl BrokerArguments {
         })
     }
 
-    pub(super) fn load_sources(files: &dyn FileSystem, sources: &Sources) -> Result<Loaded, SourcesError> {
+    pub(super) fn load_sources(
+        files: &dyn FileSystem,
+        sources: &Sources,
+    ) -> Result<Loaded, SourcesError> {
         let own = &sources.host_name;
         let canonical = || env::canonical_host_name(own).unwrap_or_else(|| own.clone());
         let loaded = load_with_host_name(sources, &canonical)?;

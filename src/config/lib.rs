@@ -47,7 +47,7 @@ pub use effective::topic::{
 };
 pub use effective::unsupported::ineffective_overrides;
 pub use effective::wal_store::{PostgresUrl, WAL_STORE, WalStoreSettings, WalStoreUrl};
-pub use effective::{gateway, share, streams};
+pub use effective::{gateway, schema_registry, share, streams};
 pub use findings::{Note, Problem};
 pub use layers::{Origin, StaticValue, StaticValues};
 pub use listener_keys::ListenerKey;

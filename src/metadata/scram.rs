@@ -1,14 +1,14 @@
 //! The SCRAM users of an image, and the rules for changing them (Kafka's `ScramControlManager`).
 
-use std::collections::{BTreeMap, HashSet};
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use highwater_security::{Principal, Secret};
-use highwater_security::sasl::{DelegationToken, StoredCredential};
 use highwater_security::sasl::scram::{
     Credentials, InvalidCredential, ScramCredential, ScramMechanism, ScramUser,
 };
+use highwater_security::sasl::{DelegationToken, StoredCredential};
+use highwater_security::{Principal, Secret};
 
 use super::change::{ChangeError, SizeLimitExceeded};
 use super::image::Image;

@@ -43,6 +43,7 @@ use highwater_env::Clock;
 use highwater_security::Principal;
 use highwater_security::sasl::StoredCredential;
 
+pub use highwater_config::schema_registry::RegistrySettings;
 pub use highwater_metadata::leaders::SCHEMAS_TOPIC;
 
 pub use self::acls::{AclError, AclReader};

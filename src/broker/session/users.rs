@@ -12,7 +12,9 @@ use highwater_security::acl::{Operation, Resource};
 use highwater_security::sasl::Mechanism;
 use highwater_security::sasl::scram::password::PasswordCheck;
 use highwater_security::sasl::scram::{Credentials, ScramMechanism, ScramUser};
-use highwater_security::sasl::{Context, Exchange, Rejection, SaslListener, Step, StoredCredential};
+use highwater_security::sasl::{
+    Context, Exchange, Rejection, SaslListener, Step, StoredCredential,
+};
 
 use super::{Caller, Denied, ListenerId, MetadataView, Session};
 

@@ -28,6 +28,7 @@ pub(super) const HEADING: &str = "TLS, SASL and profiles";
 
 /// The client id that appears in the broker's logs and quotas.
 const CLIENT_ID: &str = "highwater-cli";
+pub(super) const DEFAULT_BROKER: &str = "127.0.0.1:9092";
 
 /// The connection options shared by all commands that talk to a broker.
 #[derive(Clone, Debug, Args)]
@@ -43,7 +44,7 @@ pub struct ConnectionArguments {
         value_name = "ADDRESS",
         env = "HIGHWATER_BROKER",
         hide_env_values = true,
-        default_value = "127.0.0.1:9092"
+        default_value = DEFAULT_BROKER
     )]
     pub broker: String,
     /// Timeout in seconds for connecting, for each response, and for retrying while a leader or
@@ -62,6 +63,7 @@ pub struct ConnectionArguments {
 }
 
 /// The connection options, with the contents of the files that they name.
+#[derive(Clone)]
 pub(super) struct Connection {
     pub(super) options: ClusterOptions,
     /// The property `schema.registry.url`.

@@ -1,10 +1,13 @@
 //! Calls a schema registry, with the TLS settings and the login of the Kafka connection.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use clap::Args;
 use highwater_env::{self as env, Clock, SystemClock};
+use highwater_kafka_client::Topics;
 use highwater_security::ClientSecurity;
 use highwater_security::http_client::Endpoint;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -30,13 +33,16 @@ pub(crate) struct RegistryArguments {
     pub(crate) registry: Option<String>,
 }
 
-#[derive(Debug)]
 pub(crate) struct RegistryClient {
     endpoint: Endpoint,
     security: Arc<ClientSecurity>,
     timeout: Duration,
     /// The URL is that of one context.
     pub(super) has_context: bool,
+    /// The cluster that the registry must belong to, if its URL was not given.
+    cluster: Option<Connection>,
+    /// The registry has been found to belong to `cluster`.
+    is_verified: AtomicBool,
 }
 
 /// A response with an error status.
@@ -53,7 +59,9 @@ impl RegistryArguments {
         let security = Arc::clone(&to.options.security);
         let timeout = to.options.timeout;
         let variable = env::variables().into_iter().find(|(name, _)| name == URL_VARIABLE);
-        let url = (self.registry.clone().or(to.registry_url.clone()))
+        let given = self.registry.clone().or(to.registry_url.clone());
+        let cluster = given.is_none().then(|| to.clone());
+        let url = given
             .or(variable.map(|(_, url)| url).filter(|url| !url.is_empty()))
             .unwrap_or_else(|| default_url(&to.options.bootstrap, &security));
         let usage = |cause: &str| CommandError::Usage(format!("invalid registry URL: {cause}"));
@@ -62,11 +70,23 @@ impl RegistryArguments {
         if security.tls.is_some() && security.login.is_some() && !url.starts_with("https:") {
             return Err(usage("it is not https, so the login would be sent without TLS"));
         }
-        Ok(RegistryClient { endpoint, security, timeout, has_context: url.contains("/contexts/") })
+        Ok(RegistryClient {
+            endpoint,
+            security,
+            timeout,
+            has_context: url.contains("/contexts/"),
+            cluster,
+            is_verified: AtomicBool::new(false),
+        })
     }
 }
 
 impl RegistryClient {
+    /// For a command that neither names a broker nor needs one.
+    pub(super) fn of_any_cluster(self) -> Self {
+        Self { cluster: None, ..self }
+    }
+
     /// Returns the body of a successful response.
     pub(super) async fn call(
         &self,
@@ -83,29 +103,71 @@ impl RegistryClient {
         path: &str,
         body: Option<&Value>,
     ) -> Result<Result<Value, Refusal>, CommandError> {
-        let failed = |cause: &str| {
-            let place = self.endpoint.authority();
-            let cause = printable(cause);
-            let advice =
-                "Start the broker with --gateway, or give its address with --registry URL.";
-            CommandError::Failed(format!(
-                "cannot use the schema registry at {place}: {cause}\n{advice}"
-            ))
-        };
+        self.verify_cluster().await?;
+        let (status, body) = self.send(method, path, body).await?;
+        let body: Value = serde_json::from_slice(&body)
+            .map_err(|_| self.failure(&format!("the response with status {status} is not JSON")))?;
+        if status == 200 {
+            return Ok(Ok(body));
+        }
+        Ok(Err(Refusal::of(status, &body)))
+    }
+
+    /// The registry of another cluster has other schemas under the same ids. One without the route
+    /// that names its cluster is no gateway, so it was not found by accident.
+    async fn verify_cluster(&self) -> Result<(), CommandError> {
+        let Some(cluster) = &self.cluster else { return Ok(()) };
+        if self.is_verified.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let (status, body) = self.send("GET", "/v1/metadata/id", None).await?;
+        let body: Value = serde_json::from_slice(&body).unwrap_or_default();
+        if status != 200 && status != 404 {
+            return Err(Refusal::of(status, &body).into());
+        }
+        if let Some(theirs) = body["scope"]["clusters"]["kafka-cluster"].as_str() {
+            let described = cluster.clone().cluster().await?.describe(Topics::None).await?;
+            let ours = described.cluster_id.unwrap_or_default();
+            if ours != theirs {
+                let broker = &cluster.options.bootstrap;
+                let cause = format!("it belongs to the cluster {theirs}, and {broker} to {ours}");
+                return Err(self.failure(&cause));
+            }
+        }
+        self.is_verified.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    async fn send(
+        &self,
+        method: &str,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<(u16, Bytes), CommandError> {
         let authorization = self.security.login.as_ref().map(|login| login.authorization());
         let body = body.map(Value::to_string);
         let login = authorization.as_ref();
         let call = self.endpoint.call_api(method, path, login, body, RESPONSE_BYTES_MAX);
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
-        let called = clock.timeout(self.timeout, call).await.map_err(|_| failed("timed out"))?;
-        let (status, body) = called.map_err(|error| failed(&error.to_string()))?;
-        let body: Value = serde_json::from_slice(&body)
-            .map_err(|_| failed(&format!("the response with status {status} is not JSON")))?;
-        if status == 200 {
-            return Ok(Ok(body));
-        }
+        let called = clock.timeout(self.timeout, call).await;
+        let called = called.map_err(|_| self.failure("timed out"))?;
+        called.map_err(|error| self.failure(&error.to_string()))
+    }
+
+    fn failure(&self, cause: &str) -> CommandError {
+        let place = self.endpoint.authority();
+        let cause = printable(cause);
+        let advice = "Start the broker with --gateway, or give its address with --registry URL.";
+        CommandError::Failed(format!(
+            "cannot use the schema registry at {place}: {cause}\n{advice}"
+        ))
+    }
+}
+
+impl Refusal {
+    fn of(status: u16, body: &Value) -> Self {
         let message = body["message"].as_str().unwrap_or("the request failed").to_owned();
-        Ok(Err(Refusal { status, code: body["error_code"].as_u64().unwrap_or(0), message }))
+        Self { status, code: body["error_code"].as_u64().unwrap_or(0), message }
     }
 }
 

@@ -17,7 +17,7 @@ use self::client::RegistryClient;
 pub(super) use self::decoder::{DecodeArguments, RecordDecoder};
 pub(super) use self::encoder::{EncodeArguments, RecordEncoder};
 use super::CommandError;
-use super::connect::{self, ConnectionArguments};
+use super::connect::{self, ConnectionArguments, DEFAULT_BROKER};
 use super::output::format::OutputArguments;
 
 #[derive(Debug, Subcommand)]
@@ -105,7 +105,11 @@ pub(super) fn run(command: &SchemaCommand, out: &mut dyn Write) -> Result<(), Co
 
 impl SharedArguments {
     fn client(&self) -> Result<RegistryClient, CommandError> {
-        self.registry.client(&self.address.resolve()?)
+        let connection = self.address.resolve()?;
+        let client = self.registry.client(&connection)?;
+        let names_broker =
+            self.address.is_on_command_line() || connection.options.bootstrap != DEFAULT_BROKER;
+        Ok(if names_broker { client } else { client.of_any_cluster() })
     }
 }
 

@@ -32,4 +32,12 @@ pub(super) const ROWS: &[Setting] = settings! {
         => "The URLs that the gateway may call to learn the outcome of a transaction whose producer went silent. A transaction's URL must have the scheme, host, port and path of an entry. If empty, check-backs are refused.";
     "highwater.gateway.transactions.max": Int = "1000", at_least(1), Low, read_only, supported
         => "The maximum number of open transactions of REST and gRPC clients.";
+    "highwater.schema.compatibility.strict": Boolean = ("true", "false"), ANY, Low, cluster_wide, supported
+        => "The schema registry also rejects the changes that Confluent's accepts although a reader would misread or reject a value, such as another scale of a decimal.";
+    "highwater.schema.id.gap": Int = "0", at_least(0), Low, cluster_wide, supported
+        => "Each time that this changes to a value above 0, the schema registry skips so many ids. A restore and a failover set it, because clients may have ids that the topic _schemas lacks.";
+    "highwater.schema.ids.distinct": Boolean = ("true", "false"), ANY, Low, cluster_wide, supported
+        => "The schema registry issues ids that no context has, and refuses an id that several contexts have if the requested subject selects none of them. With false, each context counts from 1, as in Confluent's.";
+    "highwater.schema.topic.deletable": Boolean = ("false", "true"), ANY, Low, cluster_wide, supported
+        => "Allows the deletion of the topic _schemas. The schema registry then issues its ids again, so existing records are decoded with other schemas.";
 };

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use highwater_gateway_schema::Schema;
+use highwater_gateway_schema::{Schema, Strictness};
 use highwater_gateway_service::error::ApiError;
 
 use super::candidate::Candidate;
@@ -15,8 +15,12 @@ use super::store::{ParseError, Registry, TextError};
 /// The most of an earlier schema that a message quotes, as in Confluent's registry.
 const QUOTED_BYTES_MAX: usize = 10 * 1024;
 
+const LEVEL_IN_DOUBT: &str = "{errorType:'LEVEL_IN_DOUBT', description:'Lost records of _schemas may \
+    have changed the compatibility level, so the strictest one applies until you set it again'}";
+
 /// A version that is to be added.
 pub(super) struct Successor<'a> {
+    pub(super) subject: &'a str,
     pub(super) schema: &'a Schema,
     pub(super) contract: &'a Contract,
     pub(super) config: &'a Config,
@@ -33,7 +37,8 @@ impl Registry {
             let schema = &this.parse_candidate(&candidate)?;
             let config = &this.state().settings.effective_config(&candidate.subject);
             let contract = &candidate.merged_contract(&this.state())?;
-            this.violations(&Successor { schema, contract, config }, &earlier)
+            let subject = &candidate.subject;
+            this.violations(&Successor { subject, schema, contract, config }, &earlier)
         })
         .await
     }
@@ -54,12 +59,19 @@ impl Registry {
         } else {
             Vec::new()
         };
-        let level = config.level.unwrap_or_default();
+        let is_level_in_doubt = self.state().is_level_in_doubt(new.subject);
+        let level = match is_level_in_doubt {
+            true => CompatibilityLevel::FullTransitive,
+            false => config.level.unwrap_or_default(),
+        };
+        let strictness =
+            if self.settings().is_strict { Strictness::Strict } else { Strictness::Confluent };
         let mut pass = self.pass();
         for old in earlier.iter().rev().filter(|old| new.is_in_group_of(old)).take(level.depth()) {
             let parsed = pass.parse(&old.definition).map_err(|cause| incomparable(old, cause))?;
-            let found = incompatibilities(new.schema, &parsed, level);
+            let found = incompatibilities(new.schema, &parsed, level, strictness);
             if !found.is_empty() {
+                messages.extend(is_level_in_doubt.then(|| LEVEL_IN_DOUBT.to_owned()));
                 messages.extend(found);
                 messages.push(format!("{{oldSchemaVersion: {}}}", old.version));
                 messages.push(quote(&self.blocking_text(&old.definition)?));
@@ -102,9 +114,14 @@ impl Successor<'_> {
     }
 }
 
-fn incompatibilities(new: &Schema, old: &Schema, level: CompatibilityLevel) -> Vec<String> {
-    let forward = level.is_forward().then(|| old.incompatibilities(new));
-    let backward = level.is_backward().then(|| new.incompatibilities(old));
+fn incompatibilities(
+    new: &Schema,
+    old: &Schema,
+    level: CompatibilityLevel,
+    strictness: Strictness,
+) -> Vec<String> {
+    let forward = level.is_forward().then(|| old.incompatibilities(new, strictness));
+    let backward = level.is_backward().then(|| new.incompatibilities(old, strictness));
     let found = forward.into_iter().chain(backward).flatten();
     let mut messages: Vec<_> = found.map(|violation| violation.to_string()).collect();
     messages.dedup();

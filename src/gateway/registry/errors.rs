@@ -67,6 +67,14 @@ pub(super) fn association_in_doubt(id: i32, subject: &str) -> ApiError {
     ApiError::new(40403, message)
 }
 
+pub(super) fn id_ambiguous(id: i32, subject: &str) -> ApiError {
+    let message = format_args!(
+        "Schema {id} not found in subject '{subject}', and several contexts have that id; name the \
+         context, or make this subject an alias of the one that the data was written for"
+    );
+    ApiError::new(40403, message)
+}
+
 pub(super) fn alias_not_repeated(subject: &str) -> ApiError {
     not_permitted(format_args!(
         "Lost records of _schemas may have changed the alias of '{subject}'; set the alias again, \

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use highwater_broker::session::Session;
+use highwater_broker::session::{RegistrySettings, Session};
 use highwater_gateway_service::error::ApiError;
 use highwater_log::Guid;
 use highwater_observe::warn;
@@ -182,6 +182,7 @@ impl Registry {
         }
         self.check_cost_of_new(&candidate.definition)?;
         self.check_capacity(new.resident_bytes())?;
+        let settings = self.settings();
         let id = match wanted.id {
             Some(id) => self.check_imported_id(id, &new, candidate)?,
             None => {
@@ -193,7 +194,7 @@ impl Registry {
                     Some(old) if self.are_same(&old.definition, sent, candidate.spelling)? => {
                         old.id
                     }
-                    _ => assign_id(&self.state(), &new, wanted)?,
+                    _ => assign_id(&self.state(), &new, wanted, settings)?,
                 }
             }
         };
@@ -211,7 +212,7 @@ impl Registry {
         };
         let mut records = match wanted.id {
             Some(_) => records_before_import(&state, &new, wanted.version),
-            None => Vec::from_iter(skip_before(&state, &new)),
+            None => Vec::from_iter(state.skip_before(&new.definition.context, id, settings)),
         };
         records.extend(records_of(&state, &new));
         Ok((records, new))
@@ -247,7 +248,10 @@ impl Registry {
     ) -> Result<(), ApiError> {
         let config = &self.state().settings.effective_config(subject);
         let earlier: Vec<_> = self.state().live_versions(subject).cloned().collect();
-        match self.violations(&Successor { schema, contract, config }, &earlier)?.as_slice() {
+        match self
+            .violations(&Successor { subject, schema, contract, config }, &earlier)?
+            .as_slice()
+        {
             [] => Ok(()),
             messages => Err(errors::incompatible(subject, messages)),
         }
@@ -372,20 +376,18 @@ fn has_contract(definition: &Definition, contract: &Contract) -> bool {
 }
 
 /// A schema has the same id in every subject of a context, unless that one is not distinct.
-fn assign_id(state: &State, definition: &Definition, wanted: Wanted) -> Result<i32, ApiError> {
+fn assign_id(
+    state: &State,
+    definition: &Definition,
+    wanted: Wanted,
+    settings: RegistrySettings,
+) -> Result<i32, ApiError> {
     let context = &*definition.context;
-    let unused = state.next_id(context).into_iter().flat_map(|next| next..=i32::MAX);
+    let is_distinct = wanted.has_distinct_id || settings.has_distinct_ids;
+    let unused = state.next_id(context, settings).into_iter().flat_map(|next| next..=i32::MAX);
     let mut ids = state.ids(context).of(definition).chain(unused);
-    let id = ids.find(|id| !(wanted.has_distinct_id && state.is_id_in_other_context(context, *id)));
+    let id = ids.find(|id| !(is_distinct && state.is_id_in_other_context(context, *id)));
     id.ok_or_else(|| errors::not_permitted("The highest possible schema id has been used"))
-}
-
-/// Records the ids that an assigned id has skipped, so that a loss is accounted for only once.
-fn skip_before(state: &State, new: &SchemaVersion) -> Option<Record> {
-    let context = &*new.definition.context;
-    let last_id = new.id - 1;
-    let skip = || Record::SkipIds { context: context.to_owned(), last_id, offset: Offset::NONE };
-    (last_id > state.ids(context).max_id()).then(skip)
 }
 
 /// An import confirms the version that it names. The id of one that it replaces stays reserved.

@@ -40,7 +40,12 @@ impl<'a> View<'a> {
             (Some((_, version)), _) => Some(version),
             (None, SchemaId::Number(number)) => {
                 self.check_association(number, scope)?;
-                self.in_context_of(number, scope)
+                match self.in_context_of(number, scope) {
+                    Some(found) if self.is_guess(found, scope) => {
+                        return Err(errors::id_ambiguous(number, scope));
+                    }
+                    found => found,
+                }
             }
             (None, SchemaId::Guid(_)) => {
                 return Ok(self.state.versions_anywhere(id).find(|other| self.may_read(other)));
@@ -77,7 +82,8 @@ impl<'a> View<'a> {
     ) -> Result<(), ApiError> {
         let lookup = IdLookup { id: SchemaId::Number(version.id), scope: subject, origin };
         let read = self.in_related_subjects(lookup).map(|(_, read)| read);
-        match read.or_else(|| self.in_context_of(version.id, subject)) {
+        let unrelated = self.in_context_of(version.id, subject);
+        match read.or(unrelated.filter(|found| !self.is_guess(found, subject))) {
             Some(read) if means_the_same(&read.definition, &version.definition) => Ok(()),
             _ => Err(errors::id_hidden(version.id, &version.subject)),
         }
@@ -146,6 +152,17 @@ impl<'a> View<'a> {
     /// With one context, further subjects cannot change the answer.
     fn worth_searching(self, topic: &str) -> Option<&str> {
         (self.state.context_count() > 1).then_some(topic)
+    }
+
+    /// True if nothing but the order of the contexts has selected `found` for the subject `scope`,
+    /// and its id stands or stood for another schema in a named context.
+    fn is_guess(self, found: &SchemaVersion, scope: &str) -> bool {
+        let own = &found.definition;
+        *own.context == *DEFAULT_CONTEXT
+            && !names::is_context(scope)
+            && (self.state.definitions_with_id(found.id).any(|other| !means_the_same(other, own))
+                || self.state.reservations_of(found.id).any(|digest| digest != own.digest))
+            && self.session.registry_settings().has_distinct_ids
     }
 
     /// For an id that no related subject has. A subject in a named context stands only for its own.

@@ -76,6 +76,7 @@ fn code(error: &ChangeError<DeleteTopicError>, version: i16) -> ErrorCode {
     match error {
         DeleteTopicError::Disabled if version < 3 => ErrorCode::InvalidRequest,
         DeleteTopicError::Disabled => ErrorCode::TopicDeletionDisabled,
+        DeleteTopicError::HasSchemaIds => ErrorCode::PolicyViolation,
         DeleteTopicError::Neither
         | DeleteTopicError::Both
         | DeleteTopicError::DuplicateName

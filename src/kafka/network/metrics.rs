@@ -56,7 +56,10 @@ impl RequestMetrics {
 /// Counts a closed connection if the broker closed it.
 pub fn record_close(metrics: &Metrics, reason: &CloseReason) {
     let cause = match reason {
-        CloseReason::ClientClosed | CloseReason::Io(_) | CloseReason::Shutdown | CloseReason::Revoked => return,
+        CloseReason::ClientClosed
+        | CloseReason::Io(_)
+        | CloseReason::Shutdown
+        | CloseReason::Revoked => return,
         CloseReason::Idle
         | CloseReason::AuthenticationTimeout
         | CloseReason::AuthenticationEvicted => CloseCause::Idle,

@@ -86,7 +86,7 @@ fn a_broker_that_is_not_the_controller_validates_guids_contexts_and_aliases() {
     };
     let other = guid_of("other", "long");
     let own = guid_of(":.lab:t-value", "string");
-    let number = vec![0, 0, 0, 0, 1];
+    let number = vec![0, 0, 0, 0, 2];
     assert_eq!(produce_values(&cluster, [number.clone(), other.clone()]), INVALID_RECORD);
     assert_eq!(produce_values(&cluster, [own.clone(), number]), 0);
     http(&cluster, "PUT", "/config/t-value", r#"{"alias":"other"}"#);

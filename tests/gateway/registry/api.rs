@@ -371,3 +371,15 @@ fn soft_deleted_versions_and_referrers_are_listed_on_request() {
     id_of(&client, "outer", &fixed(2));
     assert_eq!(client.get("/subjects/outer/versions?deletedAsNegative=true").ok(), json!([-1, 2]));
 }
+
+#[test]
+fn another_scale_of_a_decimal_is_compatible_only_with_the_defaults_of_kafka() {
+    let decimal = |scale| {
+        avro(json!({ "type": "bytes", "logicalType": "decimal", "precision": 9, "scale": scale }))
+    };
+    for (defaults, status) in [("safe", 409), ("kafka", 200)] {
+        let (_broker, client) = start(&[("highwater.defaults", defaults)]);
+        id_of(&client, "s", &decimal(2));
+        assert_eq!(register(&client, "s", &decimal(4)).status, status);
+    }
+}

@@ -3,12 +3,12 @@
 use serde_json::json;
 
 use super::store::dump;
-use super::{as_request, avro, fixed, id_of, post, purge, put, register, remove, with};
+use super::{SHARED_IDS, as_request, avro, fixed, id_of, post, purge, put, register, remove, with};
 use crate::start;
 
 #[test]
 fn each_context_has_its_own_ids_and_is_named_in_the_subject_or_in_the_url() {
-    let (broker, client) = start(&[]);
+    let (broker, client) = start(&[SHARED_IDS]);
     assert_eq!(id_of(&client, "s", &fixed(1)), 1);
     assert_eq!(id_of(&client, ":.lab:s", &fixed(2)), 1);
     assert_eq!(post(&client, "/contexts/.lab/subjects/only/versions", &fixed(1)).ok()["id"], 2);
@@ -157,7 +157,7 @@ fn an_alias_in_a_context_is_followed_for_versions_look_ups_and_examples() {
 
 #[test]
 fn a_schema_from_another_context_than_the_requested_one_has_qualified_references() {
-    let (_broker, client) = start(&[]);
+    let (_broker, client) = start(&[SHARED_IDS]);
     let references = json!([{ "name": "f", "subject": "f", "version": 1 }]);
     let list = with(avro(json!(["f"])), "references", references);
     id_of(&client, "f", &fixed(1));

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::losses::{LOSS, delete_before, lose, lose_all, probe};
 use super::store::{append, dump, start_with_topic};
 use super::texts::line;
-use super::{avro, fixed, id_of, post, purge, put, register, remove, with};
+use super::{SHARED_IDS, avro, fixed, id_of, post, purge, put, register, remove, with};
 use crate::client::{Client, Reply, base64};
 use crate::start;
 
@@ -271,7 +271,7 @@ fn a_new_referrer_neither_vouches_for_a_lost_one_nor_loses_its_target() {
 #[test]
 fn a_subject_whose_deletion_may_be_lost_does_not_shadow_another_context() {
     for is_purged in [true, false] {
-        let (broker, client) = start(&[]);
+        let (broker, client) = start(&[SHARED_IDS]);
         id_of(&client, "t-value", &money("plain"));
         id_of(&client, "victim", &fixed(1));
         if is_purged {
@@ -324,7 +324,7 @@ fn no_config_replaces_one_that_damage_may_hide() {
 
 #[test]
 fn an_alias_whose_change_may_be_lost_selects_no_context_until_it_is_set_again() {
-    let (broker, client) = start(&[]);
+    let (broker, client) = start(&[SHARED_IDS]);
     id_of(&client, ":.a:real", &money("wrong"));
     id_of(&client, ":.b:real", &money("right"));
     let set_alias = |alias| put(&client, "/config/t-value", json!({ "alias": alias })).ok();
@@ -347,4 +347,21 @@ fn a_search_names_the_loss_for_a_schema_whose_reference_is_lost() {
     produce(&client, id_of(&client, "t-value", &order("total")) as u8);
     lose(&broker, &client, "cents");
     assert_shown(&client, LOSS);
+}
+
+#[test]
+fn a_level_that_lost_records_may_have_raised_is_the_strictest_until_it_is_set_again() {
+    for path in ["/config", "/config/s"] {
+        let (broker, client) = start(&[]);
+        id_of(&client, "s", &avro(json!("int")));
+        put(&client, path, json!({ "compatibility": "FULL_TRANSITIVE" })).ok();
+        put(&client, "/config/:.__GLOBAL:", json!({ "compatibility": "NONE" })).ok();
+        lose(&broker, &client, "FULL_TRANSITIVE");
+        put(&client, path, json!({ "normalize": true })).ok();
+        assert_refused(&register(&client, "s", &avro(json!("long"))), 409, "LEVEL_IN_DOUBT");
+        id_of(&client, "s", &avro(json!(["int"])));
+        put(&client, path, json!({ "compatibility": "BACKWARD" })).ok();
+        broker.restart().unwrap();
+        id_of(&client, "s", &avro(json!("long")));
+    }
 }

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::store::{append, dump, start_with_topic};
 use super::texts::{SMALL_BUDGET, evict_texts, line};
-use super::{avro, connect, fixed, id_of, register, set_config, with};
+use super::{SHARED_IDS, avro, connect, fixed, id_of, register, set_config, with};
 use crate::client::Client;
 use crate::process::{run_command, run_failing};
 use crate::raw::Connection;
@@ -90,7 +90,7 @@ pub(super) fn repair(broker: &TestBroker) {
 
 /// Registers the ids 1 to 3 at the offsets 0 to 2, and damages the last of them.
 fn stopped_with_damage() -> (TestBroker, Client) {
-    let (broker, client) = start(&[]);
+    let (broker, client) = start(&[SHARED_IDS]);
     let ids = [("a", 1), ("b", 2), ("victim", 3)];
     assert_eq!(ids.map(|(subject, size)| id_of(&client, subject, &fixed(size))), [1, 2, 3]);
     append(&client, "{\"keytype\":\"NOOP\",\"magic\":0}\tnull");
@@ -194,7 +194,7 @@ fn settings_that_refuse_writes_are_reported_without_a_write() {
 
     for (topic, text) in [
         (Topic::new("_schemas", 1), "set its cleanup.policy to compact"),
-        (Topic::new("_schemas", 2).set("cleanup.policy", "compact"), "loses all schemas"),
+        (Topic::new("_schemas", 2).set("cleanup.policy", "compact"), "more than one partition"),
     ] {
         let broker = builder(&[]).topic_with(topic).start().unwrap();
         await_probe(&Client::of(&broker), text, true);

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::losses::delete_before;
 use super::store::{EAGER_CLEANER, append, compact_away, start_with_topic};
 use super::texts::line;
-use super::{connect, fixed, id_of, purge};
+use super::{DELETABLE, connect, fixed, id_of, purge};
 
 #[test]
 fn a_tombstone_that_compaction_has_removed_before_it_was_read_takes_effect() {
@@ -49,7 +49,7 @@ fn a_log_without_the_last_record_that_was_read_is_loaded_again() {
 
 #[test]
 fn a_topic_that_has_replaced_the_old_one_is_read_from_its_start() {
-    let (broker, client) = start_with_topic(&[]);
+    let (broker, client) = start_with_topic(&[DELETABLE]);
     id_of(&client, "old", &fixed(1));
     let request =
         DeleteTopicsRequest::default().with_topic_names(vec![TopicName("_schemas".into())]);

@@ -18,15 +18,20 @@ const ALTER_CONFIGS: i8 = 11;
 
 /// Returns clients for a super user and for `pat`, who has no rights.
 pub(super) fn start() -> (TestBroker, Client, Client) {
+    start_with(&[])
+}
+
+fn start_with(settings: &[(&str, &str)]) -> (TestBroker, Client, Client) {
     let users = r#"org.apache.kafka.common.security.plain.PlainLoginModule required
                    user_admin="root" user_pat="secret";"#;
-    let (broker, client) = crate::start(&[
+    let secured = [
         ("listeners", "PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0"),
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
         ("super.users", "User:ANONYMOUS;User:admin"),
         ("sasl.enabled.mechanisms", "PLAIN"),
         ("listener.name.sasl_plaintext.plain.sasl.jaas.config", users),
-    ]);
+    ];
+    let (broker, client) = crate::start(&[&secured, settings].concat());
     (broker, client.basic("admin", "root"), client.basic("pat", "secret"))
 }
 
@@ -129,7 +134,7 @@ fn a_subject_follows_the_acls_of_its_topic_or_else_of_the_registrys() {
 
 #[test]
 fn rights_follow_the_topic_in_every_context_and_never_select_another_schema() {
-    let (broker, admin, pat) = start();
+    let (broker, admin, pat) = start_with(&[super::SHARED_IDS]);
     id_of(&admin, "open-value", &fixed(1));
     id_of(&admin, ":.lab:closed-value", &fixed(2));
     put(&admin, "/config/open-key", json!({ "alias": ":.lab:closed-value" })).ok();
@@ -169,7 +174,7 @@ fn a_readable_record_needs_the_right_to_write_and_a_schema_that_the_caller_may_r
 
 #[test]
 fn an_alias_that_the_caller_may_not_read_still_selects_the_context() {
-    let (broker, admin, pat) = start();
+    let (broker, admin, pat) = start_with(&[super::SHARED_IDS]);
     assert_eq!(id_of(&admin, "other-value", &fixed(1)), 1);
     assert_eq!(id_of(&admin, ":.lab:real-value", &fixed(2)), 1);
     put(&admin, "/config/t-value", json!({ "alias": ":.lab:real-value" })).ok();

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::commands::{run, words};
 use super::losses::lose;
-use super::{avro, fixed, id_of, put, remove, with};
+use super::{SHARED_IDS, avro, fixed, id_of, put, remove, with};
 use crate::client::{Client, base64, column};
 use crate::process::{run_command, run_failing_on};
 use crate::start;
@@ -52,7 +52,7 @@ fn record_with(field: &str) -> Value {
 
 #[test]
 fn the_topic_that_a_record_was_serialized_for_selects_its_context() {
-    let (broker, client) = start(&[]);
+    let (broker, client) = start(&[SHARED_IDS]);
     assert_eq!(id_of(&client, "other-value", &record_with("wrong")), 1);
     for subject in [":.lab:t-value", ":.lab:forwarded-value", ":.lab:named-com.acme.R"] {
         assert_eq!(id_of(&client, subject, &record_with("right")), 1);
@@ -103,7 +103,7 @@ fn the_topic_that_a_record_was_serialized_for_selects_its_context() {
 
 #[test]
 fn nothing_is_encoded_with_an_id_that_consumers_would_take_for_another_schema() {
-    let (broker, client) = start(&[]);
+    let (broker, client) = start(&[SHARED_IDS]);
     assert_eq!(id_of(&client, ":.lab:t-value", &record_with("n")), 1);
     let with_text =
         json!({ "value_schema": record_with("n")["schema"], "records": [{ "value": { "n": 1 } }] });
@@ -142,7 +142,7 @@ fn nothing_is_encoded_with_an_id_that_consumers_would_take_for_another_schema() 
 
 #[test]
 fn a_copied_record_is_read_in_its_context_by_an_alias_or_by_the_url() {
-    let (broker, client) = start(&[]);
+    let (broker, client) = start(&[SHARED_IDS]);
     id_of(&client, "other-value", &record_with("wrong"));
     id_of(&client, ":.lab:source-value", &record_with("right"));
     produce_first_id(&client, "t");
@@ -161,7 +161,7 @@ fn a_copied_record_is_read_in_its_context_by_an_alias_or_by_the_url() {
 #[test]
 fn an_alias_does_not_hide_the_ids_of_the_subjects_that_it_replaces() {
     for subject in [":.lab:t-value", ":.lab:t-R"] {
-        let (broker, client) = start(&[]);
+        let (broker, client) = start(&[SHARED_IDS]);
         id_of(&client, "other-value", &record_with("wrong"));
         id_of(&client, "new-value", &record_with("new"));
         id_of(&client, subject, &record_with("right"));
@@ -173,7 +173,7 @@ fn an_alias_does_not_hide_the_ids_of_the_subjects_that_it_replaces() {
 
 #[test]
 fn equal_texts_with_references_are_other_schemas_in_two_contexts() {
-    let (broker, client) = start(&[]);
+    let (broker, client) = start(&[SHARED_IDS]);
     let fields = json!([{ "name": "r", "type": "R" }]);
     let outer = avro(json!({ "type": "record", "name": "Outer", "fields": fields }));
     let outer = with(outer, "references", json!([{ "name": "R", "subject": "r", "version": 1 }]));
@@ -202,7 +202,7 @@ fn equal_texts_with_references_are_other_schemas_in_two_contexts() {
 
 #[test]
 fn the_commands_resolve_references_as_the_registry_does() {
-    let (broker, client) = start(&[]);
+    let (broker, client) = start(&[SHARED_IDS]);
     let referring = |name, inner, subject| {
         let fields = json!([{ "name": "r", "type": inner }]);
         let schema = avro(json!({ "type": "record", "name": name, "fields": fields }));
@@ -228,7 +228,7 @@ fn the_commands_resolve_references_as_the_registry_does() {
 
 #[test]
 fn a_subject_in_doubt_is_not_taken_for_one_that_does_not_exist() {
-    let (broker, client) = start(&[]);
+    let (broker, client) = start(&[SHARED_IDS]);
     id_of(&client, "other-value", &record_with("victim"));
     id_of(&client, ":.lab:t-value", &record_with("n"));
     lose(&broker, &client, "victim");
@@ -240,7 +240,7 @@ fn a_subject_in_doubt_is_not_taken_for_one_that_does_not_exist() {
 
 #[test]
 fn a_scheduled_record_is_encoded_for_the_consumers_of_its_target() {
-    let (broker, client) = start(&[]);
+    let (broker, client) = start(&[SHARED_IDS]);
     id_of(&client, "later-value", &record_with("wrong"));
     id_of(&client, ":.lab:t-value", &record_with("right"));
     create_topic(&broker, "plain");
@@ -288,7 +288,7 @@ fn a_scheduled_record_is_encoded_for_the_consumers_of_its_target() {
 
 #[test]
 fn an_id_that_has_passed_over_those_of_another_context_is_not_issued_again_after_its_loss() {
-    let (broker, client) = start(&[]);
+    let (broker, client) = start(&[SHARED_IDS]);
     put(&client, "/mode/:.__GLOBAL:", json!({ "mode": "IMPORT" })).ok();
     id_of(&client, "first", &with(fixed(1), "id", 100));
     for id in 100..110 {
@@ -309,7 +309,7 @@ fn an_id_that_has_passed_over_those_of_another_context_is_not_issued_again_after
 fn no_record_that_the_gateway_encodes_changes_the_meaning_of_itself_or_an_earlier_one() {
     const SUBJECTS: [&str; 7] = ["T-value", "T-R", "T-key", "T_R", "T-old-value", "T-a-b", "x-T"];
     const FIELDS: [&str; 7] = ["a", "b", "c", "d", "e", "f", "g"];
-    let (broker, client) = start(&[]);
+    let (broker, client) = start(&[SHARED_IDS]);
     put(&client, "/config/:.__GLOBAL:", json!({ "compatibility": "NONE" })).ok();
     let random = SeededRandom::new(43);
     let pick = |all: &[&'static str]| all[random.next_u64() as usize % all.len()];

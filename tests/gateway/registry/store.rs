@@ -9,8 +9,8 @@ use kafka_protocol::messages::{DeleteTopicsRequest, TopicName};
 use serde_json::{Value, json};
 
 use super::{
-    as_request, avro, connect, fixed, id_of, post, purge, put, register, remove, set_config,
-    start_in, with,
+    DELETABLE, SHARED_IDS, as_request, avro, connect, fixed, id_of, post, purge, put, register,
+    remove, set_config, start_in, with,
 };
 use crate::client::{Client, base64};
 use crate::process::run_command;
@@ -212,13 +212,16 @@ fn a_backup_of_a_running_broker_restores_the_state_and_the_used_ids() {
     let restored_broker = start_in(&data, "127.0.0.1:0");
     let restored = Client::of(&restored_broker);
     assert_eq!(paths.map(|path| restored.get(path).ok()), paths.map(|path| client.get(path).ok()));
-    assert_eq!(id_of(&restored, "next", &fixed(4)), 4);
-    assert_eq!(id_of(&restored, ":.lab:next", &fixed(4)), 2);
+    for (subject, id) in [("next", 3), (":.lab:next", 4)] {
+        put(&restored, &format!("/mode/{subject}"), json!({ "mode": "IMPORT" })).ok();
+        let refused = register(&restored, subject, &with(fixed(5), "id", id));
+        assert!(refused.text().contains("Overwrite new schema"), "{}", refused.text());
+    }
 }
 
 #[test]
 fn unusable_records_are_skipped_and_their_ids_are_not_assigned() {
-    let (_broker, client) = start_with_topic(&[]);
+    let (_broker, client) = start_with_topic(&[SHARED_IDS]);
     id_of(&client, "first", &fixed(1));
     let schema = |subject: &str, value: Value| {
         format!("{}\t{value}\n", json!({ "keytype": "SCHEMA", "subject": subject, "version": 1 }))
@@ -242,7 +245,7 @@ fn unusable_records_are_skipped_and_their_ids_are_not_assigned() {
 
 #[test]
 fn a_topic_that_would_lose_schemas_is_not_written_to() {
-    let broker = builder(&[]).topic("_schemas", 1).start().unwrap();
+    let broker = builder(&[DELETABLE]).topic("_schemas", 1).start().unwrap();
     let client = Client::of(&broker);
     let refused = register(&client, "s", &fixed(1));
     assert!(refused.error() == (422, 42205) && refused.text().contains("cleanup.policy"));

@@ -39,7 +39,7 @@ fn shown_values(client: &Client, topic: &str, query: &str) -> Value {
 
 #[test]
 fn every_decoder_finds_the_context_by_the_topic_and_the_id_in_a_header() {
-    let (broker, client) = start_with_topic(&[]);
+    let (broker, client) = start_with_topic(&[super::SHARED_IDS]);
     append(&client, TOPIC);
     // Avro's 7 and 21.
     let prefixed = json!({ "value": base64([0, 0, 0, 0, 1, 14, 42]) });
@@ -131,7 +131,7 @@ fn producers_find_their_schemas_and_subjects_take_new_versions() {
 
 #[test]
 fn check_lists_what_would_not_be_served() {
-    let (broker, client) = start_with_topic(&[]);
+    let (broker, client) = start_with_topic(&[super::SHARED_IDS]);
     append(&client, TOPIC);
     let association = |name| format!(r#"{{"keytype":"ASSOC","resourceName":"{name}","magic":0}}"#);
     let schema = |subject| json!({ "keytype": "SCHEMA", "subject": subject, "version": 1 });

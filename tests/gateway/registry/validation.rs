@@ -8,7 +8,7 @@ use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::producer::{FutureProducer, FutureRecord};
 use serde_json::{Value, json};
 
-use super::{avro, fixed, id_of, purge, put, remove, set_config, start_in};
+use super::{SHARED_IDS, avro, fixed, id_of, purge, put, remove, set_config, start_in};
 use crate::client::{Client, base64};
 use crate::{builder, start};
 
@@ -80,7 +80,7 @@ fn keys_and_values_are_checked_separately_and_null_passes() {
 
 #[test]
 fn an_alias_in_a_context_counts_for_validation_and_decoding() {
-    let (broker, client) = start(&[]);
+    let (broker, client) = start(&[SHARED_IDS]);
     assert_eq!(set_config(&broker, "t", VALUE, "subject"), 0);
     assert_eq!(id_of(&client, "unrelated", &avro(json!("string"))), 1);
     assert_eq!(id_of(&client, ":.lab:real", &avro(json!("int"))), 1);

@@ -16,7 +16,11 @@ const KEY: [u8; 8] = 9_007_199_254_740_993_i64.to_be_bytes();
 
 /// The topic `t` has one order, whose key is from Kafka's `LongSerializer`.
 fn start() -> (TestBroker, Client) {
-    let (broker, client) = crate::start(&[]);
+    start_with(&[])
+}
+
+fn start_with(settings: &[(&str, &str)]) -> (TestBroker, Client) {
+    let (broker, client) = crate::start(settings);
     let decimal = json!({ "type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2 });
     let fields = json!([
         { "name": "id", "type": "int" },
@@ -194,7 +198,7 @@ fn committed_offsets_are_decoded() {
 
 #[test]
 fn a_payload_is_not_produced_with_the_schema_that_has_its_id_in_another_context() {
-    let (broker, client) = start();
+    let (broker, client) = start_with(&[super::SHARED_IDS]);
     assert_eq!(id_of(&client, ":.lab:readings-value", &avro(json!("string"))), 1);
     client.produce("readings", json!([{ "value": base64([0, 0, 0, 0, 1, 2, b'x']) }])).ok();
     let value = search(&client, "readings", "format=readable").ok()["records"][0]["value"].take();

@@ -2,10 +2,13 @@
 
 use std::collections::HashSet;
 
+use highwater_config::schema_registry::TOPIC_DELETABLE;
+use highwater_metadata::leaders::SCHEMAS_TOPIC;
 use highwater_metadata::{ChangeError, Image, MetadataError, ReadOnlyTopic, TopicRef};
 use highwater_types::{TopicId, TopicName, Uuid};
 
 use crate::admin::Admin;
+use crate::admin::configs::BrokerConfigs;
 
 /// A topic to delete, identified by either its name or its id.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -27,12 +30,18 @@ pub struct DeleteTopicOutcome {
     pub result: Result<(), ChangeError<DeleteTopicError>>,
 }
 
-/// Why a topic was not deleted. The messages are Kafka's.
+/// Why a topic was not deleted. The messages are Kafka's, where it has the case.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum DeleteTopicError {
     /// TOPIC_DELETION_DISABLED; INVALID_REQUEST before version 3.
     #[error("Topic deletion is disabled.")]
     Disabled,
+    /// POLICY_VIOLATION.
+    #[error(
+        "Without {SCHEMAS_TOPIC}, the schema registry would issue its ids again, and records would \
+         be decoded with other schemas. To delete it anyway, set {TOPIC_DELETABLE}=true."
+    )]
+    HasSchemaIds,
     /// INVALID_REQUEST.
     #[error("Neither topic name nor id were specified.")]
     Neither,
@@ -69,7 +78,7 @@ impl Admin<'_> {
         }
         let _changes = self.lock_changes();
         let planned = plan(&self.metadata.image(), topics);
-        let planned = refuse_read_only(&self.metadata.image(), planned);
+        let planned = self.refuse_protected(&self.metadata.image(), planned);
         let to_delete: Vec<TopicRef> =
             planned.iter().filter(|p| p.result.is_ok()).map(|p| TopicRef::Id(p.id)).collect();
         if to_delete.is_empty() {
@@ -81,6 +90,22 @@ impl Admin<'_> {
         let results = self.metadata.delete_topics(to_delete);
         self.background.apply_topics(&topics);
         Self::merge_results(planned, results)
+    }
+
+    fn refuse_protected(
+        &self,
+        image: &Image,
+        mut planned: Vec<DeleteTopicOutcome>,
+    ) -> Vec<DeleteTopicOutcome> {
+        let keeps_schemas = !BrokerConfigs::at(self.settings, image).layers().flag(TOPIC_DELETABLE);
+        for outcome in planned.iter_mut().filter(|outcome| outcome.result.is_ok()) {
+            if outcome.name.as_ref().is_some_and(|name| image.is_read_only(name)) {
+                outcome.result = Err(ChangeError::ReadOnly(ReadOnlyTopic));
+            } else if keeps_schemas && outcome.name.as_deref() == Some(SCHEMAS_TOPIC) {
+                outcome.result = Err(DeleteTopicError::HasSchemaIds.into());
+            }
+        }
+        planned
     }
 
     fn merge_results(
@@ -105,18 +130,6 @@ impl Admin<'_> {
 
 fn disabled(topic: TopicToDelete) -> DeleteTopicOutcome {
     outcome(topic.name, topic.id, Err(DeleteTopicError::Disabled))
-}
-
-fn refuse_read_only(
-    image: &Image,
-    mut planned: Vec<DeleteTopicOutcome>,
-) -> Vec<DeleteTopicOutcome> {
-    for outcome in planned.iter_mut().filter(|outcome| outcome.result.is_ok()) {
-        if outcome.name.as_ref().is_some_and(|name| image.is_read_only(name)) {
-            outcome.result = Err(ChangeError::ReadOnly(ReadOnlyTopic));
-        }
-    }
-    planned
 }
 
 /// Determines which topics can be deleted, without side effects (Kafka's

@@ -4,11 +4,13 @@
 use std::sync::Arc;
 
 use highwater_config::CleanupPolicy;
+use highwater_config::schema_registry::RegistrySettings;
 use highwater_security::acl::Operation;
 use highwater_types::{Offset, PartitionIndex, TopicId};
 use tokio::sync::Notify;
 
 use crate::Lookup;
+use crate::admin::configs::BrokerConfigs;
 use crate::data::produce::{SchemaIds, forget_schemas};
 use crate::session::{Session, SessionFactory, TopicRef};
 
@@ -41,6 +43,12 @@ impl Session {
     /// Makes the brokers look their schema ids up again. Only the registry calls this.
     pub async fn forget_schema_ids(&self) {
         forget_schemas(self.broker()).await;
+    }
+
+    pub fn registry_settings(&self) -> RegistrySettings {
+        let broker = self.broker();
+        let configs = BrokerConfigs::at(&broker.settings, &broker.metadata.image());
+        RegistrySettings::resolve(configs.layers())
     }
 
     /// Cheap enough for every request. `None` if the caller sees no such topic.

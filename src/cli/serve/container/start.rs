@@ -119,7 +119,8 @@ fn sources(
 /// Kafka's images.
 fn load(files: &dyn FileSystem, mut sources: Sources) -> Result<Loaded, CommandError> {
     let load = |sources: &Sources| {
-        BrokerArguments::load_sources(files, sources).map_err(|e| CommandError::Usage(e.to_string()))
+        BrokerArguments::load_sources(files, sources)
+            .map_err(|e| CommandError::Usage(e.to_string()))
     };
     let loaded = load(&sources)?;
     let origin = loaded.settings.statics.get("log.dirs").map(|given| &given.origin);

@@ -174,6 +174,11 @@ async fn set_config(
     rights::authorize(session, Operation::AlterConfigs, &subject)?;
     let written = registry.write(session, move |registry| {
         let alias = if request.names_alias() { Alias::Named } else { Alias::Kept };
+        let confirmation = if request.names_level() {
+            registry.state().confirmation_of_level(&subject)
+        } else {
+            None
+        };
         let old = registry.state().settings.configs.get(&subject).cloned();
         let old_bytes = old.as_ref().map(Config::content_bytes);
         let (config, request) = request.apply_to(old.unwrap_or_default())?;
@@ -182,7 +187,8 @@ async fn set_config(
         if old_bytes.is_none_or(|old_bytes| old_bytes < bytes) {
             registry.check_capacity(subject.len() + bytes)?;
         }
-        let (records, ()) = changes::set_config(&registry.state(), subject, config, alias)?;
+        let (mut records, ()) = changes::set_config(&registry.state(), subject, config, alias)?;
+        records.extend(confirmation);
         Ok((records, (request, bytes)))
     });
     let (request, bytes) = written.await?;

@@ -70,6 +70,10 @@ impl RegistryConfigUpdate {
         self.alias.is_some()
     }
 
+    pub(super) fn names_level(&self) -> bool {
+        self.compatibility.is_some()
+    }
+
     /// Returns the new config, and the request as the response repeats it.
     pub(super) fn apply_to(mut self, mut config: Config) -> Result<(Config, Self), ApiError> {
         self.check_others()?;

@@ -4,6 +4,8 @@
 //!   records may have been all the records of that subject, so no other may be used in its place.
 //! - Lost records may have deleted such a subject, or changed an alias. So an id that another
 //!   context has too is in doubt if lost offsets follow the record that selects its context.
+//! - Lost records may have set the compatibility level of any scope. So a level is in doubt until
+//!   it is set again.
 //! - A reference names a version only by its number. Lost records between those of the version and
 //!   of the referrer may have deleted it permanently, and given the number to another schema.
 //!
@@ -21,6 +23,10 @@ use super::model::SchemaVersion;
 use super::names::{self, DEFAULT_CONTEXT};
 use super::record::Record;
 use super::state::State;
+
+/// The version and the id in the confirmation of a scope's compatibility level. No version has this
+/// number.
+const LEVEL: i32 = 0;
 
 /// Says that the referrers of a version mean the schema `id`. A further loss makes it void.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,6 +112,24 @@ impl State {
             })
     }
 
+    /// True unless the level that applies to `subject` was set after the last loss was noticed.
+    pub(crate) fn is_level_in_doubt(&self, subject: &str) -> bool {
+        if !self.has_missed_records() {
+            return false;
+        }
+        let Some(scope) = self.settings.scope_of_level(subject) else { return true };
+        self.confirmations.get(&(Arc::from(scope), LEVEL)) != Some(&self.confirmation(LEVEL))
+    }
+
+    /// The record that goes with setting the level of `scope`, if that matters.
+    pub(crate) fn confirmation_of_level(&self, scope: &str) -> Option<Record> {
+        (!self.losses.is_empty()).then(|| Record::ConfirmVersion {
+            subject: scope.to_owned(),
+            version: LEVEL,
+            confirmation: Some(self.confirmation(LEVEL)),
+        })
+    }
+
     pub(crate) fn is_id_in_other_context(&self, context: &str, id: i32) -> bool {
         self.definitions_with_id(id).any(|definition| *definition.context != *context)
     }
@@ -170,7 +194,7 @@ impl State {
 
     /// The record by which an import vouches for `imported`, if that matters.
     pub(crate) fn confirmation_of_import(&self, imported: &SchemaVersion) -> Option<Record> {
-        let confirmation = || Confirmation { is_imported: true, ..self.confirmation(imported) };
+        let confirmation = || Confirmation { is_imported: true, ..self.confirmation(imported.id) };
         (!self.losses.is_empty()).then(|| confirmation().record(imported))
     }
 
@@ -187,7 +211,7 @@ impl State {
             .flat_map(|version| self.linked_targets(version))
             .filter(|target| self.confirmation_of(target).is_none())
             .filter(|target| self.check_version(target).is_ok())
-            .map(|target| self.confirmation(target).record(target))
+            .map(|target| self.confirmation(target.id).record(target))
             .collect()
     }
 
@@ -208,13 +232,14 @@ impl State {
     /// The stored confirmation of `target`, unless it is void.
     fn confirmation_of(&self, target: &SchemaVersion) -> Option<Confirmation> {
         let found = *self.confirmations.get(&(Arc::clone(&target.subject), target.version))?;
-        let current = Confirmation { is_imported: found.is_imported, ..self.confirmation(target) };
+        let current =
+            Confirmation { is_imported: found.is_imported, ..self.confirmation(target.id) };
         (found == current).then_some(found)
     }
 
-    fn confirmation(&self, target: &SchemaVersion) -> Confirmation {
+    fn confirmation(&self, id: i32) -> Confirmation {
         Confirmation {
-            id: target.id,
+            id,
             lost_offsets: self.losses.offset_count(),
             lost_end: self.losses.end(),
             is_imported: false,

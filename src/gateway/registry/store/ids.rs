@@ -75,14 +75,16 @@ impl Ids {
     }
 
     /// The first id above all that may have been issued; `None` if there is none. `all` are the
-    /// ids of every context.
+    /// ids of every context, which have all skipped to `floor`.
     pub(super) fn next_id<'a>(
         &self,
+        floor: i32,
         losses: &Losses,
         all: impl Iterator<Item = &'a Self>,
     ) -> Option<i32> {
         let others = || all.flat_map(|ids| ids.schemas.keys()).copied().collect();
-        (losses.highest_possible_id(self.max_id, self.skipped_at, others) + 1).try_into().ok()
+        let highest = losses.highest_possible_id(self.max_id.max(floor), self.skipped_at, others);
+        (highest + 1).try_into().ok()
     }
 
     pub(crate) fn has_schemas(&self) -> bool {

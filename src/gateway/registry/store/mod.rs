@@ -8,8 +8,8 @@
 //! know the end of the log, so each of its requests waits for a read that has begun after it.
 //!
 //! - `names`, `model`, `contract`, `guid`, `settings`: the stored values. `record` encodes them.
-//! - `state`, `ids`: the indexes. `losses`: the offsets whose records are lost. `doubts`: what
-//!   must not be served because of them.
+//! - `state`, `ids`: the indexes. `new_ids`: the id to issue next. `losses`: the offsets whose
+//!   records are lost. `doubts`: what must not be served because of them.
 //! - `reader`, `writer`: the two directions. `reload` starts over if the state is stale.
 //! - `topic`: the metadata of the topic.
 //! - `text_cache`, `read_back`: the texts of schemas, which the state leaves in the topic. `repair`
@@ -28,6 +28,7 @@ pub(super) mod likeness;
 mod losses;
 pub(super) mod model;
 pub(super) mod names;
+mod new_ids;
 mod parser;
 mod read_back;
 mod reader;
@@ -48,7 +49,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_broker::session::{SCHEMAS_TOPIC, SchemaIds, Session, SessionFactory};
+use highwater_broker::session::{
+    RegistrySettings, SCHEMAS_TOPIC, SchemaIds, Session, SessionFactory,
+};
 use highwater_broker::{BoxFuture, off_thread};
 use highwater_env::{self as env, IoRuntime, Pool, Shutdown};
 use highwater_gateway_service::http::Context;
@@ -154,6 +157,10 @@ impl Registry {
     /// The state as of the last [`Self::catch_up`]. Hold it briefly, and not while parsing.
     pub(super) fn state(&self) -> RwLockReadGuard<'_, State> {
         self.state.read()
+    }
+
+    pub(super) fn settings(&self) -> RegistrySettings {
+        self.session.registry_settings()
     }
 
     /// Runs work that parses or compares schemas on the blocking pool.

@@ -14,7 +14,9 @@
 //!                           {"version":1,"id":7,"lostOffsets":2,"lostEnd":5,"imported":true}
 //! ```
 //!
-//! The key of an id in a context has that context as its `subject`.
+//! The key of an id in a context has that context as its `subject`. Ids that every context skips
+//! have `:.__GLOBAL:`, and may have a `gap` in their value. A confirmation of the version 0 is that
+//! of a scope's compatibility level.
 
 use std::sync::Arc;
 
@@ -75,6 +77,8 @@ pub(crate) enum Record {
     SkipIds {
         context: String,
         last_id: i32,
+        /// The value of `highwater.schema.id.gap` that has been skipped; 0 for none.
+        gap: i32,
         /// [`Offset::NONE`] until it is read from the topic.
         offset: Offset,
     },
@@ -200,6 +204,8 @@ struct Reservation {
 struct Skip {
     version: u32,
     last_id: i32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    gap: Option<i32>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -329,8 +335,9 @@ impl Record {
                 let sha256 = STANDARD.encode((*digest)?);
                 to_json(&Reservation { version: RESERVATION_VERSION, sha256 })
             }
-            Self::SkipIds { last_id, .. } => {
-                to_json(&Skip { version: SKIP_VERSION, last_id: *last_id })
+            Self::SkipIds { last_id, gap, .. } => {
+                let gap = (*gap != 0).then_some(*gap);
+                to_json(&Skip { version: SKIP_VERSION, last_id: *last_id, gap })
             }
             Self::ConfirmVersion { confirmation, .. } => {
                 let Confirmation { id, lost_offsets, lost_end, is_imported } = (*confirmation)?;
@@ -408,12 +415,12 @@ fn decode_schema(
 
 fn decode_skip(context: &str, value: Option<&[u8]>) -> Result<Record, UnreadableRecord> {
     let Some(value) = value else { return Ok(Record::Noop) };
-    let Skip { version, last_id } = from_slice(value)?;
+    let Skip { version, last_id, gap } = from_slice(value)?;
     if version != SKIP_VERSION {
         return Err(UnreadableRecord::Field("the record of skipped ids has an unknown version"));
     }
     let context = names::context_of(context).to_owned();
-    Ok(Record::SkipIds { context, last_id, offset: Offset::NONE })
+    Ok(Record::SkipIds { context, last_id, gap: gap.unwrap_or(0), offset: Offset::NONE })
 }
 
 fn decode_confirmation(value: &[u8]) -> Result<Confirmation, UnreadableRecord> {

@@ -122,6 +122,12 @@ impl Settings {
         }
     }
 
+    /// The scope whose config gives `scope` its compatibility level.
+    pub(super) fn scope_of_level<'a>(&self, scope: &'a str) -> Option<&'a str> {
+        layers(scope)
+            .find(|scope| self.configs.get(*scope).is_some_and(|config| config.level.is_some()))
+    }
+
     pub(crate) fn effective_mode(&self, scope: &str) -> Mode {
         let mut modes = layers(scope).filter_map(|scope| self.modes.get(scope).copied());
         let overriding = modes.clone().find(|mode| *mode == Mode::ReadOnlyOverride);

@@ -14,6 +14,7 @@ use super::ids::{ENTRY_BYTES, Ids};
 use super::losses::Losses;
 use super::model::{Definition, Digest, SchemaVersion};
 use super::names::{self, ALL_CONTEXTS, DEFAULT_CONTEXT};
+use super::new_ids::SharedSkip;
 use super::record::Record;
 use super::settings::{Config, Settings};
 
@@ -33,7 +34,8 @@ pub(crate) struct State {
     /// its full name and the subject that it stands for.
     aliases_in_contexts: BTreeMap<Box<str>, BTreeMap<String, String>>,
     /// A context stays, because it has the highest id.
-    contexts: BTreeMap<String, Ids>,
+    pub(super) contexts: BTreeMap<String, Ids>,
+    pub(super) shared_skip: SharedSkip,
     /// A subject and a version, and the context and the id of a schema that refers to them.
     referrers: BTreeSet<(String, i32, Box<str>, i32)>,
     pub(crate) settings: Settings,
@@ -95,11 +97,6 @@ impl State {
         self.contexts.get(context).unwrap_or(&NONE)
     }
 
-    /// The id for a new schema; `None` if the highest possible one may have been used.
-    pub(crate) fn next_id(&self, context: &str) -> Option<i32> {
-        self.ids(context).next_id(&self.losses, self.contexts.values())
-    }
-
     /// The contexts other than the default one that have a record or a schema, in order.
     pub(crate) fn named_contexts(&self) -> impl Iterator<Item = &str> {
         let listed = self.contexts.iter().filter(|(_, ids)| ids.is_recorded || ids.has_schemas());
@@ -147,6 +144,11 @@ impl State {
     /// What the id means in each context that has it.
     pub(crate) fn definitions_with_id(&self, id: i32) -> impl Iterator<Item = &Definition> {
         self.contexts.values().filter_map(move |ids| ids.definition(id)).map(Arc::as_ref)
+    }
+
+    /// What the id meant in each context that has removed its schema.
+    pub(crate) fn reservations_of(&self, id: i32) -> impl Iterator<Item = Digest> {
+        self.contexts.values().filter_map(move |ids| ids.reservation(id))
     }
 
     pub(crate) fn definitions_with_guid(&self, guid: Guid) -> impl Iterator<Item = &Definition> {
@@ -283,6 +285,7 @@ impl State {
         for (context, ids) in &earlier.contexts {
             self.note_id(context, ids.max_id());
         }
+        self.shared_skip.last_id = self.shared_skip.last_id.max(earlier.shared_skip.last_id);
     }
 
     pub(super) fn pin_text(&mut self, context: &str, id: i32, text: Arc<str>) {
@@ -329,7 +332,10 @@ impl State {
             Record::ReserveId { context, id, digest } => {
                 self.change_ids(&context, |ids| ids.reserve(id, digest));
             }
-            Record::SkipIds { context, last_id, offset } => {
+            Record::SkipIds { context, last_id, gap, offset } if context == ALL_CONTEXTS => {
+                self.shared_skip = SharedSkip { last_id, gap, offset: offset.get() };
+            }
+            Record::SkipIds { context, last_id, offset, .. } => {
                 self.change_ids(&context, |ids| ids.skip_to(last_id, offset));
             }
             Record::ConfirmVersion { subject, version, confirmation } => {

@@ -43,8 +43,8 @@ impl Registry {
         let metadata = self.session.metadata();
         if metadata.topic_for_describe(TopicRef::Name(TOPIC))?.partitions.len() > 1 {
             return Some(
-                "has more than one partition; create it again with one, which loses all schemas \
-                 and starts ids at 1 unless you copy its records",
+                "has more than one partition; copy its records elsewhere, delete it with \
+                 highwater.schema.topic.deletable=true, and copy them back into one partition",
             );
         }
         let deletes = self.session.cleanup_policy(TOPIC)?.delete;

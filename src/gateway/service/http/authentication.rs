@@ -18,7 +18,9 @@ use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT;
 use highwater_broker::session::Session;
 use highwater_env::{Shutdown, SystemRandom};
 use highwater_security::sasl::scram::password::PasswordCache;
-use highwater_security::sasl::{Mechanism, Rejection, RejectionCause, SaslListener, Step, StoredCredential};
+use highwater_security::sasl::{
+    Mechanism, Rejection, RejectionCause, SaslListener, Step, StoredCredential,
+};
 use highwater_security::{Principal, Secret};
 
 use super::{Connection, Context, reply, revocation};
@@ -59,7 +61,9 @@ pub async fn authenticate(
         return reply::refuse(request, ApiError::new(503, deposed), session.clock());
     }
     let Login { principal, valid_for, revoked } = match session.sasl_listener() {
-        None => Login { principal: session.caller().principal.clone(), valid_for: None, revoked: None },
+        None => {
+            Login { principal: session.caller().principal.clone(), valid_for: None, revoked: None }
+        }
         Some(listener) => {
             let credentials = request.headers_mut().remove(header::AUTHORIZATION);
             match authenticator.identify(&session, credentials).await {
@@ -135,7 +139,9 @@ impl Authenticator {
 fn exchange(session: &Session, mechanism: Mechanism, message: Secret) -> Result<Login, Failure> {
     let exchange = session.sasl_listener().and_then(|listener| listener.begin(mechanism.name()));
     match session.sasl_step(&mut exchange.ok_or(Failure::Missing)?, message.expose()) {
-        Ok(Step::Authenticated { principal, valid_for, .. }) => Ok(Login { principal, valid_for, revoked: None }),
+        Ok(Step::Authenticated { principal, valid_for, .. }) => {
+            Ok(Login { principal, valid_for, revoked: None })
+        }
         Ok(Step::Challenge(_)) => Err(Failure::Missing),
         Ok(Step::Refused { rejection, .. }) | Err(rejection) => {
             Err(Failure::Rejected(mechanism, rejection))
