@@ -28,6 +28,7 @@ pub mod quotas;
 pub mod rebalance;
 pub mod records;
 pub mod replicas;
+pub mod schema_ids;
 pub mod scram;
 pub mod shared_log;
 mod size_limit;

@@ -19,6 +19,7 @@ use super::etcd::{Deposed, EtcdError, Incarnation, Kept, Urgency};
 use super::image::Image;
 use super::journal::{BatchWriter, encode_snapshot, replay_snapshot};
 use super::producer_ids::{allocated_below, next_after_restore};
+use super::schema_ids::gap_record;
 
 /// At least every entry whose sequence number is a multiple of this has a snapshot.
 const SNAPSHOT_INTERVAL: u64 = 64;
@@ -287,17 +288,13 @@ pub fn write_first(env: &Env, store: &Store, image: &Image) -> io::Result<EntryI
     Ok(id)
 }
 
-/// Stores an entry after `head`, whose state is `image`, that skips the producer ids which a lost
-/// later entry may have allocated. It counts once etcd names it.
-pub fn skip_producer_ids(
-    env: &Env,
-    store: &Store,
-    head: EntryId,
-    image: &Image,
-) -> io::Result<EntryId> {
-    let record = allocated_below(next_after_restore(image, env.random.as_ref()));
+/// Stores an entry after `head`, whose state is `image`, that skips the producer and schema ids
+/// which a lost later state may have issued. It counts once etcd names it.
+pub fn skip_ids(env: &Env, store: &Store, head: EntryId, image: &Image) -> io::Result<EntryId> {
+    let random = env.random.as_ref();
+    let records = vec![allocated_below(next_after_restore(image, random)), gap_record(random)];
     let mut batches = BatchWriter::new(image.end_offset, Entry::EPOCH, env.clock.wall());
-    batches.change(vec![record], image.metadata_version());
+    batches.change(records, image.metadata_version());
     let changes = Some((image.end_offset..batches.next_offset(), batches.bytes().into()));
     let id = EntryId { sequence: head.sequence + 1, random: env.random.next_u64() };
     Entry { previous: head, changes, snapshot: None }.write(store, id)?;

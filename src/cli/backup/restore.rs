@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use highwater_env::{Env, File, FileSystem, OpenMode, write_atomically};
-use highwater_metadata::journal::rewind::skip_producer_ids;
+use highwater_metadata::journal::rewind::skip_ids;
 use highwater_storage::checksum;
 use highwater_storage::letter_case::{find_case_collision, ignores_case};
 use highwater_storage::{METADATA_DIRECTORY, MetaProperties};
@@ -222,8 +222,8 @@ fn skip_issued_ids(
 ) -> Result<(), RestoreError> {
     let directory = metadata_directory(env.files.as_ref(), log_dirs)?;
     let at = restore_point.unwrap_or(manifest.snapshot_time);
-    skip_producer_ids(env, &directory, &manifest.cluster_id, at)
-        .map_err(|error| RestoreError::Refused(format!("cannot skip producer ids: {error}")))
+    skip_ids(env, &directory, &manifest.cluster_id, at)
+        .map_err(|error| RestoreError::Refused(format!("cannot skip issued ids: {error}")))
 }
 
 fn directory_count_mismatch(manifest: &Manifest, log_dirs: &[PathBuf]) -> RestoreError {

@@ -16,7 +16,9 @@ use highwater_log::tiering::{LogImports, SegmentCheck, with_replacements};
 use highwater_log::{OpenLog, TailPool};
 use highwater_metadata::etcd::{Cuts, Export, MetadataRoot, View};
 use highwater_metadata::journal::{self, SnapshotId};
-use highwater_metadata::{Image, cluster_version, producer_ids, shared_log, transitions};
+use highwater_metadata::{
+    Image, cluster_version, producer_ids, schema_ids, shared_log, transitions,
+};
 use highwater_storage::checkpoint_file::encode_offsets;
 use highwater_storage::remote::wal::{self, Entry, LogId};
 use highwater_storage::{Checkpoint, METADATA_DIRECTORY, MetaProperties, OffsetCheckpoint};
@@ -263,6 +265,7 @@ fn write_metadata(env: &Env, directory: &Path, image: &Image) -> io::Result<()> 
     let now = env.clock.wall();
     let (node_id, mut image) = transitions::into_single_node(image, directory_id);
     image.next_producer_id = producer_ids::next_after_restore(&image, env.random.as_ref());
+    schema_ids::set_gap(&mut image, env.random.as_ref());
     let id = SnapshotId { end: image.end_offset, epoch: Entry::EPOCH };
     journal::import(
         files,

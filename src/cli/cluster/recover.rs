@@ -54,7 +54,7 @@ pub(super) fn run(
     let (image, read) = read.map_err(|error| failed(services.restore_error(error)))?;
     // Without etcd's record of the newest entry, the store may be an older copy.
     if let (None, Some(head)) = (committed, head) {
-        let skipped = shared_log::skip_producer_ids(&Env::system(), &services.store, head, &image);
+        let skipped = shared_log::skip_ids(&Env::system(), &services.store, head, &image);
         let version = cluster_version::of(&image);
         state.metadata = MetadataRoot::Entry { head: skipped.map_err(failed)?, version };
     }

@@ -6,6 +6,7 @@ use highwater_log::topic_id_in;
 use highwater_metadata::Image;
 use highwater_metadata::journal::load_for_startup;
 use highwater_metadata::journal::salvage::{LaterRecords, Salvage};
+use highwater_metadata::schema_ids;
 use highwater_storage::{DirectoryName, METADATA_DIRECTORY};
 
 use super::{Repair, Strategy, format_offsets};
@@ -30,7 +31,11 @@ impl Repair<'_> {
             self.arguments.strategies_to_show().into_iter().map(read).collect();
         let unrepairable =
             |cause| CommandError::Failed(format!("the metadata log cannot be repaired: {cause}"));
-        let plans = plans.map_err(unrepairable)?;
+        let mut plans = plans.map_err(unrepairable)?;
+        // The lost records may have created `_schemas`, or set an earlier gap.
+        for (_, salvage) in plans.iter_mut().filter(|(_, salvage)| !salvage.lost.is_empty()) {
+            schema_ids::set_gap(&mut salvage.image, self.env.random.as_ref());
+        }
         let (_, chosen) = &plans[0];
         if chosen.findings.is_empty() {
             return Err(unrepairable(refusal));

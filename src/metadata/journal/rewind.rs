@@ -23,6 +23,7 @@ use super::walk::{Verdict, WalkError, walk};
 use crate::image::{Image, PartitionState};
 use crate::producer_ids::{allocated_below, next_after_restore};
 use crate::records::{ControlRecord, MetadataRecord, PartitionRecord, Versioned};
+use crate::schema_ids::gap_record;
 
 /// Why the log cannot be rewound.
 #[derive(Debug, thiserror::Error)]
@@ -95,9 +96,9 @@ pub fn rewind(
     Ok(Rewound { image, latest: end, removed: point.removed })
 }
 
-/// Skips the producer ids that the node may have issued after this copy of its log was made. The
-/// record gets the timestamp `at`. Blocks.
-pub fn skip_producer_ids(
+/// Skips the producer and schema ids that the node may have issued after this copy of its log was
+/// made. The records get the timestamp `at`. Blocks.
+pub fn skip_ids(
     env: &Env,
     directory: &Path,
     cluster_id: &str,
@@ -105,9 +106,11 @@ pub fn skip_producer_ids(
 ) -> Result<(), RewindError> {
     let files = env.files.as_ref();
     let loaded = load(files, directory, cluster_id)?;
-    let record = allocated_below(next_after_restore(&loaded.image, env.random.as_ref()));
+    let random = env.random.as_ref();
+    let records =
+        vec![allocated_below(next_after_restore(&loaded.image, random)), gap_record(random)];
     let epoch = loaded.last_epoch;
-    append(files, directory, loaded, epoch, vec![record], at).map_err(io_error(directory))
+    append(files, directory, loaded, epoch, records, at).map_err(io_error(directory))
 }
 
 fn io_error(path: &Path) -> impl FnOnce(io::Error) -> RewindError + '_ {

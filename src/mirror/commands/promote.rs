@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use highwater_broker::mirror::{AbortedTransaction, Destination, LocalLog, ShareReset};
 use highwater_config::mirror::{EPOCH_MIN, MirrorState, MirroredTopic, epoch_min};
+use highwater_config::schema_registry::{ID_GAP, new_id_gap};
 use highwater_log::FOLLOWED_EPOCH_MAX;
 use highwater_metadata::{ConfigResource, Topic};
 use highwater_observe::{info, warn};
@@ -119,6 +120,14 @@ pub(super) fn raise_epoch_min(
     let least = epoch_min(destination.configs().layers()).max(above);
     Ok(destination.change_configs(&[ConfigResource::ClusterDefault], |_, overrides| {
         overrides.insert(EPOCH_MIN.to_owned(), least.to_string());
+    })?)
+}
+
+/// Keeps the schema registry from issuing the ids that clients have and `_schemas` lacks.
+pub(super) fn skip_schema_ids(destination: &Destination) -> Result<(), Problem> {
+    let gap = new_id_gap(destination.env().random.as_ref());
+    Ok(destination.change_configs(&[ConfigResource::ClusterDefault], |_, overrides| {
+        overrides.insert(ID_GAP.to_owned(), gap.clone());
     })?)
 }
 

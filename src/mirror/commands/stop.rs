@@ -9,7 +9,7 @@ use highwater_metadata::leaders::SCHEMAS_TOPIC;
 use highwater_observe::MirrorErrorCause as Cause;
 use highwater_types::{Offset, TopicName, TopicPartition};
 
-use super::promote::{logs_of, promote};
+use super::promote::{logs_of, promote, skip_schema_ids};
 use super::{Refusal, abridged, covers, describe, unless_cancelled};
 use crate::context::{Context, mirrored_topics};
 use crate::patterns::Patterns;
@@ -23,8 +23,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// After `--wait`, an attempt that has found nothing missing so far still gets this long.
 const GRACE: Duration = Duration::from_secs(10);
 const TRANSACTIONS_NAMED_MAX: usize = 1_000;
-const LOST_SCHEMAS: &str = "the ids of schemas that were registered during the lag will be issued \
-                            again; import those schemas before clients register others";
+const LOST_SCHEMAS: &str = "schemas that were registered during the lag are missing, and their ids \
+                            are skipped; import them to read their records";
 
 type Watermarks = BTreeMap<TopicPartition, Offset>;
 
@@ -35,9 +35,18 @@ pub(super) async fn force(
     let context = refresher.context;
     let topics = select(context, patterns, &[])?;
     let missing = note_missing(context, &topics);
+    // The source may have created `_schemas` during the lag.
+    let ends_mirroring = patterns.is_empty() && (context.is_discovering() || !topics.is_empty());
+    if ends_mirroring || has_schemas(&topics) {
+        skip_schema_ids(&context.destination)?;
+    }
     let mut response = finish(context, patterns, &topics).await?;
     response.notes.extend(missing);
     Ok(response)
+}
+
+fn has_schemas(topics: &[TopicName]) -> bool {
+    topics.iter().any(|name| name.as_str() == SCHEMAS_TOPIC)
 }
 
 /// Says what a failover lacks besides the lag.
@@ -58,8 +67,7 @@ fn note_missing(context: &Context, topics: &[TopicName]) -> Vec<String> {
     let problems = problems.into_iter().flatten();
     let lasting = problems.filter(|problem| problem.cause != Cause::Unreachable);
     notes.extend(lasting.map(ToString::to_string));
-    let has_schemas = topics.iter().any(|name| name.as_str() == SCHEMAS_TOPIC);
-    notes.extend(has_schemas.then(|| LOST_SCHEMAS.to_owned()));
+    notes.extend(has_schemas(topics).then(|| LOST_SCHEMAS.to_owned()));
     notes.extend(damage(context, topics).into_reasons());
     notes
 }

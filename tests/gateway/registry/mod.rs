@@ -6,6 +6,7 @@ mod commands;
 mod contexts;
 mod contracts;
 mod doubts;
+mod ids;
 pub(crate) mod losses;
 mod references;
 mod reloads;
@@ -34,6 +35,11 @@ use crate::client::{Client, Reply};
 use crate::raw::Connection;
 
 const V1: &str = "application/vnd.schemaregistry.v1+json";
+
+/// Each context counts its ids from 1, as in a registry that was taken over from Confluent.
+const SHARED_IDS: (&str, &str) = ("highwater.schema.ids.distinct", "false");
+
+const DELETABLE: (&str, &str) = ("highwater.schema.topic.deletable", "true");
 
 fn post(client: &Client, path: &str, body: &Value) -> Reply {
     client.post(path, V1, body)

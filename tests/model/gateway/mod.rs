@@ -35,6 +35,13 @@ pub struct GatewayLedger {
     half_messages: HalfMessages,
 }
 
+impl GatewayLedger {
+    /// Clients remember the schema ids of the state that a restore has discarded.
+    pub fn keep_ids_of(&mut self, discarded: &Self) {
+        self.schemas.keep_ids_of(&discarded.schemas);
+    }
+}
+
 /// Puts steps between `operations`, and aims crashes at some. Damage is left out, because its
 /// oracles know only the topics of the main ledger.
 pub fn interleave(seed: u64, operations: Vec<Operation>) -> Vec<Operation> {

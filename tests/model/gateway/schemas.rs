@@ -1,5 +1,5 @@
-//! The registry has exactly the acknowledged schemas, and never gives an id of a context to a
-//! second schema.
+//! The registry has exactly the acknowledged schemas, and never gives an id to a second schema,
+//! in any context or after a restore.
 
 use std::collections::BTreeMap;
 
@@ -13,8 +13,8 @@ use crate::world::World;
 #[derive(Clone, Debug, Default)]
 pub struct Schemas {
     by_number: BTreeMap<i64, Schema>,
-    /// By context and id. Also has the ids of deleted schemas.
-    numbers_by_id: BTreeMap<(&'static str, i64), i64>,
+    /// Also has the ids of schemas that were deleted, or that a restore has discarded.
+    numbers_by_id: BTreeMap<i64, i64>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -76,7 +76,6 @@ pub fn audit(world: &mut World) -> Option<()> {
     served.last_key_value().map_or(Some(()), |(number, version)| audit_id(world, *number, version))
 }
 
-/// Another context may have the same id.
 fn audit_id(world: &mut World, number: i64, version: &Value) -> Option<()> {
     let request = format!("GET /schemas/ids/{}?subject={}", version["id"], context(number));
     let found = world.request(&request, |world| world.node.http(&request, None))?;
@@ -85,8 +84,12 @@ fn audit_id(world: &mut World, number: i64, version: &Value) -> Option<()> {
 }
 
 impl Schemas {
+    pub fn keep_ids_of(&mut self, discarded: &Self) {
+        self.numbers_by_id.extend(&discarded.numbers_by_id);
+    }
+
     fn note_id(&mut self, id: i64, number: i64) {
-        let first = *self.numbers_by_id.entry((context(number), id)).or_insert(number);
+        let first = *self.numbers_by_id.entry(id).or_insert(number);
         assert_eq!(first, number, "two schemas have had the id {id}");
         let count = self.numbers_by_id.values().filter(|known| **known == number).count();
         assert_eq!(count, 1, "the id of schema {number} has changed to {id}");

@@ -53,7 +53,8 @@ pub fn replace_disk(world: &mut World, disk: SimulatedDisk, ledger: Ledger) {
     world.node.disk = disk;
     world.node.store.iter().for_each(|store| crate::tiering::clear_store(store.path()));
     world.restore_point = None;
-    world.ledger = ledger;
+    let discarded = std::mem::replace(&mut world.ledger, ledger);
+    world.ledger.gateway.keep_ids_of(&discarded.gateway);
     world.ledger.end_producers();
     world.ledger.restarted_since_doubt = true;
     world.ledger.apply_retention(world.node.now_ms());

@@ -58,7 +58,26 @@ fn the_registry_forgets_a_schema_that_a_truncation_has_removed() {
         mirror.await_copy_of(&source);
         await_subjects_of(&mirror, &source);
         mirror.run("mirror stop");
-        let id = register(&mirror, "long").unwrap();
-        assert_eq!(id, 2 + later.len().max(1), "an id that has been issued is not used again");
+        mirror.crash_and_restart();
+        let id = register(&mirror, "long").unwrap().as_u64().unwrap();
+        assert!(id > 1 + later.len().max(1) as u64, "an id that has been issued is not used again");
+    }
+}
+
+#[test]
+fn a_failover_skips_the_ids_that_the_mirror_has_not_copied() {
+    for copied in [&[][..], &["int"]] {
+        let source = Node::start(GATEWAY);
+        let mirror = Node::mirror_of(source.bootstrap_servers(), "", GATEWAY);
+        for kind in copied {
+            register(&source, kind).unwrap();
+        }
+        await_subjects_of(&mirror, &source);
+        mirror.stop().unwrap();
+        let missing = register(&source, "string").unwrap();
+        source.crash().unwrap();
+        mirror.restart().unwrap();
+        mirror.run("mirror stop --force");
+        assert!(register(&mirror, "long").unwrap().as_i64() > missing.as_i64());
     }
 }

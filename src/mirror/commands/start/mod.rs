@@ -10,12 +10,13 @@ use std::sync::Arc;
 use highwater_broker::mirror::{ListedTransaction, LocalLog, MirrorResponse, ShareReset};
 use highwater_config::mirror::{MirrorState, MirroredTopic, UNFINISHED_START};
 use highwater_metadata::Topic;
+use highwater_metadata::leaders::SCHEMAS_TOPIC;
 use highwater_observe::{info, warn};
 use highwater_types::{LeaderEpoch, Timestamp, TopicName, TopicPartition};
 
 use self::plan::{Plan, Truncation, plan, removed, rewound};
 use self::selection::select;
-use super::promote::{first_own_epoch, log_ends, logs_of, raise_epoch_min};
+use super::promote::{first_own_epoch, log_ends, logs_of, raise_epoch_min, skip_schema_ids};
 use super::{REASONS_MAX, Refusal, abridged, describe, unless_cancelled};
 use crate::context::Context;
 use crate::identity::BatchIdentity;
@@ -191,6 +192,9 @@ async fn remove_records(
 ) -> Result<(), Problem> {
     let destination = &context.destination;
     let Plan { topic, is_replaced, truncations, .. } = plan;
+    if topic.name.as_str() == SCHEMAS_TOPIC && (*is_replaced || !truncations.is_empty()) {
+        skip_schema_ids(destination)?;
+    }
     let mut epochs = Vec::new();
     for Truncation { index, kept, common, cause } in truncations {
         // A truncation blocks, and `describe` and the other topics share the thread.
