@@ -4,10 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_config::BrokerSettings;
 use highwater_config::share::ShareSettings;
+use highwater_config::BrokerSettings;
 use highwater_coordinator::GroupId;
 use highwater_coordinator::group_shard::{GroupShard, ShardCommand, ShardReply};
+use highwater_coordinator::groups::PROTECT_POSITIONS;
 use highwater_coordinator::runtime::{CallError, ShardRef};
 use highwater_coordinator::share::{
     MembershipSettings, ShareGroupCommand, ShareGroupError, ShareGroupReply, ShareSettingsSource,
@@ -31,6 +32,11 @@ const CALLS_IN_FLIGHT_MAX: usize = 512;
 
 /// The delay before a result is offered again to a shard whose mailbox was full.
 const MAILBOX_BACKOFF: Duration = Duration::from_millis(100);
+
+/// A reset or deletion often follows the last rejection at once. It looks this often, and at this
+/// interval, whether the dead letters have been written, possibly by another broker.
+const DEAD_LETTER_CHECKS_MAX: usize = 20;
+const DEAD_LETTER_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The stored position of a share group in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,12 +67,14 @@ pub(super) struct BrokerShareSettings(pub(super) Arc<BrokerSettings>);
 impl ShareSettingsSource for BrokerShareSettings {
     fn resolve(&self, image: &Image, group: &str) -> MembershipSettings {
         let overrides = image.overrides(&ConfigResource::Group(group.to_owned()));
-        let all = ShareSettings::resolve(BrokerConfigs::at(&self.0, image).layers(), &overrides);
+        let configs = BrokerConfigs::at(&self.0, image);
+        let all = ShareSettings::resolve(configs.layers(), &overrides);
         MembershipSettings {
             session_timeout_ms: all.session_timeout_ms,
             heartbeat_interval_ms: all.heartbeat_interval_ms,
             assignment_interval_ms: all.assignment_interval_ms,
             members_max: all.members_max,
+            new_topics_start_at_zero: configs.layers().flag(PROTECT_POSITIONS),
         }
     }
 }
@@ -143,12 +151,17 @@ impl Coordinators {
         shard: ShardRef,
         StateChanges { group, state_epoch, changes, .. }: &StateChanges,
     ) -> Result<Result<(), ShareGroupError>, CoordinatorError> {
-        if self.would_drop_dead_letters(group.as_str(), changes).await? {
-            warn!(
-                ?group,
-                "not resetting or deleting share state: its dead letters are not written yet"
-            );
-            return Ok(Err(ShareGroupError::DeadLettersWaiting));
+        let mut checks = 0;
+        while self.would_drop_dead_letters(group.as_str(), changes).await? {
+            checks += 1;
+            if checks == DEAD_LETTER_CHECKS_MAX {
+                warn!(
+                    ?group,
+                    "not resetting or deleting share state: its dead letters are not written yet"
+                );
+                return Ok(Err(ShareGroupError::DeadLettersWaiting));
+            }
+            self.router.clock().sleep(DEAD_LETTER_CHECK_INTERVAL).await;
         }
         for chunk in changes.chunks(CALLS_IN_FLIGHT_MAX) {
             self.apply_state_changes(shard, group, *state_epoch, chunk).await?;

@@ -3,7 +3,7 @@
 //!
 //! Kafka 4.0 knows these types in an earlier layout under the same version, and cannot load them.
 
-use highwater_types::wire::{StructReader, StructWriter, WireError};
+use highwater_types::wire::{StructReader, StructWriter, TagUse, Tags, WireError};
 use highwater_types::{PartitionIndex, TopicId, TopicName};
 
 use super::consumer_group::topic_names;
@@ -69,6 +69,8 @@ pub(crate) struct StatePartitionsValue {
     pub(crate) initializing: Vec<NamedPartitions>,
     pub(crate) initialized: Vec<NamedPartitions>,
     pub(crate) deleting: Vec<(TopicId, String)>,
+    /// In a tagged field, which Kafka skips.
+    pub(crate) awaited: Vec<TopicName>,
 }
 
 /// Some partitions of one topic.
@@ -81,6 +83,10 @@ pub(crate) struct NamedPartitions {
 
 /// Kafka's `MemberState.STABLE`.
 const STABLE: i8 = 0;
+
+/// "HW", far above the tags that Kafka assigns. The field has a version and an array of names.
+const AWAITED_TAG: u32 = 0x4857;
+const AWAITED_VERSION: i8 = 1;
 
 impl ShareGroupRecord {
     /// Serializes the record exactly as Kafka 4.4 does.
@@ -187,11 +193,18 @@ impl RecordValue for StatePartitionsValue {
             w.string(name);
             w.no_tags();
         });
-        w.no_tags();
+        let mut tags = Tags::default();
+        if !self.awaited.is_empty() {
+            tags.put(AWAITED_TAG, |w| {
+                w.i8(AWAITED_VERSION);
+                w.array_of(&self.awaited, |w, name| w.string(name.as_str()));
+            });
+        }
+        w.tags(tags);
     }
 
     fn decode(_version: i16, r: &mut StructReader<'_>) -> Result<Self, WireError> {
-        let value = Self {
+        let mut value = Self {
             initializing: r.array_of(NamedPartitions::decode)?,
             initialized: r.array_of(NamedPartitions::decode)?,
             deleting: r.array_of(|r| {
@@ -199,8 +212,15 @@ impl RecordValue for StatePartitionsValue {
                 r.no_tags()?;
                 Ok(topic)
             })?,
+            awaited: Vec::new(),
         };
-        r.no_tags()?;
+        r.tags(|tag, r| {
+            if tag != AWAITED_TAG || r.i8()? != AWAITED_VERSION {
+                return Ok(TagUse::Unknown);
+            }
+            value.awaited = topic_names(r)?;
+            Ok(TagUse::Read)
+        })?;
         Ok(value)
     }
 }

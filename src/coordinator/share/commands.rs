@@ -82,6 +82,8 @@ pub struct MembershipSettings {
     pub heartbeat_interval_ms: i32,
     pub assignment_interval_ms: i32,
     pub members_max: usize,
+    /// Whether a topic that is newer than the group's interest in it is read from its beginning.
+    pub new_topics_start_at_zero: bool,
 }
 
 /// Resolves a group's settings from the broker's config and the group's overrides.
@@ -119,7 +121,7 @@ pub enum ShareGroupError {
     /// The state is the only record of them.
     #[error(
         "the group has dead letters that are not written yet; /readyz names the cause. To drop \
-         them, unset the group's errors.deadletterqueue.topic.name"
+         them, set the group's errors.deadletterqueue.topic.name to the empty string"
     )]
     DeadLettersWaiting,
 }

@@ -15,7 +15,9 @@ use uuid::Uuid as WireUuid;
 
 use super::commands::ShareGroupError;
 use super::group::{ShareGroup, TOPIC_BYTES, subscription_bytes};
-use super::{ShareGroupTimer, ShareGroups, ShareTurn, assignment, operations, write};
+use super::{
+    ShareGroupTimer, ShareGroups, ShareTurn, assignment, operations, state_partitions, write,
+};
 use crate::group_state::Call;
 use crate::group_state::consumer::member::{JOIN_EPOCH, LEAVE_EPOCH};
 use crate::group_state::consumer::partitions::TopicIdPartition;
@@ -91,6 +93,9 @@ fn join_or_stay(
     let bumped = needs_refresh && assignment::refresh_epoch(turn, id, resubscribed);
     let postponed_ms = assignment::update_target(turn, id, settings.assignment_interval_ms);
     let moved = assignment::reconcile(turn, id, member, bumped);
+    if needs_refresh && settings.new_topics_start_at_zero {
+        state_partitions::await_missing_topics(turn, id);
+    }
     if needs_refresh {
         shard.activity(id).is_refreshed = operations::initialize_subscribed(shard, turn, id);
     }

@@ -168,7 +168,7 @@ impl Machine for ShareGroups {
 
     fn loaded(&mut self, turn: &mut ShareTurn<'_>) {
         self.removed_topics = Arc::clone(&turn.image.removed_topics);
-        state_partitions::forget_deleted_topics(turn);
+        state_partitions::forget_deleted_topics(self, turn);
         for id in turn.hard().ids_where(|group| group.needs_resuming()) {
             let members = turn.hard().get(id.as_str()).map(|group| group.members.keys().cloned());
             let members: Vec<_> = members.into_iter().flatten().collect();
@@ -187,7 +187,7 @@ impl Machine for ShareGroups {
         }
         if !Arc::ptr_eq(&self.removed_topics, &turn.image.removed_topics) {
             self.removed_topics = Arc::clone(&turn.image.removed_topics);
-            state_partitions::forget_deleted_topics(turn);
+            state_partitions::forget_deleted_topics(self, turn);
         }
     }
 

@@ -151,8 +151,10 @@ pub(super) fn advance(shard: &mut ShareGroups, turn: &mut ShareTurn<'_>, id: &Gr
         queue.is_verified = true;
     }
     if !missing.is_empty() {
-        let create = |at| (at, StateChange::Create(group.partitions.first_start_offset(at)));
-        let changes = missing.into_iter().map(create).collect();
+        let changes = missing.into_iter().map(|at| {
+            (at, StateChange::Create(group.partitions.first_start_offset(turn.image, at.topic)))
+        });
+        let changes = changes.collect();
         start(queue, turn, id, changes, Purpose::Initialize);
     }
 }

@@ -24,6 +24,7 @@ const GROUP: &str = "g-share";
 
 /// The defaults of Kafka 4.4.
 const SETTINGS: MembershipSettings = MembershipSettings {
+    new_topics_start_at_zero: true,
     session_timeout_ms: 45_000,
     heartbeat_interval_ms: 5_000,
     assignment_interval_ms: 1_000,

@@ -70,11 +70,11 @@ fn a_failed_initialization_is_repeated_after_a_backoff() {
 }
 
 #[test]
-fn state_that_the_share_coordinator_has_lost_is_created_again() {
+fn state_that_the_share_coordinator_has_lost_starts_at_zero() {
     let (mut fixture, _) = used_group();
     fixture.states.pop_first();
     fixture.settle(&mut [Member::new("b", &["t"])]);
-    assert_eq!(offsets(&fixture), [None, Some(7)]);
+    assert_eq!(offsets(&fixture), [Some(0), Some(7)]);
 }
 
 #[test]
@@ -88,6 +88,47 @@ fn added_partitions_start_at_zero_whether_or_not_the_group_has_members() {
     fixture.restart();
     fixture.settle(&mut members);
     assert_eq!(offsets(&fixture), [Some(7), Some(7), Some(0), Some(0)]);
+}
+
+#[test]
+fn only_a_topic_that_is_newer_than_the_subscription_starts_at_zero() {
+    let mut fixture = Fixture::new();
+    let old = fixture.topic("old", 1);
+    let mut members = [Member::new("a", &["old", "new"])];
+    fixture.settle(&mut members);
+    fixture.leave(&mut members[0]);
+    fixture.restart();
+    let new = fixture.topic("new", 1);
+    fixture.settle(&mut [Member::new("b", &["old", "new"])]);
+    let start = |topic| fixture.states[&TopicIdPartition::new(topic, 0)];
+    assert_eq!((start(old), start(new)), (None, Some(Offset::ZERO)));
+}
+
+#[test]
+fn a_topic_that_is_created_again_starts_at_zero_until_its_offsets_are_deleted() {
+    let (mut fixture, _) = used_group();
+    fixture.delete_topic("t");
+    fixture.restart();
+    let topic = fixture.topic("t", 2);
+    let mut members = [Member::new("b", &["t"])];
+    fixture.settle(&mut members);
+    assert_eq!(offsets(&fixture), [Some(0), Some(0)]);
+
+    fixture.leave(&mut members[0]);
+    fixture.administer(ShareAdministration::DeleteOffsets(vec![topic]));
+    fixture.complete_effects();
+    fixture.settle(&mut [Member::new("c", &["t"])]);
+    assert_eq!(offsets(&fixture), [None, None]);
+}
+
+#[test]
+fn an_awaited_topic_is_stored_in_a_tagged_field() {
+    let mut fixture = Fixture::new();
+    fixture.heartbeat(&mut Member::new("a", &["new"]));
+    let record = fixture.shard.log.0.iter().find(|record| record.key.starts_with(&[0, 15]));
+    // The version, three empty arrays, and one field: its tag, its size, its version, one name.
+    let expected = b"\x00\x00\x01\x01\x01\x01\xd7\x90\x01\x06\x01\x02\x04new";
+    assert_eq!(record.unwrap().value.as_deref(), Some(&expected[..]));
 }
 
 #[test]
