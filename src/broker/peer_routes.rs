@@ -23,6 +23,7 @@ pub(super) fn routes() -> Routes {
     add_share_routes(&mut routes);
     super::background::schedules::add_routes(&mut routes);
     routes.add(super::dead_letters::append_dead_letters);
+    routes.add(super::dead_letters::find_written_dead_letters);
     super::data::produce::add_schema_routes(&mut routes);
     routes
 }

@@ -67,8 +67,8 @@ impl Coordinators {
         })
     }
 
-    /// Returns the share-partitions of this broker that have unwritten dead letters, and whether
-    /// every shard has responded.
+    /// Returns the share-partitions of this broker that have unwritten dead letters or delayed
+    /// records, and whether every shard has responded.
     pub(crate) async fn find_unwritten_dead_letters(&self) -> (Vec<SharePartitionKey>, bool) {
         let Some(brokers) = self.shards_by_broker::<ShareStates>() else {
             return (Vec::new(), false);
@@ -156,7 +156,7 @@ impl Coordinators {
         let this = Arc::clone(self);
         let image = self.metadata.image();
         let visit = move |keys: &mut Vec<Key>, shard: &ShardView<'_, ShareStates>| {
-            let found = shard.hard.with_unwritten_dead_letters().filter(|key| {
+            let found = shard.hard.with_held_records().filter(|key| {
                 let topic = image.topic_by_id(key.topic_id);
                 topic
                     .and_then(|topic| topic.partition(key.partition))

@@ -10,7 +10,7 @@ use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
 use highwater_config::share::DeadLetterSettings;
-use highwater_config::{Codec, TargetCodec, TopicSettings};
+use highwater_config::{Codec, TargetCodec};
 use highwater_env::{ByteBudget, BytePermit};
 use highwater_log::StoredRecord;
 use highwater_observe::warn;
@@ -19,6 +19,7 @@ use highwater_records::compress::Compression;
 use highwater_types::{Offset, Timestamp};
 
 use super::commits::Commits;
+use super::target::Target;
 use super::{DeadLetter, DeadLetterCause, Undeliverable};
 use crate::partition::Partition;
 
@@ -43,7 +44,7 @@ pub(super) struct Copy<'a> {
     pub(super) letter: &'a DeadLetter,
     pub(super) settings: &'a DeadLetterSettings,
     pub(super) source: &'a Partition,
-    pub(super) target: &'a TopicSettings,
+    pub(super) target: &'a Target,
     pub(super) now: Timestamp,
 }
 
@@ -142,15 +143,14 @@ impl Copy<'_> {
     fn finish(&self, batch: BatchBuilder, next: Offset, copied_end: Offset) -> io::Result<Built> {
         let is_single = batch.count() == 1;
         let bytes = batch.build()?;
-        if is_single && bytes.len() > self.message_bytes_max() + self.added_bytes() {
+        if is_single && bytes.len() > self.record_bytes_max() + self.added_bytes() {
             let reason = "it exceeds max.message.bytes of the dead-letter topic";
             return self.pointer_instead(copied_end.plus(-1), reason);
         }
         Ok((next, Some(bytes)))
     }
 
-    /// Builds dead letters without their records for a prefix of `from..end`. The record at `from`
-    /// must need one.
+    /// Builds dead letters without their records for a prefix of `from..end`.
     fn pointers(&self, from: Offset, end: Offset) -> io::Result<Built> {
         let mut batch = self.builder(Codec::None);
         let mut next = end;
@@ -162,6 +162,9 @@ impl Copy<'_> {
                 break;
             }
             self.append(&mut batch, offset, range, None);
+        }
+        if batch.is_empty() {
+            return Ok((next, None));
         }
         Ok((next, Some(batch.build()?)))
     }
@@ -205,7 +208,7 @@ impl Copy<'_> {
     }
 
     fn builder(&self, source_codec: Codec) -> BatchBuilder {
-        let codec = match self.target.compression_type {
+        let codec = match self.target.settings.compression_type {
             TargetCodec::Fixed(codec) => codec,
             TargetCodec::Producer => source_codec,
         };
@@ -229,11 +232,15 @@ impl Copy<'_> {
     }
 
     fn batch_bytes_target(&self) -> usize {
-        BATCH_BYTES_TARGET.min(self.message_bytes_max())
+        let message_bytes_max =
+            usize::try_from(self.target.settings.max_message_bytes).unwrap_or(0);
+        BATCH_BYTES_TARGET.min(message_bytes_max).min(self.record_bytes_max())
     }
 
-    fn message_bytes_max(&self) -> usize {
-        usize::try_from(self.target.max_message_bytes.min(self.target.segment_bytes)).unwrap_or(0)
+    fn record_bytes_max(&self) -> usize {
+        let Target { settings, has_own_size_limit, .. } = self.target;
+        let limit = if *has_own_size_limit { settings.max_message_bytes } else { i32::MAX };
+        usize::try_from(limit.min(settings.segment_bytes)).unwrap_or(0)
     }
 
     fn pointer_instead(&self, offset: Offset, reason: &str) -> io::Result<Built> {

@@ -1,8 +1,10 @@
 //! Writes the dead letters of share groups (KIP-1191).
 //!
 //! A share-partition stores a range as archiving, has its dead letters written here, and then
-//! stores the records of each batch as archived. A crash in between repeats that batch; a shutdown
-//! waits for it. Unlike in Kafka, a failed write is retried for as long as the group has a
+//! stores the records of each batch as archived. After a crash in between, or an append with an
+//! unknown outcome, the target is searched first, so that no dead letter is written twice.
+//!
+//! Unlike in Kafka, a failed write is retried for as long as the group has a
 //! dead-letter topic; the range stays in the window of its share-partition meanwhile, which bounds
 //! the number of waiting writes. A hold on the source log keeps its records.
 //!
@@ -10,19 +12,22 @@
 //! the range is archived. A power failure could otherwise lose the dead letter, or leave it
 //! pointing to another record.
 //!
-//! `target` finds and checks the topic, `batch` copies the records, and `stats` counts. `remote`
-//! appends for another broker.
+//! `target` finds and checks the topic, `batch` copies the records, and `stats` counts. `search`
+//! finds what an earlier attempt has written. `remote` appends for another broker.
 
 mod batch;
 mod commits;
 mod remote;
+mod search;
 mod stats;
 mod target;
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use highwater_config::share::DeadLetterSettings;
 use highwater_coordinator::share_state::SharePartitionKey;
 use highwater_env::{Backoff, BytePermit, Clock, Pool};
 use highwater_log::{BatchRejection, BatchRules, Origin, validate_batch};
@@ -32,9 +37,10 @@ use tokio::sync::{Notify, OwnedRwLockReadGuard, RwLock, Semaphore};
 
 pub(super) use self::remote::append_dead_letters;
 use self::remote::{AppendDeadLetters, AppendedDeadLetters};
+pub(super) use self::search::find_written_dead_letters;
 pub use self::stats::DeadLetterCounts;
 use self::stats::Stats;
-use self::target::TargetError;
+use self::target::{Target, TargetError};
 use super::Broker;
 use super::context::Context;
 use super::partition::{Hold, HoldReason, Partition, PartitionAppendError};
@@ -64,6 +70,10 @@ pub(crate) struct Undeliverable {
     pub(crate) cause: DeadLetterCause,
     /// In the words of the worker.
     pub(crate) reason: Option<Arc<str>>,
+    /// No dead letter of these records has an earlier timestamp. Kafka does not store it.
+    pub(crate) given_up_at: Option<Timestamp>,
+    /// An earlier run or leader may have written its dead letters.
+    pub(crate) is_restored: bool,
 }
 
 impl Undeliverable {
@@ -81,28 +91,39 @@ pub(crate) struct DeadLetter {
     /// The offsets from the first unwritten record to the end of the last range.
     remaining: Range<Offset>,
     reason_bytes_max: usize,
+    /// The target may have dead letters of remaining records that are not in `found`.
+    is_in_doubt: bool,
+    /// The records whose dead letters a search has found.
+    found: Arc<BTreeSet<Offset>>,
 }
 
 impl DeadLetter {
     pub(crate) fn group(key: &SharePartitionKey, mut ranges: Vec<Undeliverable>) -> Vec<Self> {
         ranges.sort_unstable_by_key(|range| range.offsets.start);
         let runs = ranges.chunk_by(|a, b| b.offsets.start <= a.offsets.end.plus(GAP_OFFSETS_MAX));
-        let letter = |run: &[Undeliverable]| {
-            let remaining = run[0].offsets.start..run[run.len() - 1].offsets.end;
-            let reason_bytes_max = run.iter().map(Undeliverable::reason_bytes).fold(0, usize::max);
-            Self { key: key.clone(), ranges: run.into(), remaining, reason_bytes_max }
-        };
-        runs.map(letter).collect()
+        runs.map(|run| Self::new(key, run)).collect()
     }
 
-    /// The remaining records from `offset` on, each with its range.
+    fn new(key: &SharePartitionKey, ranges: &[Undeliverable]) -> Self {
+        Self {
+            key: key.clone(),
+            ranges: ranges.into(),
+            remaining: ranges[0].offsets.start..ranges[ranges.len() - 1].offsets.end,
+            reason_bytes_max: ranges.iter().map(Undeliverable::reason_bytes).fold(0, usize::max),
+            is_in_doubt: ranges.iter().any(|range| range.is_restored),
+            found: Arc::default(),
+        }
+    }
+
+    /// The records from `offset` on that still need a dead letter, each with its range.
     fn records_from(&self, offset: Offset) -> impl Iterator<Item = (Offset, &Undeliverable)> {
         let from = offset.max(self.remaining.start);
         let first = self.ranges.partition_point(|range| range.offsets.end <= from);
-        self.ranges[first..].iter().flat_map(move |range| {
+        let records = self.ranges[first..].iter().flat_map(move |range| {
             let offsets = range.offsets.start.max(from).get()..range.offsets.end.get();
             offsets.map(move |offset| (Offset::new(offset), range))
-        })
+        });
+        records.filter(|(offset, _)| !self.found.contains(offset))
     }
 
     fn remaining_records(&self) -> u64 {
@@ -168,6 +189,8 @@ enum WriteError {
     Rejected(#[from] BatchRejection),
     #[error("broker {0}, which leads the dead-letter partition, did not write them: {1}")]
     Remote(BrokerId, String),
+    #[error("the dead-letter topic cannot be searched for an earlier attempt: {0}")]
+    Search(String),
     #[error("the batch is malformed")]
     Malformed,
     #[error("the source partition cannot be synced")]
@@ -228,7 +251,7 @@ impl DeadLetters {
             loop {
                 let in_progress = Arc::clone(&this.running).read_owned().await;
                 let changed = this.changed.notified();
-                let written = this.write_batch(letter.clone()).await;
+                let written = this.attempt(&mut letter).await;
                 // The attempt has opened the log if it was closed.
                 hold = hold.or_else(|| this.hold_source(&letter));
                 hold.take_if(|_| this.clock.monotonic() >= hold_until);
@@ -292,6 +315,16 @@ impl DeadLetters {
         }
     }
 
+    /// Like [`Self::write_batch`], without the dead letters that an earlier attempt has written.
+    async fn attempt(&self, letter: &mut DeadLetter) -> Result<(Offset, u64), WriteError> {
+        if letter.is_in_doubt {
+            letter.found = Arc::new(search::find_written(&self.broker, letter).await?);
+        }
+        let written = self.write_batch(letter.clone()).await;
+        letter.is_in_doubt = written.is_err();
+        written
+    }
+
     /// Makes the dead letters for a prefix of the range durable. Returns the first offset after the
     /// prefix, and the number of dead letters.
     async fn write_batch(&self, letter: DeadLetter) -> Result<(Offset, u64), WriteError> {
@@ -337,24 +370,36 @@ impl Appended {
     }
 }
 
-/// Appends or sends the dead letters for a prefix of the range, and returns the offset after it.
-/// Blocks.
-fn append_batch(broker: &Broker, letter: &DeadLetter) -> Result<(Offset, Written), WriteError> {
-    let key = &letter.key;
-    let end = letter.remaining.end;
+/// Where the dead letters of a share-partition come from and go to.
+struct Route {
+    settings: DeadLetterSettings,
+    source: Arc<Partition>,
+    target: Target,
+}
+
+/// Returns `None` if no dead letters are wanted any longer. Blocks.
+fn find_route(broker: &Broker, key: &SharePartitionKey) -> Result<Option<Route>, WriteError> {
     let Some(settings) = broker.coordinators.share_settings(&key.group).dead_letters else {
-        return Ok((end, Written::Nothing));
+        return Ok(None);
     };
     let source = broker.partitions.find_by_id(key.topic_id, key.partition);
     if source.lacks_leader() && broker.partitions.deployment.leaders_can_move() {
         return Err(WriteError::SourceMoved);
     }
-    let Some(source) = open(source)? else { return Ok((end, Written::Nothing)) };
-    let target = target::find(broker, &settings.topic, key.partition)?;
+    let Some(source) = open(source)? else { return Ok(None) };
+    let target = target::find(broker, &key.group, &settings, &source)?;
+    Ok(Some(Route { settings, source, target }))
+}
+
+/// Appends or sends the dead letters for a prefix of the range, and returns the offset after it.
+/// Blocks.
+fn append_batch(broker: &Broker, letter: &DeadLetter) -> Result<(Offset, Written), WriteError> {
+    let Some(Route { settings, source, target }) = find_route(broker, &letter.key)? else {
+        return Ok((letter.remaining.end, Written::Nothing));
+    };
     let now = broker.env.clock.wall();
     let PartitionRef { topic_id, index } = target.partition;
-    let copy =
-        batch::Copy { letter, source: &source, target: &target.settings, now, settings: &settings };
+    let copy = batch::Copy { letter, source: &source, target: &target, now, settings: &settings };
     let pool = broker.budget.pool(Pool::Decompression);
     let mut memory = pool.empty_permit();
     let built = copy.build(&pool, &mut memory);

@@ -1,5 +1,4 @@
-//! Appends dead letters to a partition that another broker leads. A request whose outcome is
-//! unknown is repeated, which may duplicate its dead letters.
+//! Appends dead letters to a partition that another broker leads.
 
 use std::sync::Arc;
 
@@ -9,6 +8,7 @@ use highwater_types::wire::wire_structs;
 
 use super::{Appended, WriteError, append, open};
 use crate::Broker;
+use crate::partition::PartitionAppendError;
 use crate::peers::PeerRequest;
 use crate::router::{PartitionRef, is_plain_batch};
 use crate::step::{Step, off_thread};
@@ -40,7 +40,7 @@ pub(crate) fn append_dead_letters(
     let broker = Arc::clone(broker);
     let backpressure = broker.persistence.backpressure();
     Step::serial(async move {
-        let appended = off_thread(move || append_received(&broker, request)).await;
+        let appended = append_when_current(broker, request).await;
         Step::later(async move {
             // The sender limits its requests in flight, so a late response slows it down.
             if let Some(backpressure) = backpressure {
@@ -52,6 +52,17 @@ pub(crate) fn append_dead_letters(
             }
         })
     })
+}
+
+/// The sender may just have restricted the readers of the topic, which this broker must know first.
+async fn append_when_current(
+    broker: Arc<Broker>,
+    request: AppendDeadLetters,
+) -> Result<Appended, WriteError> {
+    if let Some(caught_up) = broker.persistence.confirm_leadership() {
+        caught_up.await.map_err(|_| PartitionAppendError::Retired)?;
+    }
+    off_thread(move || append_received(&broker, request)).await
 }
 
 /// Blocks.

@@ -1,6 +1,6 @@
 //! The records that unfinished work keeps from being deleted: those that are pending in a schedule
-//! partition, those that prove a firing in a target until its outcome is durable, and those whose
-//! dead letters are not written yet.
+//! partition, those that prove a firing in a target until its outcome is durable, those whose
+//! dead letters are not written yet, and those that wait for a redelivery to a share group.
 
 use std::sync::Arc;
 
@@ -38,6 +38,8 @@ pub(crate) enum HoldReason {
     DeadLetter,
     /// An attempt to write the dead letter has failed, so DeleteRecords is refused at once.
     FailingDeadLetter,
+    /// It stops only retention. DeleteRecords and compaction may remove any record of a queue.
+    Redelivery,
 }
 
 /// Keeps retention, compaction and DeleteRecords below an offset until it is dropped.
@@ -63,7 +65,7 @@ impl Partition {
     }
 
     /// For each cause of a hold, its name and the number of offsets that it keeps.
-    pub(crate) fn held_offsets(&self) -> [(&'static str, u64); 3] {
+    pub(crate) fn held_offsets(&self) -> [(&'static str, u64); 4] {
         let count = |first: Option<Offset>| {
             first.map_or(0, |first| {
                 let view = self.view();
@@ -74,6 +76,7 @@ impl Partition {
             ("pending", count(self.first_pending())),
             ("firing", count(self.first_leased())),
             ("dead_letter", count(self.first_dead_letter())),
+            ("redelivery", count(self.first_held_for(HoldReason::Redelivery))),
         ]
     }
 
@@ -167,6 +170,10 @@ impl Holds {
 }
 
 impl Hold {
+    pub(crate) fn first_offset(&self) -> Offset {
+        self.from
+    }
+
     /// Takes another hold on the same partition before this one ends.
     pub(crate) fn replace(self, reason: HoldReason, from: Offset) -> Self {
         self.partition.hold(reason, from)

@@ -72,7 +72,8 @@ impl Partition {
     /// or a commit would succeed without them.
     pub(crate) fn deletable_end(&self) -> Offset {
         let end = self.locally_deletable_end().min(self.offsets().last_stable_offset);
-        self.first_held().map_or(end, |held| held.min(end))
+        let holds = [self.first_held(), self.first_held_for(super::HoldReason::Redelivery)];
+        holds.into_iter().flatten().fold(end, Offset::min)
     }
 
     /// The offset below which local retention may delete segments.

@@ -2,9 +2,15 @@
 //!
 //! [`Session::authorize`] is for what the caller has asked for by name, and audits a denial.
 //! [`Session::allows`] is for filtering and for the first of two alternatives, and is silent.
+//!
+//! Two rules add to the ACLs. A topic into which the broker has copied dead letters needs Read on
+//! their sources too. The transactional id of a redrive has the rights of its group.
 
 use std::sync::Arc;
 
+use highwater_config::share::dead_letter_sources;
+use highwater_coordinator::REDRIVE_GROUP_PREFIX;
+use highwater_metadata::ConfigResource;
 use highwater_security::acl::{Authorizer, Denial, Identity, Operation, Resource, ResourceType};
 use highwater_types::error_code::ErrorCode;
 
@@ -72,8 +78,10 @@ impl Session {
     }
 
     pub fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        self.subject()
-            .is_none_or(|subject| subject.authorizer.allows(&subject.identity, operation, resource))
+        let Some(subject) = self.subject() else { return true };
+        let (operation, resource) = as_in_acls(operation, resource);
+        subject.authorizer.allows(&subject.identity, operation, resource)
+            && self.unreadable_source(subject, operation, resource).is_none()
     }
 
     pub fn authorize(&self, operation: Operation, resource: Resource<'_>) -> Result<(), Denied> {
@@ -83,17 +91,46 @@ impl Session {
             "{check:?} is missing from {:?}",
             self.api_rights
         );
-        match self.subject() {
-            Some(Subject { authorizer, identity: who })
-                if !authorizer.allows(who, operation, resource) =>
-            {
-                let api = self.api_rights.map_or("none", |rights| rights.api);
-                let denial = Denial { who, operation, resource, api };
-                authorizer.audit(denial, self.clock().monotonic());
-                Err(Denied(resource.resource_type))
-            }
-            _ => Ok(()),
+        let Some(subject) = self.subject() else { return Ok(()) };
+        let denied = Err(Denied(resource.resource_type));
+        let (operation, resource) = as_in_acls(operation, resource);
+        if !subject.authorizer.allows(&subject.identity, operation, resource) {
+            self.audit_denial(subject, operation, resource);
+            return denied;
         }
+        if let Some(source) = self.unreadable_source(subject, operation, resource) {
+            self.audit_denial(subject, Operation::Read, Resource::topic(&source));
+            return denied;
+        }
+        Ok(())
+    }
+
+    fn audit_denial(&self, subject: &Subject, operation: Operation, resource: Resource<'_>) {
+        let api = self.api_rights.map_or("none", |rights| rights.api);
+        let denial = Denial { who: &subject.identity, operation, resource, api };
+        subject.authorizer.audit(denial, self.clock().monotonic());
+    }
+
+    /// Returns a topic that the caller may not read, and whose records `operation` would expose
+    /// through their dead letters. Whoever may alter the configs could remove the list of sources.
+    fn unreadable_source(
+        &self,
+        subject: &Subject,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Option<String> {
+        let exposes_records = resource.resource_type == ResourceType::Topic
+            && matches!(operation, Operation::Read | Operation::AlterConfigs);
+        if !exposes_records || subject.identity.is_super_user {
+            return None;
+        }
+        let image = self.broker().metadata.image();
+        let name = image.topic(resource.name)?.name.clone();
+        let overrides = image.configs.get(&ConfigResource::Topic(name))?;
+        let Subject { authorizer, identity } = subject;
+        dead_letter_sources(overrides)
+            .find(|source| !authorizer.allows(identity, Operation::Read, Resource::topic(source)))
+            .map(str::to_owned)
     }
 
     /// The operations that the caller may perform, as one bit per `AclOperation` code (KIP-430).
@@ -123,4 +160,14 @@ impl Session {
     pub(super) fn subject(&self) -> Option<&Subject> {
         self.inner.subject.as_ref()
     }
+}
+
+/// Whoever may commit the position of a redrive may also use the transactional id of that name.
+fn as_in_acls(operation: Operation, resource: Resource<'_>) -> (Operation, Resource<'_>) {
+    let is_redrive = resource.resource_type == ResourceType::TransactionalId
+        && resource.name.starts_with(REDRIVE_GROUP_PREFIX);
+    if is_redrive && operation == Operation::Write {
+        return (Operation::Read, Resource::group(resource.name));
+    }
+    (operation, resource)
 }

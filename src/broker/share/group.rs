@@ -68,7 +68,8 @@ impl Group {
         }
         let configured = self.delivery.coordinators.share_settings(&self.name);
         let mut policy = Policy::of(&configured);
-        policy.has_dead_letters &= image.share_version() >= 2;
+        policy.has_dead_letters &=
+            configured.has_default_dead_letters || image.share_version() >= 2;
         let settings = Arc::new(GroupSettings { configured, policy });
         *cached = Some((Arc::downgrade(&image), Arc::clone(&settings)));
         settings

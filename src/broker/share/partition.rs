@@ -24,7 +24,8 @@ use super::group::Group;
 use super::{SharePartitionError, TopicIdPartition};
 use crate::coordinators::ShareStateError;
 use crate::dead_letters::Undeliverable;
-use crate::partition::FetchPurgatory;
+use crate::partition::{FetchPurgatory, Hold, HoldReason};
+use crate::registry::Lookup;
 use crate::step::BoxFuture;
 
 /// The memory of a share-partition without ranges, with its task.
@@ -90,6 +91,8 @@ struct Active {
     start_write: Option<WriteNumber>,
     /// The writes that the task has not taken yet.
     writes: VecDeque<PendingWrite>,
+    /// Keeps retention from the records that wait for a redelivery.
+    hold: Option<Hold>,
 }
 
 /// A write that the share coordinator has not confirmed yet.
@@ -198,7 +201,8 @@ impl SharePartition {
             self.write(active);
         }
         let last_write = active.last_write;
-        let deadline = active.records.next_deadline();
+        let hold_until = self.update_hold(active, now);
+        let deadline = active.records.next_deadline().into_iter().chain(hold_until).min();
         let counts = active.records.take_counts();
         let bytes = active.records.memory_bytes();
         guarded.memory.resize(BASE_BYTES + bytes - bytes % CHARGE_STEP_BYTES);
@@ -211,6 +215,22 @@ impl SharePartition {
             *self.group.counts.lock() += counts;
         }
         Ok((result, last_write))
+    }
+
+    /// Returns when the hold ends at the latest.
+    fn update_hold(&self, active: &mut Active, now: Duration) -> Option<Duration> {
+        let Some((from, until)) = active.records.retained(now) else {
+            active.hold = None;
+            return None;
+        };
+        let TopicIdPartition { topic_id, partition } = self.id;
+        if active.hold.as_ref().is_none_or(|hold| hold.first_offset() != from)
+            && let Lookup::Open(log) =
+                self.group.delivery.partitions.find_by_id(topic_id, partition)
+        {
+            active.hold = Some(log.hold(HoldReason::Redelivery, from));
+        }
+        Some(until)
     }
 
     /// Returns the write that must be durable before records are delivered. Without it, a restart
@@ -275,7 +295,7 @@ impl SharePartition {
     fn unload_locked(&self, guarded: &mut Guarded) -> bool {
         let is_attached = guarded.attachments > 0;
         let Ok(active) = guarded.active() else { return false };
-        if is_attached || !active.records.is_idle() {
+        if is_attached || !active.records.is_idle() || active.hold.is_some() {
             return false;
         }
         // The next load must not apply the reset rule again, or it would skip records.
@@ -350,7 +370,8 @@ impl SharePartition {
         let writes = VecDeque::new();
         let mut guarded = self.guarded.lock();
         if matches!(guarded.phase, Phase::Loading) {
-            let active = Active { records, state_epoch, last_write, start_write, writes };
+            let active =
+                Active { records, state_epoch, last_write, start_write, writes, hold: None };
             guarded.phase = Phase::Active(Box::new(active));
             self.waiters.wake_all();
         }

@@ -1,5 +1,5 @@
-//! Keeps records from being deleted after a startup or an adoption, until the dead letters that
-//! were left unwritten hold theirs again.
+//! Keeps records from being deleted after a startup or an adoption, until unwritten dead letters
+//! and delayed records have their holds again.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -9,13 +9,14 @@ use highwater_coordinator::runtime::ShardView;
 use highwater_coordinator::share::TopicIdPartition;
 use highwater_coordinator::share_state::{SharePartitionKey, ShareStates};
 use highwater_env as env;
-use highwater_metadata::{ConfigResource, Image};
+use highwater_metadata::Image;
 use highwater_observe::warn;
 use highwater_types::Offset;
 
 use super::{ShareDelivery, SharePartitionError};
 use crate::dead_letters::HOLD_TIME_MAX;
 use crate::delivery_context::Recovering;
+use crate::internal_topics::SHARE_GROUP_STATE;
 use crate::partition::{Hold, HoldReason};
 use crate::step::off_thread;
 
@@ -40,18 +41,10 @@ impl ShareDelivery {
         }));
     }
 
-    /// Returns `None` if no group has a dead-letter topic.
+    /// Returns `None` if no share group has ever had state.
     pub(super) fn suspend_deletions(&self, image: &Image) -> Option<Recovering> {
-        let is_needed = self.groups_with_dead_letters(image).next().is_some();
-        is_needed.then(|| self.partitions.delivery_context.begin_recovery())
-    }
-
-    fn groups_with_dead_letters<'a>(&'a self, image: &'a Image) -> impl Iterator<Item = &'a str> {
-        let groups = image.configs.keys().filter_map(|resource| match resource {
-            ConfigResource::Group(group) => Some(&**group),
-            _ => None,
-        });
-        groups.filter(|group| self.coordinators.share_settings(group).dead_letters.is_some())
+        image.topic(SHARE_GROUP_STATE)?;
+        Some(self.partitions.delivery_context.begin_recovery())
     }
 
     /// Loads the share-partitions, and waits until their dead letters hold their records. Returns
@@ -70,7 +63,7 @@ impl ShareDelivery {
     /// Returns the holds that stand in for those of share state which cannot be read.
     async fn wait_for_holds(self: &Arc<Self>) -> Vec<Hold> {
         let visit = |keys: &mut Vec<SharePartitionKey>, shard: &ShardView<'_, ShareStates>| {
-            keys.extend(shard.hard.with_unwritten_dead_letters().cloned());
+            keys.extend(shard.hard.with_held_records().cloned());
         };
         let (keys, shards) = self.coordinators.fold_shards(Vec::new(), visit).await;
         self.restore_holds(&keys).await;
@@ -81,18 +74,18 @@ impl ShareDelivery {
         self.hold_all_sources().await
     }
 
-    /// Holds the whole logs that groups with a dead-letter topic consume.
+    /// Holds the whole logs that share groups consume.
     async fn hold_all_sources(&self) -> Vec<Hold> {
-        let image = self.metadata.image();
-        let groups = Vec::from_iter(self.groups_with_dead_letters(&image).map(str::to_owned));
-        let visit = move |all: &mut HashSet<TopicIdPartition>,
-                          shard: &ShardView<'_, GroupShard>| {
-            all.extend(groups.iter().flat_map(|id| shard.hard.share.initialized_partitions(id)));
+        let visit = |all: &mut HashSet<TopicIdPartition>, shard: &ShardView<'_, GroupShard>| {
+            let groups = &shard.hard.share;
+            all.extend(
+                groups.summaries().flat_map(|group| groups.initialized_partitions(group.id)),
+            );
         };
         let (sources, _) = self.coordinators.fold_shards(HashSet::new(), visit).await;
         warn!(
             partitions = sources.len(),
-            "share state is offline; keeping all records that groups with a dead-letter topic consume, for at most seven days"
+            "share state is offline; keeping all records that share groups consume, for at most seven days"
         );
         let partitions = Arc::clone(&self.partitions);
         let hold = move |source: TopicIdPartition| {

@@ -243,7 +243,7 @@ impl Repair<'_> {
             return Ok(());
         }
         self.print_line(
-            "  queues may deliver records again, or lose their start offset and skip their backlog: \
+            "  queues may deliver records again, from the log start if their start offset is lost: \
              check them with `highwater queue describe` before their workers start",
         )
     }

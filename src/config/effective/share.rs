@@ -11,8 +11,18 @@ use crate::table;
 
 /// The topic config that makes a topic accept dead letters.
 pub const ACCEPTS_DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
-const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+/// The topic config with the topics that a reader of its dead letters must be allowed to read.
+pub const DEAD_LETTER_SOURCES: &str = "highwater.dead.letter.sources";
+/// The group config that [`dead_letter_topic`] interprets.
+pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+const COPY_RECORD: &str = "errors.deadletterqueue.copy.record.enable";
 const DEAD_LETTER_PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
+
+/// The value of [`DEAD_LETTER_TOPIC`] that stands for the group's own topic.
+const OWN_TOPIC: &str = "_dlq.{group}";
+const OWN_TOPIC_PREFIX: &str = "_dlq.";
+/// A longer group id is cut in the name of its topic.
+const OWN_TOPIC_GROUP_CHARS_MAX: usize = 200;
 
 /// A share group's overrides applied over the broker's settings.
 #[derive(Clone, Debug, PartialEq)]
@@ -31,6 +41,8 @@ pub struct ShareSettings {
     pub offset_reset: ShareOffsetReset,
     pub backoff: Option<RedeliveryBackoff>,
     pub dead_letters: Option<DeadLetterSettings>,
+    /// False if groups have no dead letters by default. Only then do they need `share.version` 2.
+    pub has_default_dead_letters: bool,
 }
 
 /// Where a share-partition without a start offset begins.
@@ -56,14 +68,19 @@ pub struct RedeliveryBackoff {
 /// Where the records that a group gives up on are written (KIP-1191).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeadLetterSettings {
-    pub topic: String,
+    /// `None` for the group's [own topic](own_dead_letter_topic).
+    pub topic: Option<String>,
     /// Whether a dead letter has the record's key and value, or only points to the record.
     pub copy_record: bool,
+    /// Whether the readers of the topic must be allowed to read the source. False if an operator has
+    /// chosen both the topic and what it gets.
+    pub restricts_readers: bool,
 }
 
 impl ShareSettings {
     pub fn resolve(layers: Layers<'_>, overrides: &Overrides) -> Self {
         let group = Group { layers, overrides };
+        let unconfigured = Group { layers, overrides: &Overrides::new() };
         Self {
             session_timeout_ms: group.bounded("session.timeout.ms"),
             heartbeat_interval_ms: group.bounded("heartbeat.interval.ms"),
@@ -79,8 +96,46 @@ impl ShareSettings {
             offset_reset: offset_reset(&group.text("share.auto.offset.reset")),
             backoff: group.backoff(),
             dead_letters: group.dead_letters(),
+            has_default_dead_letters: unconfigured.dead_letters().is_some(),
         }
     }
+}
+
+/// Returns the dead-letter topic of a group whose [`DEAD_LETTER_TOPIC`] has this value.
+pub fn dead_letter_topic(group: &str, value: &str) -> Option<String> {
+    match value {
+        "" => None,
+        OWN_TOPIC => Some(own_dead_letter_topic(group)),
+        name => Some(name.to_owned()),
+    }
+}
+
+/// Returns the topic that the broker creates for the dead letters of `group`.
+///
+/// Topic names collide if they differ only in `.` and `_`, or on some file systems in case. An id
+/// with such characters is therefore simplified, and followed by its hash. If two hashes are equal,
+/// the groups share a topic, as they may with any other.
+pub fn own_dead_letter_topic(group: &str) -> String {
+    let characters = group.chars().take(OWN_TOPIC_GROUP_CHARS_MAX);
+    let simplified: String = characters
+        .map(|character| character.to_ascii_lowercase())
+        .map(|character| if character.is_ascii_alphanumeric() { character } else { '-' })
+        .collect();
+    if simplified == group {
+        return format!("{OWN_TOPIC_PREFIX}{group}");
+    }
+    format!("{OWN_TOPIC_PREFIX}{simplified}.{:08x}", fnv1a(group.as_bytes()))
+}
+
+/// The 32-bit FNV-1a hash. It is part of stored topic names, so it must never change.
+fn fnv1a(bytes: &[u8]) -> u32 {
+    bytes.iter().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193))
+}
+
+/// Returns the entries of [`DEAD_LETTER_SOURCES`].
+pub fn dead_letter_sources(overrides: &Overrides) -> impl Iterator<Item = &str> {
+    let names = overrides.get(DEAD_LETTER_SOURCES).into_iter().flat_map(|list| list.split(','));
+    names.map(str::trim).filter(|name| !name.is_empty())
 }
 
 /// Returns why `topic` cannot be a dead-letter topic, judging by its name alone.
@@ -113,10 +168,11 @@ pub(crate) fn check_dead_letter_override(
     layers: Layers<'_>,
     overrides: &Overrides,
 ) -> Result<(), InvalidValue> {
-    let Some(settings) = Group { layers, overrides }.dead_letters() else { return Ok(()) };
-    check_dead_letter_name(layers, &settings.topic).map_err(|reason| InvalidValue::Value {
+    let settings = Group { layers, overrides }.dead_letters();
+    let Some(topic) = settings.and_then(|settings| settings.topic) else { return Ok(()) };
+    check_dead_letter_name(layers, &topic).map_err(|reason| InvalidValue::Value {
         name: DEAD_LETTER_TOPIC.to_owned(),
-        value: settings.topic,
+        value: topic,
         reason,
     })
 }
@@ -140,10 +196,14 @@ impl Group<'_> {
 
     fn dead_letters(self) -> Option<DeadLetterSettings> {
         let topic = self.text(DEAD_LETTER_TOPIC);
-        (!topic.is_empty()).then(|| DeadLetterSettings {
-            topic,
-            copy_record: self.flag("errors.deadletterqueue.copy.record.enable"),
-        })
+        if topic.is_empty() {
+            return None;
+        }
+        let topic = (topic != OWN_TOPIC).then_some(topic);
+        let copy_record = self.flag(COPY_RECORD);
+        let copies_by_default = copy_record && !self.overrides.contains_key(COPY_RECORD);
+        let restricts_readers = topic.is_none() || copies_by_default;
+        Some(DeadLetterSettings { topic, copy_record, restricts_readers })
     }
 
     /// Returns `share.<name>` within the broker's bounds, which may have changed since it was set.
@@ -211,13 +271,31 @@ mod tests {
     }
 
     #[test]
-    fn the_defaults_are_kafkas() {
+    fn by_default_a_group_backs_off_and_keeps_what_it_gives_up_on() {
         let settings = resolve(&[]);
         assert_eq!((settings.session_timeout_ms, settings.heartbeat_interval_ms), (45_000, 5_000));
         assert_eq!((settings.lock_duration_ms, settings.delivery_count_limit), (30_000, 5));
         assert_eq!((settings.record_locks_max, settings.members_max), (2_000, 200));
         assert_eq!(settings.offset_reset, ShareOffsetReset::Latest);
-        assert_eq!((settings.backoff, settings.dead_letters), (None, None));
+        assert!(settings.read_committed);
+        assert_eq!(settings.backoff.map(|backoff| backoff.initial_ms), Some(1_000));
+        let own = DeadLetterSettings { topic: None, copy_record: true, restricts_readers: true };
+        assert_eq!(settings.dead_letters, Some(own));
+        assert_eq!(resolve(&[(DEAD_LETTER_TOPIC, "")]).dead_letters, None);
+    }
+
+    #[test]
+    fn every_group_has_a_valid_topic_of_its_own() {
+        assert_eq!(own_dead_letter_topic("mail-2"), "_dlq.mail-2");
+        // A test vector of the FNV specification.
+        assert_eq!(fnv1a(b"foobar"), 0xbf9c_f968);
+        let long = "x".repeat(32_000);
+        let groups = ["a-b", "a.b", "a_b", "A-b", "a b", "a\u{e9}b", &long, &long[1..]];
+        let names = std::collections::BTreeSet::from(groups.map(own_dead_letter_topic));
+        assert_eq!(names.len(), groups.len());
+        for name in names {
+            assert!(TopicName::new(&name).is_ok() && !name[1..].contains('_'), "{name}");
+        }
     }
 
     #[test]

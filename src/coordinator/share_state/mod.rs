@@ -72,7 +72,7 @@ pub enum Rejection {
 pub enum ShareStateEffect {
     /// Delete the redundant records of the shard's log.
     PruneLog,
-    /// These share-partitions have records whose dead letters may not have been written.
+    /// These share-partitions have [records that their logs must keep](StoredStates::with_held_records).
     ResumeDeadLetters(Vec<SharePartitionKey>),
 }
 
@@ -121,7 +121,7 @@ impl Machine for ShareStates {
     fn loaded(&mut self, turn: &mut StateTurn<'_>) {
         self.image_changed(turn);
         self.prune_if_due(turn);
-        let keys: Vec<_> = turn.hard().with_unwritten_dead_letters().cloned().collect();
+        let keys: Vec<_> = turn.hard().with_held_records().cloned().collect();
         if !keys.is_empty() {
             turn.emit(ShareStateEffect::ResumeDeadLetters(keys));
         }
@@ -141,6 +141,10 @@ impl Machine for ShareStates {
         if let Entry::Record(record) = entry {
             hard.apply(record);
         }
+    }
+
+    fn apply_loss(hard: &mut StoredStates) {
+        hard.apply_loss();
     }
 
     fn encode(record: &ShareRecord) -> KeyValue {

@@ -64,11 +64,11 @@ impl StoredStates {
         keys
     }
 
-    /// The share-partitions with records whose dead letters may not have been written.
-    pub fn with_unwritten_dead_letters(&self) -> impl Iterator<Item = &SharePartitionKey> {
-        let is_archiving = |batch: &StateBatch| batch.state == DeliveryState::Archiving;
-        self.with_batches.iter().filter_map(move |(key, stored)| {
-            stored.current.state.batches.iter().any(is_archiving).then_some(key)
+    /// The share-partitions with records that their logs must keep: those whose dead letters may not
+    /// have been written, and those that a worker has delayed.
+    pub fn with_held_records(&self) -> impl Iterator<Item = &SharePartitionKey> {
+        self.with_batches.iter().filter_map(|(key, stored)| {
+            stored.current.state.batches.iter().any(is_held).then_some(key)
         })
     }
 
@@ -119,6 +119,20 @@ impl StoredStates {
         }
         if let Some(after) = after {
             self.put(key, after);
+        }
+    }
+
+    /// The lost records may have had the start offset of a state that has none. The reset rule could
+    /// then skip its backlog, so it starts at the beginning.
+    pub(super) fn apply_loss(&mut self) {
+        for key in self.keys() {
+            let mut stored = self.take(&key).expect("the key has a state");
+            let state = &mut stored.current.state;
+            if state.start_offset.is_none() {
+                state.start_offset = Some(Offset::ZERO);
+                state.delivery_complete_count = Some(0);
+            }
+            self.put(&key, stored);
         }
     }
 
@@ -211,6 +225,14 @@ impl Stored {
             },
         };
         Self { current, updates: fields.int(), annotation_bytes: 0 }
+    }
+}
+
+fn is_held(batch: &StateBatch) -> bool {
+    match batch.state {
+        DeliveryState::Archiving => true,
+        DeliveryState::Available => batch.annotation.is_some(),
+        DeliveryState::Acknowledged | DeliveryState::Archived => false,
     }
 }
 

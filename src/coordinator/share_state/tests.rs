@@ -107,6 +107,16 @@ fn kafkas_log() -> Vec<KeyValue> {
 }
 
 #[test]
+fn after_a_loss_only_a_state_without_a_start_offset_starts_at_zero() {
+    for (stored, expected) in [(None, 0), (Some(7), 7)] {
+        let mut shard = shard();
+        initialize(&mut shard, 1, stored).unwrap();
+        ShareStates::apply_loss(&mut shard.hard);
+        assert_eq!(read(&mut shard, 0).unwrap().unwrap().start_offset, Some(Offset::new(expected)));
+    }
+}
+
+#[test]
 fn kafkas_records_are_written_back_byte_for_byte() {
     for record in kafkas_log() {
         let decoded = records::decode(&record.key, record.value.as_deref()).unwrap().unwrap();

@@ -72,10 +72,11 @@ impl StateBatch {
     }
 }
 
-/// What a worker of the gateway said about a failed delivery. Kafka has no such thing.
+/// What is known about a failed delivery. Kafka has no such thing.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Annotation {
-    /// The end of the delay of available records.
+    /// For available records, the end of a worker's delay. For archiving ones, the earliest
+    /// timestamp of their dead letters.
     pub not_before: Option<Timestamp>,
     /// For the dead letters of archiving records.
     pub reason: Option<Arc<str>>,

@@ -19,6 +19,7 @@ fn start(records_per_partition: i32) -> (TestCluster, Queue) {
     let mut cluster = TestCluster::start(3, &[("highwater.gateway.listen", "127.0.0.1:0")]);
     cluster.create_topic("t", &[1, 2, 3], &[]);
     configure_group(&mut cluster, "share.auto.offset.reset", "earliest");
+    configure_group(&mut cluster, "highwater.share.redelivery.backoff.ms", "0");
     // This creates the topic.
     cluster.group_coordinator("g");
     cluster.place_shards("__consumer_offsets", &[1]);

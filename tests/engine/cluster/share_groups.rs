@@ -36,6 +36,7 @@ fn start() -> TestCluster {
     let mut cluster = TestCluster::start(3, &[]);
     cluster.create_topic("t", &[2], &[]);
     cluster.produce("t", 0, &Vec::from_iter((0..10).map(Message::new)));
+    configure_group(&mut cluster, "highwater.share.redelivery.backoff.ms", "0");
     reset(&mut cluster, 0);
     cluster.place_shards(SHARE_STATE, &[1]);
     cluster.place_shards("__consumer_offsets", &[3]);
@@ -311,4 +312,29 @@ fn a_new_leader_writes_missing_dead_letters_without_a_fetch() {
     cluster.reassign("t", 0, 3);
     cluster.create_topic("dlq.t", &[3], &[("errors.deadletterqueue.group.enable", "true")]);
     cluster.wait_until("the dead letters are written", || cluster.read_all("dlq.t", 0).len() == 2);
+}
+
+#[test]
+fn a_new_leader_skips_the_dead_letters_that_another_broker_already_has() {
+    let mut cluster = start();
+    configure_group(&mut cluster, "errors.deadletterqueue.topic.name", "dlq.other");
+    let mut worker = Worker::new(&cluster, "first");
+    assert_eq!(worker.fetch(), [(0..=9, 1)]);
+    assert_eq!(worker.acknowledge(&[(0..=1, REJECT)]), 0);
+    let configs = [
+        ("errors.deadletterqueue.group.enable", "true"),
+        ("message.timestamp.type", "LogAppendTime"),
+    ];
+    cluster.create_topic("dlq.t", &[1], &configs);
+    let written = Message::new(0)
+        .with("__dlq.errors.group", "g")
+        .with("__dlq.errors.topic.id", cluster.image().topic("t").unwrap().id)
+        .with("__dlq.errors.partition", 0)
+        .with("__dlq.errors.offset", 0);
+    cluster.produce("dlq.t", 0, &[written]);
+    cluster.reassign("t", 0, 3);
+    configure_group(&mut cluster, "errors.deadletterqueue.topic.name", "dlq.t");
+    cluster.wait_until("a dead letter is written", || cluster.read_all("dlq.t", 0).len() > 1);
+    let values = cluster.read_all("dlq.t", 0).into_iter().map(|letter| letter.value.unwrap());
+    assert_eq!(Vec::from_iter(values), ["0", "1"]);
 }

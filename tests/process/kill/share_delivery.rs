@@ -11,6 +11,7 @@ use highwater_env::Random;
 use kafka_protocol::messages::{MetadataRequest, ShareFetchResponse};
 use uuid::Uuid;
 
+use super::share_state::highwater;
 use crate::harness::{BrokerProcess, TIMEOUT, create_topic, free_address, seeded};
 use crate::support::batches::batch;
 use crate::support::data_directories::DataDirectories;
@@ -42,6 +43,7 @@ fn a_confirmed_acknowledgement_survives_a_kill() {
     let topic_id = metadata.unwrap().topics[0].topic_id;
     let started = connect(&address).call(0, &start_at("g", "jobs", 0, 0)).unwrap();
     assert_eq!(started.responses[0].partitions[0].error_code, 0);
+    run(&address, "queue alter g --set highwater.share.redelivery.backoff.ms=0");
 
     let ledger = Mutex::new(Ledger::default());
     let rounds = short_or_long(6, 40);
@@ -81,6 +83,7 @@ fn records_that_refill_a_shortened_log_are_delivered_under_any_durability() {
     let metadata = connect(&address).call(12, &MetadataRequest::default().with_topics(None));
     let topic_id = metadata.unwrap().topics[0].topic_id;
     connect(&address).call(0, &start_at("g", "jobs", 0, 0)).unwrap();
+    run(&address, "queue alter g --set highwater.share.redelivery.backoff.ms=0");
     let accept_all = || {
         let ledger = Mutex::new(Ledger::default());
         work(&address, topic_id, "a", &ledger, &mpsc::channel().0).unwrap();
@@ -112,6 +115,10 @@ pub(super) fn connect(address: &str) -> Connection {
         }
         std::thread::yield_now();
     }
+}
+
+fn run(address: &str, words: &str) {
+    highwater(&Vec::from_iter(words.split(' ').chain(["--broker", address])));
 }
 
 fn produce(address: &str) {

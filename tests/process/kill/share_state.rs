@@ -161,7 +161,7 @@ fn next_offset(address: &str, topic_id: Uuid) -> i64 {
     *acquired(&response.responses[0].partitions[0])[0].0.start()
 }
 
-fn highwater(arguments: &[&str]) {
+pub(super) fn highwater(arguments: &[&str]) {
     let output = Command::new(env!("CARGO_BIN_EXE_highwater")).args(arguments).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }

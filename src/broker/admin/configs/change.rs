@@ -128,4 +128,4 @@ pub enum AlterConfigError {
 }
 
 /// The maximum size of a value in bytes. Kafka stores the length in 15 bits.
-pub(super) const VALUE_BYTES_MAX: usize = 32_767;
+pub(crate) const VALUE_BYTES_MAX: usize = 32_767;

@@ -24,6 +24,7 @@ use highwater_config::{
 use highwater_metadata::{ConfigResource, Image};
 
 pub(crate) use alter::{check_shapes, diff_overrides};
+pub(crate) use change::VALUE_BYTES_MAX;
 pub use change::{
     AlterConfigError, AlterConfigOutcome, AlterConfigs, ConfigOperation, KeyChange, ResourceChange,
 };

@@ -7,7 +7,7 @@ use std::time::Duration;
 use highwater_types::Offset;
 
 use super::ranges::{State, Status};
-use super::{Acquisitions, Delayed, Policy, Undeliverable, len};
+use super::{Acquisitions, BACKOFF_GRACE, DELAY_GRACE, Delayed, Policy, Undeliverable, len};
 use crate::dead_letters::DeadLetterCause;
 
 /// What a member says about a record.
@@ -239,11 +239,14 @@ impl Acquisitions {
             self.has_delays = true;
             self.delayed.push(Delayed { offsets: offsets.clone(), delivery_count, delay });
         }
-        let state = match own_delay.or_else(|| policy.delay(delivery_count, &self.jitter)) {
-            None | Some(Duration::ZERO) => State::Available,
-            Some(delay) => State::Waiting { until: failed_at.saturating_add(delay) },
+        let wait = own_delay.or_else(|| policy.delay(delivery_count, &self.jitter));
+        let Some(wait) = wait.filter(|wait| !wait.is_zero()) else {
+            return self.change(offsets, status.with(State::Available));
         };
-        self.change(offsets, status.with(state));
+        let until = failed_at.saturating_add(wait);
+        let grace = if own_delay.is_some() { DELAY_GRACE } else { BACKOFF_GRACE };
+        self.retain(offsets.end, until.saturating_add(grace));
+        self.change(offsets, status.with(State::Waiting { until }));
     }
 
     fn give_up(
@@ -260,7 +263,14 @@ impl Acquisitions {
         self.change(offsets.clone(), status.with(State::Archiving));
         let delivery_count = status.delivery_count;
         let reason = failure.and_then(|failure| failure.reason.clone());
-        let undeliverable = Undeliverable { offsets, delivery_count, cause, reason };
+        let undeliverable = Undeliverable {
+            offsets,
+            delivery_count,
+            cause,
+            reason,
+            given_up_at: None,
+            is_restored: false,
+        };
         self.reason_bytes += undeliverable.reason_bytes();
         self.undeliverable.push(undeliverable);
     }

@@ -10,7 +10,7 @@ use highwater_types::{Offset, Timestamp};
 
 use super::accepted::Accepted;
 use super::ranges::{Ranges, State, Status};
-use super::{Acquisitions, Delayed, DeliveryCounts, Failure, Policy};
+use super::{Acquisitions, BACKOFF_GRACE, DELAY_GRACE, Delayed, DeliveryCounts, Failure, Policy};
 use crate::dead_letters::{DeadLetterCause, Undeliverable};
 
 /// Finished ranges are merged once they outnumber the other ranges by this many. That takes more
@@ -50,6 +50,7 @@ impl Acquisitions {
             reason_bytes: 0,
             delayed: Vec::new(),
             has_delays: false,
+            retained: None,
             accepted: Accepted::default(),
             load_id: (seed >> 33) as i32,
             counts: DeliveryCounts::default(),
@@ -75,6 +76,7 @@ impl Acquisitions {
                 && let Some(delay) = policy.delay(status.delivery_count, &self.jitter)
             {
                 let until = since.saturating_add(delay);
+                self.retain(offsets.end, until.saturating_add(BACKOFF_GRACE));
                 self.ranges.set(offsets, status.with(State::Waiting { until }));
             }
         }
@@ -97,6 +99,10 @@ impl Acquisitions {
             // The clock may have been set back.
             let until = now + Duration::from_millis(rest_ms).min(Failure::DELAY_MAX);
             self.ranges.set(batch.offsets(), restored_status(batch).with(State::Waiting { until }));
+            let overdue_ms =
+                u64::try_from(wall.get().saturating_sub(not_before.get())).unwrap_or(0);
+            let grace = DELAY_GRACE.saturating_sub(Duration::from_millis(overdue_ms));
+            self.retain(batch.offsets().end, until + grace);
             self.has_delays = true;
         }
     }
@@ -118,9 +124,12 @@ impl Acquisitions {
             }
             next = next.max(changed.end);
         }
+        for undeliverable in self.undeliverable.iter_mut().filter(|range| !range.is_restored) {
+            undeliverable.given_up_at = Some(wall);
+        }
         let delayed = std::mem::take(&mut self.delayed);
         let delays = delayed.into_iter().map(|delayed| delayed.into_batch(wall));
-        for mut batch in delays.chain(self.batches_with_reasons()) {
+        for mut batch in delays.chain(self.undeliverable_batches()) {
             batch.first = batch.first.max(self.ranges.start());
             if batch.first <= batch.last {
                 push_merged(&mut batches, batch);
@@ -134,18 +143,20 @@ impl Acquisitions {
         }
     }
 
-    /// Returns the batches of those new dead letters whose reasons are stored.
-    fn batches_with_reasons(&self) -> impl Iterator<Item = StateBatch> {
+    /// Returns the annotated batches of the new dead letters.
+    fn undeliverable_batches(&self) -> impl Iterator<Item = StateBatch> {
         let new_bytes: usize = self.undeliverable.iter().map(Undeliverable::reason_bytes).sum();
         let mut bytes = self.reason_bytes - new_bytes;
-        let fitting = self.undeliverable.iter().take_while(move |undeliverable| {
-            bytes += undeliverable.reason_bytes();
-            bytes <= STORED_REASON_BYTES_MAX
-        });
-        fitting.filter_map(|Undeliverable { offsets, delivery_count, reason, .. }| {
-            let annotation = Annotation { not_before: None, reason: Some(reason.clone()?) };
-            let batch = StateBatch::new(offsets.clone(), DeliveryState::Archiving, *delivery_count);
-            Some(StateBatch { annotation: Some(Arc::new(annotation)), ..batch })
+        self.undeliverable.iter().map(move |range| {
+            bytes += range.reason_bytes();
+            let reason = if bytes <= STORED_REASON_BYTES_MAX { range.reason.clone() } else { None };
+            let annotation = Annotation { not_before: range.given_up_at, reason };
+            let batch = StateBatch::new(
+                range.offsets.clone(),
+                DeliveryState::Archiving,
+                range.delivery_count,
+            );
+            StateBatch { annotation: Some(Arc::new(annotation)), ..batch }
         })
     }
 
@@ -184,8 +195,15 @@ fn restored_undeliverable(batch: &StateBatch, policy: &Policy) -> Undeliverable 
         true => DeadLetterCause::DeliveryLimit,
         false => DeadLetterCause::Rejected,
     };
-    let reason = batch.annotation.as_ref().and_then(|annotation| annotation.reason.clone());
-    Undeliverable { offsets: batch.offsets(), delivery_count, cause, reason }
+    let annotation = batch.annotation.as_deref();
+    Undeliverable {
+        offsets: batch.offsets(),
+        delivery_count,
+        cause,
+        reason: annotation.and_then(|annotation| annotation.reason.clone()),
+        given_up_at: annotation.and_then(|annotation| annotation.not_before),
+        is_restored: true,
+    }
 }
 
 fn restored_status(batch: &StateBatch) -> Status {

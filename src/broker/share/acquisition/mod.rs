@@ -43,6 +43,11 @@ pub(super) use self::policy::Policy;
 use self::ranges::{Ranges, State, Status};
 use crate::dead_letters::Undeliverable;
 
+/// Retention leaves a record alone for this long after its back-off, or after a worker's delay. The
+/// limits keep a group without workers from filling the disk.
+const BACKOFF_GRACE: Duration = Duration::from_secs(60);
+const DELAY_GRACE: Duration = Duration::from_secs(7 * 24 * 3_600);
+
 /// The records of one share-partition from its start offset on.
 #[derive(Debug)]
 pub(super) struct Acquisitions {
@@ -59,12 +64,20 @@ pub(super) struct Acquisitions {
     delayed: Vec<Delayed>,
     /// True once a worker has delayed a record. The window is then that of a group with back-off.
     has_delays: bool,
+    retained: Option<Retained>,
     accepted: Accepted,
     /// Random, and not negative. A reload repeats the delivery counts of the locks that it ends, so
     /// this tells their deliveries apart.
     load_id: i32,
     counts: DeliveryCounts,
     jitter: SeededRandom,
+}
+
+/// The unfinished records below `end` include some that had to wait, so retention must keep them.
+#[derive(Clone, Copy, Debug)]
+struct Retained {
+    end: Offset,
+    until: Duration,
 }
 
 #[derive(Debug)]
@@ -98,6 +111,19 @@ impl Acquisitions {
     /// Returns when the next lock or back-off ends.
     pub(super) fn next_deadline(&self) -> Option<Duration> {
         self.ranges.deadlines().next().map(|(deadline, ..)| deadline)
+    }
+
+    /// Returns the first offset that retention must keep, and when that ends at the latest.
+    pub(super) fn retained(&mut self, now: Duration) -> Option<(Offset, Duration)> {
+        let start = self.ranges.start();
+        self.retained.take_if(|retained| retained.end <= start || retained.until <= now);
+        self.retained.map(|retained| (start, retained.until))
+    }
+
+    fn retain(&mut self, end: Offset, until: Duration) {
+        let retained = self.retained.get_or_insert(Retained { end, until });
+        retained.end = retained.end.max(end);
+        retained.until = retained.until.max(until);
     }
 
     /// Ends the locks and back-offs that are due. Call it before any other change.

@@ -122,7 +122,8 @@ fn the_stored_reasons_of_unwritten_dead_letters_are_bounded() {
         queue.records.acknowledge("m", &[rejection], &queue.policy, queue.now).unwrap();
         let update = queue.records.take_update(Timestamp::new(0));
         assert_eq!(update.undeliverable[0].reason, failure.reason);
-        stored += update.batches.iter().filter(|batch| batch.annotation.is_some()).count();
+        let annotations = update.batches.iter().filter_map(|batch| batch.annotation.as_deref());
+        stored += annotations.filter(|annotation| annotation.reason.is_some()).count();
     }
     assert_eq!(stored, 256);
 }
@@ -183,7 +184,14 @@ fn a_released_record_waits_longer_each_time_and_then_gets_a_dead_letter() {
     let update = queue.records.take_update(Timestamp::new(0));
     assert_eq!(
         update.undeliverable,
-        [Undeliverable { offsets, delivery_count: 5, cause, reason: None }]
+        [Undeliverable {
+            offsets,
+            delivery_count: 5,
+            cause,
+            reason: None,
+            given_up_at: Some(Timestamp::new(0)),
+            is_restored: false
+        }]
     );
     assert_eq!(update.start_offset, Offset::ZERO, "it is finished only with its dead letter");
 }

@@ -56,7 +56,7 @@ impl ShareStatesAt {
         image: &Image,
         waiting: &mut BTreeMap<TopicPartition, WaitingLetters>,
     ) {
-        for key in self.states.with_unwritten_dead_letters() {
+        for key in self.states.with_held_records() {
             let Some(topic) = image.topic_by_id(key.topic_id) else { continue };
             let Some(snapshot) = self.states.get(key) else { continue };
             let name = TopicPartition { topic: topic.name.clone(), partition: key.partition };

@@ -18,6 +18,10 @@ suite("queues", { options }, (test) => {
     await ui.column("In flight", ["2"]);
 
     await ui.main.getByRole("link", { name: "Dead letters" }).click();
+    await ui.sees("No dead letters");
+    await broker.cli("queue", "alter", MARKUP, "--set", "errors.deadletterqueue.topic.name=");
+    await ui.visit("queues");
+    await ui.visit(`queues/${encodeURIComponent(MARKUP)}/dead-letters`);
     await ui.press("Turn on dead letters");
     await ui.submit("Turn on", { "Dead-letter topic": "dlq.mail" });
     await ui.sees("No dead letters");

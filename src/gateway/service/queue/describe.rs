@@ -3,6 +3,7 @@
 use futures_util::StreamExt as _;
 use highwater_broker::OffsetQuery;
 use highwater_broker::session::{Session, TopicRef};
+use highwater_config::share::{self, DEAD_LETTER_TOPIC};
 use highwater_coordinator::forwarding::listings::{ListGroups, ListedGroup};
 use highwater_coordinator::share::{ShareGroupCommand, ShareGroupReply};
 use highwater_security::acl::{Operation, Resource};
@@ -17,8 +18,6 @@ use crate::admin::configs::{self, ConfigOwner};
 use crate::admin::groups::{AssignedPartition, GROUPS_IN_FLIGHT_MAX, GroupMember, UNKNOWN_GROUP};
 use crate::admin::offsets;
 use crate::error::ApiError;
-
-const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 
 /// A share group, without the topics that the caller may not describe.
 #[derive(Clone, Debug)]
@@ -108,7 +107,7 @@ pub(crate) fn dead_letter_topic(
 ) -> Result<Option<String>, ApiError> {
     let configs = configs::describe(session, &ConfigOwner::Group(group.to_owned()))?;
     let entry = configs.into_iter().find(|entry| entry.name == DEAD_LETTER_TOPIC);
-    Ok(entry.and_then(|entry| entry.value).filter(|topic| !topic.is_empty()))
+    Ok(entry.and_then(|entry| share::dead_letter_topic(group, &entry.value?)))
 }
 
 /// The sorted ids of the groups that the caller may describe, selected by their id and type.
