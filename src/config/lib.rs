@@ -32,7 +32,7 @@ pub use effective::cluster::{ETCD, EtcdSettings, WalSettings};
 pub use effective::delivery::{
     DELIVERY_MODE, DELIVERY_STATE, DELIVERY_TARGET, Delivery, ScheduleSettings,
     adjust_for_lowered_delay, may_have_schedules, record_former_schedule, record_lowered_delay,
-    reject_delivery_change,
+    reject_delivery_change, reject_omitted_delivery,
 };
 pub use effective::listeners::{Listener, SecurityProtocol};
 pub use effective::mirror;

@@ -159,6 +159,27 @@ pub fn reject_delivery_change(before: &Overrides, after: &Overrides) -> Result<(
     Err(InvalidValue::Value { name: name.clone(), value: value.clone(), reason })
 }
 
+/// Rejects a replacement of all configs that leaves out one on which stored records depend. A tool
+/// that sets one config in this way would otherwise discard schedules, or deliver records early.
+pub fn reject_omitted_delivery(before: &Overrides, after: &Overrides) -> Result<(), InvalidValue> {
+    if Delivery::of(before) == Delivery::Immediate {
+        return Ok(());
+    }
+    for name in [DELIVERY_MODE, DELIVERY_TARGET, DELAY] {
+        if before.contains_key(name) && !after.contains_key(name) {
+            let reason = "AlterConfigs unsets the configs that it leaves out, and pending records \
+                          depend on this one. Include it, or use IncrementalAlterConfigs";
+            let value = "null".to_owned();
+            return Err(InvalidValue::Value {
+                name: name.to_owned(),
+                value,
+                reason: reason.into(),
+            });
+        }
+    }
+    Ok(())
+}
+
 /// Rejects overrides that contradict the topic's kind of delivery. Each value must be valid by
 /// itself.
 pub(crate) fn validate_delivery(overrides: &Overrides) -> Result<(), InvalidValue> {

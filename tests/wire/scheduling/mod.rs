@@ -1,5 +1,6 @@
 //! Delay topics and schedule topics.
 
+mod alter_configs;
 mod clock;
 mod delay;
 mod formerly_compacted;

@@ -121,6 +121,13 @@ impl Admin<'_> {
     }
 }
 
+/// True for the topic configs that a replacement of all configs keeps.
+fn is_set_by_broker(key: &str) -> bool {
+    config::DELIVERY_STATE.contains(&key)
+        || key.starts_with(mirror::STATE_PREFIX)
+        || key == config::share::DEAD_LETTER_SOURCES
+}
+
 /// Logs a warning for a config that has no effect. It cannot be rejected, because Kafka's tools
 /// expect it to be accepted.
 fn warn_if_ineffective(settings: &config::BrokerSettings, change: &ConfigChange) {
@@ -204,10 +211,9 @@ impl ChangePlanner<'_> {
         };
         let mut after = apply_change(&current_overrides, change, config::table::topic)?;
         if matches!(change, KeyChange::Replace(_)) {
-            let is_state = |key: &str| {
-                config::DELIVERY_STATE.contains(&key) || key.starts_with(mirror::STATE_PREFIX)
-            };
-            for (key, value) in current_overrides.iter().filter(|(key, _)| is_state(key)) {
+            config::reject_omitted_delivery(&current_overrides, &after)
+                .map_err(InvalidOverride::from)?;
+            for (key, value) in current_overrides.iter().filter(|(key, _)| is_set_by_broker(key)) {
                 after.entry(key.clone()).or_insert_with(|| value.clone());
             }
         }
