@@ -23,7 +23,7 @@
 //! - `telemetry`: the metrics that clients push.
 //! - `activity`: the connections of clients, and the history of the load.
 //! - `share`: record delivery to share groups.
-//! - `redrive`: the rules for reading and redriving dead letters.
+//! - `redrive`: lists, redrives and purges dead letters.
 //! - `recall`: makes a tiered topic local again.
 //! - `peer_routes`: the handlers of requests from other brokers.
 //! - `lifecycle`, `hosting`: startup and shutdown, and the methods for the code that runs a broker.

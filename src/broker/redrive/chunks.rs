@@ -1,5 +1,4 @@
-//! Groups the dead letters of a redrive into chunks. A redrive commits its position after each
-//! chunk has been acknowledged, so an interrupted one repeats at most one chunk.
+//! Groups the dead letters of a redrive into chunks. Each is one transaction.
 
 use std::collections::{HashMap, HashSet};
 
@@ -7,9 +6,9 @@ use highwater_log::OwnedRecord;
 use highwater_log::schedule::headers::{DELIVER_AFTER, DELIVER_AT, SCHEDULE_ID};
 use highwater_types::{Offset, PartitionIndex};
 
-use super::Letter;
+use super::{Letter, Location};
 
-/// The most records that a redrive produces before it commits its position.
+/// The most records that a redrive produces in one transaction.
 const RECORDS_MAX: usize = 500;
 
 /// A chunk ends with the record that reaches this size.
@@ -20,7 +19,7 @@ const SHAPES_MAX: usize = 1_024;
 
 /// Collects the dead letters of one run, in the order of each dead-letter partition.
 #[derive(Debug)]
-pub struct Chunks {
+pub(super) struct Chunks {
     to: Option<String>,
     records_max: usize,
     letters: Vec<Letter>,
@@ -60,23 +59,25 @@ pub struct Chunk {
     pub letters: Vec<Letter>,
     /// The memory of the records.
     pub bytes: usize,
-    /// The position to commit once all records are acknowledged.
-    pub end: Offset,
+    /// The position to commit with the records.
+    pub(super) end: Offset,
+    /// Of the topic.
+    pub(super) partitions: usize,
 }
 
 impl Chunks {
     /// `to` takes the place of each record's own topic.
-    pub fn new(to: Option<String>, records_max: Option<usize>) -> Self {
+    pub(super) fn new(to: Option<String>, records_max: Option<usize>) -> Self {
         let records_max = records_max.unwrap_or(RECORDS_MAX).clamp(1, RECORDS_MAX);
         Self { to, records_max, letters: Vec::new(), bytes: 0, tried: HashMap::new() }
     }
 
     /// Returns the chunks that are complete with this dead letter.
-    pub fn add(&mut self, mut letter: Letter) -> Vec<Chunk> {
+    pub(super) fn add(&mut self, mut letter: Letter) -> Vec<Chunk> {
         let offset = letter.record.offset;
         letter.count_redrive();
-        // Records that follow a rejected one in its chunk are written all the same, and the next
-        // run would repeat them. So one that the topic may reject goes alone.
+        // A rejected record aborts its chunk, whose other records a `read_uncommitted` consumer then
+        // gets with every attempt. So one that the topic may reject goes alone.
         let target = self.target(&letter).to_owned();
         let changes_topic = self.letters.first().is_some_and(|first| self.target(first) != target);
         let goes_alone = self.tried.entry(target).or_default().add(&letter.record);
@@ -93,21 +94,23 @@ impl Chunks {
     }
 
     /// Ends the current chunk. Every dead letter below `end` must have been added or passed over.
-    pub fn take(&mut self, end: Offset) -> Chunk {
+    pub(super) fn take(&mut self, end: Offset) -> Chunk {
         let topic = self.letters.first().map_or("", |first| self.target(first)).to_owned();
         let letters = std::mem::take(&mut self.letters);
-        Chunk { topic, letters, bytes: std::mem::take(&mut self.bytes), end }
+        Chunk { topic, letters, bytes: std::mem::take(&mut self.bytes), end, partitions: 0 }
     }
 
-    /// The partition for a record in a target with `partitions`, or `None` if the producer chooses.
-    pub fn partition_for(&self, letter: &Letter, partitions: usize) -> Option<PartitionIndex> {
-        let source = letter.source.partition;
-        let exists = usize::try_from(source.get()).is_ok_and(|index| index < partitions);
-        (self.to.is_none() && exists).then_some(source)
-    }
-
-    fn target<'a>(&'a self, letter: &'a Letter) -> &'a str {
+    pub(super) fn target<'a>(&'a self, letter: &'a Letter) -> &'a str {
         self.to.as_ref().unwrap_or(&letter.source.topic)
+    }
+}
+
+impl Chunk {
+    /// The partition for one of its records, or `None` if the producer chooses.
+    pub fn partition_for(&self, letter: &Letter) -> Option<PartitionIndex> {
+        let Location { topic, partition, .. } = &letter.source;
+        let exists = usize::try_from(partition.get()).is_ok_and(|index| index < self.partitions);
+        (*topic == self.topic && exists).then_some(*partition)
     }
 }
 

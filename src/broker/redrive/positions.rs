@@ -13,7 +13,7 @@ use super::{Content, Filter, Letter};
 
 /// The positions of all redrives of one share group.
 #[derive(Debug, Default)]
-pub struct Positions(Vec<(Filter, BTreeMap<PartitionIndex, Offset>)>);
+pub(super) struct Positions(Vec<(Filter, BTreeMap<PartitionIndex, Offset>)>);
 
 /// What a redrive can do, or has done, with a dead letter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,22 +29,22 @@ pub enum LetterState {
 
 impl Positions {
     /// The consumer group that has the position of the redrives of `group` with `filter`.
-    pub fn group_id(group: &str, filter: &Filter) -> String {
+    pub(super) fn group_id(group: &str, filter: &Filter) -> String {
         format!("{REDRIVE_GROUP_PREFIX}{group}{}", filter.encode())
     }
 
     /// The inverse of [`Self::group_id`]. Returns `None` for any other consumer group.
-    pub fn filter_of(group: &str, group_id: &str) -> Option<Filter> {
+    pub(super) fn filter_of(group: &str, group_id: &str) -> Option<Filter> {
         Filter::decode(group_id.strip_prefix(REDRIVE_GROUP_PREFIX)?.strip_prefix(group)?)
     }
 
     /// Adds the offsets in the dead-letter topic that redrives with `filter` have committed.
-    pub fn add(&mut self, filter: Filter, offsets: BTreeMap<PartitionIndex, Offset>) {
+    pub(super) fn add(&mut self, filter: Filter, offsets: BTreeMap<PartitionIndex, Offset>) {
         self.0.push((filter, offsets));
     }
 
     /// The offset below which nothing is left for a redrive with `filter`.
-    pub fn resume_at(&self, filter: &Filter, partition: PartitionIndex) -> Offset {
+    pub(super) fn resume_at(&self, filter: &Filter, partition: PartitionIndex) -> Offset {
         let covering = self
             .0
             .iter()
@@ -53,12 +53,12 @@ impl Positions {
     }
 
     /// True if a pointer must be resolved before [`Self::is_redriven`] can decide on it.
-    pub fn read_content(&self) -> bool {
+    pub(super) fn read_content(&self) -> bool {
         self.0.iter().any(|(filter, _)| filter.reads_content())
     }
 
     /// True if a redrive has produced `letter`, or has skipped it as lost.
-    pub fn is_redriven(&self, partition: PartitionIndex, letter: &Letter) -> bool {
+    pub(super) fn is_redriven(&self, partition: PartitionIndex, letter: &Letter) -> bool {
         self.0.iter().any(|(filter, at)| {
             at.get(&partition).is_some_and(|at| letter.record.offset < *at)
                 && filter.matches(partition, letter)
@@ -67,7 +67,7 @@ impl Positions {
 
     /// False if a redrive with `filter` passes over `letter`. It must not pass an uncommitted
     /// record that may turn out to match, which would then count as redriven.
-    pub fn is_due(
+    pub(super) fn is_due(
         &self,
         filter: &Filter,
         partition: PartitionIndex,
@@ -81,7 +81,7 @@ impl Positions {
         matches && !self.is_redriven(partition, letter)
     }
 
-    pub fn state(
+    pub(super) fn state(
         &self,
         partition: PartitionIndex,
         letter: &Letter,

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
+use highwater_env::BytePermit;
 use highwater_log::OwnedRecord;
 use highwater_types::{Offset, PartitionIndex, TopicId};
 
@@ -10,7 +11,7 @@ use super::{Letter, Location};
 
 /// Whether the key and value of a dead letter are available.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Content {
+pub(super) enum Content {
     Present,
     /// The record or its topic has been deleted, or its transaction was aborted.
     Lost,
@@ -18,35 +19,24 @@ pub enum Content {
     Uncommitted,
 }
 
-impl Content {
-    /// Why a redrive must stop at such a dead letter, as a statement about its record.
-    pub fn obstacle(self, skips_lost: bool) -> Option<&'static str> {
-        match self {
-            Self::Present => None,
-            Self::Lost => (!skips_lost).then_some("has been deleted or aborted, or cannot be read"),
-            Self::Uncommitted => Some("is held back by an open transaction or its topic's delay"),
-        }
-    }
-}
-
 /// The last read from each of several source partitions, with what keeps its memory. Consecutive
 /// dead letters of one partition tend to point to nearby records.
 #[derive(Debug)]
-pub struct SourceRanges<T> {
+pub(super) struct SourceRanges {
     /// The least recently read first, each with its size.
-    ranges: VecDeque<(SourceRange, usize, T)>,
+    ranges: VecDeque<(SourceRange, usize, Option<BytePermit>)>,
     bytes_max: usize,
 }
 
-impl<T> SourceRanges<T> {
+impl SourceRanges {
     const RANGES_MAX: usize = 1_024;
 
-    pub fn new(bytes_max: usize) -> Self {
+    pub(super) fn new(bytes_max: usize) -> Self {
         Self { ranges: VecDeque::new(), bytes_max }
     }
 
     /// Returns `None` if the record must be read first, and makes room for that.
-    pub fn resolve(&mut self, letter: &mut Letter) -> Option<Content> {
+    pub(super) fn resolve(&mut self, letter: &mut Letter) -> Option<Content> {
         let at = &letter.source;
         if let Some((range, ..)) = self.ranges.iter().rfind(|(range, ..)| range.covers(at)) {
             return Some(range.resolve(letter));
@@ -63,7 +53,12 @@ impl<T> SourceRanges<T> {
     }
 
     /// Adds the range that was read for `letter`, and resolves that.
-    pub fn add(&mut self, range: SourceRange, memory: T, letter: &mut Letter) -> Content {
+    pub(super) fn add(
+        &mut self,
+        range: SourceRange,
+        memory: Option<BytePermit>,
+        letter: &mut Letter,
+    ) -> Content {
         let content = range.resolve(letter);
         let bytes = range.records.iter().map(OwnedRecord::memory_bytes).sum();
         self.ranges.push_back((range, bytes, memory));
@@ -73,7 +68,7 @@ impl<T> SourceRanges<T> {
 
 /// One read from a source partition.
 #[derive(Debug)]
-pub struct SourceRange {
+pub(super) struct SourceRange {
     topic: String,
     /// `None` if nothing could be read.
     topic_id: Option<TopicId>,
@@ -89,7 +84,7 @@ impl SourceRange {
     /// redrive would publish aborted records.
     ///
     /// `topic_id` must have been looked up after the read, because ids are never reused.
-    pub fn read(
+    pub(super) fn read(
         at: &Location,
         topic_id: TopicId,
         next_offset: Offset,
@@ -103,7 +98,7 @@ impl SourceRange {
     }
 
     /// The topic, the partition or the offset does not exist.
-    pub fn outside_log(at: &Location) -> Self {
+    pub(super) fn outside_log(at: &Location) -> Self {
         let offsets = at.offset..Offset::new(at.offset.get().saturating_add(1));
         Self {
             topic: at.topic.clone(),

@@ -3,14 +3,11 @@
 use std::io::Write;
 
 use clap::Args;
-use highwater_broker::redrive::{Letter, LetterState};
-use highwater_kafka_client::Cluster;
-use highwater_types::PartitionIndex;
+use highwater_broker::redrive::{self, DeadLetter, Letter, ListOptions};
 use serde_json::{Value, json};
 
+use super::GroupArguments;
 use super::filter::FilterArguments;
-use super::sources::Sources;
-use super::{GroupArguments, Queue, positions};
 use crate::CommandError;
 use crate::datetime::format_timestamp;
 use crate::output::format::OutputArguments;
@@ -34,18 +31,22 @@ pub(crate) struct ListArguments {
     output: OutputArguments,
 }
 
-struct Listed {
-    partition: PartitionIndex,
-    letter: Letter,
-    state: LetterState,
-}
-
 pub(super) async fn list(
     arguments: &ListArguments,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let (mut cluster, queue) = arguments.group.open().await?;
-    let listed = find(&mut cluster, &queue, arguments).await?;
+    let (mut access, of) = arguments.group.open().await?;
+    let filter = arguments.filter.to_filter();
+    // One more tells whether the list is complete.
+    let limit = arguments.limit.saturating_add(1);
+    let options = ListOptions { filter, state: None, limit, cursor: None };
+    let page = redrive::list(&mut access, &of, options, usize::MAX).await?;
+    page.error.map_or(Ok(()), Err)?;
+    let mut listed = page.dead_letters;
+    if listed.len() > arguments.limit {
+        listed.truncate(arguments.limit);
+        note(&format!("showing the first {}; raise --limit to see more", arguments.limit));
+    }
     let text = |out: &mut dyn Write| {
         let mut table = Table::new([
             "time",
@@ -58,7 +59,7 @@ pub(super) async fn list(
             "key",
             "value",
         ]);
-        for Listed { letter, state, .. } in &listed {
+        for DeadLetter { letter, state, .. } in &listed {
             table.push([
                 format_timestamp(letter.record.timestamp),
                 letter.source.topic.clone(),
@@ -73,39 +74,8 @@ pub(super) async fn list(
         }
         table.write(out)
     };
-    let json = || listed.iter().map(|listed| to_json(&queue, listed)).collect();
+    let json = || listed.iter().map(|listed| to_json(&of.topic, listed)).collect();
     Ok(arguments.output.write(out, json, text)?)
-}
-
-async fn find(
-    cluster: &mut Cluster,
-    queue: &Queue<'_>,
-    ListArguments { filter, limit, .. }: &ListArguments,
-) -> Result<Vec<Listed>, CommandError> {
-    let filter = filter.to_filter();
-    let positions = positions::load(cluster, queue).await?;
-    let mut sources = Sources::default();
-    let mut listed = Vec::new();
-    for &partition in &queue.partitions {
-        let mut reader = queue.reader(cluster, partition).await?;
-        while let Some(fetched) = reader.next(cluster).await? {
-            let letters = fetched.records.into_iter().filter_map(Letter::parse);
-            for mut letter in letters.filter(|letter| letter.group == queue.group) {
-                let content = sources.resolve(cluster, &mut letter).await?;
-                if !filter.matches(partition, &letter) {
-                    continue;
-                }
-                if listed.len() == *limit {
-                    note(&format!("showing the first {limit}; raise --limit to see more"));
-                    return Ok(listed);
-                }
-                let state = positions.state(partition, &letter, content);
-                listed.push(Listed { partition, letter, state });
-            }
-        }
-        reader.note_hidden_records();
-    }
-    Ok(listed)
 }
 
 fn describe_cause(Letter { cause, reason, .. }: &Letter) -> String {
@@ -125,13 +95,13 @@ fn preview(bytes: Option<&[u8]>) -> String {
     }))
 }
 
-fn to_json(queue: &Queue<'_>, Listed { partition, letter, state }: &Listed) -> Value {
+fn to_json(topic: &str, DeadLetter { partition, letter, state }: &DeadLetter) -> Value {
     json!({
         "source": letter.source.to_json(),
         "deliveryCount": letter.delivery_count,
         "cause": letter.cause.name(),
         "reason": letter.reason,
         "state": state.name(),
-        "record": record::json::encode(&queue.topic, *partition, &letter.record),
+        "record": record::json::encode(topic, *partition, &letter.record),
     })
 }

@@ -1,23 +1,24 @@
 //! `highwater dlq`: lists, redrives and purges the dead letters of a share group.
 
+mod access;
 mod filter;
 mod list;
-mod positions;
 mod purge;
 mod redrive;
-mod sources;
 
 use std::io::Write;
 
 use clap::{Args, Subcommand};
+use highwater_broker::redrive::DeadLetterTopic;
+use highwater_broker::topics::Mode;
+use highwater_config::share::{DEAD_LETTER_TOPIC, dead_letter_topic, own_dead_letter_topic};
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{Cluster, ConfigResource, Topics};
-use highwater_log::Isolation;
-use highwater_types::PartitionIndex;
+use highwater_types::TopicId;
 
+use self::access::ClusterAccess;
 use super::CommandError;
 use super::connect::{self, ConnectionArguments};
-use super::consume::consumer::{RangeReader, select_partitions};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum DlqCommand {
@@ -67,14 +68,6 @@ struct GroupArguments {
     address: ConnectionArguments,
 }
 
-/// The dead-letter topic of a group.
-#[derive(Debug)]
-struct Queue<'a> {
-    group: &'a str,
-    topic: String,
-    partitions: Vec<PartitionIndex>,
-}
-
 pub(super) fn run(command: &DlqCommand, out: &mut dyn Write) -> Result<(), CommandError> {
     connect::run(async {
         match command {
@@ -91,25 +84,24 @@ pub(super) async fn topic_of(
     group: &str,
 ) -> Result<Option<String>, CommandError> {
     let configs = cluster.describe_configs(ConfigResource::Group(group)).await?;
-    let entry = configs.into_iter().find(|entry| entry.name == "errors.deadletterqueue.topic.name");
-    Ok(entry.and_then(|entry| entry.value).filter(|topic| !topic.is_empty()))
+    let entry = configs.into_iter().find(|entry| entry.name == DEAD_LETTER_TOPIC);
+    Ok(entry.and_then(|entry| dead_letter_topic(group, &entry.value?)))
 }
 
-impl Queue<'_> {
-    /// Reads the committed dead letters of a partition. Other tools can write them in transactions.
-    async fn reader(
-        &self,
-        cluster: &mut Cluster,
-        partition: PartitionIndex,
-    ) -> Result<RangeReader<'_>, CommandError> {
-        let mut reader = RangeReader::open(cluster, &self.topic, partition).await?;
-        reader.isolation = Isolation::ReadCommitted;
-        Ok(reader)
+/// Returns `None` if the topic does not exist.
+async fn topic_id(cluster: &mut Cluster, name: &str) -> Result<Option<TopicId>, CommandError> {
+    match cluster.describe(Topics::Named(&[name])).await {
+        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(None),
+        described => Ok(described?.topics.first().map(|topic| topic.id)),
     }
 }
 
+fn mode(dry_run: bool) -> Mode {
+    if dry_run { Mode::ValidateOnly } else { Mode::Apply }
+}
+
 impl GroupArguments {
-    async fn open(&self) -> Result<(Cluster, Queue<'_>), CommandError> {
+    async fn open(&self) -> Result<(ClusterAccess, DeadLetterTopic), CommandError> {
         let mut cluster = self.address.cluster().await?;
         let group =
             self.name.as_ref().or(self.group.as_ref()).expect("the parser requires one").as_str();
@@ -122,14 +114,11 @@ impl GroupArguments {
                 ))
             })?,
         };
-        let described = match cluster.describe(Topics::Named(&[&topic])).await {
-            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
-                return Err(CommandError::Failed(missing_topic(&topic)));
-            }
-            described => described?,
-        };
-        let partitions = select_partitions(&described, &topic, &[])?;
-        Ok((cluster, Queue { group, topic, partitions }))
+        let of = DeadLetterTopic { group: group.to_owned(), topic };
+        if !of.is_created_on_demand() && topic_id(&mut cluster, &of.topic).await?.is_none() {
+            return Err(CommandError::Failed(missing_topic(&of.topic)));
+        }
+        Ok((ClusterAccess::new(cluster), of))
     }
 }
 
@@ -144,8 +133,8 @@ pub(super) fn missing_topic(topic: &str) -> String {
 /// Says so if the group's dead letters would have to wait for their topic. Failures are ignored.
 pub(super) async fn warn_if_topic_is_missing(cluster: &mut Cluster, group: &str) {
     if let Ok(Some(topic)) = topic_of(cluster, group).await
-        && let Err(error) = cluster.describe(Topics::Named(&[&topic])).await
-        && error.code() == Some(ErrorCode::UnknownTopicOrPartition)
+        && topic != own_dead_letter_topic(group)
+        && let Ok(None) = topic_id(cluster, &topic).await
     {
         crate::output::progress::note(&format!("warning: {}", missing_topic(&topic)));
     }

@@ -120,9 +120,20 @@ impl<'a> Sender<'a> {
         // With acks=0 the broker cannot report an oversized batch, so the limit must be known in
         // advance.
         let limit = cluster.batch_limit(topic).await?;
-        Ok(Self {
+        let producer = Producer::new(cluster, topic, options.acks.into()).await?;
+        Ok(Self::with_producer(producer, partitions, limit, options))
+    }
+
+    /// `limit` is the topic's on the size of a batch, if it is known.
+    pub fn with_producer(
+        producer: Producer,
+        partitions: Vec<PartitionIndex>,
+        limit: Option<usize>,
+        options: SenderOptions<'a>,
+    ) -> Self {
+        Self {
             options,
-            producer: Producer::new(cluster, topic, options.acks.into()).await?,
+            producer,
             clock: SystemClock::default(),
             round_robin_index: SystemRandom.next_u64() as usize % partitions.len(),
             round_robin_bytes: 0,
@@ -133,7 +144,11 @@ impl<'a> Sender<'a> {
                 .fold(BATCH_BYTES_MAX, usize::min),
             progress: Progress::for_input(),
             first_unwritten: None,
-        })
+        }
+    }
+
+    pub fn into_producer(self) -> Producer {
+        self.producer
     }
 
     pub fn partition_count(&self) -> usize {
@@ -258,7 +273,8 @@ fn is_too_large(error: &ClientError) -> bool {
 pub(crate) fn new_batch(codec: CodecName, sequence: Option<Sequence>) -> BatchBuilder {
     let compression = Compression::default_of(codec.into());
     let mut template = BatchTemplate { compression, ..Default::default() };
-    if let Some(Sequence { producer, base_sequence }) = sequence {
+    if let Some(Sequence { producer, base_sequence, is_transactional }) = sequence {
+        template.transactional = is_transactional;
         template.producer_id = producer.id;
         template.producer_epoch = producer.epoch;
         template.base_sequence = base_sequence;

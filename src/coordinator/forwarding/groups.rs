@@ -21,11 +21,13 @@ const DELETE_OFFSETS: i8 = 3;
 const DELETE_GROUP: i8 = 4;
 const DESCRIBE_CLASSIC: i8 = 5;
 const DESCRIBE_CONSUMER: i8 = 6;
+const COMMIT_IN_TRANSACTION: i8 = 7;
 const DESCRIBE_STREAMS: i8 = 20;
 
 const HEARTBEAT_VERSION: i16 = 1;
 /// It names topics, so their ids follow the message.
 const OFFSETS_VERSION: i16 = 9;
+const TXN_OFFSETS_VERSION: i16 = 5;
 const DELETE_OFFSETS_VERSION: i16 = 0;
 const DELETE_GROUP_VERSION: i16 = 2;
 const DESCRIBE_CLASSIC_VERSION: i16 = 6;
@@ -120,6 +122,9 @@ fn encode_command(command: &GroupCommand) -> Option<Encoder> {
             let ids = TopicIds::of(call.request.topics.iter().map(|topic| topic.topic_id));
             Encoder::new(COMMIT_OFFSETS).call(call, OFFSETS_VERSION)?.put(&ids)
         }
+        GroupCommand::CommitInTransaction(call) => {
+            Encoder::new(COMMIT_IN_TRANSACTION).call(call, TXN_OFFSETS_VERSION)?
+        }
         GroupCommand::FetchOffsets { version, group, require_stable } => {
             let ids = TopicIds::of(group.topics.iter().flatten().map(|topic| topic.topic_id));
             let encoder = Encoder::new(FETCH_OFFSETS).message(group, OFFSETS_VERSION)?;
@@ -147,6 +152,9 @@ fn decode_command(kind: i8, fields: &mut Decoder<'_>) -> Option<GroupCommand> {
             let topics = call.request.topics.iter_mut();
             fields.get::<TopicIds>()?.restore(topics.map(|topic| &mut topic.topic_id));
             GroupCommand::CommitOffsets(call)
+        }
+        COMMIT_IN_TRANSACTION => {
+            GroupCommand::CommitInTransaction(fields.call(TXN_OFFSETS_VERSION)?)
         }
         FETCH_OFFSETS => {
             let mut group: OffsetFetchRequestGroup = fields.message(OFFSETS_VERSION)?;
@@ -176,6 +184,9 @@ fn encode_reply(reply: &GroupReply) -> Option<Encoder> {
         GroupReply::CommitOffsets(response) => {
             Encoder::new(COMMIT_OFFSETS).message(response, OFFSETS_VERSION)
         }
+        GroupReply::CommitInTransaction(response) => {
+            Encoder::new(COMMIT_IN_TRANSACTION).message(response, TXN_OFFSETS_VERSION)
+        }
         GroupReply::FetchOffsets(group) => {
             Encoder::new(FETCH_OFFSETS).message(group, OFFSETS_VERSION)
         }
@@ -199,6 +210,9 @@ fn decode_reply(kind: i8, fields: &mut Decoder<'_>) -> Option<GroupReply> {
     match kind {
         HEARTBEAT => fields.message(HEARTBEAT_VERSION).map(GroupReply::ConsumerHeartbeat),
         COMMIT_OFFSETS => fields.message(OFFSETS_VERSION).map(GroupReply::CommitOffsets),
+        COMMIT_IN_TRANSACTION => {
+            fields.message(TXN_OFFSETS_VERSION).map(GroupReply::CommitInTransaction)
+        }
         FETCH_OFFSETS => fields.message(OFFSETS_VERSION).map(GroupReply::FetchOffsets),
         DELETE_OFFSETS => fields.message(DELETE_OFFSETS_VERSION).map(GroupReply::DeleteOffsets),
         DELETE_GROUP => fields.message(DELETE_GROUP_VERSION).map(GroupReply::DeleteGroup),

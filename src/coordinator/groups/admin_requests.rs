@@ -2,7 +2,7 @@
 //! Kafka protocol.
 
 use highwater_types::error_code::ErrorCode;
-use highwater_types::{Offset, PartitionIndex};
+use highwater_types::{Offset, PartitionIndex, ProducerIdAndEpoch};
 use kafka_protocol::messages::consumer_group_describe_response::Member;
 use kafka_protocol::messages::describe_groups_response::DescribedGroupMember;
 use kafka_protocol::messages::offset_commit_request::{
@@ -12,7 +12,10 @@ use kafka_protocol::messages::offset_delete_request::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use kafka_protocol::messages::{OffsetCommitRequest, OffsetDeleteRequest};
+use kafka_protocol::messages::txn_offset_commit_request::{
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
+use kafka_protocol::messages::{OffsetCommitRequest, OffsetDeleteRequest, TxnOffsetCommitRequest};
 use kafka_protocol::protocol::StrBytes;
 
 use super::{Call, Client, GroupCommand, GroupReply};
@@ -23,6 +26,8 @@ use crate::streams::messages::DescribedGroup as DescribedStreamsGroup;
 const DESCRIBE_GROUPS_VERSION: i16 = 6;
 /// The last version of OffsetFetch and OffsetCommit that identifies topics by name.
 const OFFSETS_VERSION: i16 = 9;
+/// The version of TxnOffsetCommit that adds the group to the transaction (KIP-890).
+const TXN_OFFSET_COMMIT_VERSION: i16 = 5;
 
 const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 const CLASSIC_MEMBER_TYPE: i8 = 0;
@@ -187,6 +192,33 @@ pub fn commit_offsets(group: &str, client: Client, topics: &[TopicOffsets]) -> A
         OffsetCommitRequest::default().with_group_id(text(group)).with_topics(topics.collect());
     let call = Call { version: OFFSETS_VERSION, client, request };
     AdminRequest { command: GroupCommand::CommitOffsets(call), interpret }
+}
+
+/// Commits one offset in a transaction of version 2, without being a member.
+pub fn commit_in_transaction(
+    group: &str,
+    client: Client,
+    (transactional_id, producer): (&str, ProducerIdAndEpoch),
+    (topic, partition, offset): (&str, PartitionIndex, Offset),
+) -> AdminRequest<()> {
+    let partition = TxnOffsetCommitRequestPartition::default()
+        .with_partition_index(partition.get())
+        .with_committed_offset(offset.get());
+    let topic = TxnOffsetCommitRequestTopic::default().with_name(text(topic));
+    let request = TxnOffsetCommitRequest::default()
+        .with_transactional_id(text(transactional_id))
+        .with_producer_id(producer.id.get().into())
+        .with_producer_epoch(producer.epoch.get())
+        .with_group_id(text(group))
+        .with_topics(vec![topic.with_partitions(vec![partition])]);
+    let call = Call { version: TXN_OFFSET_COMMIT_VERSION, client, request };
+    AdminRequest { command: GroupCommand::CommitInTransaction(call), interpret: check_committed }
+}
+
+fn check_committed(reply: GroupReply) -> Result<(), ErrorCode> {
+    let GroupReply::CommitInTransaction(response) = reply else { return Err(OTHER_REPLY) };
+    let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+    check(partitions.map(|partition| partition.error_code))
 }
 
 /// Deletes the offsets in a topic that has this many partitions.

@@ -11,13 +11,15 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest, ProduceRequest};
+use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest, ProduceRequest, TransactionalId};
 
 use super::admin::topic_name;
 use super::{Client, ClientError};
 
 /// The last version that identifies topics by name.
 const PRODUCE_VERSION: i16 = 12;
+/// The last version for a transaction of version 1.
+const TRANSACTIONAL_PRODUCE_VERSION: i16 = 11;
 /// The last version that identifies topics by name.
 const FETCH_VERSION: i16 = 12;
 pub(super) const LIST_OFFSETS_VERSION: i16 = 8;
@@ -173,7 +175,8 @@ impl Client {
         to: ProduceTo<'_>,
         batch: Bytes,
     ) -> Result<Offset, ClientError> {
-        let mut results = self.produce_request(to.topic, to.acks, &[(to.partition, batch)]).await?;
+        let mut results =
+            self.produce_request(to.topic, to.acks, None, &[(to.partition, batch)]).await?;
         results.pop().expect("there is a result for each batch")
     }
 
@@ -182,6 +185,7 @@ impl Client {
         &mut self,
         topic: &str,
         acks: Acks,
+        transactional_id: Option<&TransactionalId>,
         batches: &[(PartitionIndex, Bytes)],
     ) -> Result<Vec<Result<Offset, ClientError>>, ClientError> {
         let data = batches.iter().map(|(partition, batch)| {
@@ -192,6 +196,7 @@ impl Client {
             .with_name(topic_name(topic))
             .with_partition_data(data.collect());
         let request = ProduceRequest::default()
+            .with_transactional_id(transactional_id.cloned())
             .with_acks(acks.number())
             .with_timeout_ms(PRODUCE_TIMEOUT.as_millis() as i32)
             .with_topic_data(vec![data]);
@@ -199,8 +204,8 @@ impl Client {
             self.connection.send(&request, PRODUCE_VERSION).await?;
             return Ok(batches.iter().map(|_| Ok(Offset::NONE)).collect());
         }
-        let response =
-            self.connection.call_with_wait(&request, PRODUCE_VERSION, PRODUCE_TIMEOUT).await?;
+        let version = transactional_id.map_or(PRODUCE_VERSION, |_| TRANSACTIONAL_PRODUCE_VERSION);
+        let response = self.connection.call_with_wait(&request, version, PRODUCE_TIMEOUT).await?;
         self.connection.note_throttle_time(response.throttle_time_ms);
         let results = response.responses.iter().flat_map(|topic| &topic.partition_responses);
         let results: HashMap<i32, _> = results.map(|result| (result.index, result)).collect();

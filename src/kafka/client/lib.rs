@@ -42,7 +42,7 @@ use highwater_security::ClientSecurity;
 use highwater_types::PartitionIndex;
 
 pub use self::cluster::{
-    Cluster, ClusterOptions, Fetcher, PartitionKey, Producer, Route, Sequence,
+    Cluster, ClusterOptions, Fetcher, PartitionKey, Producer, Route, Sequence, Transactions,
 };
 pub use self::configs::{ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
 pub use self::connection::{Connect, REQUEST_TIMEOUT};

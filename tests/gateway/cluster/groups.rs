@@ -216,3 +216,22 @@ fn the_first_field_of_each_request_for_a_queue_is_its_group() {
         assert_eq!((field.name(), field.kind()), ("group", Kind::String), "{name}");
     }
 }
+
+#[test]
+fn a_rejected_record_is_kept_and_redriven_once_through_any_broker() {
+    let (cluster, groups) = start_with_groups();
+    for group in groups {
+        start_at_beginning(&channel_of(&cluster, 3), group);
+        let client = client_of(&cluster, 1);
+        let reject = json!({ "reject": [receive(&client, group)] });
+        client.post(&queue(group, "acknowledge"), JSON, &reject).ok();
+        cluster.wait_until("the dead letter is written", || {
+            client.get(&queue(group, "dead-letters")).json()["dead_letters"][0].is_object()
+        });
+        for (broker, expected) in [(2, 1), (3, 0)] {
+            let path = queue(group, "dead-letters/redrive");
+            let redriven = client_of(&cluster, broker).post(&path, JSON, &json!({})).ok();
+            assert_eq!(redriven["redriven"], expected, "{group}");
+        }
+    }
+}

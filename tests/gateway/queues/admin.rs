@@ -16,6 +16,7 @@ fn a_queue_shows_the_state_of_its_records() {
     api.acknowledge("accept", &json!([records[0]])).ok();
     api.acknowledge("release", &json!([records[2]])).ok();
     api.acknowledge("reject", &json!([records[3]])).ok();
+    api.wait_for("~", |queue| queue["partitions"][0]["archived"] == 1);
     // The topic does not exist, so the dead letter waits.
     api.configure(json!({ "errors.deadletterqueue.topic.name": "dlq.t" }));
     api.acknowledge("reject", &json!([records[4]])).ok();
@@ -123,7 +124,7 @@ fn a_lag_counts_untouched_partitions_or_is_marked_as_partial() {
     let names: Vec<_> = (0..30).map(|number| format!("job-{number}")).collect();
     api.produce("wide", &names.iter().map(String::as_str).collect::<Vec<_>>());
     let first = api.receive(json!({ "topics": ["wide"], "max_records": 1, "timeout": 60_000 }));
-    api.acknowledge("reject", &first).ok();
+    api.acknowledge("accept", &first).ok();
     let queue = api.get("~").ok();
     assert_eq!((&queue["lag"], queue.get("is_lag_partial")), (&json!(29), None));
     api.configure(json!({ "share.auto.offset.reset": "latest" }));
@@ -146,7 +147,7 @@ fn a_reset_whose_state_would_not_fit_writes_nothing() {
 }
 
 #[test]
-fn a_repair_of_the_share_state_warns_that_queues_can_skip_their_backlog() {
+fn a_repair_of_the_share_state_warns_that_queues_deliver_records_again() {
     let (broker, api) = start_queue(&["a"]);
     api.acknowledge("accept", &api.receive(json!({ "max_records": 1 }))).ok();
     broker.stop().unwrap();
@@ -165,5 +166,5 @@ fn a_repair_of_the_share_state_warns_that_queues_can_skip_their_backlog() {
     let mut output = Vec::new();
     line.unwrap().command.unwrap().run(&mut output).unwrap();
     let output = String::from_utf8(output).unwrap();
-    assert!(output.contains("skip their backlog"), "{output}");
+    assert!(output.contains("deliver records again"), "{output}");
 }

@@ -3,7 +3,7 @@
 use highwater::testing::{TestBroker, Topic};
 use serde_json::{Value, json};
 
-use super::{Api, cli, start, values};
+use super::{Api, BACKOFF, cli, start, values};
 use crate::client::{base64, column};
 use crate::streams::shown::framed;
 
@@ -19,6 +19,8 @@ fn start_with_dead_letters(copies: bool) -> (TestBroker, Api) {
     api.configure(json!({
         "share.auto.offset.reset": "earliest",
         "share.delivery.count.limit": "2",
+        "share.isolation.level": "read_uncommitted",
+        BACKOFF: "0",
         "errors.deadletterqueue.topic.name": "dlq.t",
         "errors.deadletterqueue.copy.record.enable": copies.to_string(),
     }));
@@ -298,7 +300,8 @@ fn a_purge_stops_at_the_first_record_that_must_stay() {
 
 #[test]
 fn bad_requests_name_their_cause() {
-    let (_broker, api) = start_with_dead_letters(COPIES);
+    let (broker, api) = start_with_dead_letters(COPIES);
+    cli(&broker, "queue alter other --set errors.deadletterqueue.topic.name=").unwrap();
     assert_eq!(api.get("queues/other/dead-letters").error(), (404, 40411));
     assert_eq!(api.get("~/dead-letters?dlq=missing").error(), (404, 40401));
     for query in ["cursor=x", "cause=x", "limit=-1"] {

@@ -64,7 +64,7 @@ fn a_queue_that_starts_at_earliest_counts_its_untouched_partitions_everywhere() 
     let (broker, api) = start_with_records();
     api.configure(json!({ "share.auto.offset.reset": "earliest" }));
     let first = api.receive(json!({ "topics": ["wide"], "max_records": 1, "timeout": 60_000 }));
-    api.acknowledge("reject", &first).ok();
+    api.acknowledge("accept", &first).ok();
     assert_eq!(api.get("~").ok()["lag"], 29);
     assert_eq!(listed_lag(&broker), "29");
     let listed: Value =

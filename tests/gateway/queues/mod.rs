@@ -3,6 +3,7 @@
 
 mod admin;
 mod dead_letters;
+mod defaults;
 mod lag;
 mod mistakes;
 mod receive;
@@ -17,6 +18,7 @@ use serde_json::{Value, json};
 
 use crate::client::{Client, Reply, base64, column};
 
+const BACKOFF: &str = "highwater.share.redelivery.backoff.ms";
 const LOCK: Duration = Duration::from_secs(30);
 const LOCK_NOT_HELD: (u16, u64) = (409, 40910);
 
@@ -30,10 +32,11 @@ fn start(builder: TestBrokerBuilder) -> (TestBroker, Api) {
     (broker, api)
 }
 
-/// A broker on which the queue `g` starts at the beginning of `t`, which has these values.
+/// A broker on which the queue `g` starts at the beginning of `t`, which has these values. It has
+/// no back-off.
 fn start_queue(values: &[&str]) -> (TestBroker, Api) {
     let (broker, api) = start(crate::builder(&[]));
-    api.configure(json!({ "share.auto.offset.reset": "earliest" }));
+    api.configure(json!({ "share.auto.offset.reset": "earliest", BACKOFF: "0" }));
     api.produce("t", values);
     (broker, api)
 }

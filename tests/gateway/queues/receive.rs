@@ -215,7 +215,7 @@ fn a_receiver_stays_while_it_holds_a_lock_and_then_expires() {
 #[test]
 fn at_the_limit_only_an_idle_receiver_is_replaced() {
     let (_broker, api) = start(crate::builder(&[("highwater.gateway.queue.receivers.max", "2")]));
-    api.configure(json!({ "share.auto.offset.reset": "earliest" }));
+    api.configure(json!({ "share.auto.offset.reset": "earliest", super::BACKOFF: "0" }));
     api.produce("t", &["a", "b", "c"]);
     let one = |name: &str| json!({ "topics": ["t"], "receiver": name, "max_records": 1 });
     let [first, second] = ["x", "y"].map(|name| api.receive(one(name)));

@@ -4,7 +4,7 @@ use highwater::testing::{TestBroker, Topic};
 use serde_json::{Value, json};
 
 use super::schedules::schedule_topic;
-use super::{Api, LOCK_NOT_HELD, cli, start, values};
+use super::{Api, BACKOFF, LOCK_NOT_HELD, cli, start, values};
 
 const DENIED: (u16, u64) = (403, 40301);
 
@@ -31,6 +31,7 @@ fn start_secured() -> (TestBroker, Api, Api) {
     admin.configure(json!({
         "share.auto.offset.reset": "earliest",
         "errors.deadletterqueue.topic.name": "dlq.t",
+        BACKOFF: "0",
     }));
     admin.produce("t", &["a", "b"]);
     admin.acknowledge("reject", &admin.receive(json!({ "max_records": 1 }))).ok();
@@ -124,6 +125,45 @@ fn a_redrive_needs_its_group_the_source_and_the_target() {
     assert_eq!(run("purge").error(), DENIED);
     allow(&admin, "DELETE", "TOPIC", "dlq.t");
     assert_eq!(run("purge").ok()["deleted"], 1);
+}
+
+#[test]
+fn dead_letters_are_readable_only_with_all_their_sources_unless_copies_were_chosen() {
+    let (broker, admin, pat) = start_secured();
+    cli(&broker, "topic create dlq.open --set errors.deadletterqueue.group.enable=true").unwrap();
+    let copies = "errors.deadletterqueue.copy.record.enable=true";
+    cli(
+        &broker,
+        &format!(
+            "queue alter open --set errors.deadletterqueue.topic.name=dlq.open --set {copies}"
+        ),
+    )
+    .unwrap();
+    for (group, topic) in [("open", "t"), ("own", "t"), ("second", "_dlq.own")] {
+        cli(&broker, &format!("queue reset {group} --topic {topic} --to-earliest --execute"))
+            .unwrap();
+        cli(&broker, &format!("queue receive {group} --topic {topic} --max 1 --ack reject"))
+            .unwrap();
+        admin.wait_for(&format!("queues/{group}/dead-letters"), |page| {
+            page["dead_letters"][0].is_object()
+        });
+    }
+    let restricted = ["dlq.t", "_dlq.own", "_dlq.second"];
+    for topic in restricted.into_iter().chain(["dlq.open"]) {
+        allow(&admin, "ALL", "TOPIC", topic);
+    }
+    assert_eq!(pat.0.read("dlq.open", "timeout=0").status, 200);
+    let cluster = admin.0.get("/v3/clusters").ok()["data"][0]["cluster_id"].take();
+    for topic in restricted {
+        assert_eq!(pat.0.read(topic, "timeout=0").error(), DENIED, "{topic}");
+        let configs = format!("/v3/clusters/{}/topics/{topic}/configs", cluster.as_str().unwrap());
+        let path = format!("{configs}/highwater.dead.letter.sources");
+        assert_eq!(pat.0.send("DELETE", &path, Vec::new().into()).unwrap().status, 403, "{topic}");
+    }
+    allow(&admin, "READ", "TOPIC", "t");
+    for topic in restricted {
+        assert_eq!(pat.0.read(topic, "timeout=0").status, 200, "{topic}");
+    }
 }
 
 #[test]

@@ -87,9 +87,12 @@ pub struct Queue {
     open: BTreeMap<i64, Stage>,
     /// The jobs that may have a dead letter.
     given_up: BTreeSet<i64>,
+    was_compacted: bool,
+    /// How often each job has been redriven.
+    redrives: BTreeMap<i64, usize>,
 }
 
-/// A record in the source topic: a new job or a redriven one.
+/// An offset in the source topic: a new job, a redriven one, or the marker of a redrive.
 #[derive(Clone, Copy, Debug, Default)]
 struct Entry {
     job: i64,
@@ -101,9 +104,14 @@ struct Entry {
     due_ms: i64,
 }
 
+const MARKER: Entry =
+    Entry { job: -1, deliveries: 0, is_finished: true, needs_dead_letter: false, due_ms: 0 };
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     Queued,
+    /// A worker has released it with a delay, so retention must keep it.
+    Delayed,
     /// The broker has confirmed that it gave up, and no redrive has produced the job since.
     DeadLetter,
 }
@@ -210,6 +218,7 @@ fn drain(world: &mut World) {
             world.advance_clock(SETTLE_MS);
         }
     }
+    operator::check_each_once(world);
 }
 
 fn send(world: &mut World, request: &str, body: &Value) -> Value {

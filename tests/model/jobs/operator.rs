@@ -1,14 +1,15 @@
 //! What an operator does to the queue and its topics, and which jobs that discards.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use serde_json::{Value, json};
 
 use super::{
-    BACKGROUND_TIMEOUT, DEAD_LETTER_TOPIC, Entry, QUEUE, QueueConfig, SETTLE_MS, Stage, TOPIC, send,
+    BACKGROUND_TIMEOUT, DEAD_LETTER_TOPIC, Entry, MARKER, QUEUE, QueueConfig, SETTLE_MS, Stage,
+    TOPIC, send,
 };
-use crate::client::data::Isolation;
+use crate::client::data::{self, Isolation, LATEST};
 use crate::client::{Failure, admin, messages};
 use crate::support::scheduling::Message;
 use crate::trace;
@@ -20,6 +21,7 @@ const RETENTION_PASS_MS: i64 = 301_000;
 
 pub fn create(world: &mut World, config: QueueConfig) {
     world.ledger.jobs.config = config;
+    world.ledger.jobs.was_compacted = config.is_compacted;
     let policy = if config.is_compacted { "compact" } else { "delete" };
     let configs = [(ENABLED, "true"), ("cleanup.policy", policy), ("retention.ms", "-1")];
     admin::create_topic(&mut world.node, DEAD_LETTER_TOPIC, 1, &admin::configs(&configs)).unwrap();
@@ -72,14 +74,19 @@ fn prepare_reset(world: &mut World, to: &str) -> Value {
     json!({ "topics": [{ "topic": TOPIC }], "to": to, "dry_run": false })
 }
 
-/// Discards the queued jobs and those that have only a pointer. A copy must still get its record.
+/// Discards the queued jobs and those that have only a pointer. A copy must still get its record,
+/// and a delayed job must return.
 pub fn expire(world: &mut World) {
     await_dead_letters(world);
     configure(world, TOPIC, "retention.ms", "1");
     world.advance_clock(RETENTION_PASS_MS);
     configure(world, TOPIC, "retention.ms", "-1");
     let queue = &mut world.ledger.jobs;
-    queue.open.retain(|_, stage| *stage == Stage::DeadLetter && queue.config.copies_records);
+    queue.open.retain(|_, stage| match stage {
+        Stage::Queued => false,
+        Stage::Delayed => true,
+        Stage::DeadLetter => queue.config.copies_records,
+    });
 }
 
 /// Waits until each dead letter is written or has failed once, which makes it hold its record. The
@@ -105,10 +112,6 @@ pub fn await_dead_letters(world: &mut World) {
 
 fn count_unwritten(world: &mut World) -> u64 {
     let letters = read(world, DEAD_LETTER_TOPIC, |_| 0).concat();
-    let source = |letter: &Message| {
-        let number = |name| letter.header(name).and_then(|text| text.parse::<i64>().ok());
-        ["job", "__dlq.errors.partition", "__dlq.errors.offset"].map(number)
-    };
     let written = BTreeSet::from_iter(letters.iter().map(source));
     let mut unwritten = 0;
     for (partition, entries) in (0..).zip(&world.ledger.jobs.partitions) {
@@ -117,6 +120,29 @@ fn count_unwritten(world: &mut World) -> u64 {
         }
     }
     unwritten
+}
+
+/// The job, partition and offset of a dead letter.
+fn source(letter: &Message) -> [Option<i64>; 3] {
+    let names = ["job", "__dlq.errors.partition", "__dlq.errors.offset"];
+    names.map(|name| letter.header(name).and_then(|text| text.parse().ok()))
+}
+
+/// No record has two dead letters, and no job was redriven more often than it has one.
+pub fn check_each_once(world: &mut World) {
+    let mut records = BTreeSet::new();
+    let mut letters_by_job = BTreeMap::<_, usize>::new();
+    for letter in read(world, DEAD_LETTER_TOPIC, |_| 0).concat() {
+        let record = (letter.header("__dlq.errors.topic.id"), source(&letter));
+        assert!(records.insert(record), "a second dead letter: {:?}", letter.headers);
+        *letters_by_job.entry(source(&letter)[0]).or_default() += 1;
+    }
+    for (job, redrives) in &world.ledger.jobs.redrives {
+        let letters = letters_by_job.get(&Some(*job)).copied().unwrap_or(0);
+        // The cleaner keeps only the last dead letter of a key.
+        let may_be_compacted = world.ledger.jobs.was_compacted && job % 2 == 0;
+        assert!(*redrives <= letters || may_be_compacted, "job {job} is redriven {redrives} times");
+    }
 }
 
 pub fn enable_dead_letter_topic(world: &mut World, is_enabled: bool) {
@@ -141,15 +167,18 @@ pub fn redrive(world: &mut World) -> usize {
     trace::detail(&response);
     let ends = Vec::from_iter(world.ledger.jobs.partitions.iter().map(Vec::len));
     let appended = read(world, TOPIC, |index| ends[index] as i64);
+    let log_ends = log_ends(world);
     let queue = &mut world.ledger.jobs;
-    for (entries, redriven) in queue.partitions.iter_mut().zip(&appended) {
+    for ((entries, redriven), end) in queue.partitions.iter_mut().zip(&appended).zip(log_ends) {
+        entries.resize(end as usize, MARKER);
         for message in redriven {
             let job = message.header("job").expect("the job's header").parse().unwrap();
             assert!(queue.given_up.contains(&job), "job {job} is redriven, but has never failed");
             let original = &queue.jobs[&job];
             let is_unchanged = message.key == original.key && message.value == original.value;
             assert!(is_unchanged, "job {job} is redriven with another key or value");
-            entries.push(Entry { job, ..Entry::default() });
+            entries[message.offset as usize] = Entry { job, ..Entry::default() };
+            *queue.redrives.entry(job).or_default() += 1;
             queue.open.entry(job).and_modify(|stage| *stage = Stage::Queued);
             trace::cover("redriven jobs");
         }
@@ -157,6 +186,16 @@ pub fn redrive(world: &mut World) -> usize {
     let count = appended.iter().map(Vec::len).sum();
     assert_eq!(response["redriven"], count, "the redrive miscounts its records");
     count
+}
+
+fn log_ends(world: &mut World) -> Vec<i64> {
+    let ends = world.request(("ListOffsets", TOPIC), |World { node, .. }| {
+        let partitions = messages::partitions(node, TOPIC)?.into_iter();
+        partitions
+            .map(|at| data::list_offset(node, at, LATEST, Isolation::ReadUncommitted))
+            .collect()
+    });
+    ends.unwrap()
 }
 
 /// Reads each partition from the offset that `from` gives for its index.

@@ -7,6 +7,9 @@ use super::{QUEUE, Stage, TOPIC, send};
 use crate::trace;
 use crate::world::World;
 
+/// What a worker sometimes asks for instead of the back-off.
+const DELAY_MS: i64 = 50_000;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     Accept,
@@ -28,9 +31,10 @@ pub fn work(world: &mut World, verdicts: &[Verdict]) -> usize {
     let delivered = received["records"].as_array().unwrap();
     let mut acknowledgement = json!({ "accept": [], "release": [], "reject": [] });
     let mut has_receipts = false;
+    let delay_ms = (world.below(4) == 0).then_some(DELAY_MS);
     for record in delivered {
         let verdict = world.pick(verdicts).unwrap();
-        enter(world, record, verdict);
+        enter(world, record, verdict, delay_ms);
         let list = match verdict {
             Verdict::Accept => "accept",
             Verdict::Release => "release",
@@ -40,6 +44,9 @@ pub fn work(world: &mut World, verdicts: &[Verdict]) -> usize {
         acknowledgement[list].as_array_mut().unwrap().push(record["receipt"].clone());
         has_receipts = true;
     }
+    if acknowledgement["release"] != json!([]) {
+        acknowledgement["delay_ms"] = json!(delay_ms);
+    }
     if has_receipts {
         let response = send(world, &format!("POST {QUEUE}/acknowledge"), &acknowledgement);
         assert_eq!(response["failed"], 0, "valid receipts are refused: {response}");
@@ -48,7 +55,7 @@ pub fn work(world: &mut World, verdicts: &[Verdict]) -> usize {
 }
 
 /// Checks a delivery, and enters it in the ledger with its verdict.
-fn enter(world: &mut World, record: &Value, verdict: Verdict) {
+fn enter(world: &mut World, record: &Value, verdict: Verdict, delay_ms: Option<i64>) {
     let now_ms = world.node.now_ms();
     let queue = &mut world.ledger.jobs;
     let partition = record["partition"].as_u64().unwrap() as usize;
@@ -71,7 +78,11 @@ fn enter(world: &mut World, record: &Value, verdict: Verdict) {
     entry.is_finished = gives_up || verdict == Verdict::Accept;
     entry.needs_dead_letter = gives_up;
     if verdict == Verdict::Release {
-        entry.due_ms = now_ms + queue.config.backoff_ms;
+        entry.due_ms = now_ms + delay_ms.unwrap_or(queue.config.backoff_ms);
+    }
+    let is_delayed = verdict == Verdict::Release && delay_ms.is_some();
+    if let Some(stage @ (Stage::Queued | Stage::Delayed)) = queue.open.get_mut(&entry.job) {
+        *stage = if is_delayed { Stage::Delayed } else { Stage::Queued };
     }
     if gives_up || (verdict == Verdict::Crash && is_last) {
         queue.given_up.insert(entry.job);

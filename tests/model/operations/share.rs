@@ -23,6 +23,8 @@ const MEMBERS: [&str; 2] = ["m0", "m1"];
 
 /// The broker's default.
 const LOCK_MS: i64 = 30_000;
+/// Longer than the default back-off, for every delivery limit that a seed draws.
+const BACKOFF_MS: i64 = 10_000;
 
 /// Acquires records, and acknowledges them at once or leaves that to [`acknowledge`].
 pub fn consume(world: &mut World, member: usize, at: TopicPartition) -> Option<()> {
@@ -49,7 +51,7 @@ pub fn acknowledge(world: &mut World, member: usize, at: TopicPartition) -> Opti
 
 /// Accepts everything, and checks that every record of each log has had its turn.
 pub fn drain(world: &mut World) {
-    world.advance_clock(LOCK_MS);
+    world.advance_clock(LOCK_MS + BACKOFF_MS);
     for at in world.ledger.settled_partitions() {
         if !world.ledger.partition(at).share.is_started {
             continue;
@@ -58,7 +60,7 @@ pub fn drain(world: &mut World) {
             send_verdicts(world, 0, at, &[ACCEPT]).expect("the member holds the locks");
         }
         // The scan comes last, because compaction may remove records until they are delivered.
-        let log = scan(world, at, 0, Isolation::ReadUncommitted);
+        let log = scan(world, at, 0, Isolation::ReadCommitted);
         let limit = world.node.profile.delivery_limit;
         let partition = world.ledger.partition(at);
         let share = &partition.share;
@@ -66,7 +68,8 @@ pub fn drain(world: &mut World) {
         let in_doubt = partition.start_min..partition.deleted_below;
         for (offset, consumed) in log.records {
             let record = Acquired { offset, id: Some(consumed.record.id) };
-            let is_settled = share.finishing.contains(&record)
+            let is_settled = consumed.is_aborted
+                || share.finishing.contains(&record)
                 || share.attempts_max(record) >= limit
                 || in_doubt.contains(&offset);
             assert!(is_settled, "{at:?}: the share group has skipped offset {offset}");

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::dead_letters::{COPY, ENABLED, TARGET};
+use super::dead_letters::{COPY, ENABLED, POINT, TARGET};
 use super::*;
 use crate::support::scheduling::{Message, encode};
 
@@ -44,7 +44,7 @@ impl Queue {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn redrives_with_different_filters_restore_each_record_once() {
-    for configs in [&[TARGET, COPY][..], &[TARGET]] {
+    for configs in [&[TARGET, COPY][..], &[TARGET, POINT]] {
         let queue = failed_jobs(configs).await;
         let dry_run = queue.run("dlq redrive --group g --dry-run").await;
         assert_eq!(dry_run, "would redrive 3 records to t\n");
@@ -69,7 +69,7 @@ async fn redrives_with_different_filters_restore_each_record_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pointer_to_a_deleted_record_stops_a_redrive_until_it_is_skipped() {
-    let mut queue = failed_jobs(&[TARGET]).await;
+    let mut queue = failed_jobs(&[TARGET, POINT]).await;
     queue.delete_records(1).await;
     queue.admin.create("retry", 3, &[]).await;
     assert_eq!(queue.states().await, ["lost", "pending", "pending"]);
@@ -85,9 +85,10 @@ async fn a_pointer_to_a_deleted_record_stops_a_redrive_until_it_is_skipped() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_copies_are_redriven_after_their_topic_was_created_again() {
-    for (configs, state, expected) in
-        [(&[TARGET][..], "lost", "other\n"), (&[TARGET, COPY], "pending", "other\na\nb\nc\n")]
-    {
+    for (configs, state, expected) in [
+        (&[TARGET, POINT][..], "lost", "other\n"),
+        (&[TARGET, COPY], "pending", "other\na\nb\nc\n"),
+    ] {
         let mut queue = failed_jobs(configs).await;
         queue.run("topic delete t").await;
         queue.admin.create("t", 1, &[]).await;
@@ -122,7 +123,7 @@ async fn a_redrive_that_keeps_failing_at_one_record_does_not_repeat_the_later_on
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_record_that_cannot_be_redriven_is_named_and_earlier_ones_are_not_repeated() {
-    let mut queue = failed_jobs(&[TARGET]).await;
+    let mut queue = failed_jobs(&[TARGET, POINT]).await;
     let large = encode(&[Message::new("x".repeat(5_000))], Default::default());
     queue.admin.produce("t", 0, large.into()).await;
     queue.run("queue receive g --topic t --max 2 --ack reject").await;
@@ -142,7 +143,7 @@ async fn a_record_that_cannot_be_redriven_is_named_and_earlier_ones_are_not_repe
 
 #[tokio::test(flavor = "multi_thread")]
 async fn consume_stops_before_the_records_that_a_delay_hides() {
-    let mut queue = failed_jobs(&[TARGET]).await;
+    let mut queue = failed_jobs(&[TARGET, POINT]).await;
     queue.admin.create("later", 1, &[("highwater.delivery.delay.ms", "1h")]).await;
     queue.admin.produce("later", 0, batch(&[b"hidden"])).await;
     assert_eq!(queue.run("consume later").await, "");
@@ -151,7 +152,7 @@ async fn consume_stops_before_the_records_that_a_delay_hides() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn purging_keeps_the_records_of_others() {
-    let queue = failed_jobs(&[TARGET]).await;
+    let queue = failed_jobs(&[TARGET, POINT]).await;
     let purged = queue.run("dlq purge --group other --dlq dlq.g").await;
     assert!(purged.ends_with("deleted 0 dead letters\n"), "{purged}");
     assert_eq!(queue.run("dlq purge --group g --dry-run").await, "would delete 3 dead letters\n");
@@ -161,7 +162,7 @@ async fn purging_keeps_the_records_of_others() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_trace_follows_a_record_to_its_dead_letter_and_back() {
-    let queue = failed_jobs(&[TARGET]).await;
+    let queue = failed_jobs(&[TARGET, POINT]).await;
     assert_eq!(queue.run("queue receive g --topic t --ack release").await, "d\n");
     let in_group = |state: &str, dead_letter: Value| json!([{"group": "g", "type": "share", "state": state, "deliveryCount": 1, "reason": null, "deadLetter": dead_letter}]);
     let at = |topic: &str| json!({"topic": topic, "partition": 0, "offset": 1});
@@ -178,7 +179,7 @@ async fn a_trace_follows_a_record_to_its_dead_letter_and_back() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_trace_tells_a_firing_from_its_redriven_copy() {
-    let mut queue = failed_jobs(&[TARGET]).await;
+    let mut queue = failed_jobs(&[TARGET, POINT]).await;
     let firing = Message::new("e")
         .with("x-scheduled-topic", "s")
         .with("x-scheduled-partition", "0")
@@ -189,7 +190,7 @@ async fn a_trace_tells_a_firing_from_its_redriven_copy() {
     let written = "highwater_share_dead_letters_total{consumergroup=\"g\"}";
     queue.wait_for_metric(written, Some(5.0)).await;
     assert_eq!(queue.run("dlq redrive --group g").await, "redrove 5 records to t\n");
-    for (offset, kind) in [(4, "firing"), (9, "redriven copy of the firing")] {
+    for (offset, kind) in [(4, "firing"), (11, "redriven copy of the firing")] {
         let trace = queue.run(&format!("trace t 0 {offset}")).await;
         assert!(trace.contains(&format!("\n{kind} of s-0 offset 7\n")), "{trace}");
     }

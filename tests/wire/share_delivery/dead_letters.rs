@@ -20,6 +20,7 @@ const FAILURES: &str = "highwater_share_dead_letter_failures_total{consumergroup
 
 pub(super) const TARGET: (&str, &str) = ("errors.deadletterqueue.topic.name", "dlq.g");
 pub(super) const COPY: (&str, &str) = ("errors.deadletterqueue.copy.record.enable", "true");
+pub(super) const POINT: (&str, &str) = (COPY.0, "false");
 pub(super) const ENABLED: (&str, &str) = ("errors.deadletterqueue.group.enable", "true");
 
 impl Queue {
@@ -104,7 +105,8 @@ async fn a_dead_letter_keeps_the_records_headers_in_front_of_kafkas() {
     let headers = vec![("traceparent".to_owned(), Some(vec![0, 255])), ("null".to_owned(), None)];
     let record = Message { headers: headers.clone(), ..job("b") };
     let pointer = Message { headers, ..Message::default() };
-    for (configs, expected) in [(&[TARGET, COPY][..], record.clone()), (&[TARGET], pointer)] {
+    for (configs, expected) in [(&[TARGET, COPY][..], record.clone()), (&[TARGET, POINT], pointer)]
+    {
         let mut queue = Queue::start(configs).await;
         queue.admin.create("dlq.g", 1, &[ENABLED]).await;
         let earlier_letter = record.clone().with("__dlq.errors.group", "other");
@@ -264,7 +266,7 @@ async fn records_are_kept_while_the_state_of_their_dead_letters_is_offline() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reset_or_deletion_changes_nothing_while_dead_letters_wait() {
     const NON_EMPTY_GROUP: i16 = 68;
-    let mut queue = Queue::start(&[TARGET, COPY]).await;
+    let mut queue = Queue::start_in_real_time(&[TARGET, COPY]).await;
     let mut worker = queue.acquire(&[job("a")], Codec::None).await;
     assert_eq!(worker.acknowledge(&[(0..=0, REJECT)]).await, 0);
     let response: AlterShareGroupOffsetsResponse =
@@ -284,7 +286,7 @@ async fn a_reset_or_deletion_changes_nothing_while_dead_letters_wait() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_topic_is_created_if_the_broker_allows_it() {
     let settings = [("errors.deadletterqueue.auto.create.topics.enable", "true")];
-    let mut queue = Queue::start_with(&settings, &[], &[TARGET]).await;
+    let mut queue = Queue::start_with(&settings, &[], &[TARGET, POINT]).await;
     let mut worker = queue.acquire(&[job("a")], Codec::None).await;
     assert_eq!(worker.acknowledge(&[(0..=0, REJECT)]).await, 0);
     assert_eq!(content(&queue.dead_letters(1).await[0]), rejected(Message::default(), 0));

@@ -39,13 +39,16 @@ const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 const INVALID_RECORD_STATE: i16 = 121;
 const SHARE_SESSION_NOT_FOUND: i16 = 122;
 
+const NO_BACKOFF: (&str, &str) = ("highwater.share.redelivery.backoff.ms", "0");
+
 const LOCK_MS: i64 = 30_000;
 const HANG_GUARD: Duration = Duration::from_secs(25);
 
 /// Offsets with their delivery count.
 type Acquired = Vec<(RangeInclusive<i64>, i16)>;
 
-/// A broker with the topic `t` of two partitions, and the share group `g` at the start of both.
+/// A broker with the topic `t` of two partitions, and the share group `g` at the start of both. The
+/// group has no back-off unless a test sets one.
 struct Queue {
     admin: Session,
     clock: Arc<ManualClock>,
@@ -64,9 +67,27 @@ impl Queue {
     ) -> Self {
         let settings = [&[("highwater.http.listen", "127.0.0.1:0")], settings].concat();
         let (broker, clock) = TestBroker::start_on_manual_clock(&settings).await;
+        Self::on(broker, clock, topic_configs, group_configs).await
+    }
+
+    /// For requests that wait on a timer. [`Self::clock`] has no effect.
+    async fn start_in_real_time(group_configs: &[(&str, &str)]) -> Self {
+        let broker =
+            TestBroker::start_with_flags(&[("highwater.http.listen", "127.0.0.1:0")]).await;
+        let clock = Arc::new(ManualClock::with_timers(Default::default()));
+        Self::on(broker, clock, &[], group_configs).await
+    }
+
+    async fn on(
+        broker: TestBroker,
+        clock: Arc<ManualClock>,
+        topic_configs: &[(&str, &str)],
+        group_configs: &[(&str, &str)],
+    ) -> Self {
         let mut admin = Session::with(broker).await;
         let topic_id = Uuid::from_bytes(admin.create("t", 2, topic_configs).await);
         let mut queue = Self { admin, clock, topic_id };
+        queue.configure(&[NO_BACKOFF]).await;
         queue.configure(group_configs).await;
         for partition in 0..2 {
             queue.reset(partition, 0).await;

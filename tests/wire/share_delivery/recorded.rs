@@ -8,7 +8,8 @@ const CREATE_TOPICS: i16 = 19;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn responses_are_kafkas() {
-    let broker = TestBroker::start_with_flags(&[("log.retention.ms", "-1")]).await;
+    let flags = [("log.retention.ms", "-1"), ("highwater.defaults", "kafka")];
+    let broker = TestBroker::start_with_flags(&flags).await;
     let mut peer = Peer::connect(broker.address).await;
     let mut topic_ids = [Uuid::max(); 2];
     let mut differences = Vec::new();

@@ -101,6 +101,12 @@ impl Session {
         usize::try_from(policy.rules.max_message_bytes.min(policy.rules.segment_bytes)).ok()
     }
 
+    /// False also if the caller cannot write to the topic.
+    pub fn is_compacted(&self, topic: &str) -> bool {
+        let lookup = self.find_for_write(TopicRef::Name(topic), PartitionIndex::new(0));
+        lookup.topic().is_some_and(|topic| topic.policy().settings.cleanup_policy.compact)
+    }
+
     fn find_for_write(&self, topic: TopicRef<'_>, partition: PartitionIndex) -> Lookup {
         if self.allows_topic(Operation::Write, topic) {
             self.find(topic, partition)

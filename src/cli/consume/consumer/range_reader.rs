@@ -9,11 +9,10 @@ use highwater_types::{Offset, PartitionIndex};
 
 use super::decode::{DecodedFetch, decode};
 use crate::CommandError;
-use crate::output::progress::note;
 
 const FETCH_BYTES: i32 = 1 << 20;
 
-/// By default it returns records of open and aborted transactions too, as a share group does.
+/// By default it returns records of open and aborted transactions too.
 #[derive(Debug)]
 pub(crate) struct RangeReader<'a> {
     topic: &'a str,
@@ -41,17 +40,6 @@ impl<'a> RangeReader<'a> {
 
     pub fn skip_to(&mut self, offset: Offset) {
         self.remaining.start = self.remaining.start.max(offset);
-    }
-
-    /// After the last read, tells the user about records that it could not reach.
-    pub fn note_hidden_records(&self) {
-        if !self.remaining.is_empty() {
-            note(&format!(
-                "{}-{}: the records from offset {} on are hidden by the topic's delay or an open \
-                 transaction",
-                self.topic, self.partition, self.remaining.start
-            ));
-        }
     }
 
     /// Returns `None` at the end of the range, or before records that a delay still hides.

@@ -1,9 +1,10 @@
 //! `highwater.v1.DeadLetters`.
 
-use highwater_broker::redrive::{Cause, Filter, Letter, LetterState, Location};
-use highwater_gateway_service::dead_letters::{
-    self, DeadLetter, DeadLetterTopic, ListOptions, PurgeOptions, RedriveOptions,
+use highwater_broker::redrive::{
+    Cause, DeadLetter, Filter, Letter, LetterState, ListOptions, Location, PurgeOptions,
+    RedriveOptions,
 };
+use highwater_gateway_service::dead_letters;
 use highwater_gateway_service::error::ApiError;
 use tonic::Request;
 
@@ -26,18 +27,20 @@ impl DeadLetters for Services {
         request: Request<Encoded<ListDeadLettersRequest>>,
     ) -> Reply<ListDeadLettersResponse> {
         let (call, request) = Call::unary(request).await?;
-        let of = DeadLetterTopic::find(&call.session, &request.group, request.dead_letter_topic)?;
+        let of =
+            dead_letters::find_topic(&call.session, &request.group, request.dead_letter_topic)?;
         let options = ListOptions {
             filter: filter(request.filter)?,
             state: state(request.state)?,
             limit: limit_or(PAGE_SIZE_DEFAULT, request.page_size),
             cursor: page_token(request.page_token),
         };
-        let page = dead_letters::list(&call.session, &of, options, &call.context.stopping).await?;
+        let (page, _memory) =
+            dead_letters::list(&call.session, &of, options, &call.context.stopping).await?;
         let response = ListDeadLettersResponse {
             dead_letters: page.dead_letters.into_iter().map(Into::into).collect(),
             next_page_token: page.cursor.unwrap_or_default(),
-            dead_letter_topic: of.topic.to_string(),
+            dead_letter_topic: of.topic,
             skipped: page.skipped.iter().map(Into::into).collect(),
         };
         call.reply(response).await
@@ -49,13 +52,14 @@ impl DeadLetters for Services {
     ) -> Reply<RedriveDeadLettersResponse> {
         let (call, request) = Call::unary(request).await?;
         let Call { session, context, .. } = &call;
-        let of = DeadLetterTopic::find(session, &request.group, request.dead_letter_topic)?;
+        let of = dead_letters::find_topic(session, &request.group, request.dead_letter_topic)?;
         let options = RedriveOptions {
             filter: filter(request.filter)?,
             to: request.target_topic,
             skip_lost: request.skip_lost,
             mode: mode(request.dry_run),
             limit: limit_or(REDRIVE_RECORDS_DEFAULT, request.max_records) as u64,
+            chunk_records_max: None,
             cursor: page_token(request.page_token),
         };
         let redriven = context.redrives.redrive(session, &of, options, &context.stopping).await?;
@@ -73,7 +77,8 @@ impl DeadLetters for Services {
         request: Request<Encoded<PurgeDeadLettersRequest>>,
     ) -> Reply<PurgeDeadLettersResponse> {
         let (call, request) = Call::unary(request).await?;
-        let of = DeadLetterTopic::find(&call.session, &request.group, request.dead_letter_topic)?;
+        let of =
+            dead_letters::find_topic(&call.session, &request.group, request.dead_letter_topic)?;
         let options = PurgeOptions {
             only_redriven: request.only_redriven,
             mode: mode(request.dry_run),
@@ -82,7 +87,7 @@ impl DeadLetters for Services {
         let purged =
             dead_letters::purge(&call.session, &of, options, &call.context.stopping).await?;
         let kept = purged.kept.into_iter().map(|kept| Kept {
-            position: Some(Position { partition: kept.partition, offset: kept.offset }),
+            position: Some(Position { partition: kept.partition.get(), offset: kept.offset.get() }),
             reason: kept.reason.to_owned(),
         });
         let deleted = purged.deleted;

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use highwater_broker::redrive::{Cause, Filter, Letter, LetterState};
+use highwater_broker::redrive::{
+    Cause, DeadLetter, Filter, Letter, LetterState, ListOptions, PurgeOptions, RedriveOptions,
+};
 use highwater_broker::session::Session;
 use highwater_broker::topics::Mode;
-use highwater_gateway_service::dead_letters::{
-    self, DeadLetter, DeadLetterTopic, Kept, ListOptions, PurgeOptions, RedriveOptions,
-};
+use highwater_gateway_service::dead_letters;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Json, Path, Query};
 use highwater_types::{Offset, PartitionIndex};
@@ -170,9 +170,17 @@ pub(super) struct PurgeRequest {
 struct PurgeResponse {
     dry_run: bool,
     deleted: u64,
-    kept: Vec<Kept>,
+    kept: Vec<KeptRecord>,
     /// Null if the run is complete.
     cursor: Option<String>,
+}
+
+/// The record at which a purge has stopped in a partition.
+#[derive(Debug, Serialize, ToSchema)]
+struct KeptRecord {
+    partition: i32,
+    offset: i64,
+    reason: &'static str,
 }
 
 /// List the dead letters of a queue
@@ -187,7 +195,7 @@ pub(super) async fn list_dead_letters(
     Query(view): Query<ViewQuery>,
 ) -> Result<Response, ApiError> {
     let DeadLettersQuery { dlq, topic, cause, key, contains, header, state, limit, cursor } = query;
-    let of = DeadLetterTopic::find(&session, &group, dlq)?;
+    let of = dead_letters::find_topic(&session, &group, dlq)?;
     let filter = DeadLetterFilter { topic, cause, key, contains, header, dead_letter: None }.into();
     let options = ListOptions {
         filter,
@@ -195,19 +203,15 @@ pub(super) async fn list_dead_letters(
         limit: limit.unwrap_or(100),
         cursor,
     };
-    let page = dead_letters::list(&session, &of, options, &services.context.stopping).await?;
-    let topic = of.topic.to_string();
+    let (page, _memory) =
+        dead_letters::list(&session, &of, options, &services.context.stopping).await?;
+    let topic = of.topic.clone();
     let listed = page.dead_letters;
     let skipped = page.skipped;
     let cursor = page.cursor;
     let build = move |presenter: &mut Presenter| {
         let shown = listed.into_iter().map(|letter| ShownDeadLetter::new(letter, presenter));
-        DeadLetterPage {
-            topic: of.topic.to_string(),
-            dead_letters: shown.collect(),
-            skipped,
-            cursor,
-        }
+        DeadLetterPage { topic: of.topic.clone(), dead_letters: shown.collect(), skipped, cursor }
     };
     services.show(&session, &topic, view, build).await
 }
@@ -223,10 +227,18 @@ pub(super) async fn redrive_dead_letters(
     Json(request): Json<RedriveRequest>,
 ) -> Result<Response, ApiError> {
     let RedriveRequest { dlq, filter, to, skip_lost, dry_run, limit, cursor } = request;
-    let of = DeadLetterTopic::find(&session, &group, dlq)?;
+    let of = dead_letters::find_topic(&session, &group, dlq)?;
     let filter = filter.unwrap_or_default().into();
     let limit = limit.unwrap_or(1000);
-    let options = RedriveOptions { filter, to, skip_lost, mode: mode(dry_run), limit, cursor };
+    let options = RedriveOptions {
+        filter,
+        to,
+        skip_lost,
+        mode: mode(dry_run),
+        limit,
+        chunk_records_max: None,
+        cursor,
+    };
     let done = context.redrives.redrive(&session, &of, options, &context.stopping).await?;
     let response = RedriveResponse {
         dry_run,
@@ -250,14 +262,17 @@ pub(super) async fn purge_dead_letters(
     Json(request): Json<PurgeRequest>,
 ) -> Result<Response, ApiError> {
     let PurgeRequest { dlq, only_redriven, dry_run, cursor } = request;
-    let of = DeadLetterTopic::find(&session, &group, dlq)?;
+    let of = dead_letters::find_topic(&session, &group, dlq)?;
     let options = PurgeOptions { only_redriven, mode: mode(dry_run), cursor };
     let done = dead_letters::purge(&session, &of, options, &services.context.stopping).await?;
-    measured::json(
-        &session,
-        PurgeResponse { dry_run, deleted: done.deleted, kept: done.kept, cursor: done.cursor },
-    )
-    .await
+    let kept = done.kept.iter().map(|kept| KeptRecord {
+        partition: kept.partition.get(),
+        offset: kept.offset.get(),
+        reason: kept.reason,
+    });
+    let kept = kept.collect();
+    let response = PurgeResponse { dry_run, deleted: done.deleted, kept, cursor: done.cursor };
+    measured::json(&session, response).await
 }
 
 fn mode(dry_run: bool) -> Mode {

@@ -30,7 +30,7 @@ const CHECKS_DEFAULT: u32 = 15;
 const CHECKS_MAX: u32 = 1000;
 
 /// The version of InitProducerId that goes with transaction version 2.
-pub(super) const INIT_VERSION: i16 = 5;
+pub(crate) const INIT_VERSION: i16 = 5;
 
 /// Each further attempt takes another move or failure of the coordinator.
 const INIT_ATTEMPTS_MAX: usize = 5;

@@ -142,7 +142,7 @@ async fn abort_as_operator(
     if !found.is_some_and(|transaction| {
         transaction.state == TransactionState::Ongoing && transaction.producer == writer
     }) {
-        return Err(error);
+        return Err(error.into());
     }
     // A successor has kept it for a two-phase commit, so only a new producer can abort it. Its
     // timeout is never used, and this one is valid under any limit.

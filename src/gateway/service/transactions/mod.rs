@@ -26,10 +26,12 @@ use highwater_types::{Timestamp, TransactionResult};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OnceCell, OwnedMutexGuard};
 
+pub(crate) use self::begin::INIT_VERSION;
 pub use self::begin::{Begin, CheckBack};
 use self::check_back::AllowList;
 pub use self::inspect::{Described, ListQuery};
 use self::journal::Stored;
+pub(crate) use self::outcome::end_and_wait;
 pub use self::send::{Sent, TopicRecord};
 use super::error::ApiError;
 use super::tasks::BackgroundTasks;

@@ -81,7 +81,7 @@ impl Transactions {
         let producer = locked.open().stored.producer();
         let ended = end_and_wait(session, &locked.entry.id, producer, outcome).await;
         match self.describe_open(locked).await? {
-            Some(_) => ended.map(|()| locked.open_status()),
+            Some(_) => Ok(ended.map(|_| locked.open_status())?),
             None => self.close(locked).await,
         }
     }
@@ -145,18 +145,18 @@ pub(super) async fn describe(
     }
 }
 
-/// Ends a transaction, and waits for its markers.
-pub(super) async fn end_and_wait(
+/// Ends a transaction, and waits for its markers. Returns the producer for the next one.
+pub(crate) async fn end_and_wait(
     session: &Session,
     id: &str,
     producer: ProducerIdAndEpoch,
     outcome: TransactionResult,
-) -> Result<(), ApiError> {
+) -> Result<ProducerIdAndEpoch, TransactionRequestError> {
     let end = End { id: id.into(), producer, outcome, version: TransactionVersion::V2 };
-    session.end_txn(end.clone()).await?;
+    let next = session.end_txn(end.clone()).await?;
     // The coordinator delays a retry until the transaction is complete. The outcome stands anyway.
     let _ = session.end_txn(end).await;
-    Ok(())
+    Ok(next)
 }
 
 fn state_of(described: &TransactionDescription) -> Option<State> {

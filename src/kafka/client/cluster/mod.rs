@@ -12,6 +12,7 @@ mod partitions;
 mod producer;
 mod routing;
 mod share_groups;
+mod transaction;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -25,6 +26,7 @@ use highwater_types::PartitionIndex;
 pub use self::fetcher::Fetcher;
 pub use self::producer::{Producer, Sequence};
 pub use self::routing::Route;
+pub use self::transaction::Transactions;
 use super::connection::Connection;
 pub use super::data::PartitionKey;
 use super::retry::{Deadline, RetryPolicy};
@@ -180,7 +182,7 @@ impl Cluster {
     /// Whether a retry with fresh metadata may succeed. The failure of a broker or its disk counts
     /// only if another broker can take over.
     fn is_retriable(&self, error: &ClientError) -> bool {
-        const MOVING: [ErrorCode; 10] = [
+        const MOVING: [ErrorCode; 11] = [
             ErrorCode::LeaderNotAvailable,
             ErrorCode::NotLeaderOrFollower,
             ErrorCode::FencedLeaderEpoch,
@@ -191,6 +193,7 @@ impl Cluster {
             ErrorCode::NotCoordinator,
             ErrorCode::NotController,
             ErrorCode::UnstableOffsetCommit,
+            ErrorCode::ConcurrentTransactions,
         ];
         const FAILING: [ErrorCode; 6] = [
             ErrorCode::KafkaStorageError,

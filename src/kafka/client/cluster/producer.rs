@@ -12,16 +12,17 @@ use highwater_types::{PartitionIndex, ProducerEpoch, ProducerId, ProducerIdAndEp
 use kafka_protocol::messages::InitProducerIdRequest;
 
 use super::partitions::Repeat;
-use super::{Cluster, Route};
+use super::{Cluster, Route, Transactions};
 use crate::{Acks, Client, ClientError};
 
-const INIT_PRODUCER_ID_VERSION: i16 = 4;
+pub(super) const INIT_PRODUCER_ID_VERSION: i16 = 4;
 
 /// The header fields of the next batch of an idempotent producer.
 #[derive(Clone, Copy, Debug)]
 pub struct Sequence {
     pub producer: ProducerIdAndEpoch,
     pub base_sequence: i32,
+    pub is_transactional: bool,
 }
 
 #[derive(Debug)]
@@ -31,6 +32,7 @@ pub struct Producer {
     acks: Acks,
     /// `None` if the producer is not idempotent.
     id: Option<ProducerIdAndEpoch>,
+    transactions: Option<Transactions>,
     next_sequences: HashMap<PartitionIndex, i32>,
 }
 
@@ -40,13 +42,33 @@ impl Producer {
         if acks == Acks::All && cluster.has_several_brokers {
             id = Some(cluster.on(Route::Any, init_producer_id).await?);
         }
-        Ok(Self { cluster, topic: topic.to_owned(), acks, id, next_sequences: HashMap::new() })
+        Ok(Self {
+            cluster,
+            topic: topic.to_owned(),
+            acks,
+            id,
+            transactions: None,
+            next_sequences: HashMap::new(),
+        })
+    }
+
+    /// Writes in the current transaction. There must be only one such producer for each topic.
+    pub fn transactional(cluster: Cluster, topic: &str, transactions: &Transactions) -> Self {
+        Self {
+            cluster,
+            topic: topic.to_owned(),
+            acks: Acks::All,
+            id: Some(transactions.producer),
+            transactions: Some(transactions.clone()),
+            next_sequences: HashMap::new(),
+        }
     }
 
     /// What the next batch for `partition` must carry; `None` if the producer is not idempotent.
     pub fn sequence(&self, partition: PartitionIndex) -> Option<Sequence> {
         let base_sequence = self.next_sequences.get(&partition).copied().unwrap_or(0);
-        self.id.map(|producer| Sequence { producer, base_sequence })
+        let is_transactional = self.transactions.is_some();
+        self.id.map(|producer| Sequence { producer, base_sequence, is_transactional })
     }
 
     /// Appends one batch, given with its record count, to each of several partitions. The results
@@ -59,9 +81,16 @@ impl Producer {
         let acks = self.acks;
         let repeat = if self.id.is_some() { Repeat::Safe } else { Repeat::OnlyIfRejected };
         let partitions: Vec<PartitionIndex> = batches.keys().copied().collect();
+        if let Some(transactions) = &self.transactions
+            && let Err(error) =
+                transactions.add_partitions(&mut self.cluster, topic, &partitions).await
+        {
+            return partitions.into_iter().map(|index| (index, Err(error.duplicate()))).collect();
+        }
+        let transactional_id = self.transactions.as_ref().map(|transactions| &transactions.id);
         let call = async |client: &mut Client, led: &[PartitionIndex]| {
             let sent: Vec<_> = led.iter().map(|index| (*index, batches[index].0.clone())).collect();
-            let results = client.produce_request(topic, acks, &sent).await?;
+            let results = client.produce_request(topic, acks, transactional_id, &sent).await?;
             let results = results.into_iter().map(|result| match result {
                 Err(error) if error.code() == Some(ErrorCode::DuplicateSequenceNumber) => Ok(()),
                 result => result.map(drop),

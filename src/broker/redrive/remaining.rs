@@ -6,14 +6,14 @@ use std::ops::Range;
 
 use highwater_types::{Offset, PartitionIndex};
 
-use crate::error::ApiError;
+use super::Refusal;
 
 /// The offsets of the dead-letter topic that a run has yet to read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Remaining(pub(super) BTreeMap<PartitionIndex, Range<Offset>>);
 
 impl Remaining {
-    pub(super) fn parse(cursor: &str) -> Result<Self, ApiError> {
+    pub(super) fn parse(cursor: &str) -> Result<Self, Refusal> {
         let entry = |text: &str| {
             let (partition, range) = text.split_once(':')?;
             let (start, end) = range.split_once('-')?;
@@ -21,7 +21,7 @@ impl Remaining {
             Some((PartitionIndex::new(partition.parse().ok()?), offset(start)?..offset(end)?))
         };
         let entries = cursor.split(',').map(entry).collect::<Option<_>>();
-        entries.map(Self).ok_or_else(|| ApiError::new(400, "the cursor is not from such a request"))
+        entries.map(Self).ok_or(Refusal::InvalidCursor)
     }
 
     /// Returns `None` if nothing is left.
@@ -82,7 +82,7 @@ mod tests {
                     let again = remaining.to_cursor().map(|token| Remaining::parse(&token).unwrap());
                     prop_assert_eq!(again.unwrap_or_default().ranges(), remaining.ranges());
                 }
-                Err(error) => prop_assert_eq!(error.error_code, 400),
+                Err(error) => prop_assert!(matches!(error, Refusal::InvalidCursor)),
             }
         }
     }

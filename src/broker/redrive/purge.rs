@@ -4,21 +4,14 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use highwater_broker::redrive::Positions;
-use highwater_broker::session::Session;
-use highwater_broker::topics::Mode;
-use highwater_env::Shutdown;
 use highwater_log::OwnedRecord;
-use highwater_security::acl::{Operation, Resource};
 use highwater_types::{Offset, PartitionIndex};
-use serde::Serialize;
-use utoipa::ToSchema;
 
+use super::positions::Positions;
 use super::remaining::Remaining;
 use super::scan::{Scan, examine};
-use super::{DeadLetterTopic, progress};
-use crate::admin::offsets;
-use crate::error::ApiError;
+use super::{Access, DeadLetterTopic};
+use crate::admin::Mode;
 
 #[derive(Clone, Debug)]
 pub struct PurgeOptions {
@@ -30,46 +23,42 @@ pub struct PurgeOptions {
 }
 
 #[derive(Debug)]
-pub struct Purged {
+pub struct Purged<E> {
     pub deleted: u64,
     pub kept: Vec<Kept>,
     /// `None` if the run is complete.
     pub cursor: Option<String>,
+    /// What has stopped the purge after it had deleted some records. The next one fails with it.
+    pub error: Option<E>,
 }
 
 /// The record at which a purge has stopped in a partition.
-#[derive(Clone, Debug, Serialize, ToSchema)]
-#[schema(as = KeptRecord)]
+#[derive(Clone, Copy, Debug)]
 pub struct Kept {
-    pub partition: i32,
-    pub offset: i64,
+    pub partition: PartitionIndex,
+    pub offset: Offset,
     pub reason: &'static str,
 }
 
-struct Purge<'a> {
-    scan: Scan<'a>,
+struct Purge<'a, A> {
+    scan: Scan<'a, A>,
     /// Present if only redriven dead letters are deleted.
     positions: Option<Arc<Positions>>,
     remaining: Remaining,
     /// The new log start offsets.
-    ends: BTreeMap<i32, i64>,
+    ends: BTreeMap<PartitionIndex, Offset>,
     deleted: u64,
     kept: Vec<Kept>,
 }
 
 /// A run ends at the dead letters that existed at its first request.
-pub async fn purge(
-    session: &Session,
+pub async fn purge<A: Access>(
+    access: &mut A,
     of: &DeadLetterTopic,
     PurgeOptions { only_redriven, mode, cursor }: PurgeOptions,
-    stopping: &Shutdown,
-) -> Result<Purged, ApiError> {
-    session.authorize(Operation::Delete, Resource::topic(&of.topic))?;
-    let positions = match only_redriven {
-        true => Some(Arc::new(progress::load(session, of).await?)),
-        false => None,
-    };
-    let scan = Scan::new(session, of, stopping);
+) -> Result<Purged<A::Error>, A::Error> {
+    let mut scan = Scan::new(access, of);
+    let positions = if only_redriven { Some(Arc::new(scan.positions().await?)) } else { None };
     let mut remaining = scan.offsets().await?;
     if let Some(cursor) = cursor.as_deref().map(Remaining::parse).transpose()? {
         remaining.end_with(&cursor);
@@ -80,24 +69,22 @@ pub async fn purge(
     }
     let mut purge =
         Purge { scan, positions, remaining, ends: BTreeMap::new(), deleted: 0, kept: Vec::new() };
-    match purge.run().await {
+    let error = match purge.run().await {
         Err(error) if purge.deleted == 0 => return Err(error),
-        // The next request reports a failure.
-        Ok(()) | Err(_) => {}
-    }
+        result => result.err(),
+    };
     if mode == Mode::Apply && !purge.ends.is_empty() {
-        let ends = Vec::from_iter(purge.ends);
-        let results = offsets::delete_records(session, &of.topic, &ends).await?;
-        results.into_iter().try_for_each(|result| result.map(drop))?;
+        purge.scan.access.delete_records(&of.topic, &purge.ends).await?;
     }
-    Ok(Purged { deleted: purge.deleted, kept: purge.kept, cursor: purge.remaining.to_cursor() })
+    let cursor = purge.remaining.to_cursor();
+    Ok(Purged { deleted: purge.deleted, kept: purge.kept, cursor, error })
 }
 
-impl Purge<'_> {
-    async fn run(&mut self) -> Result<(), ApiError> {
+impl<A: Access> Purge<'_, A> {
+    async fn run(&mut self) -> Result<(), A::Error> {
         while let Some((partition, range)) = self.remaining.first() {
             self.read(partition, range).await?;
-            if self.scan.is_out_of_time() {
+            if self.scan.access.is_out_of_time() {
                 break;
             }
         }
@@ -109,9 +96,9 @@ impl Purge<'_> {
         &mut self,
         partition: PartitionIndex,
         range: Range<Offset>,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), A::Error> {
         let read = match self.scan.records(partition, range.clone()).await {
-            Err(error) if error.next_offset.is_some() => {
+            Err(error) if A::offset_after(&error).is_some() => {
                 self.keep(partition, range.start, "unreadable");
                 return Ok(());
             }
@@ -124,9 +111,9 @@ impl Purge<'_> {
                 return Ok(());
             }
             self.deleted += 1;
-            self.ends.insert(partition.get(), offset.plus(1).get());
+            self.ends.insert(partition, offset.plus(1));
             self.remaining.advance(partition, offset.plus(1));
-            if self.scan.is_out_of_time() {
+            if self.scan.access.is_out_of_time() {
                 return Ok(());
             }
         }
@@ -139,7 +126,7 @@ impl Purge<'_> {
         &mut self,
         partition: PartitionIndex,
         record: OwnedRecord,
-    ) -> Result<Option<&'static str>, ApiError> {
+    ) -> Result<Option<&'static str>, A::Error> {
         let Some(mut letter) = self.scan.letter(record) else {
             return Ok(Some("no dead letter of this group"));
         };
@@ -154,7 +141,7 @@ impl Purge<'_> {
     }
 
     fn keep(&mut self, partition: PartitionIndex, offset: Offset, reason: &'static str) {
-        self.kept.push(Kept { partition: partition.get(), offset: offset.get(), reason });
+        self.kept.push(Kept { partition, offset, reason });
         self.remaining.0.remove(&partition);
     }
 }

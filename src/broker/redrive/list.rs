@@ -3,22 +3,12 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use highwater_broker::redrive::{Filter, Letter, LetterState, Positions};
-use highwater_broker::session::Session;
-use highwater_env::{BytePermit, Pool, Shutdown};
 use highwater_types::{Offset, PartitionIndex};
 
+use super::positions::Positions;
 use super::remaining::Remaining;
 use super::scan::{Scan, examine};
-use super::{DeadLetterTopic, check_filter, progress};
-use crate::error::ApiError;
-
-/// A larger limit is lowered to this.
-const LIMIT_MAX: usize = 1000;
-
-/// A page ends after this many bytes, or this fraction (1/n) of its memory pool.
-const PAGE_BYTES: usize = 4 << 20;
-const POOL_SHARE: usize = 16;
+use super::{Access, DeadLetterTopic, Filter, Letter, LetterState};
 
 #[derive(Clone, Debug)]
 pub struct ListOptions {
@@ -30,14 +20,14 @@ pub struct ListOptions {
 }
 
 #[derive(Debug)]
-pub struct Page {
+pub struct Page<E> {
     pub dead_letters: Vec<DeadLetter>,
     /// The batches that cannot be read.
-    pub skipped: Vec<ApiError>,
+    pub skipped: Vec<E>,
     /// `None` on the last page. An earlier one can be short, or even empty.
     pub cursor: Option<String>,
-    /// Memory reserved for the records; drop it after them.
-    pub memory: BytePermit,
+    /// What has ended the page early. The next one fails with it.
+    pub error: Option<E>,
 }
 
 #[derive(Debug)]
@@ -49,66 +39,62 @@ pub struct DeadLetter {
     pub state: LetterState,
 }
 
-struct Listing<'a> {
-    scan: Scan<'a>,
+struct Listing<'a, A: Access> {
+    scan: Scan<'a, A>,
     rules: Arc<(Filter, Positions)>,
     state: Option<LetterState>,
     limit: usize,
-    bytes_max: usize,
-    page: Page,
+    bytes_left: usize,
+    page: Page<A::Error>,
 }
 
-pub async fn list(
-    session: &Session,
+/// The page also ends with the dead letter that reaches `bytes_max` of memory.
+pub async fn list<A: Access>(
+    access: &mut A,
     of: &DeadLetterTopic,
     ListOptions { filter, state, limit, cursor }: ListOptions,
-    stopping: &Shutdown,
-) -> Result<Page, ApiError> {
-    check_filter(&filter)?;
-    let rules = Arc::new((filter, progress::load(session, of).await?));
-    let scan = Scan::new(session, of, stopping);
-    let pool = session.memory_pool(Pool::DecodedRequests);
+    bytes_max: usize,
+) -> Result<Page<A::Error>, A::Error> {
+    let mut scan = Scan::new(access, of);
+    let rules = Arc::new((filter, scan.positions().await?));
     let mut remaining = scan.offsets().await?;
     // A cursor is part of a URL, so it names only the partition at which to continue.
     if let Some(cursor) = cursor.as_deref().map(Remaining::parse).transpose()? {
         remaining.0.retain(|partition, _| Some(partition) >= cursor.0.keys().next());
         remaining.start_with(&cursor);
     }
-    let page = Page {
-        dead_letters: Vec::new(),
-        skipped: Vec::new(),
-        cursor: None,
-        memory: pool.empty_permit(),
-    };
-    let mut listing = Listing {
-        scan,
-        rules,
-        state,
-        limit: limit.clamp(1, LIMIT_MAX),
-        bytes_max: PAGE_BYTES.min(pool.limit_bytes() / POOL_SHARE),
-        page,
-    };
+    let page = Page { dead_letters: Vec::new(), skipped: Vec::new(), cursor: None, error: None };
+    let mut listing = Listing { scan, rules, state, limit, bytes_left: bytes_max, page };
     let start = remaining.first();
     while let Some((partition, mut range)) = remaining.first() {
         let read = listing.read(partition, &mut range).await;
         remaining.advance(partition, range.start);
         match read {
             Err(error) if remaining.first() == start => return Err(error),
-            Ok(()) if !listing.is_done() => {}
-            // The next request reports a failure.
-            Ok(()) | Err(_) => break,
+            read => listing.page.error = read.err(),
+        }
+        if listing.is_done() {
+            break;
         }
     }
     let cursor = remaining.first().and_then(|first| Remaining([first].into()).to_cursor());
     Ok(Page { cursor, ..listing.page })
 }
 
-impl Listing<'_> {
+impl DeadLetter {
+    pub fn memory_bytes(&self) -> usize {
+        let Letter { group, source, .. } = &self.letter;
+        size_of::<Self>() + group.len() + source.topic.len() + self.letter.memory_bytes()
+    }
+}
+
+impl<A: Access> Listing<'_, A> {
     fn is_done(&self) -> bool {
-        let Page { dead_letters, skipped, memory, .. } = &self.page;
+        let Page { dead_letters, skipped, error, .. } = &self.page;
         dead_letters.len() + skipped.len() >= self.limit
-            || memory.bytes() >= self.bytes_max
-            || self.scan.is_out_of_time()
+            || self.bytes_left == 0
+            || error.is_some()
+            || self.scan.access.is_out_of_time()
     }
 
     /// Lists a prefix of `range`, and removes it from that.
@@ -116,12 +102,12 @@ impl Listing<'_> {
         &mut self,
         partition: PartitionIndex,
         range: &mut Range<Offset>,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), A::Error> {
         let read = match self.scan.records(partition, range.clone()).await {
             Ok(read) => read,
             Err(error) => {
-                let Some(next_offset) = error.next_offset else { return Err(error) };
-                range.start = Offset::new(next_offset);
+                let Some(next_offset) = A::offset_after(&error) else { return Err(error) };
+                range.start = next_offset;
                 self.page.skipped.push(error);
                 return Ok(());
             }
@@ -140,7 +126,7 @@ impl Listing<'_> {
         Ok(())
     }
 
-    async fn add(&mut self, partition: PartitionIndex, mut letter: Letter) -> Result<(), ApiError> {
+    async fn add(&mut self, partition: PartitionIndex, mut letter: Letter) -> Result<(), A::Error> {
         if !self.rules.0.may_match(partition, &letter) {
             return Ok(());
         }
@@ -149,16 +135,13 @@ impl Listing<'_> {
             filter.matches(partition, letter).then(|| positions.state(partition, letter, content))
         })
         .await;
-        let Some(state) = state.filter(|state| self.state.is_none_or(|wanted| wanted == *state))
-        else {
-            return Ok(());
-        };
-        let bytes = size_of::<DeadLetter>() + letter.group.len() + letter.memory_bytes();
-        let memory = &mut self.page.memory;
-        if !memory.try_grow(memory.bytes() + bytes + letter.source.topic.len()) {
-            return Err(ApiError::no_memory());
+        if let Some(state) = state
+            && self.state.is_none_or(|wanted| wanted == state)
+        {
+            let listed = DeadLetter { partition, letter, state };
+            self.bytes_left = self.bytes_left.saturating_sub(listed.memory_bytes());
+            self.page.dead_letters.push(listed);
         }
-        self.page.dead_letters.push(DeadLetter { partition, letter, state });
         Ok(())
     }
 }
