@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_config::share::ShareSettings;
 use highwater_config::BrokerSettings;
+use highwater_config::share::ShareSettings;
 use highwater_coordinator::GroupId;
 use highwater_coordinator::group_shard::{GroupShard, ShardCommand, ShardReply};
 use highwater_coordinator::groups::PROTECT_POSITIONS;

@@ -76,8 +76,8 @@ impl Chunks {
     pub(super) fn add(&mut self, mut letter: Letter) -> Vec<Chunk> {
         let offset = letter.record.offset;
         letter.count_redrive();
-        // A rejected record aborts its chunk, whose other records a `read_uncommitted` consumer then
-        // gets with every attempt. So one that the topic may reject goes alone.
+        // A rejected record aborts its chunk, whose other records a `read_uncommitted` consumer
+        // then gets with every attempt. So one that the topic may reject goes alone.
         let target = self.target(&letter).to_owned();
         let changes_topic = self.letters.first().is_some_and(|first| self.target(first) != target);
         let goes_alone = self.tried.entry(target).or_default().add(&letter.record);

@@ -1,4 +1,5 @@
-//! Lists, redrives and purges the dead letters of a share group, for `highwater dlq` and the gateway.
+//! Lists, redrives and purges the dead letters of a share group, for `highwater dlq` and the
+//! gateway.
 //!
 //! Each of them implements [`Access`], and so reads, produces and commits with its caller's rights.
 //! An operation that runs out of time, or fails after some progress, ends with a cursor.

@@ -72,8 +72,8 @@ pub struct DeadLetterSettings {
     pub topic: Option<String>,
     /// Whether a dead letter has the record's key and value, or only points to the record.
     pub copy_record: bool,
-    /// Whether the readers of the topic must be allowed to read the source. False if an operator has
-    /// chosen both the topic and what it gets.
+    /// Whether the readers of the topic must be allowed to read the source. False if an operator
+    /// has chosen both the topic and what it gets.
     pub restricts_readers: bool,
 }
 

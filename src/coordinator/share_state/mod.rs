@@ -72,7 +72,7 @@ pub enum Rejection {
 pub enum ShareStateEffect {
     /// Delete the redundant records of the shard's log.
     PruneLog,
-    /// These share-partitions have [records that their logs must keep](StoredStates::with_held_records).
+    /// These share-partitions have unwritten dead letters or delayed records.
     ResumeDeadLetters(Vec<SharePartitionKey>),
 }
 

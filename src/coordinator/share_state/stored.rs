@@ -64,8 +64,8 @@ impl StoredStates {
         keys
     }
 
-    /// The share-partitions with records that their logs must keep: those whose dead letters may not
-    /// have been written, and those that a worker has delayed.
+    /// The share-partitions with records that their logs must keep: those whose dead letters may
+    /// not have been written, and those that a worker has delayed.
     pub fn with_held_records(&self) -> impl Iterator<Item = &SharePartitionKey> {
         self.with_batches.iter().filter_map(|(key, stored)| {
             stored.current.state.batches.iter().any(is_held).then_some(key)
@@ -122,8 +122,8 @@ impl StoredStates {
         }
     }
 
-    /// The lost records may have had the start offset of a state that has none. The reset rule could
-    /// then skip its backlog, so it starts at the beginning.
+    /// The lost records may have had the start offset of a state that has none. The reset rule
+    /// could then skip its backlog, so it starts at the beginning.
     pub(super) fn apply_loss(&mut self) {
         for key in self.keys() {
             let mut stored = self.take(&key).expect("the key has a state");
