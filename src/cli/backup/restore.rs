@@ -187,7 +187,7 @@ fn restore(
         }
         None => None,
     };
-    skip_issued_ids(env, log_dirs, &manifest, arguments.at)?;
+    skip_issued_ids(env, log_dirs, &manifest)?;
     let mut absent = manifest.synced_offsets.clone();
     for directory in log_dirs {
         for name in directories(files, directory).map_err(RestoreError::at(directory))? {
@@ -218,11 +218,9 @@ fn skip_issued_ids(
     env: &Env,
     log_dirs: &[PathBuf],
     manifest: &Manifest,
-    restore_point: Option<Timestamp>,
 ) -> Result<(), RestoreError> {
     let directory = metadata_directory(env.files.as_ref(), log_dirs)?;
-    let at = restore_point.unwrap_or(manifest.snapshot_time);
-    skip_ids(env, &directory, &manifest.cluster_id, at)
+    skip_ids(env, &directory, &manifest.cluster_id)
         .map_err(|error| RestoreError::Refused(format!("cannot skip issued ids: {error}")))
 }
 

@@ -97,19 +97,16 @@ pub fn rewind(
 }
 
 /// Skips the producer and schema ids that the node may have issued after this copy of its log was
-/// made. The records get the timestamp `at`. Blocks.
-pub fn skip_ids(
-    env: &Env,
-    directory: &Path,
-    cluster_id: &str,
-    at: Timestamp,
-) -> Result<(), RewindError> {
+/// made. The records repeat its last timestamp: that of another clock could look like a step to a
+/// later rewind. Blocks.
+pub fn skip_ids(env: &Env, directory: &Path, cluster_id: &str) -> Result<(), RewindError> {
     let files = env.files.as_ref();
     let loaded = load(files, directory, cluster_id)?;
     let random = env.random.as_ref();
     let records =
         vec![allocated_below(next_after_restore(&loaded.image, random)), gap_record(random)];
     let epoch = loaded.last_epoch;
+    let at = LogFiles::read(files, directory)?.last_append_time(files, directory)?;
     append(files, directory, loaded, epoch, records, at).map_err(io_error(directory))
 }
 
@@ -141,6 +138,24 @@ impl LogFiles {
         found.segments.sort();
         found.snapshots.sort_by_key(|(id, _)| *id);
         Ok(found)
+    }
+
+    /// The timestamp of the last batch, or that of the newest snapshot if the segments are empty.
+    fn last_append_time(
+        &self,
+        files: &dyn FileSystem,
+        directory: &Path,
+    ) -> Result<Timestamp, RewindError> {
+        for base in self.segments.iter().rev() {
+            let path = directory.join(segment(*base));
+            let bytes = files.read(&path).map_err(io_error(&path))?.unwrap_or_default();
+            let intact = scan(&bytes).take_while(|(_, batch)| batch.verify().is_ok());
+            let last = intact.map(|(_, batch)| batch.max_timestamp()).last();
+            if let Some(time) = last {
+                return Ok(time);
+            }
+        }
+        Ok(self.snapshots.last().map_or(Timestamp::NONE, |(_, time)| *time))
     }
 
     /// The state at `truncation_offset` must be reachable from a snapshot or from offset 0.
