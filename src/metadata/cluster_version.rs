@@ -9,20 +9,22 @@ use super::records::{FeatureLevel, MetadataRecord, RegisterBroker, SupportedFeat
 
 pub const FEATURE: &str = "highwater.cluster.version";
 
-/// The version of a cluster, and of a broker, that records none.
-pub const OLDEST: i16 = 2;
+/// The version of a cluster, and of a broker, that records none. Its data is still read, but no
+/// broker runs at it: every registration raises it to [`OLDEST`].
+pub const UNRECORDED: i16 = 2;
 
-/// Adopted logs have objects of their own, a broker that stops hands its partitions over, each
-/// reports its cut to an export, and the coordinators' partitions follow their replicas.
-pub const HAND_OVER: i16 = 3;
+pub const OLDEST: i16 = 3;
 
-pub const NEWEST: i16 = HAND_OVER;
+/// For `cluster export` beside brokers of 0.1.0, which can run at [`UNRECORDED`].
+pub const HAND_OVER: i16 = OLDEST;
+
+pub const NEWEST: i16 = 3;
 
 pub fn of(image: &Image) -> i16 {
-    image.features.get(FEATURE).copied().unwrap_or(OLDEST)
+    image.features.get(FEATURE).copied().unwrap_or(UNRECORDED)
 }
 
-/// Returns `None` for a single node, and for a broker of a release that has only [`OLDEST`].
+/// Returns `None` for a single node, and for a broker of a release that has only [`UNRECORDED`].
 pub fn supported_by(broker: &RegisterBroker) -> Option<RangeInclusive<i16>> {
     let supported = broker.features.iter().find(|feature| feature.name == FEATURE)?;
     Some(supported.min..=supported.max)
@@ -45,7 +47,7 @@ pub(crate) fn check_change(image: &Image, version: i16) -> Result<(), String> {
     }
     let live = image.brokers.values().filter(|broker| !broker.fenced);
     let lacking =
-        live.filter(|broker| supported_by(broker).map_or(OLDEST, |all| *all.end()) < version);
+        live.filter(|broker| supported_by(broker).map_or(UNRECORDED, |all| *all.end()) < version);
     let ids = Vec::from_iter(lacking.map(|broker| broker.broker_id.to_string()));
     if ids.is_empty() {
         return Ok(());

@@ -8,7 +8,6 @@ use highwater_storage::remote::wal::WalId;
 use highwater_types::{BrokerId, LeaderEpoch, PartitionIndex};
 use twox_hash::XxHash3_64;
 
-use super::cluster_version;
 use super::image::{Image, PartitionState, Topic, is_placeholder};
 use super::records::RegisterBroker;
 
@@ -33,9 +32,8 @@ pub fn is_user_topic(topic: &str) -> bool {
 }
 
 /// True for a topic whose partitions the controller leads, whatever their replicas are.
-pub fn is_led_by_controller(topic: &str, cluster_version: i16) -> bool {
+pub fn is_led_by_controller(topic: &str) -> bool {
     GATEWAY_TOPICS.contains(&topic)
-        || cluster_version < cluster_version::HAND_OVER && is_coordinator_topic(topic)
 }
 
 /// The brokers that are registered and not fenced.
@@ -45,7 +43,6 @@ pub struct LiveBrokers {
     /// Those that are not stopping, or else all.
     candidates: BTreeSet<BrokerId>,
     controller: Option<BrokerId>,
-    cluster_version: i16,
 }
 
 impl LiveBrokers {
@@ -57,8 +54,7 @@ impl LiveBrokers {
         if candidates.is_empty() {
             candidates.extend(brokers.keys());
         }
-        let cluster_version = cluster_version::of(image);
-        Self { brokers, candidates, controller: image.controller(), cluster_version }
+        Self { brokers, candidates, controller: image.controller() }
     }
 
     /// Ordered by id.
@@ -73,7 +69,7 @@ impl LiveBrokers {
         index: PartitionIndex,
         replicas: &[BrokerId],
     ) -> Option<BrokerId> {
-        if is_led_by_controller(topic, self.cluster_version) {
+        if is_led_by_controller(topic) {
             return self.controller;
         }
         let replica = replicas.iter().copied().find(|id| self.candidates.contains(id));

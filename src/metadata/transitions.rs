@@ -12,7 +12,7 @@ use super::cluster_version;
 use super::image::{Image, PartitionState, Topic};
 use super::leaders::NO_LEADER;
 use super::lifecycle::{self, Node, partitions};
-use super::rebalance::give_share;
+use super::rebalance::{give_share, spread_shards};
 use super::records::{
     BrokerRegistrationChange, FencedChange, MetadataRecord, PartitionChange, RegisterBroker,
     directories_supported,
@@ -41,7 +41,8 @@ pub(crate) fn fence(image: &Image, closed: &[WalId]) -> Vec<MetadataRecord> {
 }
 
 /// Registers an incarnation. The write-ahead log of its predecessor must be closed. A node id that
-/// is new to the cluster gets its share of the partitions.
+/// is new to the cluster gets its share of the partitions. A cluster version at which this release
+/// does not run is raised.
 pub(super) fn register(image: &Image, node: &Node, wal: WalId) -> Vec<MetadataRecord> {
     let predecessor = image.broker(node.id).map(|broker| broker.wal());
     let to_fence = predecessor.filter(|_| !Mistake::RegisterWithoutFencing.is_planted());
@@ -56,6 +57,11 @@ pub(super) fn register(image: &Image, node: &Node, wal: WalId) -> Vec<MetadataRe
     records.push(MetadataRecord::Fence(FencedChange { broker_id, broker_epoch, fenced: false }));
     if predecessor.is_none() {
         records.extend(give_share(&applied(image, &records), node.id));
+    }
+    if cluster_version::of(image) < cluster_version::OLDEST {
+        // Until now, the replicas of the coordinators' partitions have named the controller.
+        records.extend(spread_shards(&applied(image, &records)));
+        records.push(cluster_version::record(cluster_version::OLDEST));
     }
     records
 }
@@ -96,10 +102,7 @@ pub fn empty_cluster() -> Image {
 
 /// For the first entry of a cluster's metadata log.
 pub fn with_cluster_version(image: Image, version: i16) -> Image {
-    match version > cluster_version::OLDEST {
-        true => applied(&image, &[cluster_version::record(version)]),
-        false => image,
-    }
+    applied(&image, &[cluster_version::record(version)])
 }
 
 /// Turns the metadata of a single node into that of a cluster, in which `source_wal` holds all

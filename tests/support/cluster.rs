@@ -322,8 +322,7 @@ impl TestCluster {
     fn is_served(&self, topic: &str, index: i32, state: &PartitionState) -> bool {
         let leader = state.leader.get();
         let is_running = |id: &i32| self.brokers.contains_key(id);
-        let version = cluster_version::of(&self.image());
-        let expected = match is_led_by_controller(topic, version) {
+        let expected = match is_led_by_controller(topic) {
             true => Some(self.controller()),
             false => state.replicas.iter().map(|id| id.get()).find(is_running),
         };

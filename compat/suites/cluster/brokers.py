@@ -8,7 +8,6 @@ from harness import wire
 from harness.etcd import Etcd
 from harness.expect import wait_until
 from harness.s3 import Bucket
-from harness.tools import highwater_binary
 
 from .member import Member, Routes
 from .node import ClusterNode
@@ -75,15 +74,9 @@ class BrokerSet:
                 live = [it for it in replicas if it in self.members] or list(self.members)
                 # The topics that the controller leads list it first.
                 desired = live[0]
-                if leader != desired and not self.stays_with(leader, desired):
+                if leader != desired:
                     return f"broker {node} names {leader} the leader of {topic}-{index}: {replicas}"
         return ""
-
-    def stays_with(self, leader: int, desired: int) -> bool:
-        """A broker of an earlier release does not request partitions from one of this release."""
-        binary = highwater_binary()
-        is_new = {node: member.binary == binary for node, member in self.members.items()}
-        return is_new.get(leader, False) and not is_new.get(desired, True)
 
 
 class Brokers(BrokerSet):

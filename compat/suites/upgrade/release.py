@@ -8,7 +8,7 @@ from pathlib import Path
 from harness.script import progress
 from harness.tools import BUILT, ROOT, run
 
-COMMIT = "01e01cd"
+COMMIT = "4bb4109"
 BUILD_SECONDS = 3600
 
 

@@ -64,16 +64,6 @@ class Upgrade:
         command = [str(highwater_binary()), "cluster", "upgrade", "--broker", self.brokers.servers]
         return str(run_program(command, dict(os.environ), TIMEOUT_SECONDS).stdout)
 
-    def expect_old_release_to_be_refused(self, node: int) -> None:
-        member = self.brokers.members[node]
-        self.restart_with_old_binary(node)
-        process = member.process
-        wait_until("the old release has exited", lambda: process and process.poll() is not None)
-        log = (member.work / "broker.log").read_text()
-        expect("a newer release" in log, "the old release has not named the cause")
-        member.binary = highwater_binary()
-        member.launch()
-
     def finish(self) -> None:
         """The checker reads what is left after all brokers have lost their disks."""
         expect(not self.old_brokers(), f"the brokers {self.old_brokers()} were not upgraded")
@@ -90,20 +80,15 @@ def rolling(test: Upgrade) -> None:
     for _ in range(len(test.old_brokers())):
         test.upgrade(test.controller())
     output = test.raise_version()
-    expect("from 2 to 3" in output, output)
-    test.failover.inject(test.expect_old_release_to_be_refused, test.controller())
-    for node in test.brokers.members:
-        test.upgrade(node)
+    expect("version 3 already" in output, output)
 
 
 def back(test: Upgrade) -> None:
-    """The version cannot be raised beside an old broker, and until then the others can go back."""
+    """Both releases have the same cluster version, so the brokers can go back."""
     first = test.controller()
     last, second = test.brokers.others(first)
     test.upgrade(second)
     test.upgrade(first)
-    output = test.raise_version()
-    expect("release without" in output, output)
     test.upgrade(last)
     for node in test.brokers.members:
         test.go_back(node)

@@ -7,7 +7,7 @@ use highwater_config::BrokerSettings;
 use highwater_env::Env;
 use highwater_metadata::etcd::{ClusterState, MetadataRoot, Stored};
 use highwater_metadata::journal::{replay_batches, replay_snapshot};
-use highwater_metadata::{Image, Replay, shared_log, transitions};
+use highwater_metadata::{Image, Replay, cluster_version, shared_log, transitions};
 use highwater_observe::warn;
 use highwater_storage::remote::Marker;
 use highwater_storage::remote::wal::{self, Section, SummaryId};
@@ -33,7 +33,10 @@ impl Services {
                     store_id,
                     metadata: MetadataRoot::Summary { summary, .. },
                 }) => (cluster_id, store_id, summary),
-                Some(converted) => return self.restore_marker(&converted).map(|()| converted),
+                Some(converted) => {
+                    self.check_members(&converted, settings)?;
+                    return self.restore_marker(&converted).map(|()| converted);
+                }
             };
         let marker = Marker { cluster_id, store_id, is_of_cluster: true };
         let fenced =
@@ -51,6 +54,31 @@ impl Services {
         Ok(self
             .replace_state(Some(&fenced), ClusterState { metadata, ..fenced.value.clone() })?
             .value)
+    }
+
+    /// This broker's registration raises an old cluster version, which would stop the brokers that
+    /// have only that one. The lease of one that has died ends by itself, so the error is transient.
+    fn check_members(
+        &self,
+        state: &ClusterState,
+        settings: &BrokerSettings,
+    ) -> Result<(), JoinError> {
+        if matches!(state.metadata, MetadataRoot::Entry { version: cluster_version::OLDEST.., .. })
+        {
+            return Ok(());
+        }
+        let members = self.read_view()?.members;
+        let image = self.read_image(state, settings.memory_bytes / 2);
+        let image = image.map_err(|error| self.restore_error(error))?;
+        for (id, member) in &members {
+            let registration = transitions::live_broker(&image, member.wal);
+            if registration.is_some_and(|broker| cluster_version::supported_by(broker).is_none()) {
+                return Err(JoinError::Unavailable(format!(
+                    "broker {id} runs a release before 0.1.0; upgrade it to 0.1.0 first, or stop it"
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// [`Self::inspect`] has accepted the store, so it is the cluster's even without a marker.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_metadata::leaders::is_led_by_controller;
-use highwater_metadata::{Image, cluster_version, transitions};
+use highwater_metadata::{Image, transitions};
 use highwater_observe::{info, warn};
 
 use super::wal::{StopOnDrop, Wal};
@@ -24,10 +24,7 @@ impl Broker {
     pub async fn prepare_handover(&self) {
         let Some(StopOnDrop(wal)) = self.wal.get() else { return };
         let image = self.metadata.image();
-        if self.settings.has_controlled_shutdown()
-            && cluster_version::of(&image) >= cluster_version::HAND_OVER
-            && self.count_movable(&image) > 0
-        {
+        if self.settings.has_controlled_shutdown() && self.count_movable(&image) > 0 {
             let clock = wal.incarnation.clock();
             tokio::select! {
                 biased;
@@ -70,9 +67,8 @@ impl Broker {
         if !others.any(|broker| !broker.fenced && !broker.in_controlled_shutdown) {
             return 0;
         }
-        let version = cluster_version::of(image);
         let topics = image.topics.values();
-        let topics = topics.filter(|topic| !is_led_by_controller(topic.name.as_str(), version));
+        let topics = topics.filter(|topic| !is_led_by_controller(topic.name.as_str()));
         let partitions = topics.flat_map(|topic| &topic.partitions);
         partitions.filter(|state| self.router.leads(image, state)).count()
     }

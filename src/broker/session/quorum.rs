@@ -3,13 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use highwater_metadata::cluster_version::{self, HAND_OVER};
 use highwater_metadata::features::{FeatureRules, FeatureUpdate, InvalidUpdate};
 use highwater_metadata::membership::{
     Membership, MembershipError, NodeRole, ReplicaKey, VoterChange,
 };
-use highwater_metadata::rebalance::spread_shards;
-use highwater_metadata::records::FeatureLevel;
 use highwater_metadata::{Image, MetadataError};
 use highwater_security::acl::{Operation, Resource};
 use highwater_types::{BrokerId, DirectoryId, LeaderEpoch, Offset};
@@ -91,29 +88,12 @@ impl Session {
         }
         .plan(updates)?;
         if mode == Mode::Apply && !levels.is_empty() {
-            self.spread_shards_before(&levels)?;
             broker.metadata.set_feature_levels(&levels)?;
             for changed in levels {
                 self.audit_with("changed a feature level", changed.name, changed.level);
             }
         }
         Ok(())
-    }
-
-    /// The replicas of the coordinators' partitions begin to count at the cluster version
-    /// [`HAND_OVER`]. Until then they name the controller that created them. Blocks.
-    fn spread_shards_before(&self, levels: &[FeatureLevel]) -> Result<(), MetadataError> {
-        let metadata = &self.broker().metadata;
-        let image = metadata.image();
-        let starts_hand_over = |new: &FeatureLevel| {
-            new.name == cluster_version::FEATURE
-                && new.level >= HAND_OVER
-                && cluster_version::of(&image) < HAND_OVER
-        };
-        match levels.iter().any(starts_hand_over) {
-            true => metadata.append(spread_shards(&image)),
-            false => Ok(()),
-        }
     }
 
     /// Removes the registration of another node. Blocks until the metadata log is synced.

@@ -8,7 +8,6 @@ use highwater_kafka_client::{
     Client, Cluster, ClusterDescription, PartitionDescription, Reassignment, Route,
     TopicDescription, Topics,
 };
-use highwater_metadata::cluster_version::{FEATURE, OLDEST};
 use highwater_metadata::leaders::{is_coordinator_topic, is_led_by_controller};
 use highwater_metadata::rebalance::{self, Move};
 use highwater_metadata::replicas::Candidate;
@@ -36,10 +35,8 @@ pub(super) async fn run(
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
     let mut cluster = arguments.address.cluster().await?;
-    let read_version = async |client: &mut Client| client.feature_level(FEATURE).await;
-    let version = cluster.on(Route::Any, read_version).await?.unwrap_or(OLDEST);
     // While a partition moves, its old leader is listed as a further replica.
-    let described = settled(&mut cluster, version).await?;
+    let described = settled(&mut cluster).await?;
     let displaced = partitions(&described)
         .filter(|partition| !has_live_preferred(&described, partition))
         .count();
@@ -61,7 +58,7 @@ pub(super) async fn run(
         cluster
             .on(Route::Controller, async |client: &mut Client| client.reassign(step).await)
             .await?;
-        settled(&mut cluster, version).await?;
+        settled(&mut cluster).await?;
     }
     Ok(writeln!(out, "moved {count}")?)
 }
@@ -109,12 +106,12 @@ fn plan_topics(
 
 /// Describes the movable topics, by name, once every live preferred broker leads. Fails if no
 /// partition arrives within the timeout.
-async fn settled(cluster: &mut Cluster, version: i16) -> Result<ClusterDescription, CommandError> {
+async fn settled(cluster: &mut Cluster) -> Result<ClusterDescription, CommandError> {
     let mut deadline = cluster.deadline();
     let mut fewest = usize::MAX;
     loop {
         let mut described = cluster.describe(Topics::All).await?;
-        described.topics.retain(|topic| !is_led_by_controller(&topic.name, version));
+        described.topics.retain(|topic| !is_led_by_controller(&topic.name));
         described.topics.sort_by(|a, b| a.name.cmp(&b.name));
         let is_moving = |partition: &&PartitionDescription| {
             has_live_preferred(&described, partition)

@@ -84,7 +84,7 @@ pub(super) fn is_half_message(transaction: &Transaction) -> bool {
 /// How much longer an expired transaction stays open. In a cluster, the gateway may be restarting
 /// on another broker. A running one enforces the timeout itself.
 pub(super) fn check_back_wait_ms(turn: &TransactionTurn<'_>, transaction: &Transaction) -> i64 {
-    let is_gateway_remote = cluster_version::of(turn.image) >= cluster_version::HAND_OVER;
+    let is_gateway_remote = turn.image.features.contains_key(cluster_version::FEATURE);
     let deadline =
         transaction.deadline().filter(|_| is_gateway_remote && is_half_message(transaction));
     let overdue_ms = deadline.map(|deadline| turn.now.wall.get().saturating_sub(deadline.get()));

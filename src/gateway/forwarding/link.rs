@@ -106,9 +106,7 @@ impl Link {
 
     pub(super) fn may_serve(&self, needs_controller: bool) -> bool {
         self.sessions.is_controller()
-            || !needs_controller
-                && self.is_approved.load(Ordering::Relaxed)
-                && self.sessions.has_gateway_on_every_broker()
+            || !needs_controller && self.is_approved.load(Ordering::Relaxed)
     }
 
     /// Returns `None` if this broker is the destination.

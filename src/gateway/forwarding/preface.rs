@@ -1,8 +1,7 @@
 //! What precedes the client's bytes on a stream from one broker to another.
 //!
-//! The sender writes an `i32` length, an `i16` version and a nullable [`Origin`]. The receiver
-//! responds with a [`Verdict`] of one byte. A null origin carries no connection: with it, a broker
-//! of an earlier release says that it is stopping.
+//! The sender writes an `i32` length, an `i16` version and an [`Origin`], as a nullable struct that
+//! is never null. The receiver responds with a [`Verdict`] of one byte.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -54,7 +53,7 @@ pub(crate) async fn send(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     origin: &Origin,
 ) -> io::Result<Verdict> {
-    let preface = encode(Some(origin));
+    let preface = encode(origin);
     let length = u32::try_from(preface.len()).map_err(io::Error::other)?;
     stream.write_all(&[&length.to_be_bytes()[..], &preface[..]].concat()).await?;
     stream.flush().await?;
@@ -62,7 +61,7 @@ pub(crate) async fn send(
     Ok(if is_accepted { Verdict::Accepted } else { Verdict::OtherSecurity })
 }
 
-pub(crate) async fn receive(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<Origin>> {
+pub(crate) async fn receive(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Origin> {
     let length = stream.read_u32().await?;
     if length > PREFACE_BYTES_MAX {
         return Err(io::Error::other(format!("the preface has {length} bytes")));
@@ -80,8 +79,8 @@ pub(crate) async fn respond(
     stream.flush().await
 }
 
-fn encode(origin: Option<&Origin>) -> Vec<u8> {
-    let encoded = origin.map(|origin| EncodedOrigin {
+fn encode(origin: &Origin) -> Vec<u8> {
+    let encoded = Some(EncodedOrigin {
         client: origin.client.to_string(),
         local_address: origin.local_address.to_string(),
         principal_type: origin.principal.principal_type().to_owned(),
@@ -96,22 +95,22 @@ fn encode(origin: Option<&Origin>) -> Vec<u8> {
     writer.into_bytes()
 }
 
-fn decode(preface: &[u8]) -> io::Result<Option<Origin>> {
+fn decode(preface: &[u8]) -> io::Result<Origin> {
     let mut reader = StructReader::new(preface);
     let version = reader.i16().map_err(io::Error::other)?;
     if version != VERSION {
         return Err(io::Error::other(format!("version {version} of the preface is not supported")));
     }
     let encoded = Option::<EncodedOrigin>::read(&mut reader, version).map_err(io::Error::other)?;
-    let Some(encoded) = encoded else { return Ok(None) };
-    Ok(Some(Origin {
+    let encoded = encoded.ok_or_else(|| io::Error::other("the preface has no origin"))?;
+    Ok(Origin {
         client: encoded.client.parse().map_err(io::Error::other)?,
         local_address: encoded.local_address.parse().map_err(io::Error::other)?,
         principal: Principal::new(&encoded.principal_type, &encoded.principal_name),
         has_tls: encoded.has_tls,
         security: encoded.security,
         hosts: encoded.hosts,
-    }))
+    })
 }
 
 #[cfg(test)]
@@ -131,14 +130,13 @@ mod tests {
 
     #[test]
     fn a_preface_is_read_as_it_was_written() {
-        assert_eq!(decode(&encode(Some(&origin()))).unwrap(), Some(origin()));
-        assert_eq!(encode(None), [0, 0, 0xff]);
-        assert_eq!(decode(&[0, 0, 0xff]).unwrap(), None);
+        assert_eq!(decode(&encode(&origin())).unwrap(), origin());
+        assert!(decode(&[0, 0, 0xff]).is_err(), "a null origin");
     }
 
     #[test]
     fn a_truncated_preface_is_an_error_and_no_changed_byte_causes_a_panic() {
-        let preface = encode(Some(&origin()));
+        let preface = encode(&origin());
         for position in 0..preface.len() {
             assert!(decode(&preface[..position]).is_err(), "truncated at {position}");
             for byte in 0..=u8::MAX {

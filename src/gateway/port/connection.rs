@@ -1,6 +1,5 @@
 //! Serves one connection.
 
-use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -9,18 +8,15 @@ use std::time::Duration;
 use axum::http::{Uri, header};
 use highwater_broker::ConnectionVerdict;
 use highwater_broker::session::{Caller, Session};
-use highwater_env::Shutdown;
 use highwater_gateway_service::http::{Connection, Context};
 use highwater_monitoring::connections::Peer;
 use highwater_observe::debug;
 use highwater_security::Principal;
-use highwater_types::BrokerId;
 use hyper::body::Incoming;
 use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
-use parking_lot::Mutex;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -55,18 +51,12 @@ pub(super) struct Server {
     pub(super) security: String,
     /// See [`Link`].
     is_approved: Arc<AtomicBool>,
-    /// For each broker that has links to this one, the signal that it is stopping. Only those of a
-    /// release that forwards whole connections send it.
-    pub(super) drains: Mutex<HashMap<BrokerId, Shutdown>>,
 }
 
 /// The other end of a connection.
 pub(super) enum Remote {
     Client,
-    /// After `drain`, only the requests in progress are completed.
-    Broker {
-        drain: Shutdown,
-    },
+    Broker,
 }
 
 impl Server {
@@ -80,7 +70,6 @@ impl Server {
             security_listener,
             security,
             is_approved: Arc::default(),
-            drains: Mutex::default(),
         }
     }
 
@@ -160,11 +149,7 @@ impl Server {
         tasks: Tasks,
         remote: Remote,
     ) -> io::Result<()> {
-        let is_forwarded = matches!(remote, Remote::Broker { .. });
-        let drain = match remote {
-            Remote::Client => Shutdown::default(),
-            Remote::Broker { drain } => drain,
-        };
+        let is_forwarded = matches!(remote, Remote::Broker);
         let routes = TowerToHyperService::new(self.services.router().await);
         let connection = self.connection(peer, origin.clone());
         // The broker that has accepted a client lists and counts its connection.
@@ -208,7 +193,6 @@ impl Server {
             biased;
             ended = serving.as_mut() => return ended.map_err(io::Error::other),
             () = self.context.stopping.requested() => {}
-            () = drain.requested() => {}
             () = peer.idle_for(IDLE_PERIOD) => {}
         }
         serving.as_mut().graceful_shutdown();

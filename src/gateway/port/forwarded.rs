@@ -25,32 +25,24 @@ impl Server {
         tasks: Tasks,
     ) {
         let clock = self.context.sessions.clock();
-        let negotiated = clock.timeout(PREFACE_TIMEOUT, self.negotiate(sender, &mut stream)).await;
+        let negotiated = clock.timeout(PREFACE_TIMEOUT, self.negotiate(&mut stream)).await;
         let origin = match negotiated.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
             Ok(Some(origin)) => origin,
             Ok(None) => return,
             Err(error) => return debug!(%error, %sender, "forwarded connection closed"),
         };
-        let drain = self.drains.lock().entry(sender).or_default().clone();
         let peer = connections.admit(origin.client);
         let tasks = Tasks { close: peer.close.clone(), ..tasks };
         tasks.clone().spawn(async move {
-            let remote = Remote::Broker { drain };
-            let served = self.exchange(Box::new(stream), origin, &peer, tasks, remote).await;
+            let served =
+                self.exchange(Box::new(stream), origin, &peer, tasks, Remote::Broker).await;
             Self::close(&peer, served);
         });
     }
 
     /// Returns `None` if there is no connection to serve.
-    async fn negotiate(
-        &self,
-        sender: BrokerId,
-        stream: &mut PeerStream,
-    ) -> io::Result<Option<Origin>> {
-        let Some(origin) = preface::receive(stream).await? else {
-            self.drains.lock().remove(&sender).inspect(|drain| drain.request());
-            return preface::respond(stream, Verdict::Accepted).await.map(|()| None);
-        };
+    async fn negotiate(&self, stream: &mut PeerStream) -> io::Result<Option<Origin>> {
+        let origin = preface::receive(stream).await?;
         // Otherwise a client could choose the weaker of two ways to authenticate.
         if origin.security != self.security {
             return preface::respond(stream, Verdict::OtherSecurity).await.map(|()| None);

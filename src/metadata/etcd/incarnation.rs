@@ -225,7 +225,7 @@ impl Incarnation {
     pub fn cluster_version(&self) -> i16 {
         match self.0.state.borrow().as_ref().map(|state| state.value.metadata) {
             Some(MetadataRoot::Entry { version, .. }) => version,
-            _ => cluster_version::OLDEST,
+            _ => cluster_version::UNRECORDED,
         }
     }
 

@@ -10,7 +10,7 @@ use highwater_storage::remote::Marker;
 use highwater_storage::remote::wal::{EntryId, SummaryId, WalId};
 use serde_json::{Value, json};
 
-use crate::cluster_version::{NEWEST, OLDEST};
+use crate::cluster_version::{NEWEST, UNRECORDED};
 
 pub(super) const KEY: &str = "state";
 
@@ -103,7 +103,7 @@ impl Json for ClusterState {
                 let wal = WalId::parse(value["wal"].as_str()?)?;
                 MetadataRoot::Summary { wal, summary: summary_in(value)? }
             }
-            version @ OLDEST..=NEWEST => {
+            version @ UNRECORDED..=NEWEST => {
                 MetadataRoot::Entry { head: EntryId::parse(value["metadata"].as_str()?)?, version }
             }
             _ => return None,

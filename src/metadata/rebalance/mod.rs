@@ -13,7 +13,6 @@ mod tests;
 use highwater_types::{BrokerId, PartitionIndex};
 
 pub use self::load::{Traffic, by_load};
-use super::cluster_version;
 use super::image::{Image, Topic};
 use super::leaders::is_coordinator_topic;
 use super::records::MetadataRecord;
@@ -47,14 +46,12 @@ pub(crate) fn give_share(image: &Image, newcomer: BrokerId) -> Vec<MetadataRecor
     let Some(newcomer) = live.iter().position(|id| *id == newcomer) else { return Vec::new() };
     let share = |counts: &Counts| targets::share(counts, newcomer);
     let mut records = records_towards(image, user_topics(image).collect(), share);
-    if cluster_version::of(image) >= cluster_version::HAND_OVER {
-        records.extend(records_towards(image, coordinator_topics(image), share));
-    }
+    records.extend(records_towards(image, coordinator_topics(image), share));
     records
 }
 
 /// Returns the records that give each live broker an equal share of the coordinators' shards.
-pub fn spread_shards(image: &Image) -> Vec<MetadataRecord> {
+pub(crate) fn spread_shards(image: &Image) -> Vec<MetadataRecord> {
     records_towards(image, coordinator_topics(image), targets::even)
 }
 

@@ -9,7 +9,6 @@ use std::collections::HashMap;
 
 use highwater_types::{BrokerId, PartitionIndex};
 
-use super::cluster_version;
 use super::image::{Image, PartitionState, Topic};
 use super::leaders::{is_led_by_controller, is_user_topic};
 use super::records::{MetadataRecord, PartitionChange};
@@ -42,7 +41,6 @@ pub struct ReplicaPlacer {
     /// Neighbours are in different racks, as far as possible. Ties go to the earlier broker.
     brokers: Vec<Load>,
     controller: Option<BrokerId>,
-    cluster_version: i16,
 }
 
 #[derive(Clone, Debug)]
@@ -67,7 +65,6 @@ impl ReplicaPlacer {
 
     fn among(image: &Image, brokers: &[Candidate]) -> Self {
         let mut placer = Self::new(brokers, image.controller());
-        placer.cluster_version = cluster_version::of(image);
         for topic in user_topics(image) {
             topic.partitions.iter().for_each(|state| placer.count(&state.replicas));
         }
@@ -87,7 +84,7 @@ impl ReplicaPlacer {
                 brokers.iter().filter(|other| other.rack == broker.rack && other.id < broker.id);
             (earlier.count(), broker.rack.clone())
         });
-        Self { brokers: loads, controller, cluster_version: cluster_version::NEWEST }
+        Self { brokers: loads, controller }
     }
 
     /// The number of registered brokers, and so the highest replication factor.
@@ -115,8 +112,7 @@ impl ReplicaPlacer {
         for leader in existing.iter().filter_map(|state| state.replicas.first()) {
             *in_topic.entry(*leader).or_default() += 1;
         }
-        let controller =
-            self.controller.filter(|_| is_led_by_controller(topic, self.cluster_version));
+        let controller = self.controller.filter(|_| is_led_by_controller(topic));
         let place_one = |_| {
             let leader = controller.or_else(|| self.next_leader(&in_topic));
             leader.into_iter().for_each(|id| *in_topic.entry(id).or_default() += 1);

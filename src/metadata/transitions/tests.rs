@@ -116,7 +116,7 @@ fn a_broker_that_stops_keeps_partitions_only_if_all_others_stop_too() {
 #[test]
 fn the_cluster_version_is_raised_only_if_all_running_brokers_support_it() {
     let mut image = (1..=3).fold(empty_cluster(), |image, id| join(&image, id, 1));
-    assert_eq!(cluster_version::check_change(&image, 3), Ok(()));
+    assert_eq!(cluster_version::of(&image), 3, "the first registration raises it");
     assert!(cluster_version::check_change(&image, 4).unwrap_err().contains("1, 2, 3"));
     let old = Arc::make_mut(&mut image.brokers).get_mut(&BrokerId::new(2)).unwrap();
     Arc::make_mut(old).features.clear();
@@ -124,7 +124,6 @@ fn the_cluster_version_is_raised_only_if_all_running_brokers_support_it() {
     assert!(cluster_version::check_change(&image, 3).unwrap_err().contains("version: 2."));
     let image = applied(&image, &fence(&image, &[wal]));
     assert_eq!(cluster_version::check_change(&image, 3), Ok(()));
-    let image = with_cluster_version(image, 3);
     assert!(cluster_version::check_change(&image, 2).is_err());
     let (_, exported) = into_single_node(&image, DirectoryId::ZERO);
     assert!(!exported.features.contains_key(cluster_version::FEATURE));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use highwater_broker::session::{FactorChange, Reassignment, SessionFactory};
 use highwater_broker::{Broker, SealedLog};
 use highwater_metadata::leaders::is_led_by_controller;
-use highwater_metadata::{PartitionState, Topic, cluster_version};
+use highwater_metadata::{PartitionState, Topic};
 use highwater_types::{BrokerId, PartitionIndex};
 
 use super::{CONTROL_TIMEOUT, TestCluster, wait_for};
@@ -40,9 +40,7 @@ impl TestCluster {
         self.with_run(broker, |_| ())?;
         self.settle()?;
         let mut replicas = self.partition(topic, partition)?.replicas.to_vec();
-        let version =
-            self.with_any_run(|run| cluster_version::of(&run.broker().metadata.image()))?;
-        if is_led_by_controller(topic, version) {
+        if is_led_by_controller(topic) {
             return Err(ControlError::LedByController(topic.to_owned()));
         }
         let leader = BrokerId::new(broker);

@@ -124,19 +124,6 @@ fn a_new_broker_gets_its_share_of_the_shards_and_rebalance_restores_it() {
 }
 
 #[test]
-fn the_controller_has_all_shards_until_the_cluster_is_upgraded() {
-    let mut cluster = TestCluster::with_version(2, 3, &FIFTY_SHARDS);
-    cluster.create_topic("t", &[1], &[]);
-    assert_eq!(commit(&cluster, cluster.group_coordinator("g"), "g", 7), 0);
-    assert_eq!(shares(&cluster, OFFSETS), [0, 0, 50]);
-    assert_eq!(command(&cluster, 2, &["cluster", "rebalance"]), "the leaders are balanced\n");
-    command(&cluster, 2, &["cluster", "upgrade"]);
-    cluster.settle();
-    assert_eq!(shares(&cluster, OFFSETS), [16, 17, 17]);
-    assert_eq!(committed(&cluster), 7);
-}
-
-#[test]
 fn a_shard_that_comes_back_has_what_was_committed_meanwhile() {
     let mut cluster = start(2);
     for (offset, broker) in (1..).zip([1, 2, 1, 2]) {

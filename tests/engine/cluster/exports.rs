@@ -116,10 +116,3 @@ fn an_export_fails_if_its_key_has_been_gone() {
     let error = exporting.join().unwrap().unwrap_err();
     assert!(error.contains("lost its lease"), "{error}");
 }
-
-#[test]
-fn brokers_that_may_report_no_cut_are_not_exported() {
-    let cluster = TestCluster::with_version(2, 2, &[]);
-    let error = export(&cluster.location()).map(drop).unwrap_err();
-    assert!(error.contains("highwater cluster upgrade"), "{error}");
-}

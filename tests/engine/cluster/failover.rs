@@ -350,6 +350,8 @@ fn versions_2_and_3_are_taken_over_and_extended() {
         let keys = std::fs::read(cluster.root.path().join("etcd-keys.json")).unwrap();
         cluster.etcd.restore(&serde_json::from_slice(&keys).unwrap());
         assert_taken_over_and_extended(&cluster);
+        let state = cluster.etcd.get("state").unwrap();
+        assert_eq!(serde_json::from_str::<serde_json::Value>(&state).unwrap()["format"], 3);
     }
 }
 

@@ -46,8 +46,8 @@ fn partitions_keep_their_records_however_they_change_leaders() {
         |cluster| cluster.stop(2),
     ];
     let short = [SHORT_LOG, ("log.segment.delete.delay.ms", "0")];
-    for (version, settings) in [(3, &[][..]), (3, &short), (2, &short)] {
-        let mut cluster = TestCluster::with_version(version, 3, settings);
+    for settings in [&[][..], &short] {
+        let mut cluster = TestCluster::start(3, settings);
         cluster.create_topic("t", &[1, 2, 3, 2], &[]);
         for (round, change) in changes.into_iter().enumerate() {
             for (partition, message) in (0..3).flat_map(|partition| {

@@ -89,14 +89,11 @@ fn a_broker_that_stops_hands_over_in_rounds_and_leaves_no_partition_without_a_le
 
 #[test]
 fn without_a_controlled_shutdown_the_partitions_are_adopted_after_the_stop() {
-    for (version, is_enabled) in [(3, "false"), (2, "true")] {
-        let settings = [("controlled.shutdown.enable", is_enabled)];
-        let mut cluster = TestCluster::with_version(version, 2, &settings);
-        cluster.create_topic("t", &[2], &[]);
-        let images = record_images(&cluster, 1);
-        cluster.stop(2);
-        assert!(images.lock().iter().any(|image| leaders(image) == [-1]));
-    }
+    let mut cluster = TestCluster::start(2, &[("controlled.shutdown.enable", "false")]);
+    cluster.create_topic("t", &[2], &[]);
+    let images = record_images(&cluster, 1);
+    cluster.stop(2);
+    assert!(images.lock().iter().any(|image| leaders(image) == [-1]));
 }
 
 #[test]

@@ -51,13 +51,6 @@ fn a_broker_serves_records_while_it_cannot_reach_a_controller() {
 }
 
 #[test]
-fn the_controller_serves_everything_until_the_cluster_is_upgraded() {
-    let cluster = TestCluster::with_version(2, 2, &[("highwater.gateway.listen", "127.0.0.1:0")]);
-    let is_controller = "kafka_controller_kafkacontroller_activecontrollercount ";
-    assert_eq!(gateway_metric(&client_of(&cluster, 2), is_controller), "1");
-}
-
-#[test]
 fn every_broker_has_a_schema_as_soon_as_any_has_registered_it() {
     let (cluster, _) = start(&[]);
     let clients = [1, 2, 3].map(|id| client_of(&cluster, id));

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_env::Random;
-use highwater_metadata::cluster_version;
 use highwater_observe::{LogInterval, info, warn};
 use highwater_storage::remote::{StoreError, WalStore, WalStoreSession, WalStoreStatus};
 
@@ -104,11 +103,6 @@ impl Supervisor<'_> {
 
     /// Why another broker could not read what this one writes there.
     fn obstacle(&self) -> Option<String> {
-        if self.wal.incarnation.cluster_version() < cluster_version::HAND_OVER {
-            return Some(
-                "the cluster's version is too old; run `highwater cluster upgrade`".to_owned(),
-            );
-        }
         let members = Arc::clone(&self.wal.incarnation.members().borrow());
         let location = Some(&self.store.location);
         let (other, _) =

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use highwater_env::Mistake;
 use highwater_log::tiering::{LogImport, LogImports};
-use highwater_metadata::{Topic, cluster_version, transitions};
+use highwater_metadata::{Topic, transitions};
 use highwater_observe::info;
 use highwater_storage::remote::wal::{AdoptedId, Adoption, LogId, Section, SummaryWriter};
 use highwater_types::PartitionIndex;
@@ -90,9 +90,7 @@ impl Worker {
         &self,
         partitions: impl IntoIterator<Item = &'a (Arc<Topic>, PartitionIndex)>,
     ) -> bool {
-        !self.has_joined
-            || cluster_version::of(&self.metadata.image()) < cluster_version::HAND_OVER
-            || self.has_copy_of(partitions)
+        !self.has_joined || self.has_copy_of(partitions)
     }
 
     pub(super) fn next_adopted_object(&mut self) -> AdoptedId {

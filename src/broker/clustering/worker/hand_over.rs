@@ -56,8 +56,7 @@ enum Outcome {
     Moved,
     /// The leader is busy, is tiering the logs, or disagrees with this broker's metadata.
     NothingReady,
-    /// The leader has not started the request. One of an earlier release gives up partitions by
-    /// itself.
+    /// The leader has not started the request.
     NotStarted,
     /// Other partitions need this thread.
     Interrupted,

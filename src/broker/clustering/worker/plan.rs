@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use highwater_metadata::leaders::{LiveBrokers, is_led_by_controller};
-use highwater_metadata::{Image, Topic, cluster_version};
+use highwater_metadata::{Image, Topic};
 use highwater_storage::remote::wal::{LogId, WalId};
 use highwater_types::{BrokerId, PartitionIndex};
 
@@ -26,7 +26,6 @@ impl Plan {
         let live = LiveBrokers::of(image);
         let mut plan = Self { is_controller: image.controller() == Some(node), ..Self::default() };
         let is_staying = image.broker(node).is_some_and(|broker| !broker.in_controlled_shutdown);
-        let version = cluster_version::of(image);
         for topic in image.topics.values() {
             let name = topic.name.as_str();
             for (index, state) in (0..).map(PartitionIndex::new).zip(&topic.partitions) {
@@ -38,7 +37,7 @@ impl Plan {
                     let partitions = plan.hand_overs.entry(leader.wal()).or_default();
                     partitions.push((Arc::clone(topic), index));
                 }
-                plan.is_controller &= state.leader == node || !is_led_by_controller(name, version);
+                plan.is_controller &= state.leader == node || !is_led_by_controller(name);
             }
         }
         plan

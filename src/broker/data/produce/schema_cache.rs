@@ -56,7 +56,7 @@ wire_structs! {
         subject: Option<String>,
     }
 
-    /// Like [`LookUpSchemas`]. A controller of an earlier release does not support it.
+    /// Like [`LookUpSchemas`].
     struct LookUpGuids {
         keys: Vec<GuidKey>,
     }

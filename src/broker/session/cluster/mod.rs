@@ -183,8 +183,7 @@ impl<'a> Topology<'a> {
         let Some(image) = self.cluster else { return self.partition_of_single_node(state) };
         let leader = leadership_in_cluster(image, state).leader;
         let mut replicas = state.replicas.clone();
-        let version = cluster_version::of(image);
-        if leader != NO_LEADER && is_led_by_controller(topic.name.as_str(), version) {
+        if leader != NO_LEADER && is_led_by_controller(topic.name.as_str()) {
             replicas.retain(|id| *id != leader);
             replicas.insert(0, leader);
         } else if leader != NO_LEADER && !replicas.contains(&leader) {

@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use highwater_coordinator::group_shard::GroupShard;
-use highwater_metadata::cluster_version::{self, HAND_OVER};
 use highwater_types::{BrokerId, LeaderEpoch};
 use tokio::sync::watch;
 
@@ -25,11 +24,6 @@ impl SessionFactory {
     /// The controller according to the metadata. It may not serve its topics yet.
     pub fn controller(&self) -> Option<BrokerId> {
         self.broker.metadata.image().controller()
-    }
-
-    /// False while the controller may be of a release that expects all requests.
-    pub fn has_gateway_on_every_broker(&self) -> bool {
-        cluster_version::of(&self.broker.metadata.image()) >= HAND_OVER
     }
 
     /// Fails if `broker` is this one, or does not accept streams.

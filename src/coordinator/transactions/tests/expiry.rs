@@ -52,7 +52,7 @@ fn v2_producer_sees_a_timeout_as_its_own_abort() {
 fn in_a_cluster_a_half_message_outlasts_its_timeout_while_the_gateway_may_be_moving() {
     let (mut coordinator, me) = open(2);
     let features = Arc::make_mut(&mut coordinator.image.features);
-    features.insert(cluster_version::FEATURE.to_owned(), cluster_version::HAND_OVER);
+    features.insert(cluster_version::FEATURE.to_owned(), cluster_version::NEWEST);
     coordinator.add("t", me, &[at(GATEWAY_TRANSACTIONS, 0)], V1).expect("open");
     let other = coordinator.init("other", None).expect("new");
     coordinator.add("other", other, &[at("a", 0)], V1).expect("idle");
