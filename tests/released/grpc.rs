@@ -1,4 +1,4 @@
-//! Clients that were generated from a release's `.proto` files keep working. The server is
+//! Clients that were generated from the last release's `.proto` files keep working. The server is
 //! generated from today's files, which must therefore contain every released declaration.
 
 use std::collections::BTreeSet;
@@ -6,11 +6,11 @@ use std::path::Path;
 
 use protox::prost_reflect::{DescriptorPool, FieldDescriptor};
 
-use crate::{fixture, in_repository};
+use crate::{LAST_RELEASE, fixture, in_repository};
 
 #[test]
 fn methods_fields_and_enum_values_remain() {
-    let released = declarations(&compile(&fixture("01e01cd", "proto")));
+    let released = declarations(&compile(&fixture(LAST_RELEASE, "proto")));
     let current = declarations(&compile(&in_repository("src/gateway/grpc/proto")));
     assert!(!released.is_empty());
     let lost: Vec<_> = released.difference(&current).collect();

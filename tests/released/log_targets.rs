@@ -1,4 +1,4 @@
-//! Log lines keep the targets that 01e01cd gave them, whichever crate they come from, so the
+//! Log lines keep their documented targets, whichever crate they come from, so the
 //! filters and logger names of operators keep selecting them.
 
 use std::collections::BTreeSet;

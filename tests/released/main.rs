@@ -1,5 +1,5 @@
-//! Backward compatibility with earlier releases: their stored data opens, and programs written
-//! against them keep working.
+//! The stored data of every release opens, and programs that follow the manual of the last one keep
+//! working.
 //!
 //! `fixtures/README.md` says how the fixtures of a release are generated.
 
@@ -23,6 +23,8 @@ mod stored_features;
 mod surface;
 
 use std::path::{Path, PathBuf};
+
+const LAST_RELEASE: &str = "4bb4109";
 
 /// A file of the fixtures of `release`.
 fn fixture(release: &str, name: &str) -> PathBuf {

@@ -1,5 +1,5 @@
-//! Every kind of state that 01e01cd stores is found again and can be used. `fixtures/features.py`
-//! wrote it, with a clock so far ahead that nothing has expired.
+//! Every kind of state that the releases store is found again and can be used.
+//! `fixtures/features.py` wrote it, with a clock so far ahead that nothing has expired.
 
 use std::path::Path;
 
@@ -15,62 +15,70 @@ use crate::stored_data::{
     TIMEOUT, array, read_expected, restore, stop, string, text, unpack, verify_contents,
 };
 
-const RELEASE: &str = "01e01cd";
+const RELEASES: [&str; 2] = ["01e01cd", "4bb4109"];
 
 #[test]
 fn a_cleanly_stopped_directory_opens() {
-    let data = unpack(RELEASE, "clean.tar.gz");
-    assert_eq!(check(data.path())["batchesOnlyInJournal"], 0);
-    verify(data.path(), unpack(RELEASE, "clean-store.tar.gz").path());
+    for release in RELEASES {
+        let data = unpack(release, "clean.tar.gz");
+        assert_eq!(check(release, data.path())["batchesOnlyInJournal"], 0);
+        verify(release, data.path(), unpack(release, "clean-store.tar.gz").path());
+    }
 }
 
 #[test]
 fn a_killed_directory_opens() {
-    let data = unpack(RELEASE, "killed.tar.gz");
-    assert_eq!(check(data.path())["batchesOnlyInJournal"], 0);
-    verify(data.path(), unpack(RELEASE, "killed-store.tar.gz").path());
+    for release in RELEASES {
+        let data = unpack(release, "killed.tar.gz");
+        assert_eq!(check(release, data.path())["batchesOnlyInJournal"], 0);
+        verify(release, data.path(), unpack(release, "killed-store.tar.gz").path());
+    }
 }
 
 #[test]
 fn batches_that_a_power_failure_left_only_in_the_journal_are_replayed() {
-    let data = unpack(RELEASE, "killed.tar.gz");
-    let segment = data.path().join("journaled-0/00000000000000000000.log");
-    std::fs::write(segment, "").expect("it is writable");
-    assert_eq!(check(data.path())["batchesOnlyInJournal"], 3);
-    verify(data.path(), unpack(RELEASE, "killed-store.tar.gz").path());
+    for release in RELEASES {
+        let data = unpack(release, "killed.tar.gz");
+        let segment = data.path().join("journaled-0/00000000000000000000.log");
+        std::fs::write(segment, "").expect("it is writable");
+        assert_eq!(check(release, data.path())["batchesOnlyInJournal"], 3);
+        verify(release, data.path(), unpack(release, "killed-store.tar.gz").path());
+    }
 }
 
 #[test]
 fn a_backup_is_restored_without_the_object_store() {
-    verify(restore(RELEASE).path(), tempfile::tempdir().expect("a directory").path());
+    for release in RELEASES {
+        verify(release, restore(release).path(), tempfile::tempdir().expect("a directory").path());
+    }
 }
 
-fn check(data: &Path) -> Value {
-    let config = fixture(RELEASE, "server.properties");
+fn check(release: &str, data: &Path) -> Value {
+    let config = fixture(release, "server.properties");
     let report = run_command(&["check", text(data), "--config", text(&config), "--json"], "");
     serde_json::from_str(&report).expect("JSON")
 }
 
 /// The later startups read what this version wrote over the release's files.
-fn verify(data: &Path, store: &Path) {
-    let expected = read_expected(RELEASE);
-    let broker = start(data, store, "PLAINTEXT");
-    verify_state(&broker, &expected);
+fn verify(release: &str, data: &Path, store: &Path) {
+    let expected = read_expected(release);
+    let broker = start(release, data, store, "PLAINTEXT");
+    verify_state(release, &broker, &expected);
     stop(broker);
 
-    let broker = start(data, store, "SASL_PLAINTEXT");
+    let broker = start(release, data, store, "SASL_PLAINTEXT");
     verify_logins(&broker, &expected["features"]["token"]);
     stop(broker);
 
-    let broker = start(data, store, "PLAINTEXT");
-    verify_state(&broker, &expected);
+    let broker = start(release, data, store, "PLAINTEXT");
+    verify_state(release, &broker, &expected);
     resume_work(&broker);
     commit_prepared(&broker, string(&expected["features"]["prepared"]));
     stop(broker);
 }
 
-fn start(data: &Path, store: &Path, protocol: &str) -> Process {
-    let config = std::fs::read_to_string(fixture(RELEASE, "server.properties")).expect("a fixture");
+fn start(release: &str, data: &Path, store: &Path, protocol: &str) -> Process {
+    let config = std::fs::read_to_string(fixture(release, "server.properties")).expect("a fixture");
     let config = format!(
         "{config}highwater.store=file://{}\nhighwater.gateway.listen=127.0.0.1:0\n\
          listener.security.protocol.map=PLAINTEXT:{protocol}",
@@ -84,14 +92,14 @@ fn start(data: &Path, store: &Path, protocol: &str) -> Process {
     Process::start(data, &Vec::from_iter(variables.chain([("RUST_LOG", "error")])))
 }
 
-fn verify_state(broker: &Process, expected: &Value) {
+fn verify_state(release: &str, broker: &Process, expected: &Value) {
     verify_contents(&broker.address().to_string(), expected);
     assert_eq!(run(broker, "consume fired"), "fired\n");
     assert_eq!(run(broker, "consume delayed"), "");
     assert_eq!(run(broker, "consume half --isolation read_committed"), "commit\n");
     assert_eq!(run(broker, "consume prepared --isolation read_committed"), "");
     let gateway = Http::of(broker, "gateway");
-    let responses = std::fs::read(fixture(RELEASE, "responses.json")).expect("a fixture");
+    let responses = std::fs::read(fixture(release, "responses.json")).expect("a fixture");
     let responses: Value = serde_json::from_slice(&responses).expect("JSON");
     for (path, wanted) in responses.as_object().expect("an object") {
         assert_includes(&gateway.get(path), wanted, path);

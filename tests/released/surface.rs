@@ -1,4 +1,4 @@
-//! Every command, flag, setting, metric, route and API version of a release is still there.
+//! Every command, flag, setting, metric, route and API version of the last release is still there.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
@@ -11,12 +11,11 @@ use serde_json::Value;
 
 use crate::http::Http;
 use crate::process::{Process, command, run_command, run_failing};
-use crate::{fixture, in_repository};
+use crate::{LAST_RELEASE, fixture, in_repository};
 
-/// The fields of the rows of one kind, from all releases.
+/// The fields of the rows of one kind.
 fn released(kind: &str) -> BTreeSet<Vec<String>> {
-    let read = |release| std::fs::read_to_string(fixture(release, "surface.tsv"));
-    let text = ["18a26b4", "01e01cd"].map(|release| read(release).expect("a fixture")).concat();
+    let text = std::fs::read_to_string(fixture(LAST_RELEASE, "surface.tsv")).expect("a fixture");
     let rows = text.lines().filter_map(|line| line.strip_prefix(kind)?.strip_prefix('\t'));
     let rows: BTreeSet<_> = rows.map(|row| row.split('\t').map(str::to_owned).collect()).collect();
     assert!(!rows.is_empty(), "no rows of kind {kind}");
