@@ -179,7 +179,7 @@ impl<'a> Layers<'a> {
         setting.kafka_default.map(|text| setting.parse(text).expect("a test parses every default"))
     }
 
-    /// A broker that advertises a release of Kafka has Kafka's defaults, unless it is told otherwise.
+    /// A broker that advertises a release of Kafka has Kafka's defaults unless they are chosen.
     fn has_kafka_defaults(self) -> bool {
         match self.statics.get("highwater.defaults") {
             Some(given) => matches!(&given.value, Value::Text(text) if text == "kafka"),

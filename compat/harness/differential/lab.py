@@ -28,7 +28,7 @@ SETTINGS = ["node.id=0", "num.partitions=2", "group.initial.rebalance.delay.ms=0
 SASL = "SASL_PLAINTEXT"
 RESTRICTED = [*authorizer("ANONYMOUS", allow_without_acls=False), *sasl(SASL, {USER: PASSWORD})]
 """More settings for a run in which the script is sent by a user with few rights."""
-OURS = ["highwater.durability=os"]
+OURS = ["highwater.durability=os", "highwater.defaults=kafka"]
 """As Kafka does it: what is appended is seen at once."""
 START_SECONDS = 60
 COORDINATOR_NOT_AVAILABLE = 15
