@@ -15,9 +15,6 @@ pub const UNRECORDED: i16 = 2;
 
 pub const OLDEST: i16 = 3;
 
-/// For `cluster export` beside brokers of 0.1.0, which can run at [`UNRECORDED`].
-pub const HAND_OVER: i16 = OLDEST;
-
 pub const NEWEST: i16 = 3;
 
 pub fn of(image: &Image) -> i16 {

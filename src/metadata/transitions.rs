@@ -101,8 +101,8 @@ pub fn empty_cluster() -> Image {
 }
 
 /// For the first entry of a cluster's metadata log.
-pub fn with_cluster_version(image: Image, version: i16) -> Image {
-    applied(&image, &[cluster_version::record(version)])
+pub fn with_cluster_version(image: Image) -> Image {
+    applied(&image, &[cluster_version::record(cluster_version::NEWEST)])
 }
 
 /// Turns the metadata of a single node into that of a cluster, in which `source_wal` holds all

@@ -11,7 +11,7 @@ use highwater_app::{Running, StartArgs};
 use highwater_config::{Sources, load};
 use highwater_env::Env;
 use highwater_metadata::leaders::is_led_by_controller;
-use highwater_metadata::{Image, PartitionState, cluster_version};
+use highwater_metadata::{Image, PartitionState};
 use highwater_records::builder::BatchTemplate;
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -55,16 +55,11 @@ pub struct TestCluster {
     root: TempDir,
     /// For the brokers that start from now on.
     pub settings: Vec<(String, String)>,
-    first_version: i16,
 }
 
 impl TestCluster {
     /// Starts the brokers 1 to `count`. The first one is the controller.
     pub fn start(count: i32, settings: &[(&str, &str)]) -> Self {
-        Self::with_version(cluster_version::NEWEST, count, settings)
-    }
-
-    pub fn with_version(first_version: i16, count: i32, settings: &[(&str, &str)]) -> Self {
         let settings = SETTINGS
             .iter()
             .chain(settings)
@@ -74,7 +69,6 @@ impl TestCluster {
             etcd: FakeEtcd::start(),
             root: TempDir::new().expect("a temporary directory"),
             settings: settings.collect(),
-            first_version,
         };
         std::fs::create_dir(cluster.store()).expect("a directory");
         (1..=count).for_each(|id| cluster.start_broker(id));
@@ -108,8 +102,8 @@ impl TestCluster {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let runtime = builder.worker_threads(1).enable_all().build().expect("a runtime");
         let args = StartArgs { env: Env::system(), settings };
-        let network = Network { new_cluster_version: self.first_version, ..Network::default() };
-        let running = finish(&runtime, join(args, network, Join::First, JoinState::default()));
+        let running =
+            finish(&runtime, join(args, Network::default(), Join::First, JoinState::default()));
         self.brokers.insert(id, (runtime, running.map_err(|error| error.to_string())?));
         Ok(())
     }

@@ -16,13 +16,12 @@ use super::services::{JoinError, Services};
 
 impl Services {
     /// Returns a state that names a metadata log, after creating or converting `found` if
-    /// necessary. The cluster then has `version`.
+    /// necessary.
     pub(super) fn initialize(
         &self,
         env: &Env,
         settings: &BrokerSettings,
         found: Option<Stored<ClusterState>>,
-        version: i16,
     ) -> Result<ClusterState, JoinError> {
         let new_id = || env.random.uuid().to_string();
         let (cluster_id, store_id, summary) =
@@ -43,14 +42,14 @@ impl Services {
             self.replace_state(found.as_ref(), ClusterState::unconverted(marker.clone(), summary))?;
         marker.write(&self.store).map_err(|error| self.store_error(error))?;
         let image = self.read_image(&fenced.value, settings.memory_bytes / 2);
-        let image = image.map(|image| transitions::with_cluster_version(image, version));
+        let image = image.map(transitions::with_cluster_version);
         let first = image.and_then(|image| shared_log::write_first(env, &self.store, &image));
         // Another broker may have been faster, and have deleted what this one was reading.
         if self.read_view()?.state.as_ref() != Some(&fenced) {
             return Err(JoinError::Overtaken);
         }
         let head = first.map_err(|error| self.restore_error(error))?;
-        let metadata = MetadataRoot::Entry { head, version };
+        let metadata = MetadataRoot::Entry { head, version: cluster_version::NEWEST };
         Ok(self
             .replace_state(Some(&fenced), ClusterState { metadata, ..fenced.value.clone() })?
             .value)

@@ -273,7 +273,7 @@ impl Starting {
                 none.insert(Arc::new(cache))
             }
         };
-        let state = services.initialize(env, settings, found, self.network.new_cluster_version)?;
+        let state = services.initialize(env, settings, found)?;
         let wal = WalId {
             term: state.head().unwrap_or_default().sequence,
             random: env.random.next_u64(),

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use highwater_broker::peers::Detour;
 use highwater_config::{BrokerSettings, ETCD, STORE, WAL_STORE};
 use highwater_env::{Clock, Mistake, Random, SystemClock};
-use highwater_metadata::cluster_version;
 use highwater_metadata::etcd::{ClusterState, Etcd, EtcdError, MetadataRoot, Stored, View};
 use highwater_metadata::transitions::wal_of;
 use highwater_storage::remote::wal::{Cut, Entry};
@@ -48,8 +47,6 @@ pub struct Network {
     pub peer_detour: Option<Arc<dyn Detour>>,
     /// Replaces etcd and the store.
     pub in_memory: Option<InMemoryLink>,
-    /// The version of a cluster that this broker creates.
-    pub new_cluster_version: i16,
 }
 
 impl Default for Network {
@@ -59,7 +56,6 @@ impl Default for Network {
             s3_endpoint: None,
             peer_detour: None,
             in_memory: None,
-            new_cluster_version: cluster_version::NEWEST,
         }
     }
 }

@@ -74,15 +74,6 @@ impl Coordinators {
         shards.and_then(|mut shards| shards.remove(&self.settings.node_id)).unwrap_or_default()
     }
 
-    /// Completes the shards that another broker has named. One of an earlier release names none,
-    /// because it expects the controller to have all.
-    pub(super) fn named_or_all<M: Coordinated>(
-        &self,
-        named: Vec<PartitionIndex>,
-    ) -> Vec<PartitionIndex> {
-        if named.is_empty() { all_shards::<M>(&self.metadata.image()).collect() } else { named }
-    }
-
     pub(super) fn locate_shard<M: Coordinated>(
         &self,
         image: &Image,

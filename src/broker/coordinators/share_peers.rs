@@ -164,7 +164,6 @@ impl Coordinators {
             });
             keys.extend(found.map(Key::from).take(DEAD_LETTER_KEYS_MAX - keys.len()));
         };
-        let shards = self.named_or_all::<ShareStates>(shards);
         Step::later(async move {
             let (keys, shards) = this.fold_each_of(&shards, Vec::new(), visit).await;
             FoundDeadLetters { is_complete: shards.iter().all(Result::is_ok), keys }

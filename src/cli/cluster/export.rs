@@ -187,7 +187,7 @@ fn restore_at_cuts(
     metadata: MetadataRoot,
     check: SegmentCheck,
 ) -> Result<Restored, CommandError> {
-    if !matches!(metadata, MetadataRoot::Entry { version: cluster_version::HAND_OVER.., .. }) {
+    if !matches!(metadata, MetadataRoot::Entry { version: cluster_version::OLDEST.., .. }) {
         return Err(failed(
             "several brokers are running, and the cluster's version is too old to export them from \
              one moment; run `highwater cluster upgrade`, or stop all but one",

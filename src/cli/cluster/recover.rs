@@ -37,7 +37,7 @@ pub(super) fn run(
     let committed = view.state.as_ref().and_then(|state| state.value.head());
     let head = newest_entry(&services, entries, committed)?;
     let root = |version| head.map(|head| MetadataRoot::Entry { head, version });
-    state.metadata = root(cluster_version::OLDEST).unwrap_or(state.metadata);
+    state.metadata = root(cluster_version::UNRECORDED).unwrap_or(state.metadata);
     // Everything is read, so that a store that cannot be used changes nothing.
     let read = services.read_image(&state, settings.memory_bytes).and_then(|image| {
         state.metadata = root(cluster_version::of(&image)).unwrap_or(state.metadata);

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use highwater_metadata::cluster_version;
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
@@ -15,11 +14,10 @@ use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
-use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, CreatePartitionsRequest,
     CreateTopicsRequest, DeleteTopicsRequest, DescribeConfigsRequest,
-    IncrementalAlterConfigsRequest, MetadataRequest, UpdateFeaturesRequest,
+    IncrementalAlterConfigsRequest, MetadataRequest,
 };
 use uuid::Uuid;
 
@@ -115,15 +113,6 @@ pub fn move_partition(node: &mut Node, partition: TopicPartition, log_dir: &str)
     let directory = AlterReplicaLogDir::default().with_path(text(log_dir)).with_topics(vec![topic]);
     let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![directory]);
     check(node.call(2, &request)?.results[0].partitions[0].error_code)
-}
-
-/// Raises the cluster version to the newest.
-pub fn upgrade(node: &mut Node) -> Reply<()> {
-    let update = FeatureUpdateKey::default()
-        .with_feature(cluster_version::FEATURE.into())
-        .with_max_version_level(cluster_version::NEWEST);
-    let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
-    check(node.call(2, &request)?.error_code)
 }
 
 /// Makes `leader` the only replica.

@@ -11,7 +11,6 @@ use highwater_config::BrokerSettings;
 use highwater_coordinator::java;
 use highwater_env::{Env, ManualClock, Random, SeededRandom};
 use highwater_metadata::Image;
-use highwater_metadata::cluster_version::{NEWEST, OLDEST};
 use highwater_metadata::leaders::LiveBrokers;
 use highwater_types::{BrokerId, PartitionIndex};
 use kafka_protocol::messages::ListGroupsRequest;
@@ -68,7 +67,6 @@ pub struct Brokers {
     pub writers: Option<Writers>,
     /// The node ids are 1 to this.
     pub count: i32,
-    first_version: i16,
     pub processes: BTreeMap<i32, Process>,
     /// Who gets the requests that any broker can serve.
     pub default_recipient: Recipient,
@@ -92,10 +90,9 @@ impl Brokers {
         let random = SeededRandom::new(seed.rotate_left(9));
         let replay_bytes = ["4096", "4096", "512MiB"][below(&random, 3)];
         let count = 3 + below(&random, 3) as i32;
-        let first_version = if seed % 4 == 3 { OLDEST } else { NEWEST };
         let wal_store = if seed % 5 < 2 { WAL_STORE_URL } else { "" };
         trace::line(format!(
-            "{count} brokers, version {first_version}, highwater.wal.replay.bytes={replay_bytes}, \
+            "{count} brokers, highwater.wal.replay.bytes={replay_bytes}, \
              highwater.wal.store={wal_store}"
         ));
         let own = settings::owned([
@@ -119,7 +116,6 @@ impl Brokers {
             directory: Directory::default(),
             writers: None,
             count,
-            first_version,
             processes: BTreeMap::new(),
             default_recipient: Recipient::Any,
             ended: Vec::new(),
@@ -158,7 +154,7 @@ impl Brokers {
             let more = settings::owned(more.iter().copied());
             settings::parse([self.flags.clone(), own.to_vec(), more].concat())
         };
-        Process::start(&self.outside, env, self.first_version, settings)
+        Process::start(&self.outside, env, settings)
     }
 
     /// Does not wait for the process to end.

@@ -59,8 +59,6 @@ pub enum Step {
     Reassign,
     /// The same for a shard of a coordinator.
     MoveShard,
-    /// Raises the cluster version, which one case in four needs.
-    Upgrade,
     /// Lets this many milliseconds of the network pass.
     Wait(i64),
     /// Starts the absent brokers, and ends all trouble.
@@ -167,7 +165,7 @@ fn draw_fault(random: &SeededRandom) -> Vec<Step> {
         20 => vec![end, Step::Start],
         21 => vec![Step::ExpireLease(rank), Step::Start],
         22 => vec![Step::Reassign, Step::Reassign],
-        23 => vec![Step::Reassign, Step::Upgrade, Step::Reassign],
+        23 => vec![Step::Reassign, Step::Reassign, Step::Reassign],
         24 => vec![Step::Reassign, Step::Wait([20, 100, 500][draw(3)]), end],
         25 | 26 => vec![Step::MoveShard, Step::MoveShard],
         27 => vec![Step::MoveShard, Step::Wait([20, 100, 500][draw(3)]), end],
@@ -202,9 +200,6 @@ pub fn apply(world: &mut World, step: Step) -> Option<()> {
         }
         Step::Reassign => reassign(world)?,
         Step::MoveShard => move_shard(world)?,
-        Step::Upgrade => {
-            world.request("UpdateFeatures", |world| admin::upgrade(&mut world.node))?
-        }
         Step::Wait(duration_ms) => {
             brokers
                 .is_disturbed()

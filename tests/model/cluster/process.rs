@@ -59,7 +59,6 @@ impl Process {
     pub fn start(
         outside: &Arc<Outside>,
         env: Env,
-        new_cluster_version: i16,
         settings: impl FnOnce(String) -> BrokerSettings,
     ) -> Self {
         let (id, clock) = outside.gates.add_process();
@@ -70,7 +69,6 @@ impl Process {
             settings: settings(front.url()),
             network: Network {
                 in_memory: None,
-                new_cluster_version,
                 clock,
                 s3_endpoint: Some(front.url()),
                 peer_detour: Some(Relays::new(Arc::clone(outside), id)),

@@ -98,7 +98,7 @@ impl Coordinators {
         let Some(queries) = queries else { return Step::Now(Vec::new()) };
         let code_of =
             |view| (0..).zip(VIEWS).find(|entry| entry.1 == view).map_or(0, |entry| entry.0);
-        let shards = self.named_or_all::<TransactionShard>(request.shards);
+        let shards = request.shards;
         let this = Arc::clone(self);
         Step::later(async move {
             let views = match request.reads_logs {
