@@ -26,6 +26,7 @@ GUARDED_RESPONSES = [
     "SaslAuthenticate",
     "DescribeUserScramCredentials",
     "ListConfigResources",
+    "DescribeShareGroupOffsets",
 ]
 """The responses of a mirror's source that the generated decoder reads."""
 

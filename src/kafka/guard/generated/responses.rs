@@ -190,4 +190,24 @@ pub(crate) static RESPONSES: &[(i16, &[Field])] = &[
             since(1, Fixed(1)),         // resource_type
         ])),
     ]),
+    (90, &[                             // DescribeShareGroupOffsets
+        always(Fixed(4)),               // throttle_time_ms
+        always(Structs(&[               // groups
+            always(Text),               // group_id
+            always(Structs(&[           // topics
+                always(Text),           // topic_name
+                always(Fixed(16)),      // topic_id
+                always(Structs(&[       // partitions
+                    always(Fixed(4)),   // partition_index
+                    always(Fixed(8)),   // start_offset
+                    always(Fixed(4)),   // leader_epoch
+                    since(1, Fixed(8)), // lag
+                    always(Fixed(2)),   // error_code
+                    always(Text),       // error_message
+                ])),
+            ])),
+            always(Fixed(2)),           // error_code
+            always(Text),               // error_message
+        ])),
+    ]),
 ];
