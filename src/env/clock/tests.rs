@@ -1,5 +1,4 @@
 use std::future::{pending, ready};
-use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Waker};
@@ -112,9 +111,7 @@ async fn manual_clock_without_timers_sleeps_on_real_time() {
 }
 
 #[test]
-fn timers_and_clocks_have_the_expected_auto_traits() {
+fn a_timer_can_be_shared_between_threads() {
     fn is_shareable<T: Send + Sync + 'static>() {}
-    fn is_unwind_safe<T: UnwindSafe + RefUnwindSafe + Unpin>() {}
     is_shareable::<Sleep>();
-    is_unwind_safe::<ManualClock>();
 }

@@ -62,7 +62,6 @@ pub fn late_adopter(stage: &mut Stage<'_>) -> Option<()> {
 
 /// The log object that refers to the adopted logs is slow.
 pub fn slow_reference(stage: &mut Stage<'_>) -> Option<()> {
-    stage.retry(admin::upgrade)?;
     stage.gather(stage.controller)?;
     // Its summary for the partitions that it has given up makes the next adoption an ordinary one.
     stage.skip(12_000);
@@ -86,7 +85,6 @@ pub fn return_before_a_summary(stage: &mut Stage<'_>) -> Option<()> {
 
 /// A broker dies while a stopping one hands its partitions over.
 pub fn crash_during_a_planned_stop(stage: &mut Stage<'_>) -> Option<()> {
-    stage.retry(admin::upgrade)?;
     stage.gather(stage.first)?;
     let upload = stage.trap_next(stage.first, Call::Put(Object::Adopted));
     let stopping = stage.first;

@@ -69,7 +69,6 @@ pub fn stalled_wal_store(stage: &mut Stage<'_>) -> Option<()> {
 /// The broker that should adopt the partitions of a failed one does not reach the WAL store.
 pub fn adopter_without_the_wal_store(stage: &mut Stage<'_>) -> Option<()> {
     with_wal_store(stage, |stage| {
-        stage.retry(admin::upgrade)?;
         let [leader, adopter] = [stage.first, stage.second];
         for at in PARTITIONS {
             stage.retry(|node| admin::reassign(node, at, &[leader, adopter]))?;
