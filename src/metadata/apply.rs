@@ -13,7 +13,7 @@ use highwater_types::{
 };
 
 use super::features::default_level;
-use super::image::{ConfigResource, Image, NewPartitions, PartitionState, Topic};
+use super::image::{ConfigResource, Image, PartitionState, Topic};
 use super::records::{
     BrokerRegistrationChange, ConfigRecord, ControlRecord, FeatureLevel, MetadataRecord,
     OpaqueChange, OpaqueKey, PartitionChange, PartitionRecord, RegisterBroker, TopicRecord,
@@ -23,9 +23,6 @@ use super::spare_maps::{SpareHashMaps, SpareMaps};
 /// The number of removed topics that an image remembers. Directories that a crash left of older
 /// ones are treated as strays.
 const REMOVED_TOPICS_MAX: usize = 4_096;
-
-/// The number of [`NewPartitions`] that an image remembers.
-const NEW_PARTITIONS_MAX: usize = 4_096;
 
 /// A record that is inconsistent with the image it is applied to.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -282,20 +279,11 @@ impl ImageBuilder {
     }
 
     fn note_new_partition(&mut self, topic: TopicId, index: i32, created: Timestamp) {
-        let entries = Arc::make_mut(&mut self.image.new_partitions);
-        let end = index.saturating_add(1);
-        if self.has_new_partitions
-            && let Some(last) = entries.back_mut()
-            && (last.topic, last.indexes.end) == (topic, index)
-        {
-            last.indexes.end = end;
+        let recent = &mut self.image.new_partitions;
+        if self.has_new_partitions && recent.extend_newest(topic, index) {
             return;
         }
-        let serial = entries.back().map_or(1, |last| last.serial + 1);
-        if entries.len() == NEW_PARTITIONS_MAX {
-            entries.pop_front();
-        }
-        entries.push_back(NewPartitions { serial, topic, indexes: index..end, created });
+        recent.push(topic, index, created);
         self.has_new_partitions = true;
     }
 

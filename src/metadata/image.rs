@@ -5,14 +5,14 @@
 //! when their request completes.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::ops::Range;
 use std::sync::Arc;
 
 use highwater_types::{
-    BrokerId, DirectoryId, LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp, TopicId,
-    TopicName, Uuid,
+    BrokerId, DirectoryId, LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId, TopicName,
+    Uuid,
 };
 
+use super::new_partitions::RecentPartitions;
 use super::records::{METADATA_VERSION, OpaqueKey, RegisterBroker, Voter};
 
 /// The resource that a config belongs to (Kafka's `ConfigResource`).
@@ -80,16 +80,6 @@ impl Topic {
     }
 }
 
-/// The partitions that one change has created, with their topic or in addition.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NewPartitions {
-    /// Counts these entries from 1, in the images of one run of a broker.
-    pub serial: u64,
-    pub topic: TopicId,
-    pub indexes: Range<i32>,
-    pub created: Timestamp,
-}
-
 /// The state of the metadata log's quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QuorumState {
@@ -112,8 +102,8 @@ pub struct Image {
     pub topics_by_id: Arc<HashMap<Uuid, Arc<Topic>>>,
     /// The most recently removed topics, oldest first. Snapshots do not include them.
     pub removed_topics: Arc<VecDeque<TopicId>>,
-    /// The most recently created partitions, oldest first. Snapshots do not include them.
-    pub new_partitions: Arc<VecDeque<NewPartitions>>,
+    /// The most recently created partitions. Snapshots do not include them.
+    pub new_partitions: RecentPartitions,
     /// The total over all topics.
     pub partition_count: usize,
     /// The config overrides of each resource.

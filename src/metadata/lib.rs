@@ -19,6 +19,7 @@ pub mod journal;
 pub mod leaders;
 mod lifecycle;
 pub mod membership;
+mod new_partitions;
 mod open;
 mod own_configs;
 mod placement;
@@ -45,7 +46,8 @@ pub use change::{
     ReadOnlyTopic, SizeLimitExceeded, TopicRef,
 };
 pub use collisions::CollisionIndex;
-pub use image::{ConfigResource, Image, NewPartitions, PartitionState, QuorumState, Topic};
+pub use image::{ConfigResource, Image, PartitionState, QuorumState, Topic};
+pub use new_partitions::{NewPartitions, RecentPartitions};
 pub use records::{
     Endpoint, METADATA_VERSION, OpaqueKey, RegisterBroker as BrokerRegistration, SupportedFeature,
     Voter,

@@ -31,7 +31,7 @@ pub(super) enum Evidence {
 
 /// Handles the partitions that the shard has not seen yet.
 pub(super) fn start(shard: &mut Groups, turn: &mut GroupTurn<'_>, evidence: Evidence) {
-    let latest = turn.image.new_partitions.back().map_or(0, |new| new.serial);
+    let latest = turn.image.new_partitions.last_serial();
     let handled = std::mem::replace(&mut shard.new_partitions.handled, latest);
     let hard = turn.hard();
     if handled == latest || !shard.settings.starts_new_partitions || has_no_groups(shard, hard) {
@@ -62,7 +62,7 @@ fn has_no_groups(shard: &Groups, hard: &GroupsHard) -> bool {
 /// A mirrored topic is left out, because its records and its offsets are those of its source.
 fn grown_topics(image: &Image, after_serial: u64) -> GrownTopics<'_> {
     let mut grown = GrownTopics::new();
-    for new in image.new_partitions.iter().rev().take_while(|new| new.serial > after_serial) {
+    for new in image.new_partitions.newest_first().take_while(|new| new.serial > after_serial) {
         if let Some(topic) = image.topic_by_id(new.topic)
             && !image.is_read_only(topic.name.as_str())
         {

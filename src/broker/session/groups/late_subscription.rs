@@ -79,7 +79,7 @@ impl Session {
 impl AwaitedPartitions {
     fn after(image: &Image, time: Timestamp) -> Option<Self> {
         let mut awaited = Vec::new();
-        for new in image.new_partitions.iter().rev().take_while(|new| new.created > time) {
+        for new in image.new_partitions.newest_first().take_while(|new| new.created > time) {
             if let Some(topic) = image.topic_by_id(new.topic)
                 && !image.is_read_only(topic.name.as_str())
             {
