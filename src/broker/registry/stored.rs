@@ -1,10 +1,13 @@
 //! Lists the logs found on disk at startup, for commands that read them without running a broker.
 
+use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use highwater_env::FileSystem;
 use highwater_log::{DamageRules, is_log_of};
 use highwater_storage::Checkpoint;
+use highwater_storage::manifest::Manifest;
 use highwater_types::{Offset, TopicId, TopicPartition};
 
 use super::PartitionRegistry;
@@ -20,9 +23,17 @@ pub struct StoredLog {
 }
 
 impl PartitionRegistry {
-    /// Returns all partitions that have a log, ordered by name. Blocks.
-    pub fn stored_logs(&self) -> Vec<StoredLog> {
+    /// Returns all partitions that have a log, ordered by name. Their segments are those that
+    /// the manifests on `disk` list, because this broker may roll more on an overlay. Blocks.
+    pub fn stored_logs(&self, disk: &Arc<dyn FileSystem>) -> Vec<StoredLog> {
         let image = self.metadata.image();
+        let mut manifests = HashMap::new();
+        for directory in self.placement.directories() {
+            // Startup has reported a manifest that cannot be read.
+            if let Ok(manifest) = Manifest::load(disk, directory.path()) {
+                manifests.insert(directory.path(), manifest);
+            }
+        }
         let stored = |(name, directory): (TopicPartition, Arc<LogDir>)| {
             let topic = image.topic(name.topic.as_str())?;
             let path = directory.path().join(name.to_string());
@@ -31,10 +42,16 @@ impl PartitionRegistry {
                 return None;
             }
             let entry = |kind| directory.checkpoint_entry(kind, &name).unwrap_or(Offset::ZERO);
+            let mut evidence = directory.evidence(topic.id, &name);
+            if let Some(manifest) = manifests.get(directory.path())
+                && let Some(epoch) = self.metadata.previous_broker_epoch()
+            {
+                evidence.segments = manifest.segments_of(topic.id, &name, epoch);
+            }
             let rules = DamageRules::new(
                 &self.policy_of(&image, topic).settings,
                 directory.start_mode(&name),
-                &directory.evidence(topic.id, &name),
+                &evidence,
                 entry(Checkpoint::LogStart),
                 directory.log_start_checkpoint(),
                 entry(Checkpoint::Cleaner),

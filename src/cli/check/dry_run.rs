@@ -166,7 +166,7 @@ fn open_partitions(broker: &Arc<Broker>) -> PartitionTotals {
 /// this thread.
 fn read_all_logs(disk: &Arc<dyn FileSystem>, broker: &Broker) -> Vec<String> {
     let mut damage = Vec::new();
-    for log in broker.partitions.stored_logs() {
+    for log in broker.partitions.stored_logs(disk) {
         // A future log that the dry run has promoted has this name only on the overlay.
         let files = if matches!(disk.stat(&log.path), Ok(None)) { &broker.env.files } else { disk };
         let findings = match find_damage(&Overlay::new(Arc::clone(files)), &log) {

@@ -96,7 +96,7 @@ impl Repair<'_> {
                 unavailable.retain(|(name, _)| DirectoryName::parse(name).partition().is_some());
                 let listed = Logs {
                     broker: Arc::clone(&broker),
-                    stored: broker.partitions.stored_logs(),
+                    stored: broker.partitions.stored_logs(&self.files),
                     missing: broker.partitions.missing_logs(),
                     unavailable,
                 };

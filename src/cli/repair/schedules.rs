@@ -37,7 +37,7 @@ pub(super) fn find_lost_firings(
             )));
         }
     }
-    for log in broker.partitions.stored_logs() {
+    for log in broker.partitions.stored_logs(&broker.env.files) {
         let TopicPartition { topic, partition } = log.name.clone();
         if firings.may_have_fired_into(topic.as_str(), default_target)
             && let Some(topic_id) = image.topic(topic.as_str()).map(|topic| topic.id)

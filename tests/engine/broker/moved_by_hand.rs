@@ -273,7 +273,7 @@ async fn an_outdated_copy_is_not_served_whenever_the_assigned_directory_fails() 
             refusals += 1;
             continue;
         };
-        let served = run.broker.partitions.stored_logs();
+        let served = run.broker.partitions.stored_logs(&run.broker.env.files);
         assert!(served.iter().all(|log| log.path != first.join("t-0")), "{}", file.display());
         run.crash().await;
     }
