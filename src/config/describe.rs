@@ -49,9 +49,10 @@ pub struct Synonym {
 /// Describes all settings of a topic with these overrides.
 pub fn describe_topic(layers: Layers<'_>, overrides: &Overrides) -> Vec<DescribedConfig> {
     // Kafka shows its internal test setting only where it is set. So are the settings of
-    // delivery, mirroring and schema validation.
+    // delivery, dead letters, mirroring and schema validation.
     let is_optional = |name: &str| {
         name == "internal.segment.bytes"
+            || name == crate::share::DEAD_LETTER_SOURCES
             || name.starts_with(DELIVERY_PREFIX)
             || name.starts_with(crate::mirror::STATE_PREFIX)
             || name.starts_with(SCHEMA_VALIDATION_PREFIX)
