@@ -31,8 +31,8 @@ command. The topics get retention.ms=-1. ACLs are not copied.
 
 Examples:
   # run tests on the records of the last day
-  highwater mirror copy --mirror-config staging.properties --data-dir fixture --from 1d
-  highwater dev --from-dir fixture -- pytest")]
+  highwater mirror copy --mirror-config a.properties --data-dir seed --from 1d
+  highwater dev --from-dir seed -- pytest")]
 pub(crate) struct CopyArguments {
     /// Properties file with the address of the source, its credentials and the topics to copy
     #[arg(long, value_name = "FILE")]
