@@ -25,6 +25,12 @@ impl Broker {
         self.background.run_due_jobs();
     }
 
+    /// Waits until schedules and queues hold their records again after a startup. Retention and
+    /// compaction are postponed until then.
+    pub async fn wait_for_holds(&self) {
+        self.partitions.delivery_context.recovered().await;
+    }
+
     /// Starts dropping the read caches if the memory budget is exhausted and they hold part of it.
     pub fn evict_caches_if_short(self: &Arc<Self>) {
         self.data_plane.evict_caches_if_short()

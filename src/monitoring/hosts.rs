@@ -43,7 +43,7 @@ pub fn authority_of<B>(request: &Request<B>) -> Option<&[u8]> {
     in_uri.or(request.headers().get(header::HOST).map(HeaderValue::as_bytes))
 }
 
-/// A page can suppress `Referer`, and can change `Accept-Language` but not remove it. Node's `fetch`
+/// A page can suppress `Referer`, and can change but not remove `Accept-Language`. Node's `fetch`
 /// sends that header too, but with `Sec-Fetch-Mode`, which a page cannot set and a browser sends
 /// only together with `Sec-Fetch-Site`.
 pub fn is_from_browser(headers: &HeaderMap) -> bool {

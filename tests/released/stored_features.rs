@@ -1,6 +1,7 @@
 //! Every kind of state that the releases store is found again and can be used.
 //! `fixtures/features.py` wrote it, with a clock so far ahead that nothing has expired.
 
+use std::ops::RangeInclusive;
 use std::path::Path;
 
 use bytes::{Buf, BufMut};
@@ -17,12 +18,16 @@ use crate::stored_data::{
 
 const RELEASES: [&str; 2] = ["01e01cd", "4bb4109"];
 
+/// The fixtures have four schemas. A restore skips the ids that may have been issued since.
+const NEXT_SCHEMA_ID: RangeInclusive<i64> = 5..=5;
+const SKIPPED_SCHEMA_ID: RangeInclusive<i64> = 1_000_000..=18_000_000;
+
 #[test]
 fn a_cleanly_stopped_directory_opens() {
     for release in RELEASES {
         let data = unpack(release, "clean.tar.gz");
         assert_eq!(check(release, data.path())["batchesOnlyInJournal"], 0);
-        verify(release, data.path(), unpack(release, "clean-store.tar.gz").path());
+        verify(release, data.path(), unpack(release, "clean-store.tar.gz").path(), NEXT_SCHEMA_ID);
     }
 }
 
@@ -31,7 +36,7 @@ fn a_killed_directory_opens() {
     for release in RELEASES {
         let data = unpack(release, "killed.tar.gz");
         assert_eq!(check(release, data.path())["batchesOnlyInJournal"], 0);
-        verify(release, data.path(), unpack(release, "killed-store.tar.gz").path());
+        verify(release, data.path(), unpack(release, "killed-store.tar.gz").path(), NEXT_SCHEMA_ID);
     }
 }
 
@@ -42,14 +47,19 @@ fn batches_that_a_power_failure_left_only_in_the_journal_are_replayed() {
         let segment = data.path().join("journaled-0/00000000000000000000.log");
         std::fs::write(segment, "").expect("it is writable");
         assert_eq!(check(release, data.path())["batchesOnlyInJournal"], 3);
-        verify(release, data.path(), unpack(release, "killed-store.tar.gz").path());
+        verify(release, data.path(), unpack(release, "killed-store.tar.gz").path(), NEXT_SCHEMA_ID);
     }
 }
 
 #[test]
 fn a_backup_is_restored_without_the_object_store() {
     for release in RELEASES {
-        verify(release, restore(release).path(), tempfile::tempdir().expect("a directory").path());
+        verify(
+            release,
+            restore(release).path(),
+            tempfile::tempdir().expect("a directory").path(),
+            SKIPPED_SCHEMA_ID,
+        );
     }
 }
 
@@ -60,7 +70,7 @@ fn check(release: &str, data: &Path) -> Value {
 }
 
 /// The later startups read what this version wrote over the release's files.
-fn verify(release: &str, data: &Path, store: &Path) {
+fn verify(release: &str, data: &Path, store: &Path, next_schema_id: RangeInclusive<i64>) {
     let expected = read_expected(release);
     let broker = start(release, data, store, "PLAINTEXT");
     verify_state(release, &broker, &expected);
@@ -72,7 +82,7 @@ fn verify(release: &str, data: &Path, store: &Path) {
 
     let broker = start(release, data, store, "PLAINTEXT");
     verify_state(release, &broker, &expected);
-    resume_work(&broker);
+    resume_work(&broker, next_schema_id);
     commit_prepared(&broker, string(&expected["features"]["prepared"]));
     stop(broker);
 }
@@ -128,7 +138,7 @@ fn verify_logins(broker: &Process, token: &Value) {
     list_topics(&[&user, "--sasl-delegation-token"], string(&token["hmac"]));
 }
 
-fn resume_work(broker: &Process) {
+fn resume_work(broker: &Process, next_schema_id: RangeInclusive<i64>) {
     let gateway = Http::of(broker, "gateway");
     let post = |path: &str, body: Value, wanted: Value| {
         assert_includes(&gateway.request("POST", path, &body.to_string()).json(), &wanted, path);
@@ -138,7 +148,12 @@ fn resume_work(broker: &Process) {
         json!({"topics": ["jobs"], "max_records": 4, "timeout": 60_000}),
         json!({"records": [{"value": {"data": "release"}, "delivery_count": 2}]}),
     );
-    post("/subjects/new/versions", json!({"schema": "\"bytes\""}), json!({"id": 5}));
+    let schema = json!({"schema": "\"bytes\""}).to_string();
+    let registered = gateway.request("POST", "/subjects/new/versions", &schema).json();
+    assert!(
+        registered["id"].as_i64().is_some_and(|id| next_schema_id.contains(&id)),
+        "{registered}"
+    );
     post(
         "/api/v1/half-messages/open/records",
         json!({"format": "text", "records": [{"topic": "half", "value": "more"}]}),

@@ -82,13 +82,16 @@ fn api_versions_remain() {
     }
 }
 
+#[cfg(feature = "gateway")]
 #[test]
 fn routes_and_metrics_remain() {
     let data = tempfile::tempdir().expect("a directory");
-    let broker = Process::start(data.path(), &[("HIGHWATER_HTTP_LISTEN", "127.0.0.1:0")]);
+    let ports = ["HIGHWATER_HTTP_LISTEN", "HIGHWATER_GATEWAY_LISTEN"];
+    let broker = Process::start(data.path(), &ports.map(|name| (name, "127.0.0.1:0")));
     verify_monitoring(&Http::of(&broker, "http"));
 }
 
+#[cfg(feature = "gateway")]
 fn verify_monitoring(http: &Http) {
     for row in released("route") {
         assert_eq!(http.request("GET", &row[0], "").status, 200, "{row:?}");

@@ -11,7 +11,6 @@ from harness.layouts.rust import (
     snake_case,
     wrap,
 )
-from harness.tools import ROOT
 
 GUARDED_RESPONSES = [
     "ListOffsets",

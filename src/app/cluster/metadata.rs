@@ -56,7 +56,7 @@ impl Services {
     }
 
     /// This broker's registration raises an old cluster version, which would stop the brokers that
-    /// have only that one. The lease of one that has died ends by itself, so the error is transient.
+    /// have only that one. The lease of one that has died ends by itself, so this is transient.
     fn check_members(
         &self,
         state: &ClusterState,

@@ -143,7 +143,7 @@ impl Merge<'_> {
         }
     }
 
-    /// A properties file alone neither opens the broker to the network nor moves its data to `/tmp`.
+    /// A properties file alone neither exposes the broker nor moves its data to `/tmp`.
     /// Kafka's defaults remain for the file of a Kafka node, and its wildcard listener for a file
     /// that advertises another host than loopback.
     fn defaults_with_file(&mut self) {

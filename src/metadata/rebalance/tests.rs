@@ -67,7 +67,7 @@ fn the_partitions_of_a_fenced_broker_stay_and_it_gets_none() {
 fn a_newcomer_gets_its_share_of_each_topic_and_of_the_small_topics() {
     let striped = |count| (0..count).map(|index| ids(&[1 + index % 2])).collect::<Vec<_>>();
     let mut image = with_topic(cluster("aaa"), "large", striped(12));
-    image = with_topic(image, "__consumer_offsets", vec![ids(&[1]); 50]);
+    image = with_topic(image, "__gateway_transactions", vec![ids(&[1]); 50]);
     for (number, replicas) in striped(6).into_iter().enumerate() {
         image = with_topic(image, &format!("small{number}"), vec![replicas]);
     }

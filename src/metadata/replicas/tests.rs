@@ -132,9 +132,9 @@ fn added_partitions_even_out_their_topic() {
 #[test]
 fn the_controller_is_the_first_replica_of_its_topics_which_are_not_its_load() {
     let image = cluster("Aaa");
-    let placed = ReplicaPlacer::of(&image).place("__consumer_offsets", &[], 50, 2);
+    let placed = ReplicaPlacer::of(&image).place("__gateway_transactions", &[], 50, 2);
     assert_eq!(tally(&placed, 0), [(2, 50)]);
-    assert_eq!(place(&with_topic(image, "__consumer_offsets", placed), 1, 1), [ids(&[2])]);
+    assert_eq!(place(&with_topic(image, "__gateway_transactions", placed), 1, 1), [ids(&[2])]);
 }
 
 #[test]

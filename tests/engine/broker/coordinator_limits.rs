@@ -93,7 +93,11 @@ async fn idle_transactional_ids_are_evicted_for_new_ones_after_a_grace_period() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn assignments_stop_growing_while_the_pool_is_full() {
-    let settings = settings(&[("group.consumer.assignment.interval.ms", "0")]);
+    // The offsets at which groups start in a new topic would fill the pool first.
+    let settings = settings(&[
+        ("group.consumer.assignment.interval.ms", "0"),
+        ("highwater.group.protect.positions", "false"),
+    ]);
     let node = Node { budget_bytes: 1 << 20, settings, ..Node::new() };
     let run = node.start();
     let heartbeat = async |group: usize, epoch: i32| {

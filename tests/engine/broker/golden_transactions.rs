@@ -147,6 +147,7 @@ async fn a_rebuilt_transaction_index_is_saved_by_housekeeping() {
     let run = node.start();
     let fetch = run.fetch_as(Isolation::ReadCommitted, run.fetch_of("txn", 0, 0), None);
     assert!(!only(fetch.finish().await).unwrap().aborted.expect("a list").is_empty());
+    run.broker.wait_for_holds().await;
     clock.advance_ms(RETENTION_CHECK_MS);
     run.broker.background.run_due_jobs();
     assert_eq!(std::fs::read(&index).unwrap(), original);

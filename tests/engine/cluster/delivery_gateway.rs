@@ -127,7 +127,9 @@ fn a_deletion_waits_for_a_broker_that_cannot_be_told_until_it_is_fenced() {
 
 #[test]
 fn no_broker_accepts_an_id_after_the_deletion_of_the_registrys_topic() {
-    let mut cluster = start();
+    let settings =
+        [("highwater.gateway.listen", "127.0.0.1:0"), ("highwater.schema.topic.deletable", "true")];
+    let mut cluster = TestCluster::start(3, &settings);
     cluster.create_topic("t", &[2], &[("highwater.schema.validation.value", "id")]);
     let id = register(&cluster, "t-value", "string");
     assert_eq!(produce(&cluster, &[id]), 0);

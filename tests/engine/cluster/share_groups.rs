@@ -204,6 +204,7 @@ fn an_acknowledgement_follows_a_share_coordinator_that_is_being_handed_over() {
         TestCluster::start(3, &[("share.coordinator.state.topic.num.partitions", "1")]);
     cluster.create_topic("t", &[2], &[]);
     cluster.produce("t", 0, &Vec::from_iter((0..10).map(Message::new)));
+    configure_group(&mut cluster, "highwater.share.redelivery.backoff.ms", "0");
     reset(&mut cluster, 0);
     cluster.place_shards(SHARE_STATE, &[1]);
     let mut worker = work(&cluster);

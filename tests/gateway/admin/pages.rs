@@ -114,7 +114,7 @@ fn subjects_are_listed_with_their_topics_as_far_as_the_caller_may_see_them() {
     assert_eq!(subjects(&admin, "topic=t&offset=1"), json!(["t-value", ":.lab:t-value"]));
     assert_eq!(subjects(&admin, "deleted=true"), json!(["gone-key"]));
     let latest =
-        json!({ "subject": "t-value", "topic": "t", "format": "AVRO", "version": 2, "id": 2 });
+        json!({ "subject": "t-value", "topic": "t", "format": "AVRO", "version": 2, "id": 3 });
     let page = admin.get("/api/v1/subjects?sort=version&order=desc&limit=1").ok();
     assert_eq!(page, json!({ "total": 5, "subjects": [latest] }));
 

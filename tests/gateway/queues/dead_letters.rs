@@ -15,7 +15,8 @@ const POINTERS: bool = false;
 fn start_with_dead_letters(copies: bool) -> (TestBroker, Api) {
     let dlq = Topic::new("dlq.t", 2).set("errors.deadletterqueue.group.enable", true);
     let retry = Topic::new("retry", 1).set("max.message.bytes", 1000);
-    let (broker, api) = start(crate::builder(&[]).topic("u", 2).topic_with(dlq).topic_with(retry));
+    let builder = crate::builder(&[("offsets.retention.minutes", "10080")]);
+    let (broker, api) = start(builder.topic("u", 2).topic_with(dlq).topic_with(retry));
     api.configure(json!({
         "share.auto.offset.reset": "earliest",
         "share.delivery.count.limit": "2",

@@ -10,8 +10,9 @@ from support import Broker, Stream, eventually, fails
 
 
 def create_queue(broker: Broker, name: str, *values: bytes) -> None:
-    """Creates the queue `name` for the topic `name`."""
+    """Creates the queue `name` for the topic `name`. It has no back-off."""
     broker.create(name)
+    broker.configure_group(name, {"highwater.share.redelivery.backoff.ms": "0"})
     if values:
         broker.produce(name, *values)
     request = queues.ResetQueueRequest(group=name, topics=[{"topic": name}], offset=0)

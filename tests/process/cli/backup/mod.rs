@@ -323,6 +323,13 @@ fn a_kafka_directory_can_be_restored_to_any_time_in_its_metadata_log() {
         let relative = |root: &Path| -> Vec<(PathBuf, Vec<u8>)> {
             let mut files = archived(root);
             files.sort();
+            // Each restore ends the metadata log with a random skip of ids.
+            let is_metadata = |path: &PathBuf| {
+                path.starts_with(root.join("__cluster_metadata-0"))
+                    && path.extension() == Some("log".as_ref())
+            };
+            let last_metadata = files.iter().rposition(is_metadata).expect("a metadata segment");
+            files.remove(last_metadata);
             let read = |path: PathBuf| {
                 let bytes = fs::read(&path).expect("readable");
                 (path.strip_prefix(root).expect("a path under the root").to_owned(), bytes)
