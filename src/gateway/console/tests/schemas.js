@@ -112,7 +112,7 @@ suite("the schemas of a topic", { options: ["--topic", "readings"], prepare }, (
     });
   });
 
-  test("show their context, metadata and rules", async (ui) => {
+  test("show their context, metadata and rules", async (ui, broker) => {
     await ui.visit("schemas?filter=.lab");
     await ui.column("Subject", ["readings-value .lab", "unit .lab"]);
     await ui.main.getByRole("link", { name: "readings-value" }).click();
@@ -122,7 +122,8 @@ suite("the schemas of a topic", { options: ["--topic", "readings"], prepare }, (
     assert.doesNotMatch(await ui.main.innerText(), /s3cret/);
     await ui.main.getByRole("link", { name: "unit, version 1" }).click();
     await ui.page.waitForURL(/%3A\.lab%3Aunit/);
-    await ui.visit("schemas?id=2&subject=:.lab:readings-value");
+    const { id } = await broker.request("GET", "/subjects/:.lab:readings-value/versions/1");
+    await ui.visit(`schemas?id=${id}&subject=:.lab:readings-value`);
     await ui.sees("Tags of User.id");
   });
 });
