@@ -115,7 +115,7 @@ impl Change {
             [VERSION, id, topic, partition, from, to, added @ ..] => Some(Self::Log {
                 topic: id.parse().ok()?,
                 name: TopicPartition {
-                    topic: TopicName::new(*topic).ok()?,
+                    topic: TopicName::new(topic).ok()?,
                     partition: PartitionIndex::new(partition.parse().ok()?),
                 },
                 kept: parse_offset(from)?..parse_offset(to)?,

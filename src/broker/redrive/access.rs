@@ -13,6 +13,9 @@ use super::{Chunk, Location};
 /// How long a redrive that has been killed can hold back `read_committed` consumers of its target.
 pub const TRANSACTION_TIMEOUT_MS: i32 = 60_000;
 
+/// A group, and its committed offsets in one topic.
+type GroupOffsets = (String, BTreeMap<PartitionIndex, Offset>);
+
 /// A broker, as one caller may use it. All reads are `read_committed`.
 pub trait Access {
     type Error: From<Refusal>;
@@ -46,7 +49,7 @@ pub trait Access {
         &mut self,
         prefix: &str,
         topic: &str,
-    ) -> impl Future<Output = Result<Vec<(String, BTreeMap<PartitionIndex, Offset>)>, Self::Error>>;
+    ) -> impl Future<Output = Result<Vec<GroupOffsets>, Self::Error>>;
 
     /// Fails if the topic does not exist. A redrive never creates one.
     fn target(&mut self, topic: &str) -> impl Future<Output = Result<Target, Self::Error>>;

@@ -61,7 +61,8 @@ async fn other_users_cannot_read_the_metadata_log_its_backup_or_its_torn_tail() 
     highwater(root.path(), "restore archive --data-dir restored");
     assert_eq!(modes(root.path(), "archive"), [0o600]);
     let restored = root.path().join("restored");
-    assert_eq!([open_to_others(&data), open_to_others(&restored)].concat(), [Path::new(""); 0]);
+    let exposed = [open_to_others(&data), open_to_others(&restored)].concat();
+    assert!(exposed.is_empty(), "{exposed:?}");
     for part in [".log", ".checkpoint"] {
         let [mut own, mut copies] =
             [&data, &restored].map(|root| modes(&root.join(METADATA), part));
