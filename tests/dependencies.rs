@@ -42,7 +42,6 @@ const DUPLICATES: &[(&str, &str)] = &[
     ("num-bigint", "apache-avro, which only tests use, has 0.4"),
     ("parking_lot", "tokio-postgres uses 0.12"),
     ("parking_lot_core", "each version of parking_lot has its own"),
-    ("smallvec", "hyper, idna, parking_lot and tracing-subscriber use 1"),
     ("syn", "some derive macros still take 2; nothing of it is in the binary"),
 ];
 

@@ -20,7 +20,7 @@ pub enum Part {
 /// Consecutive batches. As in Kafka's fetch responses, the last one may be partial.
 #[derive(Clone, Debug, Default)]
 pub struct Slice {
-    pub parts: SmallVec<Part, 2>,
+    pub parts: SmallVec<[Part; 2]>,
     /// Sum of the parts' lengths.
     pub len: usize,
 }

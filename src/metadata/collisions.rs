@@ -13,7 +13,7 @@ use super::image::{Image, Topic};
 /// share a key, because the topics of one request are not checked against each other.
 #[derive(Debug, Default)]
 pub struct CollisionIndex {
-    names: Mutex<HashMap<String, SmallVec<TopicName, 1>>>,
+    names: Mutex<HashMap<String, SmallVec<[TopicName; 1]>>>,
     ignores_case: AtomicBool,
 }
 

@@ -179,11 +179,11 @@ fn reject(request: &RequestContext, body: &ProduceRequest, error: &ProduceReques
 }
 
 /// The topics and partitions of a request, without its records.
-struct RequestedPartitions(SmallVec<RequestedTopic, 1>);
+struct RequestedPartitions(SmallVec<[RequestedTopic; 1]>);
 
 struct RequestedTopic {
     key: OwnedKey,
-    partitions: SmallVec<PartitionIndex, 4>,
+    partitions: SmallVec<[PartitionIndex; 4]>,
 }
 
 enum OwnedKey {

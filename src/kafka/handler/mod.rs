@@ -34,14 +34,14 @@ impl From<&Peer> for Caller {
 #[derive(Debug, Default)]
 pub struct Response {
     /// The parts in wire order. Almost every response has a single inline part.
-    pub parts: SmallVec<ResponsePart, 1>,
+    pub parts: SmallVec<[ResponsePart; 1]>,
     /// For a large response, the permit for its inline bytes. It is held until they are sent.
     pub memory: Option<ResponsePermit>,
 }
 
 impl From<BytesMut> for Response {
     fn from(body: BytesMut) -> Self {
-        Self { parts: SmallVec::from([ResponsePart::Inline(body)]), memory: None }
+        Self { parts: SmallVec::from_buf([ResponsePart::Inline(body)]), memory: None }
     }
 }
 

@@ -199,7 +199,7 @@ impl Outbox {
         Poll::Ready(Ok(written))
     }
 
-    fn slices(&self) -> SmallVec<IoSlice<'_>, SLICES_MAX> {
+    fn slices(&self) -> SmallVec<[IoSlice<'_>; SLICES_MAX]> {
         let mut slices = SmallVec::new();
         let mut len = 0;
         for chunk in &self.chunks {

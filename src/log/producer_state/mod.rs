@@ -75,7 +75,7 @@ pub(super) struct ProducerStateEntry {
     /// First offset of its open transaction.
     pub(super) transaction_first_offset: Option<Offset>,
     /// Oldest first; empty if only markers were seen in this epoch.
-    pub(super) recent_batches: SmallVec<RecentBatch, RECENT_BATCHES_MAX>,
+    pub(super) recent_batches: SmallVec<[RecentBatch; RECENT_BATCHES_MAX]>,
 }
 
 /// A transaction that a marker has completed (Kafka's `CompletedTxn`).

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use highwater_env::{Cached, File};
 use highwater_storage::remote::BLOCK_BYTES;
 use highwater_types::Offset;
-use smallvec::SmallVec;
+use smallvec::{SmallVec, smallvec};
 
 use super::view::{LogView, ReadError, ReadLimit};
 use crate::loss::covers_loss;
@@ -182,7 +182,7 @@ impl LogView {
             prefetch(&file, start, end)?;
         }
         let len = (end - start) as usize;
-        Ok(Slice { parts: SmallVec::from([Part::File { file, position: start, len }]), len })
+        Ok(Slice { parts: smallvec![Part::File { file, position: start, len }], len })
     }
 
     /// Closes the segment before `number`, so that a reader that passes through many segments does

@@ -38,7 +38,7 @@ const SLOW_FILL_MS: i64 = 10_000;
 /// Contiguous chunks in order; the last one ends at the view's end of the active segment.
 #[derive(Debug, Default)]
 pub(super) struct Tail {
-    chunks: SmallVec<TailChunk, 4>,
+    chunks: SmallVec<[TailChunk; 4]>,
     /// Set by readers and cleared by the appender. Only a hint: a lost update costs a read from the
     /// page cache.
     has_reader: AtomicBool,
@@ -67,7 +67,7 @@ impl Tail {
 
     /// Appends the bytes from `start` to `end` to `parts`; false if the tail does not hold them
     /// all.
-    pub(super) fn share(&self, start: u64, end: u64, parts: &mut SmallVec<Part, 2>) -> bool {
+    pub(super) fn share(&self, start: u64, end: u64, parts: &mut SmallVec<[Part; 2]>) -> bool {
         let after = self.chunks.partition_point(|chunk| chunk.position <= start);
         let Some(first) = after.checked_sub(1) else { return false };
         let mut at = start;

@@ -20,7 +20,7 @@ const KEY_PART_BYTES_MAX: usize = 256;
 /// Ends the principal in a key. It does not occur in UTF-8.
 const SEPARATOR: u8 = 0xff;
 
-type Key = SmallVec<u8, 128>;
+type Key = SmallVec<[u8; 128]>;
 
 /// An ACL with the id of its metadata record.
 #[derive(Debug)]
@@ -131,12 +131,12 @@ fn start_of(pattern: &ResourcePattern) -> Resource<'_> {
 fn key(principal: Option<&str>, resource: Resource<'_>) -> Key {
     let mut key = principal.map(principal_key).unwrap_or_default();
     key.push(resource.resource_type.code().cast_unsigned());
-    key.extend(truncated(resource.name));
+    key.extend_from_slice(truncated(resource.name));
     key
 }
 
 fn principal_key(principal: &str) -> Key {
-    let mut key = Key::from(truncated(principal));
+    let mut key = Key::from_slice(truncated(principal));
     key.push(SEPARATOR);
     key
 }

@@ -12,7 +12,7 @@ use smallvec::SmallVec;
 #[derive(Clone, Debug)]
 pub(super) struct PrefixTree<T> {
     /// The bytes between the parent's key and this node's.
-    label: SmallVec<u8, 16>,
+    label: SmallVec<[u8; 16]>,
     values: Vec<T>,
     /// Sorted by the first byte of the label, which is repeated here to save a cache miss.
     children: Vec<(u8, Arc<Self>)>,

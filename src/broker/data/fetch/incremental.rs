@@ -82,7 +82,7 @@ impl DataPlane {
         request: &Fetch,
         fetched: FetchedPartitions,
     ) -> Result<SessionFetched, SessionError> {
-        let summaries: SmallVec<ReadSummary, 8> = fetched.iter().map(to_read_summary).collect();
+        let summaries: SmallVec<[ReadSummary; 8]> = fetched.iter().map(to_read_summary).collect();
         let readings = SessionReads { request, fetched: &fetched };
         let now = self.env.clock.monotonic();
         let random = self.env.random.as_ref();
