@@ -82,7 +82,8 @@ not changed, and an interrupted command can be repeated. A node with tiered topi
 store, and cannot start again afterwards.
 
 Example:
-  highwater cluster migrate /data --set highwater.store=s3://bucket/prod --set highwater.etcd=http://etcd:2379")]
+  highwater cluster migrate /data --set highwater.store=s3://bucket/prod \\
+    --set highwater.etcd=http://etcd:2379")]
     Migrate(NodeArguments),
     /// Download a cluster into the log directory of a single node
     #[command(after_help = "\
