@@ -158,12 +158,7 @@ impl Destination {
         batches: VerifiedBatches<'_>,
         log_start: Offset,
     ) -> Result<Range<Offset>, DestinationError> {
-        let partition = match self.0.partitions.find_by_id(topic, index) {
-            Lookup::Open(partition) => partition,
-            Lookup::Closed(closed) => closed.ensure_open()?,
-            Lookup::Unknown => return Err(OpenPartitionError::Removed.into()),
-        };
-        assert!(partition.topic().policy().is_read_only, "only a read-only topic is mirrored");
+        let partition = self.followed(topic, index)?;
         let now = self.0.env.clock.wall();
         let log_end = partition.offsets().view.log_end;
         let first = batches.first().map_or(log_start, |batch| batch.offset_field().min(log_start));
@@ -177,6 +172,30 @@ impl Destination {
         }
         partition.append_followed(batches, log_start, now)?;
         Ok(log_end..log_start.max(log_end))
+    }
+
+    /// Raises the log end offset to `end`, below which the source has no further batch.
+    pub fn skip_to(
+        &self,
+        (topic, index): (TopicId, PartitionIndex),
+        end: Offset,
+    ) -> Result<(), DestinationError> {
+        Ok(self.followed(topic, index)?.skip_to(end, self.0.env.clock.wall())?)
+    }
+
+    /// Creates the log if it does not exist yet.
+    fn followed(
+        &self,
+        topic: TopicId,
+        index: PartitionIndex,
+    ) -> Result<Arc<Partition>, DestinationError> {
+        let partition = match self.0.partitions.find_by_id(topic, index) {
+            Lookup::Open(partition) => partition,
+            Lookup::Closed(closed) => closed.ensure_open()?,
+            Lookup::Unknown => return Err(OpenPartitionError::Removed.into()),
+        };
+        assert!(partition.topic().policy().is_read_only, "only a read-only topic is mirrored");
+        Ok(partition)
     }
 
     /// Removes the batches that reach `end` or beyond, and saves them beside the log. Below the log

@@ -88,6 +88,16 @@ impl Partition {
         self.change_log(|log| log.restart_at(offset, now))
     }
 
+    /// Continues at `offset`, and keeps the records.
+    pub(crate) fn skip_to(
+        self: &Arc<Self>,
+        offset: Offset,
+        now: Timestamp,
+    ) -> Result<(), PartitionAppendError> {
+        self.wait_for_descriptors();
+        self.change_log(|log| log.skip_to(offset, now))
+    }
+
     /// Deletes the records below `offset`, as far as the log reaches. Returns false if there were
     /// none.
     pub(crate) fn follow_log_start(self: &Arc<Self>, offset: Offset) -> bool {

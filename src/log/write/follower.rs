@@ -141,12 +141,18 @@ impl Log {
     /// sync.
     pub fn restart_at(&mut self, offset: Offset, now: Timestamp) -> Result<(), AppendError> {
         assert!(self.log_start_offset == self.log_end_offset && self.log_end_offset < offset);
-        self.expect_gaps_below(offset)?;
         self.producer_state = ProducerState::loading(self.tail.pool().producer_memory(), now);
-        let restarted = self.prepare_epochs(None).and_then(|()| self.roll_at(offset, now));
-        restarted.map_err(|error| self.classify_error(error))?;
+        self.skip_to(offset, now)?;
         self.raise_log_start_offset(offset);
         Ok(())
+    }
+
+    /// Moves the log end offset over offsets that have no batch. Does not sync.
+    pub fn skip_to(&mut self, offset: Offset, now: Timestamp) -> Result<(), AppendError> {
+        assert!(self.log_end_offset < offset, "a log end offset only grows");
+        self.expect_gaps_below(offset)?;
+        let rolled = self.prepare_epochs(None).and_then(|()| self.roll_at(offset, now));
+        rolled.map_err(|error| self.classify_error(error))
     }
 
     /// The base offset of the segment that holds `offset`, or 0 if there is none.
