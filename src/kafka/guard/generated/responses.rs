@@ -162,11 +162,46 @@ pub(crate) static RESPONSES: &[(i16, &[Field])] = &[
             ])),
         ])),
     ]),
+    (35, &[                             // DescribeLogDirs
+        always(Fixed(4)),               // throttle_time_ms
+        since(3, Fixed(2)),             // error_code
+        always(Structs(&[               // results
+            always(Fixed(2)),           // error_code
+            always(Text),               // log_dir
+            always(Structs(&[           // topics
+                always(Text),           // name
+                always(Structs(&[       // partitions
+                    always(Fixed(4)),   // partition_index
+                    always(Fixed(8)),   // partition_size
+                    always(Fixed(8)),   // offset_lag
+                    always(Fixed(1)),   // is_future_key
+                ])),
+            ])),
+            since(4, Fixed(8)),         // total_bytes
+            since(4, Fixed(8)),         // usable_bytes
+            since(5, Fixed(1)),         // is_cordoned
+        ])),
+    ]),
     (36, &[                             // SaslAuthenticate
         always(Fixed(2)),               // error_code
         always(Text),                   // error_message
         always(Blob),                   // auth_bytes
         since(1, Fixed(8)),             // session_lifetime_ms
+    ]),
+    (48, &[                             // DescribeClientQuotas
+        always(Fixed(4)),               // throttle_time_ms
+        always(Fixed(2)),               // error_code
+        always(Text),                   // error_message
+        always(Structs(&[               // entries
+            always(Structs(&[           // entity
+                always(Text),           // entity_type
+                always(Text),           // entity_name
+            ])),
+            always(Structs(&[           // values
+                always(Text),           // key
+                always(Fixed(8)),       // value
+            ])),
+        ])),
     ]),
     (50, &[                             // DescribeUserScramCredentials
         always(Fixed(4)),               // throttle_time_ms
